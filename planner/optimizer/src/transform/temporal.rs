@@ -35,6 +35,7 @@
 mod clock;
 mod columns;
 mod comparison;
+mod saturating;
 #[cfg(test)]
 mod tests;
 

@@ -170,7 +170,7 @@ impl Clock {
     }
 
     /// The clock plus an interval without months.
-    pub fn shifted(self, span: ScalarExpr) -> Clock {
+    fn shifted(self, span: ScalarExpr) -> Clock {
         self.then(Step::Shift(span))
     }
 
@@ -315,17 +315,17 @@ pub(super) fn interval(months: i32, days: i32, micros: i64) -> ScalarExpr {
 }
 
 /// An interval of so many days, an int4.
-pub(super) fn days(count: ScalarExpr) -> ScalarExpr {
+fn days(count: ScalarExpr) -> ScalarExpr {
     let count = call("cast_int4_to_float8", [count], SqlType::Float64);
     let args = [interval(0, 1, 0), count];
     call("interval_mul", args, SqlType::Interval)
 }
 
-pub(super) fn negated(span: ScalarExpr) -> ScalarExpr {
+fn negated(span: ScalarExpr) -> ScalarExpr {
     call("interval_um", [span], SqlType::Interval)
 }
 
-fn plus(time: ScalarExpr, span: ScalarExpr) -> ScalarExpr {
+pub(super) fn plus(time: ScalarExpr, span: ScalarExpr) -> ScalarExpr {
     call("timestamp_pl_interval", [time, span], TIMESTAMP)
 }
 
@@ -333,7 +333,7 @@ fn minus(time: ScalarExpr, span: ScalarExpr) -> ScalarExpr {
     call("timestamp_mi_interval", [time, span], TIMESTAMP)
 }
 
-fn timestamp(time: PgTimestamp) -> ScalarExpr {
+pub(super) fn timestamp(time: PgTimestamp) -> ScalarExpr {
     ScalarExpr::literal(Datum::Timestamp(time), TIMESTAMP)
 }
 

@@ -1,8 +1,9 @@
 //! Comparisons of the time with a value of the row.
 
 use super::MZ_NOW;
-use super::clock::{Clock, Crossing, Zone, days, interval, negated};
+use super::clock::{Clock, Crossing, Zone};
 use super::columns::{Columns, call, compare, when};
+use super::saturating::{Sign, add_days, add_micros};
 use plan::{Func, ScalarExpr};
 use planner::mir::expr;
 use repr::{Datum, SqlType};
@@ -31,47 +32,48 @@ impl Comparison {
                 value: value.clone(),
             });
         }
-        let ScalarExpr::Call { func, args, .. } = time else {
+        let ScalarExpr::Call { func, args, ty, .. } = time else {
             return None;
         };
-        let span = match func.name() {
-            "date_mi" => days(value.clone()),
-            // Intervals are compared with months of 30 days.
-            "timestamp_mi" | "timestamptz_mi" => match value.as_literal()? {
-                Datum::Interval(span) => interval(0, 0, span.justified_usecs().try_into().ok()?),
-                _ => return None,
-            },
-            _ => return Comparison::with_clock(time, None, op, value, zone),
-        };
-        // `now() - ts < span` is `now() - span < ts`, and `ts - now() < span` is
-        // `now() + span > ts`.
-        match [&args[0], &args[1]] {
-            [time, value] if !value.contains_mz_now() => {
-                Comparison::with_clock(time, Some(negated(span)), op, value, zone)
-            }
-            [value, time] if !value.contains_mz_now() => {
-                Comparison::with_clock(time, Some(span), op.commuted()?, value, zone)
-            }
-            _ => None,
+        if ["date_mi", "timestamp_mi", "timestamptz_mi"].contains(&func.name()) {
+            return Comparison::of_difference(args, op, value, zone);
         }
+        Some(Comparison {
+            clock: Some(Clock::of(time, zone)?),
+            op,
+            value: zone.timestamp_of(value.clone(), ty),
+        })
     }
 
-    /// `time + shift <op> value`. The shift has no months.
-    fn with_clock(
-        time: &ScalarExpr,
-        shift: Option<ScalarExpr>,
+    /// `now() - ts < span` is `now() < ts + span`, and `ts - now() < span` is `now() > ts - span`.
+    fn of_difference(
+        operands: &[ScalarExpr],
         op: Func,
-        value: &ScalarExpr,
+        span: &ScalarExpr,
         zone: Zone,
     ) -> Option<Comparison> {
+        let (time, op, value, sign) = match operands {
+            [time, value] if !value.contains_mz_now() => (time, op, value, Sign::Plus),
+            [value, time] if !value.contains_mz_now() => (time, op.commuted()?, value, Sign::Minus),
+            _ => return None,
+        };
         let ScalarExpr::Call { ty, .. } = time else {
             return None;
         };
-        let clock = Clock::of(time, zone)?;
+        let value = if *ty == SqlType::Date {
+            zone.timestamp_of(add_days(value.clone(), sign, span.clone()), ty)
+        } else {
+            let Datum::Interval(span) = span.as_literal()? else {
+                return None;
+            };
+            // Intervals are compared with months of 30 days.
+            let micros = span.justified_usecs();
+            add_micros(zone.timestamp_of(value.clone(), ty), sign, micros)?
+        };
         Some(Comparison {
-            clock: Some(shift.into_iter().fold(clock, Clock::shifted)),
+            clock: Some(Clock::of(time, zone)?),
             op,
-            value: zone.timestamp_of(value.clone(), ty),
+            value,
         })
     }
 

@@ -55,16 +55,19 @@ fn query_at(mut mir: Mir, time: Timestamp) -> Vec<(Row, Diff)> {
     eval(&mir, &env).expect("the query has an answer")
 }
 
-/// Compares view and query at all times. Returns whether the rows change.
 fn check(condition: &str) -> bool {
-    let sql = format!("select * from {ROWS} where {condition}");
+    check_query(&format!("select * from {ROWS} where {condition}"))
+}
+
+/// Compares view and query at all times. Returns whether the rows change.
+fn check_query(sql: &str) -> bool {
     let (mir, dataflow) =
-        without_tables(&sql, Level::NEWEST).unwrap_or_else(|e| panic!("{condition}: {e}"));
+        without_tables(sql, Level::NEWEST).unwrap_or_else(|e| panic!("{sql}: {e}"));
     let mut answers = BTreeSet::new();
     for time in times() {
         let rows = lir_interpreter::content(&dataflow, &BTreeMap::new(), time);
-        let rows = rows.unwrap_or_else(|e| panic!("{condition} at {time}: {e}"));
-        assert_eq!(rows, query_at(mir.clone(), time), "{condition} at {time}");
+        let rows = rows.unwrap_or_else(|e| panic!("{sql} at {time}: {e}"));
+        assert_eq!(rows, query_at(mir.clone(), time), "{sql} at {time}");
         answers.insert(rows);
     }
     answers.len() > 1
@@ -143,6 +146,7 @@ fn conditions_may_hold_in_several_periods() {
         "case when n = 1 then exists (select where ts > now() - interval '30 days') end",
         "n > 1 and (mz_now() < ts or mz_now() > ts + interval '1 day' or n = 29)",
         "n > 1 and mz_now() <> ts",
+        "n > 1 and now() < ts::mz_timestamp::timestamptz",
         "n > 1 and mz_now() <= ts + span and ts < now()",
         "n > 1 and now() - ts < interval '1 month'",
         "n > 1 and ts - localtimestamp >= interval '-12 hours'",
@@ -150,6 +154,49 @@ fn conditions_may_hold_in_several_periods() {
         "n > 1 and d - current_date = -1",
     ] {
         assert!(check(condition), "{condition} never changes");
+    }
+}
+
+#[test]
+fn differences_are_compared_with_any_amount() {
+    let days = "(values (date '2023-02-28', 1), ('2023-02-28', -1), ('2023-02-28', null),
+        ('2023-02-28', 2147483647), ('2023-02-28', -2147483648), ('2023-02-28', 200000000),
+        ('2023-02-28', -3000000), ('4714-11-24 BC', -1), ('5874897-12-31', 1), (null, 1),
+        (date '2023-03-01' + 2000000000, -2000000000),
+        (date '2023-03-01' + 2000000000, 2000000000)) t (d, n)";
+    for difference in ["current_date - d", "d - current_date"] {
+        for op in ["<=", ">", "<>"] {
+            let sql = format!("select * from {days} where {difference} {op} n");
+            assert!(check_query(&sql), "{sql} never changes");
+        }
+    }
+    let times = "(values (timestamp '2023-02-28'), ('4714-11-24 BC'), ('290000-01-01'), (null),
+        (timestamp '2023-03-01' + interval '3600000 days')) t (ts)";
+    for difference in ["now() - ts", "ts - localtimestamp"] {
+        let mut changes = false;
+        for years in [10_000, -10_000, 290_000, -290_000] {
+            let condition = format!("{difference} < interval '{years} years'");
+            changes |= check_query(&format!("select * from {times} where {condition}"));
+        }
+        assert!(changes, "{difference} crosses no row");
+    }
+}
+
+#[test]
+fn conditions_may_be_in_on_and_having() {
+    let join = |kind: &str, condition: &str| {
+        format!("select k, ts from (values (0), (1), (30), (7)) l (k) {kind} {ROWS} on {condition}")
+    };
+    let having = |condition: &str| format!("select n from {ROWS} group by n having {condition}");
+    for sql in [
+        join("join", "k = n and ts > now() - interval '1 day'"),
+        join("join", "k = n and d > current_date - k"),
+        join("left join", "k = n and ts > now() - interval '1 month'"),
+        join("left join", "k = n and (k = 1 or d > current_date - k)"),
+        having("max(ts) > now() - interval '1 day'"),
+        having("count(*) > 2 or min(d) = current_date"),
+    ] {
+        assert!(check_query(&sql), "{sql} never changes");
     }
 }
 
@@ -167,6 +214,7 @@ fn other_conditions_are_refused() {
         "ts + (now() - tz) > now()",
         "d = (now() at time zone 'Europe/Paris')::date",
         "now() - ts < span",
+        "now() < ts::mz_timestamp",
         "ts > now() - span - span - span",
         "case when ts > now() then 1 / n > 0 end",
     ] {
