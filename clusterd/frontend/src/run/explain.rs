@@ -12,6 +12,7 @@ use optimizer::optimize::{
 use plan::Finishing;
 use plan::explain::{Names, explain_dataflow};
 use planner::Plan;
+use planner::mir::time::{logical_now, replace_now};
 use planner::plans::{
     ConflictPlan, DdlPlan, ExplainPlan, QueryPlan, SelectPlan, WithPlan, WritePlan,
 };
@@ -181,7 +182,11 @@ fn explain_plan(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> 
             _ => None,
         };
         oracle.built = finishing.is_some().then_some(&built.indexes);
-        return explain_optimized(mir.clone(), finishing, &oracle, cluster, &names);
+        let mut mir = mir.clone();
+        if let Plan::Ddl(DdlPlan::CreateMaterializedView(_)) = &*explain.target {
+            replace_now(&mut mir, &|| Some(logical_now()));
+        }
+        return explain_optimized(mir, finishing, &oracle, cluster, &names);
     }
     if let Plan::Ddl(DdlPlan::CreateMaterializedView(create)) = &*explain.target {
         let spec = optimizer::optimize::ExportSpec::MaterializedView {
