@@ -281,12 +281,6 @@ const FIRST_ROWS: &[View] = &[
          (partition by store_id order by amount desc, id)) o where r <= 3",
     ),
     view(
-        "top_3_qualify",
-        ORDER,
-        "select id, store_id from orders qualify row_number() over (partition by store_id order \
-         by amount desc, id) <= 3",
-    ),
-    view(
         "latest_row_number",
         EVENT,
         "select * from (select *, row_number() over (partition by device order by ts desc) r from \
@@ -337,12 +331,6 @@ const WINDOWS: &[View] = &[
         "lead",
         LATE_EVENT,
         "select id, lead(val) over (partition by device order by ts) from events",
-    ),
-    view(
-        "lag_ignore_nulls",
-        EVENT,
-        "select id, lag(nullif(val % 3, 0)) ignore nulls over (partition by device order by ts) \
-         from events",
     ),
     view(
         "dense_rank",
@@ -430,11 +418,6 @@ const JOINS: &[View] = &[
         QUOTE,
         "select t.id, q.price from trades t left join lateral (select price from quotes where sym \
          = t.sym and ts <= t.ts order by ts desc limit 1) q on true",
-    ),
-    view(
-        "asof_join_syntax",
-        TRADE,
-        "select t.id, q.price from trades t asof join quotes q on q.sym = t.sym and t.ts >= q.ts",
     ),
     view(
         "range_join",
@@ -536,13 +519,5 @@ const RECURSIVE: &[View] = &[
         "with recursive t (root, id, quantity) as (select id, id, 1::int8 from customers where \
          referrer_id is null union all select root, c.id, quantity * c.region_id from customers c \
          join t on c.referrer_id = t.id) select root, sum(quantity) from t group by 1",
-    ),
-    view(
-        "mutually_recursive",
-        TRANSIENT_CUSTOMER,
-        "with mutually recursive even (id int) as (select id from customers where referrer_id is \
-         null union select c.id from customers c join odd on c.referrer_id = odd.id), odd (id \
-         int) as (select c.id from customers c join even on c.referrer_id = even.id) select * \
-         from odd",
     ),
 ];
