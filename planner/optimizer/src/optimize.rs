@@ -17,6 +17,7 @@ pub use crate::access::catalog::{
     Arrangement, CatalogOracle, Check, Definitions, OptimizerCatalog, StoredKey, StoredRelation,
 };
 pub use crate::access::lookup::{KeyColumn, KeyExpr, LookupKeys, key_datum};
+pub use crate::transform::Zone;
 pub use bind::{
     BoundAccess, BoundPath, BoundSelect, bind_block, bind_dataflow_settings, bind_mir, reads_time,
 };

@@ -8,11 +8,15 @@
 //! In the examples an operator's inputs are indented below it or follow it in parentheses. Columns
 //! have names there; plans refer to them by position.
 
+mod array_joins;
+pub mod band_joins;
 pub mod column_demand;
 pub mod cse;
-mod dependent_joins;
+pub(crate) mod dependent_joins;
+mod eager_aggregation;
 pub mod equivalences;
 pub mod facts;
+mod filtered_join;
 pub mod fold_constants;
 pub mod fuse;
 pub mod inline_lets;
@@ -20,9 +24,13 @@ pub mod inline_views;
 pub mod join_fusion;
 pub mod join_implementation;
 pub mod join_order;
+mod left_join_chains;
+mod null_safe_joins;
+mod or_joins;
 pub mod pipeline;
 pub mod predicate_pushdown;
 pub mod reduce_elision;
+mod scalars;
 pub mod share_aggregates;
 pub mod simplify;
 pub mod sum_scale;
@@ -30,6 +38,15 @@ pub mod temporal;
 pub mod topk_elision;
 pub mod union_cancel;
 mod window;
+
+/// The time zone of those functions of a plan that are not bound to settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Zone {
+    /// That of materialized views and indexes.
+    Utc,
+    /// That of a session, which is not known while the plan is made.
+    Session,
+}
 
 #[cfg(test)]
 pub(crate) mod random;

@@ -7,7 +7,7 @@ use executor::{prepare, query};
 use node::lead::{describe, frontiers_of};
 use node::named;
 use optimizer::optimize::{
-    CatalogOracle, SelectExec, SelectPath, TableAccess, explain_optimized, explain_physical,
+    CatalogOracle, SelectExec, SelectPath, TableAccess, Zone, explain_optimized, explain_physical,
 };
 use plan::Finishing;
 use plan::explain::{Names, explain_dataflow};
@@ -183,10 +183,15 @@ fn explain_plan(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> 
         };
         oracle.built = finishing.is_some().then_some(&built.indexes);
         let mut mir = mir.clone();
-        if let Plan::Ddl(DdlPlan::CreateMaterializedView(_)) = &*explain.target {
-            replace_now(&mut mir, &|| Some(logical_now()));
-        }
-        return explain_optimized(mir, finishing, &oracle, cluster, &names);
+        let maintained = match &*explain.target {
+            Plan::Ddl(DdlPlan::CreateMaterializedView(_)) => {
+                replace_now(&mut mir, &|| Some(logical_now()));
+                Some(Zone::Utc)
+            }
+            Plan::Query(QueryPlan::Subscribe(_)) => Some(Zone::Session),
+            _ => None,
+        };
+        return explain_optimized(mir, finishing, maintained, &oracle, cluster, &names);
     }
     if let Plan::Ddl(DdlPlan::CreateMaterializedView(create)) = &*explain.target {
         let spec = optimizer::optimize::ExportSpec::MaterializedView {

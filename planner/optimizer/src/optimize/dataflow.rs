@@ -3,10 +3,11 @@
 use crate::access::catalog::{CreatedBefore, OptimizerCatalog};
 use crate::access::lookup::LookupKeys;
 use crate::lower_lir::{Imports, Time, canonical_as, canonical_key, lower};
+use crate::transform::Zone;
 use crate::transform::inline_views::{KeepViews, inline_views};
 use crate::transform::join_implementation::join_implementation;
-use crate::transform::pipeline::optimize_while;
-use crate::transform::temporal::{Zone, temporal_filters};
+use crate::transform::pipeline::optimize_maintained;
+use crate::transform::temporal::temporal_filters;
 use plan::guard::without_panic;
 use plan::lir::{Dataflow, Export, ExportKind, Node, nests_within_limit};
 use plan::mir::Id;
@@ -94,7 +95,7 @@ fn plan_dataflow(
     };
     let export = &export.at_level(catalog.level())?;
     let (mir, inlined) = inline_views(mir, catalog, KeepViews::In { cluster })?;
-    let mir = optimize_while(mir, || catalog.check())?;
+    let mir = optimize_maintained(mir, catalog.level(), export.zone(), || catalog.check())?;
     if let Some(id) = mir
         .depends_on()
         .into_iter()

@@ -4,27 +4,33 @@ use crate::access::catalog::OptimizerCatalog;
 use crate::access::lookup::{KeyColumn, LookupKeys};
 use crate::optimize::dataflow::implemented;
 use crate::optimize::select::{SelectExec, SelectPath, TableAccess};
+use crate::transform::Zone;
 use crate::transform::inline_views::{KeepViews, inline_views};
-use crate::transform::pipeline::optimize_while;
+use crate::transform::pipeline::{optimize_maintained, optimize_while};
 use plan::explain::{Names, explain_dataflow, explain_mir, explain_node, explain_scalars};
 use plan::lir::Node;
 use plan::mir::Id;
 use plan::{Finishing, Mfp, Mir, ScalarExpr};
 use repr::{ClusterId, GlobalId, SqlError};
 
-/// The logical plan after all rewrites, with the implementation of its joins.
+/// The logical plan after all rewrites, with the implementation of its joins. `maintained` is
+/// the time zone of a dataflow that maintains the result; a one-shot query has none.
 ///
 /// # Errors
 /// If a view's definition cannot be planned.
 pub fn explain_optimized(
     mir: Mir,
     finishing: Option<&Finishing>,
+    maintained: Option<Zone>,
     catalog: &dyn OptimizerCatalog,
     cluster: ClusterId,
     names: &dyn Names,
 ) -> Result<String, SqlError> {
     let (mir, _) = inline_views(mir, catalog, KeepViews::Everything { cluster })?;
-    let mir = optimize_while(mir, || catalog.check())?;
+    let mir = match maintained {
+        Some(zone) => optimize_maintained(mir, catalog.level(), zone, || catalog.check())?,
+        None => optimize_while(mir, || catalog.check())?,
+    };
     let mir = implemented(mir, catalog, cluster)?;
     let plan = explain_mir(&mir, names);
     Ok(with_finishing(&plan, finishing, mir.arity()))

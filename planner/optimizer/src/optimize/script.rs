@@ -1,13 +1,18 @@
 //! Scripts of plans: `scripts/*` say what a query becomes over tables, views and indexes that they
 //! define.
 
+mod random;
+
 use crate::access::catalog::OptimizerCatalog;
 use crate::optimize::{
-    CatalogOracle, Definitions, Execution, ExportSpec, SelectOptions, explain_optimized,
+    CatalogOracle, Definitions, Execution, ExportSpec, SelectOptions, Zone, explain_optimized,
     explain_physical, optimize_dataflow, optimize_select,
 };
+use crate::transform::dependent_joins::dependent_joins;
+use crate::transform::fuse::fuse;
+use crate::transform::inline_lets::unique_locals;
 use crate::transform::inline_views::{KeepViews, inline_views};
-use crate::transform::pipeline::{FINAL, LOGICAL};
+use crate::transform::pipeline::{FINAL, LOGICAL, MAINTAINED, changed_by, logical};
 use catalog::replan::Replans;
 use catalog::{
     Catalog, Cluster, Column, Database, Index, IndexKey, Item, ItemKind, KeyConstraint,
@@ -398,6 +403,7 @@ impl Runner {
         Ok(explain_optimized(
             mir,
             None,
+            None,
             &oracle,
             CLUSTER,
             &CatalogNames(&self.catalog),
@@ -425,7 +431,8 @@ impl Runner {
         ))
     }
 
-    /// rewrite SQL expect=RULE: the plan before and after one rewrite, which must change it.
+    /// rewrite SQL expect=RULE: the plan before and after one rewrite, which must change it. Of
+    /// a rewrite for maintained plans, the plan after it and the logical rewrites.
     fn rewrite(&self, command: &Command) -> Result<String, Box<dyn Error>> {
         let mut args = command.consume_args();
         let rule = args.take_key("expect").ok_or("no rule")?;
@@ -437,18 +444,47 @@ impl Runner {
             &CatalogOracle::new(&self.catalog, &Sql),
             KeepViews::Nothing,
         )?;
+        let text = |mir: &Mir| explain_mir(mir, &CatalogNames(&self.catalog));
+        if MAINTAINED.iter().any(|(name, _)| *name == rule) {
+            let mut steps = maintained_steps(mir, Zone::Utc).into_iter();
+            let step = steps.rfind(|(name, _)| *name == rule);
+            let (_, after) = step.ok_or_else(|| format!("{rule} changes nothing"))?;
+            return Ok(text(&after));
+        }
         for _ in 0..3 {
             for (name, rewrite) in LOGICAL.iter().chain(FINAL) {
                 let before = mir.clone();
                 mir = rewrite(mir);
                 if *name == rule && mir != before {
-                    let text = |mir: &Mir| explain_mir(mir, &CatalogNames(&self.catalog));
                     return Ok(format!("{}=>\n{}", text(&before), text(&mir)));
                 }
             }
         }
         Err(format!("{rule} changes nothing").into())
     }
+
+    /// rules SQL: the rewrites for maintained plans that change this one.
+    fn rules(&self, sql: &str) -> Result<String, Box<dyn Error>> {
+        let (mir, _) = plan_definition(&self.catalog, sql)?;
+        let steps = maintained_steps(mir, Zone::Utc);
+        let names: Vec<&str> = steps.iter().map(|(name, _)| *name).collect();
+        Ok(format!("[{}]\n", names.join(", ")))
+    }
+}
+
+/// The rewrites for maintained plans that change this one, each with the plan after it.
+fn maintained_steps(mut mir: Mir, zone: Zone) -> Vec<(&'static str, Mir)> {
+    let settled = |mir| logical(mir, &|| Ok::<(), SqlError>(())).unwrap();
+    unique_locals(&mut mir, &mut 0);
+    mir = settled(dependent_joins(mir));
+    let mut steps = vec![];
+    for (name, rewrite) in MAINTAINED {
+        if let Some(changed) = changed_by(*rewrite, &mir, zone) {
+            mir = settled(changed);
+            steps.push((*name, fuse(mir.clone())));
+        }
+    }
+    steps
 }
 
 fn sql_type(name: &str) -> Result<SqlType, Box<dyn Error>> {
@@ -493,6 +529,7 @@ impl goldenscript::Runner for Runner {
             "optimized" => self.optimized(&sql()?),
             "maintained" => self.maintained(&sql()?),
             "rewrite" => self.rewrite(command),
+            "rules" => self.rules(&sql()?),
             "newest_level" => {
                 self.catalog.level = Level::NEWEST;
                 Ok(String::new())

@@ -15,6 +15,7 @@
 //! subplan is shared below its Negate. Nothing is moved out of a recursive step, whose rows differ
 //! from one iteration to the next.
 
+use crate::transform::facts::is_negated;
 use plan::Mir;
 use plan::mir::Id;
 use planner::mir::boxed;
@@ -149,6 +150,7 @@ fn largest_repeated(bindings: &[(u64, Mir)]) -> Option<Mir> {
     let mut order = vec![];
     for (_, value) in bindings {
         visit_outside_steps(value, &mut |node| {
+            // What is subtracted is shared below its sign: later stages recognize anti-joins by it.
             if is_expensive(node) && !is_negated(node) {
                 *counts.entry(node).or_default() += 1;
                 order.push(node);
@@ -195,16 +197,6 @@ fn is_expensive(mir: &Mir) -> bool {
         | Mir::Negate { input } => is_expensive(input),
         Mir::Union { inputs } => inputs.iter().any(is_expensive),
         Mir::Constant { .. } | Mir::Get { .. } | Mir::Let { .. } | Mir::ArrangeBy { .. } => false,
-    }
-}
-
-/// What is subtracted is shared below its sign: later stages recognize anti-joins by it.
-fn is_negated(mir: &Mir) -> bool {
-    match mir {
-        Mir::Map { input, .. } | Mir::Filter { input, .. } | Mir::Project { input, .. } => {
-            is_negated(input)
-        }
-        other => matches!(other, Mir::Negate { .. }),
     }
 }
 

@@ -124,3 +124,13 @@ pub fn base_relation(mir: &Mir) -> Option<(repr::GlobalId, Block)> {
         }
     }
 }
+
+/// Whether the plan is a Negate, or Maps, Filters and Projects over one.
+pub fn is_negated(mir: &Mir) -> bool {
+    match mir {
+        Mir::Map { input, .. } | Mir::Filter { input, .. } | Mir::Project { input, .. } => {
+            is_negated(input)
+        }
+        other => matches!(other, Mir::Negate { .. }),
+    }
+}

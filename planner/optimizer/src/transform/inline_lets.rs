@@ -116,6 +116,36 @@ pub fn refresh(mir: &mut Mir, known: &mut BTreeMap<u64, Facts>) {
     }
 }
 
+/// An id from which on none is bound in the plan.
+pub fn unused_local(mir: &Mir) -> u64 {
+    let mut next = 0;
+    mir.visit(&mut |node| {
+        if let Mir::Let { id, .. } | Mir::Recursive { id, .. } = node {
+            next = next.max(id + 1);
+        }
+    });
+    next
+}
+
+/// A read of the binding `id` of this value.
+pub fn get_local(id: u64, value: &Mir) -> Mir {
+    Mir::Get {
+        id: Id::Local(id),
+        types: value.types(),
+        keys: value.keys(),
+    }
+}
+
+/// The body inside these bindings, the first of them outermost.
+pub fn bind(bindings: Vec<(u64, Mir)>, body: Mir) -> Mir {
+    let around = |body, (id, value)| Mir::Let {
+        id,
+        value: Box::new(value),
+        body: Box::new(body),
+    };
+    bindings.into_iter().rev().fold(body, around)
+}
+
 /// Renames local bindings, so that no two have the same id: rewrites rely on that.
 pub fn unique_locals(mir: &mut Mir, next: &mut u64) {
     rename(mir, &mut BTreeMap::new(), next);

@@ -211,6 +211,12 @@ impl JoinGraph {
             .any(|j| self.determined_by(j, set) == set)
     }
 
+    /// Whether each row of some input is joined to at most one row of `a` and one of `b`.
+    pub fn determines_both(&self, a: usize, b: usize) -> bool {
+        let (all, both) = ((1u64 << self.len()) - 1, (1u64 << a) | (1 << b));
+        (0..self.len()).any(|j| self.determined_by(j, all) & both == both)
+    }
+
     /// The inputs in `set` that have at most one row for each row of input `j`, itself included.
     fn determined_by(&self, j: usize, set: u64) -> u64 {
         let mut known = 1u64 << j;

@@ -5,16 +5,27 @@
 //! result, so it is safe to stop after [`ROUNDS_MAX`] rounds. Those of [`FINAL`] run once: a
 //! subplan that is shared too early can no longer be optimized for each reader.
 //!
+//! A maintained plan goes through those of [`MAINTAINED`] before the final ones. They spend state
+//! to make updates cheap, which a query that runs once has no use for. Each runs once, and if it
+//! changes the plan, the logical rewrites follow again.
+//!
 //! A plan that reads no relation is only fused and folded.
 
+use crate::transform::Zone;
+use crate::transform::array_joins::array_joins;
+use crate::transform::band_joins::band_joins;
 use crate::transform::column_demand::column_demand;
 use crate::transform::cse::common_subplans;
 use crate::transform::dependent_joins::dependent_joins;
+use crate::transform::eager_aggregation::eager_aggregation;
 use crate::transform::equivalences::equivalences;
 use crate::transform::fold_constants::fold_constants;
 use crate::transform::fuse::fuse;
 use crate::transform::inline_lets::{inline_lets, unique_locals};
 use crate::transform::join_fusion::join_fusion;
+use crate::transform::left_join_chains::left_join_chains;
+use crate::transform::null_safe_joins::null_safe_joins;
+use crate::transform::or_joins::or_joins;
 use crate::transform::predicate_pushdown::predicate_pushdown;
 use crate::transform::reduce_elision::reduce_elision;
 use crate::transform::share_aggregates::share_aggregates;
@@ -22,6 +33,7 @@ use crate::transform::sum_scale::sum_scale;
 use crate::transform::topk_elision::topk_elision;
 use crate::transform::union_cancel::union_cancel;
 use plan::Mir;
+use repr::Level;
 use std::convert::Infallible;
 
 /// A plan that still changes after so many rounds is taken as it is.
@@ -54,6 +66,26 @@ pub const LOGICAL: &[(&str, Rewrite)] = &[
     ("column_demand", column_demand),
 ];
 
+/// One rewrite of a whole maintained plan.
+pub type MaintainedRewrite = fn(&mut Mir, Zone);
+
+/// The rewrites for maintained plans only.
+pub const MAINTAINED: &[(&str, MaintainedRewrite)] = &[
+    // Its branches may need the next three.
+    ("or_joins", |mir, _| or_joins(mir)),
+    ("null_safe_joins", |mir, _| null_safe_joins(mir)),
+    ("array_joins", |mir, _| array_joins(mir)),
+    ("band_joins", band_joins),
+    // The second time for a source that is itself an outer join.
+    ("eager_aggregation", |mir, _| eager_aggregation(mir)),
+    ("eager_aggregation", |mir, _| eager_aggregation(mir)),
+    // Last, because eager aggregation needs outer joins as they were lowered.
+    ("left_join_chains", |mir, _| left_join_chains(mir)),
+];
+
+/// The level from which on [`MAINTAINED`] applies. Those rewrites use the newest functions.
+const MAINTAINED_SINCE: Level = Level(2);
+
 /// The rewrites that end the logical phase.
 pub const FINAL: &[(&str, Rewrite)] = &[
     ("common_subplans", common_subplans),
@@ -70,12 +102,57 @@ pub fn optimize(mir: Mir) -> Mir {
 }
 
 /// As [`optimize`]; `check` is asked before each rewrite, and its error ends the work.
-pub fn optimize_while<E>(mut mir: Mir, check: impl Fn() -> Result<(), E>) -> Result<Mir, E> {
+pub fn optimize_while<E>(mir: Mir, check: impl Fn() -> Result<(), E>) -> Result<Mir, E> {
+    optimize_with(mir, None, &check)
+}
+
+/// As [`optimize_while`], for a plan that is maintained by nodes that understand `level`.
+pub fn optimize_maintained<E>(
+    mir: Mir,
+    level: Level,
+    zone: Zone,
+    check: impl Fn() -> Result<(), E>,
+) -> Result<Mir, E> {
+    optimize_with(mir, (level >= MAINTAINED_SINCE).then_some(zone), &check)
+}
+
+fn optimize_with<E>(
+    mut mir: Mir,
+    maintained: Option<Zone>,
+    check: &impl Fn() -> Result<(), E>,
+) -> Result<Mir, E> {
     unique_locals(&mut mir, &mut 0);
     mir = dependent_joins(mir);
     if mir.depends_on().is_empty() {
         return Ok(optimize_constant(mir));
     }
+    mir = logical(mir, check)?;
+    if let Some(zone) = maintained {
+        for (_, rewrite) in MAINTAINED {
+            check()?;
+            if let Some(changed) = changed_by(*rewrite, &mir, zone) {
+                mir = logical(changed, check)?;
+            }
+        }
+    }
+    for (_, rewrite) in FINAL {
+        check()?;
+        mir = rewrite(mir);
+    }
+    Ok(mir)
+}
+
+/// The plan after a rewrite of [`MAINTAINED`], if that applies. Those expect a fused plan, in which
+/// a Filter lies directly on its join or relation.
+pub(crate) fn changed_by(rewrite: MaintainedRewrite, mir: &Mir, zone: Zone) -> Option<Mir> {
+    let before = fuse(mir.clone());
+    let mut after = before.clone();
+    rewrite(&mut after, zone);
+    (after != before).then_some(after)
+}
+
+/// Repeats the rewrites of [`LOGICAL`] until nothing changes.
+pub(crate) fn logical<E>(mut mir: Mir, check: &impl Fn() -> Result<(), E>) -> Result<Mir, E> {
     for _ in 0..ROUNDS_MAX {
         let before = mir.clone();
         for (_, rewrite) in LOGICAL {
@@ -85,10 +162,6 @@ pub fn optimize_while<E>(mut mir: Mir, check: impl Fn() -> Result<(), E>) -> Res
         if mir == before {
             break;
         }
-    }
-    for (_, rewrite) in FINAL {
-        check()?;
-        mir = rewrite(mir);
     }
     Ok(mir)
 }

@@ -39,8 +39,7 @@ mod saturating;
 #[cfg(test)]
 mod tests;
 
-pub use clock::Zone;
-
+use crate::transform::Zone;
 use clock::{HORIZON, mz_timestamp};
 use columns::{Columns, call, compare, when};
 use comparison::Comparison;

@@ -1,13 +1,14 @@
 //! Every rewrite, and all of them together, against the interpreter.
 
+use crate::transform::Zone;
 use crate::transform::inline_lets::unique_locals;
-use crate::transform::pipeline::{FINAL, LOGICAL, optimize};
+use crate::transform::pipeline::{FINAL, LOGICAL, optimize, optimize_maintained};
 use crate::transform::random::{Dice, Relations, random_constant, random_plan, random_window};
 use plan::agg::AggregateFunc;
 use plan::explain::{NoNames, explain_mir};
 use plan::window::{Bound, Exclude, Frame, FrameUnits, Operand};
 use plan::{Mir, WindowExpr, WindowFunc};
-use repr::{Datum, Diff, Row, SqlState, SqlType};
+use repr::{Datum, Diff, Level, Row, SqlError, SqlState, SqlType};
 
 const PLANS: u64 = 250;
 
@@ -152,4 +153,19 @@ fn all_rewrites_together_keep_the_meaning() {
             "the same plan twice, seed {seed}"
         );
     });
+}
+
+/// Plans that no SQL gives. Those that lowering makes are tried in `optimize/script/random.rs`.
+#[test]
+fn rewrites_for_maintained_plans_keep_the_meaning() {
+    let mut changed = 0;
+    for_random_plans(8 * PLANS, |seed, relations, plan, expected| {
+        let at = |level| {
+            optimize_maintained(plan.clone(), level, Zone::Utc, || Ok::<(), SqlError>(())).unwrap()
+        };
+        let after = at(Level::NEWEST);
+        changed += usize::from(after != at(Level(1)));
+        compare(relations, &plan, &after, &expected, &format!("seed {seed}"));
+    });
+    assert!(changed >= 5, "{changed} plans were changed");
 }

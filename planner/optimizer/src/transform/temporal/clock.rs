@@ -21,6 +21,7 @@
 
 use super::MZ_NOW;
 use super::columns::{Columns, call, compare, when};
+use crate::transform::Zone;
 use plan::{Func, ScalarExpr};
 use repr::time::{
     DateField, UNIX_TO_PG_EPOCH_USECS, USECS_PER_DAY, USECS_PER_HOUR, USECS_PER_MINUTE,
@@ -48,15 +49,6 @@ const UNITS: [(DateField, i32, i32, i64); 9] = [
     (DateField::Quarter, 3, 0, 0),
     (DateField::Year, 12, 0, 0),
 ];
-
-/// The time zone of those functions of a plan that are not bound to settings.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Zone {
-    /// That of maintained views.
-    Utc,
-    /// That of a session, which is not known while the plan is made.
-    Session,
-}
 
 impl Zone {
     fn is_utc_for(self, func: Func) -> bool {

@@ -1,9 +1,10 @@
 //! Comparisons of the time with a value of the row.
 
 use super::MZ_NOW;
-use super::clock::{Clock, Crossing, Zone};
+use super::clock::{Clock, Crossing};
 use super::columns::{Columns, call, compare, when};
 use super::saturating::{Sign, add_days, add_micros};
+use crate::transform::Zone;
 use plan::{Func, ScalarExpr};
 use planner::mir::expr;
 use repr::{Datum, SqlType};

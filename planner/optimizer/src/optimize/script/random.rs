@@ -1,0 +1,319 @@
+//! The rewrites for maintained plans against the interpreter, on random SQL: they look for the
+//! plans that lowering makes of outer joins and subqueries.
+
+use super::{CLUSTER, Runner, Sql, maintained_steps, plan_definition};
+use crate::lower_lir::Lowered;
+use crate::lower_lir::reference::rows_of;
+use crate::optimize::{CatalogOracle, ExportSpec, Zone, optimize_dataflow};
+use crate::transform::random::{Dice, Relation, Relations};
+use catalog::{Column, ItemKind, KeyConstraint, KeyConstraintKind, Table};
+use plan::explain::{NoNames, explain_mir};
+use repr::{FormatCtx, GlobalId, Level, ShardId, TimeZone};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Name, type, ordinary values, and values at the ends of the type.
+const COLUMNS: &[(&str, &str, &str, &str)] = &[
+    ("k", "int", "0;1;2", "3"),
+    ("i", "int", "-7;-5;-1;0;1;4;5;9", "2147483647;-2147483648"),
+    (
+        "l",
+        "bigint",
+        "-6;-2;0;3;5",
+        "9223372036854775807;9223372036854775806;-9223372036854775808",
+    ),
+    (
+        "n",
+        "numeric",
+        "-2.5;-0.5;0;1;1.0;1.00;2.49;2.5",
+        "NaN;Infinity;-Infinity;1e60;-1e60;1e-50",
+    ),
+    ("m", "numeric(10,2)", "-1.5;0;1;2.25", "NaN"),
+    ("f", "float8", "0;-0;1.5", "NaN"),
+    ("t", "text", "a;b;ab", ""),
+    (
+        "d",
+        "date",
+        "2024-01-31;2024-02-29;2024-03-01;2024-03-31;2024-03-30",
+        "infinity;-infinity;5874897-12-31",
+    ),
+    (
+        "ts",
+        "timestamp",
+        "2024-01-31;2024-02-29;2024-02-29 00:00:10;2024-02-28 23:59:51;2024-03-31",
+        "infinity;-infinity;294276-12-31 23:59:59;4714-11-24 BC",
+    ),
+    (
+        "tz",
+        "timestamptz",
+        "2024-03-30 12:00Z;2024-03-31 11:00Z;2024-03-31 12:00Z;2024-03-30 23:00Z",
+        "infinity;-infinity",
+    ),
+    (
+        "ints",
+        "int[]",
+        "{};{1};{1,0,1};{4,NULL,4,5}",
+        "{{1,4},{4,0}};[3:4]={5,5};{NULL}",
+    ),
+    ("nums", "numeric[]", "{1.0,2.5,1.00};{0}", "{NaN,NaN}"),
+];
+
+const KEYS: &[&str] = &[
+    "a.i = b.i",
+    "a.t = b.t",
+    "a.n = b.m",
+    "a.k = b.l",
+    "b.i = any (a.ints)",
+    "a.l = any (b.ints)",
+    "b.n = any (a.nums)",
+    "a.i is not distinct from b.i",
+    "a.n is not distinct from b.m",
+    "a.f is not distinct from b.f",
+    "a.id is not distinct from b.k",
+    "(a.t, a.k) is not distinct from (b.t, b.k)",
+];
+
+const BANDS: &[&str] = &[
+    "b.i between a.i - 4 and a.i + 1",
+    "b.i > a.i - 5 and b.i < a.i + 5",
+    "b.i between a.i + 2 and a.i - 2",
+    "b.i between a.i and a.i",
+    "b.i + 1 between a.l + 3 and a.l + 6",
+    "b.l between a.l - 1 and a.l",
+    "b.l between a.l::numeric - 0.5 and a.l::numeric + 1",
+    "abs(a.i - b.i) <= 4",
+    "b.n between a.n - 1.5 and a.n + 0.01",
+    "b.n between a.m + 1 and a.m + 1.5",
+    "b.n - a.n between -1 and 2",
+    "b.n - a.n >= 0 and b.n <= a.n + 1 and a.k = b.k and b.k between a.i - 1 and a.i + 5",
+    "b.d between a.d - 1 and a.d + 30",
+    "b.d - a.d between 1 and 31",
+    "b.d between a.d + interval '1 month' and a.d + interval '1 month'",
+    "b.ts between a.ts - interval '10 s' and a.ts",
+    "b.ts between a.ts - interval '1 month' and a.ts - interval '1 month -10 s'",
+    "b.ts between a.d and a.d + 1",
+    "b.ts >= a.ts and b.ts - a.ts <= interval '1 month 1 day'",
+    "extract(epoch from b.ts - a.ts) between -9 and 10",
+    "b.tz between a.tz + interval '1 day' and a.tz + interval '1 day 10 s'",
+    "b.tz between a.d - interval '1 h' and a.d + interval '1 h'",
+    "b.d between a.tz - interval '1 s' and a.tz + interval '1 s'",
+];
+
+const FILTERS: &[&str] = &["a.k = b.k", "a.k < b.k", "a.t is null", "b.k > 0"];
+
+const AGGREGATES: &[&str] = &[
+    "count(*)",
+    "count(a.i)",
+    "count(b.t)",
+    "sum(a.i)",
+    "sum(a.l)",
+    "sum(a.n)",
+    "sum(b.n)",
+    "sum(b.i)",
+    "avg(a.m)",
+    "min(a.n)",
+    "max(a.t)",
+    "max(b.ts)",
+    "bool_and(a.i > 0)",
+    "bool_or(a.t is null)",
+    "sum(a.m * b.m)",
+    "avg(a.m * (1 - b.m) * a.k)",
+    "sum(a.k * b.k)",
+    "sum(a.n * b.n)",
+    "sum(coalesce(a.m, 7))",
+    "sum(a.m) filter (where b.k = 1)",
+    "sum(a.m * b.m) filter (where a.k = 1)",
+    "sum(case when b.t = 'a' then a.m else 0 end)",
+    "sum(10 / a.k)",
+    "count(distinct a.i)",
+];
+
+fn condition(dice: &mut Dice) -> String {
+    let main = match dice.roll(6) {
+        0 => dice.pick(KEYS).to_owned(),
+        1 => format!("{} or {}", dice.pick(KEYS), dice.pick(KEYS)),
+        2 => {
+            let (first, last) = (dice.pick(KEYS), dice.pick(KEYS));
+            let middle = dice.pick(&["a.i is null and b.i is null", "a.k = b.k and a.i < b.i"]);
+            format!("{first} or {middle} or {last}")
+        }
+        _ => dice.pick(BANDS).to_owned(),
+    };
+    if dice.chance(25) {
+        format!("({main}) and {}", dice.pick(FILTERS))
+    } else {
+        main
+    }
+}
+
+fn join(dice: &mut Dice) -> String {
+    let on = condition(dice);
+    let (a, b) = (dice.pick(&["p", "q"]), dice.pick(&["p", "q", "r"]));
+    match dice.roll(7) {
+        0 => format!("select a.id, b.id from {a} a left join {b} b on {on}"),
+        1 => format!("select a.id from {a} a where exists (select from {b} b where {on})"),
+        2 => format!("select a.id from {a} a where not exists (select from {b} b where {on})"),
+        3 => format!(
+            "select case when a.k > 0 then (select count(*) from {b} b where {on}) end from {a} a"
+        ),
+        4 => format!("select a.t, b.n, c.id from r c, {a} a, {b} b where ({on}) and c.k = b.k"),
+        _ => format!("select a.id, a.n, b.id, b.t from {a} a join {b} b on {on}"),
+    }
+}
+
+fn equality(dice: &mut Dice, left: &str, right: &str) -> String {
+    let pairs = [("k", "id"), ("k", "k"), ("t", "t"), ("m", "m"), ("n", "n")];
+    let (l, r) = dice.pick(&pairs);
+    match dice.roll(8) {
+        0 => format!("{left}.{l} = {right}.{r} and {left}.i = {right}.i"),
+        1 => format!("{left}.{l} = {right}.{r} and {right}.i > 0"),
+        _ => format!("{left}.{l} = {right}.{r}"),
+    }
+}
+
+fn from(dice: &mut Dice, aliases: &[&str], kinds: &[&str]) -> String {
+    let mut from = format!("{} a", dice.pick(&["p", "q"]));
+    for (i, alias) in aliases.iter().enumerate().skip(1) {
+        let (kind, table) = (dice.pick(kinds), dice.pick(&["p", "q", "r", "r"]));
+        let earlier = dice.pick(&aliases[..i]);
+        let on = equality(dice, earlier, alias);
+        from += &format!(" {kind} join {table} {alias} on {on}");
+    }
+    let filters = ["", "", "", " where a.k > 0", " where b.t is null"];
+    from + dice.pick(&filters)
+}
+
+fn aggregation(dice: &mut Dice) -> String {
+    let aliases = &["a", "b", "c"][..dice.pick(&[2, 2, 3])];
+    let from = from(dice, aliases, &["inner", "inner", "left", "right", "full"]);
+    let aggregates: Vec<&str> = (0..=dice.roll(3)).map(|_| dice.pick(AGGREGATES)).collect();
+    let aggregates = aggregates.join(", ");
+    match dice.pick(&["", "b.t", "b.t, a.t", "b.id", "a.n, b.k", "a.i % 2"]) {
+        "" => format!("select {aggregates} from {from}"),
+        keys => format!("select {keys}, {aggregates} from {from} group by {keys}"),
+    }
+}
+
+fn chain(dice: &mut Dice) -> String {
+    let from = from(dice, &["a", "b", "c", "d"], &["left"]);
+    format!("select a.id, a.k, b.t, c.k, d.n from {from}")
+}
+
+/// Tables of [`COLUMNS`] after an `id`, which is a key of all but `q`. That one has duplicates.
+fn tables(dice: &mut Dice, runner: &mut Runner) -> Relations {
+    let mut relations = Relations(BTreeMap::new());
+    let edges = dice.pick(&[0, 0, 25]);
+    for name in ["p", "q", "r"] {
+        let value = |dice: &mut Dice, (_, ty, ordinary, edge): (&str, &str, &str, &str)| {
+            let values = if dice.chance(edges) { edge } else { ordinary };
+            let value = dice.pick(&values.split(';').collect::<Vec<_>>());
+            if dice.chance(15) {
+                format!("null::{ty}")
+            } else {
+                format!("'{value}'::{ty}")
+            }
+        };
+        let mut rows = vec![];
+        for id in 0..2 + dice.roll(6) {
+            let values: Vec<String> = COLUMNS.iter().map(|c| value(dice, *c)).collect();
+            let copies = if name == "q" { 1 + dice.roll(2) } else { 1 };
+            rows.extend(vec![format!("({id}, {})", values.join(", ")); copies]);
+        }
+        let sql = format!("values {}", rows.join(", "));
+        let (mir, _) = plan_definition(&runner.catalog, &sql).unwrap();
+        let mut types = mir.types();
+        for (c, ty) in types.iter_mut().enumerate() {
+            ty.nullable = c > 0;
+        }
+        let names = ["id"].into_iter().chain(COLUMNS.iter().map(|c| c.0));
+        let columns = names.zip(&types).map(|(name, ty)| Column {
+            name: name.to_owned(),
+            ty: ty.ty.clone(),
+            nullable: ty.nullable,
+        });
+        let keys = if name == "q" { vec![] } else { vec![vec![0]] };
+        let constraints = keys.iter().map(|columns| KeyConstraint {
+            name: format!("{name}_key"),
+            id: GlobalId(0),
+            kind: KeyConstraintKind::Primary,
+            columns: columns.clone(),
+        });
+        let table = Table {
+            shard: ShardId(runner.catalog.next_id),
+            columns: columns.collect(),
+            defaults: vec![],
+            keys: constraints.collect(),
+        };
+        let id = runner.add(name, BTreeSet::new(), ItemKind::Table(table));
+        let rows = Arc::new(relations.eval(&mir).unwrap());
+        relations.0.insert(id, Relation { types, keys, rows });
+    }
+    relations
+}
+
+/// Compares the plan after each rewrite, and the dataflow, with the query, wherever that has an
+/// answer. Each of `rules` must change many queries that return rows.
+fn check(seeds: u64, query: fn(&mut Dice) -> String, rules: &[&str]) {
+    let mut fired: BTreeMap<&str, usize> = BTreeMap::new();
+    // Its clocks change on one of the days above.
+    let berlin = FormatCtx {
+        timezone: TimeZone::parse("Europe/Berlin").unwrap(),
+        ..FormatCtx::default()
+    };
+    for seed in 0..seeds {
+        let mut dice = Dice::new(seed);
+        let mut runner = Runner::new();
+        runner.catalog.level = Level::NEWEST;
+        let relations = tables(&mut dice, &mut runner);
+        for _ in 0..5 {
+            let sql = query(&mut dice);
+            let (mut mir, _) = plan_definition(&runner.catalog, &sql).expect(&sql);
+            if dice.chance(40) {
+                planner::mir::bind_settings(&mut mir, &berlin);
+            }
+            let Ok(expected) = relations.eval(&mir) else {
+                continue;
+            };
+            for (rule, after) in maintained_steps(mir.clone(), Zone::Utc) {
+                *fired.entry(rule).or_default() += usize::from(!expected.is_empty());
+                let text = explain_mir(&after, &NoNames);
+                let rows = relations.eval(&after);
+                assert_eq!(rows.as_ref(), Ok(&expected), "seed {seed}: {sql}\n{text}");
+            }
+            let spec = ExportSpec::MaterializedView {
+                id: GlobalId(u64::MAX),
+                types: mir.types(),
+                preferred_key: None,
+            };
+            let oracle = CatalogOracle::new(&runner.catalog, &Sql);
+            let exec = optimize_dataflow("v", mir, &spec, &oracle, CLUSTER).expect(&sql);
+            let mut dataflow = exec.dataflow;
+            let lowered = Lowered {
+                node: dataflow.objects.remove(0).1,
+                sources: dataflow.sources,
+                indexes: dataflow.indexes,
+                late: vec![],
+            };
+            let rows = rows_of(&lowered, &relations).ok();
+            assert_eq!(rows, Some(expected), "dataflow, seed {seed}: {sql}");
+        }
+    }
+    let is_tried = |rule: &&str| fired.get(rule).is_some_and(|n| *n >= 20);
+    assert!(rules.iter().all(is_tried), "{fired:?}");
+}
+
+#[test]
+fn joins_with_new_keys_have_the_same_rows() {
+    let rules = ["or_joins", "null_safe_joins", "array_joins", "band_joins"];
+    check(100, join, &rules);
+}
+
+#[test]
+fn eager_aggregates_are_identical() {
+    check(90, aggregation, &["eager_aggregation"]);
+}
+
+#[test]
+fn chains_of_left_joins_have_the_same_rows() {
+    check(30, chain, &["left_join_chains"]);
+}

@@ -1,0 +1,112 @@
+//! Eager aggregation: aggregates a relation before it is joined, and combines the partial results
+//! afterwards.
+//!
+//! ```text
+//! Reduce by s.name: sum(o.amount)          Reduce by s.name: sum(total)
+//!   Join on o.store = s.id          ->       Join on store = s.id
+//!     o                                        Reduce by store: total = sum(amount) (o)
+//!     s                                        s
+//! ```
+//!
+//! Renaming a store then changes one joined row, not one for each of its orders.
+//!
+//! # Why it is right
+//!
+//! The relation, the *source*, is grouped by everything that joins and the group key read of it.
+//! The rows of one such group meet the same partners and end in the same groups, so one row with
+//! their partial results can stand for them. [`carry`] takes that row through the operators up to
+//! the Reduce, those of outer joins included. [`combine`] says how each aggregate is split.
+//!
+//! # Where it must not be applied
+//!
+//! * To DISTINCT aggregates, lists and sums of floats, which cannot be combined from parts.
+//! * If a key or an argument can fail: it would be evaluated for rows that the join drops.
+//! * If equal values of a key can differ (1.0 and 1.00), because grouping keeps only one of them.
+//! * Where groups are likely to be small, so that their state is wasted. There are no statistics;
+//!   [`Partial::pays`] goes by keys.
+
+mod carry;
+mod combine;
+mod partial;
+
+use crate::transform::cse::hoist;
+use crate::transform::inline_lets::{bind, unused_local};
+use carry::{carry, reaches};
+use combine::{Split, combine};
+use partial::Partial;
+use plan::mir::Id;
+use plan::{AggregateExpr, Mir, ScalarExpr};
+use std::collections::BTreeSet;
+
+/// Columns of arguments that are followed in search of a source.
+const ARGUMENTS_MAX: usize = 16;
+
+pub fn eager_aggregation(mir: &mut Mir) {
+    let mut next = unused_local(mir);
+    mir.visit_mut_post(&mut |node| {
+        if let Some(new) = rewrite(node, next) {
+            next += 1;
+            *node = new;
+        }
+    });
+}
+
+/// The Reduce over partial results, which are bound to `local`.
+fn rewrite(node: &Mir, local: u64) -> Option<Mir> {
+    let Mir::Reduce {
+        input,
+        group_key,
+        aggregates,
+    } = node
+    else {
+        return None;
+    };
+    if aggregates.is_empty() || aggregates.iter().any(|a| Split::of(a).is_none()) {
+        return None;
+    }
+    let mut bindings = vec![];
+    let input = hoist((**input).clone(), &mut bindings);
+    let attempt = |(source, column): (Id, Option<usize>)| {
+        let mut partial = Partial::new(source, local);
+        // The first pass finds the columns of the partial results; the second knows them all.
+        over_partial(&input, column, group_key, aggregates, &mut partial)?;
+        let reduce = over_partial(&input, column, group_key, aggregates, &mut partial)?;
+        partial.pays().then_some((partial, reduce))
+    };
+    let attempts = sources(&input, aggregates).into_iter().filter_map(attempt);
+    let (partial, reduce) = attempts.min_by_key(|(partial, _)| partial.key_count())?;
+    bindings.push((local, partial.reduce()?));
+    Some(bind(bindings, reduce))
+}
+
+/// The relations that arguments come from, each with a column of `input` that leads to it. If the
+/// arguments read no column, as `count(*)` does, any relation may be the source.
+fn sources(input: &Mir, aggregates: &[AggregateExpr]) -> Vec<(Id, Option<usize>)> {
+    let mut relations = BTreeSet::new();
+    input.visit(&mut |node| {
+        if let Mir::Get { id, .. } = node {
+            relations.insert(*id);
+        }
+    });
+    let read: BTreeSet<usize> = aggregates.iter().flat_map(|a| a.expr.support()).collect();
+    let mut columns: Vec<_> = read.into_iter().take(ARGUMENTS_MAX).map(Some).collect();
+    if columns.is_empty() {
+        columns.push(None);
+    }
+    let with_columns = |id: Id| columns.iter().map(move |column| (id, *column));
+    let pairs = relations.into_iter().flat_map(with_columns);
+    pairs
+        .filter(|(id, column)| reaches(input, *id, *column))
+        .collect()
+}
+
+fn over_partial(
+    input: &Mir,
+    column: Option<usize>,
+    group_key: &[ScalarExpr],
+    aggregates: &[AggregateExpr],
+    partial: &mut Partial,
+) -> Option<Mir> {
+    let carried = carry(input, column, partial)?;
+    combine(carried, &input.types(), group_key, aggregates, partial)
+}
