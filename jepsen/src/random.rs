@@ -13,6 +13,7 @@
 
 mod dice;
 mod expr;
+mod join;
 mod ordered;
 mod query;
 mod subquery;

@@ -4,7 +4,7 @@
 use super::dice::Dice;
 use super::expr::{self, Scope, Source};
 use super::world::{Column, TYPES, Table, Type};
-use super::{ordered, subquery, window};
+use super::{join, ordered, subquery, window};
 
 /// How deep derived tables and CTEs nest.
 const NESTING: u32 = 2;
@@ -313,11 +313,12 @@ impl<'a> Maker<'a> {
                     .cloned()
                     .collect::<Vec<_>>()
             };
-            let equal = format!(
-                "{} = {}",
-                dice.pick(&ints(&columns)).sql,
-                dice.pick(&ints(&brought)).sql
-            );
+            let on = if dice.chance(30) {
+                join::condition(&columns, &brought, dice)
+            } else {
+                let (left, right) = (ints(&columns), ints(&brought));
+                format!("{} = {}", dice.pick(&left).sql, dice.pick(&right).sql)
+            };
             columns.extend(brought);
             let scope = Scope {
                 columns: columns.clone(),
@@ -330,10 +331,10 @@ impl<'a> Maker<'a> {
                 String::new()
             };
             from = match dice.range(0, 10) {
-                0..4 => format!("{from} join {next} on {equal}{more}"),
-                4..8 => format!("{from} left join {next} on {equal}{more}"),
+                0..4 => format!("{from} join {next} on {on}{more}"),
+                4..8 => format!("{from} left join {next} on {on}{more}"),
                 8 if n == 1 => format!("{from} cross join {next}"),
-                _ => format!("{from} join {next} on {equal}"),
+                _ => format!("{from} join {next} on {on}"),
             };
         }
         (from, columns)

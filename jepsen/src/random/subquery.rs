@@ -2,7 +2,8 @@
 //! them.
 
 use super::dice::Dice;
-use super::expr::{self, Scope};
+use super::expr::{self, Scope, Source};
+use super::join;
 use super::query::columns_of;
 use super::world::Type;
 
@@ -29,7 +30,15 @@ pub fn int(scope: &Scope, dice: &mut Dice) -> Option<String> {
 pub fn condition(scope: &Scope, dice: &mut Dice) -> Option<String> {
     let (x, from) = parts(scope, dice)?;
     let not = dice.pick(&["", "not "]);
-    Some(match dice.range(0, 5) {
+    Some(match dice.range(0, 6) {
+        5 => {
+            let int = |sql: &str| Source {
+                sql: sql.to_owned(),
+                kind: Type::Int,
+            };
+            let on = join::condition(&scope.columns, &[int("s.k"), int("s.a")], dice);
+            format!("({not}exists (select {from} and {on}))")
+        }
         0 => format!("({not}exists (select {from} and s.a = {x}))"),
         1 => format!("({x} {not}in (select s.a {from} and s.k <> {x}))"),
         2 => format!("({x} = 0 or (select max(s.a) / {x} {from}) > 1)"),
