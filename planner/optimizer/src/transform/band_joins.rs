@@ -4,11 +4,11 @@
 //! The band of a row of the other side touches at most two, and the row is repeated for each:
 //!
 //! ```text
-//! Filter b.x >= a.x - 3, b.x <= a.x + 7        Filter b.x >= a.x - 3, b.x <= a.x + 7
-//!   Join (a, b)                         ->       Join on n = bucket(b.x)
-//!                                                  FlatMap n in bucket(a.x - 3) ..= bucket(a.x + 7)
-//!                                                    a
-//!                                                  b
+//! Filter b.x >= a.x - 3, b.x <= a.x + 7      Filter b.x >= a.x - 3, b.x <= a.x + 7
+//!   Join (a, b)                       ->       Join on n = bucket(b.x)
+//!                                                FlatMap n in bucket(a.x - 3) ..= bucket(a.x + 7)
+//!                                                  a
+//!                                                b
 //! ```
 //!
 //! # Why it is right
