@@ -29,7 +29,8 @@
 //! Caveats:
 //! * Reductions, top-k, distinct and threshold rely on the total order of time; recursive queries
 //!   will need variants that do not.
-//! * Subscriptions, dataflows with a temporal filter and their importers run for every commit.
+//! * Subscriptions, dataflows with a temporal filter, dropped dataflows that are still imported,
+//!   and the importers of these run for every commit.
 //! * A group lives on one worker, so one huge group does not use several.
 //! * Operator state is in memory too, in addition to the arrangements that count towards the memory
 //!   limit.

@@ -49,6 +49,9 @@ impl ReadColumns {
     fn of<'a>(&self, value: RowRef<'a>) -> impl Iterator<Item = RowRef<'a>> {
         let mut datums = value.iter();
         let columns = self.0.iter();
-        columns.filter_map(move |is_read| is_read.then_some(datums.take_packed(1)))
+        columns.filter_map(move |is_read| {
+            let datum = datums.take_packed(1);
+            is_read.then_some(datum)
+        })
     }
 }
