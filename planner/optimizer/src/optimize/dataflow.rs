@@ -95,7 +95,8 @@ fn plan_dataflow(
     };
     let export = &export.at_level(catalog.level())?;
     let (mir, inlined) = inline_views(mir, catalog, KeepViews::In { cluster })?;
-    let mir = optimize_maintained(mir, catalog.level(), export.zone(), || catalog.check())?;
+    let optimized = optimize_maintained(mir, catalog.level(), export.zone(), || catalog.check())?;
+    let (keys, mir) = (optimized.keys(), optimized.mir);
     if let Some(id) = mir
         .depends_on()
         .into_iter()
@@ -107,7 +108,7 @@ fn plan_dataflow(
         );
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    let mut exec = build(name.to_owned(), mir, export, catalog, cluster)?;
+    let mut exec = build(name.to_owned(), mir, export, catalog, cluster, keys)?;
     exec.depends_on.extend(inlined);
     Ok(exec)
 }
@@ -139,9 +140,9 @@ pub(crate) fn build(
     export: &ExportSpec,
     catalog: &dyn OptimizerCatalog,
     cluster: ClusterId,
+    unique_keys: Vec<Vec<usize>>,
 ) -> Result<DataflowExec, SqlError> {
     let imports = ClusterImports { catalog, cluster };
-    let unique_keys = mir.keys();
     let types = mir.types();
     let reads = mir.depends_on();
     if export.time() == Time::Moving && catalog.level() >= Level(2) {

@@ -28,7 +28,7 @@ pub fn explain_optimized(
 ) -> Result<String, SqlError> {
     let (mir, _) = inline_views(mir, catalog, KeepViews::Everything { cluster })?;
     let mir = match maintained {
-        Some(zone) => optimize_maintained(mir, catalog.level(), zone, || catalog.check())?,
+        Some(zone) => optimize_maintained(mir, catalog.level(), zone, || catalog.check())?.mir,
         None => optimize_while(mir, || catalog.check())?,
     };
     let mir = implemented(mir, catalog, cluster)?;

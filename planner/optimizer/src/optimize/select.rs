@@ -618,8 +618,8 @@ impl Chooser<'_> {
             id: export,
             types: mir.types(),
         };
-        let arity = mir.arity();
-        let built = build("query".to_owned(), mir, &spec, self.catalog, cluster)?;
+        let (arity, keys) = (mir.arity(), mir.keys());
+        let built = build("query".to_owned(), mir, &spec, self.catalog, cluster, keys)?;
         let mut exec = self.exec(
             SelectPath::Dataflow {
                 dataflow: Arc::new(built.dataflow),

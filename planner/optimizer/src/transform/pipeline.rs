@@ -103,7 +103,22 @@ pub fn optimize(mir: Mir) -> Mir {
 
 /// As [`optimize`]; `check` is asked before each rewrite, and its error ends the work.
 pub fn optimize_while<E>(mir: Mir, check: impl Fn() -> Result<(), E>) -> Result<Mir, E> {
-    optimize_with(mir, None, &check)
+    Ok(optimize_with(mir, None, &check)?.mir)
+}
+
+/// A plan after all rewrites.
+pub struct Optimized {
+    pub mir: Mir,
+    /// The plan without the rewrites of [`MAINTAINED`], if they changed it.
+    plain: Option<Mir>,
+}
+
+impl Optimized {
+    /// The unique keys of the result. The rewrites of [`MAINTAINED`] keep the rows, but their
+    /// unions and table functions hide the keys.
+    pub fn keys(&self) -> Vec<Vec<usize>> {
+        self.plain.as_ref().unwrap_or(&self.mir).keys()
+    }
 }
 
 /// As [`optimize_while`], for a plan that is maintained by nodes that understand `level`.
@@ -112,7 +127,7 @@ pub fn optimize_maintained<E>(
     level: Level,
     zone: Zone,
     check: impl Fn() -> Result<(), E>,
-) -> Result<Mir, E> {
+) -> Result<Optimized, E> {
     optimize_with(mir, (level >= MAINTAINED_SINCE).then_some(zone), &check)
 }
 
@@ -120,21 +135,32 @@ fn optimize_with<E>(
     mut mir: Mir,
     maintained: Option<Zone>,
     check: &impl Fn() -> Result<(), E>,
-) -> Result<Mir, E> {
+) -> Result<Optimized, E> {
+    let mut plain = None;
     unique_locals(&mut mir, &mut 0);
     mir = dependent_joins(mir);
     if mir.depends_on().is_empty() {
-        return Ok(optimize_constant(mir));
+        let mir = optimize_constant(mir);
+        return Ok(Optimized { mir, plain });
     }
     mir = logical(mir, check)?;
     if let Some(zone) = maintained {
         for (_, rewrite) in MAINTAINED {
             check()?;
             if let Some(changed) = changed_by(*rewrite, &mir, zone) {
+                plain.get_or_insert(mir);
                 mir = logical(changed, check)?;
             }
         }
     }
+    Ok(Optimized {
+        mir: finished(mir, check)?,
+        plain: plain.map(|plain| finished(plain, check)).transpose()?,
+    })
+}
+
+/// Applies the rewrites of [`FINAL`].
+fn finished<E>(mut mir: Mir, check: &impl Fn() -> Result<(), E>) -> Result<Mir, E> {
     for (_, rewrite) in FINAL {
         check()?;
         mir = rewrite(mir);

@@ -161,7 +161,9 @@ fn rewrites_for_maintained_plans_keep_the_meaning() {
     let mut changed = 0;
     for_random_plans(8 * PLANS, |seed, relations, plan, expected| {
         let at = |level| {
-            optimize_maintained(plan.clone(), level, Zone::Utc, || Ok::<(), SqlError>(())).unwrap()
+            optimize_maintained(plan.clone(), level, Zone::Utc, || Ok::<(), SqlError>(()))
+                .unwrap()
+                .mir
         };
         let after = at(Level::NEWEST);
         changed += usize::from(after != at(Level(1)));
