@@ -16,8 +16,9 @@
 //! missing keys, and any other row has none. NULL is always missing; where `a.x` can be NULL, the
 //! join matches it with NULL.
 //!
-//! It applies only to joins on equalities alone, of types whose equal values are identical. A plan
-//! with a single such join stays as it is, because the new form cannot use an index on `b`.
+//! It applies only to joins on equalities alone, of types whose equal values are identical. The new
+//! form cannot use an index on `b`, so a join stays as it is unless it is part of a chain: its left
+//! side holds another such join, or it is in the left side of one.
 
 use crate::block::Block;
 use crate::transform::equivalences::{offsets, single_input};
@@ -31,13 +32,43 @@ use repr::{ColumnType, Datum};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub fn left_join_chains(mir: &mut Mir) {
-    let mut count = 0;
-    mir.visit(&mut |node| count += usize::from(LeftJoin::of(node).is_some()));
-    if count < 2 {
-        return;
-    }
+    let links = links(mir);
     mir.visit_mut_post(&mut |node| {
-        if let Some(left_join) = LeftJoin::of(node) {
+        if let Mir::Let { id, value, .. } = node
+            && links.contains(&Id::Local(*id))
+        {
+            rewrite(value, |_| true);
+        }
+    });
+    rewrite(mir, |left| links.contains(&left));
+}
+
+/// The bindings that hold a LEFT JOIN and are the left side of another.
+fn links(mir: &Mir) -> BTreeSet<Id> {
+    let read = left_sides(mir);
+    let mut links = BTreeSet::new();
+    mir.visit(&mut |node| {
+        if let Mir::Let { id, value, .. } = node
+            && read.contains(&Id::Local(*id))
+            && !left_sides(value).is_empty()
+        {
+            links.insert(Id::Local(*id));
+        }
+    });
+    links
+}
+
+/// The relations that are the left side of a LEFT JOIN.
+fn left_sides(mir: &Mir) -> BTreeSet<Id> {
+    let mut ids = BTreeSet::new();
+    mir.visit(&mut |node| ids.extend(LeftJoin::of(node).map(|join| join.matched.read.id)));
+    ids
+}
+
+/// Rewrites each LEFT JOIN whose left side is `wanted`.
+fn rewrite(mir: &mut Mir, wanted: impl Fn(Id) -> bool) {
+    mir.visit_mut_post(&mut |node| {
+        if let Some(left_join) = LeftJoin::of(node).filter(|join| wanted(join.matched.read.id)) {
             *node = left_join.into_mir();
         }
     });
