@@ -16,7 +16,7 @@
 //! `bucket` never decreases, so `low <= x <= high` implies `bucket(low) <= bucket(x) <=
 //! bucket(high)`. Each pair that passes the conditions therefore meets in exactly one bucket. The
 //! conditions stay, and drop the other pairs. So the band may be wider than they are (see
-//! [`bounds`]), and the bucket around zero may be twice as wide as the others. An inverted band has
+//! `bounds`), and the bucket around zero may be twice as wide as the others. An inverted band has
 //! at most one bucket.
 //!
 //! Buckets add no errors. They are computed in numerics, times in seconds, and values are clamped
@@ -25,7 +25,9 @@
 //!
 //! # Where it must not be applied
 //!
-//! To floats, whose sums are rounded, and to bounds that are not a constant distance apart.
+//! To floats, whose sums are rounded, and to bounds that are not a constant distance apart. Nor to
+//! values that can fail where another condition guards them, such as `a.t::int`. Adding a constant
+//! does not count: that stays in the conditions, and the buckets are those of `a.x` itself.
 
 mod bounds;
 

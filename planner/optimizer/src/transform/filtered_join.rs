@@ -3,13 +3,16 @@
 //! A dataflow finds the partners of a changed row by the join's equalities, and checks every other
 //! condition for each of them. Without an equality, each change reads the whole other side.
 //!
-//! A new key is evaluated for every row of its input. Like the key of a plain equality, it may then
-//! raise the error of a row that has no partner.
+//! A new key is evaluated for every row of its input. So an expression that can fail becomes a key
+//! only if nothing guards it: in `a.k = b.k AND b.x = ANY (a.t::int[])`, the cast never sees a row
+//! of `a` that has no partner by `k`. Without a guard it sees every row, unless `b` is empty; then
+//! the new key may raise an error, as that of a plain equality does.
 
 use crate::transform::equivalences::{offsets, single_input};
 use crate::transform::inline_views::JOINED_MAX;
 use crate::transform::join_fusion::join;
 use crate::transform::join_order::JoinGraph;
+use crate::transform::scalars::parts;
 use plan::{Mir, ScalarExpr};
 use planner::mir::{boxed, expr};
 use repr::ColumnType;
@@ -37,6 +40,15 @@ pub fn rewrite_joins(mir: &mut Mir, mut rewrite: impl FnMut(FilteredJoin) -> Opt
             *node = new;
         }
     });
+}
+
+/// Whether `part` is evaluated whenever `whole` is.
+fn always_evaluates(whole: &ScalarExpr, part: &ScalarExpr) -> bool {
+    whole == part
+        || match parts(whole) {
+            Some(("and" | "or" | "coalesce" | "with_operands", _)) | None => false,
+            Some((_, args)) => args.iter().any(|arg| always_evaluates(arg, part)),
+        }
 }
 
 impl FilteredJoin {
@@ -77,10 +89,20 @@ impl FilteredJoin {
         Some(Side { input, expr })
     }
 
-    /// Both expressions as sides, if they read two inputs that need a key.
+    /// Both expressions as sides, if they read two inputs that need a key, and can be one.
     pub fn sides(&self, a: &ScalarExpr, b: &ScalarExpr) -> Option<(Side, Side)> {
+        if self.needs_guard(a) || self.needs_guard(b) {
+            return None;
+        }
         let (a, b) = (self.side(a)?, self.side(b)?);
         (a.input != b.input && self.needs_key(a.input, b.input)).then_some((a, b))
+    }
+
+    /// Whether the expression can fail, and another condition may keep rows from it.
+    fn needs_guard(&self, e: &ScalarExpr) -> bool {
+        let sees_all_pairs =
+            self.equivalences.is_empty() && self.predicates.iter().all(|p| always_evaluates(p, e));
+        expr::can_error(e) && !sees_all_pairs
     }
 
     /// Inputs that are joined along unique keys have few candidate pairs already. An input of one

@@ -20,16 +20,17 @@ use repr::SqlType;
 
 pub fn null_safe_joins(mir: &mut Mir) {
     rewrite_joins(mir, |mut join| {
-        let mut keys = vec![];
-        for predicate in std::mem::take(&mut join.predicates) {
-            match key(&join, &predicate) {
+        let (mut keys, mut others) = (vec![], vec![]);
+        for predicate in &join.predicates {
+            match key(&join, predicate) {
                 Some(key) => keys.push(key),
-                None => join.predicates.push(predicate),
+                None => others.push(predicate.clone()),
             }
         }
         if keys.is_empty() {
             return None;
         }
+        join.predicates = others;
         keys.into_iter().for_each(|(a, b)| join.equate(a, b));
         Some(join.into_mir())
     });

@@ -14,6 +14,9 @@
 //! Every arm must have a key for the same two inputs, or only conditions on single inputs, as
 //! `a.x IS NULL AND b.x IS NULL` has. With any other arm, one branch would still read a whole
 //! input for each change. Each branch keeps its own state, so their number is limited.
+//!
+//! No arm may be able to fail. In its own branch it would be evaluated for rows that the other arms
+//! or the join's equalities kept from it.
 
 use crate::transform::filtered_join::{FilteredJoin, rewrite_joins};
 use crate::transform::inline_lets::{bind, get_local, unused_local};
@@ -23,8 +26,8 @@ use planner::mir::expr;
 use repr::SqlType;
 use std::collections::BTreeSet;
 
-/// Branches that one join may become.
-const BRANCHES_MAX: usize = 32;
+/// Inputs of all branches together: each branch repeats the whole join.
+const INPUTS_MAX: usize = 64;
 
 pub fn or_joins(mir: &mut Mir) {
     let mut next = unused_local(mir);
@@ -32,12 +35,13 @@ pub fn or_joins(mir: &mut Mir) {
 }
 
 fn split(mut join: FilteredJoin, next: &mut u64) -> Option<Mir> {
+    let branches_max = INPUTS_MAX / join.inputs.len().max(2);
     let mut keyed = BTreeSet::new();
     let mut branches: Vec<Vec<ScalarExpr>> = vec![vec![]];
     for predicate in &join.predicates {
         let alternatives = match arms(&join, predicate) {
             Some((pair, arms))
-                if branches.len() * arms.len() <= BRANCHES_MAX && keyed.insert(pair) =>
+                if branches.len() * arms.len() <= branches_max && keyed.insert(pair) =>
             {
                 exclusive(&arms)
             }
@@ -67,12 +71,11 @@ fn split(mut join: FilteredJoin, next: &mut u64) -> Option<Mir> {
     Some(bind(bindings, Mir::Union { inputs }))
 }
 
-/// The two inputs that a disjunction joins, and its arms. Those without a key come first: they may
-/// guard the others against errors.
+/// The two inputs that a disjunction joins, and its arms. Those without a key come first.
 fn arms(join: &FilteredJoin, predicate: &ScalarExpr) -> Option<([usize; 2], Vec<ScalarExpr>)> {
     let mut arms = vec![];
     expr::disjuncts(predicate.clone(), &mut arms);
-    if !(2..=BRANCHES_MAX).contains(&arms.len()) || predicate.contains_mz_now() {
+    if arms.len() < 2 || predicate.contains_mz_now() {
         return None;
     }
     let (mut filters, mut keyed) = (vec![], vec![]);
@@ -80,6 +83,10 @@ fn arms(join: &FilteredJoin, predicate: &ScalarExpr) -> Option<([usize; 2], Vec<
     for arm in arms {
         let mut conjuncts = vec![];
         expr::conjuncts(arm.clone(), &mut conjuncts);
+        let can_fail = |c: &ScalarExpr| expr::can_error(c) && equated_inputs(join, c).is_none();
+        if conjuncts.iter().any(can_fail) {
+            return None;
+        }
         match conjuncts.iter().find_map(|c| equated_inputs(join, c)) {
             Some(inputs) if *pair.get_or_insert(inputs) == inputs => keyed.push(arm),
             None if conjuncts.iter().all(|c| join.side(c).is_some()) => filters.push(arm),

@@ -99,6 +99,16 @@ const BANDS: &[&str] = &[
     "b.d between a.tz - interval '1 s' and a.tz + interval '1 s'",
 ];
 
+/// Conditions that fail for some rows.
+const FALLIBLE: &[&str] = &[
+    "b.i between 10 / a.k and 10 / a.k + 1",
+    "10 / a.k is not distinct from b.i",
+    "a.t = b.t or 10 / a.k = b.i",
+    "b.i = any (array[10 / a.k, a.i])",
+    "a.i = b.i or 10 / a.k > 1",
+    "b.i between a.i and a.i + 5",
+];
+
 const FILTERS: &[&str] = &["a.k = b.k", "a.k < b.k", "a.t is null", "b.k > 0"];
 
 const AGGREGATES: &[&str] = &[
@@ -159,6 +169,11 @@ fn join(dice: &mut Dice) -> String {
         4 => format!("select a.t, b.n, c.id from r c, {a} a, {b} b where ({on}) and c.k = b.k"),
         _ => format!("select a.id, a.n, b.id, b.t from {a} a join {b} b on {on}"),
     }
+}
+
+fn guarded_join(dice: &mut Dice) -> String {
+    let on = dice.pick(FALLIBLE);
+    format!("select a.id, b.id from p a join q b on a.l = b.l and ({on})")
 }
 
 fn equality(dice: &mut Dice, left: &str, right: &str) -> String {
@@ -306,6 +321,11 @@ fn check(seeds: u64, query: fn(&mut Dice) -> String, rules: &[&str]) {
 fn joins_with_new_keys_have_the_same_rows() {
     let rules = ["or_joins", "null_safe_joins", "array_joins", "band_joins"];
     check(100, join, &rules);
+}
+
+#[test]
+fn rows_without_a_partner_raise_no_new_errors() {
+    check(20, guarded_join, &[]);
 }
 
 #[test]
