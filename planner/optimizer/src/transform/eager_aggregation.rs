@@ -14,8 +14,8 @@
 //!
 //! The relation, the *source*, is grouped by everything that joins and the group key read of it.
 //! The rows of one such group meet the same partners and end in the same groups, so one row with
-//! their partial results can stand for them. [`carry`] takes that row through the operators up to
-//! the Reduce, those of outer joins included. [`combine`] says how each aggregate is split.
+//! their partial results can stand for them. `carry` takes that row through the operators up to
+//! the Reduce, those of outer joins included. `combine` says how each aggregate is split.
 //!
 //! # Where it must not be applied
 //!

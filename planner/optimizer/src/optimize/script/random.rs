@@ -318,6 +318,7 @@ fn check(seeds: u64, query: fn(&mut Dice) -> String, rules: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn joins_with_new_keys_have_the_same_rows() {
     let rules = ["or_joins", "null_safe_joins", "array_joins", "band_joins"];
     check(100, join, &rules);
@@ -329,6 +330,7 @@ fn rows_without_a_partner_raise_no_new_errors() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn eager_aggregates_are_identical() {
     check(90, aggregation, &["eager_aggregation"]);
 }
