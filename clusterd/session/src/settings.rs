@@ -841,9 +841,9 @@ impl Settings {
         Some(self.value(def))
     }
 
-    /// The value of a built-in setting.
+    /// The value of a built-in setting, by its name in lower case.
     pub fn known(&self, name: &'static str) -> &str {
-        self.get(name).unwrap_or_default()
+        builtin(name).map_or("", |def| self.value(def))
     }
 
     fn value(&self, def: &'static SettingDef) -> &str {
@@ -1113,11 +1113,14 @@ fn find(name: &str) -> Result<&'static SettingDef> {
         "transaction isolation level" => "transaction_isolation",
         other => other,
     };
-    let found = [SETTINGS, ACCEPTED].into_iter().find_map(|settings| {
+    builtin(lower).ok_or_else(|| unknown(name))
+}
+
+fn builtin(lower: &str) -> Option<&'static SettingDef> {
+    [SETTINGS, ACCEPTED].into_iter().find_map(|settings| {
         let at = settings.binary_search_by(|def| def.name.cmp(lower));
         at.ok().map(|at| &settings[at])
-    });
-    found.ok_or_else(|| unknown(name))
+    })
 }
 
 /// The error of a setting that does not exist.

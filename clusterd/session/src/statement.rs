@@ -14,3 +14,4 @@ pub mod prepared;
 pub mod scan;
 pub mod subscription;
 pub mod values;
+pub mod values_row;

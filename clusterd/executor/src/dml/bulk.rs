@@ -63,6 +63,10 @@ pub(super) async fn changes(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Changes, Failure> {
+    if let Some(values) = &dml.values_row {
+        let row = values.evaluate(params, point.ts, &session.context.eval)?;
+        return Ok(Changes::Few(vec![(row, 1)]));
+    }
     if let Some(bulk) = large_table(session, dml, item, params, point)? {
         return scan_changes(&session.txn, &session.cancel, point, bulk);
     }

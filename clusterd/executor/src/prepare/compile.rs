@@ -22,6 +22,7 @@ use session::statement::compiled::{
 };
 use session::statement::cost::has_costly_constants;
 use session::statement::values::StatementValues;
+use session::statement::values_row::ValuesRow;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -197,6 +198,9 @@ impl Compiler<'_> {
                     dml.links |= self.is_referenced(p.table);
                     self.on_conflict(&mut dml, conflict)?;
                 }
+                if dml.reads_no_relation() {
+                    dml.values_row = ValuesRow::of(&dml.exec);
+                }
                 Compiled::Dml(Arc::new(dml))
             }
             Plan::Write(WritePlan::Update(p)) => {
@@ -300,6 +304,7 @@ impl Compiler<'_> {
             kind,
             table,
             exec,
+            values_row: None,
             order_by: vec![],
             drawn: vec![],
             sequences: None,

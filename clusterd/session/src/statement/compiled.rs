@@ -1,6 +1,7 @@
 //! Optimized plans with parameters, which can be executed repeatedly.
 
 use crate::statement::cost::{SMALL_ROWS, is_small};
+use crate::statement::values_row::ValuesRow;
 use optimizer::optimize::{SelectExec, SelectPath, looks_into_catalog};
 use plan::mfp::MfpPlan;
 use plan::mir::{ColumnOrder, Id};
@@ -121,6 +122,8 @@ pub struct CompiledDml {
     /// Returns the new rows (INSERT), old and new rows side by side (UPDATE), the old rows
     /// (DELETE), or all of that with the number of a clause (MERGE).
     pub exec: SelectExec,
+    /// A shorter way to the result of `exec`, for an INSERT of one row.
+    pub values_row: Option<ValuesRow>,
     /// The order in which an INSERT writes its rows, by columns after those of the table.
     pub order_by: Vec<ColumnOrder>,
     /// Defaults that are still missing in the rows of an INSERT.
@@ -191,7 +194,7 @@ impl CompiledDml {
     }
 
     /// Whether the rows of an INSERT come from no relation. It may still look up their keys.
-    fn reads_no_relation(&self) -> bool {
+    pub fn reads_no_relation(&self) -> bool {
         self.kind == DmlKind::Insert
             && self.exec.shards.is_empty()
             && self.exec.depends_on.is_empty()
