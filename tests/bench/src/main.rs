@@ -4,7 +4,8 @@
 //! What this is: a SQL client with a clock. Both servers run on loopback with their default
 //! configuration, the rounds alternate (A B A B), the figure is the median, and the load average
 //! and the median fdatasync of the same moment stand beside it. Ratios count, not absolute figures.
-//! What this is not: the engine without SQL; `floor/` is that, as a package of its own.
+//! What this is not: the engine without SQL; `floor/` is that, as a package of its own. So is
+//! `feldera/`, which has Nexmark queries on the crate `dbsp`.
 
 mod access;
 mod busy;
@@ -17,8 +18,10 @@ mod goals;
 mod measure;
 mod memory;
 mod mesh;
+mod nexmark;
 mod one_shot;
 mod postgres;
+mod processor;
 mod recovery;
 mod side_by_side;
 mod steady;
@@ -70,6 +73,8 @@ enum Command {
     /// What a single-row update of a materialized view costs, at two sizes of the data and among
     /// many views.
     Views(views::Options),
+    /// Events per processor second of the Nexmark queries, beside Feldera's engine.
+    Nexmark(nexmark::Options),
 }
 
 #[tokio::main]
@@ -99,5 +104,6 @@ async fn run(command: Command) -> Result<()> {
         Command::Steady(options) => steady::run(&options).await,
         Command::Mesh(options) => mesh::run(&options).await,
         Command::Views(options) => views::run(&options).await,
+        Command::Nexmark(options) => nexmark::run(&options).await,
     }
 }

@@ -1,0 +1,67 @@
+//! One query on dbsp: runs the program of `tests/bench/feldera`, which describes its input and
+//! output.
+
+use std::io::{BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use tempfile::NamedTempFile;
+
+use super::events::{Commit, TABLES};
+use super::queries::Digest;
+use super::{Phases, TICK};
+
+pub struct Feldera {
+    program: PathBuf,
+    events: NamedTempFile,
+}
+
+impl Feldera {
+    pub fn new(program: &Path, commits: &Phases<Vec<Commit>>) -> Result<Feldera> {
+        ensure!(
+            program.is_file(),
+            "there is no {}: run `cargo build --release --manifest-path \
+             tests/bench/feldera/Cargo.toml`, or pass --without-feldera",
+            program.display()
+        );
+        let events = NamedTempFile::new()?;
+        let mut file = BufWriter::new(events.reopen()?);
+        for (commits, tick) in [(&commits.batches, Duration::ZERO), (&commits.live, TICK)] {
+            writeln!(file, "phase\t{}", tick.as_millis())?;
+            for commit in commits {
+                write_commit(&mut file, commit)?;
+            }
+        }
+        file.flush()?;
+        let program = program.to_owned();
+        Ok(Feldera { program, events })
+    }
+
+    /// The processor time of the engine's threads, and the result.
+    pub fn run(&self, query: &str) -> Result<(Phases<Duration>, Digest)> {
+        let mut command = Command::new(&self.program);
+        let output = command.arg(query).arg(self.events.path()).output();
+        let output = output.with_context(|| format!("running {}", self.program.display()))?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{query} on dbsp: {errors:.500}");
+        let text = String::from_utf8(output.stdout)?;
+        let mut lines = text.lines();
+        let mut time = || -> Result<Duration> {
+            let nanos = lines.next().context("dbsp printed no time")?;
+            Ok(Duration::from_nanos(nanos.parse()?))
+        };
+        let (batches, live) = (time()?, time()?);
+        Ok((Phases { batches, live }, Digest::of(lines)))
+    }
+}
+
+fn write_commit(file: &mut impl Write, commit: &Commit) -> Result<()> {
+    for (table, lines) in TABLES.iter().zip(&commit.lines) {
+        for line in std::str::from_utf8(lines)?.lines() {
+            writeln!(file, "{table}\t{line}")?;
+        }
+    }
+    Ok(writeln!(file, "commit")?)
+}

@@ -1,0 +1,66 @@
+//! The processor time of a server, in nanoseconds.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+
+/// The threads are idle if they work for less than a tenth of such a period.
+const IDLE_PERIOD: Duration = Duration::from_millis(20);
+/// Threads that are still busy after so long are measured as they are.
+const IDLE_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// How long all threads have run, also those that have ended.
+pub fn process_time(pid: u32) -> Result<Duration> {
+    let (pid, mut clock) = (pid.try_into()?, 0);
+    let mut time = libc::timespec::default();
+    // SAFETY: Each call only writes the variable that it is given.
+    let is_read = unsafe {
+        libc::clock_getcpuclockid(pid, &mut clock) == 0
+            && libc::clock_gettime(clock, &mut time) == 0
+    };
+    ensure!(is_read, "cannot read the processor time of process {pid}");
+    Ok(Duration::new(time.tv_sec as u64, time.tv_nsec as u32))
+}
+
+/// How long the compute threads have run, together.
+pub fn compute_time(pid: u32) -> Result<Duration> {
+    let (mut threads, mut nanos) = (0, 0);
+    for task in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+        let task = task?.path();
+        // Other threads may end at any moment.
+        let name = std::fs::read_to_string(task.join("comm")).unwrap_or_default();
+        if name.starts_with("compute-") {
+            let statistics = std::fs::read_to_string(task.join("schedstat"))?;
+            let running = statistics.split(' ').next().context("empty schedstat")?;
+            nanos += running.parse::<u64>()?;
+            threads += 1;
+        }
+    }
+    ensure!(threads > 0, "the server has no compute threads");
+    Ok(Duration::from_nanos(nanos))
+}
+
+/// Waits for the merges that follow a build, or until a dropped view is freed.
+pub async fn wait_until_idle(pid: u32) -> Result<()> {
+    let started = Instant::now();
+    while started.elapsed() < IDLE_WAIT_MAX {
+        let before = compute_time(pid)?;
+        tokio::time::sleep(IDLE_PERIOD).await;
+        if compute_time(pid)?.saturating_sub(before) < IDLE_PERIOD / 10 {
+            break;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_of_a_process_grows_while_it_runs() {
+        let time = || process_time(std::process::id()).unwrap();
+        let before = time();
+        assert!((0..1_000_000).any(|_| time() > before));
+    }
+}
