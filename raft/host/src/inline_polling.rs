@@ -212,6 +212,12 @@ fn poll_inline<F: Future + Unpin>(
                 None => return Poll::Pending,
             }
         }
+        // Once the task has used up its budget, tokio's channels and timers stay pending until it
+        // yields. After `block_in_place` they also wake it at once, so this loop would never end.
+        if !tokio::task::coop::has_budget_remaining() {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
     }
 }
 
@@ -573,6 +579,31 @@ mod tests {
             server.await.unwrap();
         });
         assert_eq!(served.load(SeqCst), 32 * 500);
+    }
+
+    #[test]
+    fn a_request_without_budget_yields_also_after_blocking() {
+        let task = async {
+            // When another task has run, another thread has taken this one's place in the runtime.
+            tokio::task::block_in_place(|| {
+                let (ran, wait) = std::sync::mpsc::channel();
+                tokio::spawn(async move { ran.send(()) });
+                wait.recv().unwrap();
+            });
+            let mut request = Box::pin(async {
+                for _ in 0..1000 {
+                    tokio::task::coop::consume_budget().await;
+                }
+            });
+            let mut polls = 0;
+            let counted = poll_fn(|cx| {
+                polls += 1;
+                assert!(polls < 100, "the request is polled without progress");
+                request.as_mut().poll(cx)
+            });
+            alone(counted).await;
+        };
+        threads(1).block_on(async { tokio::spawn(task).await.unwrap() });
     }
 
     #[test]
