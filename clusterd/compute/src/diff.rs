@@ -31,8 +31,9 @@ impl WideDiff {
     pub const ZERO: WideDiff = WideDiff { high: 0, low: 0 };
     pub const ONE: WideDiff = WideDiff { high: 0, low: 1 };
 
+    /// The inverse of [`WideDiff::get`].
     #[inline]
-    fn new(value: i128) -> WideDiff {
+    pub fn new(value: i128) -> WideDiff {
         WideDiff {
             high: (value >> 64) as i64,
             low: value as u64,

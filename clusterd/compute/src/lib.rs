@@ -32,8 +32,7 @@
 //! * Subscriptions, dataflows with a temporal filter, dropped dataflows that are still imported,
 //!   and the importers of these run for every commit.
 //! * A group lives on one worker, so one huge group does not use several.
-//! * Operator state is in memory too, in addition to the arrangements that count towards the memory
-//!   limit.
+//! * Operator state is in memory like the arrangements, and counts towards the same limit.
 
 mod account;
 mod activity;
@@ -48,10 +47,12 @@ mod footprint;
 mod inbox;
 mod mailbox;
 mod pace;
+mod packed;
 mod peek;
 mod render;
 mod replica;
 mod rows;
+mod sorted_rows;
 mod spine;
 mod tables;
 mod traces;

@@ -5,17 +5,23 @@
 //! on, updates for the earliest time are applied to the states directly, so that loading a large
 //! input does not store it twice. When the frontier has passed that time, the output changes of all
 //! touched groups are emitted.
+//!
+//! A group of a few rows has a state only while it is emitted: see `small`.
+
+mod small;
 
 use crate::chunked_vec::{ChunkedVec, Items};
 use crate::footprint::Footprint;
 use crate::inbox::Inbox;
 use crate::pace::{self, SchedulerHandle};
+use crate::packed::Entry;
 use crate::render::arrange::key_hash;
 use crate::render::ok_err::{Changes, demux};
 use crate::types::*;
 use hashbrown::HashTable;
-use repr::Row;
+use repr::{Row, RowRef};
 use serde::{Deserialize, Serialize};
+use small::{Pushed, SmallGroup, SmallGroups};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use timely::container::NoopBuilder;
@@ -49,7 +55,23 @@ pub trait GroupLogic: 'static {
         self.emit(key, state, time, out);
         true
     }
-    /// Approximate bytes of all states beyond the size of the state type.
+
+    /// The update as a row and a change of its multiplicity, if small groups are to be kept as such
+    /// rows. The output must then follow from the rows alone, and be short for a few rows.
+    fn as_row<'a>(&self, _update: &'a Self::Update) -> Option<(RowRef<'a>, WideDiff)> {
+        None
+    }
+    /// As `apply`, for what `as_row` has returned or a sum of that.
+    fn apply_row(&mut self, _state: &mut Self::State, _row: RowRef<'_>, _diff: WideDiff) {
+        unreachable!("no update is a row")
+    }
+
+    /// Bytes of a state beyond the size of its type. It is asked around every change.
+    fn heap_bytes(_state: &Self::State) -> usize {
+        0
+    }
+    /// Bytes that `heap_bytes` does not cover. They must not include states if there is `as_row`,
+    /// because those of small groups are dropped without notice.
     fn kept_bytes(&self) -> usize {
         0
     }
@@ -60,7 +82,7 @@ pub trait GroupLogic: 'static {
 }
 
 /// Overhead of a row in an ordered map: its multiplicity and its share of the map.
-pub const ENTRY_BYTES: usize = 64;
+const ENTRY_BYTES: usize = 64;
 
 /// Bytes counted for a row in an ordered map.
 pub fn kept_row_bytes(row: &Row) -> usize {
@@ -202,9 +224,44 @@ impl<S> Table<S> {
 
 struct Groups<L: GroupLogic> {
     logic: L,
+    /// A key is either here or in `small`.
     groups: Table<L::State>,
-    /// Keys with changes at the open time.
+    /// Heap bytes of the keys and states in `groups`.
+    heap_bytes: usize,
+    small: SmallGroups,
+    /// Keys with changes at the open time. One that has outgrown `small` meanwhile is listed twice.
     touched: ChunkedVec<Row>,
+    /// Bytes of the touched keys that have not been emitted.
+    touched_bytes: usize,
+}
+
+/// By its length, because clones of a key need not have the same capacity.
+fn key_heap_bytes(key: &Row) -> usize {
+    if key.byte_len() < size_of::<Row>() {
+        0
+    } else {
+        key.byte_len()
+    }
+}
+
+fn listed_bytes(key: &Row) -> usize {
+    size_of::<Row>() + key_heap_bytes(key)
+}
+
+/// The state that a small group would have: its settled rows are emitted, its pending changes are
+/// only applied.
+fn restore<L: GroupLogic>(logic: &mut L, key: &Row, group: SmallGroup<'_>, time: T) -> L::State {
+    let mut state = L::State::default();
+    if !group.settled.is_empty() {
+        for entry in group.settled {
+            logic.apply_row(&mut state, entry.row, entry.count);
+        }
+        logic.emit(key, &mut state, time, &mut Changes::default());
+    }
+    for entry in group.pending {
+        logic.apply_row(&mut state, entry.row, entry.count);
+    }
+    state
 }
 
 impl<L: GroupLogic> Groups<L> {
@@ -225,41 +282,80 @@ impl<L: GroupLogic> Groups<L> {
     fn apply_one(&mut self, update: L::Update) -> bool {
         let key = L::key(&update);
         let hash = key_hash(key.as_ref());
-        if let Some((key, group)) = self.groups.get_mut(hash, key) {
-            if !group.touched {
-                group.touched = true;
+        if let Some((_, group)) = self.groups.get_mut(hash, key) {
+            if !std::mem::replace(&mut group.touched, true) {
+                self.touched_bytes += listed_bytes(key);
                 self.touched.push(key.clone());
             }
+            self.heap_bytes -= L::heap_bytes(&group.state);
             self.logic.apply(&mut group.state, update);
+            self.heap_bytes += L::heap_bytes(&group.state);
             return false;
         }
-        let key = key.clone();
-        self.touched.push(key.clone());
-        let mut group = Group {
-            state: L::State::default(),
-            touched: true,
+        let pushed = match self.logic.as_row(&update) {
+            Some((row, diff)) => self.small.push(hash, key.as_ref(), Entry::new(row, diff)),
+            None => Pushed::Refused,
         };
-        self.logic.apply(&mut group.state, update);
-        self.groups.insert(hash, key, group)
+        match pushed {
+            Pushed::First => self.touch(key),
+            Pushed::Further => {}
+            Pushed::Refused => return self.insert(hash, update),
+        }
+        false
+    }
+
+    fn touch(&mut self, key: &Row) {
+        self.touched_bytes += listed_bytes(key);
+        self.touched.push(key.clone());
+    }
+
+    /// Gives a state to the update's group, and applies the update; returns whether that took long.
+    fn insert(&mut self, hash: u64, update: L::Update) -> bool {
+        let key = L::key(&update).clone();
+        self.touch(&key);
+        let small = self.small.get(hash, key.as_ref()).unwrap_or_default();
+        let mut state = restore(&mut self.logic, &key, small, L::time(&update));
+        self.small.remove(hash, key.as_ref());
+        self.logic.apply(&mut state, update);
+        self.heap_bytes += key_heap_bytes(&key) + L::heap_bytes(&state);
+        let touched = true;
+        self.groups.insert(hash, key, Group { state, touched })
     }
 
     fn bytes(&self) -> usize {
-        self.groups.bytes() + self.logic.kept_bytes()
+        let states = self.groups.bytes() + self.heap_bytes + self.logic.kept_bytes();
+        states + self.small.heap_bytes() + self.touched_bytes
     }
 
-    /// Emits changes of a group at `time`; returns whether all are emitted.
+    /// Emits changes of a touched group at `time`; returns whether all are emitted.
     fn emit(&mut self, key: &Row, time: T, out: &mut Changes, steps: &mut usize) -> bool {
         let hash = key_hash(key.as_ref());
-        let Some((_, group)) = self.groups.get_mut(hash, key) else {
-            return true;
-        };
-        if !(self.logic).emit_part(key, &mut group.state, time, out, steps) {
-            return false;
+        match self.groups.get_mut(hash, key) {
+            Some((_, group)) if group.touched => {
+                self.heap_bytes -= L::heap_bytes(&group.state);
+                group.touched = !(self.logic).emit_part(key, &mut group.state, time, out, steps);
+                self.heap_bytes += L::heap_bytes(&group.state);
+                if group.touched {
+                    return false;
+                }
+                if L::is_removable(&group.state) {
+                    self.heap_bytes -= key_heap_bytes(key) + L::heap_bytes(&group.state);
+                    self.groups.remove(hash, key);
+                }
+            }
+            Some(_) => *steps = steps.saturating_sub(1),
+            None => {
+                let group = self.small.get(hash, key.as_ref()).unwrap_or_default();
+                let rows = group.settled.count() + group.pending.count();
+                *steps = steps.saturating_sub(rows.max(1));
+                if !group.pending.is_empty() {
+                    let mut state = restore(&mut self.logic, key, group, time);
+                    self.logic.emit(key, &mut state, time, out);
+                    self.small.settle(hash, key.as_ref());
+                }
+            }
         }
-        group.touched = false;
-        if L::is_removable(&group.state) {
-            self.groups.remove(hash, key);
-        }
+        self.touched_bytes -= listed_bytes(key);
         true
     }
 }
@@ -363,7 +459,10 @@ pub fn maintain<'s, L: GroupLogic>(
             let mut groups = Groups {
                 logic,
                 groups: Table::new(),
+                heap_bytes: 0,
+                small: SmallGroups::new(),
                 touched: ChunkedVec::default(),
+                touched_bytes: 0,
             };
             let mut inbox = Inbox::default();
             let mut current: Option<std::vec::IntoIter<L::Update>> = None;

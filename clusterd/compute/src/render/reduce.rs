@@ -41,7 +41,7 @@ use hashbrown::HashTable;
 use plan::agg::ReductionKind;
 use plan::lir::ReducePlan;
 use plan::{Mfp, ScalarExpr};
-use repr::{Row, RowPacker, SqlError, SqlState};
+use repr::{Row, RowPacker, RowRef, SqlError, SqlState};
 use std::rc::Rc;
 use timely::container::NoopBuilder;
 use timely::dataflow::Stream;
@@ -97,7 +97,7 @@ pub fn total<'s>(
         summed,
         Sums {
             plan: AccumPlan::new(&plan.aggregates),
-            heap_bytes: 0,
+            is_distinct: plan.aggregates.is_empty(),
             output: GroupOutput::new(plan),
             negative_counter: footprint.negative_counter(),
         },
@@ -329,6 +329,16 @@ pub enum LastOutput {
     Error(Box<SqlError>),
 }
 
+impl LastOutput {
+    fn heap_bytes(&self) -> usize {
+        match self {
+            LastOutput::Nothing => 0,
+            LastOutput::Row(row) => row.heap_bytes(),
+            LastOutput::Error(error) => size_of::<repr::error::Diagnostic>() + error.message.len(),
+        }
+    }
+}
+
 impl From<Result<Row, SqlError>> for LastOutput {
     fn from(result: Result<Row, SqlError>) -> Self {
         match result {
@@ -401,8 +411,8 @@ fn negative_group(negative_counter: &NegativeCounter) -> SqlError {
 
 struct Sums {
     plan: AccumPlan,
-    /// Bytes that the counters of all groups use beyond their own size.
-    heap_bytes: usize,
+    /// Without aggregates, the only counter is the number of rows.
+    is_distinct: bool,
     output: GroupOutput,
     negative_counter: NegativeCounter,
 }
@@ -426,9 +436,15 @@ impl GroupLogic for Sums {
     }
 
     fn apply(&mut self, state: &mut SumState, update: AccumUpdate) {
-        self.heap_bytes -= state.accum.heap_bytes();
         state.accum.add(&update.2);
-        self.heap_bytes += state.accum.heap_bytes();
+    }
+
+    fn as_row<'a>(&self, (_, _, accum): &'a AccumUpdate) -> Option<(RowRef<'a>, WideDiff)> {
+        (self.is_distinct).then(|| (RowRef::default(), WideDiff::new(accum.slot(TOTAL))))
+    }
+
+    fn apply_row(&mut self, state: &mut SumState, _: RowRef<'_>, diff: WideDiff) {
+        (state.accum).add(&Accum::new(&[diff.get()], Sparse::default()));
     }
 
     fn emit(&mut self, key: &Row, state: &mut SumState, time: T, out: &mut Changes) {
@@ -443,13 +459,10 @@ impl GroupLogic for Sums {
         };
         self.output
             .change(key, &mut state.last_output, now, time, out);
-        if state.accum.is_zero() {
-            self.heap_bytes -= std::mem::take(&mut state.accum).heap_bytes();
-        }
     }
 
-    fn kept_bytes(&self) -> usize {
-        self.heap_bytes
+    fn heap_bytes(state: &SumState) -> usize {
+        state.accum.heap_bytes() + state.last_output.heap_bytes()
     }
 
     fn is_removable(state: &SumState) -> bool {

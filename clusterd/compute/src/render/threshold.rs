@@ -4,7 +4,7 @@ use crate::footprint::Footprint;
 use crate::render::groups::{GroupLogic, maintain};
 use crate::render::ok_err::Changes;
 use crate::types::*;
-use repr::{Row, SqlError};
+use repr::{Row, RowRef, SqlError};
 
 /// Keeps each row's multiplicity in the input and in the output.
 struct Threshold;
@@ -31,6 +31,14 @@ impl GroupLogic for Threshold {
 
     fn apply(&mut self, state: &mut Multiplicity, update: Update) {
         state.input += update.2;
+    }
+
+    fn as_row<'a>(&self, update: &'a Update) -> Option<(RowRef<'a>, WideDiff)> {
+        Some((RowRef::default(), update.2))
+    }
+
+    fn apply_row(&mut self, state: &mut Multiplicity, _: RowRef<'_>, diff: WideDiff) {
+        state.input += diff;
     }
 
     fn emit(&mut self, key: &Row, state: &mut Multiplicity, time: T, out: &mut Changes) {

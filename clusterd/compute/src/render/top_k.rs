@@ -20,17 +20,18 @@
 //! `offset + limit`, or to the whole group if there is no limit, and each group is on one worker.
 
 use crate::footprint::Footprint;
+use crate::packed::{Entry, ListBuilder, PackedList, difference};
 use crate::render::arrange::split_rows;
-use crate::render::groups::{GroupLogic, kept_row_bytes, maintain};
+use crate::render::groups::{GroupLogic, maintain};
 use crate::render::ok_err::Changes;
+use crate::sorted_rows::SortedRows;
 use crate::types::*;
 use plan::lir::{KeyValPermutation, TopKPlan};
 use plan::mir::ColumnOrder;
 use plan::scalar::EvalCtx;
 use plan::{ScalarExpr, guarded};
-use repr::{Datum, Diff, Row, RowArena, SqlError, SqlState};
+use repr::{Datum, Diff, Row, RowArena, RowRef, SqlError, SqlState};
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
 
@@ -57,30 +58,30 @@ pub fn top_k<'s>(
     };
     let (keyed, split_errs) = split_rows(rows, &split, false, name);
     let logic = TopK {
-        order: plan.order_key.clone().into(),
+        order: plan.order_key.clone(),
         limit: plan.limit.clone(),
         offset: plan.offset,
         ctx: EvalCtx::default(),
-        kept: 0,
+        output: ListBuilder::default(),
     };
     let (oks, errs) = maintain(keyed, logic, footprint, name);
     (oks, vec![split_errs, errs])
 }
 
 struct TopK {
-    order: Rc<[ColumnOrder]>,
+    order: Vec<ColumnOrder>,
     limit: Option<ScalarExpr>,
     offset: u64,
     ctx: EvalCtx,
-    /// Bytes of the rows kept in all groups.
-    kept: usize,
+    /// The output of the group that is being emitted.
+    output: ListBuilder,
 }
 
 #[derive(Default)]
 struct Group {
-    rows: BTreeMap<Ordered, WideDiff>,
+    rows: SortedRows,
     /// The output last emitted: rows with multiplicities, in order.
-    output: Vec<(Row, Diff)>,
+    output: PackedList,
     error: Option<SqlError>,
 }
 
@@ -92,26 +93,27 @@ pub struct Ordered {
 
 impl Ord for Ordered {
     fn cmp(&self, other: &Self) -> Ordering {
-        for order in self.order.iter() {
-            let by_column = compare(
-                self.row.column(order.column),
-                other.row.column(order.column),
-                order,
-            );
-            if by_column != Ordering::Equal {
-                return by_column;
-            }
+        compare_rows(&self.order, self.row.as_ref(), other.row.as_ref())
+    }
+}
+
+/// The order of [`Ordered`].
+pub fn compare_rows(order: &[ColumnOrder], left: RowRef<'_>, right: RowRef<'_>) -> Ordering {
+    for term in order {
+        let by_column = compare(left.column(term.column), right.column(term.column), term);
+        if by_column != Ordering::Equal {
+            return by_column;
         }
-        if planted::is("h25") {
-            by_chance(&self.row).cmp(&by_chance(&other.row))
-        } else {
-            self.row.cmp(&other.row)
-        }
+    }
+    if planted::is("h25") {
+        by_chance(left).cmp(&by_chance(right))
+    } else {
+        left.cmp(&right)
     }
 }
 
 /// Planted bug `h25`: an order that differs between workers.
-fn by_chance(row: &Row) -> u64 {
+fn by_chance(row: RowRef<'_>) -> u64 {
     thread_local! {
         static ORDER: RandomState = RandomState::new();
     }
@@ -179,11 +181,14 @@ impl TopK {
         }
     }
 
-    fn output(&self, key: &Row, group: &Group) -> Result<Vec<(Row, Diff)>, SqlError> {
+    /// Appends the first rows of a group to `self.output`.
+    fn select(&mut self, key: &Row, rows: &SortedRows) -> Result<(), SqlError> {
+        if rows.is_empty() {
+            return Ok(());
+        }
         let mut skip = self.offset;
         let mut left = self.limit(key)?;
-        let mut output = vec![];
-        for (ordered, count) in &group.rows {
+        for Entry { row, count, .. } in rows.iter() {
             if left == Some(0) {
                 break;
             }
@@ -196,10 +201,10 @@ impl TopK {
                 *left -= count;
             }
             if count > 0 {
-                output.push((ordered.row.clone(), count as Diff));
+                self.output.push(Entry::new(row, (count as Diff).into()));
             }
         }
-        Ok(output)
+        Ok(())
     }
 }
 
@@ -216,46 +221,28 @@ impl GroupLogic for TopK {
     }
 
     fn apply(&mut self, state: &mut Group, ((_, row), _, diff): KeyedUpdate) {
-        use std::collections::btree_map::Entry;
-        let bytes = kept_row_bytes(&row);
-        match state.rows.entry(Ordered {
-            row,
-            order: Rc::clone(&self.order),
-        }) {
-            Entry::Vacant(entry) => {
-                entry.insert(diff);
-                self.kept += bytes;
-            }
-            Entry::Occupied(mut entry) => {
-                *entry.get_mut() += diff;
-                if *entry.get() == WideDiff::ZERO {
-                    entry.remove();
-                    self.kept -= bytes;
-                }
-            }
-        }
+        self.apply_row(state, row.as_ref(), diff);
+    }
+
+    fn as_row<'a>(&self, ((_, row), _, diff): &'a KeyedUpdate) -> Option<(RowRef<'a>, WideDiff)> {
+        Some((row.as_ref(), *diff))
+    }
+
+    fn apply_row(&mut self, state: &mut Group, row: RowRef<'_>, diff: WideDiff) {
+        (state.rows).add(row, diff, &|a, b| compare_rows(&self.order, a, b));
     }
 
     fn emit(&mut self, key: &Row, state: &mut Group, time: T, out: &mut Changes) {
-        let output = if state.rows.is_empty() {
-            Ok(vec![])
-        } else {
-            self.output(key, state)
-        };
-        let (output, error) = match output {
-            Ok(output) => (output, None),
-            Err(error) => (vec![], Some(error)),
-        };
-        if output != state.output {
-            let mut changes: Vec<(Row, Diff)> = std::mem::take(&mut state.output)
-                .into_iter()
-                .map(|(row, d)| (row, -d))
-                .collect();
-            changes.extend(output.iter().cloned());
-            differential_dataflow::consolidation::consolidate(&mut changes);
-            out.oks
-                .extend(changes.into_iter().map(|(row, d)| (row, time, d.into())));
-            state.output = output;
+        self.output.clear();
+        let error = self.select(key, &state.rows).err();
+        if error.is_some() {
+            self.output.clear();
+        }
+        if self.output.list() != state.output.list() {
+            for (row, diff) in difference(state.output.list(), self.output.list()) {
+                out.oks.push((row.to_row(), time, diff));
+            }
+            state.output = self.output.list().into();
         }
         if error != state.error {
             if let Some(old) = &state.error {
@@ -268,8 +255,12 @@ impl GroupLogic for TopK {
         }
     }
 
+    fn heap_bytes(state: &Group) -> usize {
+        state.rows.heap_bytes() + state.output.heap_bytes()
+    }
+
     fn kept_bytes(&self) -> usize {
-        self.kept
+        self.output.heap_bytes()
     }
 
     fn is_removable(state: &Group) -> bool {

@@ -44,13 +44,13 @@ use crate::render::ok_err::Changes;
 use crate::render::top_k::Ordered;
 use crate::types::*;
 use extent::Extent;
-use partition::{Ledger, Partition, Span, free};
+use partition::{Partition, Prefixes, Span, free};
 use plan::lir::{KeyValPermutation, WindowPlan};
 use plan::mir::ColumnOrder;
 use plan::window::{Prefix, Spec};
 use plan::{Mfp, ScalarExpr};
 use rank_limit::RankLimit;
-use repr::{Row, SqlError};
+use repr::{Row, RowPacker, RowRef, SqlError};
 use slice::{Coverage, Listing, Search};
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -85,13 +85,13 @@ const ROWS_PER_CHANGE_MIN: usize = 32;
 
 struct Windows {
     shape: Shape,
-    order: Rc<[ColumnOrder]>,
-    ledger: Ledger,
+    packer: RowPacker,
 }
 
 /// What is the same for all partitions.
 struct Shape {
     plan: WindowPlan,
+    order: Rc<[ColumnOrder]>,
     extent: Extent,
     strategy: Strategy,
     checkpoint_rows: usize,
@@ -119,7 +119,27 @@ enum Phase {
     Done(Option<SqlError>),
 }
 
+impl Phase {
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Phase::Listing(listing) => listing.heap_bytes(),
+            Phase::Computing(work) => work.slice.heap_bytes,
+            Phase::Searching(_) | Phase::Retracting(..) | Phase::Done(_) => 0,
+        }
+    }
+}
+
 impl Shape {
+    fn ordered(&self, row: Row) -> Ordered {
+        let order = Rc::clone(&self.order);
+        Ordered { row, order }
+    }
+
+    /// A copy of a packed row that outlasts changes of the partition.
+    fn shared(&self, row: RowRef<'_>) -> Rc<Ordered> {
+        Rc::new(self.ordered(row.to_row()))
+    }
+
     fn spec(&self) -> Spec<'_> {
         spec(&self.plan)
     }
@@ -146,14 +166,14 @@ impl Windows {
         Windows {
             shape: Shape {
                 plan: plan.clone(),
+                order: plan.order_key.clone().into(),
                 extent,
                 strategy,
                 checkpoint_rows: CHECKPOINT_ROWS,
                 rows_per_change_min: ROWS_PER_CHANGE_MIN,
                 negative_counter,
             },
-            order: plan.order_key.clone().into(),
-            ledger: Ledger::default(),
+            packer: RowPacker::new(),
         }
     }
 
@@ -166,7 +186,7 @@ impl Windows {
             Strategy::Head(_) if state.horizon.is_some() => Phase::Done(None),
             Strategy::Head(_) => Phase::Listing(Listing::head()),
             Strategy::Totals => {
-                if totals::keep(&self.shape.plan, state, &mut self.ledger, time, out) {
+                if totals::keep(&self.shape.plan, state, &mut self.packer, time, out) {
                     Phase::Done(None)
                 } else {
                     self.all_rows(state)
@@ -206,13 +226,13 @@ impl Windows {
         out: &mut Changes,
         steps: &mut usize,
     ) -> Option<Phase> {
-        let (shape, ledger) = (&self.shape, &mut self.ledger);
+        let (shape, packer) = (&self.shape, &mut self.packer);
         Some(match phase {
-            Phase::Searching(search) => match search.run(shape, &state.rows, steps)? {
+            Phase::Searching(search) => match search.run(shape, state, steps)? {
                 Some(listing) => Phase::Listing(listing),
                 None => self.all_rows(state),
             },
-            Phase::Listing(listing) => match listing.run(shape, state, ledger, steps) {
+            Phase::Listing(listing) => match listing.run(shape, state, steps) {
                 Ok(false) => return None,
                 Ok(true) if listing.is_usable() => {
                     Phase::Computing(Computation::new(listing.finish(shape)))
@@ -221,14 +241,14 @@ impl Windows {
                 Err(error) => self.failed(state, listing.coverage(), error),
             },
             Phase::Computing(work) => {
-                match work.run(shape.spec(), &mut state.rows, ledger, time, out, steps) {
+                match work.run(shape, &mut state.rows, packer, time, out, steps) {
                     Ok(false) => return None,
                     Ok(true) => self.computed(state, work),
                     Err(error) => self.failed(state, work.slice.coverage, error),
                 }
             }
             Phase::Retracting(rest, error) => {
-                if !values::retract(&mut state.rows, rest, ledger, time, out, steps) {
+                if !values::retract(shape, &mut state.rows, rest, packer, time, out, steps) {
                     return None;
                 }
                 Phase::Done(error.take())
@@ -261,6 +281,7 @@ impl Windows {
             Coverage::All => {
                 state.stop_tracking();
                 state.last_emitted = None;
+                state.prefixes = Prefixes::default();
                 Phase::Retracting((Bound::Unbounded, Bound::Unbounded), Some(error))
             }
         }
@@ -282,15 +303,21 @@ impl GroupLogic for Windows {
     fn apply(&mut self, state: &mut Partition, ((_, row), _, diff): KeyedUpdate) {
         let may_fail =
             matches!(&self.shape.strategy, Strategy::Head(limit) if limit.may_overflow(&row));
-        let row = Rc::new(Ordered {
-            row,
-            order: Rc::clone(&self.order),
-        });
-        state.update(row, diff, may_fail, &mut self.ledger);
+        state.update(self.shape.ordered(row), diff, may_fail);
         let changes_max = state.rows.len() / self.shape.rows_per_change_min;
         if let Some(changed) = state.changed.take_if(|rows| rows.len() > changes_max) {
             free(changed);
         }
+    }
+
+    // Under a rank limit, a restored state may have emitted other rows beyond the limit than the
+    // original one. That does no harm, because the consumer drops them.
+    fn as_row<'a>(&self, ((_, row), _, diff): &'a KeyedUpdate) -> Option<(RowRef<'a>, WideDiff)> {
+        Some((row.as_ref(), *diff))
+    }
+
+    fn apply_row(&mut self, state: &mut Partition, row: RowRef<'_>, diff: WideDiff) {
+        self.apply(state, ((Row::empty(), row.to_row()), 0, diff));
     }
 
     fn emit(&mut self, key: &Row, state: &mut Partition, time: T, out: &mut Changes) {
@@ -336,8 +363,8 @@ impl GroupLogic for Windows {
         true
     }
 
-    fn kept_bytes(&self) -> usize {
-        self.ledger.bytes()
+    fn heap_bytes(state: &Partition) -> usize {
+        state.heap_bytes()
     }
 
     fn is_removable(state: &Partition) -> bool {

@@ -16,20 +16,19 @@
 //! 3     -3          {7: 1}          -3 +7
 //! ```
 
-use super::statistics::{CURSOR_BYTES, Frequencies, Ranking};
-use super::values::{Value, Values};
+use super::statistics::{Frequencies, Ranking};
+use super::values::{Values, datum};
 use super::{GroupOutput, LastOutput, compose, negative_group};
 use crate::footprint::{Footprint, NegativeCounter};
 use crate::render::accum::{Accum, AccumPlan};
-use crate::render::groups::{ENTRY_BYTES, GroupLogic, maintain};
+use crate::render::groups::{GroupLogic, maintain};
 use crate::render::ok_err::{Changes, row_by_row};
 use crate::render::row_mfp::RowMfp;
 use crate::types::*;
 use plan::agg::{AggregateFunc, ReductionKind, Statistic};
 use plan::lir::ReducePlan;
 use plan::{AggregateExpr, Mfp, ScalarExpr, guarded};
-use repr::{Datum, Row, RowArena, RowPacker, SqlError, SqlType};
-use std::rc::Rc;
+use repr::{Datum, Row, RowArena, RowPacker, RowRef, SqlError, SqlType};
 
 pub fn reduce<'s>(
     rows: Rows<'s>,
@@ -70,7 +69,6 @@ pub fn reduce<'s>(
         parts: parts.collect(),
         output: GroupOutput::new(plan),
         negative_counter: footprint.negative_counter(),
-        kept: 0,
         list_bytes_max: if footprint.is_of_query() {
             QUERY_LIST_BYTES_MAX
         } else {
@@ -90,7 +88,7 @@ enum Part {
     Greatest,
     /// A percentile, or the value at a place.
     Ranked {
-        statistic: Rc<Statistic>,
+        statistic: Statistic,
         /// The aggregate that has the sorted records: this one, or an earlier one.
         ranking: usize,
         is_shared: bool,
@@ -114,7 +112,7 @@ impl Part {
             (AggregateFunc::OrderStatistic(statistic, _), false) => {
                 let shared = earlier.iter().position(|e| sort_alike(e, aggregate));
                 Part::Ranked {
-                    statistic: Rc::new(statistic.clone()),
+                    statistic: statistic.clone(),
                     ranking: shared.unwrap_or(earlier.len()),
                     is_shared: shared.is_some(),
                 }
@@ -143,32 +141,34 @@ impl Part {
         }
     }
 
-    /// Returns the change in bytes used by the kept values.
-    fn apply(&self, kept: &mut AggregateState, arg: Datum<'_>, diff: WideDiff) -> isize {
+    /// `value`: the argument, packed.
+    fn apply(&self, kept: &mut AggregateState, value: RowRef<'_>, diff: WideDiff) {
+        let arg = datum(value);
         match (self, kept) {
             (Part::Sum(plan), AggregateState::Sum(accum)) => add(plan, accum, arg, diff),
             (Part::List(_), AggregateState::List(values, bytes)) => {
-                let more = values.change(Value::new(arg), diff);
-                *bytes = bytes.saturating_add_signed(more);
-                more
+                let before = values.len();
+                values.change(value, diff);
+                *bytes = *bytes + values.len() * value.byte_len() - before * value.byte_len();
             }
-            (Part::List(_), AggregateState::TooMuch) => 0,
-            _ if arg.is_null() => 0,
+            (Part::List(_), AggregateState::TooMuch) => {}
+            _ if arg.is_null() => {}
             (Part::Least | Part::Greatest, AggregateState::Values(values)) => {
-                values.change(Value::new(arg), diff)
+                values.change(value, diff)
             }
             (Part::DistinctSum(plan), AggregateState::Distinct(distinct)) => {
                 let (values, accum) = &mut **distinct;
-                let value = Value::new(arg);
-                let before = values.first_equal_to(&value);
-                let mut bytes = values.change(value.clone(), diff);
-                let after = values.first_equal_to(&value);
+                let before = values.first_equal_to(arg).map(RowRef::to_row);
+                values.change(value, diff);
+                let before = before.as_ref().map(Row::as_ref);
+                let after = values.first_equal_to(arg);
                 if before != after {
                     for (value, diff) in [(before, -WideDiff::ONE), (after, WideDiff::ONE)] {
-                        bytes += value.map_or(0, |value| add(plan, accum, value.datum(), diff));
+                        if let Some(value) = value {
+                            add(plan, accum, datum(value), diff);
+                        }
                     }
                 }
-                bytes
             }
             (
                 Part::Ranked {
@@ -178,15 +178,14 @@ impl Part {
                 },
                 AggregateState::Ranking(ranking),
             ) => {
-                let counts = !is_shared && statistic.value_in(arg).is_some();
-                if counts {
-                    ranking.change(statistic, arg, diff)
-                } else {
-                    0
+                if !is_shared && statistic.value_in(arg).is_some() {
+                    ranking.change(statistic, value, diff);
                 }
             }
             (Part::Mode(mode), AggregateState::Frequencies(frequencies)) => {
-                (mode.value_in(arg)).map_or(0, |_| frequencies.change(arg, diff))
+                if mode.value_in(arg).is_some() {
+                    frequencies.change(value, diff);
+                }
             }
             _ => unreachable!("parts and what they keep are made together"),
         }
@@ -208,11 +207,9 @@ impl Part {
             (Part::DistinctSum(plan), AggregateState::Distinct(distinct)) => {
                 plan.finish(&distinct.1, packer)?
             }
-            (Part::Least, AggregateState::Values(values)) => {
-                packer.push(values.present().next().map(Value::datum).into())
-            }
+            (Part::Least, AggregateState::Values(values)) => packer.push(values.least().into()),
             (Part::Greatest, AggregateState::Values(values)) => {
-                packer.push(values.present().next_back().map(Value::datum).into())
+                packer.push(values.greatest().into())
             }
             (Part::Ranked { statistic, .. }, AggregateState::Ranking(ranking)) => {
                 packer.push(ranking.value(own, statistic)?)
@@ -225,7 +222,7 @@ impl Part {
                 let arena = RowArena::new();
                 let values = values.iter();
                 let values: Vec<(Datum<'_>, repr::Diff)> = values
-                    .map(|(value, count)| Ok((value.datum(), count.count()?)))
+                    .map(|value| Ok((datum(value.row), value.count.count()?)))
                     .collect::<Result<_, SqlError>>()?;
                 packer.push(guarded(|| aggregate.eval(values, &arena))?);
             }
@@ -251,23 +248,18 @@ fn sort_alike(one: &AggregateExpr, other: &AggregateExpr) -> bool {
     is_same_order && one.expr == other.expr && one.distinct == other.distinct
 }
 
-/// Adds a value to counters, and returns the change in their bytes. Counters that are zero have
-/// none, so a group leaves none behind.
-fn add(plan: &AccumPlan, accum: &mut Accum, value: Datum<'_>, diff: WideDiff) -> isize {
-    let before = accum.heap_bytes();
+/// Adds a value to counters. Counters that are zero give their memory back.
+fn add(plan: &AccumPlan, accum: &mut Accum, value: Datum<'_>, diff: WideDiff) {
     plan.add_row(&[value], diff, accum);
     if accum.is_zero() {
         *accum = Accum::default();
     }
-    accum.heap_bytes() as isize - before as isize
 }
 
 struct Sets {
     parts: Vec<Part>,
     output: GroupOutput,
     negative_counter: NegativeCounter,
-    /// Bytes of the values kept in all groups.
-    kept: usize,
     /// Size in bytes beyond which a list cannot become a value any more.
     list_bytes_max: usize,
 }
@@ -295,6 +287,21 @@ enum AggregateState {
     TooMuch,
 }
 
+impl AggregateState {
+    fn heap_bytes(&self) -> usize {
+        match self {
+            AggregateState::Sum(accum) => accum.heap_bytes(),
+            AggregateState::Distinct(distinct) => {
+                size_of::<(Values, Accum)>() + distinct.0.heap_bytes() + distinct.1.heap_bytes()
+            }
+            AggregateState::Values(values) | AggregateState::List(values, _) => values.heap_bytes(),
+            AggregateState::Ranking(ranking) => ranking.heap_bytes(),
+            AggregateState::Frequencies(frequencies) => frequencies.heap_bytes(),
+            AggregateState::TooMuch => 0,
+        }
+    }
+}
+
 impl Sets {
     fn finish(&mut self, state: &mut State) -> Result<Row, SqlError> {
         let packer = &mut self.output.packer;
@@ -302,15 +309,6 @@ impl Sets {
         let parts = self.parts.iter().enumerate();
         let errors = parts.filter_map(|(i, part)| part.finish(i, &mut state.parts, packer).err());
         errors.min().map_or_else(|| Ok(packer.finish_row()), Err)
-    }
-
-    /// The memory of a group's states, without their values.
-    fn state_bytes(&self) -> usize {
-        let ranked = self
-            .parts
-            .iter()
-            .filter(|part| matches!(part, Part::Ranked { .. }));
-        self.parts.len() * size_of::<AggregateState>() + ranked.count() * CURSOR_BYTES
     }
 }
 
@@ -327,19 +325,26 @@ impl GroupLogic for Sets {
     }
 
     fn apply(&mut self, state: &mut State, ((_, args), _, diff): KeyedUpdate) {
+        self.apply_row(state, args.as_ref(), diff);
+    }
+
+    fn as_row<'a>(&self, ((_, args), _, diff): &'a KeyedUpdate) -> Option<(RowRef<'a>, WideDiff)> {
+        Some((args.as_ref(), *diff))
+    }
+
+    fn apply_row(&mut self, state: &mut State, args: RowRef<'_>, diff: WideDiff) {
         state.rows += diff;
         if state.parts.is_empty() {
             state.parts = self.parts.iter().map(Part::state).collect();
-            self.kept += self.state_bytes();
         }
-        for ((part, kept), arg) in self.parts.iter().zip(&mut state.parts).zip(&args) {
-            self.kept = self.kept.saturating_add_signed(part.apply(kept, arg, diff));
+        let mut args = args.iter();
+        for (part, kept) in self.parts.iter().zip(&mut state.parts) {
+            part.apply(kept, args.take_packed(1), diff);
             // The limit applies to the value that is built from the list.
-            if let (Part::List(aggregate), AggregateState::List(values, bytes)) = (part, &*kept)
-                && bytes.saturating_sub(values.len() * ENTRY_BYTES) > self.list_bytes_max
+            if let (Part::List(aggregate), AggregateState::List(_, bytes)) = (part, &*kept)
+                && *bytes > self.list_bytes_max
                 && aggregate.func.collects()
             {
-                self.kept = self.kept.saturating_sub(*bytes);
                 *kept = AggregateState::TooMuch;
             }
         }
@@ -354,13 +359,11 @@ impl GroupLogic for Sets {
         };
         self.output
             .change(key, &mut state.last_output, now, time, out);
-        if Self::is_removable(state) {
-            self.kept -= self.state_bytes();
-        }
     }
 
-    fn kept_bytes(&self) -> usize {
-        self.kept
+    fn heap_bytes(state: &State) -> usize {
+        let parts: usize = state.parts.iter().map(AggregateState::heap_bytes).sum();
+        size_of_val(state.parts.as_slice()) + parts + state.last_output.heap_bytes()
     }
 
     fn is_removable(state: &State) -> bool {

@@ -14,48 +14,23 @@
 //!
 //! For the mode, values that occur more than once are also kept in the order of their frequency.
 
-use super::values::{Value, Values, change};
+use super::values::{self, Values, datum};
+use crate::sorted_rows::{Position, SortedRows};
 use crate::types::WideDiff;
 use plan::agg::Statistic;
-use repr::{Datum, SqlError};
+use repr::{Datum, Row, RowRef, SqlError};
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
-use std::rc::Rc;
 
-/// A record in the order of a statistic.
-#[derive(Clone)]
-struct Record {
-    value: Value,
-    order: Rc<Statistic>,
+/// The order of the records of a statistic.
+fn compare(order: &Statistic, left: RowRef<'_>, right: RowRef<'_>) -> Ordering {
+    let by_keys = order.compare_keys(datum(left), datum(right));
+    by_keys.then_with(|| values::compare(left, right))
 }
-
-impl Ord for Record {
-    fn cmp(&self, other: &Self) -> Ordering {
-        let (left, right) = (&self.value, &other.value);
-        let by_keys = self.order.compare_keys(left.datum(), right.datum());
-        by_keys.then_with(|| left.cmp(right))
-    }
-}
-
-impl PartialOrd for Record {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Record {
-    fn eq(&self, other: &Self) -> bool {
-        self.value == other.value
-    }
-}
-
-impl Eq for Record {}
 
 /// Sorted records that can be looked up by position.
 #[derive(Default)]
 pub struct Ranking {
-    records: BTreeMap<Record, WideDiff>,
+    records: SortedRows,
     count: WideDiff,
     /// By the number of the aggregate that uses it.
     cursors: Vec<(usize, Cursor)>,
@@ -64,55 +39,60 @@ pub struct Ranking {
 #[derive(Default)]
 struct Cursor {
     /// It may have been deleted. `None`: before all records.
-    at: Option<Record>,
+    at: Option<Row>,
     before: WideDiff,
 }
-
-pub const CURSOR_BYTES: usize = size_of::<(usize, Cursor)>();
 
 impl Cursor {
     /// Walks to the record at this position, which counts copies.
     fn seek<'r>(
         &mut self,
-        records: &'r BTreeMap<Record, WideDiff>,
+        records: &'r SortedRows,
+        order: &Statistic,
         position: u64,
-    ) -> Option<&'r Record> {
+    ) -> Option<RowRef<'r>> {
         let position = i128::from(position);
-        let (mut from, mut before) = (self.at.as_ref(), self.before);
-        if let Some(at) = from {
-            for (record, count) in records.range(..at).rev() {
-                if before.get() <= position {
-                    break;
+        let from = self.at.as_ref().map_or(Position::default(), |at| {
+            records.seek(&|record| compare(order, record, at.as_ref()).is_lt())
+        });
+        let mut before = self.before;
+        let found = if before.get() > position {
+            records.before(from).find(|record| {
+                before += -record.count;
+                before.get() <= position
+            })
+        } else {
+            records.after(from).find(|record| {
+                let is_found = (before + record.count).get() > position;
+                if !is_found {
+                    before += record.count;
                 }
-                (from, before) = (Some(record), before + -*count);
-            }
-        }
-        let from = from.map_or(Bound::Unbounded, Bound::Included);
-        for (record, count) in records.range::<Record, _>((from, Bound::Unbounded)) {
-            if (before + *count).get() > position {
-                (self.at, self.before) = (Some(record.clone()), before);
-                return Some(record);
-            }
-            before += *count;
-        }
-        None
+                is_found
+            })
+        }?;
+        (self.at, self.before) = (Some(found.row.to_row()), before);
+        Some(found.row)
     }
 }
 
 impl Ranking {
-    /// Returns the change in bytes.
-    pub fn change(&mut self, order: &Rc<Statistic>, record: Datum<'_>, diff: WideDiff) -> isize {
-        let record = Record {
-            value: Value::new(record),
-            order: Rc::clone(order),
-        };
+    pub fn change(&mut self, order: &Statistic, record: RowRef<'_>, diff: WideDiff) {
         self.count += diff;
         for (_, cursor) in &mut self.cursors {
-            if cursor.at.as_ref().is_some_and(|at| record < *at) {
+            if (cursor.at.as_ref()).is_some_and(|at| compare(order, record, at.as_ref()).is_lt()) {
                 cursor.before += diff;
             }
         }
-        record.value.bytes() * change(&mut self.records, record, diff)
+        self.records.add(record, diff, &|a, b| compare(order, a, b));
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        let rows = self
+            .cursors
+            .iter()
+            .filter_map(|(_, cursor)| cursor.at.as_ref());
+        let rows: usize = rows.map(Row::heap_bytes).sum();
+        self.records.heap_bytes() + size_of_val(self.cursors.as_slice()) + rows
     }
 
     pub fn is_empty(&self) -> bool {
@@ -131,8 +111,8 @@ impl Ranking {
         });
         let (cursor, records) = (&mut self.cursors[known].1, &self.records);
         let mut at = |position: u64| {
-            let record = cursor.seek(records, position);
-            let value = record.and_then(|record| of.value_in(record.value.datum()));
+            let record = cursor.seek(records, of, position);
+            let value = record.and_then(|record| of.value_in(datum(record)));
             value.ok_or_else(negative)
         };
         match of {
@@ -152,51 +132,70 @@ impl Ranking {
 pub struct Frequencies {
     records: Values,
     /// For each set of equal records that has more than one: how many, and the first of them.
-    repeated: BTreeSet<(i128, Value)>,
+    repeated: SortedRows,
+}
+
+/// The two columns of a row of `Frequencies::repeated`.
+fn frequency_and_record(row: RowRef<'_>) -> (i64, RowRef<'_>) {
+    let mut columns = row.iter();
+    let frequency = datum(columns.take_packed(1)).unwrap_int64();
+    (frequency, columns.remainder())
+}
+
+fn by_frequency(left: RowRef<'_>, right: RowRef<'_>) -> Ordering {
+    let (left, right) = (frequency_and_record(left), frequency_and_record(right));
+    (left.0.cmp(&right.0)).then_with(|| values::compare(left.1, right.1))
 }
 
 impl Frequencies {
-    /// Returns the change in bytes.
-    pub fn change(&mut self, record: Datum<'_>, diff: WideDiff) -> isize {
-        let record = Value::new(record);
-        let mut bytes = 0;
-        if let Some(entry) = self.entry(&record) {
-            bytes -= entry.1.bytes();
-            self.repeated.remove(&entry);
+    pub fn change(&mut self, record: RowRef<'_>, diff: WideDiff) {
+        let before = self.entry(record);
+        self.records.change(record, diff);
+        for (entry, diff) in [
+            (before, -WideDiff::ONE),
+            (self.entry(record), WideDiff::ONE),
+        ] {
+            if let Some(entry) = entry {
+                self.repeated.add(entry.as_ref(), diff, &by_frequency);
+            }
         }
-        bytes += self.records.change(record.clone(), diff);
-        if let Some(entry) = self.entry(&record) {
-            bytes += entry.1.bytes();
-            self.repeated.insert(entry);
-        }
-        bytes
     }
 
     /// What `repeated` has for the records that are equal to this one.
-    fn entry(&self, record: &Value) -> Option<(i128, Value)> {
-        let mut equal = self.records.equal_to(record);
-        let (first, count) = equal.next()?;
-        let count = equal.fold(count, |all, (_, count)| all + count).get();
-        (count > 1).then(|| (count, first.clone()))
+    fn entry(&self, record: RowRef<'_>) -> Option<Row> {
+        let mut equal = self.records.equal_to(datum(record));
+        let first = equal.next()?;
+        let count = equal.fold(first.count, |all, record| all + record.count);
+        // A group with more rows has an error instead of a mode.
+        let count = count.count().unwrap_or(i64::MAX);
+        (count > 1).then(|| Row::pack_slice(&[Datum::Int64(count), datum(first.row)]))
     }
 
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 
+    pub fn heap_bytes(&self) -> usize {
+        self.records.heap_bytes() + self.repeated.heap_bytes()
+    }
+
     /// The first of the most frequent records, or with `backwards` the last.
     pub fn mode(&self, backwards: bool) -> Option<Datum<'_>> {
-        let record = match self.repeated.last() {
-            None if backwards => self.records.present().next_back(),
-            None => self.records.present().next(),
-            Some((_, greatest)) if backwards => self.records.equal_to(greatest).last().map(|r| r.0),
-            Some((most, _)) => {
-                // NULL sorts after all records.
-                let after_the_less_frequent = (most - 1, Value::new(Datum::Null));
-                let least = self.repeated.range(after_the_less_frequent..).next();
-                least.map(|(_, record)| record)
+        let last = self.repeated.iter_back().next();
+        match last.map(|last| frequency_and_record(last.row)) {
+            None if backwards => self.records.greatest(),
+            None => self.records.least(),
+            Some((_, greatest)) if backwards => {
+                let last = self.records.equal_to(datum(greatest)).last();
+                last.map(|record| datum(record.row))
             }
-        };
-        record.map(Value::datum)
+            Some((most, _)) => {
+                let from = self
+                    .repeated
+                    .seek(&|row| frequency_and_record(row).0 < most);
+                let least = self.repeated.after(from).next();
+                least.map(|least| datum(frequency_and_record(least.row).1))
+            }
+        }
     }
 }

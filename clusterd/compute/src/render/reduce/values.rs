@@ -1,73 +1,29 @@
 //! The values of one aggregate in one group, in SQL order, with their multiplicities.
 
-use crate::render::groups::kept_row_bytes;
+use crate::packed::Entry;
+use crate::sorted_rows::SortedRows;
 use crate::types::WideDiff;
-use repr::{Datum, Row};
+use repr::{Datum, RowRef};
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
-/// A packed datum, ordered like its SQL type, and then by its bytes.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Value(Row);
-
-impl Value {
-    pub fn new(datum: Datum<'_>) -> Value {
-        Value(Row::pack_slice(&[datum]))
-    }
-
-    pub fn datum(&self) -> Datum<'_> {
-        self.0.iter().next().expect("a value is one datum")
-    }
-
-    /// Its memory as the key of a map.
-    pub fn bytes(&self) -> isize {
-        kept_row_bytes(&self.0) as isize
-    }
+/// A value is a row of one datum.
+pub fn datum(value: RowRef<'_>) -> Datum<'_> {
+    value.iter().next().expect("a value is one datum")
 }
 
-impl Ord for Value {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.datum()
-            .cmp(&other.datum())
-            .then_with(|| self.0.cmp(&other.0))
-    }
-}
-
-impl PartialOrd for Value {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-/// Changes the multiplicity of a key, which is removed at zero. Returns the change in the number of
-/// keys.
-pub fn change<K: Ord>(map: &mut BTreeMap<K, WideDiff>, key: K, diff: WideDiff) -> isize {
-    match map.entry(key) {
-        Entry::Vacant(_) if diff == WideDiff::ZERO => 0,
-        Entry::Vacant(entry) => {
-            entry.insert(diff);
-            1
-        }
-        Entry::Occupied(mut entry) => {
-            *entry.get_mut() += diff;
-            if *entry.get() == WideDiff::ZERO {
-                entry.remove();
-                return -1;
-            }
-            0
-        }
-    }
+/// Values are ordered like their SQL type, and then by their bytes.
+pub fn compare(left: RowRef<'_>, right: RowRef<'_>) -> Ordering {
+    let by_datums = datum(left).cmp(&datum(right));
+    by_datums.then_with(|| left.cmp(&right))
 }
 
 /// Until a time is complete, a multiplicity may be negative.
 #[derive(Default)]
-pub struct Values(BTreeMap<Value, WideDiff>);
+pub struct Values(SortedRows);
 
 impl Values {
-    /// Returns the change in bytes.
-    pub fn change(&mut self, value: Value, diff: WideDiff) -> isize {
-        value.bytes() * change(&mut self.0, value, diff)
+    pub fn change(&mut self, value: RowRef<'_>, diff: WideDiff) {
+        self.0.add(value, diff, &compare);
     }
 
     pub fn len(&self) -> usize {
@@ -78,29 +34,37 @@ impl Values {
         self.0.is_empty()
     }
 
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&Value, WideDiff)> {
-        self.0.iter().map(|(value, count)| (value, *count))
+    pub fn heap_bytes(&self) -> usize {
+        self.0.heap_bytes()
     }
 
-    /// The values with a positive multiplicity.
-    pub fn present(&self) -> impl DoubleEndedIterator<Item = &Value> {
-        let present = self.iter().filter(|(_, count)| count.is_present());
-        present.map(|(value, _)| value)
+    pub fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
+        self.0.iter()
+    }
+
+    /// Of the values with a positive multiplicity.
+    pub fn least(&self) -> Option<Datum<'_>> {
+        first_present(self.0.iter()).map(datum)
+    }
+
+    pub fn greatest(&self) -> Option<Datum<'_>> {
+        first_present(self.0.iter_back()).map(datum)
     }
 
     /// The values that SQL takes for equal to this one, as 1.0 and 1.00, in order.
-    pub fn equal_to<'a>(&'a self, value: &'a Value) -> impl Iterator<Item = (&'a Value, WideDiff)> {
-        let is_equal = |(other, _): &(&Value, &WideDiff)| other.datum() == value.datum();
-        let before = self.0.range::<Value, _>(..value).rev().take_while(is_equal);
-        let first = before.last().map_or(value, |(first, _)| first);
-        let equal = self.0.range::<Value, _>(first..).take_while(is_equal);
-        equal.map(|(value, count)| (value, *count))
+    pub fn equal_to<'a>(&'a self, value: Datum<'a>) -> impl Iterator<Item = Entry<'a>> {
+        let from = self.0.seek(&|other| datum(other).cmp(&value).is_lt());
+        let later = self.0.after(from);
+        later.take_while(move |other| datum(other.row) == value)
     }
 
     /// The value that stands for all equal ones under DISTINCT.
-    pub fn first_equal_to(&self, value: &Value) -> Option<Value> {
-        let mut equal = self.equal_to(value);
-        let first = equal.find(|(_, count)| count.is_present());
-        first.map(|(first, _)| first.clone())
+    pub fn first_equal_to<'a>(&'a self, value: Datum<'a>) -> Option<RowRef<'a>> {
+        first_present(self.equal_to(value))
     }
+}
+
+fn first_present<'a>(mut values: impl Iterator<Item = Entry<'a>>) -> Option<RowRef<'a>> {
+    let first = values.find(|value| value.count.is_present());
+    first.map(|value| value.row)
 }

@@ -2,25 +2,28 @@
 
 use super::Phase;
 use crate::pace;
+use crate::packed::{Entry, List, difference};
 use crate::render::groups::kept_row_bytes;
 use crate::render::ok_err::Changes;
-use crate::render::top_k::Ordered;
+use crate::render::top_k::{Ordered, compare_rows};
+use crate::sorted_rows::{Position, SortedRows};
 use crate::types::*;
 use plan::window::{PARTITION_ROWS_MAX, Prefix};
-use repr::{Diff, Row, RowPacker, SqlError};
-use std::collections::{BTreeMap, BTreeSet, btree_map};
+use repr::{RowPacker, RowRef, SqlError};
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::rc::Rc;
-
-pub(super) type PartitionRows = BTreeMap<Rc<Ordered>, Entry>;
 
 /// A range of the rows of a partition.
 pub(super) type Span = (Bound<Rc<Ordered>>, Bound<Rc<Ordered>>);
 
 #[derive(Default)]
 pub(super) struct Partition {
-    /// A deleted row stays until its values have been retracted.
-    pub rows: PartitionRows,
+    /// The children of a row are the values last emitted for its copies. So a deleted row stays
+    /// until they have been retracted.
+    pub rows: SortedRows,
+    pub prefixes: Prefixes,
     /// The rows whose count has changed since they were computed. `None`: any row may have, and
     /// checkpoints mean nothing.
     pub changed: Option<BTreeSet<Rc<Ordered>>>,
@@ -38,68 +41,48 @@ pub(super) struct Partition {
     exceptional: u64,
 }
 
+/// The checkpoints: for some rows of the partition, the summary of all rows before.
 #[derive(Default)]
-pub(super) struct Entry {
-    pub count: WideDiff,
-    pub emitted: LastValues,
-    /// The summary of all rows before this one.
-    pub checkpoint: Option<Box<Prefix>>,
-}
-
-/// The values last emitted for a row, those of each copy.
-#[derive(Default, PartialEq)]
-pub(super) enum LastValues {
-    #[default]
-    Nothing,
-    Once(Row),
-    Several(Vec<(Row, Diff)>),
-}
-
-/// Changes entries, and counts the bytes that all partitions keep.
-#[derive(Default)]
-pub(super) struct Ledger {
-    pub packer: RowPacker,
-    kept: usize,
+pub(super) struct Prefixes {
+    by_row: BTreeMap<Rc<Ordered>, Box<Prefix>>,
+    bytes: usize,
 }
 
 impl Partition {
     /// Changes the count of a row. `may_fail`: whether the row is exceptional with any count.
-    pub fn update(
-        &mut self,
-        row: Rc<Ordered>,
-        diff: WideDiff,
-        may_fail: bool,
-        ledger: &mut Ledger,
-    ) {
-        self.horizon.take_if(|horizon| row <= *horizon);
-        let mut entry = match self.rows.entry(row) {
-            btree_map::Entry::Occupied(entry) => entry,
-            btree_map::Entry::Vacant(entry) => {
-                ledger.kept += entry_bytes(entry.key());
-                entry.insert_entry(Entry::default())
-            }
-        };
+    pub fn update(&mut self, row: Ordered, diff: WideDiff, may_fail: bool) {
+        self.horizon.take_if(|horizon| row <= **horizon);
+        let added = (self.rows).add(row.row.as_ref(), diff, &|a, b| {
+            compare_rows(&row.order, a, b)
+        });
         let weight = |count: WideDiff| match u64::try_from(count.get()) {
             Ok(0) => (0, 0),
             Ok(copies) if copies <= PARTITION_ROWS_MAX as u64 && !may_fail => (copies, 0),
             Ok(_) | Err(_) => (0, 1),
         };
-        let before = weight(entry.get().count);
-        entry.get_mut().count += diff;
-        let now = weight(entry.get().count);
+        let before = weight(added.count_before);
+        let now = weight(added.count_before + diff);
         self.copies = self.copies - before.0 + now.0;
         self.exceptional = self.exceptional - before.1 + now.1;
 
-        if entry.get().count == WideDiff::ZERO && entry.get().emitted == LastValues::Nothing {
-            let (row, mut entry) = entry.remove_entry();
-            ledger.set_checkpoint(&mut entry, None);
-            ledger.kept -= entry_bytes(&row);
+        if !added.is_kept {
+            self.prefixes.remove(&row);
             if let Some(changed) = &mut self.changed {
                 changed.remove(&row);
             }
         } else if let Some(changed) = &mut self.changed {
-            changed.insert(Rc::clone(entry.key()));
+            changed.insert(Rc::new(row));
         }
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        let changed = self.changed.as_ref().map_or(0, |changed| {
+            changed.len() * changed.first().map_or(0, |row| shared_bytes(row))
+        });
+        let marks = self.last_emitted.iter().chain(&self.horizon);
+        let marks: usize = marks.map(|row| shared_bytes(row)).sum();
+        let work = self.work.as_ref().map_or(0, |phase| phase.heap_bytes());
+        self.rows.heap_bytes() + self.prefixes.bytes + changed + marks + work
     }
 
     /// Whether rows that are not looked at cannot give the partition a new error.
@@ -119,7 +102,6 @@ impl Partition {
 impl Drop for Partition {
     fn drop(&mut self) {
         self.stop_tracking();
-        free(std::mem::take(&mut self.rows));
     }
 }
 
@@ -133,94 +115,88 @@ pub(super) fn free(items: impl IntoIterator<Item: 'static, IntoIter: ExactSizeIt
     }
 }
 
-fn entry_bytes(row: &Ordered) -> usize {
-    kept_row_bytes(&row.row) + size_of::<Entry>()
+/// The memory of a row behind an `Rc`, and of a pointer to it.
+pub(super) fn shared_bytes(row: &Ordered) -> usize {
+    size_of::<[usize; 3]>() + size_of::<Ordered>() + row.row.heap_bytes()
 }
 
-impl LastValues {
-    /// Takes the values out of a list.
-    pub fn take(values: &mut Vec<(Row, Diff)>) -> LastValues {
-        match values.as_slice() {
-            [] => LastValues::Nothing,
-            [(_, 1)] => values
-                .pop()
-                .map_or(LastValues::Nothing, |(row, _)| LastValues::Once(row)),
-            _ => LastValues::Several(std::mem::take(values)),
+impl Prefixes {
+    pub fn get(&self, row: &Ordered) -> Option<&Prefix> {
+        self.by_row.get(row).map(|prefix| &**prefix)
+    }
+
+    /// The rows in a span that have a checkpoint.
+    pub fn rows(&self, span: Span) -> impl DoubleEndedIterator<Item = &Rc<Ordered>> {
+        self.by_row.range(span).map(|(row, _)| row)
+    }
+
+    pub fn insert(&mut self, row: &Rc<Ordered>, prefix: &Prefix) {
+        let prefix = Box::new(prefix.clone());
+        self.bytes += checkpoint_bytes(row, &prefix);
+        if let Some(old) = self.by_row.insert(Rc::clone(row), prefix) {
+            self.bytes -= checkpoint_bytes(row, &old);
         }
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&Row, Diff)> {
-        let (once, several) = match self {
-            LastValues::Nothing => (None, &[][..]),
-            LastValues::Once(values) => (Some((values, 1)), &[][..]),
-            LastValues::Several(values) => (None, values.as_slice()),
-        };
-        let several = several.iter().map(|(values, copies)| (values, *copies));
-        once.into_iter().chain(several)
-    }
-
-    fn bytes(&self) -> usize {
-        match self {
-            LastValues::Nothing => 0,
-            LastValues::Once(values) => values.heap_bytes(),
-            LastValues::Several(values) => {
-                let bytes =
-                    |(values, _): &(Row, Diff)| size_of::<(Row, Diff)>() + values.heap_bytes();
-                values.iter().map(bytes).sum()
-            }
+    pub fn remove(&mut self, row: &Ordered) {
+        if let Some(old) = self.by_row.remove(row) {
+            self.bytes -= checkpoint_bytes(row, &old);
         }
     }
 }
 
-impl Ledger {
-    pub fn bytes(&self) -> usize {
-        self.kept
-    }
+fn checkpoint_bytes(row: &Ordered, prefix: &Prefix) -> usize {
+    size_of::<Ordered>() + kept_row_bytes(&row.row) + prefix.bytes()
+}
 
-    pub fn set_checkpoint(&mut self, entry: &mut Entry, prefix: Option<&Prefix>) {
-        self.kept -= entry.checkpoint.as_deref().map_or(0, Prefix::bytes);
-        entry.checkpoint = prefix.cloned().map(Box::new);
-        self.kept += entry.checkpoint.as_deref().map_or(0, Prefix::bytes);
+impl Drop for Prefixes {
+    fn drop(&mut self) {
+        free(std::mem::take(&mut self.by_row));
     }
+}
 
-    /// Removes rows that have been deleted, and have neither values nor a checkpoint any more.
-    pub fn forget(&mut self, rows: &mut PartitionRows, gone: Vec<Rc<Ordered>>) {
-        for row in gone {
-            rows.remove(&row);
-            self.kept -= entry_bytes(&row);
-        }
+fn compare(row: RowRef<'_>, with: &Ordered) -> Ordering {
+    compare_rows(&with.order, row, with.row.as_ref())
+}
+
+/// The position before a row, whether the partition has it or not.
+pub(super) fn position_of(rows: &SortedRows, row: &Ordered) -> Position {
+    rows.seek(&|other| compare(other, row).is_lt())
+}
+
+/// The position at which a span begins.
+pub(super) fn start_of(rows: &SortedRows, start: &Bound<Rc<Ordered>>) -> Position {
+    match start {
+        Bound::Unbounded => Position::default(),
+        Bound::Included(first) => position_of(rows, first),
+        Bound::Excluded(before) => rows.seek(&|row| compare(row, before).is_le()),
     }
+}
 
-    /// Emits the difference between the values that a row had and those that it has.
-    pub fn emit(
-        &mut self,
-        row: &Ordered,
-        entry: &mut Entry,
-        now: LastValues,
-        time: T,
-        out: &mut Changes,
-    ) {
-        if entry.emitted == now {
-            return;
-        }
-        self.kept += now.bytes();
-        self.kept -= entry.emitted.bytes();
-        let before = std::mem::replace(&mut entry.emitted, now);
-        let retracted = before.iter().map(|(values, copies)| (values, -copies));
-        let changes = retracted.chain(entry.emitted.iter());
-        let push = |(values, diff): (&Row, Diff)| {
-            self.packer.clear();
-            self.packer.extend_row(row.row.as_ref());
-            self.packer.extend_row(values.as_ref());
-            out.oks.push((self.packer.finish_row(), time, diff.into()));
-        };
-        let is_several = |values: &LastValues| matches!(values, LastValues::Several(_));
-        if is_several(&before) || is_several(&entry.emitted) {
-            let mut changes: Vec<_> = changes.collect();
-            differential_dataflow::consolidation::consolidate(&mut changes);
-            changes.into_iter().for_each(push);
-        } else {
-            changes.for_each(push);
-        }
+/// Whether a row lies behind the end of a span.
+pub(super) fn is_beyond(row: RowRef<'_>, end: &Bound<Rc<Ordered>>) -> bool {
+    match end {
+        Bound::Unbounded => false,
+        Bound::Included(last) => compare(row, last).is_gt(),
+        Bound::Excluded(behind) => compare(row, behind).is_ge(),
+    }
+}
+
+/// Emits the difference between the values that a row had and those that it has `now`.
+pub(super) fn emit_values(
+    entry: Entry<'_>,
+    now: List<'_>,
+    packer: &mut RowPacker,
+    time: T,
+    out: &mut Changes,
+) {
+    if entry.children == now {
+        return;
+    }
+    for (values, diff) in difference(entry.children, now) {
+        packer.clear();
+        packer.extend_row(entry.row);
+        packer.extend_row(values);
+        out.oks.push((packer.finish_row(), time, diff));
     }
 }

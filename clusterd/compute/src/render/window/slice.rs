@@ -27,10 +27,11 @@
 //! changed row is compared with its neighbours for that, and if it fails, all rows are computed.
 
 use super::extent::{Margin, Side};
-use super::partition::{Entry, Ledger, Partition, PartitionRows, free};
+use super::partition::{Partition, Prefixes, free, position_of, shared_bytes, start_of};
 use super::values::take_step;
 use super::{Shape, Strategy};
 use crate::render::top_k::Ordered;
+use crate::types::WideDiff;
 use plan::guarded;
 use plan::window::{self, Evaluation, PARTITION_ROWS_MAX, Prefix, partition_too_large};
 use repr::{RowRef, SqlError, SqlState};
@@ -56,6 +57,8 @@ pub(super) struct Slice {
     pub last: Option<Rc<Ordered>>,
     /// The rows in order, each copy by itself.
     positions: Vec<Rc<Ordered>>,
+    /// Of the rows in `positions`.
+    pub heap_bytes: usize,
 }
 
 impl window::Partition for Slice {
@@ -137,14 +140,17 @@ impl Search {
     pub fn run(
         &mut self,
         shape: &Shape,
-        rows: &PartitionRows,
+        state: &Partition,
         steps: &mut usize,
     ) -> Option<Option<Box<Listing>>> {
         let Strategy::Slices(empty) = &shape.strategy else {
             return Some(None);
         };
         let mut prefix = Some(empty);
-        for (row, entry) in rows.range(..Rc::clone(&self.start)).rev() {
+        let earlier = (Bound::Unbounded, Bound::Excluded(Rc::clone(&self.start)));
+        let mut checkpoints = state.prefixes.rows(earlier).rev().peekable();
+        for entry in state.rows.before(position_of(&state.rows, &self.start)) {
+            let row = &shape.shared(entry.row);
             if !take_step(steps) {
                 return None;
             }
@@ -160,12 +166,12 @@ impl Search {
                     break;
                 }
                 if self.has_checkpoint {
-                    prefix = rows[&self.start].checkpoint.as_deref();
+                    prefix = state.prefixes.get(&self.start);
                     break;
                 }
             }
             self.start = Rc::clone(row);
-            self.has_checkpoint = entry.checkpoint.is_some();
+            self.has_checkpoint = checkpoints.next_if_eq(&row).is_some();
         }
         Some(prefix.map(|prefix| {
             let mut listing = Listing::new(Coverage::Changes, Some(prefix));
@@ -220,6 +226,7 @@ impl Listing {
                 first: None,
                 last: None,
                 positions: vec![],
+                heap_bytes: 0,
             },
             from: Bound::Unbounded,
             zone: Zone::Leading,
@@ -239,6 +246,10 @@ impl Listing {
         self.slice.coverage
     }
 
+    pub fn heap_bytes(&self) -> usize {
+        self.slice.heap_bytes
+    }
+
     /// False: all rows have to be listed instead.
     pub fn is_usable(&self) -> bool {
         self.is_regular || self.coverage() == Coverage::All
@@ -251,6 +262,7 @@ impl Listing {
             first: self.slice.first.take(),
             last: self.slice.last.take(),
             positions: std::mem::take(&mut self.slice.positions),
+            heap_bytes: std::mem::take(&mut self.slice.heap_bytes),
         };
         let evaluation = match self.initial.take() {
             Some(prefix) => Evaluation::resume(shape.spec(), prefix, self.first_position),
@@ -264,10 +276,13 @@ impl Listing {
         &mut self,
         shape: &Shape,
         state: &mut Partition,
-        ledger: &mut Ledger,
         steps: &mut usize,
     ) -> Result<bool, SqlError> {
-        for (row, entry) in state.rows.range_mut((self.from.clone(), Bound::Unbounded)) {
+        let first_checkpoint =
+            |prefixes: &Prefixes, from| prefixes.rows((from, Bound::Unbounded)).next().cloned();
+        let mut next_checkpoint = first_checkpoint(&state.prefixes, self.from.clone());
+        for entry in state.rows.after(start_of(&state.rows, &self.from)) {
+            let row = &shape.shared(entry.row);
             if !self.extend_prefix(shape, steps) || *steps == 0 {
                 return Ok(false);
             }
@@ -277,9 +292,15 @@ impl Listing {
             if !self.is_usable() {
                 break;
             }
-            let copies = self.copies(shape, entry)?;
+            let copies = self.copies(shape, entry.count)?;
             *steps = steps.saturating_sub(copies.max(1));
-            let is_settled = self.renew_checkpoint(shape, row, entry, copies, ledger);
+            let has_checkpoint = next_checkpoint.as_ref() == Some(row);
+            if has_checkpoint {
+                next_checkpoint =
+                    first_checkpoint(&state.prefixes, Bound::Excluded(Rc::clone(row)));
+            }
+            let is_settled =
+                self.renew_checkpoint(shape, row, has_checkpoint, copies, &mut state.prefixes);
             let is_changed = match self.coverage() {
                 Coverage::All => true,
                 Coverage::Head => self.is_in_head(shape, row, copies),
@@ -306,8 +327,8 @@ impl Listing {
         Ok(true)
     }
 
-    fn copies(&self, shape: &Shape, entry: &Entry) -> Result<usize, SqlError> {
-        let copies = usize::try_from(entry.count.count()?).map_err(|_| {
+    fn copies(&self, shape: &Shape, count: WideDiff) -> Result<usize, SqlError> {
+        let copies = usize::try_from(count.count()?).map_err(|_| {
             shape.negative_counter.note();
             SqlError::new(
                 SqlState::INTERNAL_ERROR,
@@ -343,6 +364,7 @@ impl Listing {
         if self.zone.has_targets() {
             self.slice.last = Some(Rc::clone(row));
         }
+        self.slice.heap_bytes += shared_bytes(row) + copies.saturating_sub(1) * size_of_val(row);
         let copies = std::iter::repeat_n(row, copies).map(Rc::clone);
         self.slice.positions.extend(copies);
         self.from = Bound::Excluded(Rc::clone(row));
@@ -387,32 +409,35 @@ impl Listing {
     fn renew_checkpoint(
         &mut self,
         shape: &Shape,
-        row: &Ordered,
-        entry: &mut Entry,
+        row: &Rc<Ordered>,
+        has_checkpoint: bool,
         copies: usize,
-        ledger: &mut Ledger,
+        prefixes: &mut Prefixes,
     ) -> bool {
         let Some(checkpoints) = &mut self.checkpoints else {
-            ledger.set_checkpoint(entry, None);
+            if has_checkpoint {
+                prefixes.remove(row);
+            }
             return true;
         };
         let positions = &self.slice.positions;
         let distance = positions.len() - checkpoints.last;
         let is_due = distance >= shape.checkpoint_rows;
-        if entry.checkpoint.is_none() && !is_due {
+        if !has_checkpoint && !is_due {
             return false;
         }
         let is_boundary = copies > 0
             && (positions.last()).is_none_or(|last| shape.extent.may_separate(last, row));
         let is_equivalent = |old: &Prefix| old.is_equivalent(&checkpoints.prefix, shape.spec());
-        let is_settled = is_boundary && entry.checkpoint.as_deref().is_some_and(is_equivalent);
+        let is_settled =
+            is_boundary && has_checkpoint && prefixes.get(row).is_some_and(is_equivalent);
         // One that has come close to the last is removed, or checkpoints would become ever denser.
         let is_spaced = positions.is_empty() || 2 * distance >= shape.checkpoint_rows;
         if is_boundary && is_spaced {
             checkpoints.last = positions.len();
-            ledger.set_checkpoint(entry, Some(&checkpoints.prefix));
-        } else {
-            ledger.set_checkpoint(entry, None);
+            prefixes.insert(row, &checkpoints.prefix);
+        } else if has_checkpoint {
+            prefixes.remove(row);
         }
         is_settled
     }

@@ -314,7 +314,9 @@ fn check_random_windows(seeds: std::ops::Range<u64>) {
         driver.commit(rows.into_iter().map(|row| (row, -1)).collect(), 3);
         assert!(driver.output.is_empty(), "seed {seed}");
         assert!(Windows::is_removable(&driver.state), "seed {seed}");
-        assert_eq!(driver.windows.kept_bytes(), 0, "seed {seed}");
+        assert_eq!(driver.state.rows.heap_bytes(), 0, "seed {seed}");
+        let all = (std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);
+        assert_eq!(driver.state.prefixes.rows(all).count(), 0, "seed {seed}");
     }
 }
 

@@ -11,14 +11,15 @@
 //! This needs aggregates that follow from the aggregates of any two parts. Sums of floats do not.
 
 use super::extent::is_whole;
-use super::partition::{LastValues, Ledger, Partition};
+use super::partition::{Partition, emit_values, position_of};
+use crate::packed::Entry;
 use crate::render::ok_err::Changes;
 use crate::types::*;
 use plan::agg::AggregateFunc;
 use plan::lir::WindowPlan;
 use plan::window::{Bound, Exclude, FrameUnits, Operand};
 use plan::{WindowExpr, WindowFunc, guarded};
-use repr::{Datum, Diff, Row, RowArena, SqlError};
+use repr::{Datum, Diff, Row, RowArena, RowPacker, SqlError};
 use std::collections::BTreeSet;
 
 /// The most changed rows that are examined: that is done in one piece.
@@ -48,28 +49,26 @@ pub(super) fn applies(plan: &WindowPlan) -> bool {
 pub(super) fn keep(
     plan: &WindowPlan,
     state: &mut Partition,
-    ledger: &mut Ledger,
+    packer: &mut RowPacker,
     time: T,
     out: &mut Changes,
 ) -> bool {
     let Some(totals) = unchanged_totals(plan, state) else {
         return false;
     };
-    let mut gone = vec![];
     for row in state.changed.replace(BTreeSet::new()).unwrap_or_default() {
-        let Some(entry) = state.rows.get_mut(&row) else {
-            continue;
-        };
-        let now = match entry.count.get() as Diff {
-            0 => LastValues::Nothing,
-            copies => LastValues::take(&mut vec![(totals.clone(), copies)]),
-        };
-        ledger.emit(&row, entry, now, time, out);
-        if entry.count == WideDiff::ZERO {
-            gone.push(row);
-        }
+        let at = position_of(&state.rows, &row);
+        state.rows.rewrite(at, &mut |entry, now| {
+            if entry.row != row.row.as_ref() {
+                return false;
+            }
+            if entry.count != WideDiff::ZERO {
+                now.push(Entry::new(totals.as_ref(), entry.count));
+            }
+            emit_values(entry, now.list(), packer, time, out);
+            true
+        });
     }
-    ledger.forget(&mut state.rows, gone);
     true
 }
 
@@ -79,17 +78,22 @@ fn unchanged_totals(plan: &WindowPlan, state: &Partition) -> Option<Row> {
         return None;
     }
     // Only new rows have no values.
-    let (totals, _) = (state.rows.values()).find_map(|entry| entry.emitted.iter().next())?;
+    let totals = state
+        .rows
+        .iter()
+        .find_map(|entry| entry.children.first())?
+        .row;
     let mut diffs = vec![];
     for row in changed {
-        let entry = state.rows.get(row)?;
-        let before: Diff = entry.emitted.iter().map(|(_, copies)| copies).sum();
-        diffs.push((&row.row, entry.count.count().ok()? - before));
+        let entry = state.rows.after(position_of(&state.rows, row)).next();
+        let entry = entry.filter(|entry| entry.row == row.row.as_ref())?;
+        let diff = (entry.children).fold(entry.count, |diff, values| diff + -values.count);
+        diffs.push((&row.row, diff.count().ok()?));
     }
     let mut functions = plan.functions.iter().zip(totals.iter());
     let all_stay =
         functions.all(|(expr, total)| matches!(guarded(|| stays(expr, total, &diffs)), Ok(true)));
-    all_stay.then(|| totals.clone())
+    all_stay.then(|| totals.to_row())
 }
 
 fn stays(expr: &WindowExpr, total: Datum<'_>, diffs: &[(&Row, Diff)]) -> Result<bool, SqlError> {

@@ -1,14 +1,16 @@
 //! Gives the rows of a slice their values, or takes values away, in parts.
 
-use super::partition::{LastValues, Ledger, PartitionRows, Span};
+use super::Shape;
+use super::partition::{Span, emit_values, is_beyond, start_of};
 use super::slice::Slice;
+use crate::packed::Entry;
 use crate::render::ok_err::Changes;
+use crate::sorted_rows::SortedRows;
 use crate::types::*;
 use plan::guarded;
 use plan::window::{Evaluation, Spec};
 use repr::{Diff, Row, RowPacker, SqlError};
 use std::ops::Bound;
-use std::rc::Rc;
 
 /// The state of computing the targets of a slice.
 pub(super) struct Computation {
@@ -35,28 +37,30 @@ impl Computation {
     /// before.
     pub fn run(
         &mut self,
-        spec: Spec<'_>,
-        rows: &mut PartitionRows,
-        ledger: &mut Ledger,
+        shape: &Shape,
+        rows: &mut SortedRows,
+        packer: &mut RowPacker,
         time: T,
         out: &mut Changes,
         steps: &mut usize,
     ) -> Result<bool, SqlError> {
-        let (mut gone, mut is_over) = (vec![], Ok(true));
-        for (row, entry) in rows.range_mut(self.rest.clone()) {
+        let mut is_over = Ok(true);
+        rows.rewrite(start_of(rows, &self.rest.0), &mut |entry, now| {
+            if is_beyond(entry.row, &self.rest.1) {
+                return false;
+            }
             let copies = entry.count.count();
-            is_over =
-                copies.and_then(|copies| self.copies(spec, copies, &mut ledger.packer, steps));
+            is_over = copies.and_then(|copies| self.copies(shape.spec(), copies, packer, steps));
             if !matches!(is_over, Ok(true)) {
-                break;
+                self.rest.0 = Bound::Included(shape.shared(entry.row));
+                return false;
             }
-            ledger.emit(row, entry, LastValues::take(&mut self.values), time, out);
-            if entry.count == WideDiff::ZERO {
-                gone.push(Rc::clone(row));
+            for (values, copies) in self.values.drain(..) {
+                now.push(Entry::new(values.as_ref(), copies.into()));
             }
-            self.rest.0 = Bound::Excluded(Rc::clone(row));
-        }
-        ledger.forget(rows, gone);
+            emit_values(entry, now.list(), packer, time, out);
+            true
+        });
         is_over
     }
 
@@ -88,27 +92,27 @@ impl Computation {
 
 /// Retracts the values of the rows in `rest`; false if the steps end before.
 pub(super) fn retract(
-    rows: &mut PartitionRows,
+    shape: &Shape,
+    rows: &mut SortedRows,
     rest: &mut Span,
-    ledger: &mut Ledger,
+    packer: &mut RowPacker,
     time: T,
     out: &mut Changes,
     steps: &mut usize,
 ) -> bool {
-    let (mut gone, mut is_over) = (vec![], true);
-    for (row, entry) in rows.range_mut(rest.clone()) {
-        if !take_step(steps) {
-            is_over = false;
-            break;
+    let mut is_over = true;
+    rows.rewrite(start_of(rows, &rest.0), &mut |entry, nothing| {
+        if is_beyond(entry.row, &rest.1) {
+            return false;
         }
-        ledger.emit(row, entry, LastValues::Nothing, time, out);
-        ledger.set_checkpoint(entry, None);
-        if entry.count == WideDiff::ZERO {
-            gone.push(Rc::clone(row));
+        is_over = take_step(steps);
+        if is_over {
+            emit_values(entry, nothing.list(), packer, time, out);
+        } else {
+            rest.0 = Bound::Included(shape.shared(entry.row));
         }
-        rest.0 = Bound::Excluded(Rc::clone(row));
-    }
-    ledger.forget(rows, gone);
+        is_over
+    });
     is_over
 }
 
