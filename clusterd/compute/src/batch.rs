@@ -49,6 +49,18 @@ impl Updates {
         self.ends.heap_bytes() + UPDATE_BYTES * self.times.len()
     }
 
+    /// Gives back the room that was reserved for updates that turned out to repeat others, if there
+    /// is much of it and little to copy.
+    fn trim(&mut self) {
+        const SPARE_MIN: usize = 1 << 7;
+        const COPIED_MAX: usize = 1 << 16;
+        let len = self.times.len();
+        if len <= COPIED_MAX && self.times.capacity() >= 2 * len + SPARE_MIN {
+            self.times.shrink_to_fit();
+            self.diffs.shrink_to_fit();
+        }
+    }
+
     #[inline]
     fn bounds(&self, val: usize) -> (usize, usize) {
         let (start, end) = self.ends.bounds(val);
@@ -214,8 +226,9 @@ impl SortedBatch {
             keys,
             val_ends,
             vals,
-            updates,
+            mut updates,
         } = parts;
+        updates.trim();
         assert_eq!(keys.len(), val_ends.len(), "every key has values");
         assert_eq!(vals.len(), updates.ends.len(), "every value has updates");
         SortedBatch {

@@ -19,6 +19,8 @@
 //! complete, then answers it together with all other peeks of the same arrangement. The last worker
 //! to answer calls the reply.
 //!
+//! A dataflow that is behind skips the times that can no longer be read, see `floor.rs`.
+//!
 //! No operator blocks the others or the reads: each works in small pieces and takes turns, see
 //! `pace.rs`.
 //!
@@ -43,6 +45,7 @@ mod diff;
 mod error_row;
 mod exert;
 mod feed;
+mod floor;
 mod footprint;
 mod inbox;
 mod mailbox;

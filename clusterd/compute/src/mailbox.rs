@@ -1,6 +1,7 @@
 //! The queues of one worker: commands and table changes in order, and peeks separately.
 
 use crate::feed::{TableChanges, TableSnapshot};
+use crate::floor::Floor;
 use crate::peek::PeekTask;
 use protocol::compute::{Numbered, PeekId};
 use repr::{GlobalId, ShardId, SqlError};
@@ -46,6 +47,7 @@ pub struct RoutedCommand {
     pub is_last: bool,
     /// For the dataflow that the command creates, if any.
     pub wanted: DataflowLiveness,
+    pub floor: Floor,
 }
 
 /// Counts the workers on which a dataflow has not been dropped, and records its memory on each.

@@ -3,6 +3,7 @@
 use crate::account::DataflowUse;
 use crate::exert::{Exertion, worker_config};
 use crate::feed::{FeedError, TableChanges, TableFeed};
+use crate::floor::Floor;
 use crate::mailbox::{
     DataflowLiveness, Mailboxes, Order, RoutedCommand, Shortage, Snapshots, lock,
 };
@@ -203,6 +204,7 @@ impl ReplicaHandle {
             number: COMMANDS.fetch_add(1, Ordering::Relaxed),
             is_last,
             wanted: DataflowLiveness::by(self.inner.mailboxes.len()),
+            floor: Floor::new(self.inner.mailboxes.len()),
         })));
     }
 

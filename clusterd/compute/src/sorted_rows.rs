@@ -1,9 +1,9 @@
 //! Rows with multiplicities in a given order, in little more memory than their bytes.
 //!
 //! It is a B+-tree of fixed height: a list of *sections*, each a list of *leaves*, each a packed
-//! list of some rows. There are no separator keys: a search compares with the first rows of sections
-//! and leaves. A change copies one leaf. Leaves have no spare capacity, so they need not be merged
-//! when rows are deleted.
+//! list of some rows. There are no separator keys: a search compares with the first rows of
+//! sections and leaves. A change copies one leaf. Leaves have no spare capacity, so they need not
+//! be merged when rows are deleted.
 //!
 //! ```text
 //! [ (1 3 4) (7 8) ] [ (10 12 15) (20) ]          [ section ( leaf ) ]

@@ -6,7 +6,7 @@
 //! ```text
 //! 1. take orders: commands and table changes
 //! 2. answer the peeks that are ready, and continue scans
-//! 3. choose who has the turn, and feed table changes to the active dataflows
+//! 3. raise the floors, choose who has the turn, and feed table changes to the active dataflows
 //! 4. step timely once
 //! 5. compact traces, end dropped dataflows, account for memory, make finished dataflows idle
 //! 6. answer the peeks that have become ready, and send changes to subscribers
@@ -26,6 +26,7 @@
 //! round may block: that would stop all dataflows and reads of this worker.
 
 mod active;
+mod catch_up;
 mod commands;
 mod last;
 mod peeks;
@@ -34,6 +35,7 @@ mod tables;
 
 use crate::account::DataflowUse;
 use crate::activity::{Activity, TablesUpper};
+use crate::floor::{Floor, ImporterFloors};
 use crate::footprint::Footprint;
 use crate::mailbox::{DataflowLiveness, Mailbox, Mailboxes, Order};
 use crate::pace::{Pace, SchedulerHandle, StepOwner};
@@ -125,6 +127,8 @@ struct Running {
     imports: Vec<ImportPort>,
     dependencies: active::Dependencies,
     activity: Activity,
+    floor: Floor,
+    importers: ImporterFloors,
     exports: Vec<GlobalId>,
     subscribes: Vec<SubscribeSink>,
     token: Rc<DataflowToken>,
@@ -172,6 +176,10 @@ impl ComputeWorker {
             self.answer_peeks();
         }
         self.scan();
+        if has_orders {
+            // Before the commits are fed that came with a grant.
+            self.compact();
+        }
         let turn = self.pace.begin_step();
         if has_orders || turn == Some(StepOwner::Inputs) {
             self.feed();
@@ -257,8 +265,7 @@ impl ComputeWorker {
             for running in self.active.of(&self.dataflows) {
                 self.traces.allow_merging(&running.exports);
             }
-            let peeks = &self.peeks;
-            self.traces.compact(|id| peeks.owed(id));
+            self.compact();
         }
         self.end_retired();
         self.admit_last();

@@ -3,10 +3,14 @@
 //! Work is counted, not timed: a worker reads its clock in every round, for every activation of an
 //! operator and after every piece of work.
 
+#[path = "support/catching_up.rs"]
+mod catching_up;
 #[path = "support/engine.rs"]
 mod engine;
 #[path = "support/lir.rs"]
 mod lir;
+#[path = "support/memory.rs"]
+mod memory;
 
 use compute::ReplicaConfig;
 use engine::Engine;
@@ -364,6 +368,46 @@ fn check(
 }
 
 #[test]
+fn a_view_is_not_idle_before_it_has_processed_its_last_write() {
+    const ROWS: i64 = 2_000;
+    // Each operator does one piece in a step, so the write takes many steps after it is fed.
+    let (mut engine, _) = counted(1, 300_000);
+    engine.create_table(1, vec![]);
+    let counts = reduce(get(1), 2, &[0], vec![count_all()]);
+    let built = engine.commit(vec![]);
+    engine.create(view(101, &[1], &[], counts), built);
+    assert_eq!(engine.rows(101, 2, built), []);
+    let answer = engine.peek_with(|_| {}, 101, 2, built + 1);
+    engine.commit(vec![(1, (0..ROWS).map(|n| (row(n, 0), 1)).collect())]);
+    let Ok(PeekResponse::Rows(found)) = answer.recv() else {
+        panic!("no rows")
+    };
+    assert_eq!(found.rows.len(), ROWS as usize);
+}
+
+/// Each planted bug must make the corresponding test fail.
+#[cfg(debug_assertions)]
+#[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
+#[test]
+fn planted_bugs_of_skipped_work_are_caught() {
+    let bugs: [(_, fn()); 2] = [
+        (
+            "h6i",
+            a_view_is_not_idle_before_it_has_processed_its_last_write,
+        ),
+        ("h7f", catching_up::times_that_can_be_read_are_not_skipped),
+    ];
+    let planted = planted::switch();
+    for (bug, test) in bugs {
+        planted.choose(Some(bug));
+        let missed = std::panic::catch_unwind(test);
+        planted.choose(None);
+        assert!(missed.is_err(), "planted bug {bug} was not detected");
+        test();
+    }
+}
+
+#[test]
 fn idle_views_report_their_frontiers() {
     for workers in [1, 2] {
         let mut engine = Engine::new(ReplicaConfig {
@@ -417,6 +461,7 @@ unsafe impl GlobalAlloc for Measuring {
 #[test]
 fn a_temporal_filter_reports_its_memory() {
     const ROWS: i64 = 10_000;
+    let _alone = memory::measure_alone();
     for (stride, width) in [(1, 0), (7919, 0), (1, 200)] {
         let mut engine = Engine::new(ReplicaConfig::default());
         let text = "x".repeat(width);

@@ -656,6 +656,38 @@ fn windows_follow_few_changes_of_large_partitions() {
     }
 }
 
+/// Groups outgrow their small form, and most commits come after the grant that passes them.
+#[test]
+fn dataflows_that_skip_times_are_right_at_the_others() {
+    for (seed, (name, dataflow)) in (1..).zip(plans()) {
+        let mut random = Random(seed);
+        let mut engine = replica(1 + (seed % 2) as usize);
+        let mut tables: Tables = (1..=3).map(|shard| (shard, vec![])).collect();
+        let ExportKind::Index { types, .. } = &dataflow.exports[0].kind else {
+            panic!("an index")
+        };
+        let as_of = engine.commit(vec![]);
+        engine.create(dataflow.clone(), as_of);
+        engine.wait_for(100, as_of);
+        for _ in 0..3 {
+            let granted = engine.upper() + 5 + random.below(20);
+            let (id, frontier) = (GlobalId(100), Some(granted));
+            engine.command(Command::AllowCompaction { id, frontier });
+            let mut readable = vec![];
+            while readable.len() < 2 {
+                let ts = engine.commit(random_writes(&mut random, &mut tables));
+                readable.extend((ts >= granted).then(|| (ts, tables.clone())));
+            }
+            for (ts, tables) in readable {
+                let expected = lir_interpreter::content(&dataflow, &tables, ts);
+                let found = peeked(&mut engine, types.len(), ts);
+                assert!(found == expected, "{name}, seed {seed}, at {ts}");
+            }
+        }
+        engine.replica.shutdown();
+    }
+}
+
 /// A replica with empty tables.
 fn replica(workers: usize) -> Engine {
     let engine = Engine::new(ReplicaConfig {

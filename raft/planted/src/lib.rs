@@ -40,7 +40,15 @@ pub const BUGS: &[(&str, &str)] = &[
         "h6",
         "a replica answers even if its data is not complete at the read time",
     ),
+    (
+        "h6i",
+        "a dataflow becomes idle when its last write has been fed, before it has been processed",
+    ),
     ("h7", "grants do not trail behind the last timestamp"),
+    (
+        "h7f",
+        "a dataflow that is behind skips times that can still be read",
+    ),
     ("h7s", "a replica does not check since before it answers"),
     ("h8", "a new dataflow does not take holds on its inputs"),
     ("h9", "a replica accepts commands from an older leader"),

@@ -4,13 +4,15 @@
 //! It relies on the total order of time. Updates wait until no earlier ones can arrive. From then
 //! on, updates for the earliest time are applied to the states directly, so that loading a large
 //! input does not store it twice. When the frontier has passed that time, the output changes of all
-//! touched groups are emitted.
+//! touched groups are emitted. A time before the dataflow's floor is not emitted: it becomes a part
+//! of the floor's time (see `floor`).
 //!
 //! A group of a few rows has a state only while it is emitted: see `small`.
 
 mod small;
 
 use crate::chunked_vec::{ChunkedVec, Items};
+use crate::floor::Floor;
 use crate::footprint::Footprint;
 use crate::inbox::Inbox;
 use crate::pace::{self, SchedulerHandle};
@@ -369,7 +371,7 @@ impl<L: GroupLogic> Drop for Groups<L> {
 
 /// The time in progress, and updates for later times.
 struct Schedule<U> {
-    /// The time whose updates are being applied.
+    /// The time whose updates are being applied, with all earlier ones that have not been emitted.
     open: Option<T>,
     /// Updates that arrived before their time was opened.
     due: Option<Items<U>>,
@@ -399,14 +401,19 @@ impl<U> Default for Schedule<U> {
 impl<U> Schedule<U> {
     /// Opens the earliest time with updates if no earlier ones can arrive; or closes the open time
     /// if no more updates can arrive for it.
-    fn move_on(&mut self, lower: Option<T>, touched: &mut ChunkedVec<Row>) -> bool {
+    fn move_on(&mut self, lower: Option<T>, floor: T, touched: &mut ChunkedVec<Row>) -> bool {
         let has_passed = |time: T| lower.is_none_or(|lower| time < lower);
         match self.open {
+            Some(time) if time < floor => self.open = Some(floor),
             Some(time) => {
                 // Updates that arrived before the time was opened belong to it, too: without them,
                 // the emitted output would be wrong.
-                if let Some(more) = self.waiting.remove(&time) {
-                    self.due = Some(more.into_iter());
+                if let Some(more) = self
+                    .waiting
+                    .first_entry()
+                    .filter(|more| *more.key() <= time)
+                {
+                    self.due = Some(more.remove().into_iter());
                 } else if has_passed(time) {
                     self.closing = Some(std::mem::take(touched).into_iter());
                 } else {
@@ -447,6 +454,7 @@ pub fn maintain<'s, L: GroupLogic>(
 ) -> (Rows<'s>, Rows<'s>) {
     let gauge = footprint.new_gauge();
     let dropped = footprint.dropped();
+    let floor = Floor::building();
     let scope = stream.scope();
     let exchange = Exchange::new(|update: &L::Update| key_hash(L::key(update).as_ref()));
     let changes = stream.unary_frontier::<NoopBuilder<Changes>, _, _, _>(
@@ -522,7 +530,7 @@ pub fn maintain<'s, L: GroupLogic>(
                             loop {
                                 let update = updates.next()?;
                                 let time = L::time(&update);
-                                if schedule.open == Some(time) {
+                                if schedule.open.is_some_and(|open| time <= open) {
                                     return Some(update);
                                 }
                                 schedule.waiting.entry(time).or_default().push(update);
@@ -536,7 +544,7 @@ pub fn maintain<'s, L: GroupLogic>(
                             held = Some(capability.retain(0));
                         }
                         current = Some(updates.into_iter());
-                    } else if !schedule.move_on(lower, &mut groups.touched) {
+                    } else if !schedule.move_on(lower, floor.get(), &mut groups.touched) {
                         break false;
                     }
                 };

@@ -42,6 +42,7 @@ use plan::agg::ReductionKind;
 use plan::lir::ReducePlan;
 use plan::{Mfp, ScalarExpr};
 use repr::{Row, RowPacker, RowRef, SqlError, SqlState};
+use std::cell::Cell;
 use std::rc::Rc;
 use timely::container::NoopBuilder;
 use timely::dataflow::Stream;
@@ -200,6 +201,8 @@ pub struct LocalSums {
     scratch: Vec<i128>,
     /// The group of the previous row.
     last: usize,
+    /// Reports the buffers, which keep their capacity.
+    gauge: Rc<Cell<usize>>,
 }
 
 /// With fewer rows than this, the share of distinct keys says little.
@@ -224,6 +227,7 @@ impl LocalSums {
             packer: RowPacker::new(),
             bypass: 0,
             last: 0,
+            gauge: Footprint::building().new_gauge(),
         }
     }
 
@@ -304,6 +308,12 @@ impl LocalSums {
         self.slots.clear();
         self.table.clear();
         self.rows = 0;
+        self.gauge.set(
+            self.keys.capacity() * size_of::<Row>()
+                + self.slots.capacity() * size_of::<i128>()
+                + self.sparse.capacity() * size_of::<Sparse>()
+                + self.table.allocation_size(),
+        );
     }
 }
 

@@ -4,6 +4,7 @@ use super::active::Dependencies;
 use super::tables::{Share, Source};
 use super::{ComputeWorker, Running};
 use crate::activity::Activity;
+use crate::floor::ImporterFloors;
 use crate::mailbox::RoutedCommand;
 use crate::render::import::Gate;
 use crate::render::{self, BuiltExport, RenderError};
@@ -127,19 +128,19 @@ impl ComputeWorker {
         };
         let activity = Activity::new(&self.upper);
         let (timely, traces) = (&mut self.timely, &mut self.traces);
-        let built =
-            render::build(timely, traces, dataflow, as_of, &gate, &activity).map_err(|error| {
-                let message = format!("dataflow {} cannot be built: {error}", dataflow.name);
-                // The same SQLSTATEs as in `replica::not_readable`.
-                match error {
-                    RenderError::IndexNotReadable { .. } => SqlError::compacted(message),
-                    RenderError::MissingArrangement
-                    | RenderError::Unbound(_)
-                    | RenderError::UnknownIndex(_) => {
-                        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                    }
+        let build = || render::build(timely, traces, dataflow, as_of, &gate, &activity);
+        let built = routed.floor.build(build).map_err(|error| {
+            let message = format!("dataflow {} cannot be built: {error}", dataflow.name);
+            // The same SQLSTATEs as in `replica::not_readable`.
+            match error {
+                RenderError::IndexNotReadable { .. } => SqlError::compacted(message),
+                RenderError::MissingArrangement
+                | RenderError::Unbound(_)
+                | RenderError::UnknownIndex(_) => {
+                    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 }
-            })?;
+            }
+        })?;
         let share = Share {
             index: self.index,
             peers: self.timely.peers(),
@@ -152,7 +153,10 @@ impl ComputeWorker {
         };
         for index in dataflow.indexes.keys() {
             let imported = self.traces.get_mut(*index).expect("it was just imported");
-            dependencies.include(&self.dataflows[&imported.dataflow].dependencies);
+            let imported = self.dataflows.get_mut(&imported.dataflow);
+            let imported = imported.expect("the dataflow of an export is running");
+            dependencies.include(&imported.dependencies);
+            imported.importers.insert(&routed.floor);
         }
         let mut sources = vec![];
         for port in built.sources {
@@ -189,6 +193,8 @@ impl ComputeWorker {
             imports: built.imports,
             dependencies,
             activity,
+            floor: routed.floor.clone(),
+            importers: ImporterFloors::default(),
             exports,
             subscribes,
             token: built.token,

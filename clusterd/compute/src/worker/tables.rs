@@ -91,8 +91,9 @@ impl Source {
         self.commits.len()
     }
 
-    /// Feeds a piece of the waiting changes; returns the approximate number of bytes produced.
-    fn feed(&mut self) -> usize {
+    /// Feeds a piece of the waiting changes, those of earlier times at the floor; returns the
+    /// approximate number of bytes produced.
+    fn feed(&mut self, floor: T) -> usize {
         let Source {
             port,
             as_of,
@@ -107,7 +108,7 @@ impl Source {
         let (rows, arity) = (*rows_per_piece, port.arity());
         let mut take = |row: RowRef<'_>, ts: T, diff: Diff| {
             if share.takes(row) {
-                port.take(row, ts.max(*as_of), diff);
+                port.take(row, ts.max(*as_of).max(floor), diff);
             }
         };
         let is_over = if let Some(scan) = snapshot {
@@ -182,7 +183,8 @@ impl Running {
             let mut made = 0;
             while is_behind && made < BYTES_PER_TURN && slice.may_continue() {
                 let behind = self.sources.iter_mut().filter(|source| source.is_behind());
-                made += behind.map(Source::feed).sum::<usize>();
+                let floor = self.floor.get();
+                made += behind.map(|source| source.feed(floor)).sum::<usize>();
                 is_behind = self.is_behind();
             }
         }

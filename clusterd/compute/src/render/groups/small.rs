@@ -1,8 +1,9 @@
 //! Groups of a few rows, kept as their packed input instead of a state.
 //!
 //! A state has a fixed cost of some hundred bytes, many times the size of a single row. But it is a
-//! function of the group's rows, so a small group needs none between its changes: the state is built
-//! again from the *settled* rows, whose output has been emitted, and takes the *pending* changes.
+//! function of the group's rows, so a small group needs none between its changes: the state is
+//! built again from the *settled* rows, whose output has been emitted, and takes the *pending*
+//! changes.
 //!
 //! ```text
 //! time  input     settled   pending
@@ -15,8 +16,8 @@
 //! A change costs as much as the whole group, so there are limits. A group that exceeds them gets a
 //! state, and keeps it until it is empty.
 //!
-//! The groups are in a hash table whose buckets are packed lists. It grows and shrinks by one bucket
-//! at a time (linear hashing), so no change takes long.
+//! The groups are in a hash table whose buckets are packed lists. It grows and shrinks by one
+//! bucket at a time (linear hashing), so no change takes long.
 
 use super::bits_of;
 use crate::pace;
