@@ -19,6 +19,8 @@
 //! complete, then answers it together with all other peeks of the same arrangement. The last worker
 //! to answer calls the reply.
 //!
+//! A dataflow that is behind skips the times that can no longer be read, see `floor.rs`.
+//!
 //! No operator blocks the others or the reads: each works in small pieces and takes turns, see
 //! `pace.rs`.
 //!
@@ -32,8 +34,7 @@
 //! * Subscriptions, dataflows with a temporal filter, dropped dataflows that are still imported,
 //!   and the importers of these run for every commit.
 //! * A group lives on one worker, so one huge group does not use several.
-//! * Operator state is in memory too, in addition to the arrangements that count towards the memory
-//!   limit.
+//! * Operator state is in memory like the arrangements, and counts towards the same limit.
 
 mod account;
 mod activity;
@@ -44,14 +45,17 @@ mod diff;
 mod error_row;
 mod exert;
 mod feed;
+mod floor;
 mod footprint;
 mod inbox;
 mod mailbox;
 mod pace;
+mod packed;
 mod peek;
 mod render;
 mod replica;
 mod rows;
+mod sorted_rows;
 mod spine;
 mod tables;
 mod traces;

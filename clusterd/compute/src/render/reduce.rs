@@ -41,7 +41,8 @@ use hashbrown::HashTable;
 use plan::agg::ReductionKind;
 use plan::lir::ReducePlan;
 use plan::{Mfp, ScalarExpr};
-use repr::{Row, RowPacker, SqlError, SqlState};
+use repr::{Row, RowPacker, RowRef, SqlError, SqlState};
+use std::cell::Cell;
 use std::rc::Rc;
 use timely::container::NoopBuilder;
 use timely::dataflow::Stream;
@@ -97,7 +98,7 @@ pub fn total<'s>(
         summed,
         Sums {
             plan: AccumPlan::new(&plan.aggregates),
-            heap_bytes: 0,
+            is_distinct: plan.aggregates.is_empty(),
             output: GroupOutput::new(plan),
             negative_counter: footprint.negative_counter(),
         },
@@ -200,6 +201,8 @@ pub struct LocalSums {
     scratch: Vec<i128>,
     /// The group of the previous row.
     last: usize,
+    /// Reports the buffers, which keep their capacity.
+    gauge: Rc<Cell<usize>>,
 }
 
 /// With fewer rows than this, the share of distinct keys says little.
@@ -224,6 +227,7 @@ impl LocalSums {
             packer: RowPacker::new(),
             bypass: 0,
             last: 0,
+            gauge: Footprint::building().new_gauge(),
         }
     }
 
@@ -304,6 +308,12 @@ impl LocalSums {
         self.slots.clear();
         self.table.clear();
         self.rows = 0;
+        self.gauge.set(
+            self.keys.capacity() * size_of::<Row>()
+                + self.slots.capacity() * size_of::<i128>()
+                + self.sparse.capacity() * size_of::<Sparse>()
+                + self.table.allocation_size(),
+        );
     }
 }
 
@@ -327,6 +337,16 @@ pub enum LastOutput {
     Nothing,
     Row(Row),
     Error(Box<SqlError>),
+}
+
+impl LastOutput {
+    fn heap_bytes(&self) -> usize {
+        match self {
+            LastOutput::Nothing => 0,
+            LastOutput::Row(row) => row.heap_bytes(),
+            LastOutput::Error(error) => size_of::<repr::error::Diagnostic>() + error.message.len(),
+        }
+    }
 }
 
 impl From<Result<Row, SqlError>> for LastOutput {
@@ -401,8 +421,8 @@ fn negative_group(negative_counter: &NegativeCounter) -> SqlError {
 
 struct Sums {
     plan: AccumPlan,
-    /// Bytes that the counters of all groups use beyond their own size.
-    heap_bytes: usize,
+    /// Without aggregates, the only counter is the number of rows.
+    is_distinct: bool,
     output: GroupOutput,
     negative_counter: NegativeCounter,
 }
@@ -426,9 +446,15 @@ impl GroupLogic for Sums {
     }
 
     fn apply(&mut self, state: &mut SumState, update: AccumUpdate) {
-        self.heap_bytes -= state.accum.heap_bytes();
         state.accum.add(&update.2);
-        self.heap_bytes += state.accum.heap_bytes();
+    }
+
+    fn as_row<'a>(&self, (_, _, accum): &'a AccumUpdate) -> Option<(RowRef<'a>, WideDiff)> {
+        (self.is_distinct).then(|| (RowRef::default(), WideDiff::new(accum.slot(TOTAL))))
+    }
+
+    fn apply_row(&mut self, state: &mut SumState, _: RowRef<'_>, diff: WideDiff) {
+        (state.accum).add(&Accum::new(&[diff.get()], Sparse::default()));
     }
 
     fn emit(&mut self, key: &Row, state: &mut SumState, time: T, out: &mut Changes) {
@@ -443,13 +469,10 @@ impl GroupLogic for Sums {
         };
         self.output
             .change(key, &mut state.last_output, now, time, out);
-        if state.accum.is_zero() {
-            self.heap_bytes -= std::mem::take(&mut state.accum).heap_bytes();
-        }
     }
 
-    fn kept_bytes(&self) -> usize {
-        self.heap_bytes
+    fn heap_bytes(state: &SumState) -> usize {
+        state.accum.heap_bytes() + state.last_output.heap_bytes()
     }
 
     fn is_removable(state: &SumState) -> bool {
