@@ -456,7 +456,7 @@ fn push_implied_filters(
 ) {
     let mut arms = vec![];
     expr::disjuncts(predicate.clone(), &mut arms);
-    if arms.len() < 2 || expr::can_error(predicate) {
+    if arms.len() < 2 {
         return;
     }
     for input in 0..inputs.len() {
@@ -465,7 +465,7 @@ fn push_implied_filters(
             .map(|arm| {
                 let mut parts = vec![];
                 expr::conjuncts(arm.clone(), &mut parts);
-                parts.retain(|p| single_input(offsets, p) == Some(input));
+                parts.retain(|p| single_input(offsets, p) == Some(input) && !expr::can_error(p));
                 (!parts.is_empty()).then(|| localized(expr::and(parts), offsets[input]))
             })
             .collect();
