@@ -5,8 +5,8 @@
 
 use super::group::canonical;
 use super::lookup::Lookup;
-use super::pipeline::{Pipeline, Source, Step};
-use super::{Index, Query};
+use super::pipeline::{Pipeline, Source, Step, split};
+use super::{Index, KeyRange, OpenIndex, Query};
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::{Id, Mir};
 use plan::scalar::ScalarExpr;
@@ -27,10 +27,15 @@ pub(super) struct AntiJoin<'m> {
 /// Reading a row of a relation costs so much less than finding one.
 const WORTH: u64 = 8;
 
-/// An index that has exactly the columns of a key.
+/// For so many rows the matches are counted.
+const COUNTED_ROWS: usize = 16;
+
+/// An index that begins with the columns of a key.
 struct IndexMatch {
     id: GlobalId,
     index: Index,
+    /// Keeps the rows of the relation that match.
+    block: Mfp,
     /// Where each column of the index is in the key.
     order: Vec<usize>,
 }
@@ -127,6 +132,27 @@ fn local(class: &[ScalarExpr], of: &Range<usize>) -> Option<ScalarExpr> {
     Some(found)
 }
 
+/// A block over a plan that has the same rows as this one, but may repeat them.
+fn with_duplicates(plan: &Mir) -> (Mfp, &Mir) {
+    if let Mir::Reduce {
+        input,
+        group_key,
+        aggregates,
+    } = plan
+        && aggregates.is_empty()
+    {
+        let column = |key: &ScalarExpr| match key {
+            ScalarExpr::Column(c) => Some(*c),
+            _ => None,
+        };
+        if let Some(columns) = group_key.iter().map(column).collect::<Option<Vec<_>>>() {
+            let (block, base) = Mfp::extract_from(input);
+            return (block.project(columns), base);
+        }
+    }
+    Mfp::extract_from(plan)
+}
+
 /// The plan below its arrangements.
 pub(super) fn unarranged(plan: &Mir) -> &Mir {
     match plan {
@@ -164,17 +190,15 @@ impl<'q> Query<'q> {
         let input = self.build_block(base, block)?;
         let mut input = self.ensure_consolidated(input)?;
 
-        let (by_block, by_base) = Mfp::extract_from(by);
-        let by_block = self.at_this_time(by_block);
-        let step = match indexed {
-            Some(IndexMatch { id, index, .. }) if self.is_much_smaller(&input, id)? => {
-                Step::IndexAntiJoin {
-                    key: width,
-                    from: self.env.relations.open(id, &index)?,
-                    found: MfpPlan::with_ctx(by_block.project([]), self.env.ctx.clone()),
-                }
-            }
-            _ => {
+        let by_index = match indexed {
+            Some(indexed) => self.by_index(&mut input, indexed)?,
+            None => None,
+        };
+        let step = match by_index {
+            Some(step) => step,
+            None => {
+                let (by_block, by_base) = Mfp::extract_from(by);
+                let by_block = self.at_this_time(by_block);
                 let arity = by_block.output_arity();
                 let by_block = by_block.map(other).project(arity..arity + width);
                 let by = self.build_block(by_base, by_block)?;
@@ -188,9 +212,56 @@ impl<'q> Query<'q> {
         Ok(self.then(input, then))
     }
 
-    /// The index of a relation whose columns are those of the key.
+    /// The step that looks each row up in the index, if that costs less than reading the relation.
+    fn by_index(
+        &self,
+        input: &mut Pipeline<'q>,
+        indexed: IndexMatch,
+    ) -> Result<Option<Step<'q>>, SqlError> {
+        let IndexMatch {
+            id,
+            index,
+            block,
+            order,
+        } = indexed;
+        if !self.is_much_smaller(input, id)? {
+            return Ok(None);
+        }
+        let (key, from) = (order.len(), self.env.relations.open(id, &index)?);
+        let has_one_match = index.is_unique && key == index.columns.len();
+        if !has_one_match && self.lookup_cost(input, key, &*from)? > self.env.relations.size(id)? {
+            return Ok(None);
+        }
+        let found = self.at_this_time(block).project([]);
+        let found = MfpPlan::with_ctx(found, self.env.ctx.clone());
+        Ok(Some(Step::IndexAntiJoin { key, from, found }))
+    }
+
+    /// Gathers the rows, and guesses what it costs to find all their matches, in rows of a scan.
+    fn lookup_cost(
+        &self,
+        input: &mut Pipeline<'q>,
+        key: usize,
+        index: &dyn OpenIndex,
+    ) -> Result<u64, SqlError> {
+        let gathered = self.gather(input)?;
+        let rows = gathered.rows.len();
+        let every = rows.div_ceil(COUNTED_ROWS).max(1);
+        let mut cost = rows as u64 * WORTH;
+        for at in (0..rows).step_by(every) {
+            let (key, _) = split(gathered.rows.get(at), key);
+            if !key.iter().any(|value| value.is_null()) {
+                let matches = index.count(&KeyRange::equal(&key.to_row()))?;
+                cost = cost.saturating_add(matches.saturating_mul(every as u64));
+            }
+        }
+        *input = Pipeline::of_rows(gathered);
+        Ok(cost)
+    }
+
+    /// The index of a relation whose first columns are those of the key.
     fn indexed(&self, by: &Mir, key: &[(ScalarExpr, ScalarExpr)]) -> Option<IndexMatch> {
-        let (block, base) = Mfp::extract_from(by);
+        let (block, base) = with_duplicates(by);
         let Mir::Get {
             id: Id::Global(id),
             types,
@@ -209,13 +280,17 @@ impl<'q> Query<'q> {
             (!ty.needs_key_canonical()).then_some(column)
         };
         let columns: Vec<usize> = key.iter().map(stored).collect::<Option<_>>()?;
-        let mut indexes = self.env.relations.indexes(*id).into_iter();
-        indexes.find_map(|index| {
+        let mut indexes = self.env.relations.indexes(*id);
+        indexes.sort_by_key(|index| index.columns.len());
+        indexes.into_iter().find_map(|index| {
             let place = |c: &usize| columns.iter().position(|own| own == c);
-            let order: Vec<usize> = index.columns.iter().map(place).collect::<Option<_>>()?;
-            (order.len() == columns.len()).then_some(IndexMatch {
+            let first = index.columns.get(..columns.len())?;
+            let order: Vec<usize> = first.iter().map(place).collect::<Option<_>>()?;
+            let is_whole = !order.is_empty() && (0..order.len()).all(|at| order.contains(&at));
+            is_whole.then(|| IndexMatch {
                 id: *id,
                 index,
+                block: block.clone(),
                 order,
             })
         })

@@ -20,7 +20,7 @@
 use super::Query;
 use super::anti::unarranged;
 use super::group::canonical;
-use super::join_order::{AccessMethod, Order, order};
+use super::join_order::{AccessMethod, Order};
 use super::lookup::Lookup;
 use super::pipeline::{Pipeline, Step};
 use super::side::{From, Input};
@@ -193,8 +193,7 @@ impl<'q> Query<'q> {
             read.push(self.input(unarranged(input), first, &classes)?);
         }
         let then = self.with_constants(&classes.types, &mut read, then)?;
-        let Order { first, then: order } =
-            order(&read.iter().map(|input| &input.side).collect::<Vec<_>>());
+        let Order { first, then: order } = self.join_order(&mut read, &classes)?;
         let order: Vec<(usize, Option<AccessMethod>)> = std::iter::once((first, None))
             .chain(order.into_iter().map(|(next, way)| (next, Some(way))))
             .collect();

@@ -26,11 +26,14 @@ const JUMP: f64 = 3.0;
 const JOIN: f64 = 1.0;
 
 /// An input as the search for an order sees it.
+#[derive(Clone)]
 pub(super) struct Side {
     /// Rows that are left of it by its own block.
     pub rows: f64,
     /// Rows that have to be read for that.
     pub scanned: f64,
+    /// The rows of the stored relation that it reads, if it does no more than that.
+    pub stored: Option<f64>,
     /// The classes that it has a member of, with how many different values that has; ascending.
     pub classes: Vec<(usize, f64)>,
     /// The classes whose member is unique in what the input reads.
@@ -61,33 +64,47 @@ pub(super) struct Order {
     pub then: Vec<(usize, AccessMethod)>,
 }
 
-struct Guess {
-    cost: f64,
-    order: Order,
+pub(super) struct Guess {
+    pub cost: f64,
+    pub order: Order,
 }
 
 /// The best order that comes of taking the cheapest next input each time.
-pub(super) fn order(sides: &[&Side]) -> Order {
-    let guesses = (0..sides.len()).map(|first| from(first, sides));
+pub(super) fn order(sides: &[&Side]) -> Guess {
+    // What refers to the key of a stored relation has no more values than that has rows. A sample
+    // seldom shows this. The keys of a subquery or a filter give no such limit: they are a few of
+    // those that are referred to.
+    let domain = |class: usize| {
+        let referred = sides.iter().filter(|side| side.unique.contains(&class));
+        referred
+            .filter_map(|side| side.stored)
+            .fold(f64::MAX, f64::min)
+            .max(1.0)
+    };
+    let mut limited: Vec<Side> = sides.iter().copied().cloned().collect();
+    for side in &mut limited {
+        for (class, values) in &mut side.classes {
+            if !side.unique.contains(class) {
+                *values = values.min(domain(*class));
+            }
+        }
+    }
+    let guesses = (0..sides.len()).map(|first| from(first, &limited, &domain));
     let best = guesses.min_by(|l, r| l.cost.total_cmp(&r.cost));
-    best.expect("a join has inputs").order
+    best.expect("a join has inputs")
 }
 
-fn from(first: usize, sides: &[&Side]) -> Guess {
+fn from(first: usize, sides: &[Side], domain: &dyn Fn(usize) -> f64) -> Guess {
     let mut rows = sides[first].rows;
     let mut cost = sides[first].scanned * SCAN;
     // The classes with a member that is known, and the values it has at most.
     let mut known: Vec<(usize, f64)> = sides[first].classes.clone();
-    let domain = |class: usize| {
-        let referred = sides.iter().filter(|side| side.unique.contains(&class));
-        referred.map(|side| side.scanned).fold(f64::MAX, f64::min)
-    };
     let mut left: BTreeSet<usize> = (0..sides.len()).filter(|i| *i != first).collect();
     let mut then = vec![];
     while !left.is_empty() {
         let steps = left
             .iter()
-            .map(|next| (*next, step(sides[*next], rows, &known, &domain)));
+            .map(|next| (*next, step(&sides[*next], rows, &known, domain)));
         let steps: Vec<(usize, Step)> = steps.collect();
         let is_tied = steps.iter().any(|(_, step)| !step.is_cross);
         let usable = steps.into_iter();
@@ -189,6 +206,7 @@ mod tests {
         Side {
             rows,
             scanned,
+            stored: Some(scanned),
             classes: classes.to_vec(),
             unique: vec![],
             indexes: indexes.iter().map(|index| index.to_vec()).collect(),
@@ -199,7 +217,7 @@ mod tests {
     fn one_row_finds_its_partner_in_a_large_table() {
         let one = side(1.0, 1.0, &[(0, 1.0)], &[]);
         let large = side(1e6, 1e6, &[(0, 1e6)], &[&[0]]);
-        let found = order(&[&large, &one]);
+        let found = order(&[&large, &one]).order;
         let way = AccessMethod::Find {
             index: 0,
             columns: 1,
@@ -218,7 +236,7 @@ mod tests {
             unique: vec![0],
             ..side(2e5, 2e5, &[(0, 2e5)], &[&[0]])
         };
-        let found = order(&[&large, &listed]);
+        let found = order(&[&large, &listed]).order;
         let way = AccessMethod::Find {
             index: 0,
             columns: 1,
@@ -232,7 +250,7 @@ mod tests {
         let facts = side(6e5, 6e5, &[(0, 1e3), (1, 25.0)], &[]);
         let small = side(1e3, 1e3, &[(0, 1e3)], &[&[0]]);
         let filtered = side(1.0, 25.0, &[(1, 1.0)], &[]);
-        let found = order(&[&small, &facts, &filtered]);
+        let found = order(&[&small, &facts, &filtered]).order;
         assert_eq!(found.first, 1);
         assert_eq!(found.then[0], (2, AccessMethod::Gather));
     }
@@ -245,6 +263,32 @@ mod tests {
         };
         // Of a few rows of a month nobody sees that thirty of all months have the same part.
         let lines = side(7e3, 6e5, &[(0, 7e3)], &[&[0]]);
-        assert_eq!(order(&[&parts, &lines]).first, 1);
+        assert_eq!(order(&[&parts, &lines]).order.first, 1);
+    }
+
+    #[test]
+    fn the_few_keys_of_a_subquery_are_found_in_an_index() {
+        let keys = Side {
+            unique: vec![0],
+            stored: None,
+            ..side(200.0, 200.0, &[(0, 200.0)], &[])
+        };
+        let lines = side(6e5, 6e5, &[(0, 2e4)], &[&[0]]);
+        let found = order(&[&lines, &keys]).order;
+        assert!(matches!(found.then[..], [(0, AccessMethod::Find { .. })]));
+    }
+
+    /// The samples of orders and lines show no customer and no order twice.
+    #[test]
+    fn a_chain_of_foreign_keys_multiplies_the_rows() {
+        let keyed = |class: usize, side: Side| Side {
+            unique: vec![class],
+            ..side
+        };
+        let customers = keyed(0, side(3e3, 15e3, &[(0, 3e3)], &[&[0]]));
+        let orders = keyed(1, side(45e3, 15e4, &[(0, 45e3), (1, 45e3)], &[&[1], &[0]]));
+        let lines = side(6e5, 6e5, &[(1, 6e5), (2, 2e4)], &[&[1], &[2]]);
+        let parts = keyed(2, side(400.0, 2e4, &[(2, 400.0)], &[&[2]]));
+        assert_eq!(order(&[&customers, &orders, &lines, &parts]).order.first, 3);
     }
 }

@@ -20,6 +20,7 @@
 mod anti;
 mod consolidate;
 mod group;
+mod in_list;
 mod join;
 mod join_order;
 mod keyed;
@@ -428,7 +429,15 @@ impl<'q> Query<'q> {
         if let Some(time) = self.env.time {
             mfp.fix_time(time);
         }
-        mfp.visit_expressions_mut(&mut |e| self.fold(e));
+        mfp.visit_expressions_mut(&mut |e| {
+            self.fold(e);
+            e.visit_mut_post(&mut |part| {
+                if let Some(test) = in_list::in_list(part) {
+                    *part = test;
+                    self.fold(part);
+                }
+            });
+        });
         mfp
     }
 

@@ -2,7 +2,7 @@
 
 use super::anti::unarranged;
 use super::join::Classes;
-use super::join_order::Side;
+use super::join_order::{Order, Side, order};
 use super::pipeline::{Pipeline, RowBuffer, Source};
 use super::{Index, Next, Query};
 use hashbrown::HashMap;
@@ -18,6 +18,10 @@ use std::sync::Arc;
 const SMALL_ROWS: u64 = 1_000;
 /// Rows from which the size of others is guessed.
 const SAMPLED_ROWS: usize = 128;
+/// A join that seems to cost more than this is worth a larger sample. The small one shows neither a
+/// filter that keeps one row in hundreds, nor how many thousand values a column has.
+const COSTLY: f64 = 100_000.0;
+const SAMPLED_ROWS_IF_COSTLY: usize = 1024;
 
 /// One input of a join.
 pub(super) struct Input {
@@ -58,8 +62,6 @@ struct Sample {
     rows: RowList,
     /// How many the input has.
     of: f64,
-    /// How many are read for them.
-    scanned: f64,
 }
 
 impl Query<'_> {
@@ -72,44 +74,89 @@ impl Query<'_> {
     ) -> Result<Input, SqlError> {
         let columns = first..first + plan.arity();
         let from = self.from(plan)?;
-        let sample = self.sample(&from)?;
         let indexes = match &from {
             From::Relation(id, block) => self.indexes(*id, block, &columns, classes),
             From::Rows(_) => vec![],
         };
-        let unique = plan.keys();
-        let (mut values, mut unique_classes) = (vec![], vec![]);
-        for class in 0..classes.members.len() {
-            let Some(member) = classes.member(class, &|c| columns.contains(&c)) else {
-                continue;
-            };
-            let mut member = member.clone();
-            member.permute(&|c| c - first);
-            let is_unique = matches!(&member, ScalarExpr::Column(c) if unique.contains(&vec![*c]));
-            let count = if is_unique {
-                sample.of
-            } else {
-                self.count_values(&sample, &member)
-            };
-            values.push((class, count.max(1.0)));
-            unique_classes.extend(is_unique.then_some(class));
-        }
+        let keys = plan.keys();
+        let is_unique = |class: &usize| {
+            let member = classes.member(*class, &|c| columns.contains(&c));
+            matches!(member, Some(ScalarExpr::Column(c)) if keys.contains(&vec![c - first]))
+        };
+        let stored = match unarranged(Mfp::extract_from(plan).1) {
+            Mir::Get {
+                id: Id::Global(id), ..
+            } => Some(self.env.relations.size(*id)? as f64),
+            _ => None,
+        };
+        let scanned = match &from {
+            From::Relation(..) => stored.unwrap_or_default(),
+            From::Rows(gathered) => gathered.rows.len() as f64,
+        };
         let side = Side {
-            rows: sample.of,
-            scanned: sample.scanned,
-            classes: values,
-            unique: unique_classes,
+            rows: scanned,
+            scanned,
+            stored,
+            classes: vec![],
+            unique: (0..classes.members.len()).filter(is_unique).collect(),
             indexes: indexes
                 .iter()
                 .map(|(_, tied)| tied.iter().map(|column| column.class).collect())
                 .collect(),
         };
-        Ok(Input {
+        let mut input = Input {
             columns,
             from,
             side,
             indexes,
-        })
+        };
+        self.estimate(&mut input, classes, SAMPLED_ROWS)?;
+        Ok(input)
+    }
+
+    /// The order in which to join the inputs.
+    pub fn join_order(
+        &self,
+        inputs: &mut [Input],
+        classes: &Classes<'_>,
+    ) -> Result<Order, SqlError> {
+        let guess =
+            |inputs: &[Input]| order(&inputs.iter().map(|input| &input.side).collect::<Vec<_>>());
+        let first = guess(inputs);
+        if first.cost <= COSTLY {
+            return Ok(first.order);
+        }
+        for input in &mut *inputs {
+            self.estimate(input, classes, SAMPLED_ROWS_IF_COSTLY)?;
+        }
+        Ok(guess(inputs).order)
+    }
+
+    /// Guesses the rows of an input and the values of its classes from a sample of this size.
+    fn estimate(
+        &self,
+        input: &mut Input,
+        classes: &Classes<'_>,
+        rows: usize,
+    ) -> Result<(), SqlError> {
+        let sample = self.sample(&input.from, rows)?;
+        let (columns, side) = (&input.columns, &mut input.side);
+        side.rows = sample.of;
+        side.classes.clear();
+        for class in 0..classes.members.len() {
+            let Some(member) = classes.member(class, &|c| columns.contains(&c)) else {
+                continue;
+            };
+            let count = if side.unique.contains(&class) {
+                sample.of
+            } else {
+                let mut member = member.clone();
+                member.permute(&|c| c - columns.start);
+                self.count_values(&sample, &member)
+            };
+            side.classes.push((class, count.max(1.0)));
+        }
+        Ok(())
     }
 
     fn from(&mut self, plan: &Mir) -> Result<From, SqlError> {
@@ -135,44 +182,40 @@ impl Query<'_> {
         }))
     }
 
-    fn sample(&self, from: &From) -> Result<Sample, SqlError> {
+    fn sample(&self, from: &From, size: usize) -> Result<Sample, SqlError> {
         let mut rows = RowList::new();
         match from {
             From::Relation(id, block) => {
                 let block = MfpPlan::with_ctx(block.clone(), self.env.ctx.clone());
                 let (mut scratch, mut packer) = (MfpScratch::new(), RowPacker::new());
                 let mut seen = 0;
-                self.env
-                    .relations
-                    .sample(*id, SAMPLED_ROWS, &mut |row, _| {
-                        seen += 1;
-                        packer.clear();
-                        // Whoever reads all rows meets the error again.
-                        if matches!(
-                            block.evaluate_into(row, &mut scratch, &mut packer),
-                            Ok(true)
-                        ) {
-                            rows.push(packer.as_row_ref());
-                        }
-                        Ok(Next::More)
-                    })?;
+                self.env.relations.sample(*id, size, &mut |row, _| {
+                    seen += 1;
+                    packer.clear();
+                    // Whoever reads all rows meets the error again.
+                    if matches!(
+                        block.evaluate_into(row, &mut scratch, &mut packer),
+                        Ok(true)
+                    ) {
+                        rows.push(packer.as_row_ref());
+                    }
+                    Ok(Next::More)
+                })?;
                 let scanned = self.env.relations.size(*id)? as f64;
                 let kept = (rows.len() as f64).max(0.5) / f64::from(seen.max(1));
                 Ok(Sample {
                     rows,
                     of: scanned * kept,
-                    scanned,
                 })
             }
             From::Rows(gathered) => {
                 let all = gathered.rows.len();
-                let every = all.div_ceil(SAMPLED_ROWS).max(1);
+                let every = all.div_ceil(size).max(1);
                 let taken = (0..all).step_by(every);
                 taken.for_each(|at| rows.push(gathered.rows.get(at)));
                 Ok(Sample {
                     rows,
                     of: all as f64,
-                    scanned: all as f64,
                 })
             }
         }
