@@ -10,6 +10,7 @@
 
 mod accumulate;
 mod frame;
+mod non_null;
 mod prefix;
 mod run;
 
@@ -60,6 +61,47 @@ pub enum WindowFunc {
     NthValue,
     /// An aggregate over the frame. It takes the values in the order of the window.
     Aggregate(AggregateFunc),
+    /// The function of that name over the rows whose value is not NULL. An offset of 0 still means
+    /// the row itself. From `Level(2)` on.
+    IgnoreNulls(ValueFunc),
+}
+
+/// The functions that return the value of another row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum ValueFunc {
+    Lag,
+    Lead,
+    First,
+    Last,
+    Nth,
+}
+
+impl ValueFunc {
+    pub const ALL: [ValueFunc; 5] = [
+        ValueFunc::Lag,
+        ValueFunc::Lead,
+        ValueFunc::First,
+        ValueFunc::Last,
+        ValueFunc::Nth,
+    ];
+
+    /// Its name in SQL.
+    pub fn name(self) -> &'static str {
+        match self {
+            ValueFunc::Lag => "lag",
+            ValueFunc::Lead => "lead",
+            ValueFunc::First => "first_value",
+            ValueFunc::Last => "last_value",
+            ValueFunc::Nth => "nth_value",
+        }
+    }
+
+    pub fn reads_frame(self) -> bool {
+        match self {
+            ValueFunc::Lag | ValueFunc::Lead => false,
+            ValueFunc::First | ValueFunc::Last | ValueFunc::Nth => true,
+        }
+    }
 }
 
 /// Which rows around a row are looked at. The planner has expressions in place of operands at
@@ -165,6 +207,19 @@ impl WindowExpr {
         }
     }
 
+    /// The second argument of a value function, which is 1 if it is missing; `None` unless it is
+    /// the same number for all rows.
+    pub fn constant_count(&self) -> Option<i64> {
+        match self.args.get(1) {
+            None => Some(1),
+            Some(Operand::Column(_)) => None,
+            Some(Operand::Constant(count, _)) => {
+                let count = count.column(0);
+                (!count.is_null()).then(|| count.unwrap_int32().into())
+            }
+        }
+    }
+
     /// The type of the result over rows with these columns.
     pub fn typ(&self, input: &[ColumnType]) -> ColumnType {
         match &self.func {
@@ -177,7 +232,8 @@ impl WindowExpr {
             | WindowFunc::Lead
             | WindowFunc::FirstValue
             | WindowFunc::LastValue
-            | WindowFunc::NthValue => {
+            | WindowFunc::NthValue
+            | WindowFunc::IgnoreNulls(_) => {
                 let typ = |n: usize| self.args.get(n).map(|arg| arg.typ(input).ty);
                 let value = typ(0).unwrap_or(SqlType::Unknown);
                 // What `lag` returns beyond the end may be longer.
@@ -208,7 +264,8 @@ impl WindowExpr {
             | WindowFunc::Lead
             | WindowFunc::FirstValue
             | WindowFunc::LastValue
-            | WindowFunc::NthValue => false,
+            | WindowFunc::NthValue
+            | WindowFunc::IgnoreNulls(_) => false,
             WindowFunc::Aggregate(func) => {
                 !takes_values_in_order(func) && !self.frame.parts_peers()
             }

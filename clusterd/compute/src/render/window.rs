@@ -29,6 +29,7 @@
 //! emitted instead.
 
 mod extent;
+mod lookahead;
 mod partition;
 mod rank_limit;
 mod slice;
@@ -177,10 +178,11 @@ impl Windows {
     }
 
     fn next_slice(&self, state: &mut Partition) -> Phase {
-        match state.changed.as_ref().map(BTreeSet::first) {
+        match &state.changed {
             None => self.all_rows(state),
-            Some(None) => Phase::Done(None),
-            Some(Some(row)) => Phase::Searching(Search::new(row)),
+            Some(changed) => {
+                Search::new(&self.shape, changed).map_or(Phase::Done(None), Phase::Searching)
+            }
         }
     }
 

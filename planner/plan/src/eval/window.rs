@@ -4,9 +4,9 @@
 use super::{Interpreter, Rows};
 use crate::mir::ColumnOrder;
 use crate::window::{
-    Bound, Exclude, Frame, FrameUnits, Operand, PARTITION_ROWS_MAX, WindowExpr, WindowFunc,
-    aggregate, bucket, comparable, compare_keys, compare_rows, nth, offset, partition_order,
-    partition_too_large,
+    Bound, Exclude, Frame, FrameUnits, Operand, PARTITION_ROWS_MAX, ValueFunc, WindowExpr,
+    WindowFunc, aggregate, bucket, comparable, compare_keys, compare_rows, nth, offset,
+    partition_order, partition_too_large,
 };
 use repr::{Datum, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
 use std::cmp::Ordering;
@@ -237,6 +237,37 @@ impl<'p> Partition<'p> {
                 let values: Vec<Datum<'a>> = frame.iter().map(|row| arg(0, *row)).collect();
                 aggregate(func, function.frame.moves(), &values, arena)?
             }
+            WindowFunc::IgnoreNulls(func) => self.ignoring_nulls(*func, function, position)?,
         })
+    }
+
+    /// Lists the rows in the order in which the function counts them, and takes the n-th value.
+    fn ignoring_nulls<'a>(
+        &'a self,
+        func: ValueFunc,
+        function: &'a WindowExpr,
+        position: usize,
+    ) -> Result<Datum<'a>, SqlError> {
+        let own = |n: usize| function.args.get(n).map(|arg| self.operand(arg, position));
+        let value = |row: usize| self.operand(&function.args[0], row);
+        let count = match own(1) {
+            None => 1,
+            Some(Datum::Null) => return Ok(Datum::Null),
+            Some(count) => count.unwrap_int32(),
+        };
+        let frame = || self.frame(&function.frame, position);
+        let rows: Vec<usize> = match (func, count) {
+            (ValueFunc::Lag | ValueFunc::Lead, 0) => return Ok(value(position)),
+            (ValueFunc::Lag, 1..) | (ValueFunc::Lead, ..0) => (0..position).rev().collect(),
+            (ValueFunc::Lead, 1..) | (ValueFunc::Lag, ..0) => {
+                (position + 1..self.rows.len()).collect()
+            }
+            (ValueFunc::First, _) => frame()?,
+            (ValueFunc::Last, _) => frame()?.into_iter().rev().collect(),
+            (ValueFunc::Nth, _) => frame().and_then(|rows| nth(count).map(|_| rows))?,
+        };
+        let mut values = rows.into_iter().map(value).filter(|value| !value.is_null());
+        let found = values.nth(count.unsigned_abs() as usize - 1);
+        Ok(found.or(own(2)).unwrap_or(Datum::Null))
     }
 }

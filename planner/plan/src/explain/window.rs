@@ -47,6 +47,10 @@ pub fn window_call_text(func: &WindowFunc, args: &[String], frame: &Frame<String
         WindowFunc::FirstValue => "first_value",
         WindowFunc::LastValue => "last_value",
         WindowFunc::NthValue => "nth_value",
+        WindowFunc::IgnoreNulls(func) => {
+            let (name, args) = (func.name(), args.join(", "));
+            return format!("{name}({args}) ignore nulls{}", frame_text(frame));
+        }
         WindowFunc::Aggregate(func) => {
             let argument = args.first().map_or("", String::as_str);
             return aggregate_call_text(func, false, argument) + &frame_text(frame);

@@ -2,8 +2,9 @@
 //! behind them.
 //!
 //! Ranks need a count. A frame that starts at UNBOUNDED PRECEDING needs the state of its aggregate,
-//! or the one value that it may return. Other functions keep nothing: the rows that they read have
-//! to be given to [`super::Evaluation::resume`].
+//! or the one value that it may return. `lag` with IGNORE NULLS needs the last few values. Other
+//! functions keep nothing: the rows that they read have to be given to
+//! [`super::Evaluation::resume`].
 //!
 //! ```text
 //! row_number(), sum(v) OVER (ORDER BY v ROWS UNBOUNDED PRECEDING)
@@ -17,10 +18,13 @@
 //! computed ends or excludes a row, and between two groups of peers if a function asks for peers.
 
 use super::accumulate::FrameState;
-use super::{Bound, Operand, Spec, WindowExpr, WindowFunc, compare_keys, nth};
+use super::{Bound, Operand, Spec, ValueFunc, WindowExpr, WindowFunc, compare_keys, nth};
 use crate::agg::AggregateFunc;
 use repr::{Datum, Row, RowRef, SqlError};
 use std::cmp::Ordering;
+
+/// The most values that a prefix keeps for one function. Every checkpoint has a copy of them.
+const RECENT_VALUES_MAX: usize = 32;
 
 /// A summary of the rows before some position, for each function.
 #[derive(Clone)]
@@ -38,6 +42,8 @@ pub(super) enum Summary {
     Found(Row),
     /// The last value.
     Last(Option<Row>),
+    /// The last values that are not NULL, the latest first, and how many are kept at most.
+    Recent(Vec<Row>, usize),
     /// The least or the greatest value.
     Best(Option<Row>),
     State(FrameState),
@@ -72,6 +78,9 @@ impl Prefix {
                 Some(Operand::Constant(constant, _)) => constant.column(0),
                 None => Datum::Null,
             };
+            if matches!(expr.func, WindowFunc::IgnoreNulls(_)) && value().is_null() {
+                continue;
+            }
             match summary {
                 Summary::Nothing | Summary::Found(_) => {}
                 Summary::Rows(rows) => *rows += 1,
@@ -82,6 +91,10 @@ impl Prefix {
                 Summary::Ahead(0) => *summary = Summary::Found(Row::pack_slice(&[value()])),
                 Summary::Ahead(rows) => *rows -= 1,
                 Summary::Last(last) => *last = Some(Row::pack_slice(&[value()])),
+                Summary::Recent(values, count) => {
+                    values.truncate(*count - 1);
+                    values.insert(0, Row::pack_slice(&[value()]));
+                }
                 Summary::Best(best) => {
                     let value = value();
                     let known = best.as_ref().map_or(Datum::Null, |best| best.column(0));
@@ -115,6 +128,9 @@ impl Prefix {
             Summary::Last(value) | Summary::Best(value) => {
                 value.as_ref().map_or(0, Row::heap_bytes)
             }
+            Summary::Recent(values, _) => {
+                size_of_val(values.as_slice()) + values.iter().map(Row::heap_bytes).sum::<usize>()
+            }
             Summary::State(state) => state.heap_bytes(),
         };
         let heap_bytes: usize = self.0.iter().map(heap_bytes).sum();
@@ -129,22 +145,28 @@ impl Summary {
             WindowFunc::DenseRank => Summary::Groups(0),
             WindowFunc::PercentRank | WindowFunc::CumeDist | WindowFunc::Ntile => return None,
             WindowFunc::Lag | WindowFunc::Lead => Summary::Nothing,
+            WindowFunc::IgnoreNulls(ValueFunc::Lag) => Summary::behind(expr.constant_count()?)?,
+            WindowFunc::IgnoreNulls(ValueFunc::Lead) => Summary::behind(-expr.constant_count()?)?,
             WindowFunc::FirstValue
             | WindowFunc::LastValue
             | WindowFunc::NthValue
+            | WindowFunc::IgnoreNulls(_)
             | WindowFunc::Aggregate(_)
                 if expr.frame.start != Bound::Unbounded =>
             {
                 Summary::Nothing
             }
-            WindowFunc::FirstValue => Summary::Ahead(0),
+            WindowFunc::FirstValue | WindowFunc::IgnoreNulls(ValueFunc::First) => Summary::Ahead(0),
             WindowFunc::LastValue => Summary::Last(None),
-            WindowFunc::NthValue => match expr.args.get(1)? {
-                Operand::Constant(n, _) if !n.column(0).is_null() => {
-                    Summary::Ahead(nth(n.column(0).unwrap_int32()).ok()?)
+            WindowFunc::IgnoreNulls(ValueFunc::Last) => Summary::Recent(vec![], 1),
+            WindowFunc::NthValue | WindowFunc::IgnoreNulls(ValueFunc::Nth) => {
+                match expr.args.get(1)? {
+                    Operand::Constant(n, _) if !n.column(0).is_null() => {
+                        Summary::Ahead(nth(n.column(0).unwrap_int32()).ok()?)
+                    }
+                    Operand::Constant(..) | Operand::Column(_) => return None,
                 }
-                Operand::Constant(..) | Operand::Column(_) => return None,
-            },
+            }
             WindowFunc::Aggregate(func) => match FrameState::new(func, expr.frame.moves()) {
                 FrameState::Best(_) => Summary::Best(None),
                 FrameState::Floats(_) | FrameState::Reread => return None,
@@ -156,6 +178,14 @@ impl Summary {
         })
     }
 
+    /// For a function that returns the value so many values back.
+    fn behind(count: i64) -> Option<Summary> {
+        match usize::try_from(count) {
+            Ok(0) | Err(_) => Some(Summary::Nothing),
+            Ok(count) => (count <= RECENT_VALUES_MAX).then(|| Summary::Recent(vec![], count)),
+        }
+    }
+
     fn is_equivalent(&self, other: &Summary, expr: &WindowExpr) -> bool {
         match (self, other, &expr.func) {
             (Summary::Nothing, Summary::Nothing, _) => true,
@@ -163,6 +193,7 @@ impl Summary {
             | (Summary::Groups(own), Summary::Groups(other), _)
             | (Summary::Ahead(own), Summary::Ahead(other), _) => own == other,
             (Summary::Found(own), Summary::Found(other), _) => own == other,
+            (Summary::Recent(own, _), Summary::Recent(other, _), _) => own == other,
             (Summary::Last(own), Summary::Last(other), _)
             | (Summary::Best(own), Summary::Best(other), _) => own == other,
             (Summary::State(own), Summary::State(other), WindowFunc::Aggregate(func)) => {
@@ -178,6 +209,15 @@ impl Summary {
             *count
         } else {
             0
+        }
+    }
+
+    /// The last value that is not NULL, after so many have been skipped.
+    pub fn recent(&self, skipped: usize) -> Option<Datum<'_>> {
+        if let Summary::Recent(values, _) = self {
+            values.get(skipped).map(|value| value.column(0))
+        } else {
+            None
         }
     }
 

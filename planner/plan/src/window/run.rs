@@ -2,6 +2,7 @@
 
 use super::accumulate::FrameState;
 use super::frame::{Edges, Parts, Range, parts};
+use super::non_null::NonNull;
 use super::prefix::{Prefix, Summary};
 use super::{Exclude, FrameUnits, Operand, WindowExpr, WindowFunc, bucket, compare_keys, nth};
 use crate::mir::ColumnOrder;
@@ -53,6 +54,8 @@ struct Function {
     value: Option<Row>,
     /// The number of buckets, and the first position that has one.
     buckets: Option<(usize, i32)>,
+    /// For IGNORE NULLS.
+    non_null: NonNull,
     /// Of the rows before position 0.
     before: Summary,
 }
@@ -205,9 +208,11 @@ fn needs_peers(expr: &WindowExpr) -> bool {
         | WindowFunc::PercentRank
         | WindowFunc::CumeDist => true,
         WindowFunc::RowNumber | WindowFunc::Ntile | WindowFunc::Lag | WindowFunc::Lead => false,
+        WindowFunc::IgnoreNulls(func) if !func.reads_frame() => false,
         WindowFunc::FirstValue
         | WindowFunc::LastValue
         | WindowFunc::NthValue
+        | WindowFunc::IgnoreNulls(_)
         | WindowFunc::Aggregate(_) => {
             expr.frame.units != FrameUnits::Rows
                 || matches!(expr.frame.exclude, Exclude::Group | Exclude::Ties)
@@ -234,6 +239,13 @@ impl Function {
             | WindowFunc::Lag
             | WindowFunc::Lead => return Ok(true),
             WindowFunc::FirstValue | WindowFunc::LastValue | WindowFunc::NthValue => None,
+            WindowFunc::IgnoreNulls(func) => {
+                let is_listed = self.non_null.find(expr, view, steps)?;
+                if !is_listed || !func.reads_frame() {
+                    return Ok(is_listed);
+                }
+                None
+            }
             WindowFunc::Aggregate(func) => Some(func),
         };
         let Some(frame) = self.edges.find(&expr.frame, view, position, steps)? else {
@@ -333,6 +345,9 @@ impl Function {
                     (Some(place), _) => value(0, place)?,
                 }
             }
+            WindowFunc::IgnoreNulls(func) => {
+                (self.non_null).value(*func, expr, view, position, &self.parts, &self.before)?
+            }
             WindowFunc::Aggregate(func) => {
                 if self.value.is_none() {
                     let argument = argument(expr, 0)?;
@@ -353,7 +368,7 @@ impl Function {
     }
 }
 
-fn argument(expr: &WindowExpr, n: usize) -> Result<&Operand, SqlError> {
+pub(super) fn argument(expr: &WindowExpr, n: usize) -> Result<&Operand, SqlError> {
     let missing = || {
         SqlError::new(
             SqlState::INTERNAL_ERROR,

@@ -361,6 +361,26 @@ fn windows() -> Dataflow {
     }
 }
 
+/// The window functions that came with level 2.
+fn windows_of_level_2() -> Dataflow {
+    let functions = plan::window::ValueFunc::ALL.map(|func| WindowExpr {
+        func: WindowFunc::IgnoreNulls(func),
+        args: vec![Operand::Column(0)],
+        frame: Frame::default(),
+    });
+    let plan = WindowPlan {
+        arity: 1,
+        partition_key: vec![],
+        order_key: vec![],
+        functions: functions.to_vec(),
+    };
+    let input = Box::new(Node::Get { id: Id::Local(0) });
+    Dataflow {
+        objects: vec![(Id::Local(1), Node::Window { input, plan })],
+        ..dataflow()
+    }
+}
+
 /// The aggregates that came with level 2.
 fn aggregates_of_level_2() -> Dataflow {
     let spread = ExactFloat::Spread(Spread {
@@ -506,6 +526,7 @@ fn stored_plans_decode_to_the_same_plan() {
     decodes_for_ever("dataflow_v1.bin", &dataflow());
     decodes_for_ever("table_functions_v1.bin", &table_functions());
     decodes_for_ever("windows_v1.bin", &windows());
+    decodes_for_ever("windows_level_2.bin", &windows_of_level_2());
     decodes_for_ever("aggregates_level_2.bin", &aggregates_of_level_2());
     decodes_for_ever("dataflow_json.bin", &json_dataflow());
     decodes_for_ever("dataflow_enum.bin", &enum_dataflow());

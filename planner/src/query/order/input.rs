@@ -35,6 +35,7 @@ pub(crate) fn is_collector(aggregate: &str) -> bool {
 /// overlooked: then rows of functions go by their values.
 pub(crate) fn observes_order(select: &Select) -> bool {
     matches!(select.distinct, Some(Distinct::On(_)))
+        || select.qualify.as_ref().is_some_and(collects)
         || select.projection.iter().any(|item| match item {
             SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => {
                 collects(expr)
@@ -80,6 +81,7 @@ pub(crate) fn follow_input(call: &mut HirWindow, input: &[ColumnOrder]) {
         | WindowFunc::PercentRank
         | WindowFunc::CumeDist => return,
         WindowFunc::RowNumber | WindowFunc::Ntile | WindowFunc::Lag | WindowFunc::Lead => false,
+        WindowFunc::IgnoreNulls(func) => func.reads_frame(),
         WindowFunc::FirstValue
         | WindowFunc::LastValue
         | WindowFunc::NthValue

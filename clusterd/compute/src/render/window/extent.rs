@@ -2,7 +2,8 @@
 //!
 //! A distance is a number of rows (`lag`, ROWS), a number of groups of peers (GROUPS, and 0 for
 //! whatever asks for peers), or the value that a RANGE offset reaches. A frame that starts at
-//! UNBOUNDED PRECEDING adds no distance, because a checkpoint stands for the earlier rows.
+//! UNBOUNDED PRECEDING adds no distance, because a checkpoint stands for the earlier rows. With
+//! IGNORE NULLS a number of values may follow the distance (`lookahead.rs`).
 //!
 //! ```text
 //! lag(v, 2), sum(v) OVER (ORDER BY t ROWS BETWEEN 1 PRECEDING AND 3 FOLLOWING)
@@ -14,12 +15,16 @@
 //! that is right only if a later row never reaches less far than an earlier one. Months and changes
 //! of daylight saving time can break that: see [`Extent::is_monotonic`].
 
+use super::lookahead::Lookahead;
 use crate::render::top_k::Ordered;
 use plan::lir::WindowPlan;
 use plan::mir::ColumnOrder;
-use plan::window::{Bound, Exclude, Frame, FrameUnits, Operand, comparable, compare_keys, offset};
+use plan::window::{
+    Bound, Exclude, Frame, FrameUnits, Operand, ValueFunc, comparable, compare_keys, offset,
+};
 use plan::{WindowExpr, WindowFunc};
-use repr::Datum;
+use repr::{Datum, Row};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// The distances of all functions of a window together.
@@ -27,6 +32,7 @@ use std::rc::Rc;
 pub(super) struct Extent {
     before: Distance,
     after: Distance,
+    lookahead: Lookahead,
     /// The columns that say which value of the order a row reaches, on either side.
     reaches: Vec<usize>,
     has_peers: bool,
@@ -42,6 +48,9 @@ struct Distance {
 
 /// A distance in rows that covers any partition.
 const UNLIMITED: usize = usize::MAX;
+
+/// The most changed rows that are examined for values, before each slice.
+const EXAMINED_ROWS_MAX: usize = 16;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Side {
@@ -103,18 +112,41 @@ impl Extent {
             WindowFunc::Lead => self.add_shift(expr.args.get(1), 1),
             // It returns the first row of the partition, wherever that ends.
             WindowFunc::FirstValue if is_whole(frame) => {}
+            WindowFunc::IgnoreNulls(ValueFunc::Lag) => self.add_lookahead(expr, -1),
+            WindowFunc::IgnoreNulls(ValueFunc::Lead) => self.add_lookahead(expr, 1),
+            WindowFunc::IgnoreNulls(ValueFunc::First | ValueFunc::Nth)
+                if frame.end == Bound::Unbounded =>
+            {
+                self.add_lookahead(expr, 1);
+                self.add_frame(frame);
+            }
             WindowFunc::FirstValue
             | WindowFunc::LastValue
             | WindowFunc::NthValue
+            | WindowFunc::IgnoreNulls(ValueFunc::First | ValueFunc::Last | ValueFunc::Nth)
             | WindowFunc::Aggregate(_) => {
-                self.has_peers |= frame.units != FrameUnits::Rows
-                    || matches!(frame.exclude, Exclude::Group | Exclude::Ties);
                 if frame.end == Bound::Unbounded {
                     self.add_all();
                 }
-                self.add_bound(&frame.start, frame.units);
-                self.add_bound(&frame.end, frame.units);
+                self.add_frame(frame);
             }
+        }
+    }
+
+    /// Adds the bounds that are not UNBOUNDED.
+    fn add_frame(&mut self, frame: &Frame) {
+        self.has_peers |= frame.units != FrameUnits::Rows
+            || matches!(frame.exclude, Exclude::Group | Exclude::Ties);
+        self.add_bound(&frame.start, frame.units);
+        self.add_bound(&frame.end, frame.units);
+    }
+
+    fn add_lookahead(&mut self, expr: &WindowExpr, sign: i64) {
+        let (Some(argument), Some(count)) = (expr.args.first(), expr.constant_count()) else {
+            return self.add_all();
+        };
+        if let Ok(values @ 1..) = usize::try_from(sign * count) {
+            self.lookahead.add(argument, values);
         }
     }
 
@@ -175,6 +207,13 @@ pub(super) fn constant(operand: &Operand) -> Option<Datum<'_>> {
     }
 }
 
+pub(super) fn value<'a>(operand: &'a Operand, row: &'a Row) -> Datum<'a> {
+    match operand {
+        Operand::Constant(value, _) => value.column(0),
+        Operand::Column(c) => row.column(*c),
+    }
+}
+
 /// A walk from a row, the anchor, over its neighbours on one side.
 pub(super) struct Margin {
     anchor: Rc<Ordered>,
@@ -184,34 +223,67 @@ pub(super) struct Margin {
     side: Side,
     previous: Rc<Ordered>,
     passed: Distance,
+    /// Readers pass these values before the distance, the context after it.
+    lookahead: Lookahead,
 }
 
 impl Margin {
-    /// Over the rows on that side that may read the anchor.
-    pub fn readers(anchor: &Rc<Ordered>, side: Side) -> Margin {
-        let opposite = match side {
-            Side::Before => Side::After,
-            Side::After => Side::Before,
-        };
-        Margin {
-            is_anchor_read: true,
-            ..Margin::context(anchor, opposite)
+    /// Over the rows before the first changed one that may read any of the changed ones.
+    pub fn earlier_readers(
+        extent: &Extent,
+        first: &Rc<Ordered>,
+        changed: &BTreeSet<Rc<Ordered>>,
+    ) -> Margin {
+        let mut margin = Margin::new(first, true, Side::After);
+        // Whoever ignores NULLs is not affected by one, so a long run of them is not read again.
+        let counts = |row: &Rc<Ordered>| extent.lookahead.counts(&row.row);
+        if changed.len() > EXAMINED_ROWS_MAX || changed.iter().any(counts) {
+            margin.lookahead = extent.lookahead.clone();
         }
+        margin
+    }
+
+    /// Over the rows behind the anchor that may read it.
+    pub fn later_readers(anchor: &Rc<Ordered>) -> Margin {
+        Margin::new(anchor, true, Side::Before)
     }
 
     /// Over the rows on that side that the anchor may read.
-    pub fn context(anchor: &Rc<Ordered>, side: Side) -> Margin {
+    pub fn context(extent: &Extent, anchor: &Rc<Ordered>, side: Side) -> Margin {
+        let mut margin = Margin::new(anchor, false, side);
+        if side == Side::After {
+            margin.lookahead = extent.lookahead.clone();
+        }
+        margin
+    }
+
+    fn new(anchor: &Rc<Ordered>, is_anchor_read: bool, side: Side) -> Margin {
         Margin {
             anchor: Rc::clone(anchor),
-            is_anchor_read: false,
+            is_anchor_read,
             side,
             previous: Rc::clone(anchor),
             passed: Distance::default(),
+            lookahead: Lookahead::default(),
         }
     }
 
     /// Whether the next neighbour, which has this many copies, is within the margin.
     pub fn admits(&mut self, extent: &Extent, row: &Rc<Ordered>, copies: usize) -> bool {
+        if self.lookahead.is_over() {
+            return self.is_within_distance(extent, row, copies);
+        }
+        if self.is_anchor_read {
+            self.lookahead.pass(&row.row, copies);
+            // The distance begins at the last of the values.
+            (self.anchor, self.previous) = (Rc::clone(row), Rc::clone(row));
+        } else if !self.is_within_distance(extent, row, copies) {
+            self.lookahead.pass(&row.row, copies);
+        }
+        true
+    }
+
+    fn is_within_distance(&mut self, extent: &Extent, row: &Rc<Ordered>, copies: usize) -> bool {
         let distance = match self.side {
             Side::Before => extent.before,
             Side::After => extent.after,

@@ -13,10 +13,10 @@
 //! only beside functions that fail at the first row or never, and beside sums as long as the
 //! partition has no value that could make them overflow.
 
-use super::extent::constant;
+use super::extent::{constant, value};
 use plan::agg::AggregateFunc;
 use plan::lir::WindowPlan;
-use plan::window::Operand;
+use plan::window::{Operand, ValueFunc};
 use plan::{Mfp, ScalarExpr, WindowFunc};
 use repr::{Datum, Row};
 
@@ -69,10 +69,7 @@ impl RankLimit {
     /// False if no sum overflows over `PARTITION_ROWS_MAX` rows like this one.
     pub fn may_overflow(&self, row: &Row) -> bool {
         self.summed.iter().any(|operand| {
-            let value = match operand {
-                Operand::Column(c) => row.column(*c),
-                Operand::Constant(value, _) => value.column(0),
-            };
+            let value = value(operand, row);
             matches!(value, Datum::Decimal(_))
                 || matches!(value, Datum::Float32(n) if n.abs() > 1e29)
                 || matches!(value, Datum::Float64(n) if n.abs() > 1e299)
@@ -114,11 +111,14 @@ fn summed(plan: &WindowPlan) -> Option<Vec<Operand>> {
             | WindowFunc::Lead
             | WindowFunc::FirstValue
             | WindowFunc::LastValue
+            | WindowFunc::IgnoreNulls(
+                ValueFunc::Lag | ValueFunc::Lead | ValueFunc::First | ValueFunc::Last,
+            )
             | WindowFunc::Aggregate(
                 Count | SumInt | SumInt8 | Min(_) | Max(_) | BoolAnd | BoolOr | BitAnd(_)
                 | BitOr(_) | BitXor(_),
             ) => {}
-            WindowFunc::Ntile | WindowFunc::NthValue => {
+            WindowFunc::Ntile | WindowFunc::NthValue | WindowFunc::IgnoreNulls(ValueFunc::Nth) => {
                 constant(expr.args.last()?)?;
             }
             WindowFunc::Aggregate(

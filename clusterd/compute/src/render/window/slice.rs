@@ -34,6 +34,7 @@ use crate::render::top_k::Ordered;
 use plan::guarded;
 use plan::window::{self, Evaluation, PARTITION_ROWS_MAX, Prefix, partition_too_large};
 use repr::{RowRef, SqlError, SqlState};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::rc::Rc;
 
@@ -98,7 +99,7 @@ impl Zone {
         if let Zone::Readers(margin) = self
             && !margin.admits(&shape.extent, row, copies)
         {
-            *self = Zone::Context(Margin::context(target, side));
+            *self = Zone::Context(Margin::context(&shape.extent, target, side));
         }
         if let Zone::Context(margin) = self
             && copies > 0
@@ -124,13 +125,15 @@ pub(super) struct Search {
 }
 
 impl Search {
-    pub fn new(changed: &Rc<Ordered>) -> Box<Search> {
-        Box::new(Search {
-            zone: Zone::Readers(Margin::readers(changed, Side::Before)),
-            first_target: Rc::clone(changed),
-            start: Rc::clone(changed),
+    /// `None` if no row has changed.
+    pub fn new(shape: &Shape, changed: &BTreeSet<Rc<Ordered>>) -> Option<Box<Search>> {
+        let first = changed.first()?;
+        Some(Box::new(Search {
+            zone: Zone::Readers(Margin::earlier_readers(&shape.extent, first, changed)),
+            first_target: Rc::clone(first),
+            start: Rc::clone(first),
             has_checkpoint: false,
-        })
+        }))
     }
 
     /// `None` if the steps end before; `Some(None)` if the partition cannot be cut.
@@ -327,10 +330,10 @@ impl Listing {
         };
         if matches!(self.zone, Zone::Changed) && is_settled {
             self.zone = match self.slice.coverage {
-                Coverage::Head => Zone::Context(Margin::context(target, Side::After)),
-                Coverage::All | Coverage::Changes => {
-                    Zone::Readers(Margin::readers(target, Side::After))
+                Coverage::Head => {
+                    Zone::Context(Margin::context(&shape.extent, target, Side::After))
                 }
+                Coverage::All | Coverage::Changes => Zone::Readers(Margin::later_readers(target)),
             };
         }
         self.zone.pass(shape, Side::After, target, row, copies);

@@ -2,7 +2,7 @@
 
 use super::*;
 use plan::agg::AggregateFunc;
-use plan::window::{self, Bound, Evaluation, Exclude, Frame, FrameUnits, Operand};
+use plan::window::{self, Bound, Evaluation, Exclude, Frame, FrameUnits, Operand, ValueFunc};
 use plan::{Func, WindowExpr, WindowFunc};
 use repr::{Datum, Diff, Numeric, RowPacker, RowRef, SqlType};
 use std::collections::BTreeMap;
@@ -232,15 +232,35 @@ fn random_function(random: &mut Random, is_whole: bool) -> WindowExpr {
     expr
 }
 
+/// A value function with IGNORE NULLS. Its frame often ends at the end of the partition.
+fn random_ignoring_nulls(random: &mut Random) -> WindowExpr {
+    let func = random.pick(&ValueFunc::ALL);
+    let mut frame = random_function(random, false).frame;
+    if random.below(3) == 0 {
+        frame.end = Bound::Unbounded;
+    }
+    let mut args = vec![Operand::Column(INT)];
+    match func {
+        ValueFunc::Lag | ValueFunc::Lead => {
+            args.extend([int4(random.below(6) as i32 - 2), int4(-1)]);
+        }
+        ValueFunc::Nth => args.push(int4(1 + random.below(3) as i32)),
+        ValueFunc::First | ValueFunc::Last => {}
+    }
+    let func = WindowFunc::IgnoreNulls(func);
+    WindowExpr { func, args, frame }
+}
+
 fn random_rank(random: &mut Random) -> WindowFunc {
     use WindowFunc::*;
     random.pick(&[RowNumber, Rank, DenseRank])
 }
 
-/// `is_wild`: some rows make sums overflow, or reach less far than earlier rows.
-fn random_row(random: &mut Random, keys: usize, is_wild: bool) -> Row {
+/// `nulls`: how many of six values are NULL. `is_wild`: some rows make sums overflow, or reach less
+/// far than earlier rows.
+fn random_row(random: &mut Random, keys: usize, nulls: usize, is_wild: bool) -> Row {
     let key = (random.below(20) > 0).then(|| random.below(keys) as i64);
-    let value = (random.below(6) > 0).then(|| random.pick(&[0, 0, 0, 1, -1, 3, 8, 20]));
+    let value = (random.below(6) >= nulls).then(|| random.pick(&[0, 0, 0, 1, -1, 3, 8, 20]));
     let (float, skew) = match random.below(40) {
         0 | 1 if is_wild => (1.7e308, 0),
         2 if is_wild => (f64::NAN, 0),
@@ -252,22 +272,34 @@ fn random_row(random: &mut Random, keys: usize, is_wild: bool) -> Row {
 
 #[test]
 fn changes_give_what_a_query_computes() {
-    check_random_windows(0..250);
+    check_random_windows(0..250, false);
+}
+
+#[test]
+fn changes_give_what_a_query_computes_where_nulls_are_ignored() {
+    check_random_windows(0..250, true);
 }
 
 #[ignore = "slow"]
 #[test]
 fn changes_give_what_a_query_computes_with_more_seeds() {
-    check_random_windows(250..3000);
+    check_random_windows(250..3000, false);
+    check_random_windows(250..3000, true);
 }
 
 /// Checkpoints are dense and any share of changes is followed, so small partitions are cut, too.
-fn check_random_windows(seeds: std::ops::Range<u64>) {
+fn check_random_windows(seeds: std::ops::Range<u64>, ignores_nulls: bool) {
     for seed in seeds {
         let random = &mut Random(seed);
         let kind = random.below(10);
         let functions = (0..1 + random.below(2)).map(|_| random_function(random, kind == 0));
         let mut functions: Vec<_> = functions.collect();
+        let mut nulls = 1;
+        if ignores_nulls {
+            functions.truncate(random.pick(&[0, 0, 1]));
+            functions.extend((0..1 + random.below(2)).map(|_| random_ignoring_nulls(random)));
+            nulls = random.pick(&[1, 3, 5]);
+        }
         let limit = matches!(kind, 1 | 2).then(|| random.below(7) as i64);
         if limit.is_some() {
             functions.insert(0, plain(random_rank(random), vec![]));
@@ -293,7 +325,7 @@ fn check_random_windows(seeds: std::ops::Range<u64>) {
                 }
                 let row = match random.below(6) {
                     0 if !rows.is_empty() => random.pick(&rows),
-                    _ => random_row(random, keys, is_wild),
+                    _ => random_row(random, keys, nulls, is_wild),
                 };
                 rows.push(row.clone());
                 changes.push((row, 1));
@@ -398,5 +430,52 @@ fn the_steps_of_a_change_do_not_grow_with_the_partition() {
         });
         assert_eq!(small, large, "{plan:?}");
         assert!(large.iter().all(|steps| *steps < 300), "{large:?} {plan:?}");
+    }
+}
+
+/// The first half of the partition has values, and the second half has none.
+#[test]
+fn the_steps_of_a_change_do_not_grow_with_a_run_of_ignored_nulls() {
+    use Bound::{CurrentRow, Unbounded};
+    let ignoring = |func, bounds| {
+        over(
+            WindowFunc::IgnoreNulls(func),
+            INT,
+            FrameUnits::Range,
+            bounds,
+        )
+    };
+    // The function, and where which value comes and goes, in percent.
+    let backward = [(25, Some(0)), (75, None), (100, None), (100, Some(0))];
+    let forward = [(25, Some(0)), (25, None), (100, None)];
+    let cases = [
+        (
+            ignoring(ValueFunc::Last, [Unbounded, CurrentRow]),
+            &backward[..],
+        ),
+        (
+            ignoring(ValueFunc::First, [Unbounded, CurrentRow]),
+            &backward,
+        ),
+        (ignoring(ValueFunc::Lag, [Unbounded, CurrentRow]), &backward),
+        (ignoring(ValueFunc::Lead, [Unbounded, CurrentRow]), &forward),
+        (
+            ignoring(ValueFunc::First, [CurrentRow, Unbounded]),
+            &forward,
+        ),
+    ];
+    for (function, changes) in cases {
+        let plan = plan_of(vec![function], false);
+        for (percent, value) in changes {
+            let [small, large] = [256, 2048].map(|rows: i64| {
+                let mut driver = Driver::new(&plan, None);
+                let old = |n: i64| row(Some(2 * n), (n < rows / 2).then_some(1), 0.1, 0);
+                driver.commit((0..rows).map(|n| (old(n), 1)).collect(), 128);
+                let new = row(Some(2 * rows * percent / 100 + 1), *value, 0.7, 0);
+                [1, -1].map(|diff| driver.commit(vec![(new.clone(), diff)], 128))
+            });
+            assert_eq!(small, large, "{percent} {plan:?}");
+            assert!(large.iter().all(|steps| *steps < 400), "{large:?} {plan:?}");
+        }
     }
 }

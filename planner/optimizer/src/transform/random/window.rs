@@ -3,7 +3,7 @@
 use super::Dice;
 use plan::agg::{AggregateFunc, Spread};
 use plan::mir::ColumnOrder;
-use plan::window::{Bound, Exclude, Frame, FrameUnits, Operand};
+use plan::window::{Bound, Exclude, Frame, FrameUnits, Operand, ValueFunc};
 use plan::{Func, Mir, ScalarExpr, WindowExpr, WindowFunc};
 use repr::{ColumnType, Datum, SqlType};
 
@@ -85,6 +85,14 @@ impl Windows<'_> {
             _ => (WindowFunc::Aggregate(self.aggregate(column)), vec![value()]),
         };
         let frame = self.frame();
+        let func = match (func, self.dice.chance(50)) {
+            (WindowFunc::Lag, true) => WindowFunc::IgnoreNulls(ValueFunc::Lag),
+            (WindowFunc::Lead, true) => WindowFunc::IgnoreNulls(ValueFunc::Lead),
+            (WindowFunc::FirstValue, true) => WindowFunc::IgnoreNulls(ValueFunc::First),
+            (WindowFunc::LastValue, true) => WindowFunc::IgnoreNulls(ValueFunc::Last),
+            (WindowFunc::NthValue, true) => WindowFunc::IgnoreNulls(ValueFunc::Nth),
+            (func, _) => func,
+        };
         WindowExpr { func, args, frame }
     }
 
