@@ -14,7 +14,7 @@ mod robust;
 pub(crate) mod table;
 mod window;
 
-pub use aggregate::{AggregateCall, is_aggregate, is_regression, plan_aggregate};
+pub use aggregate::{AggregateCall, is_aggregate, is_min_by, is_regression, plan_aggregate};
 pub use operator::{OperatorTypes, binary, comparison_type, operator_types, unary};
 pub use reference::reference;
 pub use resolve::{Candidate, Choice, select};

@@ -208,6 +208,8 @@ pub(crate) struct Ctx<'e> {
     aggregated: Cell<bool>,
     table_functions: bool,
     windows: Windows<'e>,
+    /// The select list, where its items can be named.
+    outputs: Option<select::qualify::Outputs<'e>>,
     /// Where each column of `scope` was named first.
     seen: RefCell<BTreeMap<usize, usize>>,
 }
@@ -222,6 +224,7 @@ impl<'e> Ctx<'e> {
             aggregated: Cell::new(false),
             table_functions: false,
             windows: Windows::Refused,
+            outputs: None,
             seen: RefCell::default(),
         }
     }

@@ -169,3 +169,55 @@ fn a_query_ends_within_a_partition_when_its_time_is_over() {
         assert_eq!(ended, "57014");
     });
 }
+
+#[test]
+fn qualify_has_the_plan_of_a_condition_around_a_subquery() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql_after(SETUP).await;
+        for (function, operator) in [
+            ("row_number", "TopK"),
+            ("rank", "Window"),
+            ("dense_rank", "Window"),
+        ] {
+            let call = format!("{function}() over (partition by dep order by salary)");
+            let inner = format!("select emp, {call} as n from pay");
+            let pairs = [
+                (
+                    format!("{inner} qualify n <= 2"),
+                    format!("select * from ({inner}) s where n <= 2"),
+                ),
+                (
+                    format!("select emp from pay qualify {call} <= 2"),
+                    format!("select emp from ({inner}) s where n <= 2"),
+                ),
+            ];
+            for (qualified, nested) in pairs {
+                for explain in ["explain", "explain create materialized view v as"] {
+                    let plan = column(&sql, &format!("{explain} {qualified}")).await;
+                    assert_eq!(plan, column(&sql, &format!("{explain} {nested}")).await);
+                    assert!(plan.contains(operator), "{plan}");
+                }
+            }
+        }
+    });
+}
+
+/// Nodes of the second release could read neither the plans nor the text of such a view.
+#[test]
+fn newer_syntax_waits_until_all_nodes_know_it() {
+    run(async {
+        let node = Node::start_with(|launch| launch.args(&["--hold-level", "1"]));
+        let sql = node.sql_after(SETUP).await;
+        for query in [
+            "select emp from pay qualify rank() over (order by salary) = 1",
+            "select lag(share) ignore nulls over () from pay",
+            "select lag(share respect nulls) over () from pay",
+            "select min_by(emp, salary) from pay",
+            "select max_by(emp, salary) over () from pay",
+        ] {
+            let text = refusal(&sql, &format!("create view v as {query}")).await;
+            assert!(text.contains("until all nodes run this release"), "{text}");
+        }
+    });
+}

@@ -1,9 +1,8 @@
 //! Partial aggregates over rows that are only added, never retracted.
 
 use hashbrown::HashSet;
-use plan::agg::{Accumulator, AggregateExpr, AggregateFunc};
+use plan::agg::{Accumulator, AggregateExpr, AggregateFunc, Statistic};
 use repr::{Datum, Diff, Numeric, Row, RowPacker, SqlError};
-use std::cmp::Ordering;
 
 /// What is known of the values so far, enough for the aggregate over all of them.
 #[derive(Clone, Debug)]
@@ -12,7 +11,7 @@ pub(super) enum PartialAggregate {
     Sums(Accumulator),
     /// Of numerics, and partial sums that would not fit with it.
     Numeric(Option<Numeric>, Vec<(Row, Diff)>),
-    /// The least or the greatest.
+    /// The least, the greatest, or the first of an order.
     Best(Option<Row>),
     /// Each value once.
     Distinct(HashSet<Row>),
@@ -31,7 +30,11 @@ impl PartialAggregate {
             AggregateFunc::SumNumeric { .. } | AggregateFunc::SumDecimal { .. } => {
                 PartialAggregate::Numeric(None, vec![])
             }
-            AggregateFunc::Min(_) | AggregateFunc::Max(_) => PartialAggregate::Best(None),
+            AggregateFunc::Min(_)
+            | AggregateFunc::Max(_)
+            | AggregateFunc::OrderStatistic(Statistic::Nth { index: 0, .. }, _) => {
+                PartialAggregate::Best(None)
+            }
             other => match Accumulator::new(other) {
                 Some(sums) => PartialAggregate::Sums(sums),
                 None => PartialAggregate::Values(vec![]),
@@ -64,12 +67,10 @@ impl PartialAggregate {
                 return keep(rest, value, times);
             }
             PartialAggregate::Best(best) => {
-                let wanted = match func {
-                    AggregateFunc::Min(_) => Ordering::Less,
-                    _ => Ordering::Greater,
-                };
-                let is_better = |best: &Row| func.compare(value, best.column(0)) == wanted;
-                if best.as_ref().is_none_or(is_better) {
+                if best
+                    .as_ref()
+                    .is_none_or(|best| is_better(func, value, best.column(0)))
+                {
                     let next = Row::pack_slice(&[value]);
                     let before = best.as_ref().map_or(0, Row::heap_bytes);
                     let more = next.heap_bytes().saturating_sub(before);
@@ -152,6 +153,18 @@ impl PartialAggregate {
         };
         out.push(aggregate.eval(values, &arena)?);
         Ok(())
+    }
+}
+
+/// Whether an aggregate that keeps one value prefers this one to the best so far.
+fn is_better(func: &AggregateFunc, value: Datum<'_>, best: Datum<'_>) -> bool {
+    if let AggregateFunc::OrderStatistic(first, _) = func {
+        let by_keys = first.compare_keys(value, best);
+        by_keys.then_with(|| func.compare(value, best)).is_lt()
+    } else if matches!(func, AggregateFunc::Min(_)) {
+        func.compare(value, best).is_lt()
+    } else {
+        func.compare(value, best).is_gt()
     }
 }
 

@@ -37,6 +37,12 @@ pub fn is_aggregate(name: &str) -> bool {
             | "bit_xor"
     ) || spread(name).is_some()
         || is_regression(name)
+        || is_min_by(name)
+}
+
+/// Whether an aggregate returns one argument where the other is least or greatest.
+pub fn is_min_by(name: &str) -> bool {
+    matches!(name, "min_by" | "max_by")
 }
 
 /// Whether an aggregate is one over pairs of numbers.

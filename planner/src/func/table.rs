@@ -931,6 +931,9 @@ max(anyarray) anyarray aggregate_dummy
 max(bpchar) bpchar aggregate_dummy
 max(inet) inet aggregate_dummy
 : The least or greatest value.
+min_by(anyelement,any) anyelement aggregate_dummy
+max_by(anyelement,any) anyelement aggregate_dummy
+: The first argument of the row whose second is least or greatest, and not NULL. Not in PostgreSQL: see [queries.md](queries.md).
 bool_and(bool) bool aggregate_dummy
 every(bool) bool aggregate_dummy
 bool_or(bool) bool aggregate_dummy

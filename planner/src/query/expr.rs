@@ -21,6 +21,7 @@ use crate::query::function::catalog_fn::bare_function;
 use crate::query::mentions::keep::keep_column;
 use crate::query::mentions::{mention_column, mention_field, mention_row};
 use crate::query::select::project_set::refuse_table_functions;
+use crate::query::select::qualify::output_value;
 use crate::scope::{WholeRow, ambiguous_column};
 use crate::statement::definition::declared::known_collation;
 use crate::types::cast::{self, CastContext};
@@ -126,6 +127,9 @@ fn identifier(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, ident: &Ident) -> Result<Ty
     if ident.quote_style.is_none() && name == "default" {
         let message = "DEFAULT is not allowed in this context";
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
+    }
+    if let Some(value) = output_value(qcx, ctx, ident)? {
+        return Ok(value);
     }
     let mut found: Option<(Place<'_>, usize)> = None;
     for place in ctx.places() {

@@ -4,6 +4,8 @@ pub(super) mod catalog_fn;
 mod enum_fn;
 mod hypothetical;
 pub(crate) mod lock_fn;
+mod min_by;
+mod null_treatment;
 pub(super) mod populate;
 mod regression;
 pub(crate) mod sequence_fn;
@@ -97,9 +99,7 @@ pub(super) fn function(
 ) -> Result<Typed, SqlError> {
     let (name, at) = function_name(&function.name)?;
     super::expr::json::refuse_newer(&name).map_err(|e| e.at(at))?;
-    if function.null_treatment.is_some() {
-        return Err(unsupported_feature("IGNORE NULLS and RESPECT NULLS").at(at));
-    }
+    null_treatment::check(qcx, function, &name).map_err(|e| e.at(at))?;
     if let Some(over) = &function.over {
         return window::window_function(qcx, ctx, function, over, name, at);
     }
@@ -417,6 +417,9 @@ fn aggregate(
     }
     if func::is_regression(&name) {
         return regression::regression(qcx, &name, args, distinct, filter, at);
+    }
+    if func::is_min_by(&name) {
+        return min_by::min_by(qcx, &name, args, filter, min_by::Over::Group, at);
     }
     // Those of records in the array.
     let names = match (name.as_str(), args.first()) {

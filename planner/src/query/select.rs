@@ -5,6 +5,7 @@ pub(super) mod grouping_sets;
 pub(crate) mod locking;
 mod order_statistics;
 pub(crate) mod project_set;
+pub(crate) mod qualify;
 
 use super::expr::subquery::column_type;
 use super::function::window::{Windows, expand_windows};
@@ -92,6 +93,13 @@ pub(super) fn select(
             _ => None,
         })
         .collect();
+    let outputs = qualify::Outputs {
+        items: &items,
+        typed: &typed,
+    };
+    let qualify = select.qualify.as_ref();
+    let qualify = qualify.map(|condition| qualify::condition(qcx, &ctx, condition, outputs));
+    let mut qualify = qualify.transpose()?;
     let seen = ctx.seen.take();
     let mut aggregated = ctx.aggregated.get();
     let mut having = match &select.having {
@@ -152,7 +160,7 @@ pub(super) fn select(
         let keys = group::group_exprs(qcx, &group_ctx, &select.group_by, &items, &typed)?;
         let no_keys = keys.exprs.is_empty();
         let mut exprs: Vec<&HirScalar> = typed.iter().map(|t| &t.expr).collect();
-        exprs.extend(having.iter());
+        exprs.extend(having.iter().chain(&qualify));
         for term in order_terms.iter().chain(&distinct_on) {
             if let Term::Expr(t) = term {
                 exprs.push(&t.expr);
@@ -169,8 +177,8 @@ pub(super) fn select(
                 None => rewrite(&mut grouping, &mut t.expr)?,
             }
         }
-        if let Some(having) = &mut having {
-            rewrite(&mut grouping, having)?;
+        for condition in having.iter_mut().chain(&mut qualify) {
+            rewrite(&mut grouping, condition)?;
         }
         for term in order_terms.iter_mut().chain(&mut distinct_on) {
             if let Term::Expr(t) = term {
@@ -230,9 +238,13 @@ pub(super) fn select(
         Term::Expr(t) => Some(&mut t.expr),
     });
     let exprs = typed.iter_mut().map(|t| &mut t.expr).chain(terms);
-    let exprs: Vec<&mut HirScalar> = exprs.collect();
+    // The window of QUALIFY comes first, so it is directly below the filter, which can limit it.
+    let exprs: Vec<&mut HirScalar> = qualify.iter_mut().chain(exprs).collect();
     let is_resorted = exprs.iter().any(|expr| has_sorted_window(expr));
     (hir, columns) = expand_windows(hir, columns, exprs.into_iter(), &natural);
+    if let Some(condition) = qualify {
+        hir = hir.filter(condition.into_conjuncts());
+    }
     if is_resorted && !in_order {
         natural.clear();
     }
@@ -707,7 +719,6 @@ fn refuse_extensions(select: &Select) -> Result<(), SqlError> {
         || !select.cluster_by.is_empty()
         || !select.distribute_by.is_empty()
         || !select.sort_by.is_empty()
-        || select.qualify.is_some()
         || select.value_table_mode.is_some();
     if extended {
         Err(unsupported_feature("this clause of SELECT"))

@@ -7,7 +7,9 @@ use crate::hir::{ColumnRef, Hir, HirScalar, HirWindow};
 use crate::query::expr::json::{is_json_aggregate, json_aggregate};
 use crate::query::expr::{self, plan_expr};
 use crate::query::function::catalog_fn::call_function;
-use crate::query::function::{function_args, ordered_aggregate, regression};
+use crate::query::function::{
+    function_args, min_by, null_treatment, ordered_aggregate, regression,
+};
 use crate::query::order::column_order;
 use crate::query::{Ctx, QueryContext};
 use crate::types::cast::{CastContext, cast_context};
@@ -159,7 +161,7 @@ pub(super) fn window_function(
         return unimplemented("DISTINCT is not implemented for window functions");
     }
     match list.map(|list| list.clauses.as_slice()) {
-        None | Some([]) => {}
+        None | Some([] | [FunctionArgumentClause::IgnoreOrRespectNulls(_)]) => {}
         Some([FunctionArgumentClause::OrderBy(_)]) => {
             return unimplemented("aggregate ORDER BY is not implemented for window functions");
         }
@@ -173,6 +175,7 @@ pub(super) fn window_function(
         }
         let call = func::plan_window_function(&qcx.coercer(), &name, typed, at);
         let (func, args, ty) = call.map_err(|e| e.at(at))?;
+        let func = null_treatment::applied(function, &name, func);
         let window = plan_window(qcx, ctx, over, at)?;
         let nullable = !matches!(
             func,
@@ -213,6 +216,8 @@ pub(super) fn window_function(
         json_aggregate(qcx, &name, typed, false, vec![], filter, at)?
     } else if func::is_regression(&name) {
         regression::regression(qcx, &name, typed, false, filter, at)?
+    } else if func::is_min_by(&name) {
+        min_by::min_by(qcx, &name, typed, filter, min_by::Over::Frame, at)?
     } else if collects {
         ordered_aggregate(qcx, &name, typed, false, vec![], filter, at)?
     } else {

@@ -140,6 +140,7 @@ pub(super) fn lock_rows(
         (is_distinct, "DISTINCT clause"),
         (is_grouped(select), "GROUP BY clause"),
         (select.having.is_some(), "HAVING clause"),
+        (select.qualify.is_some(), "QUALIFY clause"),
         (is_aggregated, "aggregate functions"),
         (any(HirScalar::has_window), "window functions"),
         (

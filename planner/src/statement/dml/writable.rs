@@ -243,6 +243,9 @@ fn plain(query: &Query) -> Result<(&Select, &TableFactor), &'static str> {
     if select.having.is_some() {
         return Err("Views containing HAVING");
     }
+    if select.qualify.is_some() {
+        return Err("Views containing QUALIFY");
+    }
     match select.from.as_slice() {
         [from] if from.joins.is_empty() => match &from.relation {
             table @ TableFactor::Table { args: None, .. } => Ok((select, table)),

@@ -298,10 +298,6 @@ const INSTEAD: &[(&str, &str)] = &[
         "Copy into a temporary table, and insert its rows from there.",
     ),
     ("a SCROLL cursor for SUBSCRIBE", "Leave SCROLL out."),
-    (
-        "IGNORE NULLS",
-        "Leave out the rows with NULL by a condition, or use an aggregate with FILTER.",
-    ),
     ("FILTER on array_agg", "Put the condition into WHERE."),
     (
         "named arguments",

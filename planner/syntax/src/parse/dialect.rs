@@ -5,6 +5,7 @@
 //! have more of them, and each has a default that suits no database in particular.
 
 mod operand;
+mod qualify;
 
 use super::lex::keyword;
 use operand::{opens_query, operand};
@@ -210,7 +211,15 @@ impl Dialect for Postgres {
     }
 
     fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
+        if *keyword == Keyword::QUALIFY {
+            return qualify::is_alias(parser);
+        }
         LIBRARY.is_table_alias(keyword, parser)
+    }
+
+    /// `lag(x IGNORE NULLS)`
+    fn supports_window_function_null_treatment_arg(&self) -> bool {
+        true
     }
 
     /// WITH queries may end with FROM and a name: so they are told about SEARCH and CYCLE, see

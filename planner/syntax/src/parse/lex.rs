@@ -116,7 +116,7 @@ fn rewritten(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError>
 fn plain_word(token: Token) -> Token {
     use Keyword::{
         ANTI, ASOF, CONNECT, DISTRIBUTE, FORMAT, GLOBAL, MATCH_CONDITION, MATCH_RECOGNIZE, MINUS,
-        OPEN, OUTPUT, PIVOT, PREWHERE, QUALIFY, SEMI, SETTINGS, SORT, SUBSTR, TOP, UNPIVOT,
+        OPEN, OUTPUT, PIVOT, PREWHERE, SEMI, SETTINGS, SORT, SUBSTR, TOP, UNPIVOT,
     };
     match token {
         Token::Word(mut word)
@@ -134,7 +134,6 @@ fn plain_word(token: Token) -> Token {
                     | OUTPUT
                     | PIVOT
                     | PREWHERE
-                    | QUALIFY
                     | SEMI
                     | SETTINGS
                     | SORT

@@ -185,7 +185,10 @@ fn begins_spec(tokens: &[TokenWithSpan], last_named: Option<usize>) -> Option<bo
     let (_, last) = before.next()?;
     let (_, second) = before.next()?;
     match keyword(last) {
-        Some(Keyword::OVER) => (second.token == Token::RParen).then_some(false),
+        Some(Keyword::OVER) => {
+            let follows_call = second.token == Token::RParen || is_word(second, "NULLS");
+            follows_call.then_some(false)
+        }
         Some(Keyword::AS) if matches!(second.token, Token::Word(_)) => {
             let (_, third) = before.next()?;
             let mut follows_another = || {

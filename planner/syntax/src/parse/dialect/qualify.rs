@@ -1,0 +1,70 @@
+//! Tells the clause QUALIFY from a table alias of that name.
+//!
+//! The word is not reserved, and only directly after a FROM item can it be either. There it is an
+//! alias if what follows may follow an alias. None of that can begin a condition, except a list of
+//! columns, after which the next token decides.
+//!
+//! ```text
+//! FROM t qualify WHERE ...        FROM t qualify (a, b) JOIN ...        alias
+//! FROM t QUALIFY n = 1            FROM t QUALIFY (a, b) = (1, 2)        clause
+//! ```
+
+use crate::parse::is_word;
+use crate::parse::lex::{is_significant, keyword};
+use sqlparser::keywords::{Keyword, RESERVED_FOR_TABLE_ALIAS};
+use sqlparser::parser::Parser;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+/// Whether the `qualify` that the parser has just read is an alias.
+pub(super) fn is_alias(parser: &Parser) -> bool {
+    let rest = (parser.index()..).map(|at| parser.token_at(at));
+    let mut rest = rest.filter(is_significant);
+    if parser.peek_token_ref().token == Token::LParen {
+        if !begins_columns(parser) {
+            return false;
+        }
+        let mut depth = 0_usize;
+        rest.find(|t| {
+            depth += usize::from(t.token == Token::LParen);
+            depth -= usize::from(t.token == Token::RParen);
+            depth == 0 || t.token == Token::EOF
+        });
+    }
+    let next = rest.next().zip(rest.next());
+    next.is_none_or(|(first, second)| follows_alias(first, second))
+}
+
+/// Whether `(name,`, `(name)` or `(name type` comes next.
+fn begins_columns(parser: &Parser) -> bool {
+    use Keyword::{AND, BETWEEN, CASE, ILIKE, IN, IS, LIKE, NOT, NOTNULL, OR, SELECT};
+    let (name, next) = (parser.peek_nth_token_ref(1), parser.peek_nth_token_ref(2));
+    if !matches!(name.token, Token::Word(_) | Token::SingleQuotedString(_)) {
+        return false;
+    }
+    match &next.token {
+        Token::Comma | Token::RParen => true,
+        Token::Word(_) => {
+            let is_operator = matches!(
+                keyword(next),
+                Some(AND | BETWEEN | ILIKE | IN | IS | LIKE | NOT | NOTNULL | OR)
+            ) || super::is_isnull(&next.token);
+            !is_operator && !matches!(keyword(name), Some(CASE | NOT | SELECT))
+        }
+        _ => false,
+    }
+}
+
+/// Whether a FROM item may end before these tokens.
+fn follows_alias(first: &TokenWithSpan, second: &TokenWithSpan) -> bool {
+    use Keyword::{ARRAY, AS, INTO, LEFT, RIGHT, SAMPLE, START, VIEW};
+    match (&first.token, keyword(first)) {
+        (Token::EOF | Token::SemiColon | Token::Comma | Token::RParen, _) => true,
+        // These are functions, too.
+        (_, Some(LEFT | RIGHT)) => second.token != Token::LParen,
+        // Other databases reserve them.
+        (_, Some(ARRAY | SAMPLE | START | VIEW)) => false,
+        (_, Some(AS | INTO)) => true,
+        (_, Some(word)) => RESERVED_FOR_TABLE_ALIAS.contains(&word) || is_word(first, "loop"),
+        (_, None) => false,
+    }
+}
