@@ -16,6 +16,7 @@ mod expr;
 mod join;
 mod ordered;
 mod query;
+mod standard;
 mod subquery;
 mod window;
 mod world;
@@ -224,8 +225,10 @@ impl View {
         let View { name, query, .. } = self;
         if self.is_materialized && is_maintained {
             format!("create materialized view {name} (k, a, b) as {query}")
-        } else {
+        } else if is_maintained {
             format!("create view {name} (k, a, b) as {query}")
+        } else {
+            format!("create view {name} (k, a, b) as {}", standard::text(query))
         }
     }
 }
@@ -418,7 +421,7 @@ impl Sides {
         own_choice: bool,
     ) -> Result<Option<String>> {
         let maintained = if self.plain {
-            ask(&self.subject, &query.sql).await?
+            ask(&self.subject, &standard::text(&query.sql)).await?
         } else {
             ask(&self.subject, &format!("select * from q{n}")).await?
         };
@@ -448,7 +451,7 @@ impl Sides {
         let Some(reference) = &self.reference else {
             return Ok(None);
         };
-        let right = ask(reference, &query.sql).await?;
+        let right = ask(reference, &standard::text(&query.sql)).await?;
         if interpreted.is_err() || right.is_err() {
             ensure!(
                 query.risky || interpreted.is_err() == right.is_err(),
@@ -468,7 +471,7 @@ impl Sides {
 
     async fn one_shot(&self, query: &str, execution: &str) -> Result<Outcome> {
         if self.plain {
-            return ask(&self.subject, query).await;
+            return ask(&self.subject, &standard::text(query)).await;
         }
         must(
             &self.subject,

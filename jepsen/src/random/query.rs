@@ -4,7 +4,7 @@
 use super::dice::Dice;
 use super::expr::{self, Scope, Source};
 use super::world::{Column, TYPES, Table, Type};
-use super::{join, ordered, subquery, window};
+use super::{join, ordered, standard, subquery, window};
 
 /// How deep derived tables and CTEs nest.
 const NESTING: u32 = 2;
@@ -237,7 +237,19 @@ impl<'a> Maker<'a> {
                 let total = window::total_order(scope, dice);
                 let item = |k, dice: &mut Dice| window::of(k, scope, &total, dice);
                 let items = list(kinds, item, dice);
-                format!("select {items} from {from}{filter}")
+                let from = format!("from {from}{filter}");
+                if dice.chance(60) {
+                    return format!("select {items} {from}");
+                }
+                let condition = window::condition(scope, &total, dice);
+                let columns: Vec<String> = (1..=kinds.len()).map(|n| format!("c{n}")).collect();
+                let columns = columns.join(", ");
+                standard::either(
+                    &format!("select {items} {from} qualify {condition}"),
+                    &format!(
+                        "select {columns} from (select {items}, {condition} as q {from}) q where q"
+                    ),
+                )
             }
             4 => format!(
                 "select distinct {} from {from}{filter}",
@@ -399,7 +411,17 @@ fn aggregate(kind: Type, scope: &Scope, dice: &mut Dice) -> String {
         Type::Int | Type::Big | Type::Date | Type::Timestamp if dice.chance(25) => {
             let (x, key) = (argument(kind, dice), argument(Type::Int, dice));
             let direction = dice.pick(&["", " desc"]);
-            match dice.range(0, 3) {
+            match dice.range(0, 4) {
+                3 => {
+                    let name = if direction.is_empty() {
+                        "min_by"
+                    } else {
+                        "max_by"
+                    };
+                    let all = format!("array_agg({x} order by {key}{direction}, {x}{direction})");
+                    let first = format!("({all} filter (where ({key}) is not null))[1]");
+                    standard::either(&format!("{name}({x}, {key})"), &first)
+                }
                 0 => format!("mode() within group (order by {x}{direction})"),
                 1 => {
                     let fraction = dice.pick(&["0", "0.3", "0.5", "1"]);

@@ -3,6 +3,7 @@
 
 use super::dice::Dice;
 use super::expr::{self, Scope};
+use super::standard;
 use super::world::{TYPES, Type};
 
 const DIRECTIONS: [&str; 4] = ["", " desc", " nulls first", " desc nulls last"];
@@ -23,11 +24,58 @@ pub fn of(kind: Type, scope: &Scope, total: &str, dice: &mut Dice) -> String {
         tables: &[],
         risky: scope.risky,
     };
-    match dice.range(0, 10) {
+    match dice.range(0, 12) {
         0 | 1 => expr::of(kind, scope, 2, dice),
+        10 | 11 => ignoring_nulls(kind, &inner, total, dice),
         2..6 => ranked(kind, &inner, total, dice),
         _ => framed(kind, &inner, total, dice),
     }
+}
+
+/// A condition for QUALIFY.
+pub fn condition(scope: &Scope, total: &str, dice: &mut Dice) -> String {
+    let rank = if dice.chance(50) {
+        format!("row_number() over ({total})")
+    } else {
+        let (partition, key) = (partition(scope, dice), &dice.pick(&scope.columns).sql);
+        let name = dice.pick(&["rank", "dense_rank"]);
+        format!("{name}() over ({partition}order by {key})")
+    };
+    let comparison = dice.pick(&["<=", "<=", "<", "=", ">"]);
+    let limit = format!("{rank} {comparison} {}", dice.range(1, 4));
+    if dice.chance(70) {
+        return limit;
+    }
+    let more = of(Type::Bool, scope, total, dice);
+    format!("({limit} {} {more})", dice.pick(&["and", "or"]))
+}
+
+/// A value function with IGNORE NULLS. PostgreSQL takes it from an array of the frame's values.
+fn ignoring_nulls(kind: Type, scope: &Scope, total: &str, dice: &mut Dice) -> String {
+    let (x, n) = (value(kind, scope, dice), dice.range(1, 4));
+    let (start, end) = bounds(&dice.range(0, 4).to_string(), dice);
+    let frame = format!("rows between {start} and {end}{}", dice.pick(&EXCLUDES));
+    let earlier = "rows between unbounded preceding and 1 preceding";
+    let later = "rows between 1 following and unbounded following";
+    // The call, the rows that it counts, which of their values it takes, and whether from the end.
+    let (call, read, place, backwards) = match dice.range(0, 5) {
+        0 => (format!("lag({x}, {n}"), earlier, n, true),
+        1 => (format!("lead({x}, {n}"), later, n, false),
+        2 => (format!("first_value({x}"), frame.as_str(), 1, false),
+        3 => (format!("last_value({x}"), frame.as_str(), 1, true),
+        _ => (format!("nth_value({x}, {n}"), frame.as_str(), n, false),
+    };
+    let treatment = dice.pick(&[" ignore nulls)", ") ignore nulls"]);
+    let over = format!("over ({total} {read})");
+    let place = if backwards {
+        format!("count({x}) {over} + 1 - {place}")
+    } else {
+        place.to_string()
+    };
+    standard::either(
+        &format!("{call}{treatment} over ({total} {frame})"),
+        &format!("(array_agg({x}) filter (where ({x}) is not null) {over})[{place}]"),
+    )
 }
 
 /// `partition by ..`, or nothing: all rows.

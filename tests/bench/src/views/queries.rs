@@ -152,6 +152,11 @@ const AGGREGATES: &[View] = &[
          from events group by 1",
     ),
     view(
+        "min_by_max_by",
+        EVENT,
+        "select device, min_by(val, ts) f, max_by(val, ts) l from events group by 1",
+    ),
+    view(
         "string_agg_distinct",
         ORDER,
         "select store_id, string_agg(distinct status, ',' order by status) from orders group by 1",
@@ -281,6 +286,17 @@ const FIRST_ROWS: &[View] = &[
          (partition by store_id order by amount desc, id)) o where r <= 3",
     ),
     view(
+        "top_3_qualify_rank",
+        ORDER,
+        "select id, store_id, rank() over (partition by store_id order by amount desc) r from \
+         orders qualify r <= 3",
+    ),
+    view(
+        "latest_qualify",
+        EVENT,
+        "select * from events qualify row_number() over (partition by device order by ts desc) = 1",
+    ),
+    view(
         "latest_row_number",
         EVENT,
         "select * from (select *, row_number() over (partition by device order by ts desc) r from \
@@ -331,6 +347,24 @@ const WINDOWS: &[View] = &[
         "lead",
         LATE_EVENT,
         "select id, lead(val) over (partition by device order by ts) from events",
+    ),
+    view(
+        "forward_fill",
+        LATE_EVENT,
+        "select id, last_value(case when val % 10 = 0 then val end) ignore nulls over (partition \
+         by device order by ts) from events",
+    ),
+    view(
+        "backward_fill",
+        LATE_EVENT,
+        "select id, first_value(case when val % 10 = 0 then val end) ignore nulls over (partition \
+         by device order by ts rows between current row and unbounded following) from events",
+    ),
+    view(
+        "lag_ignore_nulls",
+        LATE_EVENT,
+        "select id, lag(case when val % 10 = 0 then val end) ignore nulls over (partition by \
+         device order by ts) from events",
     ),
     view(
         "dense_rank",
