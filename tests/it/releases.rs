@@ -335,3 +335,36 @@ fn views_that_were_stored_at_an_older_level_become_right_while_they_are_read() {
         soon(&sql, "select n from total", &sum).await;
     });
 }
+
+/// The first view in the order of creation cannot take over for an hour.
+#[test]
+#[ignore = "slow"]
+fn a_view_that_retains_history_does_not_delay_the_replans_of_others() {
+    run(async {
+        let mut node = Node::start_with(|launch| V0_2_0.hold(launch));
+        let sql = node
+            .sql_after(
+                "create table t (id int primary key, f float8);
+                 insert into t values (1, -1e16), (2, 1), (3, 1e16);
+                 create materialized view kept with (retain history for '1 hour') as select sum(f) from t;
+                 create materialized view later as select sum(f) from t",
+            )
+            .await;
+        assert_eq!(column(&sql, "table later").await, "0");
+        let before = column(&sql, "select mz_now()").await;
+
+        let newer = node.server.launch().clone().env(HOLD, "2");
+        node.server.kill9();
+        node.server = newer.start().unwrap_or_else(|error| panic!("{error}"));
+        let sql = node.sql().await;
+        soon(&sql, "table later", "1").await;
+        let past = format!("select * from kept as of {before}");
+        assert_eq!(column(&sql, &past).await, "0");
+        all(
+            &sql,
+            &["alter materialized view kept reset (retain history)"],
+        )
+        .await;
+        soon(&sql, "table kept", "1").await;
+    });
+}

@@ -5,8 +5,10 @@
 //! processes one object at a time, in order of creation, so that the inputs of an object come
 //! first. The new dataflow is built while the old one still serves, and takes over when it is
 //! complete; then objects that read the old one are planned again, too. Each step is a transaction
-//! of the catalog ([`catalog::replan`]), so the next leader continues where this one
-//! stopped.
+//! of the catalog ([`catalog::replan`]), so the next leader continues where this one stopped.
+//!
+//! An object that retains history takes over only when its new dataflow has that history, which may
+//! take days. The next object begins as soon as that dataflow is built.
 
 use catalog::replan::{BY_STATEMENT, NextPlan};
 use catalog::session::Session;
@@ -84,6 +86,8 @@ struct ReplanProgress {
 struct Build {
     since: Instant,
     is_slow: bool,
+    /// It has been built, and lacked only the history that its object retains.
+    awaits_history: bool,
     /// The last timestamp of the tables at the previous check.
     closed: Option<Timestamp>,
     /// When the first replica had built it.
@@ -214,6 +218,15 @@ impl Leader {
         let serves = old.is_some_and(|old| old.saturating_add(BEHIND_US) > closed);
         let retained = state.retained_from(item).filter(|_| serves);
         if retained.is_some_and(|from| from < next.plan.as_of) {
+            if let Some(build) = self.seen.builds.get_mut(&next.dataflow)
+                && !std::mem::replace(&mut build.awaits_history, true)
+            {
+                let object = named::item(state.catalog(), item);
+                tracing::info!(
+                    object,
+                    "replanned an object: the old dataflow serves until the new one has the retained history"
+                );
+            }
             return false;
         }
         let now = self.adapter.host.clock.now();
@@ -335,10 +348,11 @@ impl ReplanProgress {
             let build = self.builds.entry(next.dataflow).or_insert(Build {
                 since: now,
                 is_slow: false,
+                awaits_history: false,
                 closed: None,
                 complete: None,
             });
-            if !build.is_slow && now.since(build.since) >= SLOW {
+            if !build.is_slow && !build.awaits_history && now.since(build.since) >= SLOW {
                 build.is_slow = true;
                 let object = named::item(catalog, *item);
                 tracing::warn!(
@@ -353,11 +367,11 @@ impl ReplanProgress {
     /// CLUSTER.
     fn busy(&self, catalog: &Catalog) -> BTreeSet<ClusterId> {
         let next = catalog.replans.next.values();
-        let is_slow = |next: &&NextPlan| {
+        let gives_way = |next: &&NextPlan| {
             let build = self.builds.get(&next.dataflow);
-            build.is_some_and(|build| build.is_slow)
+            build.is_some_and(|build| build.is_slow || build.awaits_history)
         };
-        next.filter(|next| !is_slow(next))
+        next.filter(|next| !gives_way(next))
             .map(|next| next.plan.cluster)
             .collect()
     }
