@@ -4,6 +4,10 @@
 //! release says here how to recognise the plans that it knows to be wrong; ENV's leader has them
 //! made again once every member runs it. A plan that names a function which another one corrects
 //! needs no entry: it is recognised by that.
+//!
+//! An entry gives the reason that is logged, so it must not match unrelated plans. A mistake that
+//! no operator shows has none: grouping sets, for example, look like any union of aggregates. The
+//! leader finds those plans because they differ from the ones that this release makes.
 
 use crate::lower_lir::sources::children;
 use crate::optimize::bind::dataflow_exprs_mut;
@@ -47,16 +51,8 @@ const MISTAKES: &[Mistake] = &[
         corrected_at: Level(2),
         what: "DISTINCT ON chose among the rows of a set-returning function in its select list",
         may_be_in: |node| {
-            matches!(node, Node::TopK { .. })
+            matches!(node, Node::TopK { plan, .. } if !plan.group_key.is_empty())
                 && is_anywhere(node, |below| matches!(below, Node::FlatMap { .. }))
-        },
-    },
-    Mistake {
-        corrected_at: Level(2),
-        what: "grouping sets took output columns with equal expressions for one key",
-        may_be_in: |node| {
-            matches!(node, Node::Union { .. })
-                && is_anywhere(node, |below| matches!(below, Node::Reduce { .. }))
         },
     },
     Mistake {
@@ -171,6 +167,32 @@ mod tests {
         assert_eq!(mistake_of(&inside, zero, zero), None);
         assert_eq!(mistake_of(&inside, one, one), None);
         assert_eq!(mistake_of(&dataflow(*constant()), zero, one), None);
+    }
+
+    /// An aggregate without GROUP BY is a union with its row for an empty input.
+    #[test]
+    fn an_aggregate_in_a_union_is_named_for_its_own_mistake_only() {
+        let constant = || Node::Constant { rows: Ok(vec![]) };
+        let reason = |func| {
+            let total = Node::Reduce {
+                input: Box::new(constant()),
+                plan: ReducePlan {
+                    input_arity: 1,
+                    group_key: vec![],
+                    aggregates: vec![AggregateExpr {
+                        func,
+                        expr: ScalarExpr::Column(0),
+                        distinct: false,
+                    }],
+                    mfp: Mfp::identity(1),
+                },
+            };
+            let inputs = vec![total, constant()];
+            mistake_of(&dataflow(Node::Union { inputs }), Level(1), Level(2))
+        };
+        assert_eq!(reason(AggregateFunc::Count), None);
+        let floats = reason(AggregateFunc::SumFloat64).expect("a reason");
+        assert!(floats.contains("floats"), "{floats}");
     }
 
     #[test]
