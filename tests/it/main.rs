@@ -71,6 +71,7 @@ mod queries;
 mod recovery;
 mod recursion;
 mod releases;
+mod replacements;
 mod rights;
 mod rules;
 mod runaway;

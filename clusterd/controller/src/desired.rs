@@ -76,7 +76,7 @@ pub fn from_catalog(
             let mut dataflow =
                 repr::codec::decode(1..=FORMAT_VERSION, PLAN_BYTES_MAX, &plan.bytes)?;
             name_exports(&mut dataflow, id);
-            name_imports(&mut dataflow, |item| catalog.dataflow_at(item, plan.as_of));
+            name_imports(&mut dataflow, |item| catalog.import_of(id, plan, item));
             Ok(Arc::new(dataflow))
         };
         match known.unwrap_or_else(decode) {
@@ -99,6 +99,9 @@ pub fn retained(
     state: &State,
     dataflows: &BTreeMap<GlobalId, Desired>,
 ) -> BTreeMap<GlobalId, Timestamp> {
-    let from = |id: &GlobalId| Some((*id, state.retained_from(state.catalog().object_of(*id))?));
+    let from = |id: &GlobalId| {
+        let of_object = || state.retained_from(state.catalog().object_of(*id));
+        Some((*id, state.unsent_from(*id).or_else(of_object)?))
+    };
     dataflows.keys().filter_map(from).collect()
 }

@@ -310,7 +310,7 @@ fn table_op(
 
 /// Has those of these items planned again for which a new dataflow is being built: that plan may
 /// rely on what no longer holds, even if the one that serves does not.
-fn restart_replans(catalog: &Catalog, items: &[Arc<Item>]) -> Option<CatalogOp> {
+pub(super) fn restart_replans(catalog: &Catalog, items: &[Arc<Item>]) -> Option<CatalogOp> {
     let Replans { wanted, next, .. } = &*catalog.replans;
     let begun = items.iter().filter(|item| next.contains_key(&item.id));
     let items = begun.filter_map(|item| Some((item.id, wanted.get(&item.id)?.clone())));

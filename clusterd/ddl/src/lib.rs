@@ -18,6 +18,7 @@ mod external;
 mod ingest;
 mod readers;
 mod replace;
+mod replacement;
 pub(crate) mod retain;
 mod role;
 mod types;
@@ -85,6 +86,9 @@ pub fn run_ddl<'a>(
                 Ok(output)
             }
             DdlPlan::CreateSink(sink) => Ok(Box::pin(create_sink(session, sink, point)).await?),
+            DdlPlan::ReplaceMaterializedView(replace) => {
+                Box::pin(replacement::replace(session, replace, point)).await
+            }
             DdlPlan::Ingest(ingest) => Ok(Box::pin(ingest::ingest(session, ingest, point)).await?),
             plan => change_catalog(session, plan, point).await,
         }
@@ -393,6 +397,7 @@ fn catalog_ops(
         | DdlPlan::Type(_)
         | DdlPlan::External(_)
         | DdlPlan::Ingest(_)
+        | DdlPlan::ReplaceMaterializedView(_)
         | DdlPlan::CreateSink(_) => Err(SqlError::internal(format!(
             "{plan:?} is more than operations on the catalog"
         ))),

@@ -23,7 +23,7 @@ use optimizer::optimize::{
     BoundAccess, BoundPath, BoundSelect, Execution, SelectExec, SelectPath, TableAccess,
     is_row_by_row, row_by_row,
 };
-use past::plan_for_past;
+use past::{check_not_replaced, plan_for_past};
 use plan::memory::Pool;
 use plan::mfp::MfpPlan;
 use plan::{Dataflow, Finishing, Mfp, ScalarExpr, eval};
@@ -567,7 +567,10 @@ async fn rows_within(
 ) -> Result<Rows, Failure> {
     let bound = bind_reads(session, exec, params, point, as_of)?;
     let view = match as_of {
-        Some(ts) => chosen_view(&session.adapter, &session.txn, &exec.shards, ts, point)?,
+        Some(ts) => {
+            check_not_replaced(point.state.catalog(), exec.depends_on.iter().copied(), ts)?;
+            chosen_view(&session.adapter, &session.txn, &exec.shards, ts, point)?
+        }
         None => own_view(&session.txn, point),
     };
     match bound.path {

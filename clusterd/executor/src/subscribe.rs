@@ -1,27 +1,29 @@
 //! SUBSCRIBE: plans the subscription and starts it.
 
 pub mod query;
+mod stages;
 pub mod start;
 
 use crate::prepare;
 use crate::prepare::authorize::check_usage;
-use crate::query::past::indexes_to_skip;
+use crate::query::past::{check_not_replaced, indexes_to_skip};
 use crate::query::{as_of_time, chosen_view};
 use controller::desired::name_imports;
 use optimizer::optimize::{ExportSpec, bind_dataflow_settings, bind_mir};
-use plan::Dataflow;
-use plan::lir::ExportKind;
 use planner::plans::SubscribePlan;
-use query::Query;
+use query::{Query, is_constant};
 use repr::error::Result;
-use repr::{Notice, RowPacker, SqlError, SqlState};
+use repr::{GlobalId, Notice, RowPacker, SqlError, SqlState};
 use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
+use session::statement::subscription::changes::Changes;
 use session::statement::subscription::dependencies::{SubscriptionDependencies, is_plain};
-use session::statement::subscription::{Batch, Changes, Shape, Subscription};
-use session::statement::values::with_values;
+use session::statement::subscription::switch::{Stage, set_snapshot};
+use session::statement::subscription::{Batch, Shape, Subscription};
+use session::statement::values::{StatementValues, with_values};
 use session::transaction::failure::Failure;
 use session::{Session, rights};
+use stages::{Stages, named_view, over_maintained};
 use start::StoredRows;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -46,7 +48,9 @@ pub async fn subscribe(
     let (named, is_plain) = (plan.mir.depends_on(), is_plain(&plan.mir, &catalog));
     let mut plan = plan.clone();
     let (_, looked_up) = with_values(session, &catalog, |values| {
-        values.put_into(&mut plan.mir);
+        for mir in plan.unconstrained.iter_mut().chain([&mut plan.mir]) {
+            values.put_into(mir);
+        }
         let times = plan.as_of.iter_mut().map(|as_of| &mut as_of.time);
         times.chain(&mut plan.up_to).for_each(|time| {
             values.put_into_scalar(time);
@@ -109,9 +113,45 @@ pub async fn subscribe(
         let cluster = view.cluster(None)?.id;
         check_usage(cluster, view).map(|()| cluster)
     })?;
-    let mir = Arc::unwrap_or_clone(bind_mir(&Arc::new(plan.mir), params));
+    let bind = |mir| Arc::unwrap_or_clone(bind_mir(&Arc::new(mir), params));
+    let later = plan.unconstrained.map(bind).map(|query| {
+        let inline = |values: &StatementValues<'_>| {
+            prepare::preparer(session).limited(|| over_maintained(query, cluster, values))?
+        };
+        host::block_in_place(|| with_values(session, &catalog, inline).0)
+    });
+    let cannot_follow = || {
+        let what = "replacing a materialized view under this subscription";
+        Err(SqlError::unsupported(what, "Start the subscription again."))
+    };
+    let stages = Arc::new(Stages {
+        adapter: Arc::clone(&session.adapter),
+        query: later.unwrap_or_else(cannot_follow),
+        view: named_view(&plan.mir, &catalog),
+        cluster,
+        types: plan.desc.types.clone(),
+        format: session.context.eval.format,
+        up_to,
+    });
+    let inputs = catalog.with_inputs(named.clone());
+    let inputs: Vec<GlobalId> = inputs.into_iter().map(|item| item.id).collect();
+    if as_of > point.ts {
+        let latest = session.adapter.env.storage().view();
+        check_not_replaced(latest.catalog(), inputs.iter().copied(), point.ts)
+            .map_err(|_| Failure::CatalogMoved)?;
+    }
+    if let Err(replaced) = check_not_replaced(&catalog, inputs, as_of) {
+        let stage = stages.of_arrangement(&catalog, as_of, plan.snapshot)?;
+        let (stage, lease) = (
+            stage.ok_or(replaced)?,
+            session.adapter.leases.subscribe(as_of),
+        );
+        let changes = Changes::begin(&session.adapter, stage, stages, lease, admission);
+        subscription.changes = Some(changes.await?);
+        return Ok(subscription);
+    }
     let query = Query {
-        mir,
+        mir: bind(plan.mir),
         export: ExportSpec::Subscribe {
             id: session.adapter.transient_id(),
             types: plan.desc.types.clone(),
@@ -147,37 +187,23 @@ pub async fn subscribe(
         };
         subscription.start = kept.read(&state, &session.adapter, cluster, begin);
     }
-    let dependencies = (!exec.shards.is_empty())
-        .then(|| SubscriptionDependencies::new(named, is_plain, &exec.dataflow, &catalog));
     let mut dataflow = exec.dataflow;
+    let is_constant = is_constant(&dataflow, &catalog);
+    let dependencies = SubscriptionDependencies::new(named, is_plain, &dataflow, begin, &catalog);
     if subscription.start.is_some() {
-        leave_out_start(&mut dataflow);
+        set_snapshot(&mut dataflow, false);
     }
     name_imports(&mut dataflow, |item| catalog.dataflow_of(item));
     dataflow.as_of = Some(begin);
     dataflow.until = up_to;
-    let handle = session
-        .adapter
-        .clusters
-        .subscribe(cluster, dataflow, catalog.version)
-        .await?;
-    subscription.changes = Some(Changes {
-        handle,
-        lease,
-        early: None,
-        early_bytes: 0,
+    let stage = Stage {
+        cluster,
+        dataflow,
+        catalog_version: catalog.version,
         dependencies,
-        unchecked: None,
-        adapter: Arc::clone(&session.adapter),
-        admission,
-    });
+        is_constant,
+    };
+    let changes = Changes::begin(&session.adapter, stage, stages, lease, admission);
+    subscription.changes = Some(changes.await?);
     Ok(subscription)
-}
-
-fn leave_out_start(dataflow: &mut Dataflow) {
-    for export in &mut dataflow.exports {
-        if let ExportKind::Subscribe { with_snapshot, .. } = &mut export.kind {
-            *with_snapshot = false;
-        }
-    }
 }

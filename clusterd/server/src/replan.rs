@@ -12,7 +12,7 @@
 
 use catalog::replan::{BY_STATEMENT, NextPlan};
 use catalog::session::Session;
-use catalog::{Catalog, Item, ItemKind, Plan};
+use catalog::{Catalog, Item, Plan};
 use ddl::planned_now;
 use host::Instant;
 use node::named;
@@ -174,7 +174,7 @@ impl Leader {
                 return keeps;
             }
         };
-        let Some((old, next)) = old.zip(next_plan(catalog, new)) else {
+        let Some((old, next)) = old.zip(NextPlan::of(&new, GlobalId(catalog.next_id))) else {
             return keeps;
         };
         let is_equal = old.bytes == next.plan.bytes && !reads_earlier(catalog, old);
@@ -376,13 +376,14 @@ impl ReplanProgress {
             .collect()
     }
 
-    /// Replaced dataflows that no statement or dataflow can read any more.
+    /// Replaced dataflows that no statement, sink or dataflow can read any more.
     fn unread(&mut self, state: &State) -> Vec<GlobalId> {
         let catalog = state.catalog();
         let earlier = catalog.replans.earlier.iter();
         let mut over: Vec<GlobalId> = earlier
             .filter(|(_, earlier)| earlier.until <= state.read_floor())
             .map(|(dataflow, _)| *dataflow)
+            .filter(|dataflow| state.unsent_from(*dataflow).is_none())
             .collect();
         let now = (catalog.version, over.len());
         if over.is_empty() || self.all_read == Some(now) {
@@ -427,26 +428,6 @@ fn imports(plan: &Plan) -> impl Iterator<Item = GlobalId> + use<> {
 /// Whether a dataflow reads another one that has been replaced since.
 fn reads_earlier(catalog: &Catalog, plan: &Plan) -> bool {
     imports(plan).any(|item| catalog.dataflow_at(item, plan.as_of) != catalog.dataflow_of(item))
-}
-
-fn next_plan(catalog: &Catalog, planned: Item) -> Option<NextPlan> {
-    let (plan, arranged_by, unique_keys) = match planned.kind {
-        ItemKind::MaterializedView(view) => (view.plan, view.arranged_by, view.unique_keys),
-        ItemKind::Index(index) => (index.plan, vec![], vec![]),
-        ItemKind::Table(_)
-        | ItemKind::View(_)
-        | ItemKind::Source(_)
-        | ItemKind::Sink(_)
-        | ItemKind::Sequence(_) => {
-            return None;
-        }
-    };
-    Some(NextPlan {
-        dataflow: GlobalId(catalog.next_id),
-        plan,
-        arranged_by,
-        unique_keys,
-    })
 }
 
 /// Switches an object to its new dataflow, and has objects that read the old one planned again.
@@ -546,6 +527,8 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::SetAccessToken { .. }
         | CatalogOp::AllowConnections { .. }
         | CatalogOp::Retain { .. }
+        | CatalogOp::BeginReplacement { .. }
+        | CatalogOp::EndReplacement { .. }
         | CatalogOp::PutExternal(_)
         | CatalogOp::DropExternals(_) => {}
     }

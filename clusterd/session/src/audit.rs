@@ -422,6 +422,8 @@ impl Names<'_> {
             | CatalogOp::BeginReplan { .. }
             | CatalogOp::EndReplan { .. }
             | CatalogOp::ForgetDataflow(_)
+            | CatalogOp::BeginReplacement { .. }
+            | CatalogOp::EndReplacement { .. }
             | CatalogOp::CreateTemporarySchema { .. }
             | CatalogOp::OnCommit { .. }
             | CatalogOp::SetSequence { .. }

@@ -21,6 +21,7 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct Admission {
     user: String,
+    reads: BTreeSet<GlobalId>,
     needs: Needs,
     /// Its transaction has changed the catalog.
     has_own_catalog: bool,
@@ -38,6 +39,12 @@ impl Admission {
             self.rights = rights;
         }
         Ok(())
+    }
+
+    /// As [`Admission::check`], for the definitions that its views have now.
+    pub(crate) fn renew(&mut self, catalog: &Catalog) -> Result<()> {
+        self.needs = Needs::of_reading(self.reads.iter().copied(), catalog)?;
+        Authorizer::of(catalog, &self.user)?.check_needs(&self.needs)
     }
 }
 
@@ -113,7 +120,8 @@ pub fn admission(
     let has_own_catalog = !txn.catalog_ops.is_empty();
     Ok(Admission {
         user: context.role().to_owned(),
-        needs: Needs::of_reading(reads, txn.view(point).0.catalog())?,
+        needs: Needs::of_reading(reads.iter().copied(), txn.view(point).0.catalog())?,
+        reads,
         has_own_catalog,
         rights: rights_version(point.state.catalog(), has_own_catalog),
     })

@@ -218,7 +218,8 @@ pub struct Plan {
     pub hash: u64,
     /// The shards that the dataflow reads, directly or through other objects.
     pub shards: BTreeSet<ShardId>,
-    /// The timestamp of the entry that created it. 0 in a request; set by apply.
+    /// The timestamp of the entry that created it, or of its [switch](crate::replacement). 0 in a
+    /// request; set by apply.
     pub as_of: Timestamp,
 }
 

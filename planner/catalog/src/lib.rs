@@ -22,6 +22,7 @@ mod items;
 pub mod lock_mode;
 pub mod logins;
 pub mod progress;
+pub mod replacement;
 pub mod replan;
 pub mod rules;
 mod sequence;
@@ -49,6 +50,7 @@ use external::Externals;
 use grants::Grants;
 use imbl::OrdMap;
 use logins::Logins;
+use replacement::Replacements;
 use replan::Replans;
 use repr::{
     ClusterId, DatabaseId, GlobalId, Level, NodeId, ReplicaId, RoleId, SchemaId, Timestamp,
@@ -122,6 +124,9 @@ pub struct Catalog {
     /// RETAIN HISTORY, by item. Separate parts of snapshots.
     #[serde(skip)]
     pub retentions: OrdMap<GlobalId, Retention>,
+    /// A separate part of snapshots.
+    #[serde(skip)]
+    pub replacements: Arc<Replacements>,
 }
 
 /// How much history an item keeps: see `state::State::retained_from`.
@@ -240,6 +245,19 @@ impl Catalog {
         let with_rule = with_rule.filter_map(|table| self.items.get(&table));
         let tables = self.items.with_key(name).chain(with_rule);
         tables.filter(move |table| table.schema == schema)
+    }
+
+    /// These items and everything that they read, directly or through others.
+    pub fn with_inputs(&self, mut ids: BTreeSet<GlobalId>) -> Vec<&Arc<Item>> {
+        let mut waiting: Vec<GlobalId> = ids.iter().copied().collect();
+        let mut items = vec![];
+        while let Some(id) = waiting.pop() {
+            if let Some(item) = self.item(id) {
+                waiting.extend(item.depends_on.iter().filter(|id| ids.insert(**id)));
+                items.push(item);
+            }
+        }
+        items
     }
 
     /// The items that directly depend on `id`, in id order.

@@ -7,7 +7,7 @@
 //! reads follows from the catalog at its read point; which one a dataflow reads follows from its
 //! `as_of`.
 
-use super::{Catalog, Plan};
+use super::{Catalog, Item, ItemKind, Plan};
 use repr::{GlobalId, Level, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -62,6 +62,29 @@ pub struct EarlierPlan {
     pub until: Timestamp,
 }
 
+impl NextPlan {
+    /// The plan of a materialized view or an index, for a dataflow with this id.
+    pub fn of(item: &Item, dataflow: GlobalId) -> Option<NextPlan> {
+        let (arranged_by, unique_keys) = match &item.kind {
+            ItemKind::MaterializedView(view) => {
+                (view.arranged_by.clone(), view.unique_keys.clone())
+            }
+            ItemKind::Index(_)
+            | ItemKind::Table(_)
+            | ItemKind::View(_)
+            | ItemKind::Source(_)
+            | ItemKind::Sink(_)
+            | ItemKind::Sequence(_) => (vec![], vec![]),
+        };
+        Some(NextPlan {
+            dataflow,
+            plan: item.plan()?.clone(),
+            arranged_by,
+            unique_keys,
+        })
+    }
+}
+
 impl Catalog {
     /// The dataflow that maintains an object.
     pub fn dataflow_of(&self, item: GlobalId) -> GlobalId {
@@ -87,7 +110,8 @@ impl Catalog {
             earlier,
             ..
         } = &*self.replans;
-        let next = next.iter().find(|(_, next)| next.dataflow == dataflow);
+        let mut next = next.iter().chain(self.replacements.plans());
+        let next = next.find(|(_, next)| next.dataflow == dataflow);
         let current = current
             .iter()
             .find(|(_, (current, _))| *current == dataflow);
@@ -101,8 +125,8 @@ impl Catalog {
     pub fn dataflows(&self) -> impl Iterator<Item = (GlobalId, &Plan)> {
         let items = self.items.maintained();
         let current = items.filter_map(|item| Some((self.dataflow_of(item.id), item.plan()?)));
-        let next = self.replans.next.values();
-        let next = next.map(|next| (next.dataflow, &next.plan));
+        let next = self.replans.next.iter().chain(self.replacements.plans());
+        let next = next.map(|(_, next)| (next.dataflow, &next.plan));
         let earlier = self.replans.earlier.iter();
         let earlier = earlier.map(|(dataflow, earlier)| (*dataflow, &earlier.plan));
         current.chain(next).chain(earlier)

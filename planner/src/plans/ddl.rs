@@ -14,7 +14,7 @@ use plan::{Finishing, Mir, ScalarExpr};
 use repr::{ClusterId, DatabaseId, GlobalId, NodeId, Notice, RelationDesc, RoleId, SchemaId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use syntax::ast::{CreateTableAs, ObjectKind};
+use syntax::ast::{CreateTableAs, CreateView, ObjectKind};
 
 /// A statement about objects of the catalog.
 // Shared behind an `Arc` once it is compiled: the size of the largest does not matter.
@@ -106,6 +106,18 @@ pub enum DdlPlan {
     External(Box<ExternalPlan>),
     Ingest(Box<IngestPlan>),
     CreateSink(Box<Item>),
+    ReplaceMaterializedView(Box<ReplacementPlan>),
+}
+
+/// CREATE OR REPLACE of a materialized view that exists.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ReplacementPlan {
+    /// Its item has the id, the owner and the CLUSTER of the view.
+    pub create: CreateDataflowPlan,
+    /// It is planned again when its dataflows are built.
+    pub statement: CreateView,
+    /// RETAIN HISTORY. Without it the view keeps its setting.
+    pub retain_us: Option<u64>,
 }
 
 /// The item's ids start at the catalog's `next_id`: it is valid only at the catalog version it was
@@ -285,6 +297,7 @@ impl DdlPlan {
             | DdlPlan::CreateTableFromPrepared { .. }
             | DdlPlan::CreateView(_)
             | DdlPlan::CreateMaterializedView(_)
+            | DdlPlan::ReplaceMaterializedView(_)
             | DdlPlan::CreateIndex(_)
             | DdlPlan::CreateSource(_)
             | DdlPlan::CreateSchema { .. }

@@ -123,6 +123,9 @@ pub struct SubscribePlan {
     pub as_of: Option<AsOfPlan>,
     /// Of type mz_timestamp, without columns.
     pub up_to: Option<ScalarExpr>,
+    /// If it reads a materialized view: `mir`, planned without relying on keys and NOT NULL. The
+    /// view may lose them when it is replaced.
+    pub unconstrained: Option<Mir>,
 }
 
 impl SubscribePlan {

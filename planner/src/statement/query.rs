@@ -149,24 +149,11 @@ pub(super) fn plan_subscribe(
             }
         }
     }
-    scx.with_queries(params, |planner| {
+    let mut plan = scx.with_queries(params, |planner| {
         if subscribe.as_of.is_some() {
             read_at_any_time(planner);
         }
-        let (mir, desc) = match &subscribe.relation {
-            SubscribeRelation::Name(name) => {
-                let name = Name::new(name)?;
-                let relation = scx.session.resolve(&name)?;
-                let desc = relation.desc().map_err(|e| e.at(name.position))?;
-                note_read(planner, relation.id());
-                let (hir, _) = relation_hir(&relation, "")?;
-                (lower(hir)?, desc)
-            }
-            SubscribeRelation::Query(query) => {
-                let (hir, desc) = root_relation(planner, query)?;
-                (lower(hir)?, desc)
-            }
-        };
+        let (mir, desc) = subscribed(scx.session, planner, &subscribe.relation)?;
         let as_of = as_of(planner, subscribe.as_of.as_ref())?;
         let up_to = subscribe
             .up_to
@@ -180,8 +167,36 @@ pub(super) fn plan_subscribe(
             progress,
             as_of,
             up_to,
+            unconstrained: None,
         })
-    })
+    })?;
+    let inputs = scx.session.catalog.with_inputs(plan.mir.depends_on());
+    if inputs.iter().any(|item| item.plan().is_some()) {
+        let again = scx.with_queries(params, |planner| {
+            read_at_any_time(planner);
+            subscribed(scx.session, planner, &subscribe.relation)
+        });
+        plan.unconstrained = again.ok().map(|(mir, _)| mir);
+    }
+    Ok(plan)
+}
+
+fn subscribed(
+    session: &SessionView<'_>,
+    planner: &QueryContext<'_>,
+    relation: &SubscribeRelation,
+) -> Result<(plan::Mir, repr::RelationDesc), SqlError> {
+    let (hir, desc) = match relation {
+        SubscribeRelation::Name(name) => {
+            let name = Name::new(name)?;
+            let relation = session.resolve(&name)?;
+            let desc = relation.desc().map_err(|e| e.at(name.position))?;
+            note_read(planner, relation.id());
+            (relation_hir(&relation, "")?.0, desc)
+        }
+        SubscribeRelation::Query(query) => root_relation(planner, query)?,
+    };
+    Ok((lower(hir)?, desc))
 }
 
 pub(super) fn explain(
@@ -208,6 +223,9 @@ pub(super) fn explain(
                 plan => plan,
             };
             match plan {
+                Plan::Ddl(DdlPlan::ReplaceMaterializedView(replace)) => {
+                    Plan::Ddl(DdlPlan::CreateMaterializedView(replace.create))
+                }
                 Plan::Ddl(DdlPlan::CreateTableAs(create)) => {
                     Plan::Query(QueryPlan::Select(create.into_select()))
                 }

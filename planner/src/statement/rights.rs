@@ -383,6 +383,13 @@ impl<'a> Authorizer<'a> {
                 self.check_types(&create.item, &[], None)?;
                 self.check_clusters(create.item.plan().map(|plan| plan.cluster))
             }
+            DdlPlan::ReplaceMaterializedView(replace) => {
+                let item = &replace.create.item;
+                self.check_creates_in(item.schema)?;
+                self.check_owner(Subject::Item(item.id))?;
+                self.check_types(item, &[], None)?;
+                self.check_clusters(item.cluster())
+            }
             DdlPlan::CreateIndex(create) => {
                 self.check_owner(Subject::Item(create.on))?;
                 self.check_clusters(create.item.plan().map(|plan| plan.cluster))

@@ -13,6 +13,7 @@ use catalog::access::{Membership, RoleDetails};
 use catalog::external::External;
 use catalog::grants::{DefaultsOf, Grant};
 use catalog::logins::{AccessToken, LoginRule, TokenHash};
+use catalog::replacement::Replacement;
 use catalog::replan::NextPlan;
 use catalog::rules::Rule;
 use catalog::session::{Gateway, Session};
@@ -427,6 +428,21 @@ pub enum CatalogOp {
     Retain {
         item: GlobalId,
         for_us: Option<u64>,
+    },
+    /// Starts building the dataflows of a new definition, each with its own, new id. Drops those
+    /// that the session has begun before. This operation and those below are proposed from feature
+    /// level 2 on.
+    BeginReplacement {
+        session: Session,
+        replacement: Box<Replacement>,
+    },
+    /// Ends the replacement that a statement has begun: its dataflows maintain their objects from
+    /// now on, or are dropped. If they take over, [`CatalogOp::UpdateItem`] follows with the new
+    /// definitions.
+    EndReplacement {
+        session: Session,
+        statement: u64,
+        takes_over: bool,
     },
 }
 

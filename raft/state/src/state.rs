@@ -12,6 +12,7 @@ mod keys;
 mod locks;
 mod logins;
 mod members;
+mod replacement;
 mod replan;
 mod retention;
 mod rules;

@@ -7,6 +7,7 @@ mod build;
 mod connectors;
 mod golden;
 mod model;
+mod replacements;
 mod replans;
 mod retention;
 mod scripts;

@@ -57,6 +57,14 @@ impl<'a> ViewDefinitions<'a> {
             volatile: Cell::new(false),
         }
     }
+
+    /// For views that need no values of a statement.
+    pub fn maintained(any_time: bool) -> Self {
+        ViewDefinitions {
+            any_time,
+            ..ViewDefinitions::default()
+        }
+    }
 }
 
 impl Definitions for ViewDefinitions<'_> {

@@ -1,6 +1,7 @@
 //! Plans for reading the history that RETAIN HISTORY keeps.
 
 use crate::prepare;
+use catalog::Catalog;
 use optimizer::optimize::SelectPath;
 use repr::error::Result;
 use repr::{GlobalId, SqlError, Timestamp};
@@ -45,5 +46,25 @@ pub fn indexes_to_skip(point: &ReadPoint, ts: Timestamp) -> BTreeSet<GlobalId> {
         point.state.indexes_without(ts)
     } else {
         BTreeSet::new()
+    }
+}
+
+/// Refuses to read objects at a time before their last [switch](catalog::replacement). The catalog
+/// has the new definitions, whose dataflows and tables may well have rows at that time.
+pub(crate) fn check_not_replaced(
+    catalog: &Catalog,
+    read: impl IntoIterator<Item = GlobalId>,
+    ts: Timestamp,
+) -> Result<()> {
+    let last_switch = |id| {
+        let at = *catalog.replacements.switches.get(&id)?.times.last()?;
+        Some((at, &catalog.item(id)?.name))
+    };
+    match read.into_iter().filter_map(last_switch).max() {
+        Some((at, name)) if at > ts => Err(SqlError::compacted(format!(
+            "timestamp {ts} is not valid: \"{name}\" has another definition since {at}"
+        ))
+        .with_hint("Read AS OF a later time, or AS OF AT LEAST this one.")),
+        Some(_) | None => Ok(()),
     }
 }

@@ -50,12 +50,37 @@ impl Planned {
 }
 
 impl Query {
+    /// Plans it for the statement that begins the subscription.
+    pub fn plan(self, values: &StatementValues<'_>) -> Result<Planned> {
+        self.plan_with(values.view.catalog, &|query| {
+            let definitions = ViewDefinitions::of(values, query.any_time);
+            let check = plan_check(values.cancel);
+            let mut oracle = CatalogOracle::new(values.view.catalog, &definitions);
+            oracle.check = &check;
+            oracle.built = Some(values.built);
+            query.optimize(oracle)
+        })
+    }
+
+    /// Plans it without a statement: it reads only tables and maintained views.
+    pub fn plan_later(self, catalog: &Catalog, built: &BTreeSet<GlobalId>) -> Result<Planned> {
+        self.plan_with(catalog, &|query| {
+            let definitions = ViewDefinitions::maintained(query.any_time);
+            let mut oracle = CatalogOracle::new(catalog, &definitions);
+            oracle.built = Some(built);
+            query.optimize(oracle)
+        })
+    }
+
     /// A dataflow that reads no table is complete at once, which tells the client that the rows
     /// never change. That is wrong if they are constant only because of a constraint, which can be
     /// dropped. Then the dataflow reads the tables after all.
-    pub fn plan(mut self, values: &StatementValues<'_>) -> Result<Planned> {
-        let catalog = values.view.catalog;
-        let exec = self.optimize(values)?;
+    fn plan_with(
+        mut self,
+        catalog: &Catalog,
+        optimize: &dyn Fn(&Query) -> Result<DataflowExec>,
+    ) -> Result<Planned> {
+        let exec = optimize(&self)?;
         let names_relations = !self.mir.depends_on().is_empty();
         let mut is_done = self.is_past || !names_relations || !is_constant(&exec.dataflow, catalog);
         let mut imports: Vec<GlobalId> = exec.dataflow.indexes.keys().copied().collect();
@@ -67,7 +92,7 @@ impl Query {
         while !is_done {
             self.forget_constraints();
             self.skipped.extend(imports);
-            let exec = self.optimize(values)?;
+            let exec = optimize(&self)?;
             if !is_constant(&exec.dataflow, catalog) {
                 return Ok(Planned {
                     exec,
@@ -83,12 +108,7 @@ impl Query {
         })
     }
 
-    fn optimize(&self, values: &StatementValues<'_>) -> Result<DataflowExec> {
-        let definitions = ViewDefinitions::of(values, self.any_time);
-        let check = plan_check(values.cancel);
-        let mut oracle = CatalogOracle::new(values.view.catalog, &definitions);
-        oracle.check = &check;
-        oracle.built = Some(values.built);
+    fn optimize(&self, mut oracle: CatalogOracle<'_>) -> Result<DataflowExec> {
         oracle.skipped.clone_from(&self.skipped);
         let name = format!("subscribe {}", self.export.id());
         let mir = self.mir.clone();
@@ -96,7 +116,7 @@ impl Query {
     }
 
     /// Takes NOT NULL and keys from the relations of the query and of its views.
-    fn forget_constraints(&mut self) {
+    pub(super) fn forget_constraints(&mut self) {
         self.mir.visit_mut_post(&mut |node| {
             if let Mir::Get { types, keys, .. } = node {
                 types.iter_mut().for_each(|ty| ty.nullable = true);
@@ -108,7 +128,7 @@ impl Query {
 }
 
 /// Whether a dataflow reads no table, neither itself nor through the arrangements that it imports.
-fn is_constant(dataflow: &Dataflow, catalog: &Catalog) -> bool {
+pub(super) fn is_constant(dataflow: &Dataflow, catalog: &Catalog) -> bool {
     let mut waiting: Vec<GlobalId> = dataflow.indexes.keys().copied().collect();
     let mut seen = BTreeSet::new();
     let mut reads_tables = !dataflow.sources.is_empty();

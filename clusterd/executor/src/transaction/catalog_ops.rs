@@ -3,17 +3,17 @@
 
 use crate::transaction::scratch::apply_to_scratch;
 use crate::transaction::scratch::empty_txn;
-use catalog::{Catalog, Item};
+use catalog::{Catalog, Item, Plan};
 use repr::error::Result;
-use repr::{Notice, SqlError, SqlState};
+use repr::{GlobalId, Notice, SqlError, SqlState};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::messages::Messages;
 use session::rights::default_grants;
 use session::transaction::{Block, Transaction};
-use state::Txn;
 use state::command::CatalogOp;
+use state::{State, Txn};
 use std::sync::Arc;
 
 /// Adds operations to the transaction, whose later statements see them. `has_new_dataflow` says
@@ -25,6 +25,7 @@ pub fn add_ops(
     has_new_dataflow: impl Fn(&Item) -> bool,
 ) -> Result<()> {
     check_keeps_sinks(session.txn.view(point).0.catalog(), &ops)?;
+    check_keeps_unsent(session.txn.view(point).0, &ops)?;
     warn_of_lost_history(&session.txn, &mut session.messages, &ops, point);
     ops.extend(default_grants(session.txn.view(point).0.catalog(), &ops));
     if session.txn.block != Block::Auto {
@@ -77,6 +78,7 @@ pub fn check_keeps_history(
 ) -> Result<()> {
     let catalog = txn.view(point).0.catalog();
     check_keeps_sinks(catalog, ops)?;
+    check_keeps_unsent(txn.view(point).0, ops)?;
     match losing_history(txn, ops, catalog).first() {
         None => Ok(()),
         Some(Item { name, .. }) => {
@@ -155,4 +157,46 @@ pub fn check_keeps_sinks(catalog: &Catalog, ops: &[CatalogOp]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Refuses to take an input away from the old dataflow of a replaced materialized view while a sink
+/// has changes of it to send: a replica could not build it again.
+fn check_keeps_unsent(state: &State, ops: &[CatalogOp]) -> Result<()> {
+    let catalog = state.catalog();
+    let is_dropped = |id: GlobalId| {
+        let mut ops = ops.iter();
+        ops.any(|op| matches!(op, CatalogOp::DropItems(ids) if ids.contains(&id)))
+    };
+    for (dataflow, old) in &catalog.replans.earlier {
+        let mut sinks = catalog.dependents_of(old.item);
+        let sink = sinks.find(|item| item.sink().is_some() && !is_dropped(item.id));
+        let Some(sink) = sink.filter(|_| state.unsent_from(*dataflow).is_some()) else {
+            continue;
+        };
+        let is_lost = |input: &Item| {
+            is_dropped(input.id) || ops.iter().any(|op| ends_history(catalog, op, input))
+        };
+        let mut items = catalog.items.values();
+        if let Some(input) = items.find(|of| may_read(old.item, &old.plan, of) && is_lost(of)) {
+            let message = format!(
+                "cannot change \"{}\" yet: sink {} has changes of a replaced definition to send",
+                input.name, sink.name
+            );
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, message)
+                .with_hint("Try again when the sink has caught up, or drop it."));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a dataflow of `object` may read the table or the arrangement, also through others. It
+/// imports only from older objects of its CLUSTER.
+fn may_read(object: GlobalId, plan: &Plan, input: &Item) -> bool {
+    let may_import = |own: &Plan| {
+        input.id < object && own.cluster == plan.cluster && own.shards.is_subset(&plan.shards)
+    };
+    input
+        .shard()
+        .is_some_and(|shard| plan.shards.contains(&shard))
+        || input.plan().is_some_and(may_import)
 }

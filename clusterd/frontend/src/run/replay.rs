@@ -427,6 +427,7 @@ fn changes_catalog(compiled: &Compiled) -> bool {
         | DdlPlan::Truncate { .. }
         | DdlPlan::Lock { .. }
         | DdlPlan::Ingest(_)
+        | DdlPlan::ReplaceMaterializedView(_)
         | DdlPlan::CreateSink(_) => false,
     }
 }

@@ -65,6 +65,7 @@ fn keeps_size(op: &CatalogOp, catalog: &Catalog) -> bool {
                 | CatalogOp::SetAccessToken { token: None, .. }
                 | CatalogOp::AllowConnections { .. }
                 | CatalogOp::Retain { for_us: None, .. }
+                | CatalogOp::EndReplacement { .. }
                 | CatalogOp::SetSequence { .. }
                 | CatalogOp::Lock(_)
                 | CatalogOp::Unlock(_)

@@ -32,7 +32,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// The same for the locks of its sessions.
 const LOCKS_SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// The same for sessions with temporary objects.
+/// The same for sessions that have temporary objects, or are replacing a materialized view.
 const SESSION_SILENCE_MAX: Duration = Duration::from_secs(120);
 
 /// Maximum number of sessions that one log entry ends.
@@ -74,7 +74,8 @@ pub async fn run(env: Arc<Env>, host: Host, neighbours: Arc<Neighbours>) {
         let (leases, owners, with_objects) = {
             let state = env.storage().view();
             let sessions = state.catalog().temporary.schemas().map(|s| s.0);
-            let with_objects: Vec<Session> = sessions.collect();
+            let replacing = state.catalog().replacements.pending.keys().copied();
+            let with_objects: Vec<Session> = sessions.chain(replacing).collect();
             (
                 state.leases().clone(),
                 state.locks().gateways(),

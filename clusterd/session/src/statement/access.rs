@@ -151,6 +151,12 @@ impl<'a> AccessMode<'a> {
                 ..writes(plan.tag)
             },
             DdlPlan::CreateMaterializedView(_) => writes("CREATE MATERIALIZED VIEW"),
+            // It commits twice, and waits in between.
+            DdlPlan::ReplaceMaterializedView(replace) => AccessMode {
+                alone: Some("CREATE OR REPLACE MATERIALIZED VIEW"),
+                changes: from_ref(&replace.create.item.id),
+                ..writes("CREATE MATERIALIZED VIEW")
+            },
             DdlPlan::CreateIndex(_) => writes("CREATE INDEX"),
             DdlPlan::CreateSchema { .. } => writes("CREATE SCHEMA"),
             DdlPlan::CreateDatabase { .. } => AccessMode {

@@ -1,15 +1,14 @@
 //! A running SUBSCRIBE: the changes that its client has not read yet.
 
+pub mod changes;
 pub mod dependencies;
+pub mod switch;
 
-use crate::adapter::Adapter;
-use crate::adapter::lease::SubscriptionLease;
-use crate::rights::Admission;
 use crate::statement::scan::TableScan;
-use dependencies::SubscriptionDependencies;
+use changes::Changes;
 use futures::FutureExt;
 use host::{Clock, TaskHandle};
-use node::lead::{Rows, SubscribeHandle};
+use node::lead::Rows;
 use protocol::SubscribeBatch;
 use repr::error::Result;
 use repr::{Datum, Diff, RelationDesc, Row, RowPacker, SqlError, Timestamp};
@@ -22,11 +21,6 @@ use tokio::sync::oneshot;
 const ROWS_AT_A_TIME: usize = 1024;
 /// After converting this many portions of rows for a FETCH, the task yields to others.
 const TIMES_PER_TURN: usize = 64;
-/// Maximum size of the changes that are buffered while the initial rows are being returned. Further
-/// changes stay in the queue behind [`SubscribeHandle`].
-const EARLY_BYTES_MAX: usize = 1 << 20;
-/// Maximum number of batches that are buffered after each portion of the initial rows.
-const EARLY_BATCHES_MAX: usize = 256;
 /// Maximum size of the answer to one FETCH, whatever number of rows it asks for: the answer is held
 /// in memory before it is sent.
 const FETCH_BYTES_MAX: usize = 64 << 20;
@@ -65,21 +59,6 @@ pub struct Batch {
     pub upper: Option<Timestamp>,
 }
 
-pub struct Changes {
-    pub handle: SubscribeHandle,
-    /// Keeps the history that the CLUSTER's next leader would need to continue the subscription.
-    pub lease: SubscriptionLease,
-    /// Changes that arrived while the initial rows were being returned, and their size.
-    pub early: Option<SubscribeBatch>,
-    pub early_bytes: usize,
-    /// `None` if it depends on no table.
-    pub dependencies: Option<SubscriptionDependencies>,
-    /// The last time that the current batch tells of, until the dependencies were compared.
-    pub unchecked: Option<Timestamp>,
-    pub adapter: Arc<Adapter>,
-    pub admission: Admission,
-}
-
 /// The format of the returned rows.
 pub struct Shape {
     pub progress: bool,
@@ -107,58 +86,6 @@ impl Shape {
             self.packer.push(Datum::Null);
         }
         self.packer.finish_row()
-    }
-}
-
-impl Changes {
-    /// Returns the next batch. Its changes are ordered by time.
-    pub async fn next(&mut self) -> Result<SubscribeBatch> {
-        if let Some(early) = self.early.take() {
-            self.early_bytes = 0;
-            return Ok(early);
-        }
-        let batch = self.handle.next().await;
-        self.lease.raise(self.handle.needed_from());
-        batch.unwrap_or_else(|| Err(SqlError::shutdown()))
-    }
-
-    /// Compares the dependencies with a catalog that is at least as new as the current batch.
-    /// Cancel-safe.
-    async fn check_dependencies(&mut self) -> Result<()> {
-        let Some((last, dependencies)) = self.unchecked.zip(self.dependencies.as_mut()) else {
-            return Ok(());
-        };
-        let env = &self.adapter.env;
-        if env.storage().view().last_ts() < last {
-            env.wait_for_named_time(last).await?;
-        }
-        dependencies.check(env.storage().view().catalog())?;
-        self.unchecked = None;
-        Ok(())
-    }
-
-    /// Buffers changes that have arrived, and raises the lease. A client that reads the initial
-    /// rows slowly then prevents compaction only if there are changes that it has yet to get.
-    fn take_early(&mut self) -> Result<()> {
-        for _ in 0..EARLY_BATCHES_MAX {
-            if self.early_bytes >= EARLY_BYTES_MAX || self.handle.is_idle() {
-                break;
-            }
-            let Some(batch) = self.handle.next().now_or_never() else {
-                break;
-            };
-            self.lease.raise(self.handle.needed_from());
-            let batch = batch.unwrap_or_else(|| Err(SqlError::shutdown()))?;
-            let updates = batch.updates.as_ref().map_err(SqlError::clone)?;
-            if !updates.is_empty() {
-                self.early_bytes += batch.byte_len();
-            }
-            match &mut self.early {
-                Some(early) => early.append(batch),
-                None => self.early = Some(batch),
-            }
-        }
-        Ok(())
     }
 }
 
@@ -258,7 +185,8 @@ impl Subscription {
                 Err(error) => Err(error),
             }
         } else if self.batch.is_some() {
-            self.read_checked().await
+            self.read_batch();
+            Ok(())
         } else {
             self.receive().await
         };
@@ -296,22 +224,10 @@ impl Subscription {
             return Ok(());
         };
         let SubscribeBatch { updates, upper, .. } = changes.next().await?;
-        let latest = changes.adapter.env.storage().view();
-        changes.admission.check(latest.catalog())?;
-        let updates = updates?;
-        let complete = upper.and_then(|upper| upper.checked_sub(1));
-        changes.unchecked = complete.or(updates.last().map(|(time, _, _)| *time));
         self.batch = Some(Batch {
-            updates: updates.into_iter(),
+            updates: updates?.into_iter(),
             upper,
         });
-        self.read_checked().await
-    }
-
-    async fn read_checked(&mut self) -> Result<()> {
-        if let Some(changes) = &mut self.changes {
-            changes.check_dependencies().await?;
-        }
         self.read_batch();
         Ok(())
     }

@@ -73,6 +73,10 @@ fn create_retaining(
             create: Arc::new(create),
             for_us,
         })),
+        Plan::Ddl(DdlPlan::ReplaceMaterializedView(mut replace)) => {
+            replace.retain_us = Some(for_us);
+            Ok(Plan::Ddl(DdlPlan::ReplaceMaterializedView(replace)))
+        }
         Plan::Ddl(DdlPlan::Alter(_)) => {
             Err(unsupported_feature("RETAIN HISTORY of a UNIQUE index")
                 .with_hint("It is a part of its table: set RETAIN HISTORY there."))

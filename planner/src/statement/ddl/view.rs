@@ -4,7 +4,7 @@ use super::temporary::TemporaryPlan;
 use crate::lower::lower;
 use crate::mir::level::not_yet;
 use crate::mir::visit_scalars;
-use crate::plans::{CreateDataflowPlan, CreateItemPlan, DdlPlan, Plan};
+use crate::plans::{CreateDataflowPlan, CreateItemPlan, DdlPlan, Plan, ReplacementPlan};
 use crate::query::{NameUse, NaturalUse, QueryContext, root_relation};
 use crate::session::SessionView;
 use crate::statement::StatementContext;
@@ -41,11 +41,7 @@ pub(crate) fn create_view(
     let existing = scx.session.catalog.item_by_name(schema.id, &name.name);
     let replaced = match (existing, create.or_replace) {
         (Some(old), true) => {
-            if create.materialized || !matches!(old.kind, ItemKind::View(_)) {
-                return Err(unsupported_feature(
-                    "OR REPLACE of anything but a plain view",
-                ));
-            }
+            check_replaceable(scx.session, old, create)?;
             Some(old)
         }
         (_, _) => {
@@ -109,9 +105,10 @@ pub(crate) fn create_view(
         check_replacement(old, &columns)?;
         let maintained = |item: &&std::sync::Arc<Item>| item.plan().is_some();
         let items = scx.session.catalog.items.values();
-        if items
-            .filter(maintained)
-            .any(|item| reaches(scx.session, &item.depends_on, id))
+        if create.materialized
+            || items
+                .filter(maintained)
+                .any(|item| reaches(scx.session, &item.depends_on, id))
         {
             check_materializable(scx.session, &mir)?;
             // Dataflows begin to read the new inputs at once.
@@ -123,11 +120,17 @@ pub(crate) fn create_view(
     let kind = if create.materialized {
         check_materializable(scx.session, &mir)?;
         scx.needs.borrow_mut().extend(&planner.take_needs());
-        let cluster = create.cluster.as_ref().map(fold);
+        let cluster = match replaced.and_then(|old| old.cluster()) {
+            Some(cluster) => cluster,
+            None => {
+                let name = create.cluster.as_ref().map(fold);
+                scx.session.cluster(name.as_deref())?.id
+            }
+        };
         ItemKind::MaterializedView(MaterializedView {
             columns,
             query_sql,
-            plan: empty_plan(scx.session.cluster(cluster.as_deref())?.id),
+            plan: empty_plan(cluster),
             arranged_by: vec![],
             unique_keys: vec![],
         })
@@ -146,11 +149,15 @@ pub(crate) fn create_view(
     };
     item.create_sql = crate::statement::create_sql(scx.session.catalog, &item);
     Ok(if create.materialized {
-        Plan::Ddl(DdlPlan::CreateMaterializedView(CreateDataflowPlan {
-            item,
-            mir,
-            desc,
-        }))
+        let planned = CreateDataflowPlan { item, mir, desc };
+        Plan::Ddl(match replaced {
+            None => DdlPlan::CreateMaterializedView(planned),
+            Some(_) => DdlPlan::ReplaceMaterializedView(Box::new(ReplacementPlan {
+                create: planned,
+                statement: create.clone(),
+                retain_us: None,
+            })),
+        })
     } else {
         Plan::Ddl(DdlPlan::CreateView(CreateItemPlan {
             item,
@@ -429,6 +436,36 @@ fn name_columns(desc: &mut RelationDesc, create: &CreateView) -> Result<(), SqlE
         return Err(SqlError::new(
             SqlState::INVALID_TABLE_DEFINITION,
             format!("column \"{name}\" has pseudo-type void"),
+        ));
+    }
+    Ok(())
+}
+
+/// OR REPLACE keeps the kind of an object, and its CLUSTER.
+fn check_replaceable(
+    session: &SessionView<'_>,
+    old: &Item,
+    create: &CreateView,
+) -> Result<(), SqlError> {
+    let (kind, is_of_kind) = if create.materialized {
+        let is_of_kind = matches!(old.kind, ItemKind::MaterializedView(_));
+        ("materialized view", is_of_kind)
+    } else {
+        ("view", matches!(old.kind, ItemKind::View(_)))
+    };
+    if !is_of_kind {
+        let message = format!("\"{}\" is not a {kind}", old.name);
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+    }
+    if create.materialized && session.catalog.level < Level(2) {
+        return Err(SqlError::needs_upgrade("OR REPLACE of a materialized view"));
+    }
+    if let Some(name) = create.cluster.as_ref().map(fold)
+        && old.cluster() != Some(session.cluster(Some(&name))?.id)
+    {
+        return Err(SqlError::unsupported(
+            "moving a materialized view to another cluster",
+            "Leave IN CLUSTER out, or create a second view there.",
         ));
     }
     Ok(())

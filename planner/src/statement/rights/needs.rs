@@ -249,6 +249,7 @@ impl Needs {
             DdlPlan::CreateTableAs(create) if create.with_data => self.add_query(&create.rows),
             DdlPlan::CreateTableAs(_) => {}
             DdlPlan::CreateMaterializedView(create) => self.add_query(&create.mir),
+            DdlPlan::ReplaceMaterializedView(replace) => self.add_query(&replace.create.mir),
             DdlPlan::Truncate { tables, .. } => {
                 for table in tables {
                     self.write(catalog, (*table, &[]), Privileges::TRUNCATE);

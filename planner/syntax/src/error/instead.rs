@@ -253,10 +253,6 @@ const INSTEAD: &[(&str, &str)] = &[
         "a temporary materialized view",
         "Make a temporary view, or a materialized view and drop it later.",
     ),
-    (
-        "OR REPLACE of anything but",
-        "DROP the object and create it again, in one transaction.",
-    ),
     ("a schema in another database", "Connect to that database."),
     (
         "a partial index on anything but a table",

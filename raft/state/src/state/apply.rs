@@ -174,6 +174,7 @@ impl State {
             self.sessions.end(*session, self.applied);
         }
         self.drop_temporary(|session| sessions.contains(session));
+        self.drop_replacements(|session| sessions.contains(session));
     }
 
     /// Ends everything that earlier incarnations of a gateway have left: sessions with their
@@ -185,10 +186,12 @@ impl State {
             owner.node == gateway.node && owner.incarnation < gateway.incarnation
         });
         Arc::make_mut(&mut self.stages).drop_older(gateway);
-        self.drop_temporary(|session| {
+        let is_older = |session: &Session| {
             let Gateway { node, incarnation } = session.gateway;
             node == gateway.node && incarnation < gateway.incarnation
-        });
+        };
+        self.drop_temporary(is_older);
+        self.drop_replacements(is_older);
     }
 
     fn batch(&mut self, batch: &Batch, effects: &mut Effects) -> Vec<Outcome> {

@@ -42,6 +42,7 @@ impl State {
             deferred: Arc::default(),
         };
         state.drop_temporary(|_| true);
+        state.drop_replacements(|_| true);
         state.restart_retentions();
         state
     }

@@ -61,6 +61,7 @@ impl State {
             return Ok(());
         }
         self.forget_comments();
+        self.drop_replacements(|_| false);
         let version = self.applied;
         let changes_rights = ops.iter().any(CatalogOp::changes_rights);
         let catalog = self.catalog_mut();
@@ -155,6 +156,15 @@ impl State {
             }
             CatalogOp::EndReplan { item, takes_over } => self.end_replan(*item, *takes_over, ts),
             CatalogOp::ForgetDataflow(id) => self.forget_dataflow(*id),
+            CatalogOp::BeginReplacement {
+                session,
+                replacement,
+            } => self.begin_replacement(*session, replacement, ts, ids),
+            CatalogOp::EndReplacement {
+                session,
+                statement,
+                takes_over,
+            } => self.end_replacement(*session, *statement, *takes_over, ts),
             CatalogOp::ChangeTable { item, added, fills } => {
                 let filled = fills.then_some(ts);
                 self.change_table(item, added, filled, ts, ids)
@@ -715,6 +725,7 @@ impl State {
         catalog.names.remove(&(item.schema, item.name.clone()));
         catalog.narrow_indexes.remove(&id);
         catalog.retentions.remove(&id);
+        self.forget_switches(id);
         Some(item)
     }
 

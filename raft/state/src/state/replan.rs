@@ -8,10 +8,10 @@ use repr::{GlobalId, Level, Timestamp};
 use super::State;
 use crate::command::Outcome;
 use catalog::replan::{EarlierPlan, NextPlan, Replans};
-use catalog::{Item, ItemKind};
+use catalog::{Item, ItemKind, Plan};
 
 impl State {
-    fn replans_mut(&mut self) -> &mut Replans {
+    pub(super) fn replans_mut(&mut self) -> &mut Replans {
         Arc::make_mut(&mut Arc::make_mut(&mut self.catalog).replans)
     }
 
@@ -48,7 +48,18 @@ impl State {
         ts: Timestamp,
     ) -> Result<(), Outcome> {
         let mut next = next.clone();
-        let plan = &mut next.plan;
+        self.start_next_plan(id, &mut next.plan, ts)?;
+        self.replans_mut().next.insert(id, next);
+        Ok(())
+    }
+
+    /// Takes holds on the inputs of an object's second dataflow, and sets its `as_of`.
+    pub(super) fn start_next_plan(
+        &mut self,
+        id: GlobalId,
+        plan: &mut Plan,
+        ts: Timestamp,
+    ) -> Result<(), Outcome> {
         let there = self.catalog.item(id).and_then(|item| item.plan());
         let shards = plan
             .shards
@@ -60,7 +71,6 @@ impl State {
         let incarnation = self.cluster_incarnation(plan.cluster);
         plan.as_of = ts;
         self.take_holds(plan, incarnation.ok_or(Outcome::CatalogMoved)?, ts);
-        self.replans_mut().next.insert(id, next);
         Ok(())
     }
 
@@ -137,7 +147,7 @@ impl State {
         self.release_all_holds();
     }
 
-    fn release_all_holds(&mut self) {
+    pub(super) fn release_all_holds(&mut self) {
         let clusters: Vec<_> = self.catalog.clusters.keys().copied().collect();
         clusters
             .into_iter()

@@ -30,6 +30,15 @@ impl State {
         Some(wanted.max(self.begin_of(self.catalog.item(id)?)?))
     }
 
+    /// For the dataflow that a materialized view had before a switch: the time from which its sinks
+    /// still read it. `None`: they have sent all of its changes.
+    pub fn unsent_from(&self, dataflow: GlobalId) -> Option<Timestamp> {
+        let earlier = self.catalog.replans.earlier.get(&dataflow)?;
+        let sent = self.retained_by_sinks(earlier.item)?;
+        let switch = self.catalog.replacements.switch_after(earlier.item, sent)?;
+        (switch <= earlier.until).then_some(sent.max(earlier.plan.as_of))
+    }
+
     /// The indexes that a read at `ts` must not use: they may have compacted that time, while all
     /// tables below them retain it.
     pub fn indexes_without(&self, ts: Timestamp) -> BTreeSet<GlobalId> {

@@ -21,6 +21,7 @@ use catalog::access::RoleGraph;
 use catalog::external::External;
 use catalog::grants::Grants;
 use catalog::logins::Logins;
+use catalog::replacement::Replacements;
 use catalog::replan::Replans;
 use catalog::rules::Rule;
 use catalog::session::{Gateway, Session};
@@ -153,6 +154,8 @@ enum Part {
     /// Updates of the first row of the next [`Part::Rows`], which has too many for one frame. From
     /// feature level 1 on.
     EarlyUpdates(Vec<(Timestamp, Diff)>),
+    /// [`Catalog::replacements`], if not empty. From feature level 2 on.
+    Replacements(Arc<Replacements>),
 }
 
 /// How many events one frame has.
@@ -211,6 +214,9 @@ impl State {
         }
         if *self.catalog.replans != Replans::default() {
             frames.put(&Part::Replans(self.catalog.replans.clone()))?;
+        }
+        if *self.catalog.replacements != Replacements::default() {
+            frames.put(&Part::Replacements(self.catalog.replacements.clone()))?;
         }
         if !self.sequences.is_empty() {
             frames.put(&Part::Sequences(self.sequences.clone()))?;

@@ -14,7 +14,7 @@ const SECOND: GlobalId = GlobalId(16600);
 const THIRD: GlobalId = GlobalId(16700);
 
 /// Applies one transaction of catalog operations at this time.
-fn apply(state: &mut State, ts: u64, catalog_ops: Vec<CatalogOp>) -> Outcome {
+pub(super) fn apply(state: &mut State, ts: u64, catalog_ops: Vec<CatalogOp>) -> Outcome {
     let at = state.applied() + 1;
     let mut change = txn(token(1, at, at));
     change.catalog_ops = catalog_ops;
@@ -71,7 +71,7 @@ fn with_index() -> State {
     state
 }
 
-fn committed(outcome: Outcome) {
+pub(super) fn committed(outcome: Outcome) {
     assert!(matches!(outcome, Outcome::Committed { .. }), "{outcome:?}");
 }
 

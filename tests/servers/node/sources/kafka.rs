@@ -491,6 +491,34 @@ fn a_sink_goes_on_after_an_error_in_its_view() {
 }
 
 #[test]
+fn a_sink_sends_the_difference_when_its_view_is_replaced() {
+    run(async {
+        let broker = Broker::start();
+        let node = Node::start();
+        let sql = node.sql_after(&connection(&broker)).await;
+        let setup = [
+            "create table a (id int primary key, n int); insert into a values (1, 1), (2, 2)",
+            "create table b (id int primary key, n int); insert into b values (2, 2), (3, 3)",
+            "create materialized view m as table a",
+            "create sink s from m into kafka connection kc (topic 'm') key (id) format json envelope upsert",
+        ];
+        all(&sql, &setup).await;
+        soon_sent(&sql, "s").await;
+        let without_key = "create or replace materialized view m as table a union all table b";
+        refused(&sql, &[(without_key, "2BP01")]).await;
+        let statements = [
+            "create source back from kafka connection kc (topic 'm') format json",
+            "create or replace materialized view m as table b",
+            "insert into b values (4, 4)",
+        ];
+        all(&sql, &statements).await;
+        let sent = "select data->>'n' from back where data is not null order by 1";
+        soon(&sql, sent, "1 2 3 4").await;
+        all(&sql, &["drop table a"]).await;
+    });
+}
+
+#[test]
 fn a_sink_follows_constants_and_outlasts_errors_of_any_class() {
     run(async {
         let broker = Broker::start();

@@ -1,10 +1,10 @@
 //! The objects that a subscription was planned with. It ends when one of them changes so that its
-//! rows would be wrong.
+//! rows would be wrong, unless that is a [switch](super::switch), which it follows.
 
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint, Table};
 use plan::{Dataflow, Mir};
 use repr::error::Result;
-use repr::{EnumType, GlobalId, SqlError, SqlState};
+use repr::{EnumType, GlobalId, SqlError, SqlState, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -17,8 +17,10 @@ pub struct SubscriptionDependencies {
     used: BTreeMap<GlobalId, BTreeSet<usize>>,
     /// Whether it only passes on the rows of a table or a materialized view.
     is_plain: bool,
-    /// The last version of the catalog that was compared.
-    version: u64,
+    /// When its dataflow begins.
+    as_of: Timestamp,
+    /// The last catalog that was compared and has no switch after `as_of`, or else the first one.
+    compared: Arc<Catalog>,
 }
 
 /// Whether the query is the name of something that has rows of its own.
@@ -36,18 +38,12 @@ impl SubscriptionDependencies {
         named: BTreeSet<GlobalId>,
         is_plain: bool,
         dataflow: &Dataflow,
-        catalog: &Catalog,
+        as_of: Timestamp,
+        catalog: &Arc<Catalog>,
     ) -> SubscriptionDependencies {
-        let mut seen = named;
-        seen.extend(dataflow.indexes.keys());
-        let mut waiting: Vec<GlobalId> = seen.iter().copied().collect();
-        let mut items = vec![];
-        while let Some(id) = waiting.pop() {
-            if let Some(item) = catalog.item(id) {
-                waiting.extend(item.depends_on.iter().filter(|id| seen.insert(**id)));
-                items.push(Arc::clone(item));
-            }
-        }
+        let mut read = named;
+        read.extend(dataflow.indexes.keys());
+        let items = catalog.with_inputs(read).into_iter().cloned().collect();
         let on = dataflow.indexes.values().map(|index| index.on);
         let sources = dataflow.sources.iter();
         SubscriptionDependencies {
@@ -57,18 +53,23 @@ impl SubscriptionDependencies {
                 .collect(),
             inputs: dataflow.sources.keys().copied().chain(on).collect(),
             is_plain,
-            version: catalog.version,
+            as_of,
+            compared: Arc::clone(catalog),
         }
     }
 
-    pub fn check(&mut self, catalog: &Catalog) -> Result<()> {
-        if catalog.version <= self.version {
+    /// The time from which its dataflow computes a definition that was replaced.
+    pub fn next_switch(&self, catalog: &Catalog) -> Option<Timestamp> {
+        let of = |item: &Arc<Item>| catalog.replacements.switch_after(item.id, self.as_of);
+        self.items.iter().filter_map(of).min()
+    }
+
+    /// # Errors
+    /// 0A000 if its dataflow may have wrong rows before [`Self::next_switch`].
+    pub fn check(&mut self, catalog: &Arc<Catalog>) -> Result<()> {
+        if catalog.version <= self.compared.version {
             return Ok(());
         }
-        let ended = |message| {
-            SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .with_hint("Start the subscription again.")
-        };
         let (mut weaker, mut redefined, mut is_replaced) = (None, None, false);
         for old in &self.items {
             let Some(new) = catalog.item(old.id) else {
@@ -90,21 +91,44 @@ impl SubscriptionDependencies {
             redefined = redefined.or((old.query_sql() != new.query_sql()).then_some(old));
             is_replaced |= old.plan().map(|plan| plan.hash) != new.plan().map(|plan| plan.hash);
         }
-        // It goes on reading a dataflow that was replaced. After DROP INDEX that has the right
-        // rows.
-        let changed = if is_replaced {
+        let has_switch = self.next_switch(catalog).is_some();
+        let changed = if has_switch {
+            let besides = || {
+                self.items
+                    .iter()
+                    .find(|item| self.hides_change(item.id, catalog))
+            };
+            weaker.filter(|_| !self.is_plain).or_else(besides)
+        } else if is_replaced {
+            // It goes on reading a dataflow that was replaced. After DROP INDEX that has the right
+            // rows.
             weaker.or(redefined)
         } else {
             weaker.filter(|_| !self.is_plain)
         };
         if let Some(item) = changed {
-            return Err(ended(format!(
-                "the definition of \"{}\" has changed",
-                item.name
-            )));
+            return Err(definition_changed(item));
         }
-        self.version = catalog.version;
+        if !has_switch {
+            self.compared = Arc::clone(catalog);
+        }
         Ok(())
+    }
+
+    /// Whether an item has changed since the last comparison, other than by a known switch. The
+    /// switch gives objects new plans, so these do not tell whether that change gave them any.
+    fn hides_change(&self, id: GlobalId, catalog: &Catalog) -> bool {
+        let Some((last, now)) = self.compared.item(id).zip(catalog.item(id)) else {
+            return false;
+        };
+        let replacements = &catalog.replacements;
+        if let (ItemKind::Table(last), ItemKind::Table(now)) = (&last.kind, &now.kind) {
+            self.loses_facts(id, last, now)
+        } else if replacements.switch_after(id, self.as_of).is_some() {
+            replacements.has_forgotten(id, self.as_of)
+        } else {
+            last.query_sql() != now.query_sql()
+        }
     }
 
     /// Whether something that the plan may have taken from the definition of a table does not hold
@@ -124,6 +148,16 @@ impl SubscriptionDependencies {
         let mut columns = before.columns.iter().zip(&now.columns).enumerate();
         guarantees_less(before, now) || columns.any(is_lost)
     }
+}
+
+/// The error that ends a subscription because of this item.
+pub fn definition_changed(item: &Item) -> SqlError {
+    ended(format!("the definition of \"{}\" has changed", item.name))
+}
+
+fn ended(message: String) -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_hint("Start the subscription again.")
 }
 
 /// The constants of a plan keep the old label, while the rows get the new one.

@@ -80,6 +80,7 @@ impl State {
                 Part::AllowedNodes(allowed) => loader.catalog.allowed_nodes = allowed,
                 Part::Level(level) => loader.catalog.level = level,
                 Part::Replans(replans) => loader.catalog.replans = replans,
+                Part::Replacements(replacements) => loader.catalog.replacements = replacements,
                 Part::Comments(comments) => {
                     Arc::make_mut(&mut loader.catalog.comments).extend(comments);
                 }

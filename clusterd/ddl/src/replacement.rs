@@ -1,0 +1,189 @@
+//! CREATE OR REPLACE MATERIALIZED VIEW, for a view that exists.
+//!
+//! The statement commits twice ([`catalog::replacement`]). First it has new dataflows built for the
+//! view and for what reads it, while the old ones serve. When they are complete, it commits the
+//! switch together with the new definitions.
+//!
+//! It holds no lock meanwhile. Instead it is planned again before each step, with all checks of
+//! names, columns and privileges, and each commit is on condition that the catalog is unchanged. If
+//! the plans are not those that were built, it builds again. So the statement takes effect as if it
+//! had run at the timestamp of the switch, whatever other DDL ran during the build.
+
+mod build;
+mod change;
+
+use catalog::session::Session as SessionId;
+use change::Change;
+use executor::prepare::{self, Sources};
+use executor::transaction::block::reset_transaction;
+use executor::transaction::catalog_ops::warn_of_lost_history;
+use executor::transaction::commit::send_transaction;
+use executor::transaction::snapshot::statement_read_point;
+use planner::Plan;
+use planner::plans::{DdlPlan, ReplacementPlan};
+use repr::SqlError;
+use session::Session;
+use session::adapter::Adapter;
+use session::adapter::read_point::ReadPoint;
+use session::statement::output::Output;
+use session::statement::prepared::Source;
+use session::statement::values::statement_time;
+use session::transaction::failure::Failure;
+use state::command::CatalogOp;
+use std::sync::Arc;
+use syntax::ast::Statement;
+
+/// The statement gives up after this many builds, each made useless by other DDL.
+const BUILDS_MAX: u32 = 5;
+/// The same for its steps, which are repeated after any change of the catalog.
+const STEPS_MAX: u32 = 100;
+
+pub(crate) async fn replace(
+    session: &mut Session,
+    plan: &ReplacementPlan,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    let mut owner = BuildOwner::new(session);
+    let now = statement_time(session);
+    let mut point = point.clone();
+    let (mut builds, mut is_built) = (0, false);
+    for _ in 0..STEPS_MAX {
+        // A constant such as 'now' must give the same plan each time.
+        session.txn.started = Some(now);
+        let change = plan_change(session, plan, &point)?;
+        let catalog = point.state.catalog();
+        let pending = catalog.replacements.pending.get(&owner.session);
+        let pending =
+            pending.filter(|of| of.statement == owner.statement && change.is_built_by(of));
+        if !change.needs_dataflows() || pending.is_some() && is_built {
+            if switch(session, &mut owner, &change, &point).await? {
+                return Ok(Output::Complete("CREATE MATERIALIZED VIEW".to_owned()));
+            }
+        } else if let Some(pending) = pending {
+            // Ends the lease of the read point.
+            reset_transaction(session, session.txn.block);
+            let built = build::wait(
+                &session.adapter,
+                owner.session,
+                pending,
+                catalog,
+                change.view,
+            );
+            // The statement's own limits do not end it if they were reached during a commit.
+            is_built = tokio::select! {
+                biased;
+                built = built => built?,
+                reason = session.cancel.ended_early() => return Err(reason.into()),
+            };
+        } else if builds < BUILDS_MAX {
+            (owner.may_have_dataflows, is_built) = (true, false);
+            let begin = CatalogOp::BeginReplacement {
+                session: owner.session,
+                replacement: Box::new(change.replacement(owner.statement, catalog)?),
+            };
+            builds += u32::from(commit(session, vec![begin]).await?);
+        } else {
+            break;
+        }
+        reset_transaction(session, session.txn.block);
+        point = statement_read_point(session).await?;
+    }
+    let detail = "Other transactions kept changing the catalog while the view was being built.";
+    Err(SqlError::conflict().with_detail(detail).into())
+}
+
+/// Plans the statement at this read point.
+fn plan_change(
+    session: &Session,
+    plan: &ReplacementPlan,
+    point: &ReadPoint,
+) -> Result<Change, Failure> {
+    let preparer = prepare::preparer(session);
+    let statement = Statement::CreateView(plan.statement.clone()).into_shared();
+    let source = Source::new(statement, &plan.statement.query_text, vec![]);
+    let (planned, _) = preparer.plan(point, source, Sources::Any)?;
+    let Some(Plan::Ddl(DdlPlan::ReplaceMaterializedView(now))) = planned.compiled.plan() else {
+        // The view was dropped: the statement is a plain CREATE now.
+        return Err(Failure::CatalogMoved);
+    };
+    let catalog = point.state.catalog();
+    let change = || Change::plan(catalog, &now.create, plan.retain_us, &session.cancel);
+    Ok(host::block_in_place(|| preparer.limited(change))??)
+}
+
+/// Commits the new definitions. Returns false if the catalog has changed.
+async fn switch(
+    session: &mut Session,
+    owner: &mut BuildOwner,
+    change: &Change,
+    point: &ReadPoint,
+) -> Result<bool, Failure> {
+    let take_over = change.needs_dataflows().then(|| owner.end(true));
+    let ops = change.ops(take_over, point.state.catalog());
+    session.cancel.check()?;
+    // Once it has taken effect, the statement must not end with an error.
+    let _committing = session.cancel.commit();
+    if !commit(session, ops.clone()).await? {
+        return Ok(false);
+    }
+    owner.may_have_dataflows &= !change.needs_dataflows();
+    warn_of_lost_history(&session.txn, &mut session.messages, &ops, point);
+    // A later COMMIT of the pipeline cannot plan this statement again.
+    session.txn.history.complete = false;
+    build::wait_for_sinks(&session.adapter, session.last_commit).await;
+    Ok(true)
+}
+
+/// Commits operations by themselves. Returns false if the catalog has changed.
+async fn commit(session: &mut Session, ops: Vec<CatalogOp>) -> Result<bool, Failure> {
+    session.txn.catalog_ops = ops;
+    match send_transaction(session).await {
+        Ok(()) => Ok(true),
+        Err(Failure::Conflict(_) | Failure::CatalogMoved) => Ok(false),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Drops the new dataflows if the statement ends without them: it fails, or is cancelled at any
+/// await. If that commit is lost, too, they end with the session.
+struct BuildOwner {
+    adapter: Arc<Adapter>,
+    session: SessionId,
+    statement: u64,
+    may_have_dataflows: bool,
+}
+
+impl BuildOwner {
+    fn new(session: &Session) -> BuildOwner {
+        BuildOwner {
+            adapter: Arc::clone(&session.adapter),
+            session: *session.context.session(),
+            // Each commit of the session raises it.
+            statement: session.token_seq,
+            may_have_dataflows: false,
+        }
+    }
+
+    fn end(&self, takes_over: bool) -> CatalogOp {
+        CatalogOp::EndReplacement {
+            session: self.session,
+            statement: self.statement,
+            takes_over,
+        }
+    }
+}
+
+impl Drop for BuildOwner {
+    fn drop(&mut self) {
+        if !self.may_have_dataflows {
+            return;
+        }
+        let (adapter, end) = (Arc::clone(&self.adapter), self.end(false));
+        let abandon = async move {
+            // It is refused if they are gone already.
+            let _ = adapter.commit_own(vec![end], vec![]).await;
+        };
+        let spawn = &self.adapter.host.spawn;
+        drop(spawn.spawn("abandon-replacement", Box::pin(abandon)));
+    }
+}

@@ -1,0 +1,132 @@
+//! Waits for the dataflows of a replacement.
+//!
+//! A peek is answered when a dataflow is complete at its timestamp, and returns the error if the
+//! dataflow has failed or a row cannot be computed. So the statement reads one row of each.
+
+use catalog::replacement::Replacement;
+use catalog::session::Session;
+use catalog::{Catalog, Plan};
+use node::lead::PeekRequest;
+use plan::lir::ExportKind;
+use plan::{Dataflow, Mfp};
+use repr::error::Result;
+use repr::{GlobalId, SqlError, Timestamp};
+use session::adapter::Adapter;
+use session::statement::output::RESULT_BYTES_MAX;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Dataflows that answer within this time have caught up with the writes made during their build.
+const CAUGHT_UP_WITHIN: Duration = Duration::from_millis(250);
+/// How often they are read at most. A dataflow may never come closer under heavy writes.
+const ROUNDS_MAX: usize = 5;
+/// How long to wait for slower replicas after the first one has built the dataflows.
+const REPLICAS_WITHIN: Duration = Duration::from_secs(60);
+/// How long to wait for sinks to send the difference.
+const SINKS_WITHIN: Duration = Duration::from_secs(5);
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// Waits until the dataflows can take over. Returns false if the statement has to look at the
+/// catalog again, because they were dropped or a read was too late.
+///
+/// # Errors
+/// If the view cannot be read, or one of its readers that can be read now.
+pub(super) async fn wait(
+    adapter: &Adapter,
+    session: Session,
+    pending: &Replacement,
+    catalog: &Catalog,
+    view: GlobalId,
+) -> Result<bool> {
+    let clock = &adapter.host.clock;
+    // The view comes first: its errors are those of its readers, too.
+    let mut plans: Vec<_> = pending.plans.iter().collect();
+    plans.sort_by_key(|(item, _)| **item != view);
+    for _ in 0..ROUNDS_MAX {
+        let (began, ts) = (clock.now(), adapter.read_points.join().await?.ts);
+        for (item, next) in &plans {
+            let Err(error) = read(adapter, catalog, next.dataflow, &next.plan, ts).await else {
+                continue;
+            };
+            let now = adapter.read_points.join().await?;
+            let current = now.state.catalog().replacements.pending.get(&session);
+            if error.is_compacted() || current != Some(pending) {
+                return Ok(false);
+            }
+            let old = catalog.item(**item).ok_or_else(SqlError::conflict)?;
+            if let Some(plan) = old.plan().filter(|_| old.id != view) {
+                let served = read(adapter, catalog, catalog.dataflow_of(old.id), plan, now.ts);
+                if served.await.is_err_and(|error| !error.is_compacted()) {
+                    continue;
+                }
+            }
+            let name = &old.name;
+            let context =
+                format!("building \"{name}\" with the new definition; nothing was replaced");
+            return Err(error.with_context(context));
+        }
+        if clock.now().since(began) < CAUGHT_UP_WITHIN {
+            break;
+        }
+    }
+    wait_for_replicas(adapter, pending).await;
+    Ok(true)
+}
+
+/// Reads a row of a dataflow.
+async fn read(
+    adapter: &Adapter,
+    catalog: &Catalog,
+    dataflow: GlobalId,
+    plan: &Plan,
+    ts: Timestamp,
+) -> Result<()> {
+    let stored =
+        Dataflow::from_bytes(&plan.bytes).map_err(|e| SqlError::internal(e.to_string()))?;
+    let Some(ExportKind::Index { types, .. }) = stored.exports.first().map(|of| &of.kind) else {
+        return Err(SqlError::internal("a stored plan without an arrangement"));
+    };
+    let request = PeekRequest {
+        export: dataflow,
+        plan_hash: plan.hash,
+        keys: None,
+        ts,
+        mfp: Arc::new(Mfp::identity(types.len())),
+        limit: Some(1),
+        bytes_max: RESULT_BYTES_MAX,
+        catalog_version: catalog.version,
+        relaxed: false,
+    };
+    adapter.clusters.peek(plan.cluster, request).await.map(drop)
+}
+
+/// Gives the other replicas time to build the dataflows, so that one of them can be lost.
+async fn wait_for_replicas(adapter: &Adapter, pending: &Replacement) {
+    let clock = &adapter.host.clock;
+    let began = clock.now();
+    let is_new = |id| pending.plans.values().any(|next| next.dataflow == id);
+    while clock.now().since(began) < REPLICAS_WITHIN {
+        adapter.clusters.refresh_build_reports().await;
+        let builds = adapter.clusters.reported_builds();
+        if builds.iter().all(|of| of.hydrated || !is_new(of.dataflow)) {
+            return;
+        }
+        clock.sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Gives sinks time to pass the switch at `at`. Until then, the tables of the old definition cannot
+/// be dropped, which is often the next statement.
+pub(super) async fn wait_for_sinks(adapter: &Adapter, at: Timestamp) {
+    let clock = &adapter.host.clock;
+    let began = clock.now();
+    let have_passed = || {
+        let state = adapter.env.storage().view();
+        let mut earlier = state.catalog().replans.earlier.iter();
+        state.last_ts() >= at
+            && earlier.all(|(id, of)| of.until != at || state.unsent_from(*id).is_none())
+    };
+    while !have_passed() && clock.now().since(began) < SINKS_WITHIN {
+        clock.sleep(LOOK_EVERY).await;
+    }
+}
