@@ -5,12 +5,14 @@
 //! processes one object at a time, in order of creation, so that the inputs of an object come
 //! first. The new dataflow is built while the old one still serves, and takes over when it is
 //! complete; then objects that read the old one are planned again, too. Each step is a transaction
-//! of the catalog ([`catalog::replan`]), so the next leader continues where this one
-//! stopped.
+//! of the catalog ([`catalog::replan`]), so the next leader continues where this one stopped.
+//!
+//! An object that retains history takes over only when its new dataflow has that history, which may
+//! take days. The next object begins as soon as that dataflow is built.
 
 use catalog::replan::{BY_STATEMENT, NextPlan};
 use catalog::session::Session;
-use catalog::{Catalog, Item, ItemKind, Plan};
+use catalog::{Catalog, Item, Plan};
 use ddl::planned_now;
 use host::Instant;
 use node::named;
@@ -84,6 +86,8 @@ struct ReplanProgress {
 struct Build {
     since: Instant,
     is_slow: bool,
+    /// It has been built, and lacked only the history that its object retains.
+    awaits_history: bool,
     /// The last timestamp of the tables at the previous check.
     closed: Option<Timestamp>,
     /// When the first replica had built it.
@@ -170,7 +174,7 @@ impl Leader {
                 return keeps;
             }
         };
-        let Some((old, next)) = old.zip(next_plan(catalog, new)) else {
+        let Some((old, next)) = old.zip(NextPlan::of(&new, GlobalId(catalog.next_id))) else {
             return keeps;
         };
         let is_equal = old.bytes == next.plan.bytes && !reads_earlier(catalog, old);
@@ -214,6 +218,15 @@ impl Leader {
         let serves = old.is_some_and(|old| old.saturating_add(BEHIND_US) > closed);
         let retained = state.retained_from(item).filter(|_| serves);
         if retained.is_some_and(|from| from < next.plan.as_of) {
+            if let Some(build) = self.seen.builds.get_mut(&next.dataflow)
+                && !std::mem::replace(&mut build.awaits_history, true)
+            {
+                let object = named::item(state.catalog(), item);
+                tracing::info!(
+                    object,
+                    "replanned an object: the old dataflow serves until the new one has the retained history"
+                );
+            }
             return false;
         }
         let now = self.adapter.host.clock.now();
@@ -335,10 +348,11 @@ impl ReplanProgress {
             let build = self.builds.entry(next.dataflow).or_insert(Build {
                 since: now,
                 is_slow: false,
+                awaits_history: false,
                 closed: None,
                 complete: None,
             });
-            if !build.is_slow && now.since(build.since) >= SLOW {
+            if !build.is_slow && !build.awaits_history && now.since(build.since) >= SLOW {
                 build.is_slow = true;
                 let object = named::item(catalog, *item);
                 tracing::warn!(
@@ -353,22 +367,23 @@ impl ReplanProgress {
     /// CLUSTER.
     fn busy(&self, catalog: &Catalog) -> BTreeSet<ClusterId> {
         let next = catalog.replans.next.values();
-        let is_slow = |next: &&NextPlan| {
+        let gives_way = |next: &&NextPlan| {
             let build = self.builds.get(&next.dataflow);
-            build.is_some_and(|build| build.is_slow)
+            build.is_some_and(|build| build.is_slow || build.awaits_history)
         };
-        next.filter(|next| !is_slow(next))
+        next.filter(|next| !gives_way(next))
             .map(|next| next.plan.cluster)
             .collect()
     }
 
-    /// Replaced dataflows that no statement or dataflow can read any more.
+    /// Replaced dataflows that no statement, sink or dataflow can read any more.
     fn unread(&mut self, state: &State) -> Vec<GlobalId> {
         let catalog = state.catalog();
         let earlier = catalog.replans.earlier.iter();
         let mut over: Vec<GlobalId> = earlier
             .filter(|(_, earlier)| earlier.until <= state.read_floor())
             .map(|(dataflow, _)| *dataflow)
+            .filter(|dataflow| state.unsent_from(*dataflow).is_none())
             .collect();
         let now = (catalog.version, over.len());
         if over.is_empty() || self.all_read == Some(now) {
@@ -413,26 +428,6 @@ fn imports(plan: &Plan) -> impl Iterator<Item = GlobalId> + use<> {
 /// Whether a dataflow reads another one that has been replaced since.
 fn reads_earlier(catalog: &Catalog, plan: &Plan) -> bool {
     imports(plan).any(|item| catalog.dataflow_at(item, plan.as_of) != catalog.dataflow_of(item))
-}
-
-fn next_plan(catalog: &Catalog, planned: Item) -> Option<NextPlan> {
-    let (plan, arranged_by, unique_keys) = match planned.kind {
-        ItemKind::MaterializedView(view) => (view.plan, view.arranged_by, view.unique_keys),
-        ItemKind::Index(index) => (index.plan, vec![], vec![]),
-        ItemKind::Table(_)
-        | ItemKind::View(_)
-        | ItemKind::Source(_)
-        | ItemKind::Sink(_)
-        | ItemKind::Sequence(_) => {
-            return None;
-        }
-    };
-    Some(NextPlan {
-        dataflow: GlobalId(catalog.next_id),
-        plan,
-        arranged_by,
-        unique_keys,
-    })
 }
 
 /// Switches an object to its new dataflow, and has objects that read the old one planned again.
@@ -532,6 +527,8 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::SetAccessToken { .. }
         | CatalogOp::AllowConnections { .. }
         | CatalogOp::Retain { .. }
+        | CatalogOp::BeginReplacement { .. }
+        | CatalogOp::EndReplacement { .. }
         | CatalogOp::PutExternal(_)
         | CatalogOp::DropExternals(_) => {}
     }
