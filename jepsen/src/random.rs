@@ -16,6 +16,7 @@ mod expr;
 mod join;
 mod ordered;
 mod query;
+mod recursion;
 mod subquery;
 mod window;
 mod world;

@@ -215,13 +215,7 @@ impl Printer<'_> {
             Hir::Negate { .. } => "Negate".to_owned(),
             Hir::Threshold { .. } => "Threshold".to_owned(),
             Hir::Union { .. } => "Union".to_owned(),
-            Hir::Recursive { id, distinct, .. } => {
-                if *distinct {
-                    format!("Recursive distinct l{id}")
-                } else {
-                    format!("Recursive l{id}")
-                }
-            }
+            Hir::Recursive { id, kind, .. } => format!("Recursive{kind} l{id}"),
             Hir::Working { id, .. } => format!("Get l{id}"),
             Hir::Window {
                 partition_key,

@@ -176,12 +176,12 @@ pub enum Hir {
         inputs: Vec<Hir>,
     },
     /// A recursive WITH query: see [`plan::Mir::Recursive`]. In `step`, [`Hir::Working`] reads the
-    /// rows found last.
+    /// rows of the step before.
     Recursive {
         id: u64,
         base: Box<Hir>,
         step: Box<Hir>,
-        distinct: bool,
+        kind: plan::mir::RecursionKind,
         types: Vec<ColumnType>,
         /// The columns of enclosing rows that its terms read.
         params: Vec<HirScalar>,

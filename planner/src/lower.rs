@@ -312,7 +312,7 @@ impl Lower {
                 id,
                 base,
                 step,
-                distinct,
+                kind,
                 types,
                 params,
             } => {
@@ -320,7 +320,7 @@ impl Lower {
                     id,
                     base: *base,
                     step: *step,
-                    distinct,
+                    kind,
                     types,
                 };
                 self.recursive(terms, &params, outer)
@@ -556,7 +556,7 @@ fn grouped(
 }
 
 /// Whether equal values of the type can mean different things: '30 days' and '1 mon'.
-pub(crate) fn has_interval(ty: &SqlType) -> bool {
+pub fn has_interval(ty: &SqlType) -> bool {
     match ty {
         SqlType::Interval | SqlType::IntervalOf(_) => true,
         SqlType::Array(element) => has_interval(element),

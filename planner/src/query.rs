@@ -29,6 +29,7 @@ use plan::mir::ColumnOrder;
 use repr::{ColumnType, RelationDesc, SqlError, SqlState, SqlType};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use syntax::ast::clauses::mutually_recursive;
 use syntax::ast::position;
 use syntax::ast::sql::{Expr, Query, SetExpr, Spanned, Values};
 use syntax::error::unsupported_feature;
@@ -426,9 +427,10 @@ fn plan_query(
         let in_order = in_order || order::input::is_cut(query) && qcx.depth.get() > 1;
         match &query.with {
             None => query_body(qcx, query, env, in_order),
-            Some(with) if with.recursive => {
-                with_recursive(qcx, &with.cte_tables, query, env, in_order)
-            }
+            Some(with) if with.recursive => match mutually_recursive(with) {
+                Some(clause) => with::mutual::plan(qcx, &clause, query, env, in_order),
+                None => with_recursive(qcx, &with.cte_tables, query, env, in_order),
+            },
             Some(with) => {
                 check_names(&with.cte_tables)?;
                 let ctes_in_order = in_order || order::input::any_observes_order(query);

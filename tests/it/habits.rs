@@ -313,9 +313,9 @@ fn refusals_say_what_to_write_instead() {
             ("select pg_stat_clear_snapshot()", "0A000", "pg_proc"),
             ("select list_agg(a) from t", "0A000", "array"),
             (
-                "with mutually recursive x (a int) as (select 1) select 1",
+                "with recursive x as (select * from y), y as (select * from x) select 1",
                 "0A000",
-                "WITH RECURSIVE",
+                "WITH MUTUALLY RECURSIVE",
             ),
             (
                 "create table u (a numeric primary key, b int references u)",

@@ -1,5 +1,5 @@
 //! WITH RECURSIVE and functions that return rows, as clients see them: answers of every evaluator,
-//! limits, and what maintained views refuse.
+//! limits, and maintained views.
 
 use std::time::{Duration, Instant};
 
@@ -67,25 +67,21 @@ fn an_endless_recursion_ends_at_its_limits() {
 
 #[test]
 #[ignore = "slow"]
-fn what_is_maintained_holds_functions_in_step_but_no_recursion() {
+fn what_is_maintained_holds_recursion_and_functions_in_step() {
     run(async {
         let node = Node::start();
         let sql = node.sql_after(SETUP).await;
         let recursive = "with recursive r(n) as (select 1 union select b from edge join r on a = n) select n from r";
-        for statement in [
-            format!("create materialized view m as {recursive}"),
-            format!("subscribe ({recursive})"),
-        ] {
-            let refused = refusal(&sql, &statement).await;
-            assert!(refused.starts_with("0A000"), "{statement}: {refused}");
-        }
-        // A view is only text until it has an index.
-        sql.run(&format!("create view v as {recursive}"))
-            .await
-            .expect("a view");
+        sql.run(&format!(
+            "create view v as {recursive}; create index on v (n)"
+        ))
+        .await
+        .expect("an indexed view");
         assert_eq!(column(&sql, "select count(*) from v").await, "2002");
-        let refused = refusal(&sql, "create index on v (n)").await;
-        assert!(refused.starts_with("0A000"), "{refused}");
+        sql.run("delete from edge where a = 8")
+            .await
+            .expect("a delete");
+        assert_eq!(column(&sql, "select count(*) from v").await, "9");
 
         sql.run("create materialized view tagged as select id, t, n from item, unnest(tags) with ordinality as u(t, n)")
             .await

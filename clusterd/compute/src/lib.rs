@@ -27,8 +27,8 @@
 //! otherwise another worker's frontier could pass times for which this part is missing.
 //!
 //! Caveats:
-//! * Reductions, top-k, distinct and threshold rely on the total order of time; recursive queries
-//!   will need variants that do not.
+//! * Reductions, top-k, distinct and threshold rely on the total order of time. A recursion has
+//!   simpler operators of its own, see `render/recursion.rs`.
 //! * Subscriptions, dataflows with a temporal filter, dropped dataflows that are still imported,
 //!   and the importers of these run for every commit.
 //! * A group lives on one worker, so one huge group does not use several.

@@ -106,12 +106,15 @@ struct Place {
     /// Operators are numbered from 1 in the order in which they were built, which is the direction
     /// of the data. 0 stands for the inputs of the dataflow.
     operator: usize,
+    /// If that operator is a loop, the number of an operator in it; otherwise 0.
+    in_loop: usize,
 }
 
 /// The worker's own turn to free memory, after all dataflows.
 const CLEANING: Place = Place {
     dataflow: usize::MAX,
     operator: 0,
+    in_loop: 0,
 };
 
 enum Backlog {
@@ -242,6 +245,7 @@ impl Pace {
             place: Place {
                 dataflow,
                 operator: 0,
+                in_loop: 0,
             },
             activator: None,
             is_behind: Cell::default(),
@@ -286,7 +290,7 @@ fn next_backlog(
 ) -> Option<(&Place, &Backlog)> {
     let inputs_of = |dataflow| Place {
         dataflow,
-        operator: 0,
+        ..Place::default()
     };
     let (first, _) = backlogs.range(inputs_of(dataflow)..).next()?;
     backlogs.range(..inputs_of(first.dataflow + 1)).next_back()
@@ -368,9 +372,10 @@ impl SchedulerHandle {
     /// For an operator that is being built; `address` is the operator's own address in timely.
     pub fn new(address: &[usize], activator: Activator) -> SchedulerHandle {
         let place = match address {
-            [dataflow, operator, ..] => Place {
+            [dataflow, operator, inner @ ..] => Place {
                 dataflow: *dataflow,
                 operator: *operator,
+                in_loop: inner.first().copied().unwrap_or(0),
             },
             [] | [_] => Place::default(),
         };

@@ -14,6 +14,7 @@ pub mod import;
 pub mod join;
 pub mod ok_err;
 pub mod pieces;
+pub mod recursion;
 pub mod reduce;
 pub mod row_mfp;
 pub mod source;
@@ -57,6 +58,8 @@ pub enum RenderError {
     MissingArrangement,
     #[error("the plan reads {0:?}, which is not bound")]
     Unbound(Id),
+    #[error("the step of a recursion has an operator that a loop cannot run")]
+    NotInLoop,
     #[error("index {0} does not run here")]
     UnknownIndex(GlobalId),
     #[error("index {index} is readable from {since} on, not at {as_of}")]
@@ -543,6 +546,7 @@ impl<'s> Context<'s> {
                     union(self.scope, errs),
                 ))
             }
+            Node::Recursive { id, step, limit } => recursion::render(self, *id, step, *limit),
             Node::ArrangeBy { input, keys, arity } => self.arrange_by(input, keys, *arity),
             Node::Window { input, plan } => {
                 let (rows, errs) = self.window(input, plan, None)?;

@@ -13,8 +13,8 @@ use timely::dataflow::{Scope, Stream};
 
 /// The timestamp of every dataflow.
 ///
-/// Recursive queries will need a time with an iteration counter. Operators that rely on the total
-/// order of this type say so; the others only use this alias.
+/// Only the loop of a recursion has another time (`render::recursion`). Operators that rely on the
+/// total order of this type say so; the others only use this alias.
 pub type T = u64;
 
 /// A change of a collection.

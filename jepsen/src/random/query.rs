@@ -4,7 +4,7 @@
 use super::dice::Dice;
 use super::expr::{self, Scope, Source};
 use super::world::{Column, TYPES, Table, Type};
-use super::{join, ordered, subquery, window};
+use super::{join, ordered, recursion, subquery, window};
 
 /// How deep derived tables and CTEs nest.
 const NESTING: u32 = 2;
@@ -187,13 +187,20 @@ impl<'a> Maker<'a> {
         self.select(kinds, nesting, dice)
     }
 
-    /// A CTE used once or twice.
+    /// A CTE, which may be recursive, used once or twice.
     fn with(&self, kinds: &[Type], nesting: u32, dice: &mut Dice) -> String {
         let inner: Vec<Type> = [Type::Int]
             .into_iter()
             .chain((0..dice.range(1, 3)).map(|_| *dice.pick(&TYPES)))
             .collect();
-        let definition = self.body(&inner, nesting - 1, dice);
+        let (definition, inner) = if dice.chance(40) {
+            (
+                recursion::walk(self.tables, dice),
+                recursion::COLUMNS.into(),
+            )
+        } else {
+            (self.body(&inner, nesting - 1, dice), inner)
+        };
         let columns = |alias: &str| -> Vec<Source> {
             inner
                 .iter()

@@ -38,7 +38,7 @@ use hashbrown::HashMap;
 use pipeline::{Pipeline, RowBuffer, Runner, Source, Step};
 use plan::memory::{Ledger, Pool};
 use plan::mfp::{Mfp, MfpPlan};
-use plan::mir::{Id, Mir};
+use plan::mir::{Id, Mir, RecursionKind};
 use plan::scalar::ScalarExpr;
 use plan::scalar::eval::EvalCtx;
 use repr::{Diff, GlobalId, Row, RowArena, RowRef, SqlError, SqlState, Timestamp};
@@ -373,9 +373,13 @@ impl<'q> Query<'q> {
                 id,
                 base,
                 step,
-                distinct,
+                kind,
                 types,
-            } => self.recursive(*id, base, step, distinct.then_some(types.as_slice())),
+            } => match kind {
+                RecursionKind::UnionAll => self.recursive(*id, base, step, None),
+                RecursionKind::Union => self.recursive(*id, base, step, Some(types)),
+                RecursionKind::Fixpoint(limit) => self.fixpoint(*id, base, step, *limit),
+            },
             Mir::ArrangeBy { input, .. } => self.build(input),
             Mir::Window {
                 input,

@@ -7,8 +7,8 @@ use super::{Next, Query, RowSink};
 use hashbrown::HashMap;
 use plan::memory::MemoryReservation;
 use plan::mfp::Mfp;
-use plan::mir::{Id, Mir};
-use repr::{ColumnType, Diff, RowArena, RowPacker, RowRef, SqlError, SqlType};
+use plan::mir::{Id, Mir, RecursionLimit};
+use repr::{ColumnType, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlType};
 use std::sync::Arc;
 
 pub(super) struct Recursion<'q> {
@@ -100,7 +100,8 @@ impl<'q> Query<'q> {
         if last.rows.is_empty() {
             return Ok(Next::More);
         }
-        let mut steps = self.steps(recursion)?;
+        let step = recursion.step.clone();
+        let mut steps = self.steps(recursion.id, step, &recursion.locals)?;
         while !last.rows.is_empty() {
             (self.runner.check)()?;
             let step = steps.next(Arc::new(last))?;
@@ -114,17 +115,57 @@ impl<'q> Query<'q> {
         Ok(Next::More)
     }
 
-    fn steps(&self, recursion: &Recursion<'_>) -> Result<Steps<'q>, SqlError> {
+    /// Replaces the rows by `base` and `step` until they stay the same. Each round computes all
+    /// rows again.
+    pub(super) fn fixpoint(
+        &self,
+        id: u64,
+        base: &Mir,
+        step: &Mir,
+        limit: RecursionLimit,
+    ) -> Result<Pipeline<'q>, SqlError> {
+        let inputs = vec![base.clone(), step.clone()];
+        let mut steps = self.steps(id, Mir::Union { inputs }, &self.locals)?;
+        let mut rows: Vec<(Row, Diff)> = vec![];
+        let mut rounds = 0;
+        loop {
+            let last = RowBuffer::of(&rows, &self.ledger)?;
+            if rounds == limit.rounds() {
+                return (limit.too_many_rounds()).map_or(Ok(Pipeline::of_rows(last)), Err);
+            }
+            rounds += 1;
+            let step = steps.next(Arc::new(last))?;
+            let (mut next, mut held) = (vec![], self.ledger.held());
+            steps.query.run(&step, &mut |row, diff| {
+                let row = row.to_row();
+                held.add_row(&row)?;
+                next.push((row, diff));
+                Ok(Next::More)
+            })?;
+            plan::eval::consolidate(&mut next)?;
+            if next == rows {
+                return Ok(Pipeline::of_rows(RowBuffer::of(&rows, &self.ledger)?));
+            }
+            rows = next;
+        }
+    }
+
+    /// `plan` reads the rows of the step before as `id`, and what is bound around it in `locals`.
+    fn steps(
+        &self,
+        id: u64,
+        mut plan: Mir,
+        locals: &HashMap<u64, Arc<RowBuffer>>,
+    ) -> Result<Steps<'q>, SqlError> {
         let mut query = Query {
             env: self.env,
             runner: self.runner,
             ledger: self.ledger.clone(),
-            locals: recursion.locals.clone(),
+            locals: locals.clone(),
             in_order: self.in_order,
         };
-        let mut plan = recursion.step.clone();
         let bound = query.locals.keys().copied().max().unwrap_or(0);
-        let mut next_local = bound.max(recursion.id) + 1;
+        let mut next_local = bound.max(id) + 1;
         plan.visit(&mut |node| match node {
             Mir::Get {
                 id: Id::Local(id), ..
@@ -135,12 +176,7 @@ impl<'q> Query<'q> {
         });
         // What does not depend on the rows found last is computed once.
         let mut kept = vec![];
-        keep_apart(
-            &mut plan,
-            &mut vec![recursion.id],
-            &mut next_local,
-            &mut kept,
-        );
+        keep_apart(&mut plan, &mut vec![id], &mut next_local, &mut kept);
         for (id, plan) in kept {
             let rows = query.build(&plan)?;
             let rows = query.ensure_consolidated(rows)?;
@@ -149,11 +185,11 @@ impl<'q> Query<'q> {
         }
         let mut reads = 0;
         plan.visit(&mut |node| {
-            let read = matches!(node, Mir::Get { id: Id::Local(id), .. } if *id == recursion.id);
+            let read = matches!(node, Mir::Get { id: Id::Local(local), .. } if *local == id);
             reads += usize::from(read);
         });
         Ok(Steps {
-            id: recursion.id,
+            id,
             plan,
             query,
             reads_once: reads == 1,

@@ -15,10 +15,11 @@
 //! A block is a function of one row, so it gives the same result inside an operator as after it,
 //! without a collection in between.
 //!
-//! Every join must have its implementation already (`join_implementation`). A plan with a recursion
-//! cannot become a dataflow.
+//! Every join must have its implementation already (`join_implementation`), and every recursion must
+//! be a fixpoint (`fixpoints`).
 
 mod join;
+mod recursion;
 #[cfg(test)]
 pub(crate) mod reference;
 mod share;
@@ -125,14 +126,6 @@ pub(crate) fn canonical(e: ScalarExpr, ty: SqlType) -> ScalarExpr {
         ScalarExpr::Call { func, .. } if func.is("key_canonical") => e,
         _ => ScalarExpr::call(Func::get("key_canonical"), vec![e], ty),
     }
-}
-
-/// Dataflows have no operator for recursion.
-fn not_maintained() -> SqlError {
-    SqlError::unsupported(
-        "WITH RECURSIVE in a materialized view, an index or SUBSCRIBE",
-        "A plain view can be recursive: each query of it computes it from the tables.",
-    )
 }
 
 /// What `mz_now()` means in the dataflow.
@@ -274,7 +267,16 @@ impl Lowering<'_> {
                 let node = self.lower_arranged(*input, keys)?;
                 self.through(block, node)
             }
-            Mir::Recursive { .. } => Err(not_maintained()),
+            Mir::Recursive {
+                id,
+                base,
+                step,
+                kind,
+                types: _,
+            } => {
+                let node = self.lower_recursion(id, &base, *step, kind)?;
+                self.through(block, node)
+            }
             Mir::Map { .. } | Mir::Filter { .. } | Mir::Project { .. } => Err(SqlError::new(
                 SqlState::INTERNAL_ERROR,
                 "a map, filter or project is left below an extracted block",

@@ -17,6 +17,7 @@ mod eager_aggregation;
 pub mod equivalences;
 pub mod facts;
 mod filtered_join;
+pub mod fixpoints;
 pub mod fold_constants;
 pub mod fuse;
 pub mod inline_lets;

@@ -16,7 +16,7 @@ mod window;
 use crate::guard::guarded;
 use crate::memory::{Ledger, MemoryReservation, Pool, limit_exceeded};
 use crate::mfp::{Mfp, MfpPlan, MfpScratch};
-use crate::mir::{Id, Mir};
+use crate::mir::{Id, Mir, RecursionKind};
 use crate::scalar::ScalarExpr;
 use crate::scalar::eval::{EvalCtx, keep_least};
 use crate::table_func::TableFunc;
@@ -179,9 +179,13 @@ impl Interpreter<'_> {
                 id,
                 base,
                 step,
-                distinct,
+                kind,
                 types,
-            } => self.recursive(*id, base, step, distinct.then_some(types.as_slice())),
+            } => match kind {
+                RecursionKind::UnionAll => self.recursive(*id, base, step, None),
+                RecursionKind::Union => self.recursive(*id, base, step, Some(types)),
+                RecursionKind::Fixpoint(limit) => self.fixpoint(*id, base, step, *limit),
+            },
             Mir::ArrangeBy { input, .. } => self.eval(input),
             Mir::Window {
                 input,
@@ -297,7 +301,7 @@ impl Interpreter<'_> {
         Ok(output.finish())
     }
 
-    fn union(&mut self, inputs: &[Mir]) -> Result<Rows, SqlError> {
+    fn union<'m>(&mut self, inputs: impl IntoIterator<Item = &'m Mir>) -> Result<Rows, SqlError> {
         let mut output = self.output(None);
         for input in inputs {
             let input = self.eval(input)?;

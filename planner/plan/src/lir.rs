@@ -6,7 +6,7 @@
 
 use crate::agg::AggregateExpr;
 use crate::mfp::Mfp;
-use crate::mir::{ColumnOrder, Id};
+use crate::mir::{ColumnOrder, Id, RecursionLimit};
 use crate::scalar::ScalarExpr;
 use crate::table_func::TableFunc;
 use crate::window::WindowExpr;
@@ -224,6 +224,14 @@ pub enum Node {
     Window {
         input: Box<Node>,
         plan: WindowPlan,
+    },
+    /// Starts without rows, bound to local `id`, and replaces them by `step` until nothing changes.
+    /// The step reads only local bindings and no arrangements, its joins are linear, and it has no
+    /// constant, temporal filter or recursion. From `Level(2)` on.
+    Recursive {
+        id: u64,
+        step: Box<Node>,
+        limit: RecursionLimit,
     },
 }
 

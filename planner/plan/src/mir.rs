@@ -4,7 +4,10 @@
 //! rewrite keeps that meaning; [`crate::eval`] is its definition.
 
 mod keys;
+mod recursion;
 mod typing;
+
+pub use recursion::{RecursionKind, RecursionLimit};
 
 use crate::agg::AggregateExpr;
 use crate::scalar::ScalarExpr;
@@ -103,14 +106,12 @@ pub enum Mir {
         input: Box<Mir>,
         keys: Vec<Vec<ScalarExpr>>,
     },
-    /// The rows of `base`, then what `step` makes of them, then what it makes of those, until it
-    /// makes none. In `step`, the rows found last are bound to local `id`. With `distinct`, a row
-    /// that equals one found before is none. Runs once: it cannot be maintained.
+    /// Evaluates `step` again and again, as `kind` says. It reads its earlier rows as local `id`.
     Recursive {
         id: u64,
         base: Box<Mir>,
         step: Box<Mir>,
-        distinct: bool,
+        kind: RecursionKind,
         types: Vec<ColumnType>,
     },
     /// Appends what the functions give for each row within its partition: the rows with equal

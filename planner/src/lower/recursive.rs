@@ -16,6 +16,7 @@ use super::{
     same_key,
 };
 use crate::hir::{ColumnRef, Hir, HirScalar};
+use plan::mir::RecursionKind;
 use plan::{Mir, ScalarExpr};
 use repr::{ColumnType, SqlError, SqlState};
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ pub(super) struct Terms {
     pub id: u64,
     pub base: Hir,
     pub step: Hir,
-    pub distinct: bool,
+    pub kind: RecursionKind,
     /// The types of its own columns.
     pub types: Vec<ColumnType>,
 }
@@ -132,9 +133,10 @@ impl Lower {
             id,
             base,
             step,
-            distinct,
+            kind,
             types: own,
         } = terms;
+        let distinct = kind == RecursionKind::Union;
         let mut types = outer.types.clone();
         types.extend(own);
         let base = self.relation(base, outer)?;
@@ -156,7 +158,7 @@ impl Lower {
             id: local,
             base: Box::new(base.mir),
             step: Box::new(canonical_rows(step?, distinct).mir),
-            distinct,
+            kind,
             types: types.clone(),
         };
         Ok(Lowered { mir, types })

@@ -133,7 +133,7 @@ pub fn scalar_at_level(scalar: &mut ScalarExpr, level: Level) -> Result<(), SqlE
     }
 }
 
-pub(crate) fn not_yet(what: &str) -> SqlError {
+pub fn not_yet(what: &str) -> SqlError {
     let message = format!("{what} cannot be used until all nodes run this release");
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(VERSIONS)
 }

@@ -4,6 +4,7 @@
 //! A statement has several queries, each with a planner of its own. What a query reads of the WITH
 //! queries becomes a part of its plan; the rows of those that change rows come from the session.
 
+pub(super) mod mutual;
 pub(crate) mod recursive;
 pub(super) mod search_cycle;
 

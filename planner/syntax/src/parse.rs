@@ -330,10 +330,6 @@ impl<'s> StatementParser<'s> {
                 let error = unsupported_feature("a storage parameter of a key");
                 Some(error.with_hint("Leave WITH (...) out: it would change nothing."))
             }
-            [.., mutually] if is_word(token, "recursive") && is_word(mutually, "mutually") => {
-                let error = unsupported_feature("WITH MUTUALLY RECURSIVE");
-                Some(error.with_hint("Use WITH RECURSIVE, in a query or a plain view."))
-            }
             [.., close] if close.token == Token::RParen && is_keyword(token, Keyword::AS) => {
                 let mut depth = 0_usize;
                 let open = before.iter().rposition(|t| {

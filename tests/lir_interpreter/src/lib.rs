@@ -6,7 +6,7 @@
 #![forbid(unsafe_code)]
 
 use plan::lir::*;
-use plan::mir::{ColumnOrder, Id};
+use plan::mir::{ColumnOrder, Id, RecursionLimit};
 use plan::scalar::EvalCtx;
 use plan::{Mfp, Mir, ScalarExpr};
 use repr::{Datum, Diff, GlobalId, Row, RowArena, SqlError, SqlType, Timestamp};
@@ -270,6 +270,29 @@ impl Interpreter<'_> {
             }
             Node::ArrangeBy { input, .. } => self.eval(input),
             Node::Window { input, plan } => self.window(input, plan),
+            Node::Recursive { id, step, limit } => self.fixpoint(*id, step, *limit),
+        }
+    }
+
+    /// With the errors of all rounds. The limit of the size is not checked.
+    fn fixpoint(&mut self, id: u64, step: &Node, limit: RecursionLimit) -> Content {
+        let mut out = Content::default();
+        for _ in 0..limit.rounds() {
+            let (rows, errors) = (out.rows.clone(), vec![]);
+            self.bound.insert(Id::Local(id), Content { rows, errors });
+            let next = self.eval(step).consolidated();
+            out.errors.extend(next.errors);
+            if next.rows == out.rows {
+                return out;
+            }
+            out.rows = next.rows;
+        }
+        match limit.too_many_rounds() {
+            None => out,
+            Some(error) => Content {
+                rows: vec![],
+                errors: vec![error],
+            },
         }
     }
 

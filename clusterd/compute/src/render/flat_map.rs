@@ -26,17 +26,13 @@ pub fn flat_map<'s>(
     name: &str,
 ) -> (Rows<'s>, Rows<'s>) {
     let mut calls = Calls::new(func.clone(), args, mfp);
-    let begin = |updates: Vec<Update>| Work {
-        updates: updates.into_iter(),
-        call: None,
-    };
-    in_pieces(rows, name, dropped, begin, move |work, out| {
+    in_pieces(rows, name, dropped, Work::new, move |work, out| {
         calls.resume_work(work, out)
     })
 }
 
 /// How the function is called for a row, and how the returned rows are transformed.
-struct Calls {
+pub struct Calls {
     func: TableFunc,
     arguments: RowMfp,
     mfp: RowMfp,
@@ -44,9 +40,18 @@ struct Calls {
 }
 
 /// Input rows for which the function is called one after another.
-struct Work {
+pub struct Work {
     updates: std::vec::IntoIter<Update>,
     call: Option<Call>,
+}
+
+impl Work {
+    pub fn new(updates: Vec<Update>) -> Work {
+        Work {
+            updates: updates.into_iter(),
+            call: None,
+        }
+    }
 }
 
 /// A call that still returns rows.
@@ -57,7 +62,7 @@ struct Call {
 }
 
 impl Calls {
-    fn new(func: TableFunc, args: &[ScalarExpr], mfp: &Mfp) -> Self {
+    pub fn new(func: TableFunc, args: &[ScalarExpr], mfp: &Mfp) -> Self {
         let added_arity = func.width();
         let arity = mfp.input_arity - added_arity;
         Calls {
@@ -69,7 +74,7 @@ impl Calls {
     }
 
     /// Produces some rows; returns their cost in rows, or None if nothing was left.
-    fn resume_work(&mut self, work: &mut Work, out: &mut Changes) -> Option<usize> {
+    pub fn resume_work(&mut self, work: &mut Work, out: &mut Changes) -> Option<usize> {
         let mut left = ROWS_PER_PIECE;
         while left > 0 && !out.is_full() {
             if let Some(call) = &mut work.call {

@@ -259,6 +259,7 @@ fn count_in(node: &Node, uses: &mut BTreeMap<GlobalId, usize>) {
         | Node::TopK { input, .. }
         | Node::Negate { input }
         | Node::Threshold { input, .. }
+        | Node::Recursive { step: input, .. }
         | Node::ArrangeBy { input, .. }
         | Node::Window { input, .. } => count_in(input, uses),
         Node::Join { inputs, plan } => {
@@ -294,6 +295,7 @@ pub fn import_below(node: &Node) -> Option<(GlobalId, Option<&Mfp>)> {
             | Node::TopK { .. }
             | Node::Negate { .. }
             | Node::Threshold { .. }
+            | Node::Recursive { .. }
             | Node::Union { .. }
             | Node::ArrangeBy { .. }
             | Node::Window { .. } => None,
@@ -309,6 +311,7 @@ pub fn import_below(node: &Node) -> Option<(GlobalId, Option<&Mfp>)> {
         | Node::TopK { .. }
         | Node::Negate { .. }
         | Node::Threshold { .. }
+        | Node::Recursive { .. }
         | Node::Union { .. }
         | Node::ArrangeBy { .. }
         | Node::Window { .. } => None,

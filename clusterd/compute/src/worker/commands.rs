@@ -134,6 +134,7 @@ impl ComputeWorker {
                 match error {
                     RenderError::IndexNotReadable { .. } => SqlError::compacted(message),
                     RenderError::MissingArrangement
+                    | RenderError::NotInLoop
                     | RenderError::Unbound(_)
                     | RenderError::UnknownIndex(_) => {
                         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)

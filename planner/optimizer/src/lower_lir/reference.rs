@@ -20,7 +20,8 @@ pub fn rows_of(lowered: &Lowered, relations: &Relations) -> Result<Rows, SqlErro
 
 fn check_arrangements<'a>(node: &'a Node, lowered: &Lowered, locals: &mut BTreeMap<u64, &'a Node>) {
     match node {
-        Node::Constant { .. } | Node::Get { .. } => {}
+        // The joins of a loop read no arrangements.
+        Node::Constant { .. } | Node::Get { .. } | Node::Recursive { .. } => {}
         Node::GetArrangement { id, key, .. } => {
             let mut imports = lowered.indexes.values();
             let is_imported =

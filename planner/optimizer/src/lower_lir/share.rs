@@ -23,7 +23,7 @@ pub fn share_arrangements(node: Node) -> Node {
 
 fn greatest_local(node: &Node) -> u64 {
     let own = match node {
-        Node::Let { id, .. } => *id,
+        Node::Let { id, .. } | Node::Recursive { id, .. } => *id,
         _ => 0,
     };
     children(node)

@@ -116,6 +116,7 @@ pub(crate) fn children(node: &Node) -> Vec<&Node> {
         | Node::TopK { input, .. }
         | Node::Negate { input }
         | Node::Threshold { input, .. }
+        | Node::Recursive { step: input, .. }
         | Node::ArrangeBy { input, .. }
         | Node::Window { input, .. } => vec![input],
         Node::Join { inputs, .. } | Node::Union { inputs } => inputs.iter().collect(),
@@ -132,6 +133,7 @@ pub(crate) fn children_mut(node: &mut Node) -> Vec<&mut Node> {
         | Node::TopK { input, .. }
         | Node::Negate { input }
         | Node::Threshold { input, .. }
+        | Node::Recursive { step: input, .. }
         | Node::ArrangeBy { input, .. }
         | Node::Window { input, .. } => vec![input],
         Node::Join { inputs, .. } | Node::Union { inputs } => inputs.iter_mut().collect(),

@@ -2,13 +2,14 @@
 
 use crate::lower_lir::reference::rows_of;
 use crate::lower_lir::{Imports, Time, lower};
+use crate::transform::fixpoints::fixpoints;
 use crate::transform::join_implementation::join_implementation;
 use crate::transform::pipeline::optimize;
 use crate::transform::random::{Dice, Relations};
 use crate::transform::tests::for_random_plans;
 use plan::ScalarExpr;
 use plan::explain::{NoNames, explain_mir, explain_node};
-use repr::{ColumnType, GlobalId, ShardId, SqlError};
+use repr::{ColumnType, GlobalId, ShardId, SqlError, SqlState};
 use std::collections::BTreeMap;
 
 struct TestImports<'a> {
@@ -39,10 +40,6 @@ fn check(
 ) {
     let (mut linear, mut delta, mut lookups) = (0, 0, 0);
     for_random_plans(250, |seed, relations, plan, expected| {
-        // These are not maintained.
-        if plan.is_recursive() {
-            return;
-        }
         let mut dice = Dice::new(seed + 1_000_000);
         let columns = |key: Vec<usize>| key.into_iter().map(ScalarExpr::Column).collect();
         let mut keys = |id: GlobalId| {
@@ -57,7 +54,11 @@ fn check(
             arrangements,
             maintained,
         };
-        let logical = optimize(plan.clone());
+        let mut logical = optimize(plan.clone());
+        if let Err(refused) = fixpoints(&mut logical) {
+            assert_eq!(refused.sqlstate, SqlState::FEATURE_NOT_SUPPORTED);
+            return;
+        }
         let keys = |id| {
             imports
                 .arrangements(id)

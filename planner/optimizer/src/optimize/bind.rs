@@ -324,6 +324,7 @@ fn node_exprs_mut(node: &mut Node, f: &mut dyn FnMut(&mut ScalarExpr)) {
             plan.limit.iter_mut().for_each(f);
         }
         Node::Negate { input } | Node::Threshold { input, .. } => node_exprs_mut(input, f),
+        Node::Recursive { step, .. } => node_exprs_mut(step, f),
         Node::Union { inputs } => inputs.iter_mut().for_each(|input| node_exprs_mut(input, f)),
         Node::ArrangeBy { input, keys, .. } => {
             node_exprs_mut(input, f);

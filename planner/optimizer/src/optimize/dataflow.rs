@@ -4,6 +4,7 @@ use crate::access::catalog::{CreatedBefore, OptimizerCatalog};
 use crate::access::lookup::LookupKeys;
 use crate::lower_lir::{Imports, Time, canonical_as, canonical_key, lower};
 use crate::transform::Zone;
+use crate::transform::fixpoints::fixpoints;
 use crate::transform::inline_views::{KeepViews, inline_views};
 use crate::transform::join_implementation::join_implementation;
 use crate::transform::pipeline::optimize_maintained;
@@ -12,7 +13,7 @@ use plan::guard::without_panic;
 use plan::lir::{Dataflow, Export, ExportKind, Node, nests_within_limit};
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
-use planner::mir::level::scalar_at_level;
+use planner::mir::level::{not_yet, scalar_at_level};
 use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 
@@ -145,6 +146,12 @@ pub(crate) fn build(
     let imports = ClusterImports { catalog, cluster };
     let types = mir.types();
     let reads = mir.depends_on();
+    if mir.is_recursive() {
+        if catalog.level() < Level(2) {
+            return Err(not_yet("WITH RECURSIVE in a maintained view or SUBSCRIBE"));
+        }
+        fixpoints(&mut mir)?;
+    }
     if export.time() == Time::Moving && catalog.level() >= Level(2) {
         temporal_filters(&mut mir, export.zone())?;
     }

@@ -100,7 +100,7 @@ impl TestCatalog {
             let (definition, rows) = loop {
                 let depth = dice.roll(3);
                 let mir = random_plan(dice, &catalog.relations, depth);
-                // Nothing of this kind is maintained.
+                // Not every recursion can be maintained.
                 if mir.is_recursive() {
                     continue;
                 }

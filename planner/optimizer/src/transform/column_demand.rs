@@ -224,7 +224,7 @@ fn narrow(mir: Mir, demand: &Demand, uses: &mut Uses) -> Mir {
             id,
             base,
             step,
-            distinct,
+            kind,
             types,
         } => {
             // What one step does not read the next one may.
@@ -236,7 +236,7 @@ fn narrow(mir: Mir, demand: &Demand, uses: &mut Uses) -> Mir {
                 id,
                 base,
                 step,
-                distinct,
+                kind,
                 types,
             };
             project(recursive, demand)

@@ -73,13 +73,13 @@ pub fn hoist(mir: Mir, bindings: &mut Vec<(u64, Mir)>) -> Mir {
             id,
             base,
             step,
-            distinct,
+            kind,
             types,
         } => Mir::Recursive {
             id,
             base: boxed(hoist(*base, bindings)),
             step,
-            distinct,
+            kind,
             types,
         },
         mut other => {

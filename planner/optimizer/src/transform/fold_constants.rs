@@ -14,6 +14,7 @@
 //! recursion, or if its result is too large.
 
 use plan::eval::{Collections, Env, Limits};
+use plan::mir::RecursionKind;
 use plan::scalar::EvalCtx;
 use plan::{Mir, ScalarExpr};
 use planner::mir::empty;
@@ -71,7 +72,11 @@ fn is_empty_result(mir: &Mir) -> bool {
                     .is_some_and(|l| l.as_literal() == Some(repr::Datum::Int64(0)))
         }
         Mir::Join { inputs, .. } => inputs.iter().any(is_empty),
-        Mir::Recursive { base, .. } => is_empty(base),
+        Mir::Recursive { base, kind, .. } => match kind {
+            RecursionKind::UnionAll | RecursionKind::Union => is_empty(base),
+            // Its step runs also without rows.
+            RecursionKind::Fixpoint(_) => false,
+        },
         Mir::Union { inputs } => inputs.iter().all(is_empty),
     }
 }

@@ -267,7 +267,7 @@ fn push(mir: Mir, predicates: Vec<ScalarExpr>, uses: &mut Uses) -> Mir {
             id,
             base,
             step,
-            distinct,
+            kind,
             types,
         } => {
             // A row that is left out may lead to one that is not.
@@ -278,7 +278,7 @@ fn push(mir: Mir, predicates: Vec<ScalarExpr>, uses: &mut Uses) -> Mir {
                 id,
                 base,
                 step,
-                distinct,
+                kind,
                 types,
             };
             filtered(recursive, predicates)

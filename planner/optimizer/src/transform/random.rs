@@ -626,7 +626,7 @@ impl Plans<'_> {
                     input: step,
                     outputs,
                 }),
-                distinct: true,
+                kind: plan::mir::RecursionKind::Union,
                 types,
             },
         }

@@ -2,7 +2,7 @@
 
 use super::Interpreter;
 use super::rows::Rows;
-use crate::mir::Mir;
+use crate::mir::{Mir, RecursionLimit};
 use repr::{ColumnType, Diff, Row, RowArena, SqlError};
 use std::collections::HashSet;
 
@@ -51,6 +51,32 @@ impl Interpreter<'_> {
             };
             found = next?;
         }
+    }
+
+    /// Replaces the rows by `base` and `step` until they stay the same.
+    pub(super) fn fixpoint(
+        &mut self,
+        id: u64,
+        base: &Mir,
+        step: &Mir,
+        limit: RecursionLimit,
+    ) -> Result<Rows, SqlError> {
+        let mut rows = Rows::new(vec![]);
+        for _ in 0..limit.rounds() {
+            self.tick()?;
+            let shadowed = self.locals.insert(id, rows.clone());
+            let next = self.union([base, step]);
+            match shadowed {
+                Some(shadowed) => self.locals.insert(id, shadowed),
+                None => self.locals.remove(&id),
+            };
+            let next = next?.consolidated();
+            if next.error.is_some() || next.rows == rows.rows {
+                return Ok(next);
+            }
+            rows = next;
+        }
+        Ok(limit.too_many_rounds().map_or(rows, Rows::failed))
     }
 }
 

@@ -86,11 +86,10 @@ impl Printer<'_> {
                 id,
                 base,
                 step,
-                distinct,
+                kind,
                 types: _,
             } => {
-                let distinct = if *distinct { " distinct" } else { "" };
-                self.line(&format!("Recursive{distinct} l{id}"));
+                self.line(&format!("Recursive{kind} l{id}"));
                 self.indented(|p| {
                     p.mir(base);
                     p.mir(step);

@@ -7,6 +7,7 @@ use super::{Columns, Printer, columns_text};
 use crate::agg::ReductionKind;
 use crate::lir::{Dataflow, ExportKind, JoinPlan, JoinStage, Node, ReducePlan, TopKPlan};
 use crate::mfp::{Mfp, TemporalBound};
+use crate::mir::RecursionKind;
 use crate::scalar::ScalarExpr;
 use repr::{Row, SqlType};
 
@@ -68,6 +69,11 @@ impl Printer<'_> {
             Node::Threshold { input, .. } => {
                 self.line("Threshold");
                 self.indented(|p| p.node(input));
+            }
+            Node::Recursive { id, step, limit } => {
+                let kind = RecursionKind::Fixpoint(*limit);
+                self.line(&format!("Recursive{kind} l{id}"));
+                self.indented(|p| p.node(step));
             }
             Node::Union { inputs } => {
                 self.line("Union");

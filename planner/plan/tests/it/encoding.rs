@@ -6,7 +6,7 @@ use plan::lir::{
     Node, ReducePlan, SourceImport, TopKPlan, WindowPlan,
 };
 use plan::mfp::TemporalBound;
-use plan::mir::{ColumnOrder, Id};
+use plan::mir::{ColumnOrder, Id, RecursionLimit};
 use plan::scalar::Unmaterializable;
 use plan::scalar::func::{JsonRows, RecordColumn};
 use plan::table_func::StepCall;
@@ -361,6 +361,30 @@ fn windows() -> Dataflow {
     }
 }
 
+/// A recursion with each kind of limit.
+fn recursions() -> Dataflow {
+    let limits = [
+        RecursionLimit::Unlimited,
+        RecursionLimit::ReturnAt(3),
+        RecursionLimit::ErrorAt(4),
+        RecursionLimit::Implicit {
+            rounds: 5,
+            bytes: 6,
+            input_factor: 7,
+        },
+    ];
+    let recursion = |limit| Node::Recursive {
+        id: 2,
+        step: Box::new(Node::Get { id: Id::Local(2) }),
+        limit,
+    };
+    let inputs = limits.map(recursion).into();
+    Dataflow {
+        objects: vec![(Id::Local(1), Node::Union { inputs })],
+        ..dataflow()
+    }
+}
+
 /// The aggregates that came with level 2.
 fn aggregates_of_level_2() -> Dataflow {
     let spread = ExactFloat::Spread(Spread {
@@ -507,6 +531,7 @@ fn stored_plans_decode_to_the_same_plan() {
     decodes_for_ever("table_functions_v1.bin", &table_functions());
     decodes_for_ever("windows_v1.bin", &windows());
     decodes_for_ever("aggregates_level_2.bin", &aggregates_of_level_2());
+    decodes_for_ever("recursions_level_2.bin", &recursions());
     decodes_for_ever("dataflow_json.bin", &json_dataflow());
     decodes_for_ever("dataflow_enum.bin", &enum_dataflow());
     decodes_for_ever("dataflow_composite.bin", &composite_dataflow());

@@ -9,6 +9,7 @@ use super::input::any_observes_order;
 use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::query::with::recursive::mentions;
 use crate::scope::{Scope, ScopeColumn, ascending};
+use plan::mir::RecursionKind;
 use repr::{Datum, SqlType};
 use syntax::ast::sql::Query;
 
@@ -48,7 +49,7 @@ pub(crate) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) 
         id,
         base,
         step,
-        distinct: false,
+        kind: RecursionKind::UnionAll,
         types,
         params,
     } = &mut hir

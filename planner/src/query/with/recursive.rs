@@ -14,6 +14,7 @@ use crate::query::{
     set_expr,
 };
 use crate::scope::Scope;
+use plan::mir::RecursionKind;
 use repr::{SqlError, SqlState, SqlType};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -280,7 +281,8 @@ fn member<'e>(
     if planning.contains(&i) && planning.last() != Some(&i) {
         let message = "mutual recursion between WITH items is not implemented";
         let at = position(group.items[i].1.alias.name.span);
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+        let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+        return Err(error.with_hint("Use WITH MUTUALLY RECURSIVE.").at(at));
     }
     match &mut group.states.borrow_mut()[i] {
         State::Waiting => Err(SqlError::too_complex()),
@@ -444,7 +446,11 @@ fn recursion(
         id,
         base: Box::new(base),
         step: Box::new(step),
-        distinct,
+        kind: if distinct {
+            RecursionKind::Union
+        } else {
+            RecursionKind::UnionAll
+        },
         types: scope.types(),
         params: read_from(0),
     };
@@ -452,6 +458,12 @@ fn recursion(
 }
 
 impl Planned {
+    /// The query that is bound to `id`.
+    pub(super) fn bound_to(id: u64, scope: Scope) -> Planned {
+        let hir = Rows::Bound(id);
+        Planned { hir, scope }
+    }
+
     /// The query as a relation in some place.
     fn read(&self, env: Env<'_>) -> (Hir, Scope) {
         let hir = match &self.hir {

@@ -55,6 +55,10 @@ pub(crate) fn plan_with(
             "WITH inside a data-modifying WITH query",
         ));
     }
+    if syntax::ast::clauses::mutually_recursive(&with.clause).is_some() {
+        let what = "WITH MUTUALLY RECURSIVE around a statement that changes or locks rows";
+        return Err(unsupported_feature(what).with_hint("Put the clause into a subquery."));
+    }
     if with.clause.recursive && matches!(with.statement, Statement::Merge(_)) {
         let message = "WITH RECURSIVE is not supported for MERGE statement";
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));

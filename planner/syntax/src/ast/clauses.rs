@@ -10,6 +10,7 @@
 //! | `FOR KEY SHARE OF a, b` | [`written_lock`] |
 //! | `OVER (w ... EXCLUDE TIES)` | [`window_head`] |
 //! | `SEARCH`, `CYCLE` | [`search_and_cycle`] |
+//! | `WITH MUTUALLY RECURSIVE` | [`mutually_recursive`] |
 //! | `ON CONFLICT (lower(a)) WHERE b` | [`inference`] |
 //! | `SET a[1] = x` | [`subscripts`] |
 //! | `GROUP BY DISTINCT`, `GROUPING SETS` | [`is_distinct_sets`], [`is_grouping_sets`] |
@@ -20,6 +21,7 @@ pub use crate::parse::rewrite::conflict::{Inference, inference};
 pub use crate::parse::rewrite::fetch_first::is_limit;
 pub use crate::parse::rewrite::grouping::{is_distinct_sets, is_grouping_sets};
 pub use crate::parse::rewrite::locking::{WrittenLock, written_lock};
+pub use crate::parse::rewrite::mutual::{MutuallyRecursive, mutually_recursive};
 pub use crate::parse::rewrite::records::{is_all_fields, is_no_alias, is_rows_from, is_variadic};
 pub use crate::parse::rewrite::search_cycle::{Cycle, Search, search_and_cycle};
 pub use crate::parse::rewrite::subscript::subscripts;

@@ -5,6 +5,7 @@ pub(super) mod constraint;
 pub(crate) mod fetch_first;
 pub(crate) mod grouping;
 pub(crate) mod locking;
+pub(crate) mod mutual;
 pub(crate) mod records;
 pub(super) mod relation;
 pub(crate) mod search_cycle;

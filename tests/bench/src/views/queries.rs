@@ -520,4 +520,25 @@ const RECURSIVE: &[View] = &[
          referrer_id is null union all select root, c.id, quantity * c.region_id from customers c \
          join t on c.referrer_id = t.id) select root, sum(quantity) from t group by 1",
     ),
+    view(
+        "hierarchy_paths",
+        TRANSIENT_CUSTOMER,
+        "with recursive t (id, path) as (select id, array[id] from customers where referrer_id is \
+         null union all select c.id, path || c.id from customers c join t on c.referrer_id = t.id \
+         where c.id <> all (path)) select * from t",
+    ),
+    view(
+        "hierarchy_left_join",
+        TRANSIENT_CUSTOMER,
+        "with recursive t (id, depth) as (select id, 0 from customers where referrer_id is null \
+         union all select c.id, depth + 1 from t left join customers c on c.referrer_id = t.id \
+         where t.id is not null) select * from t",
+    ),
+    view(
+        "shortest_paths",
+        TRANSIENT_CUSTOMER,
+        "with mutually recursive t (id int, hops int) as (select id, min(hops) from (select 1, 0 \
+         union all select c.id, hops + 1 from customers c join t on c.referrer_id = t.id) s (id, \
+         hops) group by 1) select * from t",
+    ),
 ];
