@@ -16,6 +16,7 @@ mod expr;
 mod join;
 mod ordered;
 mod query;
+mod recursion;
 mod standard;
 mod subquery;
 mod window;
