@@ -31,7 +31,9 @@ pub fn visit_scalars_mut(node: &mut Mir, f: &mut dyn FnMut(&mut ScalarExpr)) {
         } => {
             equivalences.iter_mut().flatten().for_each(&mut *f);
             match implementation {
-                JoinImplementation::Unimplemented | JoinImplementation::Dependent { .. } => {}
+                JoinImplementation::Unimplemented
+                | JoinImplementation::Dependent { .. }
+                | JoinImplementation::Range => {}
                 JoinImplementation::Linear { order, .. } => {
                     order.iter_mut().flat_map(|(_, key)| key).for_each(f)
                 }

@@ -14,6 +14,7 @@ pub mod import;
 pub mod join;
 pub mod ok_err;
 pub mod pieces;
+pub mod range_join;
 pub mod reduce;
 pub mod row_mfp;
 pub mod source;

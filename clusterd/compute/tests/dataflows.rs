@@ -9,6 +9,8 @@ mod engine;
 mod lir;
 #[path = "support/multiplicities.rs"]
 mod multiplicities;
+#[path = "support/range_joins.rs"]
+mod range_joins;
 #[path = "support/windows.rs"]
 mod windows;
 
@@ -407,6 +409,8 @@ fn plans() -> Vec<(&'static str, Dataflow)> {
     ];
     let groups = aggregates::plans().into_iter();
     plans.extend(groups.map(|(name, (node, arity))| (name, view(node, arity, &[]))));
+    let ranges = range_joins::plans(temporal()).into_iter();
+    plans.extend(ranges.map(|(name, (node, arity))| (name, view(node, arity, &[0]))));
     let windows = windows::plans().into_iter();
     plans.extend(windows.map(|(name, (node, arity))| (name, view(node, arity, &[0]))));
     plans

@@ -19,6 +19,7 @@
 //! cannot become a dataflow.
 
 mod join;
+mod range_join;
 #[cfg(test)]
 pub(crate) mod reference;
 mod share;

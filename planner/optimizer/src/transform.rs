@@ -9,8 +9,10 @@
 //! have names there; plans refer to them by position.
 
 mod array_joins;
+mod asof_joins;
 pub mod band_joins;
 pub mod column_demand;
+pub(crate) mod comparisons;
 pub mod cse;
 pub(crate) mod dependent_joins;
 mod eager_aggregation;
@@ -21,6 +23,7 @@ pub mod fold_constants;
 pub mod fuse;
 pub mod inline_lets;
 pub mod inline_views;
+mod join_cut;
 pub mod join_fusion;
 pub mod join_implementation;
 pub mod join_order;
@@ -29,6 +32,7 @@ mod null_safe_joins;
 mod or_joins;
 pub mod pipeline;
 pub mod predicate_pushdown;
+pub(crate) mod range_joins;
 pub mod reduce_elision;
 mod scalars;
 pub mod share_aggregates;

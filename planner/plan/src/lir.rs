@@ -238,6 +238,34 @@ pub enum JoinPlan {
     },
     /// One path per input; all inputs are arranged by every key that a stage names.
     Delta { paths: Vec<DeltaPath> },
+    /// Two inputs, which need not be arranged. From `Level(2)` on.
+    Range(Box<RangeJoin>),
+}
+
+/// The pairs of a left and a right row that have identical keys without NULL and pass the
+/// comparisons, through `closure`. Each array of two has the left input's part, then the right's.
+///
+/// An operand that fails passes its comparison. The pair then gives the operand's error in place of
+/// its output row, if it has one. So a row without a partner raises no error.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RangeJoin {
+    pub arities: [usize; 2],
+    pub keys: [Vec<ScalarExpr>; 2],
+    pub first: Option<Comparison>,
+    pub second: Option<Comparison>,
+    /// Over the left row, then the right one.
+    pub closure: Mfp,
+}
+
+/// An inequality between an expression over the left row and one over the right row.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Comparison {
+    pub operands: [ScalarExpr; 2],
+    pub left_is_lesser: bool,
+    /// Equal operands do not pass.
+    pub is_strict: bool,
+    /// Whether NULL in the operand means that there is no bound. Otherwise its row has no partner.
+    pub null_passes: [bool; 2],
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

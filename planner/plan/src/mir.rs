@@ -146,6 +146,8 @@ pub enum JoinImplementation {
         /// Each row of the first input meets exactly one row.
         is_scalar: bool,
     },
+    /// Two inputs, whose rows are also matched by the comparisons between them in the filter above.
+    Range,
 }
 
 impl Mir {

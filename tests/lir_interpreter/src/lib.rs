@@ -5,6 +5,8 @@
 
 #![forbid(unsafe_code)]
 
+mod range_join;
+
 use plan::lir::*;
 use plan::mir::{ColumnOrder, Id};
 use plan::scalar::EvalCtx;
@@ -232,6 +234,7 @@ impl Interpreter<'_> {
                         initial,
                         stages,
                     } => self.join(&inputs, *start, initial, stages),
+                    JoinPlan::Range(join) => range_join::content(&inputs, join, self.ts),
                     JoinPlan::Delta { paths } => {
                         let join = |path: &DeltaPath| {
                             self.join(&inputs, path.source, &path.initial, &path.stages)

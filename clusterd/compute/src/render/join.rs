@@ -3,7 +3,7 @@
 //! The optimizer chooses the kind of join and the order of its stages. Both kinds are inner joins
 //! on equal keys; further conditions are in the MFP of a stage. Keys are compared as bytes, so
 //! values that are equal in SQL must have equal bytes in a key. A row with NULL in its key matches
-//! nothing.
+//! nothing. Joins that also search by inequalities are in `range_join`.
 //!
 //! # Linear joins
 //!
@@ -83,6 +83,7 @@ pub fn render<'s>(
             initial,
             stages,
         } => linear(cx, &inputs, *start, initial, stages, &mut errs)?,
+        JoinPlan::Range(join) => super::range_join::render(cx, &inputs, join, &mut errs)?,
         JoinPlan::Delta { paths } => {
             let mut parts = vec![];
             for path in paths {

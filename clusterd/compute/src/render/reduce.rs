@@ -26,7 +26,7 @@
 
 mod sets;
 mod statistics;
-mod values;
+pub(super) mod values;
 
 use crate::footprint::{Footprint, NegativeCounter};
 use crate::inbox::Inbox;

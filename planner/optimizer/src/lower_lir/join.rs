@@ -58,6 +58,9 @@ impl Lowering<'_> {
             JoinImplementation::Unimplemented | JoinImplementation::Dependent { .. } => {
                 return Err(too_many_joined());
             }
+            JoinImplementation::Range => {
+                return self.lower_range_join(block, inputs, shape.classes);
+            }
             JoinImplementation::Linear { start, order } => {
                 let arranged = matches!(inputs[start], Mir::ArrangeBy { .. });
                 let (initial, stages) = shape.path(start, &order, &block, arranged, self.time)?;
@@ -476,7 +479,7 @@ impl Path {
 }
 
 /// The type to make keys of the class canonical with, if that is needed.
-fn canonical_type(class: &[ScalarExpr], types: &[ColumnType]) -> Option<SqlType> {
+pub(super) fn canonical_type(class: &[ScalarExpr], types: &[ColumnType]) -> Option<SqlType> {
     class.iter().find_map(|e| canonical_as(&e.typ(types).ty))
 }
 

@@ -65,6 +65,7 @@ fn keys_of(plan: &JoinPlan) -> Vec<(usize, &Vec<ScalarExpr>)> {
     }
     match plan {
         JoinPlan::Linear { stages, .. } => stages.iter().map(looked_up).collect(),
+        JoinPlan::Range(_) => vec![],
         JoinPlan::Delta { paths } => {
             let sources = paths.iter().map(|path| (path.source, &path.source_key));
             let stages = paths.iter().flat_map(|path| &path.stages);

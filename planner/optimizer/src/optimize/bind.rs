@@ -339,6 +339,12 @@ fn join_exprs_mut(plan: &mut JoinPlan, f: &mut dyn FnMut(&mut ScalarExpr)) {
         JoinPlan::Linear {
             initial, stages, ..
         } => (vec![initial], stages.iter_mut().collect()),
+        JoinPlan::Range(join) => {
+            join.keys.iter_mut().flatten().for_each(&mut *f);
+            let comparisons = join.first.iter_mut().chain(&mut join.second);
+            comparisons.flat_map(|c| &mut c.operands).for_each(&mut *f);
+            (vec![&mut join.closure], vec![])
+        }
         JoinPlan::Delta { paths } => {
             let mut initials = vec![];
             let mut all = vec![];

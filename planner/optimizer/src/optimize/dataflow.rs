@@ -7,6 +7,7 @@ use crate::transform::Zone;
 use crate::transform::inline_views::{KeepViews, inline_views};
 use crate::transform::join_implementation::join_implementation;
 use crate::transform::pipeline::optimize_maintained;
+use crate::transform::range_joins::range_joins;
 use crate::transform::temporal::temporal_filters;
 use plan::guard::without_panic;
 use plan::lir::{Dataflow, Export, ExportKind, Node, nests_within_limit};
@@ -148,7 +149,7 @@ pub(crate) fn build(
     if export.time() == Time::Moving && catalog.level() >= Level(2) {
         temporal_filters(&mut mir, export.zone())?;
     }
-    let mir = implement_joins(mir, &imports)?;
+    let mir = implement_joins(mir, &imports, export.time() == Time::Moving)?;
     catalog.check()?;
     let lowered = lower(mir, &imports, export.time())?;
     let arranged_by = export.arranged_by(&types, &unique_keys);
@@ -184,7 +185,14 @@ pub(crate) fn build(
     })
 }
 
-fn implement_joins(mir: Mir, imports: &ClusterImports<'_>) -> Result<Mir, SqlError> {
+fn implement_joins(
+    mut mir: Mir,
+    imports: &ClusterImports<'_>,
+    is_maintained: bool,
+) -> Result<Mir, SqlError> {
+    if is_maintained && imports.catalog.level() >= Level(2) {
+        mir = range_joins(mir);
+    }
     let keys = |id| {
         imports
             .arrangements(id)
@@ -200,8 +208,9 @@ pub(crate) fn implemented(
     mir: Mir,
     catalog: &dyn OptimizerCatalog,
     cluster: ClusterId,
+    is_maintained: bool,
 ) -> Result<Mir, SqlError> {
-    implement_joins(mir, &ClusterImports { catalog, cluster })
+    implement_joins(mir, &ClusterImports { catalog, cluster }, is_maintained)
 }
 
 impl ExportSpec {

@@ -31,7 +31,7 @@ pub fn explain_optimized(
         Some(zone) => optimize_maintained(mir, catalog.level(), zone, || catalog.check())?.mir,
         None => optimize_while(mir, || catalog.check())?,
     };
-    let mir = implemented(mir, catalog, cluster)?;
+    let mir = implemented(mir, catalog, cluster, maintained.is_some())?;
     let plan = explain_mir(&mir, names);
     Ok(with_finishing(&plan, finishing, mir.arity()))
 }

@@ -27,13 +27,14 @@
 //!
 //! To floats, whose sums are rounded, and to bounds that are not a constant distance apart. Nor to
 //! values that can fail where another condition guards them, such as `a.t::int`. Adding a constant
-//! does not count: that stays in the conditions, and the buckets are those of `a.x` itself.
+//! does not count: that stays in the conditions, and the buckets are those of `a.x` itself. What is
+//! left becomes a range join, which cannot spread the rows of one key over the workers.
 
 mod bounds;
 
 use crate::transform::Zone;
 use crate::transform::filtered_join::{FilteredJoin, Side, rewrite_joins};
-use crate::transform::scalars::{call, int8, numeric, numeric_call, text, to_numeric};
+use crate::transform::scalars::{call, int8, numeric, numeric_call, parts, text, to_numeric};
 use bounds::{Bound, bounds};
 use plan::{Mir, ScalarExpr, TableFunc};
 use planner::mir::{boxed, expr};
@@ -155,4 +156,12 @@ fn bucket(position: ScalarExpr, offset: Numeric, width: Numeric) -> Option<Scala
     }
     let number = numeric_call("decimal_div_trunc", vec![value, numeric(width)]);
     Some(call("cast_numeric_to_int8", vec![number], SqlType::Int64))
+}
+
+/// Whether a join key has the form of [`bucket`].
+pub(crate) fn is_bucket(key: &ScalarExpr) -> bool {
+    let Some(("cast_numeric_to_int8", [number])) = parts(key) else {
+        return false;
+    };
+    matches!(parts(number), Some(("decimal_div_trunc", _)))
 }

@@ -361,6 +361,7 @@ fn narrow_join(
         JoinImplementation::Dependent { .. } => implementation.clone(),
         // Their keys name columns.
         JoinImplementation::Unimplemented
+        | JoinImplementation::Range
         | JoinImplementation::Linear { .. }
         | JoinImplementation::Delta { .. } => JoinImplementation::Unimplemented,
     };

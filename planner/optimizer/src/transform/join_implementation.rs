@@ -379,7 +379,9 @@ fn rebuild(
 /// arrangement too.
 fn keys_of(i: usize, implementation: &JoinImplementation) -> Vec<Vec<ScalarExpr>> {
     let steps: Vec<&(usize, Vec<ScalarExpr>)> = match implementation {
-        JoinImplementation::Unimplemented | JoinImplementation::Dependent { .. } => vec![],
+        JoinImplementation::Unimplemented
+        | JoinImplementation::Dependent { .. }
+        | JoinImplementation::Range => vec![],
         JoinImplementation::Linear { order, .. } => order.iter().collect(),
         JoinImplementation::Delta { paths } => paths.iter().flatten().collect(),
     };

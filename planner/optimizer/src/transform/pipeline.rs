@@ -13,6 +13,7 @@
 
 use crate::transform::Zone;
 use crate::transform::array_joins::array_joins;
+use crate::transform::asof_joins::asof_joins;
 use crate::transform::band_joins::band_joins;
 use crate::transform::column_demand::column_demand;
 use crate::transform::cse::common_subplans;
@@ -71,10 +72,11 @@ pub type MaintainedRewrite = fn(&mut Mir, Zone);
 
 /// The rewrites for maintained plans only.
 pub const MAINTAINED: &[(&str, MaintainedRewrite)] = &[
-    // Its branches may need the next three.
+    // Its branches may need the next four.
     ("or_joins", |mir, _| or_joins(mir)),
     ("null_safe_joins", |mir, _| null_safe_joins(mir)),
     ("array_joins", |mir, _| array_joins(mir)),
+    ("asof_joins", |mir, _| asof_joins(mir)),
     ("band_joins", band_joins),
     // The second time for a source that is itself an outer join.
     ("eager_aggregation", |mir, _| eager_aggregation(mir)),

@@ -150,6 +150,7 @@ impl Printer<'_> {
             JoinImplementation::Unimplemented | JoinImplementation::Dependent { .. } => {
                 String::new()
             }
+            JoinImplementation::Range => " type=range".to_owned(),
             JoinImplementation::Linear { start, order } => {
                 let order: Vec<String> =
                     order.iter().map(|(input, _)| format!("%{input}")).collect();

@@ -173,8 +173,31 @@ impl Printer<'_> {
                     }
                 });
             }
+            JoinPlan::Range(join) => self.range_join(join),
         }
         self.indented(|p| inputs.iter().for_each(|input| p.node(input)));
+    }
+
+    fn range_join(&mut self, join: &crate::lir::RangeJoin) {
+        let [left, right] = [0, 1].map(|i| scalars_text(&join.keys[i], NO_COLUMNS));
+        self.line(&format!("RangeJoin left_key=[{left}] right_key=[{right}]"));
+        self.indented(|p| {
+            for comparison in join.first.iter().chain(&join.second) {
+                let [left, right] = [0, 1].map(|i| {
+                    let text = scalar_text(&comparison.operands[i], NO_COLUMNS);
+                    let open = if comparison.null_passes[i] {
+                        " or null"
+                    } else {
+                        ""
+                    };
+                    format!("[{text}{open}]")
+                });
+                let sign = if comparison.left_is_lesser { "<" } else { ">" };
+                let equal = if comparison.is_strict { "" } else { "=" };
+                p.line(&format!("left={left} {sign}{equal} right={right}"));
+            }
+            p.mfp(&join.closure);
+        });
     }
 
     fn stages(&mut self, stages: &[JoinStage]) {

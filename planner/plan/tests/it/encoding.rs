@@ -361,6 +361,29 @@ fn windows() -> Dataflow {
     }
 }
 
+fn range_join() -> Dataflow {
+    let join = plan::lir::RangeJoin {
+        arities: [2, 3],
+        keys: [vec![column(0)], vec![column(1)]],
+        first: Some(plan::lir::Comparison {
+            operands: [column(1), column(2)],
+            left_is_lesser: true,
+            is_strict: false,
+            null_passes: [false, true],
+        }),
+        second: None,
+        closure: Mfp::identity(5),
+    };
+    let node = Node::Join {
+        inputs: vec![Node::Get { id: Id::Local(0) }; 2],
+        plan: JoinPlan::Range(Box::new(join)),
+    };
+    Dataflow {
+        objects: vec![(Id::Local(1), node)],
+        ..dataflow()
+    }
+}
+
 /// The aggregates that came with level 2.
 fn aggregates_of_level_2() -> Dataflow {
     let spread = ExactFloat::Spread(Spread {
@@ -507,6 +530,7 @@ fn stored_plans_decode_to_the_same_plan() {
     decodes_for_ever("table_functions_v1.bin", &table_functions());
     decodes_for_ever("windows_v1.bin", &windows());
     decodes_for_ever("aggregates_level_2.bin", &aggregates_of_level_2());
+    decodes_for_ever("range_join_level_2.bin", &range_join());
     decodes_for_ever("dataflow_json.bin", &json_dataflow());
     decodes_for_ever("dataflow_enum.bin", &enum_dataflow());
     decodes_for_ever("dataflow_composite.bin", &composite_dataflow());

@@ -7,7 +7,7 @@ use crate::lower_lir::reference::rows_of;
 use crate::optimize::{CatalogOracle, ExportSpec, Zone, optimize_dataflow};
 use crate::transform::random::{Dice, Relation, Relations};
 use catalog::{Column, ItemKind, KeyConstraint, KeyConstraintKind, Table};
-use plan::explain::{NoNames, explain_mir};
+use plan::explain::{NoNames, explain_dataflow, explain_mir};
 use repr::{FormatCtx, GlobalId, Level, ShardId, TimeZone};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -99,6 +99,35 @@ const BANDS: &[&str] = &[
     "b.d between a.tz - interval '1 s' and a.tz + interval '1 s'",
 ];
 
+const RANGES: &[&str] = &[
+    "a.i < b.i",
+    "a.f >= b.f",
+    "a.t <= b.t",
+    "a.n > b.m",
+    "a.d < b.ts",
+    "b.i between a.k and a.l",
+    "b.f between a.f - 1 and a.f + 1",
+    "b.n not between a.m and a.n",
+    "a.i < b.l and b.i < a.l",
+    "a.i <= b.i and a.t > b.t and a.n < b.n",
+    "a.k <= b.i and (a.l is null or b.i < a.l)",
+    "(a.i is null or a.i <= b.id) and (b.id < a.l or a.l is null)",
+    "(a.l is null or b.i < a.l)",
+    "(a.l is null or b.l is null or a.l < b.l)",
+    "a.i = b.i and 10 / a.k < b.l",
+    "a.t < b.t and 10 / a.k < 10 / b.k",
+];
+
+/// A right value, and a left one to compare it with.
+const ORDERED: &[(&str, &str)] = &[
+    ("b.i", "a.i"),
+    ("b.k", "a.l"),
+    ("b.n", "a.m"),
+    ("b.f", "a.f"),
+    ("b.t", "a.t"),
+    ("b.ts", "a.ts - interval '5 s'"),
+];
+
 /// Conditions that fail for some rows.
 const FALLIBLE: &[&str] = &[
     "b.i between 10 / a.k and 10 / a.k + 1",
@@ -168,6 +197,68 @@ fn join(dice: &mut Dice) -> String {
         ),
         4 => format!("select a.t, b.n, c.id from r c, {a} a, {b} b where ({on}) and c.k = b.k"),
         _ => format!("select a.id, a.n, b.id, b.t from {a} a join {b} b on {on}"),
+    }
+}
+
+fn range_join(dice: &mut Dice) -> String {
+    let key = dice.pick(&[
+        "",
+        "",
+        "a.k = b.k and ",
+        "a.n = b.m and ",
+        "a.k = b.id and ",
+    ]);
+    let on = format!("{key}{}", dice.pick(RANGES));
+    let (a, b) = (dice.pick(&["p", "q"]), dice.pick(&["q", "r"]));
+    let above = format!("a.i > (select avg(i) from {b} where k = a.k)");
+    let before = format!("a.l <= (select max(l) - 1 from {b})");
+    match dice.roll(7) {
+        0 => format!("select a.id, b.id from {a} a full join {b} b on {on}"),
+        1 => format!("select a.id from {a} a where not exists (select from {b} b where {on})"),
+        2 => format!("select a.t, b.n, c.id from r c, {a} a, {b} b where {on} and c.k = b.k"),
+        3 => format!("select a.id, c.id from {b} b, p c, {a} a where {on} and c.i + a.k > b.k"),
+        4 => format!("select a.id from {a} a, {b} b where {on} and {above} and {before}"),
+        _ => format!("select a.id, a.n, b.id, b.t from {a} a join {b} b on {on}"),
+    }
+}
+
+fn asof_join(dice: &mut Dice) -> String {
+    let (right, left) = dice.pick(ORDERED);
+    let (sign, far, direction, extreme) = match dice.roll(2) {
+        0 => (dice.pick(&["<", "<="]), ">", "desc", "max"),
+        _ => (dice.pick(&[">", ">="]), "<", "asc", "min"),
+    };
+    let key = dice.pick(&["", "", "b.k = a.k and ", "b.n = a.n and "]);
+    let nearest = format!("{key}{right} {sign} {left}");
+    let on = match dice.roll(8) {
+        0 if right == "b.i" => format!("{nearest} and b.i {far} a.l"),
+        1 => format!("{nearest} and b.id <> a.id"),
+        2 => format!("{nearest} and b.id > 0"),
+        _ => nearest.clone(),
+    };
+    let direction = if dice.chance(10) { "" } else { direction };
+    let order = format!(
+        "{right} {direction}{}",
+        dice.pick(&["", "", ", b.l desc", ", a.i, b.id"])
+    );
+    let limit = dice.pick(&["1", "1", "2", "2 offset 1"]);
+    let items = dice.pick(&["b.t, b.id", "b.n", "b.m, a.k, b.k", "b.id - a.id"]);
+    let (a, b) = (dice.pick(&["p", "q"]), dice.pick(&["q", "r"]));
+    let kind = dice.pick(&["", "left"]);
+    let rows = format!("from {b} b where {on}");
+    match dice.roll(8) {
+        0 => format!("select a.id, (select b.id {rows} order by {order} limit 1) from {a} a"),
+        1 => format!("select a.id, (select {extreme}({right}) {rows}) from {a} a"),
+        2 => format!("select a.id from {a} a where exists (select {rows})"),
+        3 => format!(
+            "select distinct on (a.k) a.id, {items} from {a} a join {b} b on {on} \
+             order by a.k, {order}"
+        ),
+        4 => format!("select a.id, b.id, b.n from {a} a asof {kind} join {b} b on {nearest}"),
+        _ => format!(
+            "select a.id, s.* from {a} a {kind} join lateral \
+             (select {items} {rows} order by {order} limit {limit}) s on true"
+        ),
     }
 }
 
@@ -303,6 +394,9 @@ fn check(seeds: u64, query: fn(&mut Dice) -> String, rules: &[&str]) {
             let oracle = CatalogOracle::new(&runner.catalog, &Sql);
             let exec = optimize_dataflow("v", mir, &spec, &oracle, CLUSTER).expect(&sql);
             let mut dataflow = exec.dataflow;
+            let has_range = explain_dataflow(&dataflow, &NoNames).contains("RangeJoin");
+            *fired.entry("range_joins").or_default() +=
+                usize::from(has_range && !expected.is_empty());
             let lowered = Lowered {
                 node: dataflow.objects.remove(0).1,
                 sources: dataflow.sources,
@@ -322,6 +416,16 @@ fn check(seeds: u64, query: fn(&mut Dice) -> String, rules: &[&str]) {
 fn joins_with_new_keys_have_the_same_rows() {
     let rules = ["or_joins", "null_safe_joins", "array_joins", "band_joins"];
     check(100, join, &rules);
+}
+
+#[test]
+fn range_joins_have_the_same_rows() {
+    check(30, range_join, &["range_joins"]);
+}
+
+#[test]
+fn asof_joins_choose_the_same_rows() {
+    check(30, asof_join, &["asof_joins", "range_joins"]);
 }
 
 #[test]

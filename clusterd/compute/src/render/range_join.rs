@@ -1,0 +1,316 @@
+//! Range joins: rows find their partners by a key and by up to two inequalities.
+//!
+//! A row is kept as its two *operands*, which the inequalities compare, and its *payload*: the
+//! columns that the join's MFP reads. For each key, each side has a search tree (`tree.rs`). When a
+//! time is complete, its changes are taken one after another: each is matched with the other side's
+//! tree and entered into its own. A join is linear in each side, so that adds up to the change of
+//! the join in any order.
+//!
+//! A row has *moved* if it is deleted and one with the same payload is inserted. The partners that
+//! both have would be retracted and inserted again, so only the others are read. That is what a
+//! changing scalar costs, and an interval that is cut short:
+//!
+//! ```text
+//! a.x > b.mean, and the output is a.x
+//!
+//! time  a          b          read    output
+//! 1     1 4 6 9    +5         6 9     +6 +9
+//! 2                -5 +3      4       +4
+//! ```
+//!
+//! All rows of a key are on one worker. The operator relies on the total order of time.
+
+mod pending;
+#[cfg(test)]
+mod tests;
+mod tree;
+
+use crate::error_row;
+use crate::render::arrange::map_to;
+use crate::render::groups::{GroupLogic, maintain};
+use crate::render::ok_err::{Changes, OkErr, row_by_row};
+use crate::render::row_mfp::RowMfp;
+use crate::render::{Bundle, Context, RenderError};
+use crate::types::*;
+use pending::Pending;
+use plan::Mfp;
+use plan::lir::{Comparison, RangeJoin};
+use repr::{Datum, Row, RowPacker, RowRef, SqlError};
+use timely::dataflow::operators::Concatenate;
+use tree::{Item, Order, Search, Tree};
+
+/// The rows of the join; its errors are added to `errs`.
+pub fn render<'s>(
+    cx: &mut Context<'s>,
+    inputs: &[Bundle<'s>],
+    plan: &RangeJoin,
+    errs: &mut Vec<Rows<'s>>,
+) -> Result<Rows<'s>, RenderError> {
+    let name = cx.operator_name("range join");
+    let mut sides = vec![];
+    for (side, input) in inputs.iter().enumerate() {
+        let all = Mfp::identity(plan.arities[side]);
+        let rows = cx.rows_through(input, &all, "range join input", errs)?;
+        let mut splitter = Splitter::new(plan, side);
+        let split = move |(row, time, diff): Update, out: &mut OkErr<KeyedUpdate>| {
+            match splitter.split(row.as_ref()) {
+                Ok(keyed) => out.oks.extend(keyed.map(|keyed| (keyed, time, diff))),
+                Err(error) => out.push_err(&error, time, diff),
+            }
+            row.byte_len()
+        };
+        let (keyed, key_errs) = row_by_row(rows, &format!("Split {name}"), split);
+        sides.push(keyed);
+        errs.push(key_errs);
+    }
+    let both = cx.scope.concatenate(sides);
+    let (rows, join_errs) = maintain(both, Matcher::new(plan), &cx.footprint, &name);
+    errs.push(join_errs);
+    Ok(cx.delayed(rows, &plan.closure))
+}
+
+/// The columns of a side that the join's MFP reads.
+fn payload_columns(plan: &RangeJoin, side: usize) -> Vec<usize> {
+    let start = side * plan.arities[0];
+    let read = plan.closure.demand();
+    read.range(start..start + plan.arities[side])
+        .map(|c| c - start)
+        .collect()
+}
+
+/// Splits the rows of one side into key and value. The value is the side, the operands as
+/// [`Item::operands`] has them, and the payload.
+struct Splitter {
+    side: usize,
+    key: RowMfp,
+    /// Each with whether NULL passes.
+    operands: [Option<(RowMfp, bool)>; 2],
+    payload: RowMfp,
+    packer: RowPacker,
+}
+
+impl Splitter {
+    fn new(plan: &RangeJoin, side: usize) -> Splitter {
+        let arity = plan.arities[side];
+        let compiled = |mfp: Mfp| RowMfp::new(&mfp, &[arity]);
+        let operand = |c: &Comparison| {
+            let value = map_to(&c.operands[side..=side], arity);
+            (compiled(value), c.null_passes[side])
+        };
+        Splitter {
+            side,
+            key: compiled(map_to(&plan.keys[side], arity)),
+            operands: [&plan.first, &plan.second].map(|c| c.as_ref().map(operand)),
+            payload: compiled(Mfp::identity(arity).project(payload_columns(plan, side))),
+            packer: RowPacker::new(),
+        }
+    }
+
+    /// `None` if the row can have no partner.
+    fn split(&mut self, row: RowRef<'_>) -> Result<Option<(Row, Row)>, SqlError> {
+        let output = |mfp: &mut RowMfp| -> Result<Row, SqlError> {
+            Ok(mfp.evaluate(&[row], 0)?.expect("it has no predicates").0)
+        };
+        let key = output(&mut self.key)?;
+        if key.iter().any(|d| d.is_null()) {
+            return Ok(None);
+        }
+        self.packer.clear();
+        self.packer.push(Datum::Bool(self.side == 1));
+        let mut failure = None;
+        for operand in &mut self.operands {
+            match operand
+                .as_mut()
+                .map(|(mfp, null_passes)| (output(mfp), *null_passes))
+            {
+                Some((Ok(value), false)) if value.column(0).is_null() => return Ok(None),
+                Some((Ok(value), _)) => self.packer.extend_row(value.as_ref()),
+                Some((Err(error), _)) => {
+                    failure.get_or_insert_with(|| error_row::to_row(&error));
+                    self.packer.push(Datum::Null);
+                }
+                None => self.packer.push(Datum::Null),
+            }
+        }
+        let failure = failure.as_ref().map(Row::as_bytes);
+        self.packer.push(failure.map_or(Datum::Null, Datum::Bytes));
+        self.packer.extend_row(output(&mut self.payload)?.as_ref());
+        Ok(Some((key, self.packer.finish_row())))
+    }
+}
+
+struct Matcher {
+    orders: [Order; 2],
+    /// Over the two payloads.
+    closure: RowMfp,
+    /// Bytes of the items of all keys.
+    kept: usize,
+}
+
+/// The rows of one key.
+#[derive(Default)]
+struct Sides {
+    trees: [Tree; 2],
+    /// Set from the first change at a time until all are matched.
+    work: Option<Box<Work>>,
+}
+
+#[derive(Default)]
+struct Work {
+    pending: Pending,
+    /// Changes that are in their tree already, and whose partners are being read.
+    probes: Vec<Probe>,
+}
+
+struct Probe {
+    side: usize,
+    payload: Row,
+    failure: Option<Row>,
+    diff: WideDiff,
+    search: Search,
+}
+
+impl Matcher {
+    fn new(plan: &RangeJoin) -> Matcher {
+        let read: Vec<usize> = plan.closure.demand().into_iter().collect();
+        let mut closure = plan.closure.clone();
+        closure.permute_input(&|c| read.partition_point(|r| *r < c), read.len());
+        let widths = [0, 1].map(|side| payload_columns(plan, side).len());
+        Matcher {
+            orders: [0, 1].map(|side| Order::new(plan, side)),
+            closure: RowMfp::new(&closure, &widths),
+            kept: 0,
+        }
+    }
+
+    /// `added` is the change in the number of times that an item of this size is kept.
+    fn account(&mut self, bytes: usize, added: isize) {
+        self.kept = self.kept.wrapping_add_signed(added * bytes as isize);
+    }
+
+    /// Enters the next change into its tree, and with it the other half of a move. Returns whether
+    /// there was a change.
+    fn begin_next(&mut self, trees: &mut [Tree; 2], work: &mut Work) -> bool {
+        let Some(((side, item), diff)) = work.pending.pop() else {
+            return false;
+        };
+        let moved = work.pending.pop_if(|(other_side, other), other_diff| {
+            (*other_side, &other.payload, other_diff) == (side, &item.payload, -diff)
+                && other.failure() == item.failure()
+        });
+        let moved = moved.map(|((_, other), _)| other);
+        let mut begin = |item: &Item, diff: WideDiff, except: Option<&Item>| {
+            let added = trees[side].update(self.orders[side], item, diff);
+            self.account(item.bytes(), added - 1);
+            if !trees[1 - side].is_empty() {
+                work.probes.push(Probe {
+                    side,
+                    payload: item.payload.clone(),
+                    failure: item.failure().map(RowRef::to_row),
+                    diff,
+                    search: Search::new(item, except),
+                });
+            }
+        };
+        begin(&item, diff, moved.as_ref());
+        if let Some(other) = &moved {
+            begin(other, -diff, Some(&item));
+        }
+        true
+    }
+
+    fn emit_pair(
+        &mut self,
+        probe: &Probe,
+        partner: &Item,
+        time: T,
+        diff: WideDiff,
+        out: &mut Changes,
+    ) {
+        let mut payloads = [probe.payload.as_ref(), partner.payload.as_ref()];
+        let mut failures = [probe.failure.as_ref().map(Row::as_ref), partner.failure()];
+        payloads.swap(0, probe.side);
+        failures.swap(0, probe.side);
+        let Some(failure) = failures[0].or(failures[1]) else {
+            return self.closure.apply(&payloads, time, diff, out);
+        };
+        // At time 0, so that a temporal filter does not keep the error from being retracted.
+        match self.closure.evaluate(&payloads, 0) {
+            Ok(None) => {}
+            Ok(Some(_)) => out.errs.push((failure.to_row(), time, diff)),
+            Err(error) => out.push_err(&error, time, diff),
+        }
+    }
+}
+
+impl GroupLogic for Matcher {
+    type Update = KeyedUpdate;
+    type State = Sides;
+
+    fn key(update: &KeyedUpdate) -> &Row {
+        &update.0.0
+    }
+
+    fn time(update: &KeyedUpdate) -> T {
+        update.1
+    }
+
+    fn apply(&mut self, state: &mut Sides, ((_, value), _, diff): KeyedUpdate) {
+        let mut datums = value.iter();
+        let side = usize::from(datums.next() == Some(Datum::TRUE));
+        let operands = datums.take_packed(3).to_row();
+        let payload = datums.remainder().to_row();
+        let item = Item { payload, operands };
+        let bytes = item.bytes();
+        let added = state
+            .work
+            .get_or_insert_default()
+            .pending
+            .add((side, item), diff);
+        self.account(bytes, added);
+    }
+
+    fn emit(&mut self, key: &Row, state: &mut Sides, time: T, out: &mut Changes) {
+        self.emit_part(key, state, time, out, &mut usize::MAX.clone());
+    }
+
+    fn emit_part(
+        &mut self,
+        _: &Row,
+        state: &mut Sides,
+        time: T,
+        out: &mut Changes,
+        steps: &mut usize,
+    ) -> bool {
+        while let Some(work) = &mut state.work {
+            if *steps == 0 {
+                return false;
+            }
+            *steps -= 1;
+            let Some(mut probe) = work.probes.pop() else {
+                if !self.begin_next(&mut state.trees, work) {
+                    state.work = None;
+                }
+                continue;
+            };
+            let (tree, order) = (&state.trees[1 - probe.side], self.orders[1 - probe.side]);
+            let Some(leaf) = probe.search.next_leaf(tree, order) else {
+                continue;
+            };
+            *steps = steps.saturating_sub(leaf.len());
+            for (partner, count) in probe.search.matches(leaf, order) {
+                self.emit_pair(&probe, partner, time, probe.diff * *count, out);
+            }
+            work.probes.push(probe);
+        }
+        true
+    }
+
+    fn kept_bytes(&self) -> usize {
+        self.kept
+    }
+
+    fn is_removable(state: &Sides) -> bool {
+        state.trees.iter().all(Tree::is_empty)
+    }
+}

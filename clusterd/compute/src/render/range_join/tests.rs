@@ -1,0 +1,156 @@
+//! The operator's logic without a dataflow, on trees of several levels: what it emits, and how many
+//! steps that takes.
+
+use super::*;
+use differential_dataflow::consolidation::consolidate;
+use plan::ScalarExpr;
+
+/// Two operands and a payload.
+type Values = [i64; 3];
+
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, n: usize) -> usize {
+        self.0 = self.0.wrapping_mul(6364136223846793005);
+        self.0 = self.0.wrapping_add(1442695040888963407);
+        (self.0 >> 33) as usize % n
+    }
+}
+
+/// Joins the intervals `[start, finish)` of the two sides that overlap, and gives their payloads.
+struct Overlaps {
+    splitters: [Splitter; 2],
+    matcher: Matcher,
+    sides: Sides,
+}
+
+impl Overlaps {
+    fn new() -> Overlaps {
+        let compare = |columns: [usize; 2], left_is_lesser| Comparison {
+            operands: columns.map(ScalarExpr::Column),
+            left_is_lesser,
+            is_strict: true,
+            null_passes: [false; 2],
+        };
+        let plan = RangeJoin {
+            arities: [3; 2],
+            keys: [vec![], vec![]],
+            first: Some(compare([0, 1], true)),
+            second: Some(compare([1, 0], false)),
+            closure: Mfp::identity(6).project([2, 5]),
+        };
+        Overlaps {
+            splitters: [0, 1].map(|side| Splitter::new(&plan, side)),
+            matcher: Matcher::new(&plan),
+            sides: Sides::default(),
+        }
+    }
+
+    /// The consolidated output of one time, and the steps that it took in pieces of `piece`.
+    fn commit(
+        &mut self,
+        changes: &[(usize, Values, i64)],
+        piece: usize,
+    ) -> (Vec<(Row, i64)>, usize) {
+        for (side, values, diff) in changes {
+            let row = Row::pack(values.map(Datum::Int64));
+            let keyed = self.splitters[*side].split(row.as_ref()).unwrap().unwrap();
+            self.matcher
+                .apply(&mut self.sides, (keyed, 0, (*diff).into()));
+        }
+        let (mut out, mut taken, mut is_done) = (Changes::default(), 0, false);
+        while !is_done {
+            let mut steps = piece;
+            is_done =
+                (self.matcher).emit_part(&Row::empty(), &mut self.sides, 0, &mut out, &mut steps);
+            taken += piece - steps;
+        }
+        let rows = out
+            .oks
+            .into_iter()
+            .map(|(row, _, diff)| (row, diff.count().unwrap()));
+        let mut rows = rows.collect();
+        consolidate(&mut rows);
+        (rows, taken)
+    }
+}
+
+#[test]
+fn every_change_meets_the_partners_that_a_loop_finds() {
+    for seed in 0..3 {
+        let mut random = Random(seed);
+        let mut join = Overlaps::new();
+        let mut rows: [Vec<Values>; 2] = [vec![], vec![]];
+        // The trees grow, and then shrink to nothing.
+        for round in 0.. {
+            let (mut changes, mut expected) = (vec![], vec![]);
+            for _ in 0..1 + random.below(60) {
+                let side = usize::from(random.below(4) == 0) ^ (seed % 2) as usize;
+                let mut own = vec![];
+                let mut payload = random.below(50) as i64;
+                if (round >= 60 || random.below(3) == 0) && !rows[side].is_empty() {
+                    let at = random.below(rows[side].len());
+                    let old = rows[side].swap_remove(at);
+                    payload = old[2];
+                    own.push((old, -1));
+                }
+                if round < 60 {
+                    // Some are inverted, and a few are long.
+                    let start = own.first().map_or(0, |(old, _)| old[0]) + random.below(8) as i64;
+                    let start = if own.is_empty() {
+                        random.below(900) as i64
+                    } else {
+                        start
+                    };
+                    let longest = if random.below(40) == 0 { 400 } else { 9 };
+                    let new = [start, start + random.below(longest) as i64 - 2, payload];
+                    rows[side].push(new);
+                    own.push((new, 1));
+                }
+                for (a, diff) in own {
+                    changes.push((side, a, diff));
+                    for b in rows[1 - side].iter().filter(|b| a[0] < b[1] && b[0] < a[1]) {
+                        let pair = if side == 0 {
+                            [a[2], b[2]]
+                        } else {
+                            [b[2], a[2]]
+                        };
+                        expected.push((Row::pack(pair.map(Datum::Int64)), diff));
+                    }
+                }
+            }
+            consolidate(&mut expected);
+            let (found, _) = join.commit(&changes, 1 + random.below(100));
+            assert_eq!(found, expected, "seed {seed}, round {round}");
+            if round >= 60 && rows.iter().all(Vec::is_empty) {
+                break;
+            }
+        }
+        assert!(Matcher::is_removable(&join.sides));
+        assert_eq!(join.matcher.kept_bytes(), 0);
+    }
+}
+
+#[test]
+fn a_change_reads_little_more_than_the_rows_that_it_changes() {
+    const ROWS: i64 = 10_000;
+    let mut join = Overlaps::new();
+    let mut rows: Vec<_> = (0..ROWS).map(|n| (0, [n, n + 1, n], 1)).collect();
+    // Neither a long interval nor many equal ones slow down a search.
+    rows.push((0, [-5, ROWS, -1], 1));
+    rows.extend((0..ROWS / 10).map(|n| (0, [7000, 7000, n], 1)));
+    rows.push((1, [2000, 8000, 0], 1));
+    join.commit(&rows, usize::MAX);
+    let changes: [(&[_], usize); 4] = [
+        (&[(1, [7000, 7002, 1], 1)], 3),
+        (&[(1, [2000, 8000, 0], -1), (1, [2003, 8000, 0], 1)], 3),
+        (&[(1, [2003, 8000, 0], -1), (1, [2002, 8001, 0], 1)], 2),
+        (&[(1, [7000, 7002, 1], -1), (1, [10, 12, 1], 1)], 4),
+    ];
+    for (change, rows) in changes {
+        let (found, steps) = join.commit(change, usize::MAX);
+        assert_eq!(found.len(), rows, "{change:?}");
+        assert!(steps < 200, "{steps} steps for {change:?}");
+    }
+}

@@ -1,0 +1,335 @@
+//! Turns an *as-of join*, which keeps only the nearest earlier or later rows, into a range join.
+//!
+//! Each right row is given the range of left values for which it is the nearest: from its own
+//! value up to that of the next row.
+//!
+//! ```text
+//! TopK by a.id, order by b.ts desc, limit 1     Filter b.ts <= a.ts, next IS NULL OR a.ts < next
+//!   Filter b.ts <= a.ts                    ->     Join on a.k = b.k
+//!     Join on a.k = b.k (a, b)                      a
+//!                                                   Window by k, order by ts desc: next = lag(ts)
+//!                                                     b
+//! ```
+//!
+//! # Why it is right
+//!
+//! The window sorts the right rows of a key as the TopK sorts the partners of any one left row,
+//! ties included. The partners are a suffix of that order. So a partner is among the first `n`
+//! exactly if the row `n` places before it is none, or does not exist. All partners of a left row
+//! are in one group, so the others cannot be among the first `n` of their group. The TopK stays,
+//! unless each group has one left row.
+//!
+//! If the TopK breaks ties by values that read both sides or can fail, the window cannot sort by
+//! them. It then counts groups of peers instead of rows, and the TopK chooses among the peers.
+//!
+//! A `max` or `min` of the compared value needs only the first row, too. So does EXISTS.
+//!
+//! # Where it must not be applied
+//!
+//! With any other condition between the sides, which might drop the nearest row and keep a farther
+//! one. A bound on the far end, as in `b.ts > a.ts - 10`, cannot do that. Nor if the right value
+//! can fail, because the window computes it for rows without a partner. It does not pay if the left
+//! side would be a cross product, or if a left row has at most one partner anyway.
+
+use crate::block::Block;
+use crate::transform::comparisons::{CANDIDATES_MAX, Inequality, inequalities, with_conjuncts};
+use crate::transform::facts::is_negated;
+use crate::transform::join_cut::{Cut, Uncut, components};
+use crate::transform::scalars::{call, unwidened};
+use plan::mir::{ColumnOrder, JoinImplementation};
+use plan::window::{Bound, Frame, FrameUnits, Operand};
+use plan::{AggregateExpr, AggregateFunc, Mir, ScalarExpr, WindowExpr, WindowFunc};
+use planner::mir::{boxed, expr};
+use repr::{Datum, SqlType};
+
+/// The most rows that may be wanted for a left row. A new right row changes so many ranges.
+const ROWS_MAX: u16 = 1000;
+
+pub fn asof_joins(mir: &mut Mir) {
+    // The loop of a recursion has neither windows nor range joins.
+    if matches!(mir, Mir::Recursive { .. }) {
+        return;
+    }
+    mir.children_mut().into_iter().for_each(asof_joins);
+    match narrowed_input(mir) {
+        Some((narrowed, true)) => *mir = narrowed,
+        Some((narrowed, false)) => *mir.children_mut()[0] = narrowed,
+        None => {}
+    }
+}
+
+/// What a TopK or a Reduce needs of its input: the first rows of each group.
+struct FirstRows {
+    group: Vec<ScalarExpr>,
+    /// The columns of the terms mean nothing.
+    order: Vec<(ScalarExpr, ColumnOrder)>,
+    /// Their bytes break ties.
+    ties: Vec<ScalarExpr>,
+    count: u16,
+    /// Whether its output is just those rows.
+    is_result: bool,
+}
+
+impl FirstRows {
+    /// In terms of the input of `block`, which is that of the node.
+    fn of(node: &Mir, block: &Block) -> Option<FirstRows> {
+        let inlined = |e: &ScalarExpr| {
+            let mut e = e.clone();
+            e.permute(&|c| block.projection[c]);
+            block.inlined(&e)
+        };
+        if let Mir::Reduce {
+            group_key,
+            aggregates,
+            ..
+        } = node
+        {
+            let term = |aggregate: &AggregateExpr| {
+                let desc = matches!(aggregate.func, AggregateFunc::Max(_));
+                let is_extreme = desc || matches!(aggregate.func, AggregateFunc::Min(_));
+                let value = inlined(&aggregate.expr).filter(|_| is_extreme)?;
+                Some((value, order_by(0, desc)))
+            };
+            return (aggregates.len() <= 1).then_some(FirstRows {
+                group: group_key.iter().map(inlined).collect::<Option<_>>()?,
+                order: aggregates.iter().map(term).collect::<Option<_>>()?,
+                ties: vec![],
+                count: 1,
+                is_result: false,
+            });
+        }
+        let Mir::TopK {
+            group_key,
+            order_key,
+            limit: Some(limit),
+            offset,
+            ..
+        } = node
+        else {
+            return None;
+        };
+        let Datum::Int64(limit @ 1..) = limit.as_literal()? else {
+            return None;
+        };
+        let count = u16::try_from(limit.unsigned_abs().checked_add(*offset)?).ok();
+        let term = |term: &ColumnOrder| Some((block.output(term.column)?, *term));
+        let columns = 0..block.projection.len();
+        let first = FirstRows {
+            group: group_key
+                .iter()
+                .map(|c| block.output(*c))
+                .collect::<Option<_>>()?,
+            order: order_key.iter().map(term).collect::<Option<_>>()?,
+            ties: columns.map(|c| block.output(c)).collect::<Option<_>>()?,
+            count: count.filter(|count| *count <= ROWS_MAX)?,
+            is_result: *offset == 0,
+        };
+        (!first.order.is_empty()).then_some(first)
+    }
+}
+
+fn order_by(column: usize, desc: bool) -> ColumnOrder {
+    ColumnOrder {
+        column,
+        desc,
+        nulls_last: !desc,
+    }
+}
+
+/// The input of a TopK or a Reduce without the pairs that it does not need, and whether that is the
+/// node's output.
+fn narrowed_input(node: &Mir) -> Option<(Mir, bool)> {
+    let (Mir::TopK { input, .. } | Mir::Reduce { input, .. }) = node else {
+        return None;
+    };
+    let inner = filtered_join(input)?;
+    let join = Uncut::of(inner).filter(|_| !inner.children().into_iter().any(is_negated))?;
+    let block = with_conjuncts(Block::extract((**input).clone()).0);
+    let grouped = join.read_by(&FirstRows::of(node, &block)?.group);
+    // One group costs no more than one left row.
+    if grouped == 0 {
+        return None;
+    }
+    let inequalities = inequalities(&block.predicates, &inner.types());
+    let inequalities = inequalities.iter().take(CANDIDATES_MAX);
+    let mut operands =
+        inequalities.flat_map(|i| [0, 1].map(|n| (&i.operands[n], &i.operands[1 - n])));
+    operands.find_map(|(left, right)| {
+        let left = join.side_of(grouped | join.read_by([left]), join.read_by([right]))?;
+        let cut = join.cut(&block, join.all() & !left)?;
+        if components(left, &join.edges()) > 1 || cut.has_unique_key(1) {
+            return None;
+        }
+        nearest_pairs(FirstRows::of(node, &cut.block)?, cut)
+    })
+}
+
+/// The node below a chain of Maps, Filters and Projects, if there is a Filter.
+fn filtered_join(mut mir: &Mir) -> Option<&Mir> {
+    let mut is_filtered = false;
+    while let Mir::Map { input, .. } | Mir::Filter { input, .. } | Mir::Project { input, .. } = mir
+    {
+        is_filtered |= matches!(mir, Mir::Filter { .. });
+        mir = input;
+    }
+    is_filtered.then_some(mir)
+}
+
+fn nearest_pairs(mut first: FirstRows, mut cut: Cut) -> Option<(Mir, bool)> {
+    let (left_arity, types) = (cut.sides[0].arity(), cut.types());
+    let is_left = |e: &ScalarExpr| e.support().iter().all(|c| *c < left_arity);
+    // These are the same for all partners of a left row.
+    first.order.retain(|(e, _)| !is_left(e));
+    first.ties.retain(|e| !is_left(e));
+    let (near, right) = near_bound(&first, &cut)?;
+    let (value, desc) = (&near.operands[right], right == 0);
+    if expr::can_error(value) {
+        return None;
+    }
+
+    let is_sortable = |e: &ScalarExpr| {
+        !expr::can_error(e) && !e.contains_mz_now() && e.support().iter().all(|c| *c >= left_arity)
+    };
+    let mut sorted_by = first.order.iter().map(|(e, _)| e).chain(&first.ties);
+    // An aggregate has its own rule for equal values such as 1.0 and 1.00.
+    let has_unknown_ties = first.ties.is_empty()
+        && !first.order.is_empty()
+        && value.typ(&types).ty.needs_key_canonical();
+    let counts_rows = sorted_by.all(is_sortable) && !has_unknown_ties;
+    if !counts_rows {
+        first.order.clear();
+        first.ties.clear();
+    }
+    let is_result = first.is_result && counts_rows && cut.is_unique(0, &first.group);
+    cut.sides[1] = with_next(&cut, &first, (value, desc), counts_rows);
+
+    // The inequality does not hold for `next`.
+    let next = ScalarExpr::Column(types.len());
+    let mut operands = vec![next.clone(), next.clone()];
+    operands[right] = near.operands[1 - right].clone();
+    let beyond = call(
+        if near.is_strict { "le" } else { "lt" },
+        operands,
+        SqlType::Bool,
+    );
+    let is_last = call("is_null", vec![next], SqlType::Bool);
+    let mut nearest = Block::identity(types.len() + 1);
+    nearest.filter(vec![expr::or(vec![is_last, beyond])]);
+    nearest.project(&(0..types.len()).collect::<Vec<_>>());
+    cut.block = nearest.then(cut.block);
+    Some((cut.into_mir(JoinImplementation::Unimplemented), is_result))
+}
+
+/// The inequality that the first rows are nearest to, and which operand is the right side's. `None`
+/// unless all other predicates bound the same value from the other end.
+fn near_bound(first: &FirstRows, cut: &Cut) -> Option<(Inequality, usize)> {
+    let mut bounds = vec![];
+    for inequality in inequalities(&cut.block.predicates, &cut.types()) {
+        let right = 1 - inequality.left_operand(cut.sides[0].arity())?;
+        bounds.extend(inequality.is_closed().then_some((inequality, right)));
+    }
+    if bounds.len() != cut.block.predicates.len() {
+        return None;
+    }
+    let Some((sorted, term)) = first.order.first() else {
+        return bounds
+            .pop()
+            .filter(|_| bounds.is_empty() && first.ties.is_empty());
+    };
+    let bounds_sorted = |(bound, right): &(Inequality, usize)| {
+        unwidened(&bound.operands[*right]) == unwidened(sorted)
+    };
+    let are_all_bounds = bounds.iter().all(bounds_sorted);
+    bounds.retain(|(_, right)| (*right == 0) == term.desc);
+    bounds.pop().filter(|_| bounds.is_empty() && are_all_bounds)
+}
+
+/// The right side with one more column: the value that is `count` places nearer the front.
+fn with_next(
+    cut: &Cut,
+    first: &FirstRows,
+    (value, desc): (&ScalarExpr, bool),
+    counts_rows: bool,
+) -> Mir {
+    let (left_arity, types) = (cut.sides[0].arity(), cut.sides[1].types());
+    let localized = |e: &ScalarExpr| {
+        let mut e = e.clone();
+        e.permute(&|c| c - left_arity);
+        e
+    };
+    let mut columns: Vec<ScalarExpr> = vec![];
+    let mut place = |e: ScalarExpr| {
+        columns.iter().position(|c| *c == e).unwrap_or_else(|| {
+            columns.push(e);
+            columns.len() - 1
+        })
+    };
+    // A window breaks ties by the whole row, so these come first.
+    for tie in &first.ties {
+        place(localized(tie));
+    }
+    let mut outputs: Vec<usize> = (0..types.len())
+        .map(|c| place(ScalarExpr::Column(c)))
+        .collect();
+    let partition_key = cut.keys.iter().map(|[_, key]| {
+        let ty = key.typ(&types).ty.without_typmod();
+        place(if ty.needs_key_canonical() {
+            call("key_canonical", vec![key.clone()], ty)
+        } else {
+            key.clone()
+        })
+    });
+    let partition_key = partition_key.collect();
+    let value_column = place(localized(value));
+    let later_terms = first.order.iter().skip(1).map(|(e, term)| ColumnOrder {
+        column: place(localized(e)),
+        ..*term
+    });
+    let order_key = std::iter::once(order_by(value_column, desc))
+        .chain(later_terms)
+        .collect();
+    outputs.push(columns.len());
+
+    let mut below = Block::identity(types.len());
+    below.filter(vec![expr::is_not_null(localized(value))]);
+    let mapped: Vec<usize> = (types.len()..types.len() + columns.len()).collect();
+    below.map(columns);
+    below.project(&mapped);
+    let window = Mir::Window {
+        input: boxed(below.into_mir(cut.sides[1].clone())),
+        partition_key,
+        order_key,
+        functions: vec![earlier_value(value_column, first.count, counts_rows)],
+    };
+    Mir::Project {
+        input: boxed(window),
+        outputs,
+    }
+}
+
+/// The column's value so many rows, or else groups of peers, before the current one.
+fn earlier_value(column: usize, count: u16, counts_rows: bool) -> WindowExpr {
+    let value = Operand::Column(column);
+    if counts_rows {
+        let rows = Operand::constant(Datum::Int32(count.into()), SqlType::Int32);
+        return WindowExpr {
+            func: WindowFunc::Lag,
+            args: vec![value, rows],
+            frame: Frame::default(),
+        };
+    }
+    let group = Bound::Preceding(Operand::constant(
+        Datum::Int64(count.into()),
+        SqlType::Int64,
+    ));
+    WindowExpr {
+        func: WindowFunc::FirstValue,
+        args: vec![value],
+        frame: Frame {
+            units: FrameUnits::Groups,
+            start: group.clone(),
+            end: group,
+            ..Frame::default()
+        },
+    }
+}
