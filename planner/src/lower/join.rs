@@ -376,7 +376,7 @@ impl Lower {
 
 /// The condition of a lateral join as its right side would say it. The left side has `left_own`
 /// columns.
-fn inside_right(mut on: Vec<HirScalar>, left_own: usize) -> Vec<HirScalar> {
+pub(crate) fn inside_right(mut on: Vec<HirScalar>, left_own: usize) -> Vec<HirScalar> {
     for predicate in &mut on {
         predicate.map_columns(&mut |ColumnRef { level, index }| match level {
             0 if index >= left_own => ColumnRef {

@@ -1,6 +1,7 @@
 //! FROM: relations, derived tables, joins.
 
 pub(crate) mod any_time;
+mod asof;
 pub(super) mod rows_from;
 
 use super::order::view_order;
@@ -128,10 +129,12 @@ fn plan_join(
         JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinKind::Left, c),
         JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinKind::Right, c),
         JoinOperator::FullOuter(c) => (JoinKind::Full, c),
+        JoinOperator::AsOf { constraint, .. } => (JoinKind::Left, constraint),
         _ => return Err(unsupported_feature("this kind of JOIN")),
     };
     let is_cross = matches!(join.join_operator, JoinOperator::CrossJoin(_));
-    if matches!(constraint, JoinConstraint::None) && !is_cross {
+    let has_condition = asof::match_condition(join).is_some();
+    if matches!(constraint, JoinConstraint::None) && !is_cross && !has_condition {
         return Err(SqlError::new(
             SqlState::SYNTAX_ERROR,
             "JOIN needs ON, USING or NATURAL",
@@ -167,12 +170,24 @@ fn plan_join(
         (_, Some(names)) => using_condition(qcx, names, &left_scope, &right.scope)?,
         (_, None) => vec![],
     };
-    let hir = Hir::Join {
-        left: Box::new(left),
-        right: Box::new(right.hir),
-        on,
-        kind,
-        lateral: right.lateral,
+    let hir = if asof::is_asof(join) {
+        let condition = asof::match_condition(join).map(|e| on_condition(qcx, e, &both, env));
+        asof::plan(
+            qcx,
+            (left, right),
+            kind,
+            constraint,
+            on,
+            condition.transpose()?,
+        )?
+    } else {
+        Hir::Join {
+            left: Box::new(left),
+            right: Box::new(right.hir),
+            on,
+            kind,
+            lateral: right.lateral,
+        }
     };
     let left_arity = left_scope.columns.len();
     let mut scope = both;
@@ -191,6 +206,10 @@ fn plan_join(
     }
     match shared {
         None => Ok((hir, scope)),
+        // The sides differ in the last column, and the left one's value is shown.
+        Some(names) if asof::is_asof(join) => {
+            merge_columns(qcx, hir, scope, left_arity, &names, JoinKind::Left)
+        }
         Some(names) => merge_columns(qcx, hir, scope, left_arity, &names, kind),
     }
 }

@@ -210,7 +210,7 @@ impl Dialect for Postgres {
     }
 
     fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser) -> bool {
-        LIBRARY.is_table_alias(keyword, parser)
+        *keyword == super::rewrite::asof::MARK || LIBRARY.is_table_alias(keyword, parser)
     }
 
     /// WITH queries may end with FROM and a name: so they are told about SEARCH and CYCLE, see

@@ -106,6 +106,7 @@ fn rewritten(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError>
     let tokens = super::rewrite::grouping::plain_group_by(plain_interval(tokens));
     let tokens =
         super::rewrite::records::plain_records(super::rewrite::search_cycle::plain_walks(tokens)?);
+    let tokens = super::rewrite::asof::marked_joins(tokens);
     let tokens = super::rewrite::select_list::plain_empty_lists(tokens);
     let tokens = super::rewrite::window::with_window_heads(tokens);
     Ok(super::rewrite::locking::plain_locks(tokens))

@@ -1,5 +1,6 @@
 //! Syntax of PostgreSQL that sqlparser does not read, rewritten into tokens that it does.
 
+pub(crate) mod asof;
 pub(crate) mod conflict;
 pub(super) mod constraint;
 pub(crate) mod fetch_first;
