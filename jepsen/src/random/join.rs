@@ -6,7 +6,7 @@ use super::world::Type;
 
 /// A condition between two relations. Each has an int column.
 pub fn condition(left: &[Source], right: &[Source], dice: &mut Dice) -> String {
-    match dice.range(0, 5) {
+    match dice.range(0, 8) {
         0 => key(left, right, dice),
         1 | 2 => {
             let arms: Vec<String> = (0..dice.range(2, 4))
@@ -14,7 +14,13 @@ pub fn condition(left: &[Source], right: &[Source], dice: &mut Dice) -> String {
                 .collect();
             format!("({})", arms.join(" or "))
         }
-        _ => band(left, right, dice),
+        3 | 4 => band(left, right, dice),
+        5 => format!(
+            "{} and {}",
+            key(left, right, dice),
+            range(left, right, dice)
+        ),
+        _ => range(left, right, dice),
     }
 }
 
@@ -53,6 +59,42 @@ fn band(left: &[Source], right: &[Source], dice: &mut Dice) -> String {
         format!("{} between {low} and {high}", b.sql)
     } else {
         format!("{0} > {low} and {0} < {high}", b.sql)
+    }
+}
+
+/// Inequalities between columns of any type.
+fn range(left: &[Source], right: &[Source], dice: &mut Dice) -> String {
+    let (a, b) = pair(left, right, |_| true, dice);
+    let (end, other_end) = (column(left, a.kind, dice), column(right, a.kind, dice));
+    let (a, b, end, other_end) = (&a.sql, &b.sql, &end.sql, &other_end.sql);
+    match dice.range(0, 4) {
+        0 => format!("{a} {} {b}", dice.pick(&["<", "<=", ">", ">="])),
+        1 => format!("{b} between {a} and {end}"),
+        2 => format!("{a} <= {b} and ({end} is null or {b} < {end})"),
+        _ => format!("{a} < {other_end} and {b} < {end}"),
+    }
+}
+
+/// An int of the nearest earlier or later row, as a subquery. `from` ends in a condition, and `s`
+/// has the ints `k` and `a`.
+pub fn nearest(from: &str, left: &[Source], dice: &mut Dice) -> String {
+    let (x, key) = (column(left, Type::Int, dice), column(left, Type::Int, dice));
+    let (sign, direction, extreme) = *dice.pick(&[
+        ("<", "desc", "max"),
+        ("<=", "desc", "max"),
+        (">", "asc", "min"),
+        (">=", "asc", "min"),
+    ]);
+    let mut rows = format!("{from} and s.a {sign} {}", x.sql);
+    if dice.chance(40) {
+        rows += &format!(" and s.k % 2 = {} % 2", key.sql);
+    }
+    match dice.range(0, 4) {
+        0 => format!("(select {extreme}(s.a) {rows})"),
+        n => {
+            let offset = i64::from(n == 1);
+            format!("(select s.k {rows} order by s.a {direction}, s.k limit 1 offset {offset})")
+        }
     }
 }
 

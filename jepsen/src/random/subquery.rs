@@ -11,7 +11,8 @@ use super::world::Type;
 pub fn int(scope: &Scope, dice: &mut Dice) -> Option<String> {
     let (x, from) = parts(scope, dice)?;
     let same = format!("{from} and s.a = {x}");
-    Some(match dice.range(0, 9) {
+    Some(match dice.range(0, 12) {
+        9.. => join::nearest(&from, &scope.columns, dice),
         0 => format!("(select max(s.k) {same})"),
         1 => format!("(select count(*)::int {from} and s.a < {x})"),
         2 => format!("(select s.k {same} order by s.k desc limit 1)"),

@@ -443,6 +443,50 @@ const JOINS: &[View] = &[
          e.device)",
     ),
     view(
+        "asof_keyword",
+        QUOTE,
+        "select t.id, q.price from trades t asof join quotes q on q.sym = t.sym and t.ts >= q.ts",
+    ),
+    view(
+        "next_quote_scalar",
+        TRADE,
+        "select id, (select price from quotes where ts > t.ts order by ts limit 1) from trades t",
+    ),
+    view(
+        "previous_event_time",
+        LATE_EVENT,
+        "select id, (select max(ts) from events where device = e.device and ts < e.ts) from \
+         events e",
+    ),
+    view(
+        "above_store_rate",
+        STORE_RATE,
+        "select o.id from orders o join stores s on s.id = o.store_id and o.amount > s.rate / 1000",
+    ),
+    view(
+        "between_columns_point",
+        LATE_EVENT,
+        "select s.session_id, e.id from (select session_id, min(ts) f, max(ts) l from events \
+         group by 1) s join events e on e.ts between s.f and s.l",
+    ),
+    view(
+        "between_columns_interval",
+        ALERT,
+        "select a.id, e.val from alerts a join events e on e.device = a.device and e.ts between \
+         a.ts and a.ts + (a.device + 1) * interval '10 s'",
+    ),
+    view(
+        "float_range",
+        EVENT,
+        "select a.id, e.id e from alerts a join events e on e.temp between a.device - 0.3::float8 \
+         and a.device - 0.2::float8",
+    ),
+    view(
+        "less_than",
+        ALERT,
+        "select a.id, o.id o from alerts a join orders o on o.ts < a.ts",
+    ),
+    view(
         "or_join",
         LEAD,
         "select l.id l, c.id from leads l join customers c on c.email = l.email or c.phone = \
