@@ -19,6 +19,7 @@
 //! be a fixpoint (`fixpoints`).
 
 mod join;
+mod range_join;
 mod recursion;
 #[cfg(test)]
 pub(crate) mod reference;

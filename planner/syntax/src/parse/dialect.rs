@@ -214,7 +214,7 @@ impl Dialect for Postgres {
         if *keyword == Keyword::QUALIFY {
             return qualify::is_alias(parser);
         }
-        LIBRARY.is_table_alias(keyword, parser)
+        *keyword == super::rewrite::asof::MARK || LIBRARY.is_table_alias(keyword, parser)
     }
 
     /// `lag(x IGNORE NULLS)`
