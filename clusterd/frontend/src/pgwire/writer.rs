@@ -163,6 +163,7 @@ impl Writer {
             (b'M', notice.message.clone()),
         ];
         fields.extend(notice.detail.clone().map(|detail| (b'D', detail)));
+        fields.extend(notice.hint.clone().map(|hint| (b'H', hint)));
         self.fields(b'N', &fields);
         Ok(())
     }

@@ -13,6 +13,8 @@ pub struct Notice {
     pub message: String,
     /// DETAIL.
     pub detail: Option<String>,
+    /// HINT.
+    pub hint: Option<String>,
 }
 
 impl Notice {
@@ -28,6 +30,7 @@ impl Notice {
             sqlstate,
             message: message.into(),
             detail: None,
+            hint: None,
         }
     }
 

@@ -61,6 +61,7 @@ pub(super) async fn raise(session: &mut Session, raise: &Raise, frame: &Frame) -
         },
         message,
         detail: None,
+        hint: None,
     });
     Ok(())
 }
