@@ -1,10 +1,12 @@
 //! Plans as indented text, one term per line: what EXPLAIN prints.
 
+mod annotated;
 mod mir;
 mod node;
 mod scalar;
 mod window;
 
+pub use annotated::PlanText;
 pub use mir::table_func_name;
 pub use scalar::{aggregate_call_text, call_text, literal_text, unmaterializable_text};
 pub use window::{window_call_text, window_text};
@@ -70,6 +72,7 @@ struct Printer<'a> {
     names: &'a dyn Names,
     out: String,
     depth: usize,
+    operators: annotated::OperatorLines,
 }
 
 impl<'a> Printer<'a> {
@@ -78,12 +81,14 @@ impl<'a> Printer<'a> {
             names,
             out: String::new(),
             depth: 0,
+            operators: annotated::OperatorLines::default(),
         }
     }
 
     fn line(&mut self, text: &str) {
         let indent = self.depth * 2;
         writeln!(self.out, "{:indent$}{text}", "").expect("strings take all text");
+        self.operators.printed(&self.out, text);
     }
 
     fn indented<T>(&mut self, f: impl FnOnce(&mut Self) -> T) -> T {

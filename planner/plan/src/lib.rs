@@ -25,6 +25,7 @@ pub mod lir;
 pub mod memory;
 pub mod mfp;
 pub mod mir;
+pub mod numbering;
 pub mod scalar;
 pub mod stack;
 pub mod table_func;

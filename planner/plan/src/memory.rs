@@ -177,7 +177,7 @@ impl Drop for Charge {
 
 /// What one query holds, counted against its limits.
 #[derive(Clone)]
-pub struct Ledger(Arc<Counted>);
+pub struct Ledger(Arc<Counted>, Option<Arc<AtomicUsize>>);
 
 struct Counted {
     held: AtomicUsize,
@@ -188,11 +188,17 @@ struct Counted {
 impl Ledger {
     /// A query whose steps may hold so many bytes each.
     pub fn new(step_max: usize, pool: Option<&Arc<Pool>>) -> Ledger {
-        Ledger(Arc::new(Counted {
+        let counted = Counted {
             held: AtomicUsize::new(0),
             step_max,
             share: pool.map(Share::new).map(Mutex::new),
-        }))
+        };
+        Ledger(Arc::new(counted), None)
+    }
+
+    /// The same ledger, whose reservations add their bytes to `total` when they end.
+    pub fn adding_to(&self, total: &Arc<AtomicUsize>) -> Ledger {
+        Ledger(Arc::clone(&self.0), Some(Arc::clone(total)))
     }
 
     /// For one step more.
@@ -278,6 +284,9 @@ impl MemoryReservation {
 impl Drop for MemoryReservation {
     fn drop(&mut self) {
         self.of.0.held.fetch_sub(self.counted, Ordering::Relaxed);
+        if let Some(total) = &self.of.1 {
+            total.fetch_add(self.bytes, Ordering::Relaxed);
+        }
     }
 }
 

@@ -14,6 +14,7 @@ const CONSTANT_ROWS_MAX: usize = 20;
 
 impl Printer<'_> {
     pub(super) fn mir(&mut self, plan: &Mir) {
+        self.operators.begin(plan);
         match plan {
             Mir::Constant { rows, types } => self.constant(rows, Some(types)),
             Mir::Get { id, .. } => self.line(&format!("Get {}", self.id(*id))),
@@ -129,6 +130,7 @@ impl Printer<'_> {
                 body: inner,
             } = body
             {
+                p.operators.begin(body);
                 p.line(&format!("cte l{id} ="));
                 p.indented(|p| p.mir(value));
                 body = inner;

@@ -15,6 +15,7 @@ const NO_COLUMNS: &Columns = &vec![];
 
 impl Printer<'_> {
     pub(super) fn node(&mut self, node: &Node) {
+        self.operators.begin(node);
         match node {
             Node::Constant { rows } => self.constant(rows, None),
             Node::Get { id } => self.line(&format!("Get {}", self.id(*id))),
@@ -224,6 +225,7 @@ impl Printer<'_> {
 
     pub(super) fn dataflow(&mut self, dataflow: &Dataflow) {
         for (id, source) in &dataflow.sources {
+            self.operators.begin(source);
             self.line(&format!("Source {}", self.object(*id)));
             self.indented(|p| p.mfp(&source.mfp));
         }
@@ -248,6 +250,7 @@ impl Printer<'_> {
                     format!("subscribe snapshot={with_snapshot}")
                 }
             };
+            self.operators.begin(export);
             self.line(&format!(
                 "Export {} from={} {kind}",
                 self.object(export.id),
