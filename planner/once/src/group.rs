@@ -95,7 +95,7 @@ impl<'q> Query<'q> {
         let outputs = arity..arity + computed.len();
         let block = self.at_this_time(block);
         let block = block.map(computed).project(outputs);
-        let input = self.build_block(base, block)?;
+        let input = self.measured(input, |query| query.build_block(base, block))?;
         let input = self.ensure_consolidated(input)?;
         let groups = self.groups(input, &grouping)?;
         Ok(Pipeline::of_rows(groups))

@@ -214,7 +214,7 @@ impl<'q> Query<'q> {
         let mut layout = Layout(first.columns.clone().collect());
         let (rows, block) = first.from.read(layout.0.len());
         let block = plan.end_of(0, block, &mut layout);
-        let mut joined = self.then(rows, block);
+        let mut joined = self.then_measured(rows, block, first.scan);
         while let Some((stage, input, way)) = next() {
             let step = self.join_input(&plan, stage, input, way, &mut layout)?;
             joined.steps.push(step);
@@ -296,6 +296,7 @@ impl<'q> Query<'q> {
         let Input {
             columns,
             from,
+            scan,
             indexes,
             side: _,
         } = input;
@@ -328,7 +329,7 @@ impl<'q> Query<'q> {
                 let (rows, block) = from.read(columns.len());
                 let outputs = (columns.len()..columns.len() + key).chain(own);
                 let block = block.map(localized).project(outputs);
-                let rows = self.then(rows, block);
+                let rows = self.then_measured(rows, block, scan);
                 let with = Lookup::new(self.gather(&rows)?, key, self.env.limits.check)?;
                 Ok(Step::Join { key, with, then })
             }

@@ -27,6 +27,7 @@ mod lookup;
 mod ordered;
 mod parallel;
 mod pipeline;
+mod profile;
 mod recursive;
 mod running;
 mod search;
@@ -41,6 +42,8 @@ use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::{Id, Mir};
 use plan::scalar::ScalarExpr;
 use plan::scalar::eval::EvalCtx;
+use profile::Profile;
+pub use profile::{Analyzed, Clock, Figures, analyze};
 use repr::{Diff, GlobalId, Row, RowArena, RowRef, SqlError, SqlState, Timestamp};
 use std::ops::{Bound, Range};
 use std::sync::Arc;
@@ -226,8 +229,18 @@ pub struct Env<'a> {
 /// # Errors
 /// One of evaluation; a limit; what [`Limits::check`] says.
 pub fn run(plan: &Mir, wanted: Option<u64>, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, SqlError> {
+    collect(plan, wanted, env, None)
+}
+
+fn collect<'q>(
+    plan: &Mir,
+    wanted: Option<u64>,
+    env: &'q Env<'q>,
+    profile: Option<&'q Profile<'q>>,
+) -> Result<Vec<(Row, Diff)>, SqlError> {
     plan::guarded(|| {
         let mut query = Query::new(env, wanted.is_some());
+        query.profile = profile;
         let mut left = wanted.unwrap_or(u64::MAX);
         if left == 0 {
             return Ok(vec![]);
@@ -278,6 +291,8 @@ struct Query<'q> {
     /// Somebody wants any rows, but the same ones when they ask again: relations are read in their
     /// order.
     in_order: bool,
+    /// Only for EXPLAIN ANALYZE.
+    profile: Option<&'q Profile<'q>>,
 }
 
 impl<'q> Query<'q> {
@@ -291,11 +306,16 @@ impl<'q> Query<'q> {
             ledger: Ledger::new(env.limits.bytes_max, env.limits.pool),
             locals: HashMap::new(),
             in_order,
+            profile: None,
         }
     }
 
     /// Makes the pipeline of a plan. What it needs gathered is gathered here.
     fn build(&mut self, plan: &Mir) -> Result<Pipeline<'q>, SqlError> {
+        self.measured(plan, |query| query.build_operator(plan))
+    }
+
+    fn build_operator(&mut self, plan: &Mir) -> Result<Pipeline<'q>, SqlError> {
         plan::stack::check()?;
         (self.env.limits.check)()?;
         match plan {
@@ -394,13 +414,14 @@ impl<'q> Query<'q> {
             ..
         } = base
         {
-            return self.join(inputs, equivalences, mfp);
+            return self.measured(base, |query| query.join(inputs, equivalences, mfp));
         }
         if let Mir::Get {
             id: Id::Global(id), ..
         } = base
             && let Some(found) = self.search(*id, &mfp)?
         {
+            let found = self.measured(base, |_| Ok(found))?;
             return Ok(self.then(found, mfp));
         }
         let input = self.build(base)?;

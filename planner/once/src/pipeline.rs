@@ -19,6 +19,7 @@
 //! grouping or a limit. Parallel scans deliver rows in no fixed order.
 
 use super::lookup::Lookup;
+use super::profile::{Counter, Entered, enter_source};
 use super::recursive::Recursion;
 use super::{KeyRange, Next, OpenIndex, Query, RowSink};
 use plan::effort;
@@ -96,6 +97,7 @@ pub(super) enum Step<'q> {
         from: Box<dyn OpenIndex + 'q>,
         found: MfpPlan,
     },
+    Count(Counter<'q>),
 }
 
 /// Rows that were gathered, with how often each occurs.
@@ -225,6 +227,7 @@ struct PipelineDriver<'r> {
     steps: &'r [Step<'r>],
     scratch: Vec<Scratch>,
     until_check: Cell<u32>,
+    _source: Option<Entered<'r>>,
 }
 
 impl<'r> PipelineDriver<'r> {
@@ -236,6 +239,7 @@ impl<'r> PipelineDriver<'r> {
             steps,
             scratch,
             until_check: Cell::new(CHECK_ROWS),
+            _source: enter_source(steps),
         }
     }
 
@@ -414,6 +418,9 @@ impl Runner<'_> {
                     Ok(Next::More)
                 }
             }
+            Step::Count(counter) => counter.pass(diff, &mut || {
+                self.push(steps, row, diff, scratch, until_check, sink)
+            }),
             Step::Negate => {
                 let diff = diff.checked_neg().ok_or_else(SqlError::too_many_rows)?;
                 self.push(steps, row, diff, scratch, until_check, sink)

@@ -121,6 +121,8 @@ impl<'q> Query<'q> {
             ledger: self.ledger.clone(),
             locals: recursion.locals.clone(),
             in_order: self.in_order,
+            // The steps count as the recursion itself.
+            profile: None,
         };
         let mut plan = recursion.step.clone();
         let bound = query.locals.keys().copied().max().unwrap_or(0);

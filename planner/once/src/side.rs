@@ -4,6 +4,7 @@ use super::anti::unarranged;
 use super::join::Classes;
 use super::join_order::Side;
 use super::pipeline::{Pipeline, RowBuffer, Source};
+use super::profile::ScanOperators;
 use super::{Index, Next, Query};
 use hashbrown::HashMap;
 use plan::mfp::{Mfp, MfpPlan, MfpScratch};
@@ -24,6 +25,7 @@ pub(super) struct Input {
     /// Its columns among those of all inputs.
     pub columns: Range<usize>,
     pub from: From,
+    pub scan: Option<ScanOperators>,
     pub side: Side,
     /// As [`Side::indexes`].
     pub indexes: Vec<(Index, Vec<IndexColumn>)>,
@@ -107,6 +109,7 @@ impl Query<'_> {
         Ok(Input {
             columns,
             from,
+            scan: self.scan_operators(plan),
             side,
             indexes,
         })
