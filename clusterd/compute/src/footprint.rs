@@ -4,6 +4,7 @@
 
 use crate::types::{RowSpine, RowTrace};
 use differential_dataflow::operators::arrange::agent::trace_box::TraceBox;
+use differential_dataflow::trace::{BatchReader, TraceReader};
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
@@ -25,6 +26,13 @@ struct Inner {
     traces: Vec<Weak<RefCell<TraceBox<RowSpine>>>>,
     gauges: Vec<Weak<Cell<usize>>>,
     negative_counter: NegativeCounter,
+}
+
+/// How many traces and gauges a footprint had at some moment.
+#[derive(Clone, Copy, Default)]
+pub struct Mark {
+    traces: usize,
+    gauges: usize,
 }
 
 /// Counts groups found with a negative number of rows: see [`Footprint::take_negative_count`].
@@ -96,13 +104,39 @@ impl Footprint {
 
     /// Approximate bytes in use.
     pub fn bytes(&self) -> u64 {
+        self.bytes_between(Mark::default(), self.mark())
+    }
+
+    pub fn mark(&self) -> Mark {
         let inner = self.inner.borrow();
-        let traces = inner.traces.iter().filter_map(Weak::upgrade);
+        Mark {
+            traces: inner.traces.len(),
+            gauges: inner.gauges.len(),
+        }
+    }
+
+    /// The updates in the traces that were added between two marks.
+    pub fn arranged_rows_between(&self, from: Mark, to: Mark) -> u64 {
+        let (inner, mut rows) = (self.inner.borrow(), 0);
+        let traces = inner.traces[from.traces..to.traces].iter();
+        for trace in traces.filter_map(Weak::upgrade) {
+            trace
+                .borrow()
+                .trace()
+                .map_batches(|batch| rows += batch.len());
+        }
+        rows as u64
+    }
+
+    /// The bytes of the traces and gauges that were added between two marks.
+    pub fn bytes_between(&self, from: Mark, to: Mark) -> u64 {
+        let inner = self.inner.borrow();
+        let traces = inner.traces[from.traces..to.traces].iter();
+        let traces = traces.filter_map(Weak::upgrade);
         let bytes: usize = traces
             .map(|trace| trace.borrow().trace().heap_bytes())
             .sum();
-        let states: usize = inner
-            .gauges
+        let states: usize = inner.gauges[from.gauges..to.gauges]
             .iter()
             .filter_map(Weak::upgrade)
             .map(|gauge| gauge.get())

@@ -1,6 +1,7 @@
 //! The queues of one worker: commands and table changes in order, and peeks separately.
 
 use crate::feed::{TableChanges, TableSnapshot};
+use crate::measure::Measurement;
 use crate::peek::PeekTask;
 use protocol::compute::{Numbered, PeekId};
 use repr::{GlobalId, ShardId, SqlError};
@@ -22,6 +23,8 @@ pub enum Order {
     },
     /// The peek has been cancelled.
     Forget(PeekId),
+    /// Asks for the figures of a dataflow's operators.
+    Measure(GlobalId, Arc<Measurement>),
     Shutdown,
 }
 

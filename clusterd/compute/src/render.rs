@@ -23,7 +23,9 @@ pub mod top_k;
 pub mod window;
 
 use crate::activity::Activity;
+use crate::event_log::EventLog;
 use crate::footprint::Footprint;
+use crate::meters::Meters;
 use crate::traces::{TraceEntry, TraceManager};
 use crate::types::*;
 use arrange::{Arrangement, arrange, arrange_errors, arrange_keyed, flatten};
@@ -91,6 +93,7 @@ pub struct Context<'s> {
     pub scope: ScopeT<'s>,
     pub as_of: T,
     pub footprint: Footprint,
+    meters: Meters,
     bindings: BTreeMap<Id, Bundle<'s>>,
     /// Imports that no operator reads yet.
     unread: BTreeMap<GlobalId, SourceImport>,
@@ -138,6 +141,7 @@ pub struct Built {
     pub exports: Vec<(GlobalId, BuiltExport)>,
     pub token: Rc<DataflowToken>,
     pub footprint: Footprint,
+    pub meters: Meters,
 }
 
 /// Builds the dataflow's operators on this worker.
@@ -153,10 +157,11 @@ pub fn build(
     as_of: T,
     gate: &Gate,
     activity: &Activity,
+    log: &EventLog,
 ) -> Result<Built, RenderError> {
     traces.check_imports(dataflow, as_of)?;
     let footprint = Footprint::new(is_query(dataflow, as_of));
-    footprint.build(|| build_in(worker, traces, dataflow, as_of, gate, activity, &footprint))
+    footprint.build(|| build_in(worker, traces, dataflow, as_of, gate, activity, log))
 }
 
 /// Whether the dataflow only answers one query: it is computed at a single time and then read.
@@ -172,13 +177,18 @@ fn build_in(
     as_of: T,
     gate: &Gate,
     activity: &Activity,
-    footprint: &Footprint,
+    log: &EventLog,
 ) -> Result<Built, RenderError> {
-    worker.dataflow_named::<T, _, _>(&format!("Dataflow: {}", dataflow.name), |scope| {
+    let meters = Meters::new(worker, log, dataflow);
+    let name = format!("Dataflow: {}", dataflow.name);
+    let built = worker.dataflow_named::<T, _, _>(&name, |scope| {
+        // Only now, or each step of the dataflow as a whole would be logged, too.
+        log.attach(scope.worker());
         let mut cx = Context {
             scope,
             as_of,
-            footprint: footprint.clone(),
+            footprint: Footprint::building(),
+            meters: meters.clone(),
             bindings: BTreeMap::new(),
             unread: dataflow.sources.clone(),
             uses: count_uses(dataflow),
@@ -217,8 +227,11 @@ fn build_in(
             exports,
             token,
             footprint: cx.footprint,
+            meters: cx.meters,
         })
-    })
+    });
+    meters.finish(worker);
+    built
 }
 
 impl<'s> Context<'s> {
@@ -397,6 +410,7 @@ impl<'s> Context<'s> {
 
     /// The node's rows as a stream, and its errors.
     fn rows(&mut self, node: &Node) -> Result<(Rows<'s>, Vec<Rows<'s>>), RenderError> {
+        let span = self.meters.enter(node, self.scope.worker());
         let (bundle, mfp) = self.render_below_mfp(node)?;
         let mut errs = vec![bundle.errs.clone()];
         let rows = match mfp {
@@ -410,6 +424,7 @@ impl<'s> Context<'s> {
                 (None, None) => return Err(RenderError::MissingArrangement),
             },
         };
+        span.output(&rows);
         Ok((rows, errs))
     }
 
@@ -431,6 +446,13 @@ impl<'s> Context<'s> {
     }
 
     pub fn render(&mut self, node: &Node) -> Result<Bundle<'s>, RenderError> {
+        let span = self.meters.enter(node, self.scope.worker());
+        let bundle = self.render_operator(node)?;
+        bundle.rows.iter().for_each(|rows| span.output(rows));
+        Ok(bundle)
+    }
+
+    fn render_operator(&mut self, node: &Node) -> Result<Bundle<'s>, RenderError> {
         match node {
             Node::Constant { rows } => Ok(self.constant(rows)),
             Node::Get { id } => self.bound(*id),
@@ -559,10 +581,12 @@ impl<'s> Context<'s> {
         plan: &WindowPlan,
         above: Option<&Mfp>,
     ) -> Result<(Rows<'s>, Vec<Rows<'s>>), RenderError> {
+        let span = self.meters.enter_consumer(input, self.scope.worker());
         let (rows, mut errs) = self.rows(input)?;
         let name = self.operator_name("window");
         let (rows, window_errs) = window::window(rows, plan, above, &self.footprint, &name);
         errs.extend(window_errs);
+        span.output(&rows);
         Ok((rows, errs))
     }
 

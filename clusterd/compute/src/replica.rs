@@ -6,6 +6,7 @@ use crate::feed::{FeedError, TableChanges, TableFeed};
 use crate::mailbox::{
     DataflowLiveness, Mailboxes, Order, RoutedCommand, Shortage, Snapshots, lock,
 };
+use crate::measure::{self, Measurement};
 use crate::peek::{PeekTask, PendingPeeks, Reply};
 use crate::render::arrange::key_hash;
 use crate::worker::{ComputeWorker, WorkerShared};
@@ -305,6 +306,17 @@ impl ReplicaHandle {
             }
         }
         all
+    }
+
+    /// Asks the workers what the operators of these dataflows have done. Those that do not run here
+    /// are left out. Each dataflow is an order of its own, so that other work goes on in between.
+    pub fn measure(&self, dataflows: &[GlobalId], reply: measure::Reply) {
+        let mailboxes = &self.inner.mailboxes;
+        let measurement = Arc::new(Measurement::new(mailboxes.len(), reply));
+        for id in dataflows {
+            let order = Order::Measure(*id, Arc::clone(&measurement));
+            mailboxes.turn().order(&order);
+        }
     }
 
     /// Ends a dataflow for lack of memory; the CLUSTER's leader is told why.

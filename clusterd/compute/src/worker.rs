@@ -34,8 +34,10 @@ mod tables;
 
 use crate::account::DataflowUse;
 use crate::activity::{Activity, TablesUpper};
+use crate::event_log::EventLog;
 use crate::footprint::Footprint;
 use crate::mailbox::{DataflowLiveness, Mailbox, Mailboxes, Order};
+use crate::meters::Meters;
 use crate::pace::{Pace, SchedulerHandle, StepOwner};
 use crate::render::DataflowToken;
 use crate::render::import::{Gate, ImportPort};
@@ -80,6 +82,7 @@ const ORDERS_PER_ROUND: usize = 4096;
 const PARK_MAX: Duration = Duration::from_millis(100);
 
 pub struct ComputeWorker {
+    event_log: EventLog,
     timely: Worker,
     index: usize,
     shared: WorkerShared,
@@ -129,6 +132,7 @@ struct Running {
     subscribes: Vec<SubscribeSink>,
     token: Rc<DataflowToken>,
     footprint: Footprint,
+    meters: Meters,
     wanted: DataflowLiveness,
 }
 
@@ -138,6 +142,7 @@ impl ComputeWorker {
         mailbox.attach(waker);
         let pace = Pace::new(Arc::clone(&shared.clock), Arc::clone(&mailbox));
         ComputeWorker {
+            event_log: EventLog::new(&timely),
             timely,
             index,
             peeks: peeks::Peeks::new(shared.config.peeks_max),
@@ -227,6 +232,7 @@ impl ComputeWorker {
                 }
                 Some(Order::GiveUp { id, why }) => self.give_up(id, why),
                 Some(Order::Forget(id)) => self.peeks.cancel(id, &self.mailbox),
+                Some(Order::Measure(id, measurement)) => self.measure(id, &measurement),
                 Some(Order::Shutdown) => {
                     // Later orders might reach only some of the workers.
                     self.stopping = true;

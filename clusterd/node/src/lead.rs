@@ -41,6 +41,7 @@ mod link;
 mod local_replica;
 mod member;
 mod memory_monitor;
+mod operators;
 mod orders;
 mod queue;
 mod remote_read;
@@ -63,6 +64,7 @@ use host::{Host, Instant};
 pub use info::{GroupInfo, describe, frontiers_of};
 use kept::KeptRows;
 use mesh::Transport;
+pub use operators::ReplicaReport;
 use parking_lot::{Mutex, RwLock};
 use plan::{Dataflow, Mfp};
 use protocol::PeekId;
@@ -133,6 +135,8 @@ pub struct Clusters {
     progress: Mutex<BTreeMap<ClusterId, LedCluster>>,
     /// The nodes' latest reports about their replicas' dataflows.
     builds: Mutex<Vec<BuildProgress>>,
+    /// The replicas' latest reports about their operators.
+    operators: Mutex<Arc<Vec<ReplicaReport>>>,
     /// See [`Clusters::built_indexes`].
     built: ArcSwap<BuiltIndexes>,
     /// Incremented when `built` changes.
@@ -248,6 +252,7 @@ impl Clusters {
             forming: Mutex::new(Some(shared.host.clock.now())),
             progress: Mutex::default(),
             builds: Mutex::default(),
+            operators: Mutex::default(),
             built: ArcSwap::default(),
             published: watch::Sender::new(0),
             shared,

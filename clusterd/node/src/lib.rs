@@ -21,3 +21,5 @@ pub mod named;
 pub mod outcome;
 pub mod raft_peers;
 pub mod replica;
+
+pub use compute::cost;

@@ -32,6 +32,7 @@ pub mod detour;
 pub mod env;
 pub mod mesh;
 pub mod node;
+pub mod operators;
 pub mod raft;
 pub mod runners;
 

@@ -22,6 +22,8 @@ pub type SourceInput<D> = Handle<T, CapacityContainerBuilder<Vec<D>>>;
 /// The input of one dataflow for one table.
 pub struct SourcePort {
     pub shard: ShardId,
+    /// The updates of the table that it has taken.
+    pub rows_read: u64,
     sink: Sink,
     errs: SourceInput<Update>,
     /// Updates that have not been sent yet.
@@ -72,6 +74,7 @@ impl SourcePort {
     fn new(shard: ShardId, sink: Sink, errs: SourceInput<Update>) -> Self {
         SourcePort {
             shard,
+            rows_read: 0,
             sink,
             errs,
             out: Changes::default(),
@@ -135,6 +138,7 @@ impl SourcePort {
     /// Adds an update of the table.
     #[inline]
     pub fn take(&mut self, row: RowRef<'_>, time: T, diff: repr::Diff) {
+        self.rows_read += 1;
         let diff = WideDiff::from(diff);
         match &mut self.sink {
             Sink::Rows { mfp, oks } => {

@@ -41,7 +41,7 @@ pub fn top_k<'s>(
     footprint: &Footprint,
     name: &str,
 ) -> (Rows<'s>, Vec<Rows<'s>>) {
-    if plan.limit.is_none() && plan.offset == 0 {
+    if keeps_all(plan) {
         return (rows, vec![]);
     }
     let key: Vec<ScalarExpr> = plan
@@ -65,6 +65,20 @@ pub fn top_k<'s>(
     };
     let (oks, errs) = maintain(keyed, logic, footprint, name);
     (oks, vec![split_errs, errs])
+}
+
+fn keeps_all(plan: &TopKPlan) -> bool {
+    plan.limit.is_none() && plan.offset == 0
+}
+
+/// How many rows of its group a change reads at most; `None` if the limit is not a constant.
+pub fn rows_read(plan: &TopKPlan) -> Option<u64> {
+    match plan.limit.as_ref().map(ScalarExpr::as_literal) {
+        _ if keeps_all(plan) => Some(0),
+        Some(None) => None,
+        Some(Some(Datum::Int64(limit))) => Some(plan.offset.saturating_add(limit.max(0) as u64)),
+        Some(Some(_)) | None => Some(u64::MAX),
+    }
 }
 
 struct TopK {

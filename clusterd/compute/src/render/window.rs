@@ -78,6 +78,12 @@ pub fn window<'s>(
     (oks, vec![split_errs, errs])
 }
 
+/// Whether every change of a partition computes all its rows again.
+pub fn computes_all_rows(plan: &WindowPlan, above: Option<&Mfp>) -> bool {
+    let windows = Windows::new(plan, above, NegativeCounter::default());
+    matches!(windows.shape.strategy, Strategy::All)
+}
+
 /// Rows between two checkpoints. A change of a running aggregate looks at about as many.
 const CHECKPOINT_ROWS: usize = 32;
 /// If more than one in this many rows have changed, all rows cost less than the slices.

@@ -126,9 +126,9 @@ impl ComputeWorker {
             Gate::default()
         };
         let activity = Activity::new(&self.upper);
-        let (timely, traces) = (&mut self.timely, &mut self.traces);
-        let built =
-            render::build(timely, traces, dataflow, as_of, &gate, &activity).map_err(|error| {
+        let (timely, traces, log) = (&mut self.timely, &mut self.traces, &self.event_log);
+        let built = render::build(timely, traces, dataflow, as_of, &gate, &activity, log).map_err(
+            |error| {
                 let message = format!("dataflow {} cannot be built: {error}", dataflow.name);
                 // The same SQLSTATEs as in `replica::not_readable`.
                 match error {
@@ -139,7 +139,8 @@ impl ComputeWorker {
                         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                     }
                 }
-            })?;
+            },
+        )?;
         let share = Share {
             index: self.index,
             peers: self.timely.peers(),
@@ -193,6 +194,7 @@ impl ComputeWorker {
             subscribes,
             token: built.token,
             footprint: built.footprint,
+            meters: built.meters,
             wanted: routed.wanted.clone(),
         };
         self.active.insert(&running);

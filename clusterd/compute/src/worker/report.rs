@@ -5,6 +5,7 @@ use super::{ComputeWorker, Running};
 use crate::account::{DataflowUse, to_give_up};
 use crate::footprint::Footprint;
 use crate::mailbox::{Shortage, lock};
+use crate::measure::Measurement;
 use crate::types::T;
 use host::Instant;
 use protocol::compute::Response;
@@ -266,6 +267,19 @@ impl ComputeWorker {
             .load(Ordering::Relaxed)
             .saturating_sub(footprint.bytes());
         here.store(left, Ordering::Relaxed);
+    }
+
+    /// Adds this worker's figures of a dataflow, if it runs here.
+    pub(super) fn measure(&mut self, id: GlobalId, measurement: &Measurement) {
+        let Some(running) = self.dataflows.get(&id) else {
+            return;
+        };
+        let figures = running.meters.figures(&|shard| {
+            let source = running.sources.iter().find(|of| of.shard() == shard)?;
+            Some(source.rows_read())
+        });
+        let hydrated = is_complete(running, &mut self.traces);
+        measurement.add(self.index, id, running.hash, hydrated, figures);
     }
 
     pub(super) fn send_subscribed(&mut self) {

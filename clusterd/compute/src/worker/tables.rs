@@ -86,6 +86,10 @@ impl Source {
         self.snapshot.is_some() || !self.commits.is_empty()
     }
 
+    pub fn rows_read(&self) -> u64 {
+        self.port.rows_read
+    }
+
     /// Number of commits that have not been fed.
     pub fn unfed(&self) -> usize {
         self.commits.len()
@@ -182,7 +186,8 @@ impl Running {
             let mut made = 0;
             while is_behind && made < BYTES_PER_TURN && slice.may_continue() {
                 let behind = self.sources.iter_mut().filter(|source| source.is_behind());
-                made += behind.map(Source::feed).sum::<usize>();
+                let feed = |of: &mut Source| self.meters.feeding(of.shard(), || of.feed());
+                made += behind.map(feed).sum::<usize>();
                 is_behind = self.is_behind();
             }
         }

@@ -13,7 +13,7 @@
 use super::error::{LeaderError, LeaderResult};
 use super::leader_search::{Leader, LeaderSearch};
 use super::leadership::Lead;
-use super::remote_read::{RemoteAnswer, read_of, send_read};
+use super::remote_read::{RemoteAnswer, query_call, read_of, send_read};
 use super::site::Site;
 use super::subscription::SubscribeHandle;
 use super::{Clusters, PLACED_WITHIN, PeekRequest, Rows, TransientQuery};
@@ -26,7 +26,6 @@ use protocol::cluster::PeekCall;
 use repr::error::Result;
 use repr::{ClusterId, NodeId, SqlError, SqlState};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Time-out for finding a CLUSTER's leader in `serializable` mode. Other statements wait for
@@ -297,14 +296,7 @@ impl LeaderRequest<'_> {
                 read: read_of(request),
                 catalog_version: request.catalog_version,
             },
-            LeaderRequest::Query(query) => PeekCall::Query {
-                cluster,
-                dataflow: Arc::clone(&query.dataflow),
-                ts: query.ts,
-                arity: query.arity as u64,
-                bytes_max: query.bytes_max,
-                catalog_version: query.catalog_version,
-            },
+            LeaderRequest::Query(query) => query_call(cluster, query),
         }
     }
 }

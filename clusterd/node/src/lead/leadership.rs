@@ -67,7 +67,7 @@ pub struct Lead {
 
 /// A temporary dataflow. It is dropped with this handle.
 pub struct Transient {
-    id: GlobalId,
+    pub id: GlobalId,
     events: LeadEvents,
 }
 
@@ -160,6 +160,11 @@ impl Lead {
 
     /// Runs a query with a temporary dataflow.
     pub async fn query(&self, query: &TransientQuery) -> LeaderResult<Rows> {
+        Ok(self.query_and_keep(query).await?.0)
+    }
+
+    /// The same, and the dataflow, which still runs.
+    pub async fn query_and_keep(&self, query: &TransientQuery) -> LeaderResult<(Rows, Transient)> {
         let TransientQuery {
             dataflow,
             ts,
@@ -198,7 +203,7 @@ impl Lead {
         tokio::select! {
             biased;
             Ok(error) = &mut failure => Err(error),
-            answer = self.peek_with_retries(&request) => answer,
+            answer = self.peek_with_retries(&request) => Ok((answer?, transient)),
         }
     }
 

@@ -3,15 +3,15 @@
 
 use super::error::{LeaderError, LeaderResult, from_failure};
 use super::wire::MessageReceiver;
-use super::{PeekRequest, Rows, Shared};
-use bytes::Bytes;
+use super::{PeekRequest, Rows, Shared, TransientQuery};
 use mesh::{CallError, Message, Refusal as Refused};
 use parking_lot::Mutex;
 use plan::Mfp;
 use protocol::cluster::{self, CALL_BYTES_MAX, PeekAnswer, PeekCall, Read, RowsCall};
 use protocol::{Kind, Lane, PeekResponse, PeekRows, Refusal};
 use repr::codec::CodecError;
-use repr::{NodeId, SqlError, SqlState};
+use repr::{ClusterId, NodeId, SqlError, SqlState};
+use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +34,17 @@ pub(crate) fn read_of(request: &PeekRequest) -> Read {
         mfp: cluster::encode(&*request.mfp),
         limit: request.limit,
         bytes_max: request.bytes_max,
+    }
+}
+
+pub(super) fn query_call(cluster: ClusterId, query: &TransientQuery) -> PeekCall {
+    PeekCall::Query {
+        cluster,
+        dataflow: Arc::clone(&query.dataflow),
+        ts: query.ts,
+        arity: query.arity as u64,
+        bytes_max: query.bytes_max,
+        catalog_version: query.catalog_version,
     }
 }
 
@@ -96,33 +107,48 @@ pub(crate) enum RemoteAnswer {
 /// Sends a read to another node and waits for the answer.
 pub(crate) async fn send_read(shared: &Shared, node: NodeId, call: &PeekCall) -> RemoteAnswer {
     let message = Message::new(Lane::Peek, Kind::PEEK, cluster::encode(call));
+    match call_until_silent(shared, node, message).await {
+        Ok(answer) => read_answer(shared, node, answer).await,
+        Err(failed) => failed,
+    }
+}
+
+/// Sends a call that may take long, and decodes its answer.
+pub(super) async fn call_until_silent<T: DeserializeOwned>(
+    shared: &Shared,
+    node: NodeId,
+    message: Message,
+) -> Result<T, RemoteAnswer> {
     let call = shared.transport.call(node, message, CALL_WITHIN);
     let answer = tokio::select! {
         biased;
         answer = call => answer,
         () = until_silent(shared, node) => Err(CallError::Deadline { to: node }),
     };
-    match answer {
-        Ok(bytes) => decode_answer(shared, node, &bytes).await,
-        Err(CallError::TooLong { bytes, limit, .. }) => RemoteAnswer::Failed(SqlError::new(
+    let bytes = answer.map_err(|error| match error {
+        CallError::TooLong { bytes, limit, .. } => RemoteAnswer::Failed(SqlError::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
             format!("a query of {bytes} bytes exceeds the limit of {limit} bytes between nodes"),
         )),
-        Err(CallError::Refused {
+        CallError::Refused {
             refusal: Refused::Malformed(reason),
             ..
-        }) => RemoteAnswer::Failed(
+        } => RemoteAnswer::Failed(
             SqlError::new(
                 SqlState::STATEMENT_TOO_COMPLEX,
                 "the query is too complex for another node",
             )
             .with_detail(reason),
         ),
-        Err(error) => {
+        error => {
             tracing::debug!(%error, %node, "a node did not answer a read");
             RemoteAnswer::NoAnswer
         }
-    }
+    })?;
+    cluster::decode(CALL_BYTES_MAX, &bytes).map_err(|error| {
+        tracing::warn!(%error, %node, "cannot decode the answer to a read");
+        RemoteAnswer::NoAnswer
+    })
 }
 
 /// Resolves when the node stops answering pings. The mesh detects lost connections, but a network
@@ -138,19 +164,15 @@ async fn until_silent(shared: &Shared, node: NodeId) {
     }
 }
 
-async fn decode_answer(shared: &Shared, node: NodeId, bytes: &Bytes) -> RemoteAnswer {
-    match cluster::decode(CALL_BYTES_MAX, bytes) {
-        Ok(PeekAnswer::Rows(rows)) => RemoteAnswer::Rows(rows.rows),
-        Ok(PeekAnswer::Kept { ticket }) => fetch_rows(shared, node, ticket)
+pub(super) async fn read_answer(shared: &Shared, node: NodeId, answer: PeekAnswer) -> RemoteAnswer {
+    match answer {
+        PeekAnswer::Rows(rows) => RemoteAnswer::Rows(rows.rows),
+        PeekAnswer::Kept { ticket } => fetch_rows(shared, node, ticket)
             .await
             .map_or(RemoteAnswer::NoAnswer, RemoteAnswer::Rows),
-        Ok(PeekAnswer::Failed(failure)) => RemoteAnswer::Failed(from_failure(failure)),
-        Ok(PeekAnswer::Refused(refusal)) => RemoteAnswer::Refused(refusal),
-        Ok(PeekAnswer::NotLeader { leader }) => RemoteAnswer::NotLeader(leader),
-        Err(error) => {
-            tracing::warn!(%error, %node, "cannot decode the answer to a read");
-            RemoteAnswer::NoAnswer
-        }
+        PeekAnswer::Failed(failure) => RemoteAnswer::Failed(from_failure(failure)),
+        PeekAnswer::Refused(refusal) => RemoteAnswer::Refused(refusal),
+        PeekAnswer::NotLeader { leader } => RemoteAnswer::NotLeader(leader),
     }
 }
 

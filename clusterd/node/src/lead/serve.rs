@@ -16,6 +16,7 @@ use protocol::cluster::{
     self, CALL_BYTES_MAX, ClusterInfoCall, ClustersLed, ComputeCall, FeedCall, PeekAnswer,
     PeekCall, ReplicaMessage, RowsCall, SubscribeCall, SubscribeMessage,
 };
+use protocol::operators::{AnalyzeAnswer, AnalyzeCall, MeasureCall};
 use protocol::{Command, Kind, Lane, Numbered, PeekResponse, PeekRows, Refusal, Response};
 use repr::codec::CodecError;
 use repr::{ClusterId, NodeId};
@@ -65,6 +66,16 @@ pub(super) fn serve(clusters: &Arc<Clusters>) {
         Lane::Control,
         Kind::ORDERS,
         call(clusters, Clusters::answer_orders),
+    );
+    transport.serve_calls(
+        Lane::Peek,
+        Kind::MEASURE,
+        call(clusters, Clusters::answer_measure),
+    );
+    transport.serve_calls(
+        Lane::Peek,
+        Kind::ANALYZE,
+        call(clusters, Clusters::answer_analyze),
     );
     transport.serve_streams(
         Lane::Bulk,
@@ -218,6 +229,50 @@ impl Clusters {
             },
         };
         Ok(cluster::encode(&answer).into())
+    }
+
+    /// Answers with the figures of a replica on this node.
+    async fn answer_measure(self: Arc<Self>, body: Bytes) -> Result<Bytes, Refused> {
+        let MeasureCall {
+            cluster,
+            replica,
+            dataflows,
+        } = cluster::decode(CALL_BYTES_MAX, &body).map_err(malformed)?;
+        let reports = match self.known_site(cluster) {
+            Some(site) => site.measure_here(replica, &dataflows).await,
+            None => None,
+        };
+        Ok(cluster::encode(&reports.unwrap_or_default()).into())
+    }
+
+    /// Runs and measures a query as the leader.
+    async fn answer_analyze(self: Arc<Self>, body: Bytes) -> Result<Bytes, Refused> {
+        let AnalyzeCall {
+            cluster,
+            dataflow,
+            ts,
+            arity,
+            bytes_max,
+            catalog_version,
+        } = cluster::decode(CALL_BYTES_MAX, &body).map_err(malformed)?;
+        let query = TransientQuery {
+            dataflow,
+            ts,
+            arity: usize::try_from(arity).unwrap_or(usize::MAX),
+            bytes_max,
+            catalog_version,
+            relaxed: false,
+        };
+        let analyzed = match self.lead_of(cluster).await {
+            Err(error) => Err(error),
+            Ok((site, lead)) => site.analyze_here(&lead, &query).await,
+        };
+        let (rows, report) = match analyzed {
+            Ok((rows, report)) => (Ok(rows), report),
+            Err(error) => (Err(error), None),
+        };
+        let answer = self.answer_of_leader(cluster, rows);
+        Ok(cluster::encode(&AnalyzeAnswer { answer, report }).into())
     }
 
     /// The leadership of a CLUSTER, if this node has it. Waits if this node does not know the

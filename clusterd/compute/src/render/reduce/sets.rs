@@ -81,6 +81,11 @@ pub fn reduce<'s>(
     (oks, vec![row_errs, errs])
 }
 
+/// Whether the aggregate is computed from all values of a group after each change.
+pub fn reads_all_values(aggregate: &AggregateExpr) -> bool {
+    matches!(Part::new(aggregate, &[]), Part::List(_))
+}
+
 /// How one aggregate is maintained.
 enum Part {
     Sum(AccumPlan),

@@ -1,0 +1,300 @@
+//! Finds the operators of a plan for which a small change costs as much as the data that they hold.
+//!
+//! Whether an aggregate, a window or a top-k is one of them is asked of the code that renders it. A
+//! join is one if a stage has no key. None of them counts if it reads only a few rows, so each node
+//! gets a [`Size`], from the plan and the unique keys alone: how many rows the tables have today
+//! does not matter.
+//!
+//! ```text
+//! a join b on a.x < b.x                       each change reads the other side
+//! a where x > (select max(x) from b)          a change of the maximum reads all of a
+//! select x, (select max(x) from b) from a     not reported: all rows of the result change, too
+//! ```
+//!
+//! A join with a key is never reported, although one key may have many rows.
+
+use crate::render::{reduce, top_k, window};
+use plan::lir::{Dataflow, JoinPlan, JoinStage, Node, ReducePlan};
+use plan::mir::Id;
+use plan::numbering::Numbering;
+use plan::{Mfp, ScalarExpr};
+use repr::{Datum, GlobalId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Reading this many rows for a change is not worth a warning.
+const FEW_ROWS_MAX: u64 = 1_000;
+
+/// Why an operator costs more than what changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cost {
+    JoinWithoutKey,
+    ComparisonWithScalar,
+    WholeGroup,
+    WholePartition,
+    LongTopK,
+}
+
+impl Cost {
+    pub fn description(self) -> &'static str {
+        match self {
+            Cost::JoinWithoutKey => "a join without a key reads the whole other side",
+            Cost::ComparisonWithScalar => "a condition checks all rows when its subquery changes",
+            Cost::WholeGroup => "an aggregate reads its whole group",
+            Cost::WholePartition => "a window function computes its whole partition",
+            Cost::LongTopK => "a top-k reads all rows up to its offset and limit",
+        }
+    }
+
+    pub fn hint(self) -> &'static str {
+        match self {
+            Cost::JoinWithoutKey => {
+                "Add an equality or a range of constant width between the two sides, or keep one \
+                 side small."
+            }
+            Cost::ComparisonWithScalar => {
+                "Round the value of the subquery so that it changes less often, or compare when \
+                 you read the view."
+            }
+            Cost::WholeGroup => {
+                "Keep the groups small, or compute this aggregate when you read the view."
+            }
+            Cost::WholePartition => {
+                "Keep the partitions small with PARTITION BY, use a frame with constant bounds, \
+                 or join with a GROUP BY."
+            }
+            Cost::LongTopK => {
+                "Use a smaller LIMIT and OFFSET, or apply them when you read the view."
+            }
+        }
+    }
+}
+
+/// The sets of columns that are unique in a table or a materialized view.
+pub type UniqueKeys<'a> = &'a dyn Fn(GlobalId) -> Vec<Vec<usize>>;
+
+/// The costly operators, by the numbers of [`Numbering::of_dataflow`].
+pub fn costly_operators(dataflow: &Dataflow, keys: UniqueKeys<'_>) -> BTreeMap<usize, Cost> {
+    search(dataflow, keys).found
+}
+
+/// Whether the number of rows that the dataflow exports does not grow with its inputs.
+pub fn has_few_rows(dataflow: &Dataflow, keys: UniqueKeys<'_>) -> bool {
+    let search = search(dataflow, keys);
+    let mut exports = dataflow.exports.iter();
+    exports.all(|export| search.size_of(export.from, BTreeSet::new()) < Size::Many)
+}
+
+fn search<'a>(dataflow: &Dataflow, keys: UniqueKeys<'a>) -> Search<'a> {
+    let mut search = Search {
+        numbering: Numbering::of_dataflow(dataflow),
+        keys,
+        sizes: BTreeMap::new(),
+        found: BTreeMap::new(),
+    };
+    for (id, source) in &dataflow.sources {
+        let size = search.size_of_relation(*id, constant_columns(&source.mfp));
+        search.sizes.insert(Id::Global(*id), size);
+    }
+    for (id, node) in &dataflow.objects {
+        let size = search.visit(node, None);
+        search.sizes.insert(*id, size);
+    }
+    search
+}
+
+/// How many rows a collection may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Size {
+    /// A constant, or the row that says whether a collection is empty: they hardly ever change.
+    Steady,
+    /// A number that does not grow with the tables.
+    Few,
+    Many,
+}
+
+struct Search<'a> {
+    numbering: Numbering,
+    keys: UniqueKeys<'a>,
+    sizes: BTreeMap<Id, Size>,
+    found: BTreeMap<usize, Cost>,
+}
+
+impl Search<'_> {
+    /// `above` is the MFP that reads the node, if one does.
+    fn visit(&mut self, node: &Node, above: Option<&Mfp>) -> Size {
+        match node {
+            Node::Constant { .. } => Size::Steady,
+            Node::Get { id } => self.size_of(*id, above.map(constant_columns).unwrap_or_default()),
+            Node::GetArrangement {
+                id,
+                key,
+                lookup,
+                mfp,
+            } => {
+                let mut known = constant_columns(mfp);
+                if lookup.is_some() {
+                    known.extend(key.iter().filter_map(column_of));
+                }
+                self.size_of(*id, known)
+            }
+            Node::Let { id, value, body } => {
+                let size = self.visit(value, None);
+                self.sizes.insert(Id::Local(*id), size);
+                self.visit(body, None)
+            }
+            Node::Mfp { input, mfp } => self.visit(input, Some(mfp)),
+            Node::FlatMap { input, .. }
+            | Node::Negate { input }
+            | Node::Threshold { input, .. }
+            | Node::ArrangeBy { input, .. } => self.visit(input, None),
+            Node::Union { inputs } => {
+                let sizes = inputs.iter().map(|input| self.visit(input, None));
+                let size = sizes.fold(Size::Steady, Size::max);
+                if inputs.iter().any(cancels_several_rows) {
+                    size.min(Size::Few)
+                } else {
+                    size
+                }
+            }
+            Node::Join { inputs, plan } => self.join(node, inputs, plan),
+            Node::Reduce { input, plan } => {
+                let size = self.visit(input, None);
+                if size == Size::Many && plan.aggregates.iter().any(reduce::reads_all_values) {
+                    self.report(node, Cost::WholeGroup);
+                }
+                size.min(groups_of(plan))
+            }
+            Node::TopK { input, plan } => {
+                let size = self.visit(input, None);
+                let rows = top_k::rows_read(plan);
+                let is_long = rows.is_some_and(|rows| rows > FEW_ROWS_MAX);
+                if size == Size::Many && is_long {
+                    self.report(node, Cost::LongTopK);
+                }
+                if plan.group_key.is_empty() && plan.limit.is_some() && !is_long {
+                    size.min(Size::Few)
+                } else {
+                    size
+                }
+            }
+            Node::Window { input, plan } => {
+                let size = self.visit(input, None);
+                if size == Size::Many && window::computes_all_rows(plan, above) {
+                    self.report(node, Cost::WholePartition);
+                }
+                size
+            }
+        }
+    }
+
+    fn join(&mut self, node: &Node, inputs: &[Node], plan: &JoinPlan) -> Size {
+        let sizes: Vec<Size> = inputs.iter().map(|input| self.visit(input, None)).collect();
+        let paths = match plan {
+            JoinPlan::Linear { start, stages, .. } => vec![(*start, stages)],
+            JoinPlan::Delta { paths } => paths.iter().map(|p| (p.source, &p.stages)).collect(),
+        };
+        for (start, stages) in paths {
+            let mut stream = sizes[start];
+            for stage in stages {
+                if let Some(cost) = cost_of_stage(stream, sizes[stage.lookup], stage) {
+                    self.report(node, cost);
+                }
+                stream = stream.max(sizes[stage.lookup]);
+            }
+        }
+        sizes.into_iter().fold(Size::Steady, Size::max)
+    }
+
+    /// The size of the rows of a collection that have given values in the `known` columns.
+    fn size_of(&self, id: Id, known: BTreeSet<usize>) -> Size {
+        match (self.sizes.get(&id), id) {
+            (Some(size), _) => *size,
+            (None, Id::Global(id)) => self.size_of_relation(id, known),
+            (None, Id::Local(_)) => Size::Many,
+        }
+    }
+
+    fn size_of_relation(&self, id: GlobalId, known: BTreeSet<usize>) -> Size {
+        let is_known = |key: &Vec<usize>| key.iter().all(|column| known.contains(column));
+        if (self.keys)(id).iter().any(is_known) {
+            Size::Few
+        } else {
+            Size::Many
+        }
+    }
+
+    fn report(&mut self, node: &Node, cost: Cost) {
+        if let Some(operator) = self.numbering.number(node) {
+            self.found.entry(operator).or_insert(cost);
+        }
+    }
+}
+
+fn cost_of_stage(stream: Size, lookup: Size, stage: &JoinStage) -> Option<Cost> {
+    if !stage.stream_key.is_empty() || stream.max(lookup) != Size::Many {
+        return None;
+    }
+    match stream.min(lookup) {
+        Size::Steady => None,
+        Size::Few if stage.closure.predicates.is_empty() => None,
+        Size::Few => Some(Cost::ComparisonWithScalar),
+        Size::Many => Some(Cost::JoinWithoutKey),
+    }
+}
+
+/// Whether this is the part of a scalar subquery that takes its rows away if `count(*) > 1`.
+fn cancels_several_rows(node: &Node) -> bool {
+    let is_several = |input: &Node| {
+        let (Node::Mfp { mfp, .. }
+        | Node::Reduce {
+            plan: ReducePlan { mfp, .. },
+            ..
+        }) = input
+        else {
+            return false;
+        };
+        mfp.input_arity == 1
+            && mfp.projection.is_empty()
+            && matches!(&mfp.predicates[..], [(_, ScalarExpr::Call { func, args, .. })]
+                if func.is("gt") && args[1].as_literal() == Some(Datum::Int64(1)))
+    };
+    let Node::Negate { input } = node else {
+        return false;
+    };
+    let Node::Join { inputs, .. } = &**input else {
+        return false;
+    };
+    let arranged = inputs.iter().flat_map(Node::children);
+    inputs.iter().chain(arranged).any(is_several)
+}
+
+fn groups_of(plan: &ReducePlan) -> Size {
+    if plan.group_key.iter().any(|e| !e.support().is_empty()) {
+        Size::Many
+    } else if plan.aggregates.is_empty() {
+        Size::Steady
+    } else {
+        Size::Few
+    }
+}
+
+/// The columns that the MFP requires to equal a constant.
+fn constant_columns(mfp: &Mfp) -> BTreeSet<usize> {
+    let equated = mfp.predicates.iter().filter_map(|(_, predicate)| {
+        let ScalarExpr::Call { func, args, .. } = predicate else {
+            return None;
+        };
+        let has_constant = args.iter().any(|arg| arg.as_literal().is_some());
+        let column = args.iter().find_map(column_of);
+        column.filter(|_| func.is("eq") && has_constant)
+    });
+    equated.collect()
+}
+
+fn column_of(expr: &ScalarExpr) -> Option<usize> {
+    if let ScalarExpr::Column(column) = expr {
+        Some(*column)
+    } else {
+        None
+    }
+}
