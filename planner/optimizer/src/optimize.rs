@@ -11,6 +11,7 @@ pub mod dataflow;
 pub mod explain;
 pub mod mistakes;
 pub mod select;
+pub mod shared_indexes;
 
 pub use crate::access::Params;
 pub use crate::access::catalog::{
@@ -22,12 +23,13 @@ pub use bind::{
     BoundAccess, BoundPath, BoundSelect, bind_block, bind_dataflow_settings, bind_mir, reads_time,
 };
 pub use dataflow::{DataflowExec, ExportSpec, optimize_dataflow};
-pub use explain::{explain_optimized, explain_physical};
+pub use explain::{Notes, explain_annotated, explain_optimized, explain_physical};
 pub use mistakes::mistake_of;
 pub use select::{
     Execution, SelectExec, SelectOptions, SelectPath, TableAccess, is_row_by_row,
     looks_into_catalog, optimize_select, row_by_row, select_size,
 };
+pub use shared_indexes::{SharedIndex, shared_indexes};
 
 #[cfg(test)]
 pub(crate) mod script;

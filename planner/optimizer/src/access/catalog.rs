@@ -136,6 +136,8 @@ pub struct CatalogOracle<'a> {
     /// Whether indexes count that may hold what an older release computed, and differently: for
     /// whoever plans stored plans again. A query would get an old answer.
     pub with_outdated: bool,
+    /// Indexes that do not exist but count, each with its relation: to see what they would change.
+    pub assumed: Vec<(GlobalId, Arrangement)>,
     pub check: Check<'a>,
     /// The queries that were planned so far: one statement may read a view many times.
     queries: RefCell<BTreeMap<GlobalId, Result<Arc<Mir>, SqlError>>>,
@@ -150,6 +152,7 @@ impl<'a> CatalogOracle<'a> {
             built: None,
             skipped: BTreeSet::new(),
             with_outdated: false,
+            assumed: vec![],
             check: &|| Ok(()),
             queries: RefCell::default(),
         }
@@ -307,6 +310,8 @@ impl OptimizerCatalog for CatalogOracle<'_> {
         found.retain(|a| is_built(a) && (self.with_outdated || !self.is_outdated(id, a)));
         found.retain(|a| !self.skipped.contains(&a.export));
         found.retain(|a| !self.catalog.narrow_indexes.contains(&a.export));
+        let assumed = self.assumed.iter().filter(|(on, _)| *on == id);
+        found.extend(assumed.map(|(_, index)| index.clone()));
         found
     }
 

@@ -7,7 +7,7 @@ use crate::optimize::select::{SelectExec, SelectPath, TableAccess};
 use crate::transform::Zone;
 use crate::transform::inline_views::{KeepViews, inline_views};
 use crate::transform::pipeline::{optimize_maintained, optimize_while};
-use plan::explain::{Names, explain_dataflow, explain_mir, explain_node, explain_scalars};
+use plan::explain::{Names, PlanText, explain_mir, explain_node, explain_scalars};
 use plan::lir::Node;
 use plan::mir::Id;
 use plan::{Finishing, Mfp, Mir, ScalarExpr};
@@ -33,11 +33,30 @@ pub fn explain_optimized(
     };
     let mir = implemented(mir, catalog, cluster)?;
     let plan = explain_mir(&mir, names);
-    Ok(with_finishing(&plan, finishing, mir.arity()))
+    Ok(with_finishing(&plan, finishing, mir.arity(), ""))
 }
 
 /// How the query is executed.
 pub fn explain_physical(exec: &SelectExec, names: &dyn Names) -> String {
+    let notes = Notes {
+        finishing: "",
+        path: "",
+        operator: &|_| String::new(),
+    };
+    explain_annotated(exec, names, &notes)
+}
+
+/// What to append to lines of a query's physical plan.
+pub struct Notes<'a> {
+    pub finishing: &'a str,
+    /// For the line that says where the rows come from.
+    pub path: &'a str,
+    /// By the numbers of [`plan::numbering`].
+    pub operator: &'a dyn Fn(usize) -> String,
+}
+
+/// [`explain_physical`] with notes.
+pub fn explain_annotated(exec: &SelectExec, names: &dyn Names, notes: &Notes<'_>) -> String {
     let object = |id: GlobalId| names.object(id).unwrap_or_else(|| id.to_string());
     let (text, arity) = match &exec.path {
         SelectPath::Constant { rows } => {
@@ -53,7 +72,8 @@ pub fn explain_physical(exec: &SelectExec, names: &dyn Names) -> String {
             )
         }
         SelectPath::Interpret { mir } => {
-            (headed("Run once", &explain_mir(mir, names)), mir.arity())
+            let body = PlanText::of_mir(mir, names).annotated(notes.operator);
+            (headed("Run once", &body), mir.arity())
         }
         SelectPath::Table {
             table, access, mfp, ..
@@ -92,14 +112,15 @@ pub fn explain_physical(exec: &SelectExec, names: &dyn Names) -> String {
             arity,
             ..
         } => {
-            let mut body = explain_dataflow(dataflow, names);
+            let mut body = PlanText::of_dataflow(dataflow, names).annotated(notes.operator);
             for (n, keys) in lookups.iter().enumerate() {
                 body += &format!("Lookup {n} keys={}\n", keys_text(keys));
             }
             (headed("Temporary dataflow", &body), *arity)
         }
     };
-    with_finishing(&text, Some(&exec.finishing), arity)
+    let text = text.replacen('\n', &format!("{}\n", notes.path), 1);
+    with_finishing(&text, Some(&exec.finishing), arity, notes.finishing)
 }
 
 fn headed(head: &str, body: &str) -> String {
@@ -122,9 +143,11 @@ fn indented(text: &str) -> String {
     text.lines().map(|line| format!("  {line}\n")).collect()
 }
 
-fn with_finishing(plan: &str, finishing: Option<&Finishing>, arity: usize) -> String {
+fn with_finishing(plan: &str, finishing: Option<&Finishing>, arity: usize, note: &str) -> String {
     match finishing {
-        Some(finishing) if !finishing.is_trivial(arity) => headed(&finishing_text(finishing), plan),
+        Some(finishing) if !finishing.is_trivial(arity) => {
+            headed(&(finishing_text(finishing) + note), plan)
+        }
         Some(_) | None => plan.to_owned(),
     }
 }
