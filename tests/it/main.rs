@@ -35,6 +35,7 @@ mod durability;
 mod errors;
 mod events;
 mod exhaustion;
+mod explain;
 mod failover;
 mod foreign_keys;
 mod formation;

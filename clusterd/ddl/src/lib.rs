@@ -29,6 +29,7 @@ use catalog::{
     Subject,
 };
 use create_as::{create_table_as, create_table_from_prepared};
+use executor::dataflows::cost_notices;
 use executor::prepare::compile::{ViewDefinitions, plan_check};
 use executor::query::check_queues;
 use executor::sequence::sequence_position;
@@ -253,6 +254,9 @@ fn catalog_ops(
                 types,
                 &PlanOptions::new(&session.cancel),
             )?;
+            session
+                .messages
+                .planner_notices(&cost_notices(catalog, &item));
             Ok(vec![CatalogOp::CreateItem(Arc::new(item))])
         }
         DdlPlan::CreateIndex(create) => {
@@ -264,6 +268,9 @@ fn catalog_ops(
                 &create.keys,
                 &PlanOptions::new(&session.cancel),
             )?;
+            session
+                .messages
+                .planner_notices(&cost_notices(catalog, &item));
             let mut ops = vec![CatalogOp::CreateItem(Arc::new(item))];
             ops.extend(create.rules.iter().map(|rules| CatalogOp::SetRules {
                 table: create.on,

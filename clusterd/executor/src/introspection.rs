@@ -2,6 +2,7 @@
 
 mod locks;
 mod node;
+mod operators;
 pub mod sources;
 mod time_zones;
 
@@ -35,6 +36,12 @@ pub(crate) fn asks_leaders(id: GlobalId) -> bool {
 /// is read.
 pub(crate) fn asks_replicas(id: GlobalId) -> bool {
     builtin::by_id(id).is_some_and(|relation| relation.name == "mz_hydration_statuses")
+}
+
+/// Whether the relation contains the figures of operators, which must be requested before it is
+/// read.
+pub(crate) fn asks_workers(id: GlobalId) -> bool {
+    builtin::by_id(id).is_some_and(|relation| relation.name == "mz_dataflow_operator_statistics")
 }
 
 /// A built-in relation with its rows.
@@ -154,6 +161,9 @@ fn node_rows(
             true,
             &mut table,
         ),
+        "mz_dataflow_operators" => operators::operators(session, catalog, &mut table)?,
+        "mz_dataflow_operator_statistics" => operators::statistics(session, catalog, &mut table)?,
+        "mz_compute_dependencies" => operators::dependencies(session, catalog, &mut table),
         "mz_mesh_links" => node::mesh_links(&session.adapter, &mut table),
         "mz_server_authority" => {
             node::server_authority(&session.adapter, &view.state, &mut table);

@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 pub mod advisory;
+pub mod dataflows;
 pub mod dml;
 pub mod introspection;
 pub mod notify;

@@ -1,6 +1,7 @@
 //! Executes one-shot queries: reads their rows from tables, replicas or a temporary dataflow, and
 //! sorts, limits and projects them.
 
+pub mod analyze;
 mod first;
 mod locked;
 pub mod past;
@@ -15,6 +16,7 @@ use crate::sequence::answered_numbers;
 use crate::steps::rows_in_steps;
 use crate::transaction::settings::set_and_report;
 use crate::transaction::snapshot::statement_read_point;
+use analyze::Recorder;
 use catalog::{Catalog, ItemKind};
 use controller::desired::name_imports;
 use node::lead::{PeekRequest, TransientQuery};
@@ -62,6 +64,8 @@ pub(crate) struct Budget {
     pub bytes_max: usize,
     /// Whether a query that exceeds the limits can be retried in a CLUSTER.
     pub has_clusters: bool,
+    /// Takes the measurements of EXPLAIN ANALYZE.
+    pub recorder: Option<Arc<Recorder>>,
 }
 
 /// When the rows of a query are computed while they are sent.
@@ -76,13 +80,15 @@ const ANY_ANSWER: Budget = Budget {
     rows_max: usize::MAX,
     bytes_max: RESULT_BYTES_MAX as usize,
     has_clusters: true,
+    recorder: None,
 };
 
 /// For the rows of a table that could as well be computed while they are sent.
 const BEFORE_STREAMING: Budget = Budget {
+    rows_max: usize::MAX,
     bytes_max: 64 * 1024 * 1024,
     has_clusters: false,
-    ..ANY_ANSWER
+    recorder: None,
 };
 
 /// Limits for queries that are computed here because their CLUSTER is unreachable. The interpreter
@@ -92,6 +98,7 @@ const WITHOUT_CLUSTER: Budget = Budget {
     rows_max: 2_000_000,
     bytes_max: 256 * 1024 * 1024,
     has_clusters: false,
+    recorder: None,
 };
 
 /// Runs a SELECT at the read point.
@@ -365,6 +372,9 @@ async fn finished_rows(
     // What a failed statement has asked for is void.
     session.context.settings.take_asked();
     let rows = rows_within(session, exec, finishing, params, point, ts, budget).await?;
+    if let Some(recorder) = &budget.recorder {
+        recorder.path_ended(exec, finishing, &rows);
+    }
     for asked in session.context.settings.take_asked() {
         set_and_report(session, &asked.name, &asked.value, asked.local)?;
     }
@@ -592,6 +602,10 @@ async fn rows_within(
             if read.any(|id| introspection::asks_replicas(*id)) {
                 session.adapter.clusters.refresh_build_reports().await;
             }
+            let mut read = exec.depends_on.iter();
+            if read.any(|id| introspection::asks_workers(*id)) {
+                Box::pin(session.adapter.clusters.refresh_operator_reports()).await;
+            }
             let unordered = finishing.order_by.is_empty();
             // With an OFFSET, rows are read in a fixed order: clients that fetch page after
             // page expect the same order for each page.
@@ -685,7 +699,12 @@ async fn rows_within(
                 catalog_version: point.state.catalog().version,
                 relaxed: session.context.settings.relaxed_reads(),
             };
-            match session.adapter.clusters.query(cluster, query).await {
+            let clusters = &session.adapter.clusters;
+            let rows = match &budget.recorder {
+                Some(recorder) => Box::pin(recorder.query(clusters, cluster, query, exec)).await,
+                None => clusters.query(cluster, query).await,
+            };
+            match rows {
                 Ok(rows) => Ok(rows),
                 Err(error) => Err(Box::pin(peek_failure(
                     &session.adapter,
@@ -1066,7 +1085,10 @@ fn interpret(
             threads: &session.adapter.helpers,
             time,
         };
-        once::run(mir, wanted, &env)
+        match &budget.recorder {
+            Some(recorder) => recorder.run_once(mir, wanted, &env),
+            None => once::run(mir, wanted, &env),
+        }
     };
     let evaluate = || match session.context.execution() {
         Execution::Interpreter => by_reference(),

@@ -10,6 +10,10 @@ use state::state::READ_WINDOW_US;
 
 /// False if the relation shows what is not in ENV's state.
 pub(super) fn fill(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) -> bool {
+    if name == "mz_object_dependencies" {
+        object_dependencies(ctx, table);
+        return true;
+    }
     let fill = match name {
         "mz_cluster_voters" => voters,
         "mz_input_holds" => input_holds,
@@ -23,6 +27,21 @@ pub(super) fn fill(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) -> bool 
         fill(state, table);
     }
     true
+}
+
+/// The objects that the definition of each object names.
+fn object_dependencies(ctx: &BuiltinCtx<'_>, table: &mut Table) {
+    for (_, item) in ctx.items() {
+        for referenced in &item.depends_on {
+            table.add(&[
+                ("object_id", Datum::String(&item.id.to_string())),
+                (
+                    "referenced_object_id",
+                    Datum::String(&referenced.to_string()),
+                ),
+            ]);
+        }
+    }
 }
 
 fn voters(state: &State, table: &mut Table) {

@@ -526,4 +526,12 @@ pub(super) const MZ_INTERNAL: &str = "
     node_id int8, secrets_key int8, trusted_authority int8, certificate_authority int8
 12263 r mz_lock_waits
     pid int4, blocked_by int4
+12270 r mz_dataflow_operators
+    object_id text, operator_id int4, parent_id int4?, operator text, warning text?
+12271 r mz_dataflow_operator_statistics
+    object_id text, operator_id int4, replica_id int8, worker_id int4, rows int8?, arranged_rows int8, busy_seconds float8, bytes int8
+12272 r mz_object_dependencies
+    object_id text, referenced_object_id text
+12273 r mz_compute_dependencies
+    object_id text, dependency_id text
 ";

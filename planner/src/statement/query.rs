@@ -189,9 +189,6 @@ pub(super) fn explain(
     explain: &Explain,
     params: &mut ParamTypes,
 ) -> Result<Plan, SqlError> {
-    if explain.analyze {
-        return Err(unsupported_feature("EXPLAIN ANALYZE"));
-    }
     let mut raw = None;
     let target = match &explain.target {
         ExplainTarget::Statement(statement) => {
@@ -207,6 +204,15 @@ pub(super) fn explain(
                 }
                 plan => plan,
             };
+            if matches!(explain.stage, ExplainStage::Analyze(_))
+                && !matches!(plan, Plan::Query(QueryPlan::Select(_)))
+            {
+                return Err(SqlError::unsupported(
+                    "EXPLAIN ANALYZE of this statement",
+                    "EXPLAIN ANALYZE takes a query that changes no rows, VIEW name, \
+                     MATERIALIZED VIEW name or INDEX name.",
+                ));
+            }
             match plan {
                 Plan::Ddl(DdlPlan::CreateTableAs(create)) => {
                     Plan::Query(QueryPlan::Select(create.into_select()))

@@ -730,7 +730,6 @@ pub enum SubscribeRelation {
 pub struct Explain {
     pub stage: ExplainStage,
     pub format: ExplainFormat,
-    pub analyze: bool,
     pub target: ExplainTarget,
 }
 
@@ -753,6 +752,16 @@ pub enum ExplainStage {
     Optimized,
     Physical,
     Timestamp,
+    /// The physical plan, with measurements.
+    Analyze(AnalyzeOptions),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AnalyzeOptions {
+    /// Whether the time of each operator is shown.
+    pub timing: bool,
+    /// Whether the totals follow the plan.
+    pub summary: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

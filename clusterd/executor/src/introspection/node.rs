@@ -240,11 +240,11 @@ pub(super) fn mesh_links(adapter: &Adapter, table: &mut Table) {
 }
 
 /// An id, an index or a count: all are far below 2^63.
-fn number(n: u64) -> Datum<'static> {
+pub(super) fn number(n: u64) -> Datum<'static> {
     Datum::Int64(i64::try_from(n).unwrap_or(i64::MAX))
 }
 
-fn maybe(n: Option<u64>) -> Datum<'static> {
+pub(super) fn maybe(n: Option<u64>) -> Datum<'static> {
     n.map_or(Datum::Null, number)
 }
 

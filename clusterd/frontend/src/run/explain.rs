@@ -1,22 +1,24 @@
 //! EXPLAIN: plans as text, and EXPLAIN TIMESTAMP.
 
-use catalog::{Column, ItemKind};
+mod analyze;
+mod maintained;
+
+use catalog::ItemKind;
+use executor::dataflows::CatalogNames;
 use executor::introspection::sources::source_line;
 use executor::prepare::compile::{ViewDefinitions, plan_check};
 use executor::{prepare, query};
+use maintained::Maintained;
 use node::lead::{describe, frontiers_of};
 use node::named;
 use optimizer::optimize::{
     CatalogOracle, SelectExec, SelectPath, TableAccess, Zone, explain_optimized, explain_physical,
 };
 use plan::Finishing;
-use plan::explain::{Names, explain_dataflow};
 use planner::Plan;
-use planner::mir::time::{logical_now, replace_now};
 use planner::plans::{
     ConflictPlan, DdlPlan, ExplainPlan, QueryPlan, SelectPlan, WithPlan, WritePlan,
 };
-use planner::statement::PAIRS;
 use protocol::cluster::ClusterInfo;
 use repr::error::Result;
 use repr::{Datum, GlobalId, RelationDesc, Row, SqlError, SqlType, Timestamp};
@@ -57,6 +59,16 @@ pub(crate) async fn explain(
             host::block_in_place(|| prepare::preparer(session).limited(text))??
         }
         ExplainStage::Timestamp => explain_timestamp(session, explain, params, point).await?,
+        ExplainStage::Analyze(options) => {
+            Box::pin(analyze::analyze(
+                session,
+                &explain.target,
+                options,
+                params,
+                point,
+            ))
+            .await?
+        }
     };
     let (text, ty) = match explain.format {
         ExplainFormat::Text => (text, SqlType::Text),
@@ -164,6 +176,9 @@ fn explain_plan(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> 
         let query = query.ok_or_else(|| not_explained(&explain.target))?;
         return Ok(plan::explain::explain_mir(query, &names));
     }
+    if let Some(maintained) = Maintained::of(&explain.target) {
+        return maintained.explain(session, explain.stage, point);
+    }
     let catalog = Arc::clone(point.state.catalog());
     let definitions = ViewDefinitions::default();
     let built = session.adapter.clusters.built_indexes();
@@ -182,31 +197,11 @@ fn explain_plan(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> 
             _ => None,
         };
         oracle.built = finishing.is_some().then_some(&built.indexes);
-        let mut mir = mir.clone();
         let maintained = match &*explain.target {
-            Plan::Ddl(DdlPlan::CreateMaterializedView(_)) => {
-                replace_now(&mut mir, &|| Some(logical_now()));
-                Some(Zone::Utc)
-            }
             Plan::Query(QueryPlan::Subscribe(_)) => Some(Zone::Session),
             _ => None,
         };
-        return explain_optimized(mir, finishing, maintained, &oracle, cluster, &names);
-    }
-    if let Plan::Ddl(DdlPlan::CreateMaterializedView(create)) = &*explain.target {
-        let spec = optimizer::optimize::ExportSpec::MaterializedView {
-            id: create.item.id,
-            types: create.desc.types.clone(),
-            preferred_key: None,
-        };
-        let exec = optimizer::optimize::optimize_dataflow(
-            &create.item.name,
-            create.mir.clone(),
-            &spec,
-            &oracle,
-            cluster,
-        )?;
-        return Ok(explain_dataflow(&exec.dataflow, &names));
+        return explain_optimized(mir.clone(), finishing, maintained, &oracle, cluster, &names);
     }
     let compiled = compiled_query(session, explain, point)?;
     let exec = match &compiled {
@@ -342,39 +337,6 @@ fn explain_inputs(
     }
 }
 
-/// Names of catalog objects, as shown in plans.
-struct CatalogNames<'a>(&'a catalog::Catalog);
-
-impl Names for CatalogNames<'_> {
-    fn object(&self, id: repr::GlobalId) -> Option<String> {
-        match self.0.item(id) {
-            Some(item) => {
-                let schema = self.0.schemas.get(&item.schema)?;
-                Some(format!("{}.{}", schema.name, item.name))
-            }
-            None if id == PAIRS => Some("the stored and the proposed rows".to_owned()),
-            None => planner::builtin::by_id(id).map(|r| format!("{}.{}", r.schema, r.name)),
-        }
-    }
-
-    fn columns(&self, id: repr::GlobalId) -> Option<Vec<String>> {
-        match self.0.item(id) {
-            Some(item) => item
-                .columns()
-                .map(|columns| columns.iter().map(shown_name).collect()),
-            None => planner::builtin::by_id(id).map(|r| r.desc.names.clone()),
-        }
-    }
-}
-
-fn shown_name(column: &Column) -> String {
-    if column.is_dropped() {
-        "(dropped)".to_owned()
-    } else {
-        column.name.clone()
-    }
-}
-
 fn collection_line(name: &str, since: Option<Timestamp>, upper: Option<Timestamp>) -> String {
     let show = |t: Option<Timestamp>| t.map_or_else(|| "unknown".to_owned(), |t| t.to_string());
     format!("{name:>29}: since {}, upper {}", show(since), show(upper))
@@ -401,6 +363,6 @@ fn not_explained(plan: &Plan) -> SqlError {
     let _ = plan;
     SqlError::unsupported(
         "EXPLAIN of this statement",
-        "EXPLAIN a query, INSERT, UPDATE, DELETE or CREATE MATERIALIZED VIEW.",
+        "EXPLAIN a query, INSERT, UPDATE, DELETE, a view or an index.",
     )
 }

@@ -192,10 +192,6 @@ const INSTEAD: &[(&str, &str)] = &[
         "DROP MATERIALIZED VIEW frees its memory.",
     ),
     (
-        "EXPLAIN ANALYZE",
-        "EXPLAIN shows the plan. \\timing in psql measures the query.",
-    ),
-    (
         "EXPLAIN of this object",
         "EXPLAIN takes queries, views and indexes.",
     ),

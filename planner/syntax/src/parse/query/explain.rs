@@ -1,6 +1,6 @@
 //! EXPLAIN.
 
-use crate::ast::{Explain, ExplainFormat, ExplainStage, ExplainTarget, Statement};
+use crate::ast::{AnalyzeOptions, Explain, ExplainFormat, ExplainStage, ExplainTarget, Statement};
 use crate::parse;
 use crate::parse::option::parenthesized_options;
 use crate::parse::{Parse, StatementParser};
@@ -17,13 +17,29 @@ pub(crate) fn explain(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     let mut explain = Explain {
         stage: ExplainStage::Optimized,
         format: ExplainFormat::Text,
-        analyze: false,
         target: ExplainTarget::Statement(Box::new(Statement::Discard(crate::ast::Discard::All))),
     };
-    if parser.peek_is(&Token::LParen) && !peek_query_in_parentheses(parser) {
-        explain_options(parser, &mut explain)?;
-    }
+    let mut options = AnalyzeOptions {
+        timing: true,
+        summary: true,
+    };
+    let mut analyze = parser.peek_is(&Token::LParen)
+        && !peek_query_in_parentheses(parser)
+        && explain_options(parser, &mut explain, &mut options)?;
+    analyze |= parser.accept(&["ANALYZE"]) || parser.accept(&["ANALYSE"]);
     explain_stage(parser, &mut explain)?;
+    if analyze {
+        if !matches!(
+            explain.stage,
+            ExplainStage::Optimized | ExplainStage::Physical
+        ) {
+            return Err(SqlError::unsupported(
+                "EXPLAIN ANALYZE of this stage",
+                "Leave the stage out: EXPLAIN ANALYZE shows the physical plan.",
+            ));
+        }
+        explain.stage = ExplainStage::Analyze(options);
+    }
     if parser.accept(&["AS"]) {
         let word = parser.word(0);
         parser.sqlparser.advance_token();
@@ -42,8 +58,13 @@ fn peek_query_in_parentheses(parser: &StatementParser<'_>) -> bool {
 }
 
 /// PostgreSQL's `EXPLAIN (FORMAT JSON, VERBOSE, ...)`; options that only change what is printed are
-/// accepted.
-fn explain_options(parser: &mut StatementParser<'_>, explain: &mut Explain) -> Parse<()> {
+/// accepted. Returns whether ANALYZE is on.
+fn explain_options(
+    parser: &mut StatementParser<'_>,
+    explain: &mut Explain,
+    options: &mut AnalyzeOptions,
+) -> Parse<bool> {
+    let mut analyze = false;
     for option in parenthesized_options(parser)? {
         let value = option.value.as_ref().and_then(|v| v.as_str());
         match option.name.as_str() {
@@ -51,7 +72,9 @@ fn explain_options(parser: &mut StatementParser<'_>, explain: &mut Explain) -> P
                 let word = value.map(str::to_uppercase);
                 explain.format = explain_format(word.as_deref())?;
             }
-            "analyze" | "analyse" => explain.analyze = option.as_bool().unwrap_or(true),
+            "analyze" | "analyse" => analyze = option.as_bool().unwrap_or(true),
+            "timing" => options.timing = option.as_bool().unwrap_or(true),
+            "summary" => options.summary = option.as_bool().unwrap_or(true),
             name if OPTIONS.contains(&name) => {}
             name => {
                 let message = format!("unrecognized EXPLAIN option \"{name}\"");
@@ -63,7 +86,7 @@ fn explain_options(parser: &mut StatementParser<'_>, explain: &mut Explain) -> P
             }
         }
     }
-    Ok(())
+    Ok(analyze)
 }
 
 fn explain_format(word: Option<&str>) -> Parse<ExplainFormat> {
@@ -81,9 +104,6 @@ fn explain_format(word: Option<&str>) -> Parse<ExplainFormat> {
 }
 
 fn explain_stage(parser: &mut StatementParser<'_>, explain: &mut Explain) -> Parse<()> {
-    if parser.accept(&["ANALYZE"]) || parser.accept(&["ANALYSE"]) {
-        explain.analyze = true;
-    }
     parser.accept(&["VERBOSE"]);
     let stages: [(&[&str], ExplainStage); 5] = [
         (&["RAW"], ExplainStage::Raw),

@@ -1,0 +1,146 @@
+//! Runs a query for EXPLAIN ANALYZE: as any other, but with a recorder that each path reports to.
+
+use super::{ANY_ANSWER, Budget, Rows, budgeted_rows};
+use host::{Clock, Instant};
+use node::lead::{Clusters, TransientQuery};
+use optimizer::optimize::{SelectExec, SelectPath};
+use plan::{Finishing, Mir};
+use protocol::operators::OperatorFigures;
+use repr::error::Result;
+use repr::{ClusterId, ReplicaId};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::statement::compiled::CompiledSelect;
+use session::statement::params::Params;
+use session::transaction::failure::Failure;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// What a query has done.
+#[derive(Clone)]
+pub struct Analysis {
+    /// The plan that has run. AS OF or a lack of memory may make it another than the compiled one.
+    pub exec: SelectExec,
+    /// Until the path had its rows, which are not sorted or limited yet.
+    pub path: OperatorFigures,
+    /// For each worker, the operators within the path.
+    pub workers: Vec<Vec<OperatorFigures>>,
+    /// The replica that these workers belong to.
+    pub replica: Option<ReplicaId>,
+    /// Of the answer.
+    pub rows: u64,
+    pub time: Duration,
+}
+
+/// Runs the query and discards its rows. Without `timing`, operators on this node are not timed.
+pub async fn analyze(
+    session: &mut Session,
+    select: &CompiledSelect,
+    params: &Params,
+    point: &ReadPoint,
+    timing: bool,
+) -> Result<Analysis, Failure> {
+    let clock = Arc::clone(&session.adapter.host.clock);
+    let recorder = Arc::new(Recorder {
+        began: clock.now(),
+        clock,
+        timing,
+        analysis: Mutex::new(Analysis {
+            exec: select.exec.clone(),
+            path: OperatorFigures::default(),
+            workers: vec![],
+            replica: None,
+            rows: 0,
+            time: Duration::ZERO,
+        }),
+        dataflow: Mutex::new(None),
+    });
+    let budget = Budget {
+        recorder: Some(Arc::clone(&recorder)),
+        ..ANY_ANSWER
+    };
+    let rows = budgeted_rows(session, select, params, point, &budget).await?;
+    let analysis = lock(&recorder.analysis).clone();
+    Ok(Analysis {
+        rows: rows.len() as u64,
+        time: recorder.elapsed(),
+        ..analysis
+    })
+}
+
+pub(crate) struct Recorder {
+    clock: Arc<dyn Clock>,
+    began: Instant,
+    timing: bool,
+    analysis: Mutex<Analysis>,
+    /// The temporary dataflow that has run, if any.
+    dataflow: Mutex<Option<SelectPath>>,
+}
+
+impl Recorder {
+    /// Stands in for [`once::run`].
+    pub(super) fn run_once(
+        &self,
+        mir: &Mir,
+        wanted: Option<u64>,
+        env: &once::Env<'_>,
+    ) -> Result<Rows> {
+        let clock = || match self.timing {
+            true => self.clock.now().as_nanos(),
+            false => 0,
+        };
+        let once::Analyzed { rows, operators } = once::analyze(mir, wanted, env, &clock)?;
+        let operators = operators.into_iter().map(|(operator, of)| OperatorFigures {
+            operator: operator as u32,
+            rows: of.rows,
+            arranged_rows: 0,
+            busy_ns: of.busy_ns,
+            bytes: of.bytes,
+        });
+        lock(&self.analysis).workers = vec![operators.collect()];
+        Ok(rows)
+    }
+
+    /// Stands in for [`Clusters::query`].
+    pub(super) async fn query(
+        &self,
+        clusters: &Clusters,
+        cluster: ClusterId,
+        query: TransientQuery,
+        exec: &SelectExec,
+    ) -> Result<Rows> {
+        let (rows, report) = clusters.analyze(cluster, query).await?;
+        *lock(&self.dataflow) = Some(exec.path.clone());
+        if let Some((replica, report)) = report {
+            let mut analysis = lock(&self.analysis);
+            (analysis.replica, analysis.workers) = (Some(replica), report.workers);
+        }
+        Ok(rows)
+    }
+
+    /// Called with the rows of the path, before they are finished.
+    pub(super) fn path_ended(&self, exec: &SelectExec, finishing: &Finishing, rows: &Rows) {
+        let mut analysis = lock(&self.analysis);
+        let dataflow = lock(&self.dataflow).take();
+        analysis.exec = SelectExec {
+            path: dataflow.unwrap_or_else(|| exec.path.clone()),
+            finishing: Arc::new(finishing.clone()),
+            ..exec.clone()
+        };
+        let copies = rows.iter().map(|(_, diff)| diff.unsigned_abs());
+        analysis.path = OperatorFigures {
+            rows: Some(copies.fold(0, u64::saturating_add)),
+            busy_ns: self.elapsed().as_nanos() as u64,
+            bytes: rows.iter().map(|(row, _)| row.byte_len() as u64).sum(),
+            ..OperatorFigures::default()
+        };
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.clock.now().since(self.began)
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
