@@ -131,8 +131,9 @@ impl Kind {
     /// [`OrdersCall`](crate::runners::OrdersCall): which node runs which connector. Sent from
     /// feature level 1 on.
     pub const ORDERS: Kind = Kind(26);
-    /// To the node of a replica, on [`Lane::Peek`], a [`MeasureCall`](crate::operators::MeasureCall):
-    /// what the operators of dataflows have done. Sent from feature level 2 on.
+    /// To the node of a replica, on [`Lane::Peek`], a
+    /// [`MeasureCall`](crate::operators::MeasureCall): what the operators of dataflows have done.
+    /// Sent from feature level 2 on.
     pub const MEASURE: Kind = Kind(30);
     /// To a CLUSTER's leader, on [`Lane::Peek`], an [`AnalyzeCall`](crate::operators::AnalyzeCall):
     /// a query whose operators are measured. Sent from feature level 2 on.
