@@ -2,6 +2,7 @@
 
 use crate::feed::{TableChanges, TableSnapshot};
 use crate::floor::Floor;
+use crate::measure::Measurement;
 use crate::peek::PeekTask;
 use protocol::compute::{Numbered, PeekId};
 use repr::{GlobalId, ShardId, SqlError};
@@ -23,6 +24,8 @@ pub enum Order {
     },
     /// The peek has been cancelled.
     Forget(PeekId),
+    /// Asks for the figures of a dataflow's operators.
+    Measure(GlobalId, Arc<Measurement>),
     Shutdown,
 }
 

@@ -163,6 +163,8 @@ impl<'q> Query<'q> {
             ledger: self.ledger.clone(),
             locals: locals.clone(),
             in_order: self.in_order,
+            // The steps count as the recursion itself.
+            profile: None,
         };
         let bound = query.locals.keys().copied().max().unwrap_or(0);
         let mut next_local = bound.max(id) + 1;

@@ -127,8 +127,8 @@ impl ComputeWorker {
             Gate::default()
         };
         let activity = Activity::new(&self.upper);
-        let (timely, traces) = (&mut self.timely, &mut self.traces);
-        let build = || render::build(timely, traces, dataflow, as_of, &gate, &activity);
+        let (timely, traces, log) = (&mut self.timely, &mut self.traces, &self.event_log);
+        let build = || render::build(timely, traces, dataflow, as_of, &gate, &activity, log);
         let built = routed.floor.build(build).map_err(|error| {
             let message = format!("dataflow {} cannot be built: {error}", dataflow.name);
             // The same SQLSTATEs as in `replica::not_readable`.
@@ -200,6 +200,7 @@ impl ComputeWorker {
             subscribes,
             token: built.token,
             footprint: built.footprint,
+            meters: built.meters,
             wanted: routed.wanted.clone(),
         };
         self.active.insert(&running);
