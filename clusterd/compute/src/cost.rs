@@ -6,8 +6,8 @@
 //! does not matter.
 //!
 //! ```text
-//! a join b on a.x < b.x                       each change reads the other side
-//! a where x > (select max(x) from b)          a change of the maximum reads all of a
+//! a join b on a.x like b.x                    each change reads the other side
+//! a where x like (select max(x) from b)       a change of the maximum reads all of a
 //! select x, (select max(x) from b) from a     not reported: all rows of the result change, too
 //! ```
 //!
@@ -48,7 +48,7 @@ impl Cost {
     pub fn hint(self) -> &'static str {
         match self {
             Cost::JoinWithoutKey => {
-                "Add an equality or a range of constant width between the two sides, or keep one \
+                "Add an equality or a comparison with < or > between the two sides, or keep one \
                  side small."
             }
             Cost::ComparisonWithScalar => {
@@ -90,6 +90,7 @@ fn search<'a>(dataflow: &Dataflow, keys: UniqueKeys<'a>) -> Search<'a> {
         keys,
         sizes: BTreeMap::new(),
         found: BTreeMap::new(),
+        is_in_loop: false,
     };
     for (id, source) in &dataflow.sources {
         let size = search.size_of_relation(*id, constant_columns(&source.mfp));
@@ -117,6 +118,8 @@ struct Search<'a> {
     keys: UniqueKeys<'a>,
     sizes: BTreeMap<Id, Size>,
     found: BTreeMap<usize, Cost>,
+    /// The operators of a recursion compute a group from all its rows.
+    is_in_loop: bool,
 }
 
 impl Search<'_> {
@@ -159,7 +162,8 @@ impl Search<'_> {
             Node::Join { inputs, plan } => self.join(node, inputs, plan),
             Node::Reduce { input, plan } => {
                 let size = self.visit(input, None);
-                if size == Size::Many && plan.aggregates.iter().any(reduce::reads_all_values) {
+                let reads_all = |aggregate| self.is_in_loop || reduce::reads_all_values(aggregate);
+                if size == Size::Many && plan.aggregates.iter().any(reads_all) {
                     self.report(node, Cost::WholeGroup);
                 }
                 size.min(groups_of(plan))
@@ -179,10 +183,18 @@ impl Search<'_> {
             }
             Node::Window { input, plan } => {
                 let size = self.visit(input, None);
-                if size == Size::Many && window::computes_all_rows(plan, above) {
+                if size == Size::Many && (self.is_in_loop || window::computes_all_rows(plan, above))
+                {
                     self.report(node, Cost::WholePartition);
                 }
                 size
+            }
+            Node::Recursive { id, step, .. } => {
+                self.sizes.insert(Id::Local(*id), Size::Many);
+                let outside = std::mem::replace(&mut self.is_in_loop, true);
+                self.visit(step, None);
+                self.is_in_loop = outside;
+                Size::Many
             }
         }
     }
@@ -192,6 +204,8 @@ impl Search<'_> {
         let paths = match plan {
             JoinPlan::Linear { start, stages, .. } => vec![(*start, stages)],
             JoinPlan::Delta { paths } => paths.iter().map(|p| (p.source, &p.stages)).collect(),
+            // It reads only the rows that pass its comparisons.
+            JoinPlan::Range(_) => vec![],
         };
         for (start, stages) in paths {
             let mut stream = sizes[start];

@@ -99,6 +99,7 @@ impl Node {
             | Node::Threshold { input, .. }
             | Node::ArrangeBy { input, .. }
             | Node::Window { input, .. } => vec![input],
+            Node::Recursive { step, .. } => vec![step],
             Node::Join { inputs, .. } | Node::Union { inputs } => inputs.iter().collect(),
         }
     }
