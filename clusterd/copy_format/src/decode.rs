@@ -434,8 +434,7 @@ impl LineDecoder {
             return Ok(found);
         }
         loop {
-            let is_special = |b: &u8| matches!(b, b'\n' | b'\r' | b'\\');
-            let Some(found) = bytes[at..].iter().position(is_special) else {
+            let Some(found) = memchr::memchr3(b'\n', b'\r', b'\\', &bytes[at..]) else {
                 at = bytes.len();
                 break;
             };

@@ -22,7 +22,10 @@ pub fn split<'a>(
                 escaped = true;
                 at += 2;
             }
-            Some(b) if *b != delimiter => at += 1,
+            Some(b) if *b != delimiter => {
+                let rest = &bytes[at..];
+                at += memchr::memchr2(delimiter, b'\\', rest).unwrap_or(rest.len());
+            }
             end => {
                 let raw = line.get(start..at.min(line.len())).ok_or_else(|| {
                     SqlError::new(

@@ -621,11 +621,9 @@ impl Batch {
     ) -> Batch {
         let mut entries = Vec::with_capacity(batches.clone().map(Batch::updates).sum());
         for batch in batches {
-            entries.extend(
-                batch
-                    .iter()
-                    .map(|(row, time, diff)| Entry::new(row, time.max(since), diff)),
-            );
+            // Nested iterators run much faster in `for_each` than in `extend`.
+            let add = |(row, time, diff)| entries.push(Entry::new(row, since.max(time), diff));
+            batch.iter().for_each(add);
         }
         consolidate(&mut entries);
         BatchBuilder::of_entries(&entries).finish(spaces)

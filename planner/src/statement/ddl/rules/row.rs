@@ -24,7 +24,7 @@ use syntax::error::unsupported_feature;
 pub struct RowRules {
     /// Generated columns with their expressions.
     generated: Vec<(usize, ScalarExpr)>,
-    /// Columns that may be NULL in the given rows, and must not be in the table.
+    /// Columns that may be NULL in the given rows, and must not be in the table. Ascending.
     not_null: Vec<usize>,
     /// Names and conditions of CHECK constraints. The first one that is violated is reported.
     checks: Vec<(String, ScalarExpr)>,
@@ -271,9 +271,13 @@ impl RowRules {
         if let Some(broken) = first_violated(domain, row, ctx)? {
             return Ok(Some(broken));
         }
-        let mut required = self.not_null.iter();
-        if let Some(column) = required.find(|c| row.column(**c).is_null()) {
-            return Ok(Some(RuleViolation::NotNull(*column)));
+        let (mut values, mut next) = (row.iter(), 0);
+        for &column in &self.not_null {
+            let value = values.nth(column - next);
+            if value.is_some_and(|value| value.is_null()) {
+                return Ok(Some(RuleViolation::NotNull(column)));
+            }
+            next = column + 1;
         }
         let checks = self.checks.iter();
         let checks = checks.map(|(name, condition)| (RuleViolation::Check(name), condition));
