@@ -106,6 +106,7 @@ pub struct Context<'s> {
     imports: Vec<ImportPort>,
     /// Whether a temporal filter has been rendered.
     is_temporal: Cell<bool>,
+    is_recursive: bool,
     activity: Activity,
     name: String,
     operators: usize,
@@ -142,6 +143,7 @@ pub struct Built {
     pub imports: Vec<ImportPort>,
     /// Whether it has a temporal filter, and so changes at times at which no input does.
     pub is_temporal: bool,
+    pub is_recursive: bool,
     pub exports: Vec<(GlobalId, BuiltExport)>,
     pub token: Rc<DataflowToken>,
     pub footprint: Footprint,
@@ -199,6 +201,7 @@ fn build_in(
             sources: vec![],
             imports: vec![],
             is_temporal: Cell::new(false),
+            is_recursive: false,
             activity: activity.clone(),
             name: dataflow.name.clone(),
             operators: 0,
@@ -228,6 +231,7 @@ fn build_in(
             sources: cx.sources,
             imports: cx.imports,
             is_temporal: cx.is_temporal.get(),
+            is_recursive: cx.is_recursive,
             exports,
             token,
             footprint: cx.footprint,
@@ -569,7 +573,10 @@ impl<'s> Context<'s> {
                     union(self.scope, errs),
                 ))
             }
-            Node::Recursive { id, step, limit } => recursion::render(self, *id, step, *limit),
+            Node::Recursive { id, step, limit } => {
+                self.is_recursive = true;
+                recursion::render(self, *id, step, *limit)
+            }
             Node::ArrangeBy { input, keys, arity } => self.arrange_by(input, keys, *arity),
             Node::Window { input, plan } => {
                 let (rows, errs) = self.window(input, plan, None)?;

@@ -130,6 +130,7 @@ struct Running {
     imports: Vec<ImportPort>,
     dependencies: active::Dependencies,
     activity: Activity,
+    is_recursive: bool,
     floor: Floor,
     importers: ImporterFloors,
     exports: Vec<GlobalId>,

@@ -26,7 +26,7 @@
 
 mod sets;
 mod statistics;
-pub(super) mod values;
+mod values;
 
 use crate::footprint::{Footprint, NegativeCounter};
 use crate::inbox::Inbox;

@@ -8,9 +8,10 @@
 //! * The last write that the dataflow depends on. It becomes idle when its frontier has passed that
 //!   time, so no update may wait for a later one.
 //!
-//! Some floors are not raised: that of a subscription, which needs every time; that of a dropped
-//! dataflow; and that of one that is being built, because a frontier beyond `as_of` says that the
-//! initial rows have been computed.
+//! Some floors are not raised: that of a subscription, which needs every time; that of a recursion,
+//! which may never end over a mixture of times, where multiplicities can be negative; that of a
+//! dropped dataflow; and that of one that is being built, because a frontier beyond `as_of` says
+//! that the initial rows have been computed.
 
 use super::ComputeWorker;
 use super::last::is_complete;
@@ -35,6 +36,7 @@ impl ComputeWorker {
             let time = since.min(changed_before.saturating_sub(1));
             if time > running.floor.allowed_by(self.index)
                 && running.subscribes.is_empty()
+                && !running.is_recursive
                 && is_complete(running, &mut self.traces)
             {
                 let imported = running.importers.allowed_by(self.index);

@@ -194,6 +194,7 @@ impl ComputeWorker {
             imports: built.imports,
             dependencies,
             activity,
+            is_recursive: built.is_recursive,
             floor: routed.floor.clone(),
             importers: ImporterFloors::default(),
             exports,

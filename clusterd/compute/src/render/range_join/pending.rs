@@ -2,9 +2,9 @@
 
 use super::tree::Item;
 use crate::pace;
-use crate::render::reduce::values::change;
 use crate::types::WideDiff;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 /// A side, and an item of it.
 pub(super) type Change = (usize, Item);
@@ -45,6 +45,25 @@ impl Pending {
             self.pop()
         } else {
             None
+        }
+    }
+}
+
+/// Changes a multiplicity, and removes it at zero. Returns the change in the number of entries.
+fn change(map: &mut BTreeMap<Change, WideDiff>, key: Change, diff: WideDiff) -> isize {
+    match map.entry(key) {
+        Entry::Vacant(_) if diff == WideDiff::ZERO => 0,
+        Entry::Vacant(entry) => {
+            entry.insert(diff);
+            1
+        }
+        Entry::Occupied(mut entry) => {
+            *entry.get_mut() += diff;
+            if *entry.get() == WideDiff::ZERO {
+                entry.remove();
+                return -1;
+            }
+            0
         }
     }
 }
