@@ -120,6 +120,9 @@ impl Reader {
         // The changes up to this time fail when they are read at once. A batch fails as a whole, so
         // they are halved until they fit, or until the time of an error is found.
         let mut failing: Option<Timestamp> = None;
+        // A subscription may lack the history of its own inputs, as at the replacement of a view,
+        // while a new one reads what is kept for the sink. So each position is tried once more.
+        let mut compacted_at: Option<Timestamp> = None;
         loop {
             let state = self.adapter.read_points.join().await?.state;
             let sink = state.catalog().item(self.sink).and_then(|item| item.sink());
@@ -151,6 +154,9 @@ impl Reader {
                 }
                 continue;
             };
+            if error.is_compacted() && compacted_at.replace(self.upper) != Some(self.upper) {
+                continue;
+            }
             let last = last.unwrap_or(now);
             if error.kind() != ErrorKind::LimitExceeded && !error.may_be_of_a_row() {
                 return Err(error);
