@@ -4,6 +4,7 @@
 use crate::transaction::scratch::apply_to_scratch;
 use crate::transaction::scratch::empty_txn;
 use catalog::{Catalog, Item, Plan};
+use plan::Dataflow;
 use repr::error::Result;
 use repr::{GlobalId, Notice, SqlError, SqlState};
 use session::Session;
@@ -14,6 +15,7 @@ use session::rights::default_grants;
 use session::transaction::{Block, Transaction};
 use state::command::CatalogOp;
 use state::{State, Txn};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Adds operations to the transaction, whose later statements see them. `has_new_dataflow` says
@@ -176,8 +178,13 @@ fn check_keeps_unsent(state: &State, ops: &[CatalogOp]) -> Result<()> {
         let is_lost = |input: &Item| {
             is_dropped(input.id) || ops.iter().any(|op| ends_history(catalog, op, input))
         };
+        let imported = imported_objects(catalog, &old.plan)?;
+        let is_read = |input: &Item| {
+            let shard = input.shard();
+            imported.contains(&input.id) || shard.is_some_and(|of| old.plan.shards.contains(&of))
+        };
         let mut items = catalog.items.values();
-        if let Some(input) = items.find(|of| may_read(old.item, &old.plan, of) && is_lost(of)) {
+        if let Some(input) = items.find(|of| is_read(of) && is_lost(of)) {
             let message = format!(
                 "cannot change \"{}\" yet: sink {} has changes of a replaced definition to send",
                 input.name, sink.name
@@ -189,14 +196,20 @@ fn check_keeps_unsent(state: &State, ops: &[CatalogOp]) -> Result<()> {
     Ok(())
 }
 
-/// Whether a dataflow of `object` may read the table or the arrangement, also through others. It
-/// imports only from older objects of its CLUSTER.
-fn may_read(object: GlobalId, plan: &Plan, input: &Item) -> bool {
-    let may_import = |own: &Plan| {
-        input.id < object && own.cluster == plan.cluster && own.shards.is_subset(&plan.shards)
-    };
-    input
-        .shard()
-        .is_some_and(|shard| plan.shards.contains(&shard))
-        || input.plan().is_some_and(may_import)
+/// The objects whose arrangements a dataflow with this plan reads, also through others.
+fn imported_objects(catalog: &Catalog, plan: &Plan) -> Result<BTreeSet<GlobalId>> {
+    let (mut objects, mut seen) = (BTreeSet::new(), BTreeSet::new());
+    let mut waiting = vec![plan];
+    while let Some(plan) = waiting.pop() {
+        let dataflow = Dataflow::from_bytes(&plan.bytes);
+        let dataflow = dataflow.map_err(|error| SqlError::internal(error.to_string()))?;
+        for object in dataflow.indexes.into_keys() {
+            objects.insert(object);
+            let import = catalog.dataflow_at(object, plan.as_of);
+            let earlier = catalog.replans.earlier.get(&import).map(|of| &of.plan);
+            let imported = earlier.or_else(|| catalog.item(object)?.plan());
+            waiting.extend(imported.filter(|_| seen.insert(import)));
+        }
+    }
+    Ok(objects)
 }
