@@ -337,3 +337,157 @@ fn a_replacement_and_its_subscriber_outlast_the_leader() {
         assert_eq!(subscriber.changes(2).await, ["1:1|10", "-1:1|10 1:1|11"]);
     });
 }
+
+/// A subscriber that has got its first rows.
+async fn subscriber(node: &Node, cluster: &str, relation: &str) -> subscribers::Subscriber {
+    let mut subscriber = subscribers::Subscriber::begin(node.sql().await, cluster, relation).await;
+    subscriber.changes(1).await;
+    subscriber
+}
+
+/// A broker that never answers, so that sinks stay behind, and the connection `kc` to it.
+fn silent_broker() -> (std::net::TcpListener, String) {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address");
+    let options = format!("broker '{address}', security protocol plaintext");
+    let create = format!("create connection kc to kafka ({options}) with (validate = false)");
+    (listener, create)
+}
+
+#[test]
+fn a_whole_row_gets_no_more_fields_under_a_sink_or_a_subscriber() {
+    run(async {
+        let node = Node::start();
+        let (_broker, connection) = silent_broker();
+        let setup = "create table t (id int primary key, n int); insert into t values (1, 10);
+            create cluster other (workers 1); create materialized view m as select id from t;
+            create materialized view r as select m from m;
+            create materialized view nested as select r from r";
+        let sql = node.sql_after(&format!("{setup}; {connection}")).await;
+        let wider = replace("table t");
+        for view in ["r", "nested"] {
+            let into = "into kafka connection kc (topic 'o') format json envelope debezium";
+            all(&sql, &[&format!("create sink s from {view} {into}")]).await;
+            let said = refusal(&sql, &wider).await;
+            assert!(said.starts_with("2BP01") && said.contains("sink"), "{said}");
+            all(&sql, &["drop sink s"]).await;
+        }
+        let mut ending = vec![];
+        for (cluster, relation) in [("quickstart", "r"), ("other", "r"), ("other", "nested")] {
+            ending.push(subscriber(&node, cluster, relation).await);
+        }
+        let mut own = subscriber(&node, "other", "(select m from m)").await;
+        let before = column(&sql, "select mz_now()").await;
+        all(&sql, &[&wider, "insert into t values (2, 20)"]).await;
+        let end = before.parse::<u64>().expect("a timestamp") + 1;
+        let past = format!("subscribe r as of {before} up to {end}");
+        assert_eq!(sql.state(&past).await, "22023");
+        assert_eq!(own.changes(1).await, ["1:(2)"]);
+        for subscriber in ending {
+            let said = subscriber.end().await;
+            assert!(said.starts_with("0A000"), "{said}");
+        }
+    });
+}
+
+/// Its own dataflow cannot be built again without the index, so the gateway cannot subtract.
+#[test]
+fn the_cluster_of_a_view_computes_the_difference_for_its_subscribers() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (n int); insert into t values (1), (2), (2), (3);
+            create cluster other (workers 2); create view v as select distinct n from t;
+            create index i in cluster other on v (n); create materialized view m as table v";
+        let sql = node.sql_after(setup).await;
+        let mut subscriber = subscriber(&node, "other", "m").await;
+        let new = replace("select n, 'x' as k from t where n > 1");
+        all(&sql, &["drop index i", &new, "insert into t values (4)"]).await;
+        assert_eq!(subscriber.changes(2).await, ["-1:1 1:2", "1:4"]);
+    });
+}
+
+#[test]
+fn a_subscriber_gets_the_changes_before_the_switch_if_an_old_input_is_dropped() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table a (n int); create table b (n int); insert into a values (1);
+            create cluster other (workers 1); create materialized view m as table a";
+        let sql = node.sql_after(setup).await;
+        let mut behind = subscriber(&node, "other", "(select -n from m)").await;
+        let mut ahead = subscriber(&node, "other", "(select -n from m)").await;
+        all(&sql, &["insert into a values (2)", &replace("table b")]).await;
+        assert_eq!(ahead.changes(2).await, ["1:-2", "-1:-1 -1:-2"]);
+        all(&sql, &["drop table a"]).await;
+        assert_eq!(behind.changes(1).await, ["1:-2"]);
+        let said = behind.end().await;
+        assert!(
+            said.starts_with("0A000") && said.contains("\"a\" was dropped"),
+            "{said}"
+        );
+    });
+}
+
+/// The subscription begins before the index has rows, so it does not read it.
+#[test]
+fn a_plain_view_that_had_an_index_keeps_its_definition_at_the_switch() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (n int) with (retain history for '1 hour');
+            insert into t values (1);
+            create materialized view m with (retain history for '1 hour') as table t;
+            create view v as select n + 10 as n from m";
+        let sql = node.sql_after(setup).await;
+        let before = column(&sql, "select mz_now()").await;
+        all(&sql, &["create index i on v (n)"]).await;
+        let relation = format!("v with (progress) as of {before}");
+        let mut subscriber = subscribers::Subscriber::declare(node.sql().await, &relation).await;
+        assert_eq!(subscriber.changes(1).await, ["1:11"]);
+        let other = "create or replace view v as select n + 20 as n from m";
+        all(&sql, &["drop index i", other, "insert into t values (2)"]).await;
+        assert_eq!(subscriber.changes(1).await, ["1:12"]);
+        all(&sql, &[&replace("select n from t where n > 1")]).await;
+        assert_eq!(subscriber.changes(1).await, ["-1:11"]);
+    });
+}
+
+#[test]
+fn a_subscriber_stays_while_its_view_is_constant() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (n int); insert into t values (1);
+            create materialized view m as table t";
+        let sql = node.sql_after(setup).await;
+        let mut view = subscriber(&node, "quickstart", "m").await;
+        let mut query = subscriber(&node, "quickstart", "(select n from m where n > 0)").await;
+        for (definition, expected) in [
+            ("select n from t where false", "-1:1"),
+            ("select 5 as n", "1:5"),
+            ("table t", "-1:5 1:1"),
+        ] {
+            all(&sql, &[&replace(definition)]).await;
+            for subscriber in [&mut view, &mut query] {
+                assert_eq!(subscriber.changes(1).await, [expected], "{definition}");
+                subscriber.changes(0).await;
+            }
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_sink_that_is_behind_keeps_only_what_the_old_definition_reads() {
+    run(async {
+        let node = Node::start();
+        let (_broker, connection) = silent_broker();
+        let setup = "create table t (n int); create materialized view unrelated as table t;
+            create view v as select distinct n from t; create index below on v (n);
+            create materialized view middle as select n + 1 as n from v;
+            create materialized view m as table middle;
+            create sink s from m into kafka connection kc (topic 'o') format json envelope debezium";
+        let sql = node.sql_after(&format!("{connection}; {setup}")).await;
+        all(&sql, &[&replace("select 1 as n")]).await;
+        all(&sql, &["drop materialized view unrelated"]).await;
+        assert_eq!(sql.state("drop materialized view middle").await, "55006");
+        assert_eq!(sql.state("drop index below").await, "55006");
+    });
+}

@@ -3,8 +3,9 @@
 use super::readers::update_ops;
 use super::{PlanOptions, plan_again};
 use catalog::{Catalog, Item, ItemKind};
+use repr::GlobalId;
 use repr::error::Result;
-use repr::{GlobalId, SqlType};
+use session::statement::subscription::dependencies::has_other_fields;
 use state::command::CatalogOp;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -74,9 +75,7 @@ pub(super) fn updated_item(
     for (column, ty) in columns.iter_mut().zip(query.types()) {
         column.nullable = ty.nullable;
         // A column that contains a whole row gets the fields that the row has now.
-        if let (SqlType::Record(old), SqlType::Record(new)) = (&column.ty, &ty.ty)
-            && old.len() != new.len()
-        {
+        if has_other_fields(&column.ty, &ty.ty) {
             column.ty = ty.ty;
         }
     }

@@ -8,6 +8,7 @@ use crate::prepare;
 use crate::prepare::authorize::check_usage;
 use crate::query::past::{check_not_replaced, indexes_to_skip};
 use crate::query::{as_of_time, chosen_view};
+use catalog::Item;
 use controller::desired::name_imports;
 use optimizer::optimize::{ExportSpec, bind_dataflow_settings, bind_mir};
 use planner::plans::SubscribePlan;
@@ -23,7 +24,7 @@ use session::statement::subscription::{Batch, Shape, Subscription};
 use session::statement::values::{StatementValues, with_values};
 use session::transaction::failure::Failure;
 use session::{Session, rights};
-use stages::{Stages, named_view, over_maintained};
+use stages::{KeptQuery, Stages, named_view};
 use start::StoredRows;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -116,7 +117,7 @@ pub async fn subscribe(
     let bind = |mir| Arc::unwrap_or_clone(bind_mir(&Arc::new(mir), params));
     let later = plan.unconstrained.map(bind).map(|query| {
         let inline = |values: &StatementValues<'_>| {
-            prepare::preparer(session).limited(|| over_maintained(query, cluster, values))?
+            prepare::preparer(session).limited(|| KeptQuery::new(query, cluster, values))?
         };
         host::block_in_place(|| with_values(session, &catalog, inline).0)
     });
@@ -124,16 +125,19 @@ pub async fn subscribe(
         let what = "replacing a materialized view under this subscription";
         Err(SqlError::unsupported(what, "Start the subscription again."))
     };
+    let inputs = catalog.with_inputs(named.clone());
+    let may_be_wrong =
+        |item: &Item| item.plan().is_some() && catalog.replans.may_be_wrong(item.id, catalog.level);
     let stages = Arc::new(Stages {
         adapter: Arc::clone(&session.adapter),
         query: later.unwrap_or_else(cannot_follow),
         view: named_view(&plan.mir, &catalog),
+        has_outdated_plan: inputs.iter().any(|item| may_be_wrong(item)),
         cluster,
         types: plan.desc.types.clone(),
         format: session.context.eval.format,
         up_to,
     });
-    let inputs = catalog.with_inputs(named.clone());
     let inputs: Vec<GlobalId> = inputs.into_iter().map(|item| item.id).collect();
     if as_of > point.ts {
         let latest = session.adapter.env.storage().view();

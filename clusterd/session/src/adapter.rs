@@ -146,6 +146,8 @@ pub struct Adapter {
     pub refused: RefusedLogins,
     pub own_commits: own_commits::OwnCommits,
     pub leases: Leases,
+    /// Held by the subscription that is following the replacement of a materialized view.
+    pub(crate) switch_turn: tokio::sync::Mutex<()>,
     /// Notifications, and news about the locks of this node's sessions.
     pub notification_hub: Arc<NotificationHub>,
     /// Numbers of sequences that are reserved for this node.
@@ -239,6 +241,7 @@ impl Adapter {
             memory: Pool::new(memory),
             helpers: Helpers::new(),
             leases: Leases::default(),
+            switch_turn: tokio::sync::Mutex::default(),
             notification_hub,
             backups: Backups::default(),
             metrics: Metrics {

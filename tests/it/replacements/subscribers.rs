@@ -13,13 +13,20 @@ pub struct Subscriber {
 
 impl Subscriber {
     pub async fn begin(sql: Sql, cluster: &str, relation: &str) -> Subscriber {
-        let declare = format!("declare c cursor for subscribe {relation} with (progress)");
-        all(
-            &sql,
-            &[&format!("set cluster = {cluster}"), "begin", &declare],
-        )
-        .await;
+        all(&sql, &[&format!("set cluster = {cluster}")]).await;
+        Subscriber::declare(sql, &format!("{relation} with (progress)")).await
+    }
+
+    /// `what` follows SUBSCRIBE, and must ask for progress.
+    pub async fn declare(sql: Sql, what: &str) -> Subscriber {
+        let declare = format!("declare c cursor for subscribe {what}");
+        all(&sql, &["begin", &declare]).await;
         Subscriber { sql, times: vec![] }
+    }
+
+    /// The error with which it ends.
+    pub async fn end(&self) -> String {
+        refusal(&self.sql, &"fetch all c;".repeat(100)).await
     }
 
     /// The changes of the next timestamps that have any, each as `count:columns`.

@@ -14,6 +14,7 @@ use planner::statement::definition::declared::index_form;
 use repr::error::Result;
 use repr::{GlobalId, SqlError, SqlState};
 use session::registry::CancelHandle;
+use session::statement::subscription::dependencies::has_other_fields;
 use state::command::CatalogOp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -113,7 +114,7 @@ impl Change {
 }
 
 /// Refuses a materialized view's new definition if it lacks a key that a UNIQUE index or a sink
-/// has, or may have NULLs that a sink cannot send.
+/// has, or may have NULLs or further fields that a sink cannot send.
 fn check_readers(catalog: &Catalog, new: &Item) -> Result<()> {
     let old = catalog.item(new.id).map(|old| &old.kind);
     let (Some(ItemKind::MaterializedView(before)), ItemKind::MaterializedView(after)) =
@@ -152,6 +153,12 @@ fn check_readers(catalog: &Catalog, new: &Item) -> Result<()> {
         };
         if encoding.envelope == Envelope::Upsert && loses_key(&encoding.key) {
             return refused("sink", reader, not_unique());
+        }
+        let mut columns = sent.iter().zip(&after.columns);
+        if let Some((_, column)) = columns.find(|(sent, now)| has_other_fields(&sent.ty, &now.ty)) {
+            let name = &column.name;
+            let reason = format!("Column \"{name}\" contains a whole row, which gets more fields.");
+            return refused("sink", reader, reason);
         }
         let mut columns = sent.iter().zip(&after.columns);
         let gets_nulls = columns.find(|(sent, now)| !sent.nullable && now.nullable);

@@ -2,6 +2,7 @@
 
 pub mod changes;
 pub mod dependencies;
+pub mod difference;
 pub mod switch;
 
 use crate::statement::scan::TableScan;

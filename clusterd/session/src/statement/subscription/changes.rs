@@ -9,6 +9,7 @@ use futures::FutureExt;
 use protocol::SubscribeBatch;
 use repr::error::Result;
 use repr::{SqlError, Timestamp};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Maximum size of the changes that are buffered while the initial rows are being returned. Further
@@ -22,13 +23,14 @@ pub struct Changes {
     /// Keeps the history that the CLUSTER's next leader would need to continue the subscription.
     lease: SubscriptionLease,
     /// What has arrived, and has not been compared with the catalog yet.
-    arrived: Option<Result<SubscribeBatch>>,
+    arrived: VecDeque<Result<SubscribeBatch>>,
     /// The size of what has arrived while the initial rows were being returned.
     early_bytes: usize,
     /// Changes before this time have been returned, or are not wanted.
     returned: Timestamp,
     successors: Arc<dyn Successors>,
     switch: Option<PendingSwitch>,
+    has_switched: bool,
     adapter: Arc<Adapter>,
     admission: Admission,
 }
@@ -46,10 +48,11 @@ impl Changes {
             returned: stage.first_change(),
             feed: Feed::begin(adapter, stage).await?,
             lease,
-            arrived: None,
+            arrived: VecDeque::new(),
             early_bytes: 0,
             successors,
             switch: None,
+            has_switched: false,
             adapter: Arc::clone(adapter),
             admission,
         })
@@ -59,18 +62,19 @@ impl Changes {
     pub(super) async fn next(&mut self) -> Result<SubscribeBatch> {
         loop {
             if let Some(switch) = &mut self.switch {
-                let switched = switch.wait().await?;
-                (self.feed, self.arrived) = (switched.feed, switched.rest.map(Ok));
-                self.switch = None;
-                self.raise_lease();
+                let switched = switch.wait().await;
+                let switched = switched.map_err(|error| self.explain(error))?;
+                self.feed = switched.feed;
+                self.arrived = switched.rest.into_iter().map(Ok).collect();
+                (self.switch, self.has_switched) = (None, true);
                 let latest = self.adapter.env.storage().view();
                 self.admission.renew(latest.catalog())?;
                 return Ok(self.pass(switched.batch));
             }
-            if self.arrived.is_none() {
+            if self.arrived.is_empty() {
                 let batch = self.feed.handle.next().await;
-                self.arrived = Some(batch.unwrap_or_else(|| Err(SqlError::shutdown())));
-                self.raise_lease();
+                let batch = batch.unwrap_or_else(|| Err(SqlError::shutdown()));
+                self.arrived.push_back(batch);
             }
             let env = &self.adapter.env;
             if let Some(last) = self.last_arrived()
@@ -78,71 +82,112 @@ impl Changes {
             {
                 env.wait_for_named_time(last).await?;
             }
-            if let Some(arrived) = self.arrived.take()
+            if let Some(arrived) = self.arrived.pop_front()
                 && let Some(batch) = self.check(arrived)?
+                // A new stage may begin by telling of the time of the switch again.
+                && !(self.has_switched && batch.upper == Some(self.returned))
             {
                 return Ok(self.pass(batch));
             }
         }
     }
 
-    /// The last time that the batch tells of. `None` if its rows depend on no table: it may then
-    /// tell of the far future.
+    /// Whether a switch has made its rows independent of all tables. The dataflow is then complete
+    /// at once, but the view may be replaced again. So its changes are passed on as time goes by.
+    fn is_paced(&self) -> bool {
+        self.has_switched && self.feed.stage.is_constant
+    }
+
+    /// The time that the catalog must have reached: the last one that the next batch tells of.
+    /// `None` if its rows have never depended on a table: it may then tell of the far future.
     fn last_arrived(&self) -> Option<Timestamp> {
+        if self.is_paced() {
+            return Some(self.returned);
+        }
         let stage = &self.feed.stage;
-        let batch = self.arrived.as_ref()?.as_ref().ok()?;
+        let batch = self.arrived.front()?.as_ref().ok()?;
         let upper = batch.upper.or(stage.dataflow.until);
         let last_change = || Some(batch.updates.as_ref().ok()?.last()?.0);
         let last = upper.and_then(|upper| upper.checked_sub(1));
         last.or_else(last_change).filter(|_| !stage.is_constant)
     }
 
-    /// Returns the batch if it is valid as a whole. If it reaches a switch, begins to follow that.
+    /// Returns the valid part of the batch. If a switch comes first, begins to follow that.
     fn check(&mut self, arrived: Result<SubscribeBatch>) -> Result<Option<SubscribeBatch>> {
         let latest = self.adapter.env.storage().view();
+        let is_paced = self.is_paced();
         let (catalog, stage) = (latest.catalog(), &mut self.feed.stage);
         self.admission.check(catalog)?;
-        let switch = stage.dependencies.next_switch(catalog);
-        let switch = switch.filter(|at| stage.dataflow.until.is_none_or(|until| *at < until));
+        let until = stage.dataflow.until;
+        let is_wanted = |time: &Timestamp| until.is_none_or(|until| *time < until);
+        let switch = stage.dependencies.next_switch(catalog).filter(is_wanted);
         let arrived = arrived.and_then(|batch| match batch.updates {
             Ok(_) => Ok(batch),
             Err(error) => Err(error),
         });
-        if switch.is_some() || arrived.is_ok() && !stage.is_constant {
+        if switch.is_some() || arrived.is_ok() && (is_paced || !stage.is_constant) {
             stage.dependencies.check(catalog)?;
         }
-        let (at, from, before) = match (switch, arrived) {
-            (None, arrived) => return arrived.map(Some),
-            (Some(at), Ok(batch)) if batch.upper.is_some_and(|upper| upper <= at) => {
-                return Ok(Some(batch));
-            }
-            (Some(at), Ok(batch)) => {
-                let mut before = batch.updates?;
-                before.retain(|(time, _, _)| *time < at);
-                (at, at, before)
-            }
-            // The old definition may fail only after the switch, when that no longer matters.
-            (Some(at), Err(_)) => (at, self.returned, vec![]),
+        let Some(at) = switch else {
+            let may_switch = is_paced && stage.dependencies.may_switch(catalog);
+            let end = may_switch.then(|| latest.last_ts() + 1).filter(is_wanted);
+            return Ok(Some(self.cut(arrived?, end)));
         };
-        let new = host::block_in_place(|| self.successors.plan(&latest, at))?;
-        let switch = PendingSwitch::begin(&self.adapter, stage, new, from, before);
+        // An error of the old definition may be from after the switch, when it no longer matters.
+        if let Ok(batch) = arrived
+            && (self.returned < at || batch.upper.is_some_and(|upper| upper <= at))
+        {
+            return Ok(Some(self.cut(batch, Some(at))));
+        }
+        let (adapter, successors, old) = (&self.adapter, &*self.successors, &self.feed.stage);
+        let from = self.returned;
+        let begin = || PendingSwitch::begin(adapter, &latest, successors, old, from, at);
+        let switch = host::block_in_place(begin).map_err(|error| self.explain(error))?;
         self.switch = Some(switch);
         Ok(None)
     }
 
-    fn pass(&mut self, batch: SubscribeBatch) -> SubscribeBatch {
-        self.returned = self.returned.max(batch.upper.unwrap_or(Timestamp::MAX));
+    /// The part of a batch before `end`. The rest comes next.
+    fn cut(&mut self, mut batch: SubscribeBatch, end: Option<Timestamp>) -> SubscribeBatch {
+        if let Some(end) = end.filter(|end| batch.upper.is_none_or(|upper| upper > *end))
+            && let Ok(updates) = &mut batch.updates
+        {
+            let count = updates.partition_point(|(time, _, _)| *time < end);
+            self.arrived.push_front(Ok(SubscribeBatch {
+                lower: end,
+                upper: batch.upper.replace(end),
+                updates: Ok(updates.split_off(count)),
+            }));
+        }
         batch
     }
 
-    /// The rows just before a switch are needed until it has been followed.
-    fn raise_lease(&mut self) {
+    /// Raises the lease only now: a switch computes again what has not been returned.
+    fn pass(&mut self, batch: SubscribeBatch) -> SubscribeBatch {
+        self.returned = self.returned.max(batch.upper.unwrap_or(Timestamp::MAX));
+        let last = batch.upper.map(|upper| upper.saturating_sub(1));
+        self.lease.raise(last.unwrap_or(Timestamp::MAX));
+        batch
+    }
+
+    /// The error for a switch that could not be followed.
+    fn explain(&self, error: SqlError) -> SqlError {
+        let latest = self.adapter.env.storage().view();
+        let dependencies = &self.feed.stage.dependencies;
+        match dependencies.check_not_dropped(latest.catalog()) {
+            Ok(()) => error,
+            Err(dropped) => dropped.with_detail(error.message.clone()),
+        }
+    }
+
+    /// Raises the lease past the changes that are buffered. It stays before a switch, also before
+    /// one that this node does not know yet.
+    fn raise_lease_early(&mut self) {
         let Feed { handle, stage } = &self.feed;
         let latest = self.adapter.env.storage().view();
         let switch = stage.dependencies.next_switch(latest.catalog());
-        let needed = handle.needed_from();
-        self.lease
-            .raise(switch.map_or(needed, |at| needed.min(at - 1)));
+        let last = switch.map_or(latest.last_ts(), |at| at - 1);
+        self.lease.raise(handle.needed_from().min(last));
     }
 
     /// Buffers changes that have arrived, and raises the lease. A client that reads the initial
@@ -155,17 +200,20 @@ impl Changes {
             let Some(batch) = self.feed.handle.next().now_or_never() else {
                 break;
             };
-            self.raise_lease();
             let batch = batch.unwrap_or_else(|| Err(SqlError::shutdown()))?;
-            match &batch.updates {
-                Ok(updates) if updates.is_empty() => {}
-                Ok(_) => self.early_bytes += batch.byte_len(),
+            let Ok(updates) = &batch.updates else {
                 // Whether it ends the subscription depends on the catalog.
-                Err(_) => self.early_bytes = EARLY_BYTES_MAX,
+                self.early_bytes = EARLY_BYTES_MAX;
+                self.arrived.push_back(Ok(batch));
+                break;
+            };
+            if !updates.is_empty() {
+                self.early_bytes += batch.byte_len();
             }
-            match &mut self.arrived {
+            self.raise_lease_early();
+            match self.arrived.back_mut() {
                 Some(Ok(early)) => early.append(batch),
-                Some(Err(_)) | None => self.arrived = Some(Ok(batch)),
+                Some(Err(_)) | None => self.arrived.push_back(Ok(batch)),
             }
         }
         Ok(())

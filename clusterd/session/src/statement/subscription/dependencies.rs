@@ -3,8 +3,9 @@
 
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint, Table};
 use plan::{Dataflow, Mir};
+use planner::statement::stable_query;
 use repr::error::Result;
-use repr::{EnumType, GlobalId, SqlError, SqlState, Timestamp};
+use repr::{EnumType, GlobalId, SqlError, SqlState, SqlType, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -62,6 +63,25 @@ impl SubscriptionDependencies {
     pub fn next_switch(&self, catalog: &Catalog) -> Option<Timestamp> {
         let of = |item: &Arc<Item>| catalog.replacements.switch_after(item.id, self.as_of);
         self.items.iter().filter_map(of).min()
+    }
+
+    /// Whether it reads a materialized view that still exists, and so can be replaced.
+    pub fn may_switch(&self, catalog: &Catalog) -> bool {
+        let mut items = self.items.iter().filter_map(|old| catalog.item(old.id));
+        items.any(|item| matches!(item.kind, ItemKind::MaterializedView(_)))
+    }
+
+    /// # Errors
+    /// 0A000 if its dataflow cannot be built once more, because an input is gone.
+    pub fn check_not_dropped(&self, catalog: &Catalog) -> Result<()> {
+        match self.items.iter().find(|old| catalog.item(old.id).is_none()) {
+            None => Ok(()),
+            Some(item) => Err(ended(format!(
+                "\"{}\" was dropped before the subscription had followed the replacement of a \
+                 materialized view",
+                item.name
+            ))),
+        }
     }
 
     /// # Errors
@@ -127,7 +147,12 @@ impl SubscriptionDependencies {
         } else if replacements.switch_after(id, self.as_of).is_some() {
             replacements.has_forgotten(id, self.as_of)
         } else {
-            last.query_sql() != now.query_sql()
+            // The switch writes out the stars that release 0.1.0 stored.
+            let is_written_out = |sql: &str| {
+                let stable = stable_query(&self.compared, id, sql);
+                stable.is_ok_and(|stable| now.query_sql() == Some(stable.as_str()))
+            };
+            last.query_sql() != now.query_sql() && !last.query_sql().is_some_and(is_written_out)
         }
     }
 
@@ -158,6 +183,18 @@ pub fn definition_changed(item: &Item) -> SqlError {
 fn ended(message: String) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
         .with_hint("Start the subscription again.")
+}
+
+/// Whether a column that contains the whole row of a relation, at any depth, has got more fields.
+pub fn has_other_fields(old: &SqlType, new: &SqlType) -> bool {
+    match (old, new) {
+        (SqlType::Array(old), SqlType::Array(new)) => has_other_fields(old, new),
+        (SqlType::Record(old), SqlType::Record(new)) => {
+            let mut fields = old.iter().zip(new);
+            old.len() != new.len() || fields.any(|(old, new)| has_other_fields(old, new))
+        }
+        _ => false,
+    }
 }
 
 /// The constants of a plan keep the old label, while the rows get the new one.

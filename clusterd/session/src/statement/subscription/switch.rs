@@ -1,9 +1,9 @@
 //! A subscription follows the replacement of a materialized view ([`catalog::replacement`]).
 //!
 //! Its dataflow computes the old definition, so it is right only before the switch at time T. The
-//! subscription then starts two dataflows: the old one again, for its rows at T - 1, and a new one
-//! at T. The client gets the difference of their rows as the changes at T, and then the changes of
-//! the new one. So the sum of its changes is the content at every time.
+//! client gets the [difference](super::difference) between the old rows at T - 1 and the new ones at
+//! T as the changes at T, and then the changes of a new dataflow. So the sum of its changes is the
+//! content at every time.
 //!
 //! ```text
 //! old rows at T - 1: a, b     new rows at T: b, c     changes at T: -a, +c
@@ -13,21 +13,23 @@
 //! keeps them readable.
 
 use super::dependencies::SubscriptionDependencies;
+use super::difference::{Difference, Updates, in_cluster, on_gateway};
 use crate::adapter::Adapter;
-use crate::statement::output::RESULT_BYTES_MAX;
+use catalog::Catalog;
 use host::TaskHandle;
 use node::lead::SubscribeHandle;
 use plan::Dataflow;
 use plan::lir::ExportKind;
 use protocol::SubscribeBatch;
 use repr::error::Result;
-use repr::{ClusterId, Diff, Row, SqlError, SqlState, Timestamp};
+use repr::{ClusterId, SqlError, Timestamp};
 use state::State;
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
-type Updates = Vec<(Timestamp, Row, Diff)>;
+/// After this time, the next subscription begins to follow a switch beside a slow one.
+const TURN_MAX: Duration = Duration::from_secs(3);
 
 /// The dataflow of a subscription from its beginning or a switch on, up to the next switch.
 pub struct Stage {
@@ -41,7 +43,7 @@ pub struct Stage {
 }
 
 impl Stage {
-    fn as_of(&self) -> Timestamp {
+    pub(super) fn as_of(&self) -> Timestamp {
         self.dataflow.as_of.unwrap_or(0)
     }
 
@@ -77,6 +79,16 @@ pub trait Successors: Send + Sync {
     /// # Errors
     /// If the definitions of that time are no longer known.
     fn plan(&self, state: &State, at: Timestamp) -> Result<Stage>;
+
+    /// How a CLUSTER computes the changes after `as_of`, up to and including the switch `at`. `None`
+    /// if it cannot.
+    fn difference(
+        &self,
+        catalog: &Catalog,
+        as_of: Timestamp,
+        with_snapshot: bool,
+        at: Timestamp,
+    ) -> Result<Option<Difference>>;
 }
 
 /// A stage that is running.
@@ -103,6 +115,18 @@ pub(super) struct Switched {
     pub rest: Option<SubscribeBatch>,
 }
 
+impl Switched {
+    fn new(updates: Updates, feed: Feed, rest: Option<SubscribeBatch>) -> Switched {
+        let at = feed.stage.as_of();
+        let batch = SubscribeBatch {
+            lower: updates.first().map_or(at, |(time, _, _)| *time),
+            upper: Some(at + 1),
+            updates: Ok(updates),
+        };
+        Switched { batch, feed, rest }
+    }
+}
+
 /// The difference is being computed in the background, so that waiting for it can be cancelled.
 pub(super) struct PendingSwitch {
     done: oneshot::Receiver<Result<Switched>>,
@@ -110,27 +134,38 @@ pub(super) struct PendingSwitch {
 }
 
 impl PendingSwitch {
-    /// `before` has the old stage's changes before `from` that the client lacks. Those from there
-    /// to the switch are computed again.
+    /// Follows the switch `at`. The old stage's changes from `from` on are computed again.
     pub fn begin(
         adapter: &Arc<Adapter>,
+        state: &State,
+        successors: &dyn Successors,
         old: &Stage,
-        new: Stage,
         from: Timestamp,
-        before: Updates,
-    ) -> PendingSwitch {
+        at: Timestamp,
+    ) -> Result<PendingSwitch> {
+        let mut new = successors.plan(state, at)?;
+        let as_of = old.as_of().max(from.saturating_sub(1));
+        let difference = successors.difference(state.catalog(), as_of, from <= as_of, at)?;
         let mut dataflow = old.dataflow.clone();
-        dataflow.as_of = Some(old.as_of().max(from.saturating_sub(1)));
-        dataflow.until = Some(new.as_of());
+        (dataflow.as_of, dataflow.until) = (Some(as_of), Some(at));
         set_snapshot(&mut dataflow, true);
         let (own, cluster) = (Arc::clone(adapter), old.cluster);
         let follow = async move {
+            if let Some(difference) = difference
+                && let Ok(updates) = in_cluster(&own, difference).await
+            {
+                set_snapshot(&mut new.dataflow, false);
+                let feed = Feed::begin(&own, new).await?;
+                return Ok(Switched::new(updates, feed, None));
+            }
             let old = own
                 .clusters
                 .subscribe(cluster, dataflow, new.catalog_version);
-            let (old, new) = (old.await?, Feed::begin(&own, new).await?);
-            difference(old, new, from, before).await
+            let (old, mut feed) = (old.await?, Feed::begin(&own, new).await?);
+            let (updates, rest) = on_gateway(&own, old, &mut feed, from).await?;
+            Ok::<_, SqlError>(Switched::new(updates, feed, Some(rest)))
         };
+        let follow = in_turn(Arc::clone(adapter), Box::pin(follow));
         let (sender, done) = oneshot::channel();
         let send = async move {
             let context = "following the replacement of a materialized view";
@@ -138,7 +173,7 @@ impl PendingSwitch {
             let _ = sender.send(follow.await.map_err(|error| error.with_context(context)));
         };
         let task = adapter.host.spawn.spawn("subscribe-switch", Box::pin(send));
-        PendingSwitch { done, task }
+        Ok(PendingSwitch { done, task })
     }
 
     /// Cancel-safe. Must not be called again after it has returned.
@@ -154,66 +189,14 @@ impl Drop for PendingSwitch {
     }
 }
 
-/// Reads the old dataflow to its end, and the new one's first batch.
-async fn difference(
-    mut old: SubscribeHandle,
-    mut new: Feed,
-    from: Timestamp,
-    mut updates: Updates,
-) -> Result<Switched> {
-    let at = new.stage.as_of();
-    let mut counts: BTreeMap<Row, Diff> = BTreeMap::new();
-    let mut bytes = 0;
-    loop {
-        let batch = next_batch(&mut old).await?;
-        bytes += batch.byte_len() as u64;
-        if bytes > RESULT_BYTES_MAX {
-            let message = "the old rows of the subscription are too large";
-            return Err(SqlError::new(
-                SqlState::CONFIGURATION_LIMIT_EXCEEDED,
-                message,
-            ));
-        }
-        let changes = batch.updates?;
-        host::block_in_place(|| {
-            for (time, row, diff) in changes {
-                updates.extend((time >= from).then(|| (time, row.clone(), diff)));
-                let count = counts.entry(row).or_default();
-                *count = count.wrapping_sub(diff);
-            }
-        });
-        if batch.upper.is_none_or(|upper| upper >= at) {
-            break;
-        }
+/// All subscribers of a view reach its switch at once. They take turns, so that the node does not
+/// hold all their rows together.
+async fn in_turn<T>(adapter: Arc<Adapter>, mut work: impl Future<Output = T> + Unpin) -> T {
+    let turn = adapter.switch_turn.lock().await;
+    tokio::select! {
+        biased;
+        done = &mut work => return done,
+        () = adapter.host.clock.sleep(TURN_MAX) => drop(turn),
     }
-    let first = next_batch(&mut new.handle).await?;
-    let mut rows = first.updates?;
-    let later = rows.split_off(rows.partition_point(|(time, _, _)| *time <= at));
-    host::block_in_place(|| {
-        for (_, row, diff) in rows {
-            let count = counts.entry(row).or_default();
-            *count = count.wrapping_add(diff);
-        }
-        let changed = counts.into_iter().filter(|(_, count)| *count != 0);
-        updates.extend(changed.map(|(row, count)| (at, row, count)));
-    });
-    let rest = SubscribeBatch {
-        lower: at + 1,
-        upper: first.upper,
-        updates: Ok(later),
-    };
-    Ok(Switched {
-        batch: SubscribeBatch {
-            lower: updates.first().map_or(at, |(time, _, _)| *time),
-            upper: Some(at + 1),
-            updates: Ok(updates),
-        },
-        feed: new,
-        rest: (first.upper != Some(at + 1)).then_some(rest),
-    })
-}
-
-async fn next_batch(handle: &mut SubscribeHandle) -> Result<SubscribeBatch> {
-    let batch = handle.next().await;
-    batch.unwrap_or_else(|| Err(SqlError::shutdown()))
+    work.await
 }
