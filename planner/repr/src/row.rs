@@ -4,6 +4,7 @@
 //! table). Every value has exactly one encoding, so bytes are equal only if the datums are
 //! identical.
 
+mod compare;
 mod iter;
 mod list;
 mod pack;

@@ -114,7 +114,7 @@ impl Ord for Ordered {
 /// The order of [`Ordered`].
 pub fn compare_rows(order: &[ColumnOrder], left: RowRef<'_>, right: RowRef<'_>) -> Ordering {
     for term in order {
-        let by_column = compare(left.column(term.column), right.column(term.column), term);
+        let by_column = compare(left, right, term);
         if by_column != Ordering::Equal {
             return by_column;
         }
@@ -134,30 +134,23 @@ fn by_chance(row: RowRef<'_>) -> u64 {
     ORDER.with(|order| order.hash_one(row.as_bytes()))
 }
 
-fn compare(a: Datum<'_>, b: Datum<'_>, order: &ColumnOrder) -> Ordering {
-    match (a.is_null(), b.is_null()) {
-        (true, true) => Ordering::Equal,
-        (true, false) => {
-            if order.nulls_last {
-                Ordering::Greater
-            } else {
-                Ordering::Less
-            }
-        }
-        (false, true) => {
-            if order.nulls_last {
-                Ordering::Less
-            } else {
-                Ordering::Greater
-            }
-        }
-        (false, false) => {
-            if order.desc {
-                b.cmp(&a)
-            } else {
-                a.cmp(&b)
-            }
-        }
+#[inline]
+fn compare(left: RowRef<'_>, right: RowRef<'_>, term: &ColumnOrder) -> Ordering {
+    let (mut left, mut right) = (left.iter(), right.iter());
+    left.skip_n(term.column);
+    right.skip_n(term.column);
+    let (left, right) = (left.remainder(), right.remainder());
+    // As a datum, NULL is the greatest.
+    let is_reversed = if left.starts_with_null() || right.starts_with_null() {
+        !term.nulls_last
+    } else {
+        term.desc
+    };
+    let ascending = left.cmp_first_column(right);
+    if is_reversed {
+        ascending.reverse()
+    } else {
+        ascending
     }
 }
 
@@ -182,8 +175,11 @@ impl TopK {
             return Ok(None);
         };
         let arena = RowArena::new();
-        let columns = key.unpack();
-        match guarded(|| expr.eval(&self.ctx, &columns, &arena))? {
+        let limit = match expr.as_literal() {
+            Some(limit) => limit,
+            None => guarded(|| expr.eval(&self.ctx, &key.unpack(), &arena))?,
+        };
+        match limit {
             Datum::Null => Ok(None),
             datum => match u64::try_from(datum.unwrap_int64()) {
                 Ok(limit) => Ok(Some(limit)),

@@ -281,7 +281,7 @@ pub(super) fn sign_extended(body: &[u8]) -> i128 {
 
 /// The sign-extended integer in the first `length` (0 to 8) bytes.
 #[inline]
-fn load(bytes: &[u8], length: usize) -> i64 {
+pub(super) fn load(bytes: &[u8], length: usize) -> i64 {
     // Usually eight bytes can be read although fewer belong to this datum: one load and two shifts.
     let word = match bytes.first_chunk::<8>() {
         Some(eight) => i64::from_le_bytes(*eight),

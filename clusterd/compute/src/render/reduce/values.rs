@@ -13,8 +13,7 @@ pub fn datum(value: RowRef<'_>) -> Datum<'_> {
 
 /// Values are ordered like their SQL type, and then by their bytes.
 pub fn compare(left: RowRef<'_>, right: RowRef<'_>) -> Ordering {
-    let by_datums = datum(left).cmp(&datum(right));
-    by_datums.then_with(|| left.cmp(&right))
+    left.cmp_first_column(right).then_with(|| left.cmp(&right))
 }
 
 /// Until a time is complete, a multiplicity may be negative.

@@ -1,0 +1,67 @@
+//! Comparing packed datums in SQL order. Integers, times and short strings are not decoded.
+
+use super::iter::load;
+use super::{RowRef, tag};
+use std::cmp::Ordering;
+
+impl RowRef<'_> {
+    /// Whether the first column is NULL.
+    #[inline]
+    pub fn starts_with_null(self) -> bool {
+        self.bytes.first() == Some(&tag::NULL)
+    }
+
+    /// Compares the first columns of two rows as their datums compare.
+    ///
+    /// # Panics
+    /// If a row has no columns.
+    #[inline]
+    pub fn cmp_first_column(self, other: RowRef<'_>) -> Ordering {
+        let (left_tag, left) = (self.bytes[0], &self.bytes[1..]);
+        let (right_tag, right) = (other.bytes[0], &other.bytes[1..]);
+        let lengths = |base: u8| (usize::from(left_tag - base), usize::from(right_tag - base));
+        let (left_length, right_length) = match (left_tag, right_tag) {
+            (tag::INT64..=tag::INT64_END, tag::INT64..=tag::INT64_END) => lengths(tag::INT64),
+            (tag::INT32..=tag::INT32_END, tag::INT32..=tag::INT32_END) => lengths(tag::INT32),
+            (tag::TIMESTAMP, tag::TIMESTAMP) | (tag::TIMESTAMPTZ, tag::TIMESTAMPTZ) => (8, 8),
+            (tag::DATE, tag::DATE) => (4, 4),
+            (tag::STRING.., tag::STRING..) => {
+                let (left_length, right_length) = lengths(tag::STRING);
+                return left[..left_length].cmp(&right[..right_length]);
+            }
+            _ => return self.column(0).cmp(&other.column(0)),
+        };
+        load(left, left_length).cmp(&load(right, right_length))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Date, Datum, PgTimestamp, Row};
+
+    #[test]
+    fn packed_datums_compare_like_decoded_ones() {
+        let long = "a".repeat(128);
+        let mut datums = vec![Datum::Null, Datum::Float64(0.0), Datum::Float64(-0.0)];
+        datums.extend(["", "a", "a\0", "b", "é", &long[1..], &long].map(Datum::String));
+        for n in [i64::MIN, -129, -128, -1, 0, 1, 127, 128, 1 << 31, i64::MAX] {
+            datums.extend([
+                Datum::Int64(n),
+                Datum::Int32(n as i32),
+                Datum::Date(Date(n as i32)),
+                Datum::Timestamp(PgTimestamp(n)),
+                Datum::TimestampTz(PgTimestamp(n)),
+            ]);
+        }
+        for left in &datums {
+            let alone = Row::pack_slice(&[*left]);
+            assert_eq!(alone.as_ref().starts_with_null(), left.is_null());
+            for right in &datums {
+                let followed = Row::pack_slice(&[*right, Datum::Int64(i64::MIN)]);
+                let (alone, followed) = (alone.as_ref(), followed.as_ref());
+                assert_eq!(alone.cmp_first_column(followed), left.cmp(right));
+                assert_eq!(followed.cmp_first_column(alone), right.cmp(left));
+            }
+        }
+    }
+}
