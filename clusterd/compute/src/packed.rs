@@ -48,10 +48,8 @@ impl<'a> Entry<'a> {
     }
 
     fn header(&self) -> [u128; 3] {
-        let count = self.count.get();
-        let zigzag = ((count << 1) ^ (count >> 127)) as u128;
         let (row, children) = (self.row.byte_len(), self.children.byte_len());
-        [row as u128, children as u128, zigzag]
+        [row as u128, children as u128, zigzag(self.count)]
     }
 
     pub fn byte_len(&self) -> usize {
@@ -71,6 +69,11 @@ impl<'a> Entry<'a> {
         out.extend_from_slice(self.row.as_bytes());
         out.extend_from_slice(self.children.0);
     }
+}
+
+fn zigzag(count: WideDiff) -> u128 {
+    let count = count.get();
+    ((count << 1) ^ (count >> 127)) as u128
 }
 
 fn varint_len(number: u128) -> usize {
@@ -179,6 +182,25 @@ impl PackedList {
         PackedList(bytes.into_boxed_slice())
     }
 
+    /// Changes the count of a row without a copy of the list, and returns the count before. Does
+    /// nothing if the row has no entry, or if the count becomes zero or changes its length.
+    #[inline]
+    pub fn add_in_place(&mut self, row: RowRef<'_>, diff: WideDiff) -> Option<WideDiff> {
+        let mut rest = self.list();
+        let entry = rest.find(|entry| entry.row == row)?;
+        let (before, after) = (entry.count, entry.count + diff);
+        let (mut number, length) = (zigzag(after), varint_len(zigzag(before)));
+        if after == WideDiff::ZERO || varint_len(number) != length {
+            return None;
+        }
+        let end = self.0.len() - rest.byte_len() - entry.children.byte_len() - row.byte_len();
+        for byte in &mut self.0[end - length..end] {
+            *byte = (*byte & 0x80) | (number as u8 & 0x7f);
+            number >>= 7;
+        }
+        Some(before)
+    }
+
     pub fn list(&self) -> List<'_> {
         List(&self.0)
     }
@@ -195,6 +217,10 @@ impl From<List<'_>> for PackedList {
 }
 
 impl ListBuilder {
+    pub fn with_capacity(bytes: usize) -> ListBuilder {
+        ListBuilder(Vec::with_capacity(bytes))
+    }
+
     pub fn push(&mut self, entry: Entry<'_>) {
         entry.write(&mut self.0);
     }

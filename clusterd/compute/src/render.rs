@@ -13,6 +13,7 @@ pub mod half_join;
 pub mod import;
 pub mod join;
 pub mod ok_err;
+pub mod packed_table;
 pub mod pieces;
 pub mod range_join;
 pub mod recursion;

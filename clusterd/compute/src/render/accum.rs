@@ -59,11 +59,15 @@ impl Accum {
         for (slot, change) in self.slots.iter_mut().zip(&other.slots) {
             *slot = plus(*slot, *change);
         }
-        while self.slots.last() == Some(&0) {
-            self.slots.pop();
-        }
+        self.trim();
         for (key, change) in other.sparse.totals() {
             self.sparse.add(*key, *change);
+        }
+    }
+
+    fn trim(&mut self) {
+        while self.slots.last() == Some(&0) {
+            self.slots.pop();
         }
     }
 
@@ -301,6 +305,12 @@ impl AccumPlan {
 
     /// Adds a row `diff` times to the counters of a group.
     pub fn add_row(&self, args: &[Datum<'_>], diff: WideDiff, accum: &mut Accum) {
+        // In place, unless room would have to be made for trailing zeros.
+        if self.slots <= accum.slots.capacity() {
+            accum.slots.resize(self.slots, 0);
+            self.accumulate(|i| args[i], diff, &mut accum.slots, &mut accum.sparse);
+            return accum.trim();
+        }
         let mut slots: SmallVec<[i128; 8]> = SmallVec::from_elem(0, self.slots);
         self.accumulate(|i| args[i], diff, &mut slots, &mut accum.sparse);
         accum.add(&Accum::new(&slots, Sparse::default()));

@@ -24,6 +24,7 @@
 //! max, percentiles, DISTINCT, lists), the group keeps those beside the counters of the others, and nothing is
 //! summed before the exchange (see `sets`).
 
+mod distinct;
 mod sets;
 mod statistics;
 mod values;

@@ -15,14 +15,9 @@
 //!
 //! A change costs as much as the whole group, so there are limits. A group that exceeds them gets a
 //! state, and keeps it until it is empty.
-//!
-//! The groups are in a hash table whose buckets are packed lists. It grows and shrinks by one
-//! bucket at a time (linear hashing), so no change takes long.
 
-use super::bits_of;
-use crate::pace;
-use crate::packed::{Entry, List, ListBuilder, PackedList, consolidated};
-use crate::render::arrange::key_hash;
+use crate::packed::{Entry, List, ListBuilder, consolidated};
+use crate::render::packed_table::PackedTable;
 use crate::types::WideDiff;
 use repr::RowRef;
 
@@ -30,22 +25,15 @@ use repr::RowRef;
 const GROUP_ROWS_MAX: u128 = 16;
 /// Maximum bytes of its key and rows. Beyond that, the fixed cost of a state matters little.
 const GROUP_BYTES_MAX: usize = 768;
-/// The average size of buckets at which the table grows. It shrinks at a quarter of that.
+/// The average size of buckets at which the table grows.
 const BUCKET_BYTES: usize = 192;
 /// A larger bucket takes no more rows. Only keys that were chosen for equal hashes get there.
 const BUCKET_BYTES_MAX: usize = 16 << 10;
-/// Buckets per allocation, so that growing never copies all of them.
-const CHUNK_BUCKETS: usize = 256;
 
 /// Each group is an entry: its key, the number of its settled rows, and as children these rows
 /// followed by the pending changes.
 pub struct SmallGroups {
-    chunks: Vec<Vec<PackedList>>,
-    /// At least one.
-    buckets: usize,
-    groups: usize,
-    /// Heap bytes of the buckets.
-    bytes: usize,
+    table: PackedTable<BUCKET_BYTES>,
     scratch: ListBuilder,
 }
 
@@ -64,69 +52,36 @@ pub enum Pushed {
     Refused,
 }
 
-/// A group's entry, if it has one, between the others of its bucket.
-struct Found<'a> {
-    before: List<'a>,
-    entry: Option<Entry<'a>>,
-    after: List<'a>,
-}
-
-fn find<'a>(bucket: &'a PackedList, key: RowRef<'_>) -> Found<'a> {
-    let mut after = bucket.list();
-    loop {
-        let (from, entry) = (after, after.next());
-        if entry.is_none_or(|entry| entry.row == key) {
-            let before = bucket.list().before(from);
-            return Found {
-                before,
-                entry,
-                after,
-            };
-        }
-    }
-}
-
 fn group_of(entry: Entry<'_>) -> SmallGroup<'_> {
     let (settled, pending) = entry.children.split_at(entry.count.get() as usize);
     SmallGroup { settled, pending }
 }
 
-/// The bucket from which this one is split off.
-fn parent(bucket: usize) -> usize {
-    bucket - (1 << bucket.ilog2())
-}
-
 impl SmallGroups {
     pub fn new() -> SmallGroups {
         SmallGroups {
-            chunks: vec![vec![PackedList::default()]],
-            buckets: 1,
-            groups: 0,
-            bytes: 0,
+            table: PackedTable::new(),
             scratch: ListBuilder::default(),
         }
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.bytes + self.buckets * size_of::<PackedList>()
+        self.table.heap_bytes()
     }
 
     pub fn get(&self, hash: u64, key: RowRef<'_>) -> Option<SmallGroup<'_>> {
-        let bucket = bucket(&self.chunks, self.bucket_of(hash));
-        find(bucket, key).entry.map(group_of)
+        self.table.find(hash, key).entry.map(group_of)
     }
 
     /// Adds a pending change to a group, which may be new.
     pub fn push(&mut self, hash: u64, key: RowRef<'_>, change: Entry<'_>) -> Pushed {
-        let at = self.bucket_of(hash);
-        let bucket = bucket(&self.chunks, at);
-        let found = find(bucket, key);
+        let found = self.table.find(hash, key);
         let group = found.entry.unwrap_or(Entry::new(key, WideDiff::ZERO));
         let copies = group.children.chain([change]);
         let copies = copies.map(|row| row.count.get().unsigned_abs().max(1));
         if copies.sum::<u128>() > GROUP_ROWS_MAX
             || group.byte_len() + change.byte_len() > GROUP_BYTES_MAX
-            || bucket.heap_bytes() > BUCKET_BYTES_MAX
+            || found.bucket_bytes > BUCKET_BYTES_MAX
         {
             return Pushed::Refused;
         }
@@ -139,17 +94,14 @@ impl SmallGroups {
         self.scratch.extend(group.children);
         self.scratch.push(change);
         let children = self.scratch.list();
-        let bucket = PackedList::join(found.before, Some(Entry { children, ..group }), found.after);
-        self.groups += usize::from(found.entry.is_none());
-        self.replace(at, bucket);
-        self.resize();
+        let edit = found.replaced_by(Some(Entry { children, ..group }));
+        self.table.apply(edit);
         pushed
     }
 
     /// Merges the pending changes of a group into its settled rows. It is removed if none is left.
     pub fn settle(&mut self, hash: u64, key: RowRef<'_>) {
-        let at = self.bucket_of(hash);
-        let found = find(bucket(&self.chunks, at), key);
+        let found = self.table.find(hash, key);
         let Some(group) = found.entry else {
             return;
         };
@@ -165,86 +117,15 @@ impl SmallGroups {
             count,
             children,
         });
-        let bucket = PackedList::join(found.before, group, found.after);
-        self.groups -= usize::from(group.is_none());
-        self.replace(at, bucket);
-        self.resize();
+        let edit = found.replaced_by(group);
+        self.table.apply(edit);
     }
 
     pub fn remove(&mut self, hash: u64, key: RowRef<'_>) {
-        let at = self.bucket_of(hash);
-        let found = find(bucket(&self.chunks, at), key);
+        let found = self.table.find(hash, key);
         if found.entry.is_some() {
-            let bucket = PackedList::join(found.before, None, found.after);
-            self.groups -= 1;
-            self.replace(at, bucket);
-            self.resize();
-        }
-    }
-
-    fn bucket_of(&self, hash: u64) -> usize {
-        let at = bits_of(hash) & (self.buckets.next_power_of_two() - 1);
-        if at < self.buckets { at } else { parent(at) }
-    }
-
-    fn replace(&mut self, at: usize, new: PackedList) -> PackedList {
-        self.bytes += new.heap_bytes();
-        let bucket = &mut self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS];
-        self.bytes -= bucket.heap_bytes();
-        std::mem::replace(bucket, new)
-    }
-
-    fn resize(&mut self) {
-        while self.bytes > self.buckets * BUCKET_BYTES && self.groups > self.buckets {
-            self.grow();
-        }
-        while self.buckets > 1 && self.bytes < self.buckets * BUCKET_BYTES / 4 {
-            self.shrink();
-        }
-    }
-
-    fn grow(&mut self) {
-        let new = self.buckets;
-        self.buckets += 1;
-        if new.is_multiple_of(CHUNK_BUCKETS) {
-            self.chunks.push(Vec::with_capacity(CHUNK_BUCKETS));
-        }
-        self.chunks[new / CHUNK_BUCKETS].push(PackedList::default());
-        let old = self.replace(parent(new), PackedList::default());
-        for at in [parent(new), new] {
-            self.scratch.clear();
-            for group in old.list() {
-                if self.bucket_of(key_hash(group.row)) == at {
-                    self.scratch.push(group);
-                }
-            }
-            self.replace(at, self.scratch.list().into());
-        }
-    }
-
-    fn shrink(&mut self) {
-        let last = self.buckets - 1;
-        let moved = self.replace(last, PackedList::default());
-        let both = PackedList::join(
-            bucket(&self.chunks, parent(last)).list(),
-            None,
-            moved.list(),
-        );
-        self.replace(parent(last), both);
-        self.buckets = last;
-        self.chunks[last / CHUNK_BUCKETS].pop();
-        self.chunks.pop_if(|chunk| chunk.is_empty());
-    }
-}
-
-fn bucket(chunks: &[Vec<PackedList>], at: usize) -> &PackedList {
-    &chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS]
-}
-
-impl Drop for SmallGroups {
-    fn drop(&mut self) {
-        if self.chunks.len() > 1 {
-            pace::discard(std::mem::take(&mut self.chunks).into_iter().flatten());
+            let edit = found.replaced_by(None);
+            self.table.apply(edit);
         }
     }
 }
@@ -252,6 +133,7 @@ impl Drop for SmallGroups {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::render::arrange::key_hash;
     use repr::{Datum, Row};
 
     #[test]
@@ -268,7 +150,6 @@ mod tests {
                     Pushed::First
                 ));
             }
-            assert!(table.chunks.len() > 2);
             for n in 0..GROUPS {
                 let (key, value) = (row(n), row(-n));
                 let key = key.as_ref();
@@ -278,6 +159,6 @@ mod tests {
                 table.settle(key_hash(key), key);
             }
         }
-        assert_eq!((table.groups, table.buckets, table.bytes), (0, 1, 0));
+        assert!(table.table.is_empty());
     }
 }

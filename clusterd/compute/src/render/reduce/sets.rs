@@ -4,8 +4,8 @@
 //! A value is kept with its multiplicity, and is removed when that reaches zero. So the aggregate
 //! can be computed again after any deletion. Memory grows with the number of distinct values, which
 //! is why plans with only accumulable aggregates do not use this. An accumulable aggregate with
-//! DISTINCT adds a value to its counters when it appears, and takes it away when it disappears. Only
-//! lists are computed from all values after each change.
+//! DISTINCT adds a value to its counters when it appears, and takes it away when it disappears (see
+//! `distinct`). Only lists are computed from all values after each change.
 //!
 //! ```text
 //! min(v) of one group
@@ -16,6 +16,7 @@
 //! 3     -3          {7: 1}          -3 +7
 //! ```
 
+use super::distinct::DistinctValues;
 use super::statistics::{Frequencies, Ranking};
 use super::values::{Values, datum};
 use super::{GroupOutput, LastOutput, compose, negative_group};
@@ -148,32 +149,21 @@ impl Part {
 
     /// `value`: the argument, packed.
     fn apply(&self, kept: &mut AggregateState, value: RowRef<'_>, diff: WideDiff) {
-        let arg = datum(value);
         match (self, kept) {
-            (Part::Sum(plan), AggregateState::Sum(accum)) => add(plan, accum, arg, diff),
             (Part::List(_), AggregateState::List(values, bytes)) => {
                 let before = values.len();
                 values.change(value, diff);
                 *bytes = *bytes + values.len() * value.byte_len() - before * value.byte_len();
             }
             (Part::List(_), AggregateState::TooMuch) => {}
-            _ if arg.is_null() => {}
+            _ if value.starts_with_null() => {}
+            (Part::Sum(plan), AggregateState::Sum(accum)) => add(plan, accum, datum(value), diff),
             (Part::Least | Part::Greatest, AggregateState::Values(values)) => {
-                values.change(value, diff)
+                values.change(value, diff);
             }
             (Part::DistinctSum(plan), AggregateState::Distinct(distinct)) => {
                 let (values, accum) = &mut **distinct;
-                let before = values.first_equal_to(arg).map(RowRef::to_row);
-                values.change(value, diff);
-                let before = before.as_ref().map(Row::as_ref);
-                let after = values.first_equal_to(arg);
-                if before != after {
-                    for (value, diff) in [(before, -WideDiff::ONE), (after, WideDiff::ONE)] {
-                        if let Some(value) = value {
-                            add(plan, accum, datum(value), diff);
-                        }
-                    }
-                }
+                values.change(value, diff, |value, diff| add(plan, accum, value, diff));
             }
             (
                 Part::Ranked {
@@ -183,12 +173,12 @@ impl Part {
                 },
                 AggregateState::Ranking(ranking),
             ) => {
-                if !is_shared && statistic.value_in(arg).is_some() {
+                if !is_shared && statistic.value_in(datum(value)).is_some() {
                     ranking.change(statistic, value, diff);
                 }
             }
             (Part::Mode(mode), AggregateState::Frequencies(frequencies)) => {
-                if mode.value_in(arg).is_some() {
+                if mode.value_in(datum(value)).is_some() {
                     frequencies.change(value, diff);
                 }
             }
@@ -282,7 +272,7 @@ struct State {
 
 enum AggregateState {
     Sum(Accum),
-    Distinct(Box<(Values, Accum)>),
+    Distinct(Box<(DistinctValues, Accum)>),
     Values(Values),
     Ranking(Ranking),
     Frequencies(Frequencies),
@@ -297,7 +287,7 @@ impl AggregateState {
         match self {
             AggregateState::Sum(accum) => accum.heap_bytes(),
             AggregateState::Distinct(distinct) => {
-                size_of::<(Values, Accum)>() + distinct.0.heap_bytes() + distinct.1.heap_bytes()
+                size_of_val(&**distinct) + distinct.0.heap_bytes() + distinct.1.heap_bytes()
             }
             AggregateState::Values(values) | AggregateState::List(values, _) => values.heap_bytes(),
             AggregateState::Ranking(ranking) => ranking.heap_bytes(),

@@ -21,8 +21,9 @@ pub fn compare(left: RowRef<'_>, right: RowRef<'_>) -> Ordering {
 pub struct Values(SortedRows);
 
 impl Values {
-    pub fn change(&mut self, value: RowRef<'_>, diff: WideDiff) {
-        self.0.add(value, diff, &compare);
+    /// Returns the multiplicity before.
+    pub fn change(&mut self, value: RowRef<'_>, diff: WideDiff) -> WideDiff {
+        self.0.add(value, diff, &compare).count_before
     }
 
     pub fn len(&self) -> usize {
@@ -55,11 +56,6 @@ impl Values {
         let from = self.0.seek(&|other| datum(other).cmp(&value).is_lt());
         let later = self.0.after(from);
         later.take_while(move |other| datum(other.row) == value)
-    }
-
-    /// The value that stands for all equal ones under DISTINCT.
-    pub fn first_equal_to<'a>(&'a self, value: Datum<'a>) -> Option<RowRef<'a>> {
-        first_present(self.equal_to(value))
     }
 }
 
