@@ -181,6 +181,7 @@ impl Numeric {
     /// # Errors
     /// Overflow, if the mantissa has more than 38 digits or the scale is greater than
     /// [`SCALE_MAX`].
+    #[inline]
     pub fn from_parts(mantissa: i128, scale: u16) -> Result<Numeric, NumericError> {
         if mantissa.unsigned_abs() > Numeric::MANTISSA_MAX as u128 || scale > SCALE_MAX {
             return Err(NumericError::Overflow);

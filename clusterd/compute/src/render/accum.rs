@@ -453,7 +453,9 @@ fn accumulate_numeric(value: Numeric, scale: u16, sum: Wide, diff: i128, slots: 
     let low = (mantissa as u128 & u128::from(u64::MAX)) as i128;
     let high = mantissa >> LOW_BITS;
     add(slots, sum.low, times(low, diff));
-    add(slots, sum.high, times(high, diff));
+    if high != 0 {
+        add(slots, sum.high, times(high, diff));
+    }
 }
 
 /// The mantissa at this scale. The planner guarantees a common scale; values of a smaller one are

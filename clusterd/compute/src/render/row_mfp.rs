@@ -53,7 +53,7 @@ enum Output {
     Slice(usize),
 }
 
-type Slots<'a> = SmallVec<[Datum<'a>; 12]>;
+type Slots<'a> = SmallVec<[Datum<'a>; 32]>;
 type Slices<'a> = SmallVec<[RowRef<'a>; 16]>;
 
 /// The times at which a row is present: from `from` on, before `until`.
@@ -237,7 +237,9 @@ impl RowMfp {
         parts: &[RowRef<'_>],
         time: T,
     ) -> Result<Option<(Row, Presence)>, SqlError> {
-        let (mut slots, mut slices) = (Slots::from_slice(&self.constants), Slices::new());
+        let mut slots = Slots::new();
+        let mut slices = Slices::new();
+        slots.extend_from_slice(&self.constants);
         load(&self.loads, parts, &mut slots, &mut slices);
         let arena = &self.arena;
         let result = match run(&self.ctx, &self.steps, &mut slots, arena) {
@@ -260,7 +262,8 @@ impl RowMfp {
                 (self.packer.finish_row(), presence)
             })
         });
-        drop((slots, slices));
+        drop(slots);
+        drop(slices);
         self.arena.clear();
         match result {
             Ok(result) => Ok(result),
@@ -294,7 +297,9 @@ impl RowMfp {
         show: impl FnOnce(View<'_, '_>) -> R,
     ) -> Result<Option<R>, SqlError> {
         assert!(self.temporal.is_empty(), "temporal filters need whole rows");
-        let (mut slots, mut slices) = (Slots::from_slice(&self.constants), Slices::new());
+        let mut slots = Slots::new();
+        let mut slices = Slices::new();
+        slots.extend_from_slice(&self.constants);
         load(&self.loads, parts, &mut slots, &mut slices);
         let result = match run(&self.ctx, &self.steps, &mut slots, &self.arena) {
             Ok(false) => Ok(None),
@@ -316,7 +321,8 @@ impl RowMfp {
                 Err(error) => Err(error),
             },
         };
-        drop((slots, slices));
+        drop(slots);
+        drop(slices);
         self.arena.clear();
         result
     }
@@ -444,19 +450,15 @@ fn load<'a>(
             if *skip > 0 {
                 datums.skip_n(*skip);
             }
+            let mut column = datums;
             if *copy {
-                let slice = datums.take_packed(1);
-                slices.push(slice);
-                if *decode {
-                    slots.push(
-                        slice
-                            .iter()
-                            .next()
-                            .expect("row has the columns of its plan"),
-                    );
-                }
-            } else {
-                slots.push(datums.next().expect("row has the columns of its plan"));
+                slices.push(datums.take_packed(1));
+            }
+            if *decode {
+                slots.push(Datum::Null);
+                let slot = slots.last_mut().expect("just pushed");
+                assert!(column.next_into(slot), "row has the columns of its plan");
+                datums = column;
             }
         }
     }

@@ -81,7 +81,7 @@ impl Numeric {
         if !self.both_finite(&other) {
             return Ok(self.mul_special(other));
         }
-        let product = self.mantissa().checked_mul(other.mantissa());
+        let product = wide::checked_mul(self.mantissa(), other.mantissa());
         Numeric::from_parts(
             product.ok_or(NumericError::Overflow)?,
             self.scale.saturating_add(other.scale),

@@ -34,6 +34,15 @@ pub(super) fn digit_count(magnitude: u128) -> u32 {
     }
 }
 
+/// The product, if it fits. That of two 64-bit numbers does, and takes one instruction.
+#[inline]
+pub(super) fn checked_mul(a: i128, b: i128) -> Option<i128> {
+    match (i64::try_from(a), i64::try_from(b)) {
+        (Ok(a), Ok(b)) => Some(i128::from(a) * i128::from(b)),
+        _ => a.checked_mul(b),
+    }
+}
+
 /// `mantissa * 10^digits` if it is a valid mantissa.
 #[inline]
 pub(super) fn scale_up(mantissa: i128, digits: u32) -> Result<i128, NumericError> {
@@ -41,7 +50,7 @@ pub(super) fn scale_up(mantissa: i128, digits: u32) -> Result<i128, NumericError
         return Ok(0);
     }
     ten_to(digits)
-        .and_then(|power| mantissa.checked_mul(power))
+        .and_then(|power| checked_mul(mantissa, power))
         .filter(|product| product.unsigned_abs() < TEN_TO_38 as u128)
         .ok_or(NumericError::Overflow)
 }
