@@ -1,6 +1,8 @@
 //! Templates of dates and times, as `to_char` and `to_date` read them: `YYYY-MM-DD HH24:MI:SS`.
 
 use repr::{SqlError, SqlState};
+use std::cell::RefCell;
+use std::rc::Rc;
 
 /// How the letters of a name or mark are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,8 +201,32 @@ pub(crate) fn check_template(text: &str) -> Result<(), SqlError> {
     }
 }
 
-pub(super) fn parse(text: &str) -> Result<Template, SqlError> {
+/// Parsed templates that a thread keeps: most queries use a few constant ones over many rows.
+const CACHED_MAX: usize = 16;
+/// A longer template is not kept.
+const CACHED_BYTES_MAX: usize = 256;
+
+thread_local! {
+    /// Newest first. A memo: it never changes a result.
+    static CACHE: RefCell<Vec<(String, Rc<Template>)>> = const { RefCell::new(Vec::new()) };
+}
+
+pub(super) fn parse(text: &str) -> Result<Rc<Template>, SqlError> {
     check_template(text)?;
+    Ok(CACHE.with_borrow_mut(|cache| {
+        if let Some((_, template)) = cache.iter().find(|(cached, _)| cached == text) {
+            return Rc::clone(template);
+        }
+        let template = Rc::new(parse_anew(text));
+        if text.len() <= CACHED_BYTES_MAX {
+            cache.truncate(CACHED_MAX - 1);
+            cache.insert(0, (text.to_owned(), Rc::clone(&template)));
+        }
+        template
+    }))
+}
+
+fn parse_anew(text: &str) -> Template {
     let mut template = Template::default();
     let mut rest = text;
     while let Some(c) = rest.chars().next() {
@@ -258,7 +284,7 @@ pub(super) fn parse(text: &str) -> Result<Template, SqlError> {
             c => template.items.push(Item::Char { c, quoted: false }),
         }
     }
-    Ok(template)
+    template
 }
 
 /// Takes text up to the closing quote; a backslash escapes the next character.

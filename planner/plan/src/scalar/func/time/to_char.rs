@@ -53,7 +53,8 @@ fn format<'a>(parts: Parts, template: &str, arena: &'a RowArena) -> EvalResult<'
     if template.is_empty() {
         return Ok(Datum::Null);
     }
-    let text = parts.write(&parse(template)?)?;
+    let template = parse(template)?;
+    let text = parts.write(&template)?;
     crate::scalar::func::text::check_length(text.len())?;
     Ok(Datum::String(arena.push_string(text)))
 }
@@ -121,7 +122,7 @@ impl Parts {
     }
 
     fn write(&self, template: &Template) -> Result<String, SqlError> {
-        let mut out = String::new();
+        let mut out = String::with_capacity(4 * template.items.len());
         for item in &template.items {
             match item {
                 Item::Char { c, .. } => out.push(*c),
