@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     /// Functions that the first release did not have.
-    const ABOVE_LEVEL_0: [&str; 83] = [
+    const ABOVE_LEVEL_0: [&str; 84] = [
         "advisory_lock_int4",
         "advisory_lock_int8",
         "all_texticlike",
@@ -173,6 +173,7 @@ mod tests {
         "array_mode",
         "array_percentile_cont",
         "array_percentile_disc",
+        "band_bucket",
         "bits_of_text",
         "bits_shifted_left",
         "bits_shifted_right",

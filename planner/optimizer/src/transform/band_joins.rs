@@ -19,9 +19,7 @@
 //! `bounds`), and the bucket around zero may be twice as wide as the others. An inverted band has
 //! at most one bucket.
 //!
-//! Buckets add no errors. They are computed in numerics, times in seconds, and values are clamped
-//! before any arithmetic. The outermost buckets hold what is beyond: infinities, and NaN, which is
-//! greater than all numbers.
+//! Buckets add no errors: the function `band_bucket` has one for every value.
 //!
 //! # Where it must not be applied
 //!
@@ -34,7 +32,7 @@ mod bounds;
 
 use crate::transform::Zone;
 use crate::transform::filtered_join::{FilteredJoin, Side, rewrite_joins};
-use crate::transform::scalars::{call, int8, numeric, numeric_call, parts, text, to_numeric};
+use crate::transform::scalars::{call, int8, numeric, parts};
 use bounds::{Bound, bounds};
 use plan::{Mir, ScalarExpr, TableFunc};
 use planner::mir::{boxed, expr};
@@ -42,9 +40,6 @@ use repr::{Numeric, SqlType};
 
 /// Bands of one input that repeat its rows: each doubles them.
 const BANDS_PER_INPUT_MAX: usize = 2;
-
-/// Buckets on either side of zero. Their numbers fit an int8.
-const BUCKETS_MAX: i64 = 9_000_000_000_000_000_000;
 
 /// `probe + low <= value <= probe + high`.
 struct Band {
@@ -106,13 +101,15 @@ fn add_key(join: &mut FilteredJoin, band: Band) -> Option<()> {
     } else {
         Numeric::ONE
     };
-    let (value, probe) = (position(join, &band.value)?, position(join, &band.probe)?);
+    if !has_buckets(join, &band.value) || !has_buckets(join, &band.probe) {
+        return None;
+    }
     let own = Side {
         input: band.value.input,
-        expr: bucket(value, Numeric::ZERO, width)?,
+        expr: bucket(&band.value, Numeric::ZERO, width),
     };
-    let first = bucket(probe.clone(), band.low, width)?;
-    let last = bucket(probe, band.high, width)?;
+    let first = bucket(&band.probe, band.low, width);
+    let last = bucket(&band.probe, band.high, width);
     let candidate = Side {
         input: band.probe.input,
         expr: ScalarExpr::Column(join.inputs[band.probe.input].arity()),
@@ -133,35 +130,26 @@ fn add_key(join: &mut FilteredJoin, band: Band) -> Option<()> {
     Some(())
 }
 
-/// The value as a numeric: times in seconds.
-fn position(join: &FilteredJoin, side: &Side) -> Option<ScalarExpr> {
-    let extract = match join.type_of(side).ty {
-        SqlType::Date => "extract_date",
-        SqlType::Timestamp(_) => "extract_timestamp",
-        SqlType::TimestampTz(_) => "extract_timestamptz",
-        _ => return to_numeric(side.expr.clone(), &join.inputs[side.input].types()),
-    };
-    let args = vec![text("epoch"), side.expr.clone()];
-    Some(numeric_call(extract, args))
+fn has_buckets(join: &FilteredJoin, side: &Side) -> bool {
+    matches!(
+        join.type_of(side).ty,
+        SqlType::Int16
+            | SqlType::Int32
+            | SqlType::Int64
+            | SqlType::Numeric(_)
+            | SqlType::Date
+            | SqlType::Timestamp(_)
+            | SqlType::TimestampTz(_)
+    )
 }
 
-/// The number of the bucket of `position + offset`.
-fn bucket(position: ScalarExpr, offset: Numeric, width: Numeric) -> Option<ScalarExpr> {
-    let end = width.checked_mul(BUCKETS_MAX.into()).ok()?;
-    let (min, max) = ((-end).checked_sub(offset), end.checked_sub(offset));
-    let mut value = numeric_call("greatest", vec![position, numeric(min.ok()?)]);
-    value = numeric_call("least", vec![value, numeric(max.ok()?)]);
-    if !offset.is_zero() {
-        value = numeric_call("decimal_add", vec![value, numeric(offset)]);
-    }
-    let number = numeric_call("decimal_div_trunc", vec![value, numeric(width)]);
-    Some(call("cast_numeric_to_int8", vec![number], SqlType::Int64))
+/// The number of the bucket of `value + offset`. Distances of times are in seconds.
+fn bucket(value: &Side, offset: Numeric, width: Numeric) -> ScalarExpr {
+    let args = vec![value.expr.clone(), numeric(offset), numeric(width)];
+    call("band_bucket", args, SqlType::Int64)
 }
 
-/// Whether a join key has the form of [`bucket`].
+/// Whether a join key is a [`bucket`].
 pub(crate) fn is_bucket(key: &ScalarExpr) -> bool {
-    let Some(("cast_numeric_to_int8", [number])) = parts(key) else {
-        return false;
-    };
-    matches!(parts(number), Some(("decimal_div_trunc", _)))
+    matches!(parts(key), Some(("band_bucket", _)))
 }

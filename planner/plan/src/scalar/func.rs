@@ -243,6 +243,7 @@ pub fn all() -> impl Iterator<Item = &'static FuncDef> {
         bytes::bit_text::TABLE,
         bytes::bits::TABLE,
         boolean::TABLE,
+        number::band::TABLE,
         number::bucket::TABLE,
         bytes::TABLE,
         cast::number::TABLE,

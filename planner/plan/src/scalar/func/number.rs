@@ -1,5 +1,6 @@
 //! Numbers.
 
+pub(super) mod band;
 pub(super) mod bucket;
 pub(super) mod degrees;
 pub(super) mod float;
