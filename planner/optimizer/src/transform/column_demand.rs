@@ -15,8 +15,9 @@
 //!
 //! * Threshold compares whole rows, and a recursion feeds whole rows to its next step. Both keep
 //!   all columns, as does ArrangeBy.
-//! * TopK and Window break ties by the whole row. They keep all columns unless their keys include a
-//!   unique key of the input or, for a Window, no function depends on ties.
+//! * TopK and Window break ties by the whole row, unless their keys include a unique key of the
+//!   input. A Window then keeps all columns if a function depends on ties. A TopK keeps those up to
+//!   the last one that is read and in which ties may differ.
 //! * Reduce keeps its whole group key, which decides how many rows there are.
 //!
 //! Columns are renumbered, so a join loses its linear or delta implementation.
@@ -38,6 +39,21 @@ type Demand = BTreeSet<usize>;
 
 /// The columns that uses of a local binding read.
 type Uses = BTreeMap<u64, Demand>;
+
+/// How many leading columns decide what is read of a TopK with these group and order keys.
+///
+/// Ties are broken by the bytes of one column after another. So columns behind the last demanded
+/// one only choose among rows that look the same. A key does not count as demanded here if ties
+/// have the same bytes in it, which 1.0 and 1.00 have not.
+fn tie_breakers(input: &Mir, keys: &Demand, demand: &Demand) -> usize {
+    let is_covered = |key: &Vec<usize>| key.iter().all(|c| keys.contains(c));
+    if input.keys().iter().any(is_covered) {
+        return 0;
+    }
+    let types = input.types();
+    let may_differ = |c: &&usize| !keys.contains(*c) || types[**c].ty.needs_key_canonical();
+    demand.iter().rfind(may_differ).map_or(0, |last| last + 1)
+}
 
 /// The plan with only the demanded columns, in ascending order.
 fn narrow(mir: Mir, demand: &Demand, uses: &mut Uses) -> Mir {
@@ -166,22 +182,13 @@ fn narrow(mir: Mir, demand: &Demand, uses: &mut Uses) -> Mir {
             limit,
             offset,
         } => {
-            // Ties are broken by the whole row: without a total order of its own, every column
-            // decides.
             let order: Demand = group_key
                 .iter()
                 .copied()
                 .chain(order_key.iter().map(|o| o.column))
                 .collect();
-            let total = input
-                .keys()
-                .iter()
-                .any(|key| key.iter().all(|c| order.contains(c)));
-            let below: Demand = if total {
-                order.union(demand).copied().collect()
-            } else {
-                (0..input.arity()).collect()
-            };
+            let ties = 0..tie_breakers(&input, &order, demand);
+            let below: Demand = ties.chain(order.union(demand).copied()).collect();
             let place = places(&below);
             let mut order_key = order_key;
             order_key
