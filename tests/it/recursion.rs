@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::node::{Node, column, refusal, run};
+use crate::node::{Node, column, run};
 
 const ENDLESS: &str =
     "with recursive t(n) as (select 1::int8 union all select n + 1 from t) select count(*) from t";
