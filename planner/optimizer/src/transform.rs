@@ -13,6 +13,7 @@ mod asof_joins;
 pub mod band_joins;
 pub mod column_demand;
 pub(crate) mod comparisons;
+mod constant_joins;
 pub mod cse;
 pub(crate) mod dependent_joins;
 mod eager_aggregation;

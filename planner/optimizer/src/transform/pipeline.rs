@@ -16,6 +16,7 @@ use crate::transform::array_joins::array_joins;
 use crate::transform::asof_joins::asof_joins;
 use crate::transform::band_joins::band_joins;
 use crate::transform::column_demand::column_demand;
+use crate::transform::constant_joins::constant_joins;
 use crate::transform::cse::common_subplans;
 use crate::transform::dependent_joins::dependent_joins;
 use crate::transform::eager_aggregation::eager_aggregation;
@@ -72,6 +73,8 @@ pub type MaintainedRewrite = fn(&mut Mir, Zone);
 
 /// The rewrites for maintained plans only.
 pub const MAINTAINED: &[(&str, MaintainedRewrite)] = &[
+    // First, because the others would find keys in the conditions on a constant.
+    ("constant_joins", |mir, _| constant_joins(mir)),
     // Its branches may need the next four.
     ("or_joins", |mir, _| or_joins(mir)),
     ("null_safe_joins", |mir, _| null_safe_joins(mir)),

@@ -200,6 +200,24 @@ fn join(dice: &mut Dice) -> String {
     }
 }
 
+fn constant_join(dice: &mut Dice) -> String {
+    let constant = dice.pick(&[
+        "(values (0, 'a'), (0, 'a'), (4, null), (null, 'b')) c (i, t)",
+        "(select i, 'a' as t from generate_series(-1, 3) i) c",
+        "(values (1, 'a', array[1]), (2, 'b', array[2, 3])) c (i, t, ints)",
+    ]);
+    let on = dice.pick(&["true", "a.i > c.i", "a.t <> c.t or a.k = c.i", "a.k = c.i"]);
+    match dice.roll(5) {
+        0 => format!("select a.id, c from q a left join {constant} on {on}"),
+        1 => format!("select a.k + c.i, count(*) from q a, {constant} where {on} group by 1"),
+        2 => format!("select b.t, c.t, a.id from p a, {constant}, q b where a.k = b.k and ({on})"),
+        3 => {
+            format!("select c.i, d, a.id from {constant}, generate_series(1, 2) d, q a where {on}")
+        }
+        _ => format!("select c.*, a.id from {constant} join q a on {on}"),
+    }
+}
+
 fn range_join(dice: &mut Dice) -> String {
     let key = dice.pick(&[
         "",
@@ -416,6 +434,11 @@ fn check(seeds: u64, query: fn(&mut Dice) -> String, rules: &[&str]) {
 fn joins_with_new_keys_have_the_same_rows() {
     let rules = ["or_joins", "null_safe_joins", "array_joins", "band_joins"];
     check(100, join, &rules);
+}
+
+#[test]
+fn joins_with_constants_have_the_same_rows() {
+    check(60, constant_join, &["constant_joins"]);
 }
 
 #[test]
