@@ -5,6 +5,9 @@
 //! on another thread on shared, immutable batches, and its result is installed later. A merge
 //! replaces times before the shard's since by since, and changes nothing that can be read.
 //!
+//! Merging batches that only add rows removes nothing, and just makes them fewer. So those wait
+//! until there are [`TIER_BATCHES`] of a similar size, and a growing table is copied less often.
+//!
 //! Batches that have ended, because the table was truncated, are not merged with others. They are
 //! removed as soon as no one can read that far back.
 
@@ -28,6 +31,8 @@ pub(crate) const BATCH_BYTES_MAX: usize = 3 << 30;
 const MERGE_BYTES_MAX: usize = if cfg!(test) { 600 } else { BATCH_BYTES_MAX };
 /// The result of such a merge is divided into batches of this size.
 const MERGED_BYTES: usize = MERGE_BYTES_MAX / 3;
+/// So many batches that only add rows are merged together.
+const TIER_BATCHES: usize = 4;
 /// A single batch is rewritten if at least one in this many of its updates can be removed.
 const REMOVABLE_FRACTION: usize = 4;
 
@@ -160,6 +165,7 @@ impl Shard {
     pub(crate) fn merge_job(&self, since: Timestamp) -> Option<MergeJob> {
         let range = self
             .forgotten(since)
+            .or_else(|| self.full_tier())
             .or_else(|| self.crowded())
             .or_else(|| self.worn(since))
             .or_else(|| self.cancelled(since))?;
@@ -180,12 +186,33 @@ impl Shard {
         (forgotten > 0).then_some(0..forgotten)
     }
 
+    /// The live batches up to the newest settled one.
+    fn settled(&self) -> Option<std::ops::Range<usize>> {
+        let last = self.live().iter().rposition(|batch| is_settled(batch))?;
+        Some(self.ended()..self.ended() + last + 1)
+    }
+
+    /// Adjacent settled batches that only add rows, of which the oldest has at most twice as many
+    /// updates as the newest.
+    fn full_tier(&self) -> Option<std::ops::Range<usize>> {
+        let settled = self.settled()?;
+        let is_full = |tier: &[Arc<Batch>]| {
+            let bytes: usize = tier.iter().map(|batch| batch.row_bytes()).sum();
+            tier.iter().all(|batch| batch.only_adds())
+                && tier[0].updates() <= 2 * tier[TIER_BATCHES - 1].updates()
+                && bytes <= MERGE_BYTES_MAX
+        };
+        let mut tiers = self.batches[settled.clone()].windows(TIER_BATCHES);
+        let first = settled.start + tiers.position(is_full)?;
+        Some(first..first + TIER_BATCHES)
+    }
+
     /// Two adjacent settled batches of which the older has at most twice as many updates as the
-    /// newer, and all batches before them that fit by the same rule.
+    /// newer, and all batches before them that fit by the same rule. The newest batches are left to
+    /// [`Shard::full_tier`] as far as they only add rows.
     fn crowded(&self) -> Option<std::ops::Range<usize>> {
-        let ended = self.ended();
-        let settled = self.live().iter().rposition(|batch| is_settled(batch))?;
-        let settled = ended + settled + 1;
+        let (ended, settled) = (self.ended(), self.settled()?.end);
+        let only_add = |from: usize| self.batches[from..settled].iter().all(|b| b.only_adds());
         let size = |at: usize| self.batches[at].updates();
         let fits = |at: usize, total: usize, bytes: usize| {
             size(at) <= 2 * total && self.batches[at].row_bytes() + bytes <= MERGE_BYTES_MAX
@@ -193,7 +220,7 @@ impl Shard {
         let bytes = |at: usize| self.batches[at].row_bytes();
         let last = (ended + 1..settled)
             .rev()
-            .find(|at| fits(at - 1, size(*at), bytes(*at)))?;
+            .find(|at| !only_add(at - 1) && fits(at - 1, size(*at), bytes(*at)))?;
         let (mut first, mut total, mut total_bytes) = (last, size(last), bytes(last));
         while first > ended && fits(first - 1, total, total_bytes) {
             first -= 1;

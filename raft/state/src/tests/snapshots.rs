@@ -236,6 +236,24 @@ fn rows_that_were_deleted_leave_nothing_behind() {
 }
 
 #[test]
+fn a_growing_table_is_copied_once_for_each_tier() {
+    let mut state = with_tables();
+    let mut copied = 0;
+    for number in 1..=4 {
+        let mut change = txn(token(10 + number, 1, 2));
+        let rows = (0..16).map(|i| (row(16 * (number as i32 - 1) + i, None), 1));
+        change.writes = vec![write(KEYED, rows.collect())];
+        state.apply(2 + number, &batch(number * 1000, vec![change]));
+        while let Some(job) = state.merge_jobs().pop() {
+            copied += job.updates();
+            assert!(state.install_merge(&job.run()));
+        }
+    }
+    assert_eq!(copied, 64);
+    assert_eq!(state.shard(KEYED).unwrap().batches().len(), 1);
+}
+
+#[test]
 fn damage_is_an_error() {
     let good = bytes(&full());
     for cut in (0..good.len()).step_by(good.len() / 50) {
