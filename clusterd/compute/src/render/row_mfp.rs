@@ -4,8 +4,11 @@
 //! columns used by expressions are decoded, columns that are only output are copied as bytes, and
 //! the others are skipped.
 
+mod comparisons;
+
 use crate::render::ok_err::Changes;
 use crate::types::{T, WideDiff};
+use comparisons::Comparisons;
 use plan::mfp::TemporalBound;
 use plan::scalar::EvalCtx;
 use plan::{Mfp, ScalarExpr, guarded};
@@ -44,7 +47,31 @@ struct Load {
 enum Step {
     /// Adds the value to the slots.
     Map(ScalarExpr),
+    /// As `Map`, for a CASE whose value is one of two slots.
+    Choose {
+        when: Comparisons,
+        then: usize,
+        els: usize,
+    },
     Filter(ScalarExpr),
+    /// As `Filter`.
+    Compare(Comparisons),
+}
+
+impl Step {
+    fn map(expr: ScalarExpr) -> Step {
+        if let ScalarExpr::If { cond, then, els } = &expr
+            && let (&ScalarExpr::Column(then), &ScalarExpr::Column(els)) = (&**then, &**els)
+            && let Some(when) = Comparisons::of(cond)
+        {
+            return Step::Choose { when, then, els };
+        }
+        Step::Map(expr)
+    }
+
+    fn filter(predicate: ScalarExpr) -> Step {
+        Comparisons::of(&predicate).map_or(Step::Filter(predicate), Step::Compare)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -171,14 +198,14 @@ impl RowMfp {
         let mut filters = reference.predicates.iter().peekable();
         for (i, expr) in reference.expressions.iter().enumerate() {
             while let Some((_, p)) = filters.next_if(|(n, _)| *n <= reference.input_arity + i) {
-                steps.push(Step::Filter(to_slots(p, &slots)));
+                steps.push(Step::filter(to_slots(p, &slots)));
             }
             if decoded.contains(&(reference.input_arity + i)) {
-                steps.push(Step::Map(to_slots(expr, &slots)));
+                steps.push(Step::map(to_slots(expr, &slots)));
                 slots.insert(reference.input_arity + i, first + slots.len());
             }
         }
-        steps.extend(filters.map(|(_, p)| Step::Filter(to_slots(p, &slots))));
+        steps.extend(filters.map(|(_, p)| Step::filter(to_slots(p, &slots))));
         let temporal = reference.temporal.iter().map(|bound| {
             let mut bound = bound.clone();
             *bound.expression_mut() = to_slots(bound.expression(), &slots);
@@ -480,6 +507,15 @@ fn run<'a>(
                 Step::Map(expr) => {
                     let value = expr.eval(ctx, slots, arena)?;
                     slots.push(value);
+                }
+                Step::Choose { when, then, els } => {
+                    let value = slots[*if when.are_true(slots) { then } else { els }];
+                    slots.push(value);
+                }
+                Step::Compare(comparisons) => {
+                    if !comparisons.are_true(slots) {
+                        return Ok(false);
+                    }
                 }
                 Step::Filter(expr) => {
                     if !expr.eval(ctx, slots, arena)?.is_true() {

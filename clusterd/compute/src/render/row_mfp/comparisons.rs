@@ -1,0 +1,105 @@
+//! Conditions that only compare columns, evaluated without the interpreter.
+//!
+//! Most filters and CASE conditions have this form once their literals are columns. Such a
+//! condition cannot fail, and only whether it is true matters, not whether it is false or NULL.
+
+use plan::ScalarExpr;
+use repr::Datum;
+use std::cmp::Ordering::{self, Equal, Greater, Less};
+
+/// A conjunction of comparisons.
+pub struct Comparisons(Vec<Comparison>);
+
+struct Comparison {
+    left: usize,
+    right: usize,
+    /// The orders for which it is true, as [`bit`]s.
+    accepted: u8,
+}
+
+#[inline]
+fn bit(order: Ordering) -> u8 {
+    1 << (order as i8 + 1)
+}
+
+impl Comparisons {
+    /// `None` if the condition has another form.
+    pub fn of(condition: &ScalarExpr) -> Option<Comparisons> {
+        let mut all = Comparisons(vec![]);
+        all.add(condition).then_some(all)
+    }
+
+    fn add(&mut self, condition: &ScalarExpr) -> bool {
+        let ScalarExpr::Call { func, args, .. } = condition else {
+            return false;
+        };
+        let accepted = match func.name() {
+            "and" => return args.iter().all(|arg| self.add(arg)),
+            "eq" => bit(Equal),
+            "ne" => bit(Less) | bit(Greater),
+            "lt" => bit(Less),
+            "le" => bit(Less) | bit(Equal),
+            "gt" => bit(Greater),
+            "ge" => bit(Greater) | bit(Equal),
+            _ => return false,
+        };
+        let [ScalarExpr::Column(left), ScalarExpr::Column(right)] = args[..] else {
+            return false;
+        };
+        self.0.push(Comparison {
+            left,
+            right,
+            accepted,
+        });
+        true
+    }
+
+    #[inline]
+    pub fn are_true(&self, columns: &[Datum<'_>]) -> bool {
+        self.0.iter().all(|comparison| {
+            let order = match (&columns[comparison.left], &columns[comparison.right]) {
+                (Datum::Int64(a), Datum::Int64(b)) => a.cmp(b),
+                (Datum::Int32(a), Datum::Int32(b)) => a.cmp(b),
+                (Datum::Null, _) | (_, Datum::Null) => return false,
+                (a, b) => a.cmp(b),
+            };
+            comparison.accepted & bit(order) != 0
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use plan::Func;
+    use plan::scalar::EvalCtx;
+    use repr::{RowArena, SqlType};
+
+    #[test]
+    fn comparisons_are_true_where_the_interpreter_says_so() {
+        let call = |name, args| ScalarExpr::call(Func::get(name), args, SqlType::Bool);
+        let of = |name, left, right| call(name, [left, right].map(ScalarExpr::Column).into());
+        let types = [
+            [Datum::Int64(-1), Datum::Int64(1), Datum::Null],
+            [Datum::Int32(-1), Datum::Int32(1), Datum::Null],
+            [Datum::Float64(0.0), Datum::Float64(f64::NAN), Datum::Null],
+        ];
+        for name in ["eq", "ne", "lt", "le", "gt", "ge"] {
+            let condition = call("and", vec![of(name, 0, 1), of("le", 1, 2)]);
+            let compiled = Comparisons::of(&condition).unwrap();
+            for (values, n) in types.iter().flat_map(|v| (0..27).map(move |n| (v, n))) {
+                let (row, arena) = (
+                    [n % 3, n / 3 % 3, n / 9].map(|i| values[i]),
+                    RowArena::new(),
+                );
+                let expected = condition.eval(&EvalCtx::default(), &row, &arena).unwrap();
+                assert_eq!(
+                    compiled.are_true(&row),
+                    expected.is_true(),
+                    "{name} {row:?}"
+                );
+            }
+        }
+        assert!(Comparisons::of(&call("or", vec![of("eq", 0, 1), of("le", 1, 2)])).is_none());
+    }
+}
