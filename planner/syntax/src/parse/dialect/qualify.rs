@@ -59,6 +59,8 @@ fn follows_alias(first: &TokenWithSpan, second: &TokenWithSpan) -> bool {
     use Keyword::{ARRAY, AS, INTO, LEFT, RIGHT, SAMPLE, START, VIEW};
     match (&first.token, keyword(first)) {
         (Token::EOF | Token::SemiColon | Token::Comma | Token::RParen, _) => true,
+        // A column may be called `set`, `partition` or `cluster`.
+        _ if continues_operand(second) => false,
         // These are functions, too.
         (_, Some(LEFT | RIGHT)) => second.token != Token::LParen,
         // Other databases reserve them.
@@ -66,5 +68,30 @@ fn follows_alias(first: &TokenWithSpan, second: &TokenWithSpan) -> bool {
         (_, Some(AS | INTO)) => true,
         (_, Some(word)) => RESERVED_FOR_TABLE_ALIAS.contains(&word) || is_word(first, "loop"),
         (_, None) => false,
+    }
+}
+
+/// Whether the token may follow a name in a condition, and follows no keyword of a clause.
+fn continues_operand(token: &TokenWithSpan) -> bool {
+    use Keyword::{AND, IN, IS, OR};
+    use Token::{DoubleColon, Eq, Gt, GtEq, Lt, LtEq, Neq, Period};
+    matches!(
+        token.token,
+        Eq | Neq | Lt | LtEq | Gt | GtEq | DoubleColon | Period
+    ) || matches!(keyword(token), Some(AND | IN | IS | OR))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::parse::parse_expr;
+
+    #[test]
+    fn a_condition_may_begin_with_a_name_that_is_a_keyword_elsewhere() {
+        for name in ["partition", "cluster", "set", "loop", "qualify"] {
+            for rest in ["= 1", "<= 3", "is null", "in (1, 2)", "::int > 0"] {
+                let sql = format!("(select 1 from t qualify {name} {rest})");
+                assert!(parse_expr(&sql).is_ok(), "{sql}");
+            }
+        }
     }
 }
