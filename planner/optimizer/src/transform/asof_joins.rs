@@ -24,6 +24,9 @@
 //!
 //! A `max` or `min` of the compared value needs only the first row, too. So does EXISTS.
 //!
+//! The comparison may cast the sorted value, as that of a date with a timestamp does. The partners
+//! are still a suffix if the cast never decreases.
+//!
 //! # Where it must not be applied
 //!
 //! With any other condition between the sides, which might drop the nearest row and keep a farther
@@ -35,7 +38,7 @@ use crate::block::Block;
 use crate::transform::comparisons::{CANDIDATES_MAX, Inequality, inequalities, with_conjuncts};
 use crate::transform::facts::is_negated;
 use crate::transform::join_cut::{Cut, Uncut, components};
-use crate::transform::scalars::{call, unwidened};
+use crate::transform::scalars::{call, parts, unwidened};
 use plan::mir::{ColumnOrder, JoinImplementation};
 use plan::window::{Bound, Frame, FrameUnits, Operand};
 use plan::{AggregateExpr, AggregateFunc, Mir, ScalarExpr, WindowExpr, WindowFunc};
@@ -186,6 +189,10 @@ fn nearest_pairs(mut first: FirstRows, mut cut: Cut) -> Option<(Mir, bool)> {
     if expr::can_error(value) {
         return None;
     }
+    // A cast may make different values equal, so the window cannot sort by its result.
+    let sorted = first.order.first().map(|(sorted, _)| sorted);
+    let sorted = sorted.filter(|sorted| unwidened(sorted) != unwidened(value));
+    let sorted = sorted.unwrap_or(value).clone();
 
     let is_sortable = |e: &ScalarExpr| {
         !expr::can_error(e) && !e.contains_mz_now() && e.support().iter().all(|c| *c >= left_arity)
@@ -201,7 +208,7 @@ fn nearest_pairs(mut first: FirstRows, mut cut: Cut) -> Option<(Mir, bool)> {
         first.ties.clear();
     }
     let is_result = first.is_result && counts_rows && cut.is_unique(0, &first.group);
-    cut.sides[1] = with_next(&cut, &first, (value, desc), counts_rows);
+    cut.sides[1] = with_next(&cut, &first, value, (&sorted, desc), counts_rows);
 
     // The inequality does not hold for `next`.
     let next = ScalarExpr::Column(types.len());
@@ -236,19 +243,36 @@ fn near_bound(first: &FirstRows, cut: &Cut) -> Option<(Inequality, usize)> {
             .pop()
             .filter(|_| bounds.is_empty() && first.ties.is_empty());
     };
-    let bounds_sorted = |(bound, right): &(Inequality, usize)| {
-        unwidened(&bound.operands[*right]) == unwidened(sorted)
-    };
+    let bounds_sorted =
+        |(bound, right): &(Inequality, usize)| rises_with(&bound.operands[*right], sorted);
     let are_all_bounds = bounds.iter().all(bounds_sorted);
     bounds.retain(|(_, right)| (*right == 0) == term.desc);
     bounds.pop().filter(|_| bounds.is_empty() && are_all_bounds)
+}
+
+/// Whether `value` is `sorted`, or a cast of it that never decreases and is NULL only for NULL.
+fn rises_with(value: &ScalarExpr, sorted: &ScalarExpr) -> bool {
+    const MONOTONIC: [&str; 5] = [
+        "date_among_timestamps",
+        "date_among_instants",
+        "cast_int2_to_float8",
+        "cast_int4_to_float8",
+        "cast_int8_to_float8",
+    ];
+    let (value, sorted) = (unwidened(value), unwidened(sorted));
+    let is_cast = matches!(
+        parts(value),
+        Some((name, [inner])) if MONOTONIC.contains(&name) && unwidened(inner) == sorted
+    );
+    value == sorted || is_cast
 }
 
 /// The right side with one more column: the value that is `count` places nearer the front.
 fn with_next(
     cut: &Cut,
     first: &FirstRows,
-    (value, desc): (&ScalarExpr, bool),
+    value: &ScalarExpr,
+    (sorted, desc): (&ScalarExpr, bool),
     counts_rows: bool,
 ) -> Mir {
     let (left_arity, types) = (cut.sides[0].arity(), cut.sides[1].types());
@@ -281,11 +305,12 @@ fn with_next(
     });
     let partition_key = partition_key.collect();
     let value_column = place(localized(value));
+    let sorted_column = place(localized(sorted));
     let later_terms = first.order.iter().skip(1).map(|(e, term)| ColumnOrder {
         column: place(localized(e)),
         ..*term
     });
-    let order_key = std::iter::once(order_by(value_column, desc))
+    let order_key = std::iter::once(order_by(sorted_column, desc))
         .chain(later_terms)
         .collect();
     outputs.push(columns.len());

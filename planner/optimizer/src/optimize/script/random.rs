@@ -126,6 +126,9 @@ const ORDERED: &[(&str, &str)] = &[
     ("b.f", "a.f"),
     ("b.t", "a.t"),
     ("b.ts", "a.ts - interval '5 s'"),
+    ("b.d", "a.ts"),
+    ("b.d", "a.tz"),
+    ("b.l", "a.f"),
 ];
 
 /// Conditions that fail for some rows.
