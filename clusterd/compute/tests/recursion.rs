@@ -10,9 +10,10 @@ use compute::ReplicaConfig;
 use engine::Engine;
 use lir::*;
 use plan::agg::AggregateFunc;
-use plan::lir::{JoinPlan, Node, TopKPlan};
+use plan::lir::{JoinPlan, Node, TopKPlan, WindowPlan};
 use plan::mir::{ColumnOrder, Id, RecursionLimit};
-use plan::{Dataflow, Mfp, ScalarExpr, TableFunc};
+use plan::window::Frame;
+use plan::{Dataflow, Mfp, ScalarExpr, TableFunc, WindowExpr, WindowFunc};
 use protocol::compute::{Command, PeekResponse};
 use repr::{Datum, Diff, GlobalId, Row, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
@@ -76,6 +77,28 @@ fn depth() -> ScalarExpr {
     arithmetic("int8pl", col(1), int(1))
 }
 
+/// Replaces each row's value by its rank among the rows with the same `partition_key`.
+fn ranked(input: Node, partition_key: &[usize], column: usize) -> Node {
+    let plan = WindowPlan {
+        arity: 2,
+        partition_key: partition_key.to_vec(),
+        order_key: vec![ColumnOrder {
+            column,
+            desc: false,
+            nulls_last: true,
+        }],
+        functions: vec![WindowExpr {
+            func: WindowFunc::Rank,
+            args: vec![],
+            frame: Frame::default(),
+        }],
+    };
+    let input = Box::new(input);
+    let input = Box::new(Node::Window { input, plan });
+    let mfp = project(3, &[0, 2]);
+    Node::Mfp { input, mfp }
+}
+
 fn view(step: Node, limit: RecursionLimit) -> Dataflow {
     let (id, step) = (OWN, Box::new(step));
     let bind = |body, id| Node::Let {
@@ -134,6 +157,7 @@ fn plans() -> Vec<(&'static str, Dataflow)> {
         ("series", view(distinct(series), Unlimited)),
         ("self-join", view(squared, Unlimited)),
         ("errors", view(failing, ReturnAt(6))),
+        ("window", view(ranked(walk(depth()), &[0], 1), ReturnAt(4))),
     ]
 }
 
@@ -299,10 +323,10 @@ fn the_limit_of_the_size_does_not_depend_on_history() {
 }
 
 /// A start at node 0, which has `children` children.
-fn star(engine: &mut Engine, children: i64) {
+fn star(engine: &mut Engine, children: i64, step: Node) {
     let edges = (1..=children).map(|node| (row(0, node), 1)).collect();
     let ts = engine.commit(vec![(STARTS, vec![(row(0, 0), 1)]), (EDGES, edges)]);
-    engine.create(view(walk(depth()), RecursionLimit::DEFAULT_LINEAR), ts);
+    engine.create(view(step, RecursionLimit::DEFAULT_LINEAR), ts);
     let rows = engine.rows(VIEW, 2, ts);
     assert_eq!(rows.len(), children as usize + 1);
 }
@@ -312,7 +336,7 @@ fn a_write_costs_what_it_changes() {
     let cost = |children, table| {
         let (mut engine, clock) = counted(1, 1_000);
         engine.create_table(9, vec![]);
-        star(&mut engine, children);
+        star(&mut engine, children, walk(depth()));
         let mut costs = [0, 1, 2, 3, 4].map(|n| {
             let before = clock.reads.load(Ordering::Relaxed);
             let ts = engine.commit(vec![(table, vec![(row(1, -1 - n), 1)])]);
@@ -333,9 +357,28 @@ fn a_write_costs_what_it_changes() {
 }
 
 #[test]
+fn a_large_group_is_computed_in_pieces() {
+    let [small, large] = [10, 10_000].map(|children| {
+        let (mut engine, clock) = counted(1, 1_000);
+        star(&mut engine, children, ranked(walk(depth()), &[], 0));
+        let before = clock.reads.load(Ordering::Relaxed);
+        let ts = engine.commit(vec![(EDGES, vec![(row(0, children + 1), 1)])]);
+        engine.wait_for(VIEW, ts);
+        let pieces = clock.reads.load(Ordering::Relaxed) - before;
+        let expected = (0..children + 2).map(|node| (row(node, node + 1), 1));
+        let expected = lir_interpreter::consolidated(expected.collect());
+        assert_eq!(peeked(&mut engine, VIEW, ts), Ok(expected));
+        engine.replica.shutdown();
+        pieces
+    });
+    // The partition is read, listed, computed and compared, each in pieces of 128 rows.
+    assert!(large > small + 200, "{small} and {large}");
+}
+
+#[test]
 fn the_state_of_a_loop_is_reported_and_freed() {
     let mut engine = replica(1);
-    star(&mut engine, 5_000);
+    star(&mut engine, 5_000, walk(depth()));
     // Three operators keep each row, with more than 100 bytes.
     engine.wait(|heard| heard.bytes > 1_500_000);
     let edges = (1..=5_000).map(|node| (row(0, node), -1)).collect();

@@ -28,8 +28,8 @@
 //!
 //! Everything that does not depend on the recursion is computed outside, and enters at round 0.
 //!
-//! Caveats: joins copy their inputs and use no index. A group is computed in one piece, from all
-//! its rows, in each round in which it has ever changed.
+//! Caveats: joins copy their inputs and use no index. A group is computed from all its rows, in
+//! each round in which it has ever changed.
 
 mod groups;
 mod history;
@@ -166,11 +166,15 @@ impl<'i> Body<'_, '_, 'i> {
                 rows
             }
             Node::Reduce { input, plan } => {
-                let rows = self.groups(input, groups::reduce(plan))?;
+                let groups = groups::reduce(plan, &self.cx.footprint);
+                let rows = self.groups(input, groups)?;
                 self.through(rows, &plan.mfp)
             }
             Node::TopK { input, plan } => self.groups(input, groups::top_k(plan))?,
-            Node::Window { input, plan } => self.groups(input, groups::window(plan))?,
+            Node::Window { input, plan } => {
+                let groups = groups::window(plan, &self.cx.footprint);
+                self.groups(input, groups)?
+            }
             Node::Threshold { input, arity } => self.groups(input, groups::threshold(*arity))?,
             Node::Negate { input } => {
                 let rows = self.render(input)?;

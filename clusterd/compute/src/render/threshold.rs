@@ -65,6 +65,11 @@ impl GroupLogic for Threshold {
     }
 }
 
+/// For a loop, which keeps the groups itself.
+pub fn logic() -> impl GroupLogic {
+    Threshold
+}
+
 pub fn threshold<'s>(rows: Rows<'s>, footprint: &Footprint, name: &str) -> (Rows<'s>, Rows<'s>) {
     maintain(rows, Threshold, footprint, name)
 }

@@ -57,15 +57,19 @@ pub fn top_k<'s>(
         permutation: (0..plan.arity).map(|c| c + plan.group_key.len()).collect(),
     };
     let (keyed, split_errs) = split_rows(rows, &split, false, name);
-    let logic = TopK {
+    let (oks, errs) = maintain(keyed, logic(plan), footprint, name);
+    (oks, vec![split_errs, errs])
+}
+
+/// Its updates have the group's key, and the whole row.
+pub fn logic(plan: &TopKPlan) -> impl GroupLogic<Update = KeyedUpdate> + use<> {
+    TopK {
         order: plan.order_key.clone(),
         limit: plan.limit.clone(),
         offset: plan.offset,
         ctx: EvalCtx::default(),
         output: ListBuilder::default(),
-    };
-    let (oks, errs) = maintain(keyed, logic, footprint, name);
-    (oks, vec![split_errs, errs])
+    }
 }
 
 fn keeps_all(plan: &TopKPlan) -> bool {

@@ -79,6 +79,11 @@ pub fn window<'s>(
     (oks, vec![split_errs, errs])
 }
 
+/// For a loop, which keeps the partitions itself.
+pub fn logic(plan: &WindowPlan, footprint: &Footprint) -> impl GroupLogic + use<> {
+    Windows::new(plan, None, footprint.negative_counter())
+}
+
 /// Whether every change of a partition computes all its rows again.
 pub fn computes_all_rows(plan: &WindowPlan, above: Option<&Mfp>) -> bool {
     let windows = Windows::new(plan, above, NegativeCounter::default());

@@ -1,9 +1,10 @@
 //! Reductions, distinct, threshold, top-k and windows in a loop.
 //!
-//! When a round is complete, the interpreter computes each changed group from its rows in that
-//! round, and the operator sends the difference from the group's output in that round. The group is
-//! computed again in the next round in which its input or output has a change, also one from an
-//! earlier time. In all other rounds both stay as they are.
+//! When a round is complete, each changed group is computed from its rows in that round, by the
+//! [`GroupLogic`] that maintains such groups outside of loops. The operator sends the difference
+//! from the group's output in that round. The group is computed again in the next round in which
+//! its input or output has a change, also one from an earlier time. In all other rounds both stay
+//! as they are.
 //!
 //! ```text
 //! DISTINCT; a is found in rounds 1 and 4, and at time 2 the first derivation is deleted
@@ -12,79 +13,80 @@
 //! 1     +a at 1, +a at 4   +a at 1
 //! 2     -a at 1            -a at 1, +a at 4
 //! ```
+//!
+//! A group is computed in pieces. Changes that arrive in between belong to later rounds, and ask
+//! for those rounds themselves.
 
-use super::history::{Agenda, History};
-use super::operator::{Change, ERRORS, Logic, Output, ROWS, Round, Time};
+use super::history::{Agenda, History, Part, Place};
+use super::operator::{Change, ERRORS, Logic, Output, PIECE, ROWS, Round, Time};
 use super::rows::Keyed;
-use crate::error_row;
+use crate::footprint::Footprint;
+use crate::render::groups::GroupLogic;
+use crate::render::ok_err::Changes;
 use crate::types::WideDiff;
-use plan::eval::{Collections, Env, Limits};
 use plan::lir::{ReducePlan, TopKPlan, WindowPlan};
-use plan::scalar::EvalCtx;
-use plan::{AggregateExpr, Mir, ScalarExpr};
-use repr::{Diff, GlobalId, Row, SqlError, SqlState, SqlType};
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use plan::{Mfp, ScalarExpr};
+use repr::{Row, RowRef};
 
 pub struct Groups {
-    /// Computes one group. Its input is a constant, which is given the group's rows.
-    plan: Mir,
-    /// Whether the rows of the plan lack the key.
+    computation: Box<dyn Computation>,
+    /// Whether the computation goes without the key, which is put before its rows.
     prepends_key: bool,
-    ctx: EvalCtx,
     input: History,
     /// Of rows and of errors.
     outputs: [History; 2],
     /// The keys to compute.
     changed: Agenda,
+    current: Option<Job>,
+    /// What the current group has to send: rows and errors.
+    differences: [Agenda; 2],
 }
 
-pub fn reduce(plan: &ReducePlan) -> (Keyed, Groups) {
+/// A group that is being computed.
+struct Job {
+    key: Row,
+    phase: Phase,
+    /// The earliest later round with a change of its input or output, as far as they are read.
+    next: Option<Round>,
+}
+
+/// A place is the last change that has been read.
+enum Phase {
+    Reading(Option<Place>),
+    Computing,
+    /// Reading what one of the outputs had before.
+    Subtracting(usize, Option<Place>),
+    Sending,
+}
+
+pub fn reduce(plan: &ReducePlan, footprint: &Footprint) -> (Keyed, Groups) {
     let arguments: Vec<ScalarExpr> = plan.aggregates.iter().map(|a| a.expr.clone()).collect();
-    let of_argument = |(c, aggregate): (usize, &AggregateExpr)| AggregateExpr {
-        expr: ScalarExpr::Column(c),
-        ..aggregate.clone()
-    };
-    let group = Mir::Reduce {
-        input: no_rows(arguments.len()),
+    let keyless = ReducePlan {
+        input_arity: plan.input_arity,
         group_key: vec![],
-        aggregates: plan
-            .aggregates
-            .iter()
-            .enumerate()
-            .map(of_argument)
-            .collect(),
+        aggregates: plan.aggregates.clone(),
+        mfp: Mfp::identity(arguments.len()),
     };
     let keyed = Keyed::new(&plan.group_key, Some(&arguments), plan.input_arity);
-    (keyed, Groups::new(group, true))
+    let logic = crate::render::reduce::logic_of_rows(&keyless, footprint);
+    (keyed, Groups::new(logic, true))
 }
 
 pub fn threshold(arity: usize) -> (Keyed, Groups) {
     let key: Vec<ScalarExpr> = (0..arity).map(ScalarExpr::Column).collect();
-    let group = Mir::Threshold { input: no_rows(0) };
-    (Keyed::new(&key, Some(&[]), arity), Groups::new(group, true))
+    let logic = crate::render::threshold::logic();
+    (Keyed::new(&key, Some(&[]), arity), Groups::new(logic, true))
 }
 
 pub fn top_k(plan: &TopKPlan) -> (Keyed, Groups) {
-    let group = Mir::TopK {
-        input: no_rows(plan.arity),
-        group_key: plan.group_key.clone(),
-        order_key: plan.order_key.clone(),
-        limit: plan.limit.clone(),
-        offset: plan.offset,
-    };
-    (by(&plan.group_key, plan.arity), Groups::new(group, false))
+    let logic = crate::render::top_k::logic(plan);
+    (by(&plan.group_key, plan.arity), Groups::new(logic, false))
 }
 
-pub fn window(plan: &WindowPlan) -> (Keyed, Groups) {
-    let group = Mir::Window {
-        input: no_rows(plan.arity),
-        partition_key: vec![],
-        order_key: plan.order_key.clone(),
-        functions: plan.functions.clone(),
-    };
+pub fn window(plan: &WindowPlan, footprint: &Footprint) -> (Keyed, Groups) {
+    let logic = crate::render::window::logic(plan, footprint);
     let keyed = by(&plan.partition_key, plan.arity);
-    (keyed, Groups::new(group, false))
+    (keyed, Groups::new(logic, false))
 }
 
 fn by(columns: &[usize], arity: usize) -> Keyed {
@@ -92,81 +94,135 @@ fn by(columns: &[usize], arity: usize) -> Keyed {
     Keyed::new(&key, None, arity)
 }
 
-/// The interpreter needs types only to tell groups apart, and here there is one.
-fn no_rows(arity: usize) -> Box<Mir> {
-    Box::new(Mir::Constant {
-        rows: Ok(vec![]),
-        types: vec![SqlType::Int64.nullable(true); arity],
-    })
+/// Computes one group after another, each from all its rows.
+trait Computation {
+    fn add(&mut self, row: RowRef<'_>, diff: WideDiff);
+    /// As [`GroupLogic::emit_part`]. After the last part the rows are forgotten.
+    fn finish(&mut self, key: &Row, out: &mut Changes, steps: &mut usize) -> bool;
+    fn bytes(&self) -> usize;
 }
 
-struct NoCollections;
+struct OneGroup<L: GroupLogic> {
+    logic: L,
+    state: L::State,
+}
 
-impl Collections for NoCollections {
-    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, SqlError> {
-        let message = format!("the plan of a group reads {id}");
-        Err(SqlError::new(SqlState::INTERNAL_ERROR, message))
+impl<L: GroupLogic> Computation for OneGroup<L> {
+    fn add(&mut self, row: RowRef<'_>, diff: WideDiff) {
+        self.logic.apply_row(&mut self.state, row, diff);
+    }
+
+    fn finish(&mut self, key: &Row, out: &mut Changes, steps: &mut usize) -> bool {
+        let is_done = self.logic.emit_part(key, &mut self.state, 0, out, steps);
+        if is_done {
+            self.state = L::State::default();
+        }
+        is_done
+    }
+
+    fn bytes(&self) -> usize {
+        L::heap_bytes(&self.state) + self.logic.kept_bytes()
+    }
+}
+
+impl Job {
+    /// Reads a part of the group's changes in a history.
+    fn read(
+        &mut self,
+        history: &History,
+        round: Round,
+        after: Option<Place>,
+        out: &mut Output,
+    ) -> Part {
+        let part = history.part(&self.key, round, after);
+        out.effort += part.cost;
+        self.next = self.next.into_iter().chain(part.next).min();
+        part
     }
 }
 
 impl Groups {
-    fn new(plan: Mir, prepends_key: bool) -> Groups {
+    /// The logic has to take its updates as rows.
+    fn new<L: GroupLogic>(logic: L, prepends_key: bool) -> Groups {
+        let state = L::State::default();
         Groups {
-            plan,
+            computation: Box::new(OneGroup { logic, state }),
             prepends_key,
-            ctx: EvalCtx::default(),
             input: History::default(),
             outputs: Default::default(),
             changed: Agenda::default(),
+            current: None,
+            differences: Default::default(),
         }
     }
 
-    fn evaluate(&mut self, group: Vec<(Row, WideDiff)>) -> Result<Vec<(Row, Diff)>, SqlError> {
-        if group.is_empty() {
-            return Ok(vec![]);
-        }
-        let counted = |(row, diff): (Row, WideDiff)| Ok((row, diff.count()?));
-        let group = group.into_iter().map(counted).collect();
-        if let [Mir::Constant { rows, .. }] = self.plan.children_mut().as_mut_slice() {
-            *rows = group;
-        }
-        let env = Env {
-            collections: &NoCollections,
-            ctx: &self.ctx,
-            limits: Limits::NONE,
-            time: None,
+    /// Does a part of a job; returns false if nothing was left.
+    fn advance(&mut self, job: &mut Job, time: Time, out: &mut Output) -> bool {
+        let round = time.1;
+        job.phase = match std::mem::replace(&mut job.phase, Phase::Sending) {
+            Phase::Reading(after) => {
+                let part = job.read(&self.input, round, after, out);
+                for (row, diff) in part.rows {
+                    self.computation.add(row.as_ref(), diff);
+                }
+                match part.last {
+                    Some(last) => Phase::Reading(Some(last)),
+                    None => Phase::Computing,
+                }
+            }
+            Phase::Computing => self.compute(&job.key, round, out),
+            Phase::Subtracting(port, after) => {
+                let part = job.read(&self.outputs[port], round, after, out);
+                for (row, diff) in part.rows {
+                    self.differences[port].add(round, row, -diff);
+                }
+                match part.last {
+                    Some(last) => Phase::Subtracting(port, Some(last)),
+                    None if port == ROWS => Phase::Subtracting(ERRORS, None),
+                    None => Phase::Sending,
+                }
+            }
+            Phase::Sending => {
+                return self.send(ROWS, &job.key, time, out)
+                    || self.send(ERRORS, &job.key, time, out);
+            }
         };
-        plan::eval::eval(&self.plan, &env)
+        true
     }
 
-    /// Makes these rows the group's content of an output. Returns the next round in which that
-    /// content changes.
-    fn correct(
-        &mut self,
-        port: usize,
-        key: &Row,
-        rows: Vec<(Row, Diff)>,
-        time: Time,
-        out: &mut Output,
-    ) -> Option<Round> {
-        let before = self.outputs[port].group(key, time.1);
-        out.effort += before.cost;
-        let negated = before.rows.into_iter().map(|(row, diff)| (row, -diff));
-        let mut changes: BTreeMap<Row, WideDiff> = negated.collect();
-        for (row, diff) in rows {
-            *changes.entry(row).or_default() += diff.into();
+    /// Computes a part of the group's output, and returns the phase after that.
+    fn compute(&mut self, key: &Row, round: Round, out: &mut Output) -> Phase {
+        let no_key = Row::empty();
+        let key = if self.prepends_key { &no_key } else { key };
+        let (mut made, mut steps) = (Changes::default(), PIECE);
+        let is_done = self.computation.finish(key, &mut made, &mut steps);
+        out.effort += PIECE.saturating_sub(steps).max(1);
+        for (port, updates) in [(ROWS, made.oks), (ERRORS, made.errs)] {
+            for (row, _, diff) in updates {
+                self.differences[port].add(round, row, diff);
+            }
         }
-        changes.retain(|_, diff| *diff != WideDiff::ZERO);
-        for (row, diff) in changes {
-            let whole = if port == ROWS && self.prepends_key {
-                Row::pack(key.iter().chain(row.iter()))
-            } else {
-                row.clone()
-            };
-            self.outputs[port].add((key.clone(), row, time.1), diff);
-            out.push(port, Change::new(whole, time, diff));
+        if is_done {
+            Phase::Subtracting(ROWS, None)
+        } else {
+            Phase::Computing
         }
-        before.next
+    }
+
+    /// Sends one difference of an output; returns false if there was none.
+    fn send(&mut self, port: usize, key: &Row, time: Time, out: &mut Output) -> bool {
+        let Some((row, diff)) = self.differences[port].pop(time.1) else {
+            return false;
+        };
+        let whole = if port == ROWS && self.prepends_key {
+            Row::pack(key.iter().chain(row.iter()))
+        } else {
+            row.clone()
+        };
+        self.outputs[port].add((key.clone(), row, time.1), diff);
+        out.effort += 1;
+        out.push(port, Change::new(whole, time, diff));
+        true
     }
 
     fn schedule(&mut self, key: Row, time: Time, out: &mut Output) {
@@ -183,28 +239,30 @@ impl Logic for Groups {
     }
 
     fn complete(&mut self, time: Time, out: &mut Output) -> bool {
-        let Some((key, _)) = self.changed.pop(time.1) else {
+        let job = self.current.take().or_else(|| {
+            let (key, _) = self.changed.pop(time.1)?;
+            let (phase, next) = (Phase::Reading(None), None);
+            Some(Job { key, phase, next })
+        });
+        let Some(mut job) = job else {
             return true;
         };
-        let group = self.input.group(&key, time.1);
-        out.effort += group.cost;
-        let (rows, errors) = match self.evaluate(group.rows) {
-            Ok(rows) => (rows, vec![]),
-            Err(error) => (vec![], vec![(error_row::to_row(&error), 1)]),
-        };
-        let next = [
-            group.next,
-            self.correct(ROWS, &key, rows, time, out),
-            self.correct(ERRORS, &key, errors, time, out),
-        ];
-        if let Some(round) = next.into_iter().flatten().min() {
-            self.schedule(key, (time.0, round), out);
+        while self.advance(&mut job, time, out) {
+            if out.effort >= PIECE {
+                self.current = Some(job);
+                return false;
+            }
+        }
+        if let Some(round) = job.next {
+            self.schedule(job.key, (time.0, round), out);
         }
         false
     }
 
     fn bytes(&self) -> usize {
         let outputs: usize = self.outputs.iter().map(History::bytes).sum();
-        self.input.bytes() + outputs + self.changed.bytes()
+        let differences: usize = self.differences.iter().map(Agenda::bytes).sum();
+        let current = self.computation.bytes() + differences;
+        self.input.bytes() + outputs + self.changed.bytes() + current
     }
 }

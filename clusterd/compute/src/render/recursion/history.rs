@@ -1,6 +1,6 @@
 //! The state of the operators of a loop: sums of changes, in ordered maps without zeros.
 
-use super::operator::Round;
+use super::operator::{PIECE, Round};
 use crate::pace;
 use crate::types::WideDiff;
 use repr::Row;
@@ -15,14 +15,16 @@ pub type Place = (Row, Row, Round);
 #[derive(Default)]
 pub struct History(Sums<Place>);
 
-/// The rows of one key in one round.
-pub struct Group {
-    /// In the order of their bytes.
+/// What some changes of one key add to its rows in one round.
+#[derive(Default)]
+pub struct Part {
     pub rows: Vec<(Row, WideDiff)>,
-    /// The next round in which they change.
+    /// The earliest later round that one of the changes has.
     pub next: Option<Round>,
     /// How many changes were read.
     pub cost: usize,
+    /// The last of them, if there may be more.
+    pub last: Option<Place>,
 }
 
 impl History {
@@ -45,21 +47,26 @@ impl History {
         changes.map(|(place, diff)| (place, *diff))
     }
 
-    pub fn group(&self, key: &Row, round: Round) -> Group {
-        let (mut rows, mut next, mut cost) = (Vec::<(Row, WideDiff)>::new(), None, 0);
-        for ((_, row, at), diff) in self.of_key(key, None) {
-            cost += 1;
+    /// Reads a piece of what [`History::of_key`] returns.
+    pub fn part(&self, key: &Row, round: Round, after: Option<Place>) -> Part {
+        let mut part = Part::default();
+        for (place, diff) in self.of_key(key, after).take(PIECE) {
+            let (_, row, at) = place;
+            part.cost += 1;
+            if part.cost == PIECE {
+                part.last = Some(place.clone());
+            }
             if *at > round {
-                next = Some(next.map_or(*at, |next: Round| next.min(*at)));
+                part.next = part.next.into_iter().chain([*at]).min();
                 continue;
             }
-            match rows.last_mut() {
+            match part.rows.last_mut() {
                 Some((last, sum)) if last == row => *sum += diff,
-                Some(_) | None => rows.push((row.clone(), diff)),
+                Some(_) | None => part.rows.push((row.clone(), diff)),
             }
         }
-        rows.retain(|(_, sum)| *sum != WideDiff::ZERO);
-        Group { rows, next, cost }
+        part.rows.retain(|(_, sum)| *sum != WideDiff::ZERO);
+        part
     }
 
     pub fn bytes(&self) -> usize {

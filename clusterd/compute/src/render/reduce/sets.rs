@@ -39,7 +39,6 @@ pub fn reduce<'s>(
     name: &str,
 ) -> (Rows<'s>, Vec<Rows<'s>>) {
     let aggregates = &plan.aggregates;
-    let parts = (0..aggregates.len()).map(|i| Part::new(&aggregates[i], &aggregates[..i]));
     let key_arity = plan.group_key.len();
     let args = aggregates.iter().map(|aggregate| &aggregate.expr);
     let exprs: Vec<ScalarExpr> = plan.group_key.iter().chain(args).cloned().collect();
@@ -66,7 +65,18 @@ pub fn reduce<'s>(
             }
         }
     });
-    let logic = Sets {
+    let (oks, errs) = maintain(keyed, logic_of_rows(plan, footprint), footprint, name);
+    (oks, vec![row_errs, errs])
+}
+
+/// Computes any aggregates from updates that have the group's key, and a row of their arguments.
+pub fn logic_of_rows(
+    plan: &ReducePlan,
+    footprint: &Footprint,
+) -> impl GroupLogic<Update = KeyedUpdate> + use<> {
+    let aggregates = &plan.aggregates;
+    let parts = (0..aggregates.len()).map(|i| Part::new(&aggregates[i], &aggregates[..i]));
+    Sets {
         parts: parts.collect(),
         output: GroupOutput::new(plan),
         negative_counter: footprint.negative_counter(),
@@ -75,9 +85,7 @@ pub fn reduce<'s>(
         } else {
             usize::MAX
         },
-    };
-    let (oks, errs) = maintain(keyed, logic, footprint, name);
-    (oks, vec![row_errs, errs])
+    }
 }
 
 /// Whether the aggregate is computed from all values of a group after each change.
