@@ -244,8 +244,9 @@ impl Terms {
                 Ok(self.step_by_step(is_distinct, or(RecursionLimit::DEFAULT), next))
             }
             Dependence::None | Dependence::Other => Err(not_maintained(
-                "a recursive term that can return rows without reading a row of its own query",
-                "Move that part to the non-recursive term, or use WITH MUTUALLY RECURSIVE.",
+                "a recursive term with a part that may return rows when its own query has none",
+                "Move a branch of UNION to the non-recursive term, write EXISTS for INTERSECT \
+                 and NOT EXISTS for EXCEPT, or use WITH MUTUALLY RECURSIVE.",
             )),
         }
     }
