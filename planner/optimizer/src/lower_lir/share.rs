@@ -10,7 +10,7 @@
 //! Structurally equal nodes have equal rows and keys. An arrangement must not move above a binding
 //! that it reads.
 
-use crate::lower_lir::sources::{children, children_mut};
+use crate::lower_lir::sources::children_mut;
 use plan::lir::Node;
 use plan::mir::Id;
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ fn greatest_local(node: &Node) -> u64 {
         Node::Let { id, .. } | Node::Recursive { id, .. } => *id,
         _ => 0,
     };
-    children(node)
+    node.children()
         .into_iter()
         .map(greatest_local)
         .fold(own, u64::max)
@@ -86,13 +86,13 @@ fn arrangements<'a>(node: &'a Node, found: &mut Vec<&'a Node>) {
     if matches!(node, Node::ArrangeBy { .. }) {
         found.push(node);
     }
-    children(node)
+    node.children()
         .into_iter()
         .for_each(|child| arrangements(child, found));
 }
 
 fn size(node: &Node) -> usize {
-    1 + children(node).into_iter().map(size).sum::<usize>()
+    1 + node.children().into_iter().map(size).sum::<usize>()
 }
 
 fn reads_only(node: &Node, scope: &BTreeSet<u64>) -> bool {
@@ -106,7 +106,8 @@ fn reads_only(node: &Node, scope: &BTreeSet<u64>) -> bool {
             inner.insert(*id);
             reads_only(value, scope) && reads_only(body, &inner)
         }
-        other => children(other)
+        other => other
+            .children()
             .into_iter()
             .all(|child| reads_only(child, scope)),
     }

@@ -47,7 +47,8 @@ fn collect(node: &Node, id: GlobalId, arity: usize, uses: &mut Vec<Mfp>) {
     match node {
         Node::Mfp { input, mfp } if is_import(input, id) => uses.push(mfp.clone()),
         node if is_import(node, id) => uses.push(Mfp::identity(arity)),
-        other => children(other)
+        other => other
+            .children()
             .into_iter()
             .for_each(|child| collect(child, id, arity, uses)),
     }
@@ -104,23 +105,6 @@ fn remainder(mfp: &Mfp, common: &Mfp) -> Mfp {
     let place = |c: usize| common.projection.iter().position(|p| *p == c).unwrap_or(0);
     rest.permute_input(&place, common.output_arity());
     rest
-}
-
-pub(crate) fn children(node: &Node) -> Vec<&Node> {
-    match node {
-        Node::Constant { .. } | Node::Get { .. } | Node::GetArrangement { .. } => vec![],
-        Node::Let { value, body, .. } => vec![value, body],
-        Node::Mfp { input, .. }
-        | Node::FlatMap { input, .. }
-        | Node::Reduce { input, .. }
-        | Node::TopK { input, .. }
-        | Node::Negate { input }
-        | Node::Threshold { input, .. }
-        | Node::Recursive { step: input, .. }
-        | Node::ArrangeBy { input, .. }
-        | Node::Window { input, .. } => vec![input],
-        Node::Join { inputs, .. } | Node::Union { inputs } => inputs.iter().collect(),
-    }
 }
 
 pub(crate) fn children_mut(node: &mut Node) -> Vec<&mut Node> {

@@ -9,7 +9,6 @@
 //! no operator shows has none: grouping sets, for example, look like any union of aggregates. The
 //! leader finds those plans because they differ from the ones that this release makes.
 
-use crate::lower_lir::sources::children;
 use crate::optimize::bind::dataflow_exprs_mut;
 use plan::lir::{Dataflow, Node};
 use plan::{AggregateFunc, Func, ScalarExpr};
@@ -125,7 +124,8 @@ fn sums_few_digits(node: &Node) -> bool {
 
 fn is_anywhere(node: &Node, wanted: fn(&Node) -> bool) -> bool {
     wanted(node)
-        || children(node)
+        || node
+            .children()
             .into_iter()
             .any(|child| is_anywhere(child, wanted))
 }
