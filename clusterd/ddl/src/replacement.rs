@@ -127,6 +127,7 @@ async fn switch(
         return Ok(false);
     }
     owner.may_have_dataflows &= !change.needs_dataflows();
+    session.messages.planner_notices(&change.notices);
     warn_of_lost_history(&session.txn, &mut session.messages, &ops, point);
     // A later COMMIT of the pipeline cannot plan this statement again.
     session.txn.history.complete = false;

@@ -7,12 +7,13 @@ use catalog::replacement::Replacement;
 use catalog::replan::NextPlan;
 use catalog::topic::Envelope;
 use catalog::{Catalog, Item, ItemKind, Sink};
+use executor::dataflows::cost_notices;
 use executor::transaction::catalog_ops::has_other_dataflow;
 use plan::Dataflow;
 use planner::plans::CreateDataflowPlan;
 use planner::statement::definition::declared::index_form;
 use repr::error::Result;
-use repr::{GlobalId, SqlError, SqlState};
+use repr::{GlobalId, Notice, SqlError, SqlState};
 use session::registry::CancelHandle;
 use session::statement::subscription::dependencies::has_other_fields;
 use state::command::CatalogOp;
@@ -21,6 +22,8 @@ use std::sync::Arc;
 
 pub(super) struct Change {
     pub view: GlobalId,
+    /// Those that CREATE would send for the new definition.
+    pub notices: Vec<Notice>,
     /// The view and the views and indexes that read it, as they are after the switch.
     items: Vec<Arc<Item>>,
     /// Those of them that get another dataflow.
@@ -55,6 +58,7 @@ impl Change {
             .filter(|item| has_other_dataflow(catalog, item));
         Ok(Change {
             view: view.id,
+            notices: cost_notices(catalog, &view),
             rebuilt: rebuilt.map(|item| (item.id, Arc::clone(item))).collect(),
             items,
             retain_us,
