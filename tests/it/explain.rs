@@ -186,6 +186,25 @@ fn time_and_memory_are_charged_to_the_operator_that_takes_them() {
 }
 
 #[test]
+fn the_operators_within_a_recursion_have_their_own_figures() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        upgraded(&sql).await;
+        let setup = [
+            "create table e (a int, b int); insert into e values (1, 2), (2, 3), (3, 4), (8, 9)",
+            "create materialized view m as with recursive r (n) as \
+             (select 1 union select b from r join e on a = n) table r",
+        ];
+        all(&sql, &setup).await;
+        assert_eq!(column(&sql, "select count(*) from m").await, "4");
+        let plan = lines(&sql, "explain analyze materialized view m").await;
+        assert_eq!(figure(&plan, "LinearJoin", "(rows="), 3.0, "{plan:#?}");
+        assert!(figure(&plan, "LinearJoin", "memory=") > 0.0, "{plan:#?}");
+    });
+}
+
+#[test]
 fn every_node_reports_the_skew_of_a_replica_on_another() {
     run(async {
         let (mesh, _dir) = form(3).await;

@@ -18,7 +18,6 @@
 
 use crate::event_log::EventLog;
 use crate::footprint::{Footprint, Mark};
-use crate::types::Rows;
 use plan::lir::{Dataflow, Node};
 use plan::numbering::Numbering;
 use protocol::operators::OperatorFigures;
@@ -26,6 +25,8 @@ use repr::ShardId;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use timely::dataflow::Stream;
+use timely::progress::Timestamp;
 use timely::worker::Worker;
 
 /// The meters of one dataflow on one worker. Clones share them.
@@ -196,7 +197,7 @@ impl Drop for Inner {
 
 impl Span<'_> {
     /// Notes that these are the rows of the operator.
-    pub fn output(&self, rows: &Rows<'_>) {
+    pub fn output<T: Timestamp, C>(&self, rows: &Stream<'_, T, C>) {
         if let Some((operator, _)) = self.operators {
             let source = (rows.name().node, rows.name().port);
             let outputs = &mut self.meters.0.rendering.borrow_mut().outputs;

@@ -121,6 +121,15 @@ struct Body<'c, 's, 'i> {
 
 impl<'i> Body<'_, '_, 'i> {
     fn render(&mut self, node: &Node) -> Result<Collection<'i>, RenderError> {
+        let span = self.cx.meters.enter(node, self.cx.scope.worker());
+        let rows = self.render_operator(node)?;
+        if let [stream] = rows.as_slice() {
+            span.output(stream);
+        }
+        Ok(rows)
+    }
+
+    fn render_operator(&mut self, node: &Node) -> Result<Collection<'i>, RenderError> {
         Ok(match node {
             Node::Get { id: Id::Local(id) } => match self.bindings.get(id) {
                 Some(rows) => rows.clone(),
