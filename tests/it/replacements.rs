@@ -119,6 +119,26 @@ fn the_view_stays_the_same_object_and_gets_other_inputs() {
     });
 }
 
+/// The old dataflow stays in the catalog for some seconds, and cannot be built again.
+#[test]
+fn a_restart_does_not_miss_the_dropped_input_of_the_old_definition() {
+    run(async {
+        let mut node = Node::start();
+        let setup = "create table a (x int); create table b (x int); insert into b values (7);
+            create materialized view m as table a";
+        let sql = node.sql_after(setup).await;
+        all(&sql, &[&replace("table b"), "drop table a"]).await;
+        node.crash();
+        let sql = node.sql().await;
+        assert_eq!(column(&sql, "table m").await, "7");
+        let hydrated = "select hydrated from mz_internal.mz_hydration_statuses";
+        soon(&sql, hydrated, "t").await;
+        let (status, said) = node.server.http("/readyz?hydrated").expect("an answer");
+        assert_eq!(status, 200, "{said}");
+        assert!(!node.server.output().contains("a dataflow failed"));
+    });
+}
+
 #[test]
 fn a_replacement_that_is_refused_changes_nothing() {
     run(async {

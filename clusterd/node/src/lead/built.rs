@@ -66,8 +66,8 @@ impl Clusters {
         }
     }
 
-    /// Number of views and indexes that replicas on this node have not built yet. Disabled ones do
-    /// not count.
+    /// Number of views and indexes that replicas on this node have not built yet. Disabled ones
+    /// and replaced dataflows do not count.
     pub fn unbuilt_here(&self) -> usize {
         self.missing_here().len()
     }
@@ -104,7 +104,9 @@ impl Clusters {
             let memory = self.shared.memory.as_ref();
             memory.is_some_and(|memory| memory.is_off(*cluster, *id))
         };
-        missing.retain(|of| !is_off(of));
+        // The inputs of a replaced dataflow may have been dropped: it can never be built then.
+        let replaced = &state.catalog().replans.earlier;
+        missing.retain(|of| !is_off(of) && !replaced.contains_key(&of.1));
         missing
     }
 

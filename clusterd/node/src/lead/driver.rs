@@ -711,8 +711,11 @@ impl Driver {
             named::item(state.catalog(), id),
             named::replica(state.catalog(), replica),
         );
+        // A replaced dataflow serves only older read points, and its inputs may have been dropped.
+        let is_retired =
+            state.catalog().replans.earlier.contains_key(&id) && state.unsent_from(id).is_none();
         // The client of a temporary dataflow gets the error.
-        if self.desired.contains_key(&id) {
+        if self.desired.contains_key(&id) && !is_retired {
             tracing::warn!(cluster = %self.site, replica, item, error = %error.message, "a dataflow failed on a replica");
         }
         if !last {
