@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// Dataflows that answer within this time have caught up with the writes made during their build.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_millis(250);
-/// How often they are read at most. A dataflow may never come closer under heavy writes.
+/// How often they are read at most.
 const ROUNDS_MAX: usize = 5;
 /// How long to wait for slower replicas after the first one has built the dataflows.
 const REPLICAS_WITHIN: Duration = Duration::from_secs(60);
@@ -42,6 +42,7 @@ pub(super) async fn wait(
     // The view comes first: its errors are those of its readers, too.
     let mut plans: Vec<_> = pending.plans.iter().collect();
     plans.sort_by_key(|(item, _)| **item != view);
+    let mut before = Duration::MAX;
     for _ in 0..ROUNDS_MAX {
         let (began, ts) = (clock.now(), adapter.read_points.join().await?.ts);
         for (item, next) in &plans {
@@ -65,9 +66,12 @@ pub(super) async fn wait(
                 format!("building \"{name}\" with the new definition; nothing was replaced");
             return Err(error.with_context(context));
         }
-        if clock.now().since(began) < CAUGHT_UP_WITHIN {
+        // If they are slower than the writes, each round would take a multiple of the one before.
+        let took = clock.now().since(began);
+        if took < CAUGHT_UP_WITHIN || took >= before {
             break;
         }
+        before = took;
     }
     wait_for_replicas(adapter, pending).await;
     Ok(true)
