@@ -205,6 +205,19 @@ fn the_operators_within_a_recursion_have_their_own_figures() {
 }
 
 #[test]
+fn a_view_of_the_own_transaction_has_no_figures_yet() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (a int); begin; create cluster c (workers 1);
+            create materialized view m in cluster c as table t";
+        let sql = node.sql_after(setup).await;
+        let plan = lines(&sql, "explain analyze materialized view m").await;
+        let last = plan.last().map(String::as_str);
+        assert_eq!(last, Some("No replica has reported figures."));
+    });
+}
+
+#[test]
 fn every_node_reports_the_skew_of_a_replica_on_another() {
     run(async {
         let (mesh, _dir) = form(3).await;

@@ -74,7 +74,13 @@ async fn of_object(
         return Err(SqlError::internal(message));
     };
     let (clusters, id) = (&session.adapter.clusters, catalog.dataflow_of(item.id));
-    let Some((replica, report)) = clusters.measure(plan.cluster, id, plan.hash).await? else {
+    // A dataflow of this transaction starts at COMMIT, and so may its CLUSTER.
+    let measured = if session.txn.unreadable.contains(&item.id) {
+        None
+    } else {
+        clusters.measure(plan.cluster, id, plan.hash).await?
+    };
+    let Some((replica, report)) = measured else {
         return Ok(physical(catalog, &dataflow, &|_| String::new()) + NO_FIGURES);
     };
     let mut text = physical(
