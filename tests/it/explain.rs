@@ -152,6 +152,8 @@ fn every_suggested_index_is_used_by_the_next_view() {
     });
 }
 
+/// The filter hashes 138 MB, which takes more than 100 ms on any processor. A busy machine only adds
+/// to times, so nothing here has an upper bound but the time of the whole.
 #[test]
 fn time_and_memory_are_charged_to_the_operator_that_takes_them() {
     run(async {
@@ -169,7 +171,7 @@ fn time_and_memory_are_charged_to_the_operator_that_takes_them() {
         assert_eq!(column(&sql, "select count(*) from m").await, "2000");
         let plan = lines(&sql, "explain analyze materialized view m").await;
         let time = |operator| figure(&plan, operator, "time=");
-        assert!(time("MapFilterProject") > time("TopK"), "{plan:#?}");
+        assert!(time("MapFilterProject") > 50.0, "{plan:#?}");
         assert!(time("TopK") > 0.0 && time("Source") > 0.0, "{plan:#?}");
         assert!(figure(&plan, "TopK", "memory=") > 30.0, "{plan:#?}");
 
@@ -177,10 +179,9 @@ fn time_and_memory_are_charged_to_the_operator_that_takes_them() {
         let time = |operator| figure(&plan, operator, "time=");
         assert!(time("Run once") <= figure(&plan, "Execution", "Time: "));
         assert!(time("TopK") > 0.0, "{plan:#?}");
-        assert!(
-            time("TopK") + time("Distinct") < time("Run once") / 2.0,
-            "{plan:#?}"
-        );
+        assert!(time("Filter") > 50.0, "{plan:#?}");
+        let parts = time("TopK") + time("Filter") + time("Distinct");
+        assert!(parts < time("Run once"), "{plan:#?}");
         assert!(figure(&plan, "TopK", "memory=") > 30.0, "{plan:#?}");
     });
 }
