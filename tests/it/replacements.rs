@@ -365,33 +365,16 @@ async fn subscriber(node: &Node, cluster: &str, relation: &str) -> subscribers::
     subscriber
 }
 
-/// A broker that never answers, so that sinks stay behind, and the connection `kc` to it.
-fn silent_broker() -> (std::net::TcpListener, String) {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = listener.local_addr().expect("an address");
-    let options = format!("broker '{address}', security protocol plaintext");
-    let create = format!("create connection kc to kafka ({options}) with (validate = false)");
-    (listener, create)
-}
-
 #[test]
-fn a_whole_row_gets_no_more_fields_under_a_sink_or_a_subscriber() {
+fn a_whole_row_gets_no_more_fields_under_a_subscriber() {
     run(async {
         let node = Node::start();
-        let (_broker, connection) = silent_broker();
         let setup = "create table t (id int primary key, n int); insert into t values (1, 10);
             create cluster other (workers 1); create materialized view m as select id from t;
             create materialized view r as select m from m;
             create materialized view nested as select r from r";
-        let sql = node.sql_after(&format!("{setup}; {connection}")).await;
+        let sql = node.sql_after(setup).await;
         let wider = replace("table t");
-        for view in ["r", "nested"] {
-            let into = "into kafka connection kc (topic 'o') format json envelope debezium";
-            all(&sql, &[&format!("create sink s from {view} {into}")]).await;
-            let said = refusal(&sql, &wider).await;
-            assert!(said.starts_with("2BP01") && said.contains("sink"), "{said}");
-            all(&sql, &["drop sink s"]).await;
-        }
         let mut ending = vec![];
         for (cluster, relation) in [("quickstart", "r"), ("other", "r"), ("other", "nested")] {
             ending.push(subscriber(&node, cluster, relation).await);
@@ -490,24 +473,5 @@ fn a_subscriber_stays_while_its_view_is_constant() {
                 subscriber.changes(0).await;
             }
         }
-    });
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_sink_that_is_behind_keeps_only_what_the_old_definition_reads() {
-    run(async {
-        let node = Node::start();
-        let (_broker, connection) = silent_broker();
-        let setup = "create table t (n int); create materialized view unrelated as table t;
-            create view v as select distinct n from t; create index below on v (n);
-            create materialized view middle as select n + 1 as n from v;
-            create materialized view m as table middle;
-            create sink s from m into kafka connection kc (topic 'o') format json envelope debezium";
-        let sql = node.sql_after(&format!("{connection}; {setup}")).await;
-        all(&sql, &[&replace("select 1 as n")]).await;
-        all(&sql, &["drop materialized view unrelated"]).await;
-        assert_eq!(sql.state("drop materialized view middle").await, "55006");
-        assert_eq!(sql.state("drop index below").await, "55006");
     });
 }

@@ -519,6 +519,59 @@ fn a_sink_sends_the_difference_when_its_view_is_replaced() {
 }
 
 #[test]
+fn a_whole_row_gets_no_more_fields_under_a_sink() {
+    run(async {
+        let broker = Broker::start();
+        let node = Node::start();
+        let sql = node.sql_after(&connection(&broker)).await;
+        let setup = [
+            "create table t (id int primary key, n int)",
+            "create materialized view m as select id from t",
+            "create materialized view r as select m from m",
+            "create materialized view nested as select r from r",
+        ];
+        all(&sql, &setup).await;
+        let wider = "create or replace materialized view m as table t";
+        for view in ["r", "nested"] {
+            let into = format!("into kafka connection kc (topic '{view}')");
+            let sink = format!("create sink s from {view} {into} format json envelope debezium");
+            all(&sql, &[&sink]).await;
+            assert_eq!(sql.state(wider).await, "2BP01", "{view}");
+            all(&sql, &["drop sink s"]).await;
+        }
+        all(&sql, &[wider]).await;
+    });
+}
+
+#[test]
+fn a_sink_that_is_behind_keeps_only_what_the_old_definition_reads() {
+    run(async {
+        let broker = Broker::start();
+        let node = Node::start();
+        let sql = node.sql_after(&connection(&broker)).await;
+        let setup = [
+            "create table t (n int)",
+            "create materialized view unrelated as table t",
+            "create view v as select distinct n from t",
+            "create index below on v (n)",
+            "create materialized view middle as select n + 1 as n from v",
+            "create materialized view m as table middle",
+            "create sink s from m into kafka connection kc (topic 'o') format json envelope debezium",
+        ];
+        all(&sql, &setup).await;
+        drop(broker);
+        let statements = [
+            "insert into t values (5)",
+            "create or replace materialized view m as select 1 as n",
+            "drop materialized view unrelated",
+        ];
+        all(&sql, &statements).await;
+        assert_eq!(sql.state("drop materialized view middle").await, "55006");
+        assert_eq!(sql.state("drop index below").await, "55006");
+    });
+}
+
+#[test]
 fn a_sink_follows_constants_and_outlasts_errors_of_any_class() {
     run(async {
         let broker = Broker::start();
