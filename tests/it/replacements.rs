@@ -182,6 +182,7 @@ fn a_replacement_that_is_refused_changes_nothing() {
             ),
             (good.replace("materialized ", ""), "42809", "not a view"),
             (format!("begin; {good}"), "25001", "transaction block"),
+            (format!("do $$ begin {good}; end $$"), "25001", "DO block"),
             (format!("set local role ann; {good}"), "42501", "owner"),
         ] {
             let said = refusal(&sql, &statement).await;

@@ -16,12 +16,13 @@ use executor::transaction::rejection::text_of;
 use executor::transaction::savepoint::{
     begin_subtransaction, end_subtransaction, undo_subtransaction,
 };
-use planner::Variable;
+use planner::plans::DdlPlan;
+use planner::{Plan, Variable};
 use repr::error::Result;
 use repr::{Datum, Row, SqlError, SqlState, SqlType};
 use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
-use session::statement::prepared::Source;
+use session::statement::prepared::{Prepared, Source};
 use session::transaction::{Block as Transaction, controls_transaction};
 use session::{Session, limits};
 use std::pin::{Pin, pin};
@@ -282,7 +283,7 @@ async fn run_statement_with(
     let prepared = guard
         .run(pin!(prepare_statement(session, source, false)))
         .await;
-    match prepared {
+    match prepared.and_then(check_can_be_undone) {
         Ok(prepared) => run::run(session, prepared, &Params::from(values)).await,
         Err(error) => {
             fail_transaction(session);
@@ -436,6 +437,15 @@ async fn assign_row(
 fn no_loop() -> SqlError {
     let message = "EXIT cannot be used outside a loop, unless it has a label";
     SqlError::new(SqlState::SYNTAX_ERROR, message)
+}
+
+/// The replacement of a materialized view commits by itself: it would stay if the block failed.
+fn check_can_be_undone(prepared: Arc<Prepared>) -> Result<Arc<Prepared>> {
+    if let Some(Plan::Ddl(DdlPlan::ReplaceMaterializedView(_))) = prepared.compiled.plan() {
+        let message = "CREATE OR REPLACE MATERIALIZED VIEW cannot run inside a DO block";
+        return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+    }
+    Ok(prepared)
 }
 
 /// Statements that end the transaction, or whose result is a stream.
