@@ -32,6 +32,8 @@ pub enum Cost {
     WholeGroup,
     WholePartition,
     LongTopK,
+    JoinInLoop,
+    TopKInLoop,
 }
 
 impl Cost {
@@ -42,6 +44,8 @@ impl Cost {
             Cost::WholeGroup => "an aggregate reads its whole group",
             Cost::WholePartition => "a window function computes its whole partition",
             Cost::LongTopK => "a top-k reads all rows up to its offset and limit",
+            Cost::JoinInLoop => "a join without a key in a recursion reads the whole other side",
+            Cost::TopKInLoop => "a top-k in a recursion reads its whole group",
         }
     }
 
@@ -65,6 +69,8 @@ impl Cost {
             Cost::LongTopK => {
                 "Use a smaller LIMIT and OFFSET, or apply them when you read the view."
             }
+            Cost::JoinInLoop => "Add an equality between the two sides, or keep one side small.",
+            Cost::TopKInLoop => "Keep the groups small, or choose the rows outside the recursion.",
         }
     }
 }
@@ -172,7 +178,9 @@ impl Search<'_> {
                 let size = self.visit(input, None);
                 let rows = top_k::rows_read(plan);
                 let is_long = rows.is_some_and(|rows| rows > FEW_ROWS_MAX);
-                if size == Size::Many && is_long {
+                if size == Size::Many && self.is_in_loop {
+                    self.report(node, Cost::TopKInLoop);
+                } else if size == Size::Many && is_long {
                     self.report(node, Cost::LongTopK);
                 }
                 if plan.group_key.is_empty() && plan.limit.is_some() && !is_long {
@@ -210,8 +218,13 @@ impl Search<'_> {
         for (start, stages) in paths {
             let mut stream = sizes[start];
             for stage in stages {
-                if let Some(cost) = cost_of_stage(stream, sizes[stage.lookup], stage) {
-                    self.report(node, cost);
+                match cost_of_stage(stream, sizes[stage.lookup], stage) {
+                    // A loop has no range joins, so the usual hint would not help.
+                    Some(Cost::JoinWithoutKey) if self.is_in_loop => {
+                        self.report(node, Cost::JoinInLoop)
+                    }
+                    Some(cost) => self.report(node, cost),
+                    None => {}
                 }
                 stream = stream.max(sizes[stage.lookup]);
             }
