@@ -32,6 +32,7 @@ pub mod join_order;
 mod left_join_chains;
 mod null_safe_joins;
 mod or_joins;
+mod panes;
 pub mod pipeline;
 pub mod predicate_pushdown;
 pub(crate) mod range_joins;

@@ -28,6 +28,7 @@ use crate::transform::join_fusion::join_fusion;
 use crate::transform::left_join_chains::left_join_chains;
 use crate::transform::null_safe_joins::null_safe_joins;
 use crate::transform::or_joins::or_joins;
+use crate::transform::panes::panes;
 use crate::transform::predicate_pushdown::predicate_pushdown;
 use crate::transform::reduce_elision::reduce_elision;
 use crate::transform::share_aggregates::share_aggregates;
@@ -73,7 +74,8 @@ pub type MaintainedRewrite = fn(&mut Mir, Zone);
 
 /// The rewrites for maintained plans only.
 pub const MAINTAINED: &[(&str, MaintainedRewrite)] = &[
-    // First, because the others would find keys in the conditions on a constant.
+    ("panes", |mir, _| panes(mir)),
+    // Early, because the others would find keys in the conditions on a constant.
     ("constant_joins", |mir, _| constant_joins(mir)),
     // Its branches may need the next four.
     ("or_joins", |mir, _| or_joins(mir)),

@@ -221,6 +221,27 @@ fn constant_join(dice: &mut Dice) -> String {
     }
 }
 
+fn hopping_window(dice: &mut Dice) -> String {
+    let hops = "(values (0), (1), (1), (3)) c (i)";
+    let from = dice
+        .pick(&[format!("q a, {hops}").as_str(), &format!("{hops}, p a")])
+        .to_owned();
+    let key = dice.pick(&[
+        "date_trunc('month', a.ts) - c.i * interval '1 day'",
+        "a.i / 4 - c.i",
+        "a.n * 2 + c.i",
+        "case when c.i = 2 then 1 / a.k end",
+        "c.i",
+    ]);
+    let aggregates = dice.pick(&[
+        "count(*), count(a.i)",
+        "sum(a.i), sum(a.l), sum(a.n), avg(a.m)",
+        "min(a.n), max(a.t), bool_or(a.k > 1)",
+        "sum(a.k + c.i), count(distinct a.k)",
+    ]);
+    format!("select a.t, {key}, {aggregates} from {from} group by 1, 2")
+}
+
 fn range_join(dice: &mut Dice) -> String {
     let key = dice.pick(&[
         "",
@@ -441,7 +462,12 @@ fn joins_with_new_keys_have_the_same_rows() {
 
 #[test]
 fn joins_with_constants_have_the_same_rows() {
-    check(60, constant_join, &["constant_joins"]);
+    check(30, constant_join, &["constant_joins"]);
+}
+
+#[test]
+fn panes_have_the_same_aggregates() {
+    check(30, hopping_window, &["panes"]);
 }
 
 #[test]

@@ -37,6 +37,20 @@ pub enum Split {
 }
 
 impl Split {
+    /// The aggregate that combines partial results. Those of a sum must be numerics.
+    pub fn total(self, expr: ScalarExpr) -> AggregateExpr {
+        let func = match self {
+            Split::Count => AggregateFunc::SumInt8,
+            Split::Sum => SUM,
+            Split::Idempotent(func) => func,
+        };
+        AggregateExpr {
+            func,
+            expr,
+            distinct: false,
+        }
+    }
+
     pub fn of(aggregate: &AggregateExpr) -> Option<Split> {
         if aggregate.distinct {
             return None;
@@ -83,42 +97,46 @@ pub fn combine(
     };
     let group_key: Option<Vec<_>> = group_key.iter().map(|key| terms.key(key)).collect();
     let group_key = group_key?;
-    let arity = group_key.len() + aggregates.len();
-    let mut outputs: Vec<usize> = (0..arity).collect();
-    let (mut combined, mut casts) = (vec![], vec![]);
-    for (column, aggregate) in (group_key.len()..).zip(aggregates) {
+    let mut totals = vec![];
+    for aggregate in aggregates {
         let split = Split::of(aggregate)?;
         let mut argument = aggregate.expr.clone();
         if !argument.copy_operands() {
             return None;
         }
         let expr = terms.of_group(&split, &argument)?;
-        let func = match split {
-            Split::Count => AggregateFunc::SumInt8,
-            Split::Sum => SUM,
-            Split::Idempotent(func) => func,
-        };
-        if func.output_type() != aggregate.func.output_type() {
+        totals.push(split.total(expr));
+    }
+    Some(reduce_as(input.mir, group_key, totals, aggregates))
+}
+
+/// A Reduce that computes `totals`, with the types of the aggregates that they stand for.
+pub fn reduce_as(
+    input: Mir,
+    group_key: Vec<ScalarExpr>,
+    totals: Vec<AggregateExpr>,
+    aggregates: &[AggregateExpr],
+) -> Mir {
+    let arity = group_key.len() + aggregates.len();
+    let mut outputs: Vec<usize> = (0..arity).collect();
+    let mut casts = vec![];
+    for (column, (total, aggregate)) in (group_key.len()..).zip(totals.iter().zip(aggregates)) {
+        if total.func.output_type() != aggregate.func.output_type() {
             outputs[column] = arity + casts.len();
             let sum = vec![ScalarExpr::Column(column)];
             casts.push(call("cast_numeric_to_int8", sum, SqlType::Int64));
         }
-        combined.push(AggregateExpr {
-            func,
-            expr,
-            distinct: false,
-        });
     }
     let reduce = Mir::Reduce {
-        input: boxed(input.mir),
+        input: boxed(input),
         group_key,
-        aggregates: combined,
+        aggregates: totals,
     };
     let input = boxed(Mir::Map {
         input: boxed(reduce),
         scalars: casts,
     });
-    Some(Mir::Project { input, outputs })
+    Mir::Project { input, outputs }
 }
 
 /// Translates expressions over the old input into expressions over the new one.
