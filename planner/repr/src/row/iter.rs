@@ -293,13 +293,16 @@ pub(super) fn load(bytes: &[u8], length: usize) -> i64 {
 }
 
 /// Fewer than eight bytes, padded with zeros.
-#[inline(never)]
+#[inline]
 fn load_tail(bytes: &[u8]) -> i64 {
-    let mut word = 0;
-    for (index, byte) in bytes.iter().enumerate() {
-        word |= i64::from(*byte) << (8 * index);
+    // Loads that may overlap: a loop would be mispredicted whenever the length changes.
+    let byte = |at: usize| i64::from(bytes[at]) << (8 * at);
+    let word = |four: &[u8; 4]| i64::from(u32::from_le_bytes(*four));
+    match (bytes.first_chunk(), bytes.last_chunk(), bytes.len()) {
+        (Some(first), Some(last), length) => word(first) | word(last) << (8 * (length - 4)),
+        (_, _, 0) => 0,
+        (_, _, length) => byte(0) | byte(length / 2) | byte(length - 1),
     }
-    word
 }
 
 /// Decodes only the columns in `demand`, in one pass.
