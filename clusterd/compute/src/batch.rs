@@ -42,6 +42,8 @@ struct Updates {
     diffs: Vec<WideDiff>,
     /// Number of updates, including those that are not stored because they repeat the one before.
     count: usize,
+    /// Whether a difference is negative.
+    retracts: bool,
 }
 
 impl Updates {
@@ -76,6 +78,7 @@ impl Updates {
     fn push_single(&mut self, time: T, diff: WideDiff) {
         self.count += 1;
         if self.times.last() != Some(&time) || self.diffs.last() != Some(&diff) {
+            self.retracts |= !diff.is_present();
             self.times.push(time);
             self.diffs.push(diff);
         }
@@ -92,6 +95,7 @@ impl Updates {
             [(time, diff)] => self.push_single(*time, *diff),
             several => {
                 self.count += several.len();
+                self.retracts |= several.iter().any(|(_, diff)| !diff.is_present());
                 self.times.extend(several.iter().map(|(t, _)| *t));
                 self.diffs.extend(several.iter().map(|(_, d)| *d));
                 self.ends.push(self.times.len());
@@ -213,6 +217,11 @@ impl SortedBatch {
     pub fn heap_bytes(&self) -> usize {
         let rows = self.keys.heap_bytes() + self.vals.heap_bytes();
         rows + self.val_ends.heap_bytes() + self.updates.heap_bytes()
+    }
+
+    /// Whether it may cancel updates of other batches.
+    pub fn retracts(&self) -> bool {
+        self.updates.retracts
     }
 
     /// Whether the key has too many values to copy in one piece.

@@ -64,6 +64,13 @@ impl Layer {
         }
     }
 
+    fn retracts(&self) -> bool {
+        match self {
+            Layer::Whole(batch) => batch.retracts(),
+            Layer::Merging(merging) => merging.older.retracts() || merging.newer.retracts(),
+        }
+    }
+
     fn is_empty(&self) -> bool {
         matches!(self, Layer::Whole(batch) if batch.is_empty())
     }
@@ -115,7 +122,7 @@ impl RowSpine {
     fn next_job(&self) -> Option<Job> {
         let layers = &self.layers[..self.settled()];
         let mut older = layers.iter().filter(|layer| !layer.is_empty()).count();
-        let mut newer_updates = 0;
+        let (mut newer_updates, mut newer_retract) = (0, false);
         let mut newer = None;
         let mut idle = None;
         for (at, layer) in layers.iter().enumerate().rev() {
@@ -123,7 +130,10 @@ impl RowSpine {
                 continue;
             }
             older -= 1;
-            let urgency = self.exertion.urgency(older, layer.len(), newer_updates);
+            let urgency = match self.exertion.urgency(older, layer.len(), newer_updates) {
+                Urgency::WhenIdle if !newer_retract => Urgency::Never,
+                urgency => urgency,
+            };
             let is_whole = matches!(layer, Layer::Whole(_));
             let job = match newer {
                 // A merge that has begun is always finished.
@@ -144,6 +154,7 @@ impl RowSpine {
                 Some(_) | None => {}
             }
             newer_updates += layer.len();
+            newer_retract |= layer.retracts();
             newer = Some((at, is_whole));
         }
         idle
