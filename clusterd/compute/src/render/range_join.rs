@@ -29,13 +29,14 @@ use crate::error_row;
 use crate::render::arrange::map_to;
 use crate::render::groups::{GroupLogic, maintain};
 use crate::render::ok_err::{Changes, OkErr, row_by_row};
+use crate::render::reduce::compose;
 use crate::render::row_mfp::RowMfp;
 use crate::render::{Bundle, Context, RenderError};
 use crate::types::*;
 use pending::Pending;
-use plan::Mfp;
 use plan::lir::{Comparison, RangeJoin};
-use repr::{Datum, Row, RowPacker, RowRef, SqlError};
+use plan::{Mfp, ScalarExpr};
+use repr::{Datum, Row, RowPacker, RowRef, SqlError, SqlType};
 use timely::dataflow::operators::Concatenate;
 use tree::{Item, Order, Search, Tree};
 
@@ -82,6 +83,9 @@ fn payload_columns(plan: &RangeJoin, side: usize) -> Vec<usize> {
 /// [`Item::operands`] has them, and the payload.
 struct Splitter {
     side: usize,
+    /// Key, operands and payload at once. The other MFPs tell which part has failed.
+    whole: RowMfp,
+    key_arity: usize,
     key: RowMfp,
     /// Each with whether NULL passes.
     operands: [Option<(RowMfp, bool)>; 2],
@@ -97,10 +101,19 @@ impl Splitter {
             let value = map_to(&c.operands[side..=side], arity);
             (compiled(value), c.null_passes[side])
         };
+        let comparisons = [&plan.first, &plan.second];
+        let absent = || ScalarExpr::null(SqlType::Bool);
+        let operands =
+            comparisons.map(|c| c.as_ref().map_or_else(absent, |c| c.operands[side].clone()));
+        let payload = payload_columns(plan, side).into_iter();
+        let parts = plan.keys[side].iter().cloned().chain(operands);
+        let parts: Vec<_> = parts.chain(payload.map(ScalarExpr::Column)).collect();
         Splitter {
             side,
+            whole: compiled(compose(&Mfp::identity(arity), &parts)),
+            key_arity: plan.keys[side].len(),
             key: compiled(map_to(&plan.keys[side], arity)),
-            operands: [&plan.first, &plan.second].map(|c| c.as_ref().map(operand)),
+            operands: comparisons.map(|c| c.as_ref().map(operand)),
             payload: compiled(Mfp::identity(arity).project(payload_columns(plan, side))),
             packer: RowPacker::new(),
         }
@@ -108,6 +121,30 @@ impl Splitter {
 
     /// `None` if the row can have no partner.
     fn split(&mut self, row: RowRef<'_>) -> Result<Option<(Row, Row)>, SqlError> {
+        let (keys, packer) = (self.key_arity, &mut self.packer);
+        let is_needed = |c: usize| c < keys || matches!(self.operands[c - keys], Some((_, false)));
+        let split = self.whole.view(&[row], |parts| {
+            if (0..keys + 2).any(|c| is_needed(c) && parts.is_null(c)) {
+                return None;
+            }
+            packer.clear();
+            parts.pack(0..keys, packer);
+            let key = packer.finish_row();
+            packer.push(Datum::Bool(self.side == 1));
+            parts.pack(keys..keys + 2, packer);
+            packer.push(Datum::Null);
+            parts.pack(keys + 2..parts.arity(), packer);
+            Some((key, packer.finish_row()))
+        });
+        match split {
+            Ok(split) => Ok(split.flatten()),
+            Err(_) => self.split_failing(row),
+        }
+    }
+
+    /// As `split`, for a row whose key or operand fails.
+    #[cold]
+    fn split_failing(&mut self, row: RowRef<'_>) -> Result<Option<(Row, Row)>, SqlError> {
         let output = |mfp: &mut RowMfp| -> Result<Row, SqlError> {
             Ok(mfp.evaluate(&[row], 0)?.expect("it has no predicates").0)
         };
@@ -294,14 +331,17 @@ impl GroupLogic for Matcher {
                 continue;
             };
             let (tree, order) = (&state.trees[1 - probe.side], self.orders[1 - probe.side]);
-            let Some(leaf) = probe.search.next_leaf(tree, order) else {
+            let only_leaf = tree.only_leaf();
+            let Some(leaf) = only_leaf.or_else(|| probe.search.next_leaf(tree, order)) else {
                 continue;
             };
             *steps = steps.saturating_sub(leaf.len());
             for (partner, count) in probe.search.matches(leaf, order) {
                 self.emit_pair(&probe, partner, time, probe.diff * *count, out);
             }
-            work.probes.push(probe);
+            if only_leaf.is_none() {
+                work.probes.push(probe);
+            }
         }
         true
     }

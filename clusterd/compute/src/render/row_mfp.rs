@@ -119,6 +119,14 @@ impl<'a> View<'_, 'a> {
     }
 
     #[inline]
+    pub fn is_null(&self, column: usize) -> bool {
+        match self.output[column] {
+            Output::Slot(slot) => self.slots[slot].is_null(),
+            Output::Slice(slice) => self.slices[slice].starts_with_null(),
+        }
+    }
+
+    #[inline]
     pub fn pack(&self, columns: std::ops::Range<usize>, packer: &mut RowPacker) {
         for output in &self.output[columns] {
             match output {

@@ -168,7 +168,7 @@ impl SourcePort {
                     packer,
                 } = splitter;
                 let split = mfp.view(&[row], |view| {
-                    if *skip_null_keys && (0..*keys).any(|k| view.datum(k).is_null()) {
+                    if *skip_null_keys && (0..*keys).any(|k| view.is_null(k)) {
                         return;
                     }
                     view.pack(0..*keys, packer);

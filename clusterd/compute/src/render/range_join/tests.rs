@@ -3,7 +3,6 @@
 
 use super::*;
 use differential_dataflow::consolidation::consolidate;
-use plan::ScalarExpr;
 
 /// Two operands and a payload.
 type Values = [i64; 3];

@@ -26,7 +26,7 @@
 use crate::pace;
 use crate::types::WideDiff;
 use plan::lir::RangeJoin;
-use repr::{Datum, Row, RowRef};
+use repr::{Row, RowRef};
 use std::cmp::Ordering;
 
 /// A node of this size is split.
@@ -47,9 +47,12 @@ pub(super) struct Item {
 
 impl Item {
     pub fn failure(&self) -> Option<RowRef<'_>> {
-        let Datum::Bytes(bytes) = self.operands.column(2) else {
+        let mut datums = self.operands.iter();
+        datums.skip_n(2);
+        if datums.remainder().starts_with_null() {
             return None;
-        };
+        }
+        let bytes = datums.next()?.unwrap_bytes();
         Some(RowRef::from_bytes(bytes).expect("they are the bytes of a row"))
     }
 
@@ -61,11 +64,18 @@ impl Item {
 
 pub(super) type Entry = (Item, WideDiff);
 
-type Operands<'a> = [Datum<'a>; 2];
+/// Each is the first column of its row.
+type Operands<'a> = [RowRef<'a>; 2];
 
+#[inline]
 fn operands(row: &Row) -> Operands<'_> {
     let mut datums = row.iter();
-    [(); 2].map(|()| datums.next().expect("there are two operands"))
+    datums.skip_n(1);
+    [row.as_ref(), datums.remainder()]
+}
+
+fn packed(operands: Operands<'_>) -> Row {
+    Row::pack_slice(&operands.map(|operand| operand.column(0)))
 }
 
 /// The two inequalities as one side sees them.
@@ -85,10 +95,11 @@ impl Order {
     }
 
     /// Compares two values of operand `n`: the wider one is greater.
-    fn width(self, n: usize, a: Datum<'_>, b: Datum<'_>) -> Ordering {
-        match (a.is_null(), b.is_null()) {
-            (false, false) if self.is_lesser[n] => b.cmp(&a),
-            (false, false) => a.cmp(&b),
+    #[inline]
+    fn width(self, n: usize, a: RowRef<'_>, b: RowRef<'_>) -> Ordering {
+        match (a.starts_with_null(), b.starts_with_null()) {
+            (false, false) if self.is_lesser[n] => b.cmp_first_column(a),
+            (false, false) => a.cmp_first_column(b),
             (a, b) => a.cmp(&b),
         }
     }
@@ -96,8 +107,8 @@ impl Order {
     /// Whether operands of this side and of the other pass both inequalities.
     fn passes(self, own: Operands<'_>, other: Operands<'_>) -> bool {
         (0..2).all(|n| {
-            own[n].is_null()
-                || other[n].is_null()
+            own[n].starts_with_null()
+                || other[n].starts_with_null()
                 || match self.width(n, own[n], other[n]) {
                     Ordering::Greater => true,
                     Ordering::Equal => !self.is_strict[n],
@@ -108,8 +119,8 @@ impl Order {
 
     /// Compares items with `target` in the order of the tree.
     fn against(self, target: &Item) -> impl Fn(&Item) -> Ordering {
-        let first = target.operands.column(0);
-        move |item| (self.width(0, item.operands.column(0), first)).then_with(|| item.cmp(target))
+        let first = target.operands.as_ref();
+        move |item| (self.width(0, item.operands.as_ref(), first)).then_with(|| item.cmp(target))
     }
 }
 
@@ -147,6 +158,14 @@ struct Bounds {
 impl Tree {
     pub fn is_empty(&self) -> bool {
         self.root.is_empty()
+    }
+
+    /// All items, if they are in a single leaf.
+    pub fn only_leaf(&self) -> Option<&[Entry]> {
+        match &self.root {
+            Node::Leaf(entries) => Some(entries),
+            Node::Inner(_) => None,
+        }
     }
 
     /// Changes the multiplicity of an item. Returns the change in the number of items.
@@ -243,7 +262,7 @@ impl Node {
         } else if let Some(second) = child.node.split_if_full(order) {
             child.bounds = child.node.bounds(order);
             children.insert(at + 1, second);
-        } else if added > 0 {
+        } else if added > 0 && !child.bounds.contain(order, item) {
             let Bounds { widest, narrowest } = &child.bounds;
             let new = (&item.operands, &item.operands);
             child.bounds = Bounds::around(order, [(widest, narrowest), new]);
@@ -333,16 +352,28 @@ impl Bounds {
         });
         let (widest, narrowest) = extremes.expect("a subtree is not empty");
         Bounds {
-            widest: Row::pack_slice(&widest),
-            narrowest: Row::pack_slice(&narrowest),
+            widest: packed(widest),
+            narrowest: packed(narrowest),
         }
+    }
+
+    /// Whether the bounds stay as they are with this item.
+    fn contain(&self, order: Order, item: &Item) -> bool {
+        let [own, widest, narrowest] =
+            [&item.operands, &self.widest, &self.narrowest].map(operands);
+        let is_within = |n| {
+            order.width(n, own[n], widest[n]).is_le()
+                && order.width(n, own[n], narrowest[n]).is_ge()
+        };
+        (0..2).all(is_within)
     }
 
     /// Whether the bounds may shrink without this item.
     fn touch(&self, item: &Item) -> bool {
         let [own, widest, narrowest] =
             [&item.operands, &self.widest, &self.narrowest].map(operands);
-        (0..2).any(|n| (own[n] == widest[n]) != (own[n] == narrowest[n]))
+        let is_at = |n: usize, bound: Operands<'_>| own[n].cmp_first_column(bound[n]).is_eq();
+        (0..2).any(|n| is_at(n, widest) != is_at(n, narrowest))
     }
 }
 
