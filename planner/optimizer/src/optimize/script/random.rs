@@ -215,7 +215,7 @@ fn constant_join(dice: &mut Dice) -> String {
         1 => format!("select a.k + c.i, count(*) from q a, {constant} where {on} group by 1"),
         2 => format!("select b.t, c.t, a.id from p a, {constant}, q b where a.k = b.k and ({on})"),
         3 => {
-            format!("select c.i, d, a.id from {constant}, generate_series(1, 2) d, q a where {on}")
+            format!("select c.i, g, a.id from {constant}, generate_series(1, 2) g, q a where {on}")
         }
         _ => format!("select c.*, a.id from {constant} join q a on {on}"),
     }
