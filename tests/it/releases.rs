@@ -5,14 +5,16 @@
 use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::time::Duration;
 
+use harness::mesh::Mesh;
 use harness::server::http_request;
 use harness::{Launch, Server, Sql};
 use repr::Level;
 use tempfile::TempDir;
 
 use crate::command::printed;
-use crate::node::{Node, all, binary, column, run};
+use crate::node::{Node, all, binary, column, patient, run};
 use crate::wait::{soon, until};
 
 const HOLD: &str = "CLUSTERD_HOLD_LEVEL";
@@ -366,5 +368,35 @@ fn a_view_that_retains_history_does_not_delay_the_replans_of_others() {
         )
         .await;
         soon(&sql, "table kept", "1").await;
+    });
+}
+
+/// ENV's leader has already examined the plans when the last node raises the level.
+#[test]
+#[ignore = "slow"]
+fn views_become_right_after_an_upgrade_node_by_node() {
+    run(async {
+        let dir = tempfile::tempdir().expect("a directory");
+        let held = |launch| V0_2_0.hold(patient(launch));
+        let mesh = Mesh::form_with(&binary(), dir.path(), 3, held).await;
+        let mut mesh = mesh.unwrap_or_else(|error| panic!("{error}"));
+        let table = "create table t (f float8); insert into t values (-1e16), (1), (1e16)";
+        all(&mesh.sql(0).await.expect("a session"), &[table]).await;
+        for place in 0..3 {
+            mesh.node_mut(place).terminate();
+            if place == 2 {
+                let sql = mesh.sql(0).await.expect("a session");
+                all(
+                    &sql,
+                    &["create materialized view m as select sum(f) from t"],
+                )
+                .await;
+                assert_eq!(column(&sql, "table m").await, "0");
+            }
+            let newer = |launch: Launch| launch.env(HOLD, "2");
+            mesh.spawn_changed(place, newer).expect("a process");
+            mesh.wait_ready(Duration::from_secs(60)).expect("ready");
+        }
+        soon(&mesh.sql(0).await.expect("a session"), "table m", "1").await;
     });
 }

@@ -72,9 +72,10 @@ struct Leader {
 /// The leader's observations.
 #[derive(Default)]
 struct ReplanProgress {
-    /// The catalog version that was examined last, and the hashes of its plans.
-    catalog: Option<u64>,
-    plans: BTreeMap<GlobalId, u64>,
+    /// The catalog version that was examined last, and its feature level.
+    catalog: Option<(u64, Level)>,
+    /// The hash of each plan, and the level at which it was examined.
+    plans: BTreeMap<GlobalId, (u64, Level)>,
     /// New dataflows under construction.
     builds: BTreeMap<GlobalId, Build>,
     /// The catalog version, and the number of replaced dataflows, when all of those were still
@@ -124,8 +125,9 @@ impl Leader {
     async fn next_ops(&mut self, state: &State) -> Vec<CatalogOp> {
         let catalog = state.catalog();
         let replans = &catalog.replans;
-        let mistakes = match self.seen.catalog.replace(catalog.version) {
-            Some(version) if version == catalog.version => BTreeMap::new(),
+        let now = (catalog.version, catalog.level);
+        let mistakes = match self.seen.catalog.replace(now) {
+            Some(before) if before == now => BTreeMap::new(),
             Some(_) | None => host::block_in_place(|| self.seen.mistakes(catalog)),
         };
         if !mistakes.is_empty() || replans.examined < catalog.level {
@@ -319,13 +321,15 @@ impl Leader {
 }
 
 impl ReplanProgress {
-    /// Objects whose plans are known to be wrong, with the reason. Each plan is examined once.
+    /// Objects whose plans are known to be wrong, with the reason. Each plan is examined once at
+    /// each feature level, which may rise while this node leads.
     fn mistakes(&mut self, catalog: &Catalog) -> BTreeMap<GlobalId, String> {
         let replans = &catalog.replans;
         let mut found = BTreeMap::new();
         let plans = catalog.items.maintained();
         for (item, plan) in plans.filter_map(|item| Some((item, item.plan()?))) {
-            let is_new = self.plans.insert(item.id, plan.hash) != Some(plan.hash);
+            let now = (plan.hash, catalog.level);
+            let is_new = self.plans.insert(item.id, now) != Some(now);
             if !is_new || replans.wanted.contains_key(&item.id) {
                 continue;
             }
