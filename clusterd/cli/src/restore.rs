@@ -155,7 +155,7 @@ fn summary(header: &Header, state: &State) -> String {
         ("rows in them", size_text(state.stored_bytes())),
         (
             "views to build",
-            state.catalog().dataflows().count().to_string(),
+            state.catalog().items.maintained().count().to_string(),
         ),
     ];
     let lines = lines.map(|(label, value)| format!("{label:<18}{value}\n"));
