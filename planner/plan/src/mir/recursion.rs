@@ -41,12 +41,12 @@ impl RecursionLimit {
     /// The default for a step that is linear in the rows that it reads.
     pub const DEFAULT_LINEAR: RecursionLimit = RecursionLimit::implicit(100_000);
 
-    /// Some million small rows, which exponential growth reaches in seconds; and room for all
+    /// Some hundred thousand small rows, whose state a small node can hold; and room for all
     /// ancestors of all members of a large hierarchy.
     const fn implicit(rounds: u64) -> RecursionLimit {
         RecursionLimit::Implicit {
             rounds,
-            bytes: 128 << 20,
+            bytes: 32 << 20,
             input_factor: 32,
         }
     }
