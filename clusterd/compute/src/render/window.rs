@@ -49,7 +49,7 @@ use partition::{Partition, Prefixes, Span, free};
 use plan::lir::{KeyValPermutation, WindowPlan};
 use plan::mir::ColumnOrder;
 use plan::window::{Prefix, Spec};
-use plan::{Mfp, ScalarExpr};
+use plan::{Mfp, ScalarExpr, WindowFunc};
 use rank_limit::RankLimit;
 use repr::{Row, RowPacker, RowRef, SqlError};
 use slice::{Coverage, Listing, Search};
@@ -84,10 +84,25 @@ pub fn logic(plan: &WindowPlan, footprint: &Footprint) -> impl GroupLogic + use<
     Windows::new(plan, None, footprint.negative_counter())
 }
 
-/// Whether every change of a partition computes all its rows again.
+/// Whether a change may compute all rows of its partition again, although few rows of the result
+/// change: for the functions themselves, or for values of which a filter above keeps few.
 pub fn computes_all_rows(plan: &WindowPlan, above: Option<&Mfp>) -> bool {
+    let tested = above.map(|mfp| mfp.clone().project([]).demand());
+    let tested = tested.into_iter().flatten();
+    let mut tested =
+        tested.filter_map(|column| plan.functions.get(column.checked_sub(plan.arity)?));
+    let ranks = [
+        WindowFunc::RowNumber,
+        WindowFunc::Rank,
+        WindowFunc::DenseRank,
+    ];
     let windows = Windows::new(plan, above, NegativeCounter::default());
-    matches!(windows.shape.strategy, Strategy::All)
+    match windows.shape.strategy {
+        Strategy::All => true,
+        Strategy::Totals => tested.next().is_some(),
+        Strategy::Slices(_) => tested.any(|expr| ranks.contains(&expr.func)),
+        Strategy::Head(_) => false,
+    }
 }
 
 /// Rows between two checkpoints. A change of a running aggregate looks at about as many.

@@ -82,6 +82,15 @@ fn upper_bound(predicate: &ScalarExpr) -> Option<(usize, i64)> {
     let ScalarExpr::Call { func, args, .. } = predicate else {
         return None;
     };
+    if func.is("or") {
+        let mut bounds = args.iter().map(upper_bound);
+        let first = bounds.next()??;
+        return bounds.try_fold(first, |(column, limit), bound| {
+            bound
+                .filter(|(of, _)| *of == column)
+                .map(|(_, other)| (column, limit.max(other)))
+        });
+    }
     let (column, limit, less) = match (func.name(), args.as_slice()) {
         ("le" | "eq", [ScalarExpr::Column(c), n]) | ("ge" | "eq", [n, ScalarExpr::Column(c)]) => {
             (*c, n, 0)
