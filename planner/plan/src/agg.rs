@@ -5,6 +5,7 @@ mod bits;
 mod counters;
 mod eval;
 mod exact;
+mod split;
 mod spread;
 mod statistic;
 
@@ -13,6 +14,7 @@ pub use counters::{Counter, Counters};
 pub use eval::{COLLECTED_BYTES_MAX, too_large};
 pub(crate) use eval::{add_float32, add_float64, overflow};
 pub use exact::ExactFloat;
+pub use split::TwoStep;
 pub(crate) use spread::Float;
 pub use statistic::{Percentile, Statistic};
 
@@ -89,6 +91,10 @@ pub enum AggregateFunc {
     ExactFloat(ExactFloat),
     /// One of the group's values, which are of this type. From `Level(2)` on.
     OrderStatistic(Statistic, SqlType),
+    /// The first of two steps: bytea. Only the optimizer makes these, from `Level(2)` on.
+    Partial(TwoStep),
+    /// The second step, over the results of the first.
+    Merged(TwoStep),
 }
 
 /// Which measure of how far values are spread.
@@ -159,6 +165,8 @@ impl AggregateFunc {
             | AggregateFunc::Spread { .. }
             | AggregateFunc::SpreadDecimal { .. }
             | AggregateFunc::ExactFloat(_)
+            | AggregateFunc::Partial(_)
+            | AggregateFunc::Merged(_)
             | AggregateFunc::BitAnd(_)
             | AggregateFunc::BitOr(_)
             | AggregateFunc::BitXor(_)

@@ -289,6 +289,8 @@ fn takes_values_in_order(func: &AggregateFunc) -> bool {
         | AggregateFunc::SumDecimal { .. }
         | AggregateFunc::SumInterval
         | AggregateFunc::ExactFloat(_)
+        | AggregateFunc::Partial(_)
+        | AggregateFunc::Merged(_)
         | AggregateFunc::Min(_)
         | AggregateFunc::Max(_)
         | AggregateFunc::BoolAnd

@@ -373,7 +373,10 @@ fn argument_type(func: &AggregateFunc, expr: &HirScalar) -> SqlType {
         AggregateFunc::ArrayAgg { element } => element.clone(),
         AggregateFunc::StringAgg => SqlType::Record(vec![SqlType::Text, SqlType::Text]),
         AggregateFunc::SpreadFloat(_) => SqlType::Float64,
-        AggregateFunc::ExactFloat(_) | AggregateFunc::OrderStatistic(..) => {
+        AggregateFunc::ExactFloat(_)
+        | AggregateFunc::OrderStatistic(..)
+        | AggregateFunc::Partial(_)
+        | AggregateFunc::Merged(_) => {
             unreachable!("grouping chooses {func:?} after the call is planned")
         }
         AggregateFunc::BitAnd(ty) | AggregateFunc::BitOr(ty) | AggregateFunc::BitXor(ty) => {

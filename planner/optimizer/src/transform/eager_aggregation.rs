@@ -19,7 +19,7 @@
 //!
 //! # Where it must not be applied
 //!
-//! * To DISTINCT aggregates, lists and sums of floats, which cannot be combined from parts.
+//! * To DISTINCT aggregates, lists and order statistics, which cannot be combined from parts.
 //! * If a key or an argument can fail: it would be evaluated for rows that the join drops.
 //! * If equal values of a key can differ (1.0 and 1.00), because grouping keeps only one of them.
 //! * Where groups are likely to be small, so that their state is wasted. There are no statistics;

@@ -19,6 +19,7 @@ use crate::transform::eager_aggregation::{Split, reduce_as};
 use crate::transform::facts::equal_is_identical;
 use crate::transform::join_fusion::join;
 use crate::transform::scalars::to_numeric;
+use plan::agg::{AggregateFunc, TwoStep};
 use plan::scalar::func::Kind;
 use plan::{AggregateExpr, Mir, ScalarExpr};
 use planner::mir::boxed;
@@ -56,9 +57,11 @@ fn rewrite(node: &Mir) -> Option<Mir> {
     let outer_keys: Vec<_> = outer_keys.collect::<Option<_>>()?;
     let partials = aggregates.iter().map(|aggregate| {
         let expr = keys.of_rows(&over_join(&aggregate.expr)?)?;
+        let two_step = TwoStep::of(&aggregate.func);
         Some(AggregateExpr {
+            func: two_step.map_or_else(|| aggregate.func.clone(), AggregateFunc::Partial),
             expr,
-            ..aggregate.clone()
+            distinct: aggregate.distinct,
         })
     });
     let partials = partials.collect::<Option<_>>()?;
@@ -158,7 +161,7 @@ fn combined(input: Mir, group_key: Vec<ScalarExpr>, aggregates: &[AggregateExpr]
         let split = Split::of(aggregate)?;
         let expr = match split {
             Split::Sum => to_numeric(partial, &types)?,
-            Split::Count | Split::Idempotent(_) => partial,
+            Split::Count | Split::Idempotent(_) | Split::TwoStep(_) => partial,
         };
         Some(split.total(expr))
     });

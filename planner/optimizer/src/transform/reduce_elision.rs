@@ -105,6 +105,8 @@ fn of_one_row(aggregate: &AggregateExpr, types: &[ColumnType]) -> Option<ScalarE
         | AggregateFunc::Spread { .. }
         | AggregateFunc::SpreadDecimal { .. }
         | AggregateFunc::ExactFloat(_)
+        | AggregateFunc::Partial(_)
+        | AggregateFunc::Merged(_)
         | AggregateFunc::OrderStatistic(..)
         | AggregateFunc::SpreadFloat(_) => None,
     }

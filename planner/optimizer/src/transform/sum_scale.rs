@@ -154,6 +154,8 @@ fn aggregate(aggregate: &mut AggregateExpr, columns: &[Scale]) -> Scale {
         | AggregateFunc::StringAgg
         | AggregateFunc::SpreadFloat(_)
         | AggregateFunc::ExactFloat(_)
+        | AggregateFunc::Partial(_)
+        | AggregateFunc::Merged(_)
         | AggregateFunc::OrderStatistic(..)
         | AggregateFunc::BitAnd(_)
         | AggregateFunc::BitOr(_)

@@ -49,7 +49,9 @@ impl Accumulator {
             Sums::One(sum) => *sum += i128::from(integer(value)) * times,
             // They wrap only with more values than a bigint counts, which is an error.
             Sums::Many(counters) => func.count_value(value, &mut |counter, amount| {
-                counters.update(counter, |total| total.wrapping_add(amount * times))
+                counters.update(counter, |total| {
+                    total.wrapping_add(amount.wrapping_mul(times))
+                })
             }),
         }
     }

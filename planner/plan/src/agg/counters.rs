@@ -15,7 +15,7 @@
 //! Variances also sum the squares. An interval has a counter for each of its fields, `bit_and` and
 //! its like one for each bit, and floats those of [`super::exact`].
 
-use super::{AggregateFunc, Spread, bits};
+use super::{AggregateFunc, Spread, bits, split};
 use repr::numeric::{Moments, Precision};
 use repr::{Datum, Decimal, Interval, Numeric, RowArena, SqlError, SqlType, TimeError};
 use serde::{Deserialize, Serialize};
@@ -42,6 +42,8 @@ pub enum Counter {
     Infinities,
     NegInfinities,
     NegZeros,
+    /// The number of values that partial results stand for.
+    Merged,
 }
 
 /// The counters that are not zero, in the order of their keys.
@@ -89,7 +91,8 @@ impl<K: Ord + Copy> Counters<K> {
 pub type Totals<'a> = &'a mut dyn Iterator<Item = (Counter, i128)>;
 
 impl AggregateFunc {
-    /// Tells what a value that is not NULL adds to which counters. No amount has more than 64 bits.
+    /// Tells what a value that is not NULL adds to which counters. No amount has more than 64 bits,
+    /// except those of a partial result.
     ///
     /// # Panics
     /// If the aggregate is not one of numerics, exact floats, intervals or bits.
@@ -103,6 +106,8 @@ impl AggregateFunc {
                 count_numeric(value, true, add)
             }
             AggregateFunc::ExactFloat(exact) => exact.count_value(value, add),
+            AggregateFunc::Partial(of) => of.whole().count_value(value, add),
+            AggregateFunc::Merged(_) => split::count_partial(value, add),
             AggregateFunc::SumInterval => {
                 let interval = value.unwrap_interval();
                 add(sum(0), interval.months.into());
@@ -142,6 +147,8 @@ impl AggregateFunc {
                 Numerics::of(totals).spread(*measure, count, Precision::Full, arena)
             }
             AggregateFunc::ExactFloat(exact) => exact.value_of_counters(count, totals),
+            AggregateFunc::Partial(_) => Ok(split::partial(count, totals, arena)),
+            AggregateFunc::Merged(of) => of.finish(totals, arena),
             AggregateFunc::SumInterval => interval(limbs(totals)),
             AggregateFunc::BitAnd(ty) => Ok(with_bits(ty, totals, &|ones| ones == count)),
             AggregateFunc::BitOr(ty) => Ok(with_bits(ty, totals, &|ones| ones > 0)),
@@ -261,7 +268,7 @@ impl Numerics {
                 Counter::Nans => all.nans += total,
                 Counter::Infinities => all.infinities += total,
                 Counter::NegInfinities => all.neg_infinities += total,
-                Counter::NegZeros => {}
+                Counter::NegZeros | Counter::Merged => {}
             }
         }
         all

@@ -110,6 +110,8 @@ impl AggregateFunc {
             | AggregateFunc::SumInt8
             | AggregateFunc::SumInterval
             | AggregateFunc::ExactFloat(_)
+            | AggregateFunc::Partial(_)
+            | AggregateFunc::Merged(_)
             | AggregateFunc::Min(_)
             | AggregateFunc::Max(_)
             | AggregateFunc::BoolAnd
@@ -173,7 +175,7 @@ impl AggregateFunc {
                 add_float64(sum, value.unwrap_float64(), diff)
             }),
             AggregateFunc::SumInterval => interval_sum(values),
-            AggregateFunc::ExactFloat(_) => {
+            AggregateFunc::ExactFloat(_) | AggregateFunc::Partial(_) | AggregateFunc::Merged(_) => {
                 let mut sums = Accumulator::new(self).expect("it is accumulable");
                 values.for_each(|(value, diff)| sums.add(self, value, diff));
                 sums.value(self, arena)

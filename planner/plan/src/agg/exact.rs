@@ -154,7 +154,7 @@ impl Sums {
                 Counter::NegZeros => sums.neg_zeros += total,
                 Counter::Sum { limb, .. } => sums.sum += at(limb),
                 Counter::Squares { limb, .. } => sums.squares += at(limb),
-                Counter::Values { .. } => {}
+                Counter::Values { .. } | Counter::Merged => {}
             }
         }
         sums

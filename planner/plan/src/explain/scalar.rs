@@ -263,6 +263,18 @@ pub fn aggregate_call_text(func: &AggregateFunc, distinct: bool, argument: &str)
         AggregateFunc::BitOr(_) => "bit_or",
         AggregateFunc::BitXor(_) => "bit_xor",
         AggregateFunc::OrderStatistic(statistic, _) => &statistic_name(statistic),
+        AggregateFunc::Partial(of) => {
+            return format!(
+                "partial_{}",
+                aggregate_call_text(&of.whole(), distinct, argument)
+            );
+        }
+        AggregateFunc::Merged(of) => {
+            return format!(
+                "merged_{}",
+                aggregate_call_text(&of.whole(), distinct, argument)
+            );
+        }
     };
     let distinct = if distinct { "distinct " } else { "" };
     let argument = match (func, argument) {

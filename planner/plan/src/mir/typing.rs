@@ -123,6 +123,8 @@ impl AggregateExpr {
             AggregateFunc::Count | AggregateFunc::ArrayAgg { .. } => false,
             // The record is never NULL, its fields may be.
             AggregateFunc::StringAgg | AggregateFunc::OrderStatistic(..) => true,
+            // Its parts may stand for a single value, which is no sample.
+            AggregateFunc::Merged(_) => true,
             // One value is no sample.
             AggregateFunc::Spread { measure, .. }
             | AggregateFunc::SpreadDecimal { measure, .. }
@@ -136,6 +138,7 @@ impl AggregateExpr {
             | AggregateFunc::SumFloat64
             | AggregateFunc::ExactFloat(ExactFloat::Sum32 | ExactFloat::Sum64)
             | AggregateFunc::SumInterval
+            | AggregateFunc::Partial(_)
             | AggregateFunc::Min(_)
             | AggregateFunc::Max(_)
             | AggregateFunc::BoolAnd
@@ -166,6 +169,8 @@ impl AggregateFunc {
                 SqlType::Float64
             }
             AggregateFunc::SumInterval => SqlType::Interval,
+            AggregateFunc::Partial(_) => SqlType::Bytea,
+            AggregateFunc::Merged(of) => of.whole().output_type(),
             AggregateFunc::Min(ty)
             | AggregateFunc::Max(ty)
             | AggregateFunc::OrderStatistic(_, ty) => ty.clone(),

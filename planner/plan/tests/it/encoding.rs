@@ -1,6 +1,6 @@
 //! Plans are stored: bytes once written have to decode for ever, to the same plan.
 
-use plan::agg::{AggregateExpr, AggregateFunc, ExactFloat, Percentile, Spread, Statistic};
+use plan::agg::{AggregateExpr, AggregateFunc, ExactFloat, Percentile, Spread, Statistic, TwoStep};
 use plan::lir::{
     Dataflow, DeltaPath, Export, ExportKind, FORMAT_VERSION, IndexImport, JoinPlan, JoinStage,
     Node, ReducePlan, SourceImport, TopKPlan, WindowPlan,
@@ -448,9 +448,19 @@ fn aggregates_of_level_2() -> Dataflow {
         },
     ];
     let statistics = statistics.map(|of| AggregateFunc::OrderStatistic(of, SqlType::Float64));
+    let variance = TwoStep::Spread(Spread {
+        sample: false,
+        root: false,
+    });
+    let steps = [
+        AggregateFunc::Partial(TwoStep::Float(ExactFloat::Sum64)),
+        AggregateFunc::Partial(TwoStep::SumInterval),
+        AggregateFunc::Merged(variance),
+    ];
     let aggregates = exact
         .into_iter()
         .chain(statistics)
+        .chain(steps)
         .map(|func| AggregateExpr {
             func,
             expr: column(1),
@@ -460,7 +470,7 @@ fn aggregates_of_level_2() -> Dataflow {
         input_arity: 2,
         group_key: vec![],
         aggregates: aggregates.collect(),
-        mfp: Mfp::identity(6),
+        mfp: Mfp::identity(9),
     };
     let input = Box::new(Node::Get { id: Id::Local(0) });
     Dataflow {

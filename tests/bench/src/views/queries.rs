@@ -189,6 +189,12 @@ const AGGREGATES_OF_JOINS: &[View] = &[
          by 1",
     ),
     view(
+        "join_float_dim_name",
+        STORE_NAME,
+        "select s.name, avg(e.temp), stddev(e.val) from events e join stores s on s.id = \
+         e.device group by 1",
+    ),
+    view(
         "join_sum_dim_name",
         STORE_NAME,
         "select s.id, s.name, sum(o.amount) from orders o join stores s on s.id = o.store_id \

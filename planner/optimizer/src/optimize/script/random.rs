@@ -168,6 +168,13 @@ const AGGREGATES: &[&str] = &[
     "sum(case when b.t = 'a' then a.m else 0 end)",
     "sum(10 / a.k)",
     "count(distinct a.i)",
+    "sum(a.f), avg(a.f)",
+    "sum(b.f)",
+    "sum(coalesce(b.f, 1))",
+    "stddev(a.f) filter (where b.k = 1)",
+    "var_pop(a.n), stddev(a.m)",
+    "stddev(a.m * b.m)",
+    "sum(case when a.k > 0 then interval '1 month 1 s' end)",
 ];
 
 fn condition(dice: &mut Dice) -> String {
@@ -234,7 +241,7 @@ fn hopping_window(dice: &mut Dice) -> String {
         "c.i",
     ]);
     let aggregates = dice.pick(&[
-        "count(*), count(a.i)",
+        "count(*), count(a.i), sum(a.f), stddev(a.n)",
         "sum(a.i), sum(a.l), sum(a.n), avg(a.m)",
         "min(a.n), max(a.t), bool_or(a.k > 1)",
         "sum(a.k + c.i), count(distinct a.k)",

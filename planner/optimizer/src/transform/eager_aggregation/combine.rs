@@ -5,6 +5,7 @@
 //! ```text
 //! count(o.x)                         sum(count(o.x))
 //! sum(o.x), min(o.x)                 sum(sum(o.x)), min(min(o.x))
+//! sum(o.float), stddev(o.x)          merged_sum(partial_sum(o.float)), and likewise
 //! sum(s.y), min(s.y)                 sum(s.y * n), min(s.y)
 //! sum(o.x * s.y)                     sum(sum(o.x) * s.y)
 //! sum(CASE WHEN s.z THEN o.x END)    sum(CASE WHEN s.z THEN sum(o.x) END)
@@ -20,11 +21,11 @@ use super::partial::Partial;
 use crate::transform::scalars::{
     as_number, call, case, int8, numeric_call, parts, to_numeric, unwidened,
 };
-use plan::agg::AggregateFunc;
+use plan::agg::{AggregateFunc, TwoStep};
 use plan::{AggregateExpr, Mir, ScalarExpr};
 use planner::mir::{boxed, expr};
 use repr::numeric::SCALE_MAX;
-use repr::{ColumnType, SqlType};
+use repr::{ColumnType, Datum, SqlType};
 
 const SUM: AggregateFunc = AggregateFunc::SumDecimal { scale: None };
 
@@ -34,6 +35,7 @@ pub enum Split {
     Sum,
     /// By this function at both steps. It does not matter how often a value occurs.
     Idempotent(AggregateFunc),
+    TwoStep(TwoStep),
 }
 
 impl Split {
@@ -43,6 +45,7 @@ impl Split {
             Split::Count => AggregateFunc::SumInt8,
             Split::Sum => SUM,
             Split::Idempotent(func) => func,
+            Split::TwoStep(of) => AggregateFunc::Merged(of),
         };
         AggregateExpr {
             func,
@@ -66,16 +69,18 @@ impl Split {
             | AggregateFunc::BoolOr
             | AggregateFunc::BitAnd(_)
             | AggregateFunc::BitOr(_)) => Some(Split::Idempotent(func.clone())),
+            func @ (AggregateFunc::ExactFloat(_)
+            | AggregateFunc::SumInterval
+            | AggregateFunc::SpreadDecimal { .. }) => TwoStep::of(func).map(Split::TwoStep),
             AggregateFunc::SumNumeric { .. }
             | AggregateFunc::SumFloat32
             | AggregateFunc::SumFloat64
-            | AggregateFunc::SumInterval
             | AggregateFunc::ArrayAgg { .. }
             | AggregateFunc::StringAgg
             | AggregateFunc::Spread { .. }
-            | AggregateFunc::SpreadDecimal { .. }
             | AggregateFunc::SpreadFloat(_)
-            | AggregateFunc::ExactFloat(_)
+            | AggregateFunc::Partial(_)
+            | AggregateFunc::Merged(_)
             | AggregateFunc::OrderStatistic(..)
             | AggregateFunc::BitXor(_) => None,
         }
@@ -174,10 +179,15 @@ impl Terms<'_> {
             Split::Count => (AggregateFunc::Count, e.clone()),
             Split::Sum => (SUM, to_numeric(e.clone(), self.types)?),
             Split::Idempotent(func) => (func.clone(), e.clone()),
+            Split::TwoStep(_) if e.as_literal() == Some(Datum::Null) => {
+                return Some(ScalarExpr::null(SqlType::Bytea));
+            }
+            Split::TwoStep(of) => (AggregateFunc::Partial(*of), e.clone()),
         };
         match self.lineage.origin(&e) {
             Origin::Source(e) => self.partial.aggregate(func, e),
             Origin::Others if matches!(split, Split::Idempotent(_)) => self.key(&e),
+            Origin::Others if matches!(split, Split::TwoStep(_)) => None,
             Origin::Others => {
                 let all = ScalarExpr::bool(true);
                 let mut rows = self.partial.aggregate(AggregateFunc::Count, all)?;
@@ -205,7 +215,7 @@ impl Terms<'_> {
             }
         }
         let own = own.into_iter().reduce(multiply)?;
-        if matches!(split, Split::Idempotent(_)) {
+        if matches!(split, Split::Idempotent(_) | Split::TwoStep(_)) {
             return None;
         }
         let partial = self.of_one_origin(split, &own)?;
@@ -226,7 +236,7 @@ impl Terms<'_> {
         match split {
             Split::Count => Some(case(expr::is_not_null(factor), partial, int8(0))),
             Split::Sum => Some(multiply(partial, factor)),
-            Split::Idempotent(_) => None,
+            Split::Idempotent(_) | Split::TwoStep(_) => None,
         }
     }
 }

@@ -95,13 +95,19 @@ impl Partial {
         };
         let aggregates = self.aggregates.iter().map(|aggregate| {
             let value = of_nulls(&aggregate.expr);
-            if aggregate.func == AggregateFunc::Count {
-                case(expr::is_not_null(value), int8(1), int8(0))
-            } else {
-                value
+            match aggregate.func {
+                AggregateFunc::Count => Some(case(expr::is_not_null(value), int8(1), int8(0))),
+                // No expression makes the counters of another value.
+                AggregateFunc::Partial(_) => {
+                    let is_null =
+                        value.eval(&EvalCtx::default(), &[], &RowArena::new()) == Ok(Datum::Null);
+                    is_null.then(|| ScalarExpr::null(SqlType::Bytea))
+                }
+                _ => Some(value),
             }
         });
-        Some(self.keys.iter().map(of_nulls).chain(aggregates).collect())
+        let keys = self.keys.iter().map(|key| Some(of_nulls(key)));
+        keys.chain(aggregates).collect()
     }
 
     /// Whether groups may be large. They have one row if the keys include a unique key. If they
