@@ -109,6 +109,7 @@ fn rewritten(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError>
     let tokens = super::rewrite::mutual::plain_mutual(tokens)?;
     let tokens = super::rewrite::asof::marked_joins(tokens);
     let tokens = super::rewrite::select_list::plain_empty_lists(tokens);
+    let tokens = super::rewrite::null_treatment::behind_parenthesis(tokens);
     let tokens = super::rewrite::window::with_window_heads(tokens);
     Ok(super::rewrite::locking::plain_locks(tokens))
 }

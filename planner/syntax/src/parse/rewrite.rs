@@ -7,6 +7,7 @@ pub(crate) mod fetch_first;
 pub(crate) mod grouping;
 pub(crate) mod locking;
 pub(crate) mod mutual;
+pub(crate) mod null_treatment;
 pub(crate) mod records;
 pub(super) mod relation;
 pub(crate) mod search_cycle;
