@@ -152,8 +152,8 @@ fn every_suggested_index_is_used_by_the_next_view() {
     });
 }
 
-/// The filter hashes 138 MB, which takes more than 100 ms on any processor. A busy machine only adds
-/// to times, so nothing here has an upper bound but the time of the whole.
+/// The filter hashes 138 MB, which takes more than 100 ms on any processor. A busy machine only
+/// adds to times, so nothing here has an upper bound but the time of the whole.
 #[test]
 fn time_and_memory_are_charged_to_the_operator_that_takes_them() {
     run(async {

@@ -15,8 +15,8 @@
 //! A block is a function of one row, so it gives the same result inside an operator as after it,
 //! without a collection in between.
 //!
-//! Every join must have its implementation already (`join_implementation`), and every recursion must
-//! be a fixpoint (`fixpoints`).
+//! Every join must have its implementation already (`join_implementation`), and every recursion
+//! must be a fixpoint (`fixpoints`).
 
 mod join;
 mod range_join;

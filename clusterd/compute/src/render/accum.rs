@@ -2,9 +2,9 @@
 //! FALSE and TRUE.
 //!
 //! A group's state is a list of 128-bit counters. Integers, booleans and numerics of a known scale
-//! have fixed slots in it. Those that are usually zero (NULLs, high halves of sums, NaNs) come last,
-//! and trailing zeros are not stored. Floats, intervals, bits, and numerics of any scale or of more
-//! than 38 digits have the sparse counters of [`plan::agg::Counter`].
+//! have fixed slots in it. Those that are usually zero (NULLs, high halves of sums, NaNs) come
+//! last, and trailing zeros are not stored. Floats, intervals, bits, and numerics of any scale or
+//! of more than 38 digits have the sparse counters of [`plan::agg::Counter`].
 
 use crate::diff::{plus, times};
 use crate::types::WideDiff;

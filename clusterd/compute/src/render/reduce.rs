@@ -21,8 +21,8 @@
 //!
 //! Counters must not be used where a deletion cannot be undone by subtraction: after the minimum is
 //! deleted, the next value is needed. If any aggregate of the plan needs individual values (min,
-//! max, percentiles, DISTINCT, lists), the group keeps those beside the counters of the others, and nothing is
-//! summed before the exchange (see `sets`).
+//! max, percentiles, DISTINCT, lists), the group keeps those beside the counters of the others, and
+//! nothing is summed before the exchange (see `sets`).
 
 mod distinct;
 mod sets;

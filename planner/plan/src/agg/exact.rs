@@ -2,9 +2,9 @@
 //!
 //! Every finite float is an integer multiple of 2^-1074. That integer has up to 2,098 bits, of
 //! which 53 adjacent ones can be set. It is cut into limbs of 60 bits, so a float adds to two
-//! [counters](super::counters), and its square to three. The result is rounded to the nearest float,
-//! ties to even. It does not depend on the order of the values, and a value that is taken away
-//! leaves no trace:
+//! [counters](super::counters), and its square to three. The result is rounded to the nearest
+//! float, ties to even. It does not depend on the order of the values, and a value that is taken
+//! away leaves no trace:
 //!
 //! ```text
 //! 1e300 + 1 - 1e300    added one by one: 0    exactly: 1

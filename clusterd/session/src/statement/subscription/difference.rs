@@ -1,9 +1,9 @@
-//! The changes of a subscription at a [switch](super::switch) at time T: its new rows at T minus its
-//! old rows at T - 1.
+//! The changes of a subscription at a [switch](super::switch) at time T: its new rows at T minus
+//! its old rows at T - 1.
 //!
 //! For a subscription to the view itself, the view's CLUSTER has both as arrangements. It subtracts
-//! them, and only the difference is sent. One dataflow reads all its inputs at one time, and the new
-//! arrangement begins at T, so the old one's own changes at T are added:
+//! them, and only the difference is sent. One dataflow reads all its inputs at one time, and the
+//! new arrangement begins at T, so the old one's own changes at T are added:
 //!
 //! ```text
 //! new(T) - old(T - 1)  =  (new(T) - old(T))  +  (old(T) - old(T - 1))
@@ -63,8 +63,8 @@ fn consolidate(updates: &mut Updates) {
     updates.retain(|(_, _, count)| *count != 0);
 }
 
-/// Reads the old dataflow to its end, and the new one's first batch. Returns the changes from `from`
-/// up to and including the switch, and the later ones that came with the new rows.
+/// Reads the old dataflow to its end, and the new one's first batch. Returns the changes from
+/// `from` up to and including the switch, and the later ones that came with the new rows.
 pub(super) async fn on_gateway(
     adapter: &Adapter,
     mut old: SubscribeHandle,

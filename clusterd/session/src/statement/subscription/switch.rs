@@ -1,9 +1,9 @@
 //! A subscription follows the replacement of a materialized view ([`catalog::replacement`]).
 //!
 //! Its dataflow computes the old definition, so it is right only before the switch at time T. The
-//! client gets the [difference](super::difference) between the old rows at T - 1 and the new ones at
-//! T as the changes at T, and then the changes of a new dataflow. So the sum of its changes is the
-//! content at every time.
+//! client gets the [difference](super::difference) between the old rows at T - 1 and the new ones
+//! at T as the changes at T, and then the changes of a new dataflow. So the sum of its changes is
+//! the content at every time.
 //!
 //! ```text
 //! old rows at T - 1: a, b     new rows at T: b, c     changes at T: -a, +c
@@ -80,8 +80,8 @@ pub trait Successors: Send + Sync {
     /// If the definitions of that time are no longer known.
     fn plan(&self, state: &State, at: Timestamp) -> Result<Stage>;
 
-    /// How a CLUSTER computes the changes after `as_of`, up to and including the switch `at`. `None`
-    /// if it cannot.
+    /// How a CLUSTER computes the changes after `as_of`, up to and including the switch `at`.
+    /// `None` if it cannot.
     fn difference(
         &self,
         catalog: &Catalog,
