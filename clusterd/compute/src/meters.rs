@@ -43,7 +43,7 @@ struct Inner {
     stretches: RefCell<Vec<Stretch>>,
     /// For each operator, a channel that carries its rows.
     channels: RefCell<BTreeMap<usize, usize>>,
-    rendering: RefCell<Rendering>,
+    rendering: RefCell<RenderState>,
 }
 
 /// What was made while one operator was current: from these numbers to those of the next stretch.
@@ -55,7 +55,7 @@ struct Stretch {
 
 /// Needed only until the dataflow is built.
 #[derive(Default)]
-struct Rendering {
+struct RenderState {
     numbering: Numbering,
     /// The rows of each operator: the address of a scope, a timely operator in it, and its port.
     outputs: BTreeMap<usize, (Vec<usize>, (usize, usize))>,
@@ -81,7 +81,7 @@ impl Meters {
             sources: dataflow.sources.values().map(|of| of.shard).collect(),
             stretches: RefCell::default(),
             channels: RefCell::default(),
-            rendering: RefCell::new(Rendering {
+            rendering: RefCell::new(RenderState {
                 numbering,
                 outputs: BTreeMap::new(),
             }),

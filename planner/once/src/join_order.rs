@@ -64,13 +64,14 @@ pub(super) struct Order {
     pub then: Vec<(usize, AccessMethod)>,
 }
 
-pub(super) struct Guess {
+/// An order with its estimated cost.
+pub(super) struct CostedOrder {
     pub cost: f64,
     pub order: Order,
 }
 
 /// The best order that comes of taking the cheapest next input each time.
-pub(super) fn order(sides: &[&Side]) -> Guess {
+pub(super) fn order(sides: &[&Side]) -> CostedOrder {
     // What refers to the key of a stored relation has no more values than that has rows. A sample
     // seldom shows this. The keys of a subquery or a filter give no such limit: they are a few of
     // those that are referred to.
@@ -89,12 +90,12 @@ pub(super) fn order(sides: &[&Side]) -> Guess {
             }
         }
     }
-    let guesses = (0..sides.len()).map(|first| from(first, &limited, &domain));
-    let best = guesses.min_by(|l, r| l.cost.total_cmp(&r.cost));
+    let orders = (0..sides.len()).map(|first| from(first, &limited, &domain));
+    let best = orders.min_by(|l, r| l.cost.total_cmp(&r.cost));
     best.expect("a join has inputs")
 }
 
-fn from(first: usize, sides: &[Side], domain: &dyn Fn(usize) -> f64) -> Guess {
+fn from(first: usize, sides: &[Side], domain: &dyn Fn(usize) -> f64) -> CostedOrder {
     let mut rows = sides[first].rows;
     let mut cost = sides[first].scanned * SCAN;
     // The classes with a member that is known, and the values it has at most.
@@ -122,7 +123,7 @@ fn from(first: usize, sides: &[Side], domain: &dyn Fn(usize) -> f64) -> Guess {
         left.remove(&next);
         then.push((next, step.way));
     }
-    Guess {
+    CostedOrder {
         cost,
         order: Order { first, then },
     }

@@ -44,7 +44,7 @@ use plan::mir::{Id, Mir, RecursionKind};
 use plan::scalar::ScalarExpr;
 use plan::scalar::eval::EvalCtx;
 use profile::Profile;
-pub use profile::{Analyzed, Clock, Figures, analyze};
+pub use profile::{Clock, Figures, ProfiledRows, analyze};
 use repr::{Diff, GlobalId, Row, RowArena, RowRef, SqlError, SqlState, Timestamp};
 use std::ops::{Bound, Range};
 use std::sync::Arc;

@@ -19,7 +19,7 @@
 //! grouping or a limit. Parallel scans deliver rows in no fixed order.
 
 use super::lookup::Lookup;
-use super::profile::{Counter, Entered, enter_source};
+use super::profile::{Counter, OperatorGuard, enter_source};
 use super::recursive::Recursion;
 use super::{KeyRange, Next, OpenIndex, Query, RowSink};
 use plan::effort;
@@ -227,7 +227,7 @@ struct PipelineDriver<'r> {
     steps: &'r [Step<'r>],
     scratch: Vec<Scratch>,
     until_check: Cell<u32>,
-    _source: Option<Entered<'r>>,
+    _source: Option<OperatorGuard<'r>>,
 }
 
 impl<'r> PipelineDriver<'r> {

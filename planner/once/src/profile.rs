@@ -40,7 +40,7 @@ pub struct Figures {
 }
 
 /// The result of [`analyze`].
-pub struct Analyzed {
+pub struct ProfiledRows {
     pub rows: Vec<(Row, Diff)>,
     /// By the numbers of [`Numbering::of_mir`].
     pub operators: BTreeMap<usize, Figures>,
@@ -55,7 +55,7 @@ pub fn analyze(
     wanted: Option<u64>,
     env: &Env<'_>,
     clock: Clock<'_>,
-) -> Result<Analyzed, SqlError> {
+) -> Result<ProfiledRows, SqlError> {
     let numbering = Numbering::of_mir(plan);
     // One more for whoever takes the result.
     let meters = (0..=numbering.count()).map(|_| Meter::default()).collect();
@@ -85,7 +85,7 @@ pub fn analyze(
             operators.insert(operator, figures);
         }
     });
-    Ok(Analyzed { rows, operators })
+    Ok(ProfiledRows { rows, operators })
 }
 
 /// The measurements of a running query. They are atomic only because steps must be `Sync`.
@@ -108,8 +108,8 @@ struct Meter {
 
 impl Profile<'_> {
     /// Makes an operator the current one until the result is dropped.
-    fn enter(&self, operator: usize) -> Entered<'_> {
-        Entered {
+    fn enter(&self, operator: usize) -> OperatorGuard<'_> {
+        OperatorGuard {
             profile: self,
             previous: self.switch_to(operator),
         }
@@ -132,12 +132,12 @@ impl Profile<'_> {
     }
 }
 
-pub(super) struct Entered<'p> {
+pub(super) struct OperatorGuard<'p> {
     profile: &'p Profile<'p>,
     previous: usize,
 }
 
-impl Drop for Entered<'_> {
+impl Drop for OperatorGuard<'_> {
     fn drop(&mut self) {
         self.profile.switch_to(self.previous);
     }
@@ -165,7 +165,7 @@ impl Counter<'_> {
 }
 
 /// Makes the operator current that the source of these steps belongs to, if they are measured.
-pub(super) fn enter_source<'r>(steps: &[Step<'r>]) -> Option<Entered<'r>> {
+pub(super) fn enter_source<'r>(steps: &[Step<'r>]) -> Option<OperatorGuard<'r>> {
     steps.iter().find_map(|step| {
         let Step::Count(counter) = step else {
             return None;

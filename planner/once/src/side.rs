@@ -123,16 +123,16 @@ impl Query<'_> {
         inputs: &mut [Input],
         classes: &Classes<'_>,
     ) -> Result<Order, SqlError> {
-        let guess =
+        let best_order =
             |inputs: &[Input]| order(&inputs.iter().map(|input| &input.side).collect::<Vec<_>>());
-        let first = guess(inputs);
+        let first = best_order(inputs);
         if first.cost <= COSTLY {
             return Ok(first.order);
         }
         for input in &mut *inputs {
             self.estimate(input, classes, SAMPLED_ROWS_IF_COSTLY)?;
         }
-        Ok(guess(inputs).order)
+        Ok(best_order(inputs).order)
     }
 
     /// Guesses the rows of an input and the values of its classes from a sample of this size.

@@ -23,13 +23,13 @@ const BYTES_PER_ENTRY: usize = size_of::<Update>() * 7 / 4;
 
 /// Waiting updates in order of time, consolidated.
 #[derive(Default)]
-struct Waiting {
+struct DelayedUpdates {
     updates: BTreeMap<(T, Row), WideDiff>,
     /// Heap bytes of the rows.
     row_bytes: usize,
 }
 
-impl Waiting {
+impl DelayedUpdates {
     fn push(&mut self, row: Row, time: T, diff: WideDiff) {
         match self.updates.entry((time, row)) {
             Entry::Vacant(entry) => {
@@ -68,7 +68,7 @@ impl Waiting {
     }
 }
 
-impl Drop for Waiting {
+impl Drop for DelayedUpdates {
     fn drop(&mut self) {
         pace::discard(std::mem::take(&mut self.updates));
     }
@@ -87,13 +87,13 @@ pub fn delay<'s>(rows: Rows<'s>, footprint: &Footprint) -> Rows<'s> {
             let scheduler =
                 SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
             let mut inbox = Inbox::default();
-            let mut waiting = Waiting::default();
+            let mut waiting = DelayedUpdates::default();
             let mut held: Option<Capability<T>> = None;
             move |(input, frontier), output| {
                 inbox.receive(input);
                 if dropped.get() {
                     inbox.clear();
-                    waiting = Waiting::default();
+                    waiting = DelayedUpdates::default();
                 }
                 let mut slice = scheduler.begin();
                 let is_behind = loop {

@@ -30,7 +30,7 @@ pub struct PackedTable<const BUCKET_BYTES: usize> {
 }
 
 /// A row's entry, if it has one, between the others of its bucket.
-pub struct Found<'a> {
+pub struct BucketLookup<'a> {
     pub entry: Option<Entry<'a>>,
     pub bucket_bytes: usize,
     at: usize,
@@ -46,7 +46,7 @@ pub struct Edit {
     has_entry: bool,
 }
 
-impl Found<'_> {
+impl BucketLookup<'_> {
     /// The edit that gives the row this entry, or none.
     pub fn replaced_by(&self, entry: Option<Entry<'_>>) -> Edit {
         Edit {
@@ -84,14 +84,14 @@ impl<const BUCKET_BYTES: usize> PackedTable<BUCKET_BYTES> {
     }
 
     /// `hash`: the row's [`key_hash`].
-    pub fn find(&self, hash: u64, row: RowRef<'_>) -> Found<'_> {
+    pub fn find(&self, hash: u64, row: RowRef<'_>) -> BucketLookup<'_> {
         let at = self.bucket_of(hash);
         let bucket = self.bucket(at);
         let mut after = bucket;
         loop {
             let (from, entry) = (after, after.next());
             if entry.is_none_or(|entry| entry.row == row) {
-                return Found {
+                return BucketLookup {
                     entry,
                     bucket_bytes: bucket.byte_len(),
                     at,

@@ -21,9 +21,9 @@
 //! ```text
 //!             +------------------- next round -------------------+
 //!             v                                                  |
-//! inputs -> step (rows, join, groups) -> ledger of rows -> limit-+
+//! inputs -> step (rows, join, groups) -> egress of rows -> limit-+
 //!             |                             |
-//!             +-> ledger of errors          +-> result
+//!             +-> egress of errors          +-> result
 //! ```
 //!
 //! Everything that does not depend on the recursion is computed outside, and enters at round 0.
@@ -31,10 +31,10 @@
 //! Caveats: joins copy their inputs and use no index. A group is computed from all its rows, in
 //! each round in which it has ever changed.
 
+mod egress;
 mod groups;
 mod history;
 mod join;
-mod ledger;
 mod limit;
 mod operator;
 mod rows;
@@ -42,15 +42,15 @@ mod rows;
 use crate::render::ok_err::union;
 use crate::render::{Bundle, Context, RenderError};
 use crate::types::Rows;
+use egress::Egress;
 use groups::Groups;
 use join::Join;
-use ledger::Ledger;
-use limit::{Limit, Weigh};
+use limit::{Limit, SizeBroadcast};
 use operator::{Change, Changes, Input, Logic, Route, Time};
 use plan::lir::{JoinPlan, JoinStage, Node};
 use plan::mir::{Id, RecursionLimit};
 use plan::{Mfp, ScalarExpr};
-use rows::{FlatMap, Keyed, Map, Scale};
+use rows::{FlatMap, KeyBy, Map, Scale};
 use std::collections::BTreeMap;
 use timely::dataflow::Scope;
 use timely::dataflow::operators::vec::Map as _;
@@ -83,11 +83,11 @@ pub fn render<'s>(
         let (peers, failed) = (scope.peers(), || (vec![failures.clone()], Route::Local));
 
         let inputs = [(rows, Route::Row), failed()];
-        let [result, changes, sizes] = body.operator("rows", inputs, Ledger::of_rows(peers));
+        let [result, changes, sizes] = body.operator("rows", inputs, Egress::of_rows(peers));
         let inputs = [(std::mem::take(&mut body.errors), Route::Row), failed()];
-        let [errors] = body.operator("errors", inputs, Ledger::of_errors());
+        let [errors] = body.operator("errors", inputs, Egress::of_errors());
         let inputs = [(std::mem::take(&mut body.entered), Route::Local)];
-        let [input_sizes] = body.operator("size of inputs", inputs, Weigh::new(peers));
+        let [input_sizes] = body.operator("size of inputs", inputs, SizeBroadcast::new(peers));
         let inputs = [
             (vec![changes], Route::Local),
             (vec![sizes], Route::Worker),
@@ -230,7 +230,7 @@ impl<'i> Body<'_, '_, 'i> {
         stage: &JoinStage,
     ) -> Collection<'i> {
         let mut keyed = |rows, key: &[ScalarExpr], arity| {
-            let keyed = self.row_by_row("join key", rows, Keyed::for_join(key, arity));
+            let keyed = self.row_by_row("join key", rows, KeyBy::for_join(key, arity));
             (keyed, Route::Key)
         };
         let inputs = [
@@ -243,7 +243,7 @@ impl<'i> Body<'_, '_, 'i> {
     fn groups(
         &mut self,
         input: &Node,
-        (keyed, groups): (Keyed, Groups),
+        (keyed, groups): (KeyBy, Groups),
     ) -> Result<Collection<'i>, RenderError> {
         let rows = self.render(input)?;
         let rows = self.row_by_row("group key", rows, keyed);

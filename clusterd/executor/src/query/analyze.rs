@@ -89,7 +89,7 @@ impl Recorder {
             true => self.clock.now().as_nanos(),
             false => 0,
         };
-        let once::Analyzed { rows, operators } = once::analyze(mir, wanted, env, &clock)?;
+        let once::ProfiledRows { rows, operators } = once::analyze(mir, wanted, env, &clock)?;
         let operators = operators.into_iter().map(|(operator, of)| OperatorFigures {
             operator: operator as u32,
             rows: of.rows,

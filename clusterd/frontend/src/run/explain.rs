@@ -8,7 +8,7 @@ use executor::dataflows::CatalogNames;
 use executor::introspection::sources::source_line;
 use executor::prepare::compile::{ViewDefinitions, plan_check};
 use executor::{prepare, query};
-use maintained::Maintained;
+use maintained::DataflowObject;
 use node::lead::{describe, frontiers_of};
 use node::named;
 use optimizer::optimize::{
@@ -176,7 +176,7 @@ fn explain_plan(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> 
         let query = query.ok_or_else(|| not_explained(&explain.target))?;
         return Ok(plan::explain::explain_mir(query, &names));
     }
-    if let Some(maintained) = Maintained::of(&explain.target) {
+    if let Some(maintained) = DataflowObject::of(&explain.target) {
         return maintained.explain(session, explain.stage, point);
     }
     let catalog = Arc::clone(point.state.catalog());

@@ -17,9 +17,9 @@
 //! A group is computed in pieces. Changes that arrive in between belong to later rounds, and ask
 //! for those rounds themselves.
 
-use super::history::{Agenda, History, Part, Place};
+use super::history::{History, Part, Place, RoundQueue};
 use super::operator::{Change, ERRORS, Logic, Output, PIECE, ROWS, Round, Time};
-use super::rows::Keyed;
+use super::rows::KeyBy;
 use crate::footprint::Footprint;
 use crate::render::groups::GroupLogic;
 use crate::render::ok_err::Changes;
@@ -36,10 +36,10 @@ pub struct Groups {
     /// Of rows and of errors.
     outputs: [History; 2],
     /// The keys to compute.
-    changed: Agenda,
+    changed: RoundQueue,
     current: Option<Job>,
     /// What the current group has to send: rows and errors.
-    differences: [Agenda; 2],
+    differences: [RoundQueue; 2],
 }
 
 /// A group that is being computed.
@@ -59,7 +59,7 @@ enum Phase {
     Sending,
 }
 
-pub fn reduce(plan: &ReducePlan, footprint: &Footprint) -> (Keyed, Groups) {
+pub fn reduce(plan: &ReducePlan, footprint: &Footprint) -> (KeyBy, Groups) {
     let arguments: Vec<ScalarExpr> = plan.aggregates.iter().map(|a| a.expr.clone()).collect();
     let keyless = ReducePlan {
         input_arity: plan.input_arity,
@@ -67,31 +67,31 @@ pub fn reduce(plan: &ReducePlan, footprint: &Footprint) -> (Keyed, Groups) {
         aggregates: plan.aggregates.clone(),
         mfp: Mfp::identity(arguments.len()),
     };
-    let keyed = Keyed::new(&plan.group_key, Some(&arguments), plan.input_arity);
+    let keyed = KeyBy::new(&plan.group_key, Some(&arguments), plan.input_arity);
     let logic = crate::render::reduce::logic_of_rows(&keyless, footprint);
     (keyed, Groups::new(logic, true))
 }
 
-pub fn threshold(arity: usize) -> (Keyed, Groups) {
+pub fn threshold(arity: usize) -> (KeyBy, Groups) {
     let key: Vec<ScalarExpr> = (0..arity).map(ScalarExpr::Column).collect();
     let logic = crate::render::threshold::logic();
-    (Keyed::new(&key, Some(&[]), arity), Groups::new(logic, true))
+    (KeyBy::new(&key, Some(&[]), arity), Groups::new(logic, true))
 }
 
-pub fn top_k(plan: &TopKPlan) -> (Keyed, Groups) {
+pub fn top_k(plan: &TopKPlan) -> (KeyBy, Groups) {
     let logic = crate::render::top_k::logic(plan);
     (by(&plan.group_key, plan.arity), Groups::new(logic, false))
 }
 
-pub fn window(plan: &WindowPlan, footprint: &Footprint) -> (Keyed, Groups) {
+pub fn window(plan: &WindowPlan, footprint: &Footprint) -> (KeyBy, Groups) {
     let logic = crate::render::window::logic(plan, footprint);
     let keyed = by(&plan.partition_key, plan.arity);
     (keyed, Groups::new(logic, false))
 }
 
-fn by(columns: &[usize], arity: usize) -> Keyed {
+fn by(columns: &[usize], arity: usize) -> KeyBy {
     let key: Vec<ScalarExpr> = columns.iter().copied().map(ScalarExpr::Column).collect();
-    Keyed::new(&key, None, arity)
+    KeyBy::new(&key, None, arity)
 }
 
 /// Computes one group after another, each from all its rows.
@@ -150,7 +150,7 @@ impl Groups {
             prepends_key,
             input: History::default(),
             outputs: Default::default(),
-            changed: Agenda::default(),
+            changed: RoundQueue::default(),
             current: None,
             differences: Default::default(),
         }
@@ -261,7 +261,7 @@ impl Logic for Groups {
 
     fn bytes(&self) -> usize {
         let outputs: usize = self.outputs.iter().map(History::bytes).sum();
-        let differences: usize = self.differences.iter().map(Agenda::bytes).sum();
+        let differences: usize = self.differences.iter().map(RoundQueue::bytes).sum();
         let current = self.computation.bytes() + differences;
         self.input.bytes() + outputs + self.changed.bytes() + current
     }

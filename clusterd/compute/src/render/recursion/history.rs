@@ -76,9 +76,9 @@ impl History {
 
 /// Rows that wait for their round.
 #[derive(Default)]
-pub struct Agenda(Sums<(Round, Row)>);
+pub struct RoundQueue(Sums<(Round, Row)>);
 
-impl Agenda {
+impl RoundQueue {
     pub fn add(&mut self, round: Round, row: Row, diff: WideDiff) {
         let heap_bytes = heap_bytes(&row);
         self.0.add((round, row), heap_bytes, diff);

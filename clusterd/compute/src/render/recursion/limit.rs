@@ -17,7 +17,7 @@
 //! The first round that is held back is exact, because all before it were passed on. So whether
 //! there is an error depends only on the current inputs, not on their history or on the workers.
 
-use super::history::Agenda;
+use super::history::RoundQueue;
 use super::operator::{Change, Logic, Output, Round, Time};
 use crate::error_row;
 use crate::types::{T, WideDiff};
@@ -41,15 +41,15 @@ pub fn size_of_row(row: &Row) -> WideDiff {
 }
 
 /// Tells all workers how a size changes. As an operator, it does so for the size of its input.
-pub struct Weigh {
+pub struct SizeBroadcast {
     peers: usize,
     unsent: WideDiff,
 }
 
-impl Weigh {
-    pub fn new(peers: usize) -> Weigh {
+impl SizeBroadcast {
+    pub fn new(peers: usize) -> SizeBroadcast {
         let unsent = WideDiff::ZERO;
-        Weigh { peers, unsent }
+        SizeBroadcast { peers, unsent }
     }
 
     pub fn add(&mut self, bytes: WideDiff) {
@@ -66,7 +66,7 @@ impl Weigh {
     }
 }
 
-impl Logic for Weigh {
+impl Logic for SizeBroadcast {
     fn accept(&mut self, _: usize, change: Change, _: &mut Output) {
         self.add(change.diff * size_of_row(&change.row));
     }
@@ -79,7 +79,7 @@ impl Logic for Weigh {
 pub struct Limit {
     limit: RecursionLimit,
     /// The changes that are not passed on yet.
-    held: Agenda,
+    held: RoundQueue,
     /// Of the rounds that have changes.
     sizes: BTreeMap<Round, i128>,
     total_size: i128,
@@ -93,7 +93,7 @@ impl Limit {
     pub fn new(limit: RecursionLimit) -> Limit {
         Limit {
             limit,
-            held: Agenda::default(),
+            held: RoundQueue::default(),
             sizes: BTreeMap::new(),
             total_size: 0,
             input_size: WideDiff::ZERO,

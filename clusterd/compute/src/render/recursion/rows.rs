@@ -39,17 +39,17 @@ impl Logic for Scale {
 }
 
 /// Gives each row a key.
-pub struct Keyed {
+pub struct KeyBy {
     key: RowMfp,
     /// What replaces the row, if it is not kept.
     value: Option<RowMfp>,
     skips_null_keys: bool,
 }
 
-impl Keyed {
-    pub fn new(key: &[ScalarExpr], value: Option<&[ScalarExpr]>, arity: usize) -> Keyed {
+impl KeyBy {
+    pub fn new(key: &[ScalarExpr], value: Option<&[ScalarExpr]>, arity: usize) -> KeyBy {
         let compile = |exprs| RowMfp::new(&compose(&Mfp::identity(arity), exprs), &[arity]);
-        Keyed {
+        KeyBy {
             key: compile(key),
             value: value.map(compile),
             skips_null_keys: false,
@@ -57,10 +57,10 @@ impl Keyed {
     }
 
     /// Rows with NULL in the key do not join.
-    pub fn for_join(key: &[ScalarExpr], arity: usize) -> Keyed {
-        Keyed {
+    pub fn for_join(key: &[ScalarExpr], arity: usize) -> KeyBy {
+        KeyBy {
             skips_null_keys: true,
-            ..Keyed::new(key, None, arity)
+            ..KeyBy::new(key, None, arity)
         }
     }
 
@@ -74,7 +74,7 @@ impl Keyed {
     }
 }
 
-impl Logic for Keyed {
+impl Logic for KeyBy {
     fn accept(&mut self, _: usize, change: Change, out: &mut Output) {
         let (time, diff) = (change.time, change.diff);
         match self.split(change.row) {

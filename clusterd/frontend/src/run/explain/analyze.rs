@@ -1,6 +1,6 @@
 //! EXPLAIN ANALYZE: the physical plan with the figures of its operators.
 
-use super::maintained::{Maintained, physical};
+use super::maintained::{DataflowObject, physical};
 use super::not_explained;
 use catalog::{Catalog, Item};
 use executor::dataflows::{CatalogNames, stored_dataflow};
@@ -32,7 +32,7 @@ pub(super) async fn analyze(
     point: &ReadPoint,
 ) -> Result<String, Failure> {
     let catalog = Arc::clone(session.txn.view(point).0.catalog());
-    if let Some(maintained) = Maintained::of(target) {
+    if let Some(maintained) = DataflowObject::of(target) {
         return Ok(of_object(session, &catalog, maintained.item(), options).await?);
     }
     let Compiled::Select(select) = compile_part(session, target.clone(), point)? else {

@@ -26,17 +26,17 @@ use syntax::name::quote;
 
 /// An object with a dataflow, which exists or would be created.
 #[derive(Clone, Copy)]
-pub(super) enum Maintained<'p> {
+pub(super) enum DataflowObject<'p> {
     View(&'p CreateDataflowPlan),
     Index(&'p CreateIndexPlan),
 }
 
-impl<'p> Maintained<'p> {
-    pub fn of(plan: &'p Plan) -> Option<Maintained<'p>> {
+impl<'p> DataflowObject<'p> {
+    pub fn of(plan: &'p Plan) -> Option<DataflowObject<'p>> {
         if let Plan::Ddl(DdlPlan::CreateMaterializedView(create)) = plan {
-            Some(Maintained::View(create))
+            Some(DataflowObject::View(create))
         } else if let Plan::Ddl(DdlPlan::CreateIndex(create)) = plan {
-            Some(Maintained::Index(create))
+            Some(DataflowObject::Index(create))
         } else {
             None
         }
@@ -44,8 +44,8 @@ impl<'p> Maintained<'p> {
 
     pub fn item(self) -> &'p Item {
         match self {
-            Maintained::View(create) => &create.item,
-            Maintained::Index(create) => &create.item,
+            DataflowObject::View(create) => &create.item,
+            DataflowObject::Index(create) => &create.item,
         }
     }
 
@@ -103,7 +103,7 @@ impl<'p> Maintained<'p> {
 
     fn query(self, catalog: &Catalog) -> (Mir, ExportSpec) {
         match self {
-            Maintained::View(create) => {
+            DataflowObject::View(create) => {
                 let export = ExportSpec::MaterializedView {
                     id: create.item.id,
                     types: create.desc.types.clone(),
@@ -111,7 +111,7 @@ impl<'p> Maintained<'p> {
                 };
                 (create.mir.clone(), export)
             }
-            Maintained::Index(create) => {
+            DataflowObject::Index(create) => {
                 let columns = catalog.item(create.on).and_then(|on| on.columns());
                 let columns = columns.unwrap_or_default().iter();
                 let types = columns.map(|c| ColumnType::new(c.ty.clone(), c.nullable));

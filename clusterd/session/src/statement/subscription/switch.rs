@@ -107,7 +107,7 @@ impl Feed {
 }
 
 /// A switch that was followed.
-pub(super) struct Switched {
+pub(super) struct CompletedSwitch {
     /// The changes up to and including the switch.
     pub batch: SubscribeBatch,
     pub feed: Feed,
@@ -115,21 +115,21 @@ pub(super) struct Switched {
     pub rest: Option<SubscribeBatch>,
 }
 
-impl Switched {
-    fn new(updates: Updates, feed: Feed, rest: Option<SubscribeBatch>) -> Switched {
+impl CompletedSwitch {
+    fn new(updates: Updates, feed: Feed, rest: Option<SubscribeBatch>) -> CompletedSwitch {
         let at = feed.stage.as_of();
         let batch = SubscribeBatch {
             lower: updates.first().map_or(at, |(time, _, _)| *time),
             upper: Some(at + 1),
             updates: Ok(updates),
         };
-        Switched { batch, feed, rest }
+        CompletedSwitch { batch, feed, rest }
     }
 }
 
 /// The difference is being computed in the background, so that waiting for it can be cancelled.
 pub(super) struct PendingSwitch {
-    done: oneshot::Receiver<Result<Switched>>,
+    done: oneshot::Receiver<Result<CompletedSwitch>>,
     task: TaskHandle,
 }
 
@@ -156,14 +156,14 @@ impl PendingSwitch {
             {
                 set_snapshot(&mut new.dataflow, false);
                 let feed = Feed::begin(&own, new).await?;
-                return Ok(Switched::new(updates, feed, None));
+                return Ok(CompletedSwitch::new(updates, feed, None));
             }
             let old = own
                 .clusters
                 .subscribe(cluster, dataflow, new.catalog_version);
             let (old, mut feed) = (old.await?, Feed::begin(&own, new).await?);
             let (updates, rest) = on_gateway(&own, old, &mut feed, from).await?;
-            Ok::<_, SqlError>(Switched::new(updates, feed, Some(rest)))
+            Ok::<_, SqlError>(CompletedSwitch::new(updates, feed, Some(rest)))
         };
         let follow = in_turn(Arc::clone(adapter), Box::pin(follow));
         let (sender, done) = oneshot::channel();
@@ -177,7 +177,7 @@ impl PendingSwitch {
     }
 
     /// Cancel-safe. Must not be called again after it has returned.
-    pub async fn wait(&mut self) -> Result<Switched> {
+    pub async fn wait(&mut self) -> Result<CompletedSwitch> {
         let done = (&mut self.done).await;
         done.unwrap_or_else(|_| Err(SqlError::shutdown()))
     }

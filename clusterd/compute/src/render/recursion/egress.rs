@@ -1,15 +1,15 @@
 //! Where rows and errors leave a loop.
 //!
-//! A ledger keeps the changes of all rounds. When the last round of a time is complete, it sends
+//! An egress keeps the changes of all rounds. When the last round of a time is complete, it sends
 //! how their sum has changed. For errors it counts the rounds in which they change instead, so that
 //! an error counts even if a later round takes it back.
 //!
 //! While the recursion exceeds a limit, the later rounds are out of date (see `limit`), and depend
-//! on what happened before. Then the ledger's output is empty: all replicas show the same, and
+//! on what happened before. Then the egress's output is empty: all replicas show the same, and
 //! other operators get nothing of a recursion without end.
 
-use super::history::{Agenda, History, Place};
-use super::limit::{Weigh, size_of_row};
+use super::history::{History, Place, RoundQueue};
+use super::limit::{SizeBroadcast, size_of_row};
 use super::operator::{Change, Logic, Output, Round, Time};
 use crate::types::WideDiff;
 use repr::Row;
@@ -17,7 +17,7 @@ use repr::Row;
 /// The input with the errors of the limit. The other one has the changes to keep.
 const FAILURES: usize = 1;
 
-/// The outputs. A ledger of errors has only the first.
+/// The outputs. An egress of errors has only the first.
 const RESULT: usize = 0;
 const CHANGES: usize = 1;
 const SIZES: usize = 2;
@@ -26,29 +26,29 @@ const SIZES: usize = 2;
 const END: Round = 1 << 63;
 
 #[derive(Default)]
-pub struct Ledger {
+pub struct Egress {
     /// Without keys.
     history: History,
-    /// The size of the history, in a ledger of rows.
-    size: Option<Weigh>,
+    /// The size of the history, in an egress of rows.
+    size: Option<SizeBroadcast>,
     /// Changes of the output that are not sent yet.
-    unsent: Agenda,
+    unsent: RoundQueue,
     failures: WideDiff,
     is_hidden: bool,
     /// While the output is being hidden or shown again: the last entry that is done.
     swept: Option<Place>,
 }
 
-impl Ledger {
-    pub fn of_rows(peers: usize) -> Ledger {
-        Ledger {
-            size: Some(Weigh::new(peers)),
-            ..Ledger::default()
+impl Egress {
+    pub fn of_rows(peers: usize) -> Egress {
+        Egress {
+            size: Some(SizeBroadcast::new(peers)),
+            ..Egress::default()
         }
     }
 
-    pub fn of_errors() -> Ledger {
-        Ledger::default()
+    pub fn of_errors() -> Egress {
+        Egress::default()
     }
 
     /// Takes one more entry out of the output, or puts it back.
@@ -65,7 +65,7 @@ impl Ledger {
     }
 }
 
-impl Logic for Ledger {
+impl Logic for Egress {
     fn accept(&mut self, input: usize, change: Change, out: &mut Output) {
         let (time, round) = change.time;
         out.notify_at((time, END));
