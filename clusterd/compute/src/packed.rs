@@ -133,13 +133,22 @@ impl<'a> List<'a> {
     }
 
     /// Of the first entry: the bytes of header, row and children, and the encoded count.
-    #[inline]
+    #[inline(always)]
     fn header(self) -> (usize, usize, usize, u128) {
-        if let [row, children, count, ..] = *self.0
-            && row | children | count < 0x80
-        {
-            return (3, row as usize, children as usize, count as u128);
+        match *self.0 {
+            [row, children, count, ..] if row | children | count < 0x80 => {
+                (3, row as usize, children as usize, count as u128)
+            }
+            [low @ 0x80..=0xff, high, children, count, ..] if high | children | count < 0x80 => {
+                let row = usize::from(low & 0x7f) | usize::from(high) << 7;
+                (4, row, children as usize, count as u128)
+            }
+            _ => self.long_header(),
         }
+    }
+
+    #[inline(never)]
+    fn long_header(self) -> (usize, usize, usize, u128) {
         let mut at = 0;
         let row = read_varint(self.0, &mut at) as usize;
         let children = read_varint(self.0, &mut at) as usize;

@@ -301,8 +301,6 @@ impl<'s> Context<'s> {
         split: &KeyValPermutation,
         skip_null_keys: bool,
     ) -> (KeyedRows<'s>, Rows<'s>) {
-        let (oks, keyed) = self.new_input::<KeyedUpdate>();
-        let (errs, err_rows) = self.new_input::<Update>();
         let columns: Vec<ScalarExpr> = split
             .key
             .iter()
@@ -314,6 +312,12 @@ impl<'s> Context<'s> {
             split.key.len(),
             skip_null_keys,
         );
+        self.keyed_input(shard, splitter)
+    }
+
+    fn keyed_input(&mut self, shard: ShardId, splitter: KeyedRowMfp) -> (KeyedRows<'s>, Rows<'s>) {
+        let (oks, keyed) = self.new_input::<KeyedUpdate>();
+        let (errs, err_rows) = self.new_input::<Update>();
         self.sources
             .push(SourcePort::keyed(shard, splitter, oks, errs));
         (keyed, err_rows)
@@ -514,12 +518,15 @@ impl<'s> Context<'s> {
             Node::Join { inputs, plan } => join::render(self, inputs, plan),
             Node::Reduce { input, plan } => {
                 let name = self.operator_name("reduce");
-                let own = if reduce::adds_up(plan) {
-                    self.own_import(input)
-                } else {
-                    None
-                };
-                let (rows, errs) = match own {
+                let (rows, errs) = match self.own_import(input) {
+                    Some((shard, block)) if !reduce::adds_up(plan) => {
+                        let mfp = reduce::key_and_arguments(&block, plan);
+                        let splitter = KeyedRowMfp::new(&mfp, plan.group_key.len(), false);
+                        let (keyed, row_errs) = self.keyed_input(shard, splitter);
+                        let logic = reduce::logic_of_rows(plan, &self.footprint);
+                        let (rows, errs) = groups::maintain(keyed, logic, &self.footprint, &name);
+                        (rows, vec![row_errs, errs])
+                    }
                     Some((shard, block)) => {
                         let (oks, summed) = self.new_input();
                         let (errs, err_rows) = self.new_input();
@@ -542,6 +549,19 @@ impl<'s> Context<'s> {
                 Ok(Bundle::from_rows(rows, union(self.scope, errs)))
             }
             Node::TopK { input, plan } => {
+                if !top_k::keeps_all(plan)
+                    && let Some((shard, block)) = self.own_import(input)
+                {
+                    let name = self.operator_name("top-k");
+                    let (keyed, row_errs) =
+                        self.keyed_source(shard, &block, &top_k::split(plan), false);
+                    let (rows, errs) =
+                        groups::maintain(keyed, top_k::logic(plan), &self.footprint, &name);
+                    return Ok(Bundle::from_rows(
+                        rows,
+                        union(self.scope, vec![row_errs, errs]),
+                    ));
+                }
                 let (rows, mut errs) = self.rows(input)?;
                 let name = self.operator_name("top-k");
                 let (rows, top_k_errs) = top_k::top_k(rows, plan, &self.footprint, &name);

@@ -51,7 +51,7 @@ use timely::dataflow::channels::pact::Pipeline;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
 
-pub use sets::{logic_of_rows, reads_all_values};
+pub use sets::{key_and_arguments, logic_of_rows, reads_all_values};
 
 /// A change to a group's counters.
 pub type AccumUpdate = (Row, T, Accum);

@@ -45,20 +45,24 @@ pub fn top_k<'s>(
     if keeps_all(plan) {
         return (rows, vec![]);
     }
+    let (keyed, split_errs) = split_rows(rows, &split(plan), false, name);
+    let (oks, errs) = maintain(keyed, logic(plan), footprint, name);
+    (oks, vec![split_errs, errs])
+}
+
+/// How rows become the updates of [`logic`].
+pub fn split(plan: &TopKPlan) -> KeyValPermutation {
     let key: Vec<ScalarExpr> = plan
         .group_key
         .iter()
         .map(|c| ScalarExpr::Column(*c))
         .collect();
     // The value is the whole row, because that is the output.
-    let split = KeyValPermutation {
+    KeyValPermutation {
         key,
         value: (0..plan.arity).collect(),
         permutation: (0..plan.arity).map(|c| c + plan.group_key.len()).collect(),
-    };
-    let (keyed, split_errs) = split_rows(rows, &split, false, name);
-    let (oks, errs) = maintain(keyed, logic(plan), footprint, name);
-    (oks, vec![split_errs, errs])
+    }
 }
 
 /// Its updates have the group's key, and the whole row.
@@ -72,7 +76,7 @@ pub fn logic(plan: &TopKPlan) -> impl GroupLogic<Update = KeyedUpdate> + use<> {
     }
 }
 
-fn keeps_all(plan: &TopKPlan) -> bool {
+pub fn keeps_all(plan: &TopKPlan) -> bool {
     plan.limit.is_none() && plan.offset == 0
 }
 

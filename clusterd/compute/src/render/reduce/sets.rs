@@ -38,11 +38,8 @@ pub fn reduce<'s>(
     footprint: &Footprint,
     name: &str,
 ) -> (Rows<'s>, Vec<Rows<'s>>) {
-    let aggregates = &plan.aggregates;
     let key_arity = plan.group_key.len();
-    let args = aggregates.iter().map(|aggregate| &aggregate.expr);
-    let exprs: Vec<ScalarExpr> = plan.group_key.iter().chain(args).cloned().collect();
-    let mut evaluate = RowMfp::new(&compose(input, &exprs), &[input.input_arity]);
+    let mut evaluate = RowMfp::new(&key_and_arguments(input, plan), &[input.input_arity]);
     let mut packer = RowPacker::new();
     let name_of_keys = format!("{name} (keys)");
     let (keyed, row_errs) = row_by_row(rows, &name_of_keys, move |(row, time, diff), out| {
@@ -67,6 +64,13 @@ pub fn reduce<'s>(
     });
     let (oks, errs) = maintain(keyed, logic_of_rows(plan, footprint), footprint, name);
     (oks, vec![row_errs, errs])
+}
+
+/// An MFP that evaluates the key and then each aggregate's argument over the output of `input`.
+pub fn key_and_arguments(input: &Mfp, plan: &ReducePlan) -> Mfp {
+    let args = plan.aggregates.iter().map(|aggregate| &aggregate.expr);
+    let exprs: Vec<ScalarExpr> = plan.group_key.iter().chain(args).cloned().collect();
+    compose(input, &exprs)
 }
 
 /// Computes any aggregates from updates that have the group's key, and a row of their arguments.
@@ -95,6 +99,8 @@ pub fn reads_all_values(aggregate: &AggregateExpr) -> bool {
 
 /// How one aggregate is maintained.
 enum Part {
+    /// The number of values that are not NULL.
+    Count,
     Sum(AccumPlan),
     /// Counters over the distinct values.
     DistinctSum(AccumPlan),
@@ -118,6 +124,7 @@ impl Part {
             (AggregateFunc::Min(SqlType::Char(_)) | AggregateFunc::Max(SqlType::Char(_)), _) => {
                 Part::List(aggregate.clone())
             }
+            (AggregateFunc::Count, false) => Part::Count,
             (AggregateFunc::Min(_), _) => Part::Least,
             (AggregateFunc::Max(_), _) => Part::Greatest,
             (AggregateFunc::OrderStatistic(mode @ Statistic::Mode { .. }, _), false) => {
@@ -146,6 +153,7 @@ impl Part {
     /// Of a group without rows.
     fn state(&self) -> AggregateState {
         match self {
+            Part::Count => AggregateState::Count(WideDiff::ZERO),
             Part::Sum(_) => AggregateState::Sum(Accum::default()),
             Part::DistinctSum(_) => AggregateState::Distinct(Box::default()),
             Part::Least | Part::Greatest => AggregateState::Values(Values::default()),
@@ -165,6 +173,7 @@ impl Part {
             }
             (Part::List(_), AggregateState::TooMuch) => {}
             _ if value.starts_with_null() => {}
+            (Part::Count, AggregateState::Count(count)) => *count += diff,
             (Part::Sum(plan), AggregateState::Sum(accum)) => add(plan, accum, datum(value), diff),
             (Part::Least | Part::Greatest, AggregateState::Values(values)) => {
                 values.change(value, diff);
@@ -206,6 +215,9 @@ impl Part {
             _ => own,
         };
         match (self, &mut states[holder]) {
+            (Part::Count, AggregateState::Count(count)) => {
+                packer.push(Datum::Int64(count.count()?))
+            }
             (Part::Sum(plan), AggregateState::Sum(accum)) => plan.finish(accum, packer)?,
             (Part::DistinctSum(plan), AggregateState::Distinct(distinct)) => {
                 plan.finish(&distinct.1, packer)?
@@ -279,6 +291,7 @@ struct State {
 }
 
 enum AggregateState {
+    Count(WideDiff),
     Sum(Accum),
     Distinct(Box<(DistinctValues, Accum)>),
     Values(Values),
@@ -300,7 +313,7 @@ impl AggregateState {
             AggregateState::Values(values) | AggregateState::List(values, _) => values.heap_bytes(),
             AggregateState::Ranking(ranking) => ranking.heap_bytes(),
             AggregateState::Frequencies(frequencies) => frequencies.heap_bytes(),
-            AggregateState::TooMuch => 0,
+            AggregateState::Count(_) | AggregateState::TooMuch => 0,
         }
     }
 }
@@ -372,6 +385,7 @@ impl GroupLogic for Sets {
     fn is_removable(state: &State) -> bool {
         state.rows == WideDiff::ZERO
             && state.parts.iter().all(|kept| match kept {
+                AggregateState::Count(count) => *count == WideDiff::ZERO,
                 AggregateState::Sum(accum) => accum.is_zero(),
                 AggregateState::Values(values) | AggregateState::List(values, _) => {
                     values.is_empty()
