@@ -327,6 +327,10 @@ impl LineDecoder {
     }
 
     fn text_of<'a>(&self, line: &'a [u8]) -> Result<&'a str> {
+        // The search of `memchr` is several times as fast as that of `text_of`.
+        if let (None, Ok(text)) = (memchr::memchr(0, line), std::str::from_utf8(line)) {
+            return Ok(text);
+        }
         text_of(line).map_err(|mut error| {
             error.hint = hints::of_encoding(line, self.options.format).map(str::to_owned);
             self.locate(error, None)
@@ -685,8 +689,15 @@ impl LineDecoder {
         let (arena, packer) = (&self.arena, &mut self.packer);
         let encoding = self.options.encoding.unwrap_or_default();
         if self.row.is_none() && self.selection.is_none() {
+            // Lines and their escapes have been checked for zero bytes. Values of JSON have not.
+            let is_checked = matches!(self.options.format, CopyFormat::Text | CopyFormat::Csv);
             for (i, field) in fields.iter().enumerate() {
-                let parsed = field.parse(&self.desc.types[i].ty, &self.ctx, encoding, arena);
+                let ty = &self.desc.types[i].ty;
+                if let (true, SqlType::Text, Some(text)) = (is_checked, ty, field.text()) {
+                    packer.push(Datum::String(text));
+                    continue;
+                }
+                let parsed = field.parse(ty, &self.ctx, encoding, arena);
                 packer.push(parsed.map_err(|e| (i, e))?);
             }
             return Ok(Some(packer.finish_row()));

@@ -388,7 +388,7 @@ pub fn consolidate(mut updates: Vec<(Row, Diff)>) -> Vec<(Row, Diff)> {
         updates.retain(|(_, d)| *d != 0);
         return updates;
     }
-    updates.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+    sort_by_row(&mut updates);
     updates.dedup_by(|next, kept| {
         let same = next.0 == kept.0;
         if same {
@@ -398,6 +398,18 @@ pub fn consolidate(mut updates: Vec<(Row, Diff)>) -> Vec<(Row, Diff)> {
     });
     updates.retain(|(_, d)| *d != 0);
     updates
+}
+
+/// Sorts updates by the bytes of their rows. This takes one pass if they are sorted already.
+pub fn sort_by_row(updates: &mut [(Row, Diff)]) {
+    updates.sort_unstable_by(|a, b| {
+        let (a, b) = (a.0.as_bytes(), b.0.as_bytes());
+        // Most rows differ in their first bytes, which are compared without a call.
+        match (a.first_chunk(), b.first_chunk()) {
+            (Some(x), Some(y)) if x != y => u128::from_be_bytes(*x).cmp(&u128::from_be_bytes(*y)),
+            (_, _) => a.cmp(b),
+        }
+    });
 }
 
 /// Statements that begin, end or divide a transaction. They depend on nothing but the session.
@@ -449,6 +461,15 @@ pub fn gap() -> (Row, Diff) {
 mod tests {
     use super::*;
     use repr::Datum;
+
+    #[test]
+    fn short_and_long_rows_are_sorted_by_their_bytes() {
+        let text = |n: usize| format!("{}{}", "x".repeat(n % 23), n * 7919 % 100);
+        let row = |n| Row::pack_slice(&[Datum::Int64(n as i64 % 3), Datum::String(&text(n))]);
+        let mut updates: Vec<_> = (0..500).map(|n| (row(n), 1)).collect();
+        sort_by_row(&mut updates);
+        assert!(updates.is_sorted());
+    }
 
     #[test]
     fn updates_that_cancel_are_not_written() {

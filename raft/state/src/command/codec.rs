@@ -19,7 +19,18 @@ const COMMAND_BYTES_MAX_BEFORE: usize = 4 << 20;
 impl Command {
     /// The bytes that go into the log.
     pub fn encode(&self) -> Vec<u8> {
-        codec::encode(COMMAND_VERSION, self)
+        let mut bytes = Vec::with_capacity(self.size_hint());
+        codec::encode_into(COMMAND_VERSION, self, &mut bytes);
+        bytes
+    }
+
+    /// About the encoded size of a staged chunk, so that it is not copied while its buffer grows.
+    fn size_hint(&self) -> usize {
+        let Command::Stage { writes, .. } = self else {
+            return 0;
+        };
+        let updates = writes.iter().flat_map(|write| &write.updates);
+        256 + updates.map(|(row, _)| row.byte_len() + 4).sum::<usize>()
     }
 
     /// Maximum size of a command that every member can read.
