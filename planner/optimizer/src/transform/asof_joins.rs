@@ -38,7 +38,7 @@ use crate::block::Block;
 use crate::transform::comparisons::{CANDIDATES_MAX, Inequality, inequalities, with_conjuncts};
 use crate::transform::facts::is_negated;
 use crate::transform::join_cut::{Cut, Uncut, components};
-use crate::transform::scalars::{call, parts, unwidened};
+use crate::transform::scalars::{call, parts, place, unwidened};
 use plan::mir::{ColumnOrder, JoinImplementation};
 use plan::window::{Bound, Frame, FrameUnits, Operand};
 use plan::{AggregateExpr, AggregateFunc, Mir, ScalarExpr, WindowExpr, WindowFunc};
@@ -282,12 +282,7 @@ fn with_next(
         e
     };
     let mut columns: Vec<ScalarExpr> = vec![];
-    let mut place = |e: ScalarExpr| {
-        columns.iter().position(|c| *c == e).unwrap_or_else(|| {
-            columns.push(e);
-            columns.len() - 1
-        })
-    };
+    let mut place = |e: ScalarExpr| place(&mut columns, e);
     // A window breaks ties by the whole row, so these come first.
     for tie in &first.ties {
         place(localized(tie));

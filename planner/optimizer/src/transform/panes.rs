@@ -18,7 +18,7 @@ use crate::block::Block;
 use crate::transform::eager_aggregation::{Split, reduce_as};
 use crate::transform::facts::equal_is_identical;
 use crate::transform::join_fusion::join;
-use crate::transform::scalars::to_numeric;
+use crate::transform::scalars::{place, to_numeric};
 use plan::agg::{AggregateFunc, TwoStep};
 use plan::scalar::func::Kind;
 use plan::{AggregateExpr, Mir, ScalarExpr};
@@ -135,10 +135,7 @@ impl PaneKeys {
             if !is_whole_key && matches!(key, ScalarExpr::Column(_)) {
                 return None;
             }
-            if !self.keys.contains(&key) {
-                self.keys.push(key.clone());
-            }
-            let place = self.keys.iter().position(|other| *other == key)?;
+            let place = place(&mut self.keys, key);
             return Some(ScalarExpr::Column(self.constant_arity + place));
         }
         // A part of a CASE, AND or COALESCE may not be evaluated for every row.

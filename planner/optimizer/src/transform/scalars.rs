@@ -78,6 +78,15 @@ pub fn as_number(e: &ScalarExpr) -> Option<Numeric> {
     }
 }
 
+/// The position of `one`, which is appended if it is new.
+pub fn place<T: PartialEq>(all: &mut Vec<T>, one: T) -> usize {
+    let known = all.iter().position(|other| *other == one);
+    known.unwrap_or_else(|| {
+        all.push(one);
+        all.len() - 1
+    })
+}
+
 /// The function's name and the arguments, if this is a call.
 pub fn parts(e: &ScalarExpr) -> Option<(&'static str, &[ScalarExpr])> {
     let ScalarExpr::Call { func, args, .. } = e else {

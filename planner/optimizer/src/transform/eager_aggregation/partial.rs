@@ -2,7 +2,7 @@
 
 use crate::transform::facts::equal_is_identical;
 use crate::transform::inline_lets::get_local;
-use crate::transform::scalars::{as_number, case, int8};
+use crate::transform::scalars::{as_number, case, int8, place};
 use plan::agg::AggregateFunc;
 use plan::mir::Id;
 use plan::scalar::EvalCtx;
@@ -131,14 +131,6 @@ impl Partial {
             && self.join_keys.len() <= JOIN_KEYS_MAX
             && !rows.keys().iter().any(leaves_few)
     }
-}
-
-fn place<T: PartialEq>(all: &mut Vec<T>, one: T) -> usize {
-    let known = all.iter().position(|other| *other == one);
-    known.unwrap_or_else(|| {
-        all.push(one);
-        all.len() - 1
-    })
 }
 
 /// Whether the expression may be evaluated for rows that the query never evaluates it for.
