@@ -20,6 +20,8 @@
 //! form cannot use an index on `b`, so a join stays as it is unless it is part of a chain: its left
 //! side holds another such join, or it is in the left side of one.
 
+mod snowflake;
+
 use crate::block::Block;
 use crate::transform::equivalences::{offsets, single_input};
 use crate::transform::facts::equal_is_identical;
@@ -33,6 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub fn left_join_chains(mir: &mut Mir) {
     let links = links(mir);
+    snowflake::nest(mir);
     mir.visit_mut_post(&mut |node| {
         if let Mir::Let { id, value, .. } = node
             && links.contains(&Id::Local(*id))

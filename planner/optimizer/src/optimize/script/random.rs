@@ -354,6 +354,21 @@ fn chain(dice: &mut Dice) -> String {
     format!("select a.id, a.k, b.t, c.k, d.n from {from}")
 }
 
+fn snowflake(dice: &mut Dice) -> String {
+    let mut from = format!("{} a", dice.pick(&["p", "q"]));
+    let aliases = ["a", "b", "c", "d"];
+    for (i, alias) in aliases.iter().enumerate().skip(1) {
+        let earlier = aliases[if dice.chance(70) { i - 1 } else { 0 }];
+        let key = dice.pick(&["k", "k", "i", "id"]);
+        let key = match dice.roll(8) {
+            0 => format!("coalesce({earlier}.{key}, 1)"),
+            _ => format!("{earlier}.{key}"),
+        };
+        from += &format!(" left join r {alias} on {alias}.id = {key}");
+    }
+    format!("select a.id, d.n, b.t, c.k, c.id from {from}")
+}
+
 /// Tables of [`COLUMNS`] after an `id`, which is a key of all but `q`. That one has duplicates.
 fn tables(dice: &mut Dice, runner: &mut Runner) -> Relations {
     let mut relations = Relations(BTreeMap::new());
@@ -496,6 +511,11 @@ fn rows_without_a_partner_raise_no_new_errors() {
 #[ignore = "slow"]
 fn eager_aggregates_are_identical() {
     check(90, aggregation, &["eager_aggregation"]);
+}
+
+#[test]
+fn chains_of_dimensions_have_the_same_rows() {
+    check(20, snowflake, &["left_join_chains"]);
 }
 
 #[test]
