@@ -11,9 +11,13 @@
 //! select x, (select max(x) from b) from a     not reported: all rows of the result change, too
 //! ```
 //!
-//! A join with a key is never reported, although one key may have many rows.
+//! A join with a key is reported only in the cases of [`fan_out`].
+
+mod fan_out;
 
 use crate::render::{reduce, top_k, window};
+use fan_out::{FanOut, Tables};
+use plan::AggregateFunc;
 use plan::lir::{Dataflow, JoinPlan, JoinStage, Node, ReducePlan};
 use plan::mir::Id;
 use plan::numbering::Numbering;
@@ -34,6 +38,9 @@ pub enum Cost {
     LongTopK,
     JoinInLoop,
     TopKInLoop,
+    ComparisonBesideKey,
+    AggregateAboveJoin,
+    AllEarlierRows,
 }
 
 impl Cost {
@@ -46,6 +53,9 @@ impl Cost {
             Cost::LongTopK => "a top-k reads all rows up to its offset and limit",
             Cost::JoinInLoop => "a join without a key in a recursion reads the whole other side",
             Cost::TopKInLoop => "a top-k in a recursion reads its whole group",
+            Cost::ComparisonBesideKey => "a join checks a comparison for all rows of a key",
+            Cost::AggregateAboveJoin => "an aggregate reads all partners of a changed row",
+            Cost::AllEarlierRows => "a join makes all pairs of an inequality before few are kept",
         }
     }
 
@@ -71,6 +81,14 @@ impl Cost {
             }
             Cost::JoinInLoop => "Add an equality between the two sides, or keep one side small.",
             Cost::TopKInLoop => "Keep the groups small, or choose the rows outside the recursion.",
+            Cost::ComparisonBesideKey => {
+                "Compare a value of one side with values of the other, as in b.x between a.x - 1 \
+                 and a.x + 1."
+            }
+            Cost::AggregateAboveJoin => "Group in a subquery, and join its result.",
+            Cost::AllEarlierRows => {
+                "Use ASOF JOIN or a window function, or bound the range at both ends."
+            }
         }
     }
 }
@@ -90,13 +108,15 @@ pub fn has_few_rows(dataflow: &Dataflow, keys: UniqueKeys<'_>) -> bool {
     exports.all(|export| search.size_of(export.from, BTreeSet::new()) < Size::Many)
 }
 
-fn search<'a>(dataflow: &Dataflow, keys: UniqueKeys<'a>) -> Search<'a> {
+fn search<'a>(dataflow: &'a Dataflow, keys: UniqueKeys<'a>) -> Search<'a> {
     let mut search = Search {
         numbering: Numbering::of_dataflow(dataflow),
         keys,
         sizes: BTreeMap::new(),
         found: BTreeMap::new(),
         is_in_loop: false,
+        tables: Tables { dataflow, keys },
+        fan_outs: BTreeMap::new(),
     };
     for (id, source) in &dataflow.sources {
         let size = search.size_of_relation(*id, constant_columns(&source.mfp));
@@ -126,6 +146,8 @@ struct Search<'a> {
     found: BTreeMap<usize, Cost>,
     /// The operators of a recursion compute a group from all its rows.
     is_in_loop: bool,
+    tables: Tables<'a>,
+    fan_outs: BTreeMap<Id, FanOut>,
 }
 
 impl Search<'_> {
@@ -149,6 +171,9 @@ impl Search<'_> {
             Node::Let { id, value, body } => {
                 let size = self.visit(value, None);
                 self.sizes.insert(Id::Local(*id), size);
+                if let Some(fan_out) = self.fan_out(value) {
+                    self.fan_outs.insert(Id::Local(*id), fan_out);
+                }
                 self.visit(body, None)
             }
             Node::Mfp { input, mfp } => self.visit(input, Some(mfp)),
@@ -172,6 +197,18 @@ impl Search<'_> {
                 if size == Size::Many && plan.aggregates.iter().any(reads_all) {
                     self.report(node, Cost::WholeGroup);
                 }
+                let mut aggregates = plan.aggregates.iter();
+                let stays_above = aggregates
+                    .any(|a| a.distinct || matches!(a.func, AggregateFunc::OrderStatistic(..)));
+                match self.fan_out(input) {
+                    Some(FanOut::Dimension) if stays_above => {
+                        self.report(node, Cost::AggregateAboveJoin)
+                    }
+                    Some(FanOut::HalfOpen) if !plan.aggregates.is_empty() => {
+                        self.report(node, Cost::AllEarlierRows)
+                    }
+                    Some(FanOut::Dimension | FanOut::HalfOpen) | None => {}
+                }
                 size.min(groups_of(plan))
             }
             Node::TopK { input, plan } => {
@@ -182,6 +219,9 @@ impl Search<'_> {
                     self.report(node, Cost::TopKInLoop);
                 } else if size == Size::Many && is_long {
                     self.report(node, Cost::LongTopK);
+                }
+                if self.fan_out(input) == Some(FanOut::HalfOpen) {
+                    self.report(node, Cost::AllEarlierRows);
                 }
                 if plan.group_key.is_empty() && plan.limit.is_some() && !is_long {
                     size.min(Size::Few)
@@ -209,6 +249,9 @@ impl Search<'_> {
 
     fn join(&mut self, node: &Node, inputs: &[Node], plan: &JoinPlan) -> Size {
         let sizes: Vec<Size> = inputs.iter().map(|input| self.visit(input, None)).collect();
+        if !sizes.iter().any(|size| *size < Size::Many) && self.tables.scans_key(inputs, plan) {
+            self.report(node, Cost::ComparisonBesideKey);
+        }
         let paths = match plan {
             JoinPlan::Linear { start, stages, .. } => vec![(*start, stages)],
             JoinPlan::Delta { paths } => paths.iter().map(|p| (p.source, &p.stages)).collect(),
@@ -230,6 +273,25 @@ impl Search<'_> {
             }
         }
         sizes.into_iter().fold(Size::Steady, Size::max)
+    }
+
+    /// How the joins fan out whose rows the node passes on.
+    fn fan_out(&self, node: &Node) -> Option<FanOut> {
+        match node {
+            Node::Get { id } | Node::GetArrangement { id, .. } => self.fan_outs.get(id).copied(),
+            Node::Mfp { input, .. } | Node::ArrangeBy { input, .. } => self.fan_out(input),
+            Node::Let { body, .. } => self.fan_out(body),
+            Node::Union { inputs } => inputs.iter().find_map(|input| self.fan_out(input)),
+            Node::Join { inputs, plan } => self.tables.fan_out(inputs, plan),
+            Node::Constant { .. }
+            | Node::FlatMap { .. }
+            | Node::Negate { .. }
+            | Node::Threshold { .. }
+            | Node::Reduce { .. }
+            | Node::TopK { .. }
+            | Node::Window { .. }
+            | Node::Recursive { .. } => None,
+        }
     }
 
     /// The size of the rows of a collection that have given values in the `known` columns.
