@@ -417,7 +417,9 @@ impl Lower {
         let mut defaults = vec![];
         for aggregate in aggregates {
             let expr = self.scalar(aggregate.expr, &mut input, outer)?;
-            let expr = if aggregate.distinct {
+            // A sum shows the scales of its values, and finds the equal ones by itself.
+            let keeps_scale = matches!(aggregate.func, AggregateFunc::SumDecimal { .. });
+            let expr = if aggregate.distinct && !keeps_scale {
                 let ty = expr.typ(&input.types).ty;
                 canonical(expr, &ty)
             } else {
