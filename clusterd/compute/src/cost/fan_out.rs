@@ -43,7 +43,12 @@ impl Tables<'_> {
             return (is_half_open && repeats(0) && repeats(1)).then_some(FanOut::HalfOpen);
         }
         let mut pairs = self.first_stages(inputs, plan).into_iter();
-        let has_dimension = pairs.any(|(_, [stream, lookup])| stream != lookup);
+        // A row that has only its key cannot be renamed.
+        let has_dimension = pairs.any(|(stage, repeats)| match repeats {
+            [false, true] => stage.stream_arity > stage.stream_key.len(),
+            [true, false] => stage.lookup_arity > stage.lookup_key.len(),
+            [false, false] | [true, true] => false,
+        });
         has_dimension.then_some(FanOut::Dimension)
     }
 
