@@ -143,6 +143,24 @@ where
     Arc::new(handler)
 }
 
+/// The query that another node has sent.
+fn transient_query(
+    dataflow: Arc<plan::Dataflow>,
+    ts: repr::Timestamp,
+    arity: u64,
+    bytes_max: u64,
+    catalog_version: u64,
+) -> TransientQuery {
+    TransientQuery {
+        dataflow,
+        ts,
+        arity: usize::try_from(arity).unwrap_or(usize::MAX),
+        bytes_max,
+        catalog_version,
+        relaxed: false,
+    }
+}
+
 fn malformed(error: CodecError) -> Refused {
     Refused::Malformed(error.to_string())
 }
@@ -176,14 +194,7 @@ impl Clusters {
                 bytes_max,
                 catalog_version,
             } => {
-                let query = TransientQuery {
-                    dataflow,
-                    ts,
-                    arity: usize::try_from(arity).unwrap_or(usize::MAX),
-                    bytes_max,
-                    catalog_version,
-                    relaxed: false,
-                };
+                let query = transient_query(dataflow, ts, arity, bytes_max, catalog_version);
                 let rows = match self.lead_of(cluster).await {
                     Err(error) => Err(error),
                     Ok((_, lead)) => lead.query(&query).await,
@@ -255,14 +266,7 @@ impl Clusters {
             bytes_max,
             catalog_version,
         } = cluster::decode(CALL_BYTES_MAX, &body).map_err(malformed)?;
-        let query = TransientQuery {
-            dataflow,
-            ts,
-            arity: usize::try_from(arity).unwrap_or(usize::MAX),
-            bytes_max,
-            catalog_version,
-            relaxed: false,
-        };
+        let query = transient_query(dataflow, ts, arity, bytes_max, catalog_version);
         let analyzed = match self.lead_of(cluster).await {
             Err(error) => Err(error),
             Ok((site, lead)) => site.analyze_here(&lead, &query).await,
