@@ -539,9 +539,9 @@ pub fn leader_full() -> SqlError {
 
 fn memory_full() -> SqlError {
     SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
-        .with_detail("The node is at its memory limit, and the tables use most of it.")
+        .with_detail("The node is at its memory limit. Tables, materialized views and indexes all count towards it.")
         .with_hint(
-            "DELETE, TRUNCATE or DROP some data, or start the node with a higher --memory-limit.",
+            "Drop materialized views or indexes, DELETE or TRUNCATE some data, or start the node with a higher --memory-limit.",
         )
 }
 
