@@ -33,15 +33,19 @@ pub struct Difference {
     pub subtraction: Dataflow,
 }
 
-/// The changes up to and including the switch, as the CLUSTER computes them.
+/// The changes up to and including the switch, as the CLUSTER computes them. They count towards
+/// the node's memory for queries while they are collected.
 pub(super) async fn in_cluster(adapter: &Adapter, difference: Difference) -> Result<Updates> {
     let (cluster, version) = (difference.cluster, difference.catalog_version);
     let mut updates = vec![];
+    let (mut bytes, mut share) = (0, None);
     for dataflow in [difference.old_changes, difference.subtraction] {
         let handle = adapter.clusters.subscribe(cluster, dataflow, version);
         let (mut handle, mut is_complete) = (handle.await?, false);
         while !is_complete {
             let batch = next_batch(&mut handle).await?;
+            bytes += batch.byte_len();
+            adapter.memory.hold(&mut share, bytes)?;
             is_complete = batch.upper.is_none();
             updates.extend(batch.updates?);
         }
