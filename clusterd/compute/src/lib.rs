@@ -56,6 +56,8 @@ mod meters;
 mod pace;
 mod packed;
 mod peek;
+#[cfg(test)]
+mod random;
 mod render;
 mod replica;
 mod rows;

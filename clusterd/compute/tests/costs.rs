@@ -5,6 +5,8 @@
 
 #[path = "support/catching_up.rs"]
 mod catching_up;
+#[path = "support/counting_clock.rs"]
+mod counting_clock;
 #[path = "support/engine.rs"]
 mod engine;
 #[path = "support/lir.rs"]
@@ -13,6 +15,7 @@ mod lir;
 mod memory;
 
 use compute::ReplicaConfig;
+use counting_clock::{CountingClock, counted};
 use engine::Engine;
 use lir::*;
 use plan::lir::{DeltaPath, ExportKind, IndexImport, JoinPlan, Node};
@@ -24,43 +27,8 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
-
-/// A clock that advances only when it is read.
-struct CountingClock {
-    reads: AtomicU64,
-    nanos_per_read: u64,
-}
-
-impl host::Clock for CountingClock {
-    fn wall_us(&self) -> u64 {
-        0
-    }
-
-    fn now(&self) -> host::Instant {
-        let reads = self.reads.fetch_add(1, Ordering::Relaxed);
-        host::Instant::from_nanos(reads * self.nanos_per_read)
-    }
-
-    fn sleep(&self, _: Duration) -> host::BoxFuture<'static, ()> {
-        unreachable!("workers do not sleep on their clock")
-    }
-}
-
-/// With `nanos_per_read` of zero no periodic work is ever due, so a read that needs it would hang.
-fn counted(workers: usize, nanos_per_read: u64) -> (Engine, Arc<CountingClock>) {
-    let clock = Arc::new(CountingClock {
-        reads: AtomicU64::new(0),
-        nanos_per_read,
-    });
-    let config = ReplicaConfig {
-        workers,
-        ..ReplicaConfig::default()
-    };
-    let engine = Engine::on(Arc::clone(&clock) as _, config, |spawner| Box::new(spawner));
-    (engine, clock)
-}
 
 /// The work of a write and of reading the views afterwards: the median of several.
 fn work_per_write(
@@ -397,14 +365,7 @@ fn planted_bugs_of_skipped_work_are_caught() {
         ),
         ("h7f", catching_up::times_that_can_be_read_are_not_skipped),
     ];
-    let planted = planted::switch();
-    for (bug, test) in bugs {
-        planted.choose(Some(bug));
-        let missed = std::panic::catch_unwind(test);
-        planted.choose(None);
-        assert!(missed.is_err(), "planted bug {bug} was not detected");
-        test();
-    }
+    engine::check_planted_bugs(&bugs);
 }
 
 #[test]

@@ -751,12 +751,7 @@ fn replicas_agree_at_every_time() {
 #[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
 #[test]
 fn a_planted_bug_of_agreement_is_caught() {
-    let planted = planted::switch();
-    planted.choose(Some("h25"));
-    let missed = std::panic::catch_unwind(replicas_agree_at_every_time);
-    planted.choose(None);
-    assert!(missed.is_err(), "planted bug h25 was not detected");
-    replicas_agree_at_every_time();
+    engine::check_planted_bugs(&[("h25", replicas_agree_at_every_time)]);
 }
 
 /// A clock that advances by up to three milliseconds whenever it is read: mostly there is no time

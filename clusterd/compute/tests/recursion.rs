@@ -1,12 +1,15 @@
 //! Loops over random graphs have, at every time, the content that a naive evaluation gives. Their
 //! limits do not depend on history, and their state and work follow the data.
 
+#[path = "support/counting_clock.rs"]
+mod counting_clock;
 #[path = "support/engine.rs"]
 mod engine;
 #[path = "support/lir.rs"]
 mod lir;
 
 use compute::ReplicaConfig;
+use counting_clock::CountingClock;
 use engine::Engine;
 use lir::*;
 use plan::agg::AggregateFunc;
@@ -18,8 +21,7 @@ use protocol::compute::{Command, PeekResponse};
 use repr::{Datum, Diff, GlobalId, Row, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 /// The tables: (node, value) and (from, to).
 const STARTS: u64 = 1;
@@ -207,38 +209,8 @@ impl Graph {
     }
 }
 
-/// A clock that advances only when it is read, and so counts pieces of work.
-struct CountingClock {
-    reads: AtomicU64,
-    nanos_per_read: u64,
-}
-
-impl host::Clock for CountingClock {
-    fn wall_us(&self) -> u64 {
-        0
-    }
-
-    fn now(&self) -> host::Instant {
-        let reads = self.reads.fetch_add(1, Ordering::Relaxed);
-        host::Instant::from_nanos(reads * self.nanos_per_read)
-    }
-
-    fn sleep(&self, _: Duration) -> host::BoxFuture<'static, ()> {
-        unreachable!("workers do not sleep on their clock")
-    }
-}
-
 fn counted(workers: usize, nanos_per_read: u64) -> (Engine, Arc<CountingClock>) {
-    let reads = AtomicU64::new(0);
-    let clock = Arc::new(CountingClock {
-        reads,
-        nanos_per_read,
-    });
-    let config = ReplicaConfig {
-        workers,
-        ..ReplicaConfig::default()
-    };
-    let engine = Engine::on(Arc::clone(&clock) as _, config, |spawner| Box::new(spawner));
+    let (engine, clock) = counting_clock::counted(workers, nanos_per_read);
     engine.create_table(STARTS, vec![]);
     engine.create_table(EDGES, vec![]);
     (engine, clock)

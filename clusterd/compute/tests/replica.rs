@@ -731,12 +731,5 @@ fn planted_bugs_are_caught() {
         ("h34", peeks_wait_for_the_command_that_they_follow),
         ("h36", lost_history_is_refused_and_the_difference_taken),
     ];
-    let planted = planted::switch();
-    for (bug, test) in bugs {
-        planted.choose(Some(bug));
-        let missed = std::panic::catch_unwind(test);
-        planted.choose(None);
-        assert!(missed.is_err(), "planted bug {bug} was not detected");
-        test();
-    }
+    engine::check_planted_bugs(&bugs);
 }

@@ -411,3 +411,16 @@ impl Engine {
         }
     }
 }
+
+/// Each test must fail with its planted bug, and pass without it.
+#[cfg(debug_assertions)]
+pub fn check_planted_bugs(bugs: &[(&str, fn())]) {
+    let planted = planted::switch();
+    for &(bug, test) in bugs {
+        planted.choose(Some(bug));
+        let missed = std::panic::catch_unwind(test);
+        planted.choose(None);
+        assert!(missed.is_err(), "planted bug {bug} was not detected");
+        test();
+    }
+}

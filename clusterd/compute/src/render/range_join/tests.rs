@@ -2,20 +2,11 @@
 //! steps that takes.
 
 use super::*;
+use crate::random::Random;
 use differential_dataflow::consolidation::consolidate;
 
 /// Two operands and a payload.
 type Values = [i64; 3];
-
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, n: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6364136223846793005);
-        self.0 = self.0.wrapping_add(1442695040888963407);
-        (self.0 >> 33) as usize % n
-    }
-}
 
 /// Joins the intervals `[start, finish)` of the two sides that overlap, and gives their payloads.
 struct Overlaps {

@@ -1,6 +1,7 @@
 //! The operator's logic without a dataflow: what it emits, and how many steps that takes.
 
 use super::*;
+use crate::random::Random;
 use plan::agg::AggregateFunc;
 use plan::window::{self, Bound, Evaluation, Exclude, Frame, FrameUnits, Operand, ValueFunc};
 use plan::{Func, WindowExpr, WindowFunc};
@@ -14,20 +15,6 @@ const NUMERIC: usize = 3;
 /// What RANGE offsets reach: 3 before the key, 1 before it, and 2 behind it.
 const REACHES: [usize; 3] = [4, 5, 6];
 const ARITY: usize = 7;
-
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, n: usize) -> usize {
-        self.0 = self.0.wrapping_mul(6364136223846793005);
-        self.0 = self.0.wrapping_add(1442695040888963407);
-        (self.0 >> 33) as usize % n
-    }
-
-    fn pick<V: Clone>(&mut self, values: &[V]) -> V {
-        values[self.below(values.len())].clone()
-    }
-}
 
 /// `skew` is added to what the row reaches.
 fn row(key: Option<i64>, value: Option<i32>, float: f64, skew: i64) -> Row {
