@@ -8,7 +8,7 @@ use repr::{Diff, Level, NumericError, Row, ShardId, SqlError};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
-use session::transaction::{Block, Transaction, consolidate};
+use session::transaction::{Block, Transaction, consolidate, sort_by_row};
 use state::command::{Command, Token, Write};
 use state::state::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX};
 use state::{Batch, Outcome, Txn};
@@ -55,7 +55,7 @@ pub fn write_unlinked(
     point: &ReadPoint,
     item: &Item,
     shard: ShardId,
-    updates: Vec<(Row, Diff)>,
+    mut updates: Vec<(Row, Diff)>,
     truncate: bool,
 ) -> Result<()> {
     check_level(point, updates.iter().map(|(row, _)| row))?;
@@ -74,6 +74,12 @@ pub fn write_unlinked(
     }
     if session.txn.is_read_back() {
         show_writes(&session.context, &mut session.txn, point)?;
+        // Sorted once, for both the scratch state and the commit. Rows with keys keep their order,
+        // in which deferred constraints report duplicates.
+        let stored = session.txn.view(point).0.shard(shard);
+        if stored.is_some_and(|stored| stored.key_spaces().is_empty()) {
+            sort_by_row(&mut updates);
+        }
         let write = Write {
             shard,
             updates: consolidate(updates.clone()),
