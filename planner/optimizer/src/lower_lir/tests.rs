@@ -39,6 +39,7 @@ fn check(
     maintained: bool,
 ) {
     let (mut linear, mut delta, mut lookups) = (0, 0, 0);
+    let (mut checked, mut skipped) = (0, 0);
     for_random_plans(250, |seed, relations, plan, expected| {
         let mut dice = Dice::new(seed + 1_000_000);
         let columns = |key: Vec<usize>| key.into_iter().map(ScalarExpr::Column).collect();
@@ -57,8 +58,10 @@ fn check(
         let mut logical = optimize(plan.clone());
         if let Err(refused) = fixpoints(&mut logical) {
             assert_eq!(refused.sqlstate, SqlState::FEATURE_NOT_SUPPORTED);
+            skipped += 1;
             return;
         }
+        checked += 1;
         let keys = |id| {
             imports
                 .arrangements(id)
@@ -81,6 +84,10 @@ fn check(
         assert_eq!(rows, expected, "{text}");
     });
     println!("{name}: {linear} linear, {delta} delta, {lookups} lookups");
+    assert!(
+        skipped < checked,
+        "{name}: {skipped} plans are refused, {checked} are checked"
+    );
 }
 
 #[test]
