@@ -186,6 +186,7 @@ scripts! {
     minority_fails_fast_and_reads_what_it_has,
     minority_of_two_fails_fast_and_computes_what_it_has,
     statements_of_all_nodes_take_turns,
+    views_that_are_planned_again_wait_together,
     chaos,
 }
 

@@ -2,13 +2,14 @@
 //!
 //! Plans are durable. ENV's leader replaces a plan that is known to be wrong
 //! ([`optimizer::optimize::mistakes`]) or that is named by ALTER ... REPLAN. In each CLUSTER it
-//! processes one object at a time, in order of creation, so that the inputs of an object come
+//! builds one object at a time, in order of creation, so that the inputs of an object come
 //! first. The new dataflow is built while the old one still serves, and takes over when it is
 //! complete; then objects that read the old one are planned again, too. Each step is a transaction
 //! of the catalog ([`catalog::replan`]), so the next leader continues where this one stopped.
 //!
-//! An object that retains history takes over only when its new dataflow has that history, which may
-//! take days. The next object begins as soon as that dataflow is built.
+//! A new dataflow takes over only when it has the history that may be read: the read window, or
+//! what its object retains, which may take days. The next object begins as soon as the dataflow is
+//! built, so these waits overlap.
 
 use catalog::replan::{BY_STATEMENT, NextPlan};
 use catalog::session::Session;
@@ -35,6 +36,9 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// If a new dataflow takes longer, other objects of its CLUSTER are no longer delayed: memory may
 /// not suffice for it, or nodes may be off.
 const SLOW: Duration = Duration::from_secs(600);
+/// The most new dataflows of a CLUSTER that are being built or wait for the read window. Each holds
+/// memory beside the old one. One that takes longer than the window to build does not wait at all.
+const OVERLAP_MAX: usize = 8;
 /// A dataflow that is further behind the tables than this does not keep up, or is being built
 /// itself.
 const BEHIND_US: u64 = 10_000_000;
@@ -85,6 +89,7 @@ struct ReplanProgress {
 
 /// A new dataflow under construction.
 struct Build {
+    cluster: ClusterId,
     since: Instant,
     is_slow: bool,
     /// It has been built, and lacked only the history that its object retains.
@@ -93,6 +98,27 @@ struct Build {
     closed: Option<Timestamp>,
     /// When the first replica had built it.
     complete: Option<Instant>,
+    /// All replicas that are waited for have built it, and it lacks only the read window.
+    awaits_window: bool,
+}
+
+impl Build {
+    fn new(cluster: ClusterId, since: Instant) -> Build {
+        Build {
+            cluster,
+            since,
+            is_slow: false,
+            awaits_history: false,
+            closed: None,
+            complete: None,
+            awaits_window: false,
+        }
+    }
+
+    /// Whether it is expected to take over soon enough for other objects to wait for it.
+    fn is_due(&self) -> bool {
+        !self.is_slow && !self.awaits_history
+    }
 }
 
 impl Leader {
@@ -146,9 +172,11 @@ impl Leader {
                 return take_over(catalog, *id);
             }
         }
-        let busy = self.seen.busy(catalog);
+        let busy = self.seen.busy();
+        let unsettled = host::block_in_place(|| self.seen.unsettled(catalog, &busy));
         let wanted = replans.wanted.iter();
-        let wanted = wanted.filter(|(id, _)| !replans.next.contains_key(id));
+        let wanted =
+            wanted.filter(|(id, _)| !replans.next.contains_key(id) && !unsettled.contains(id));
         let mut wanted = wanted.filter_map(|(id, why)| Some((catalog.item(*id)?, why)));
         let is_free = |(item, _): &(&Arc<Item>, _)| {
             item.plan().is_none_or(|plan| !busy.contains(&plan.cluster))
@@ -232,11 +260,18 @@ impl Leader {
             return false;
         }
         let now = self.adapter.host.clock.now();
-        let build = self.seen.builds.get_mut(&next.dataflow);
-        let since = build.map_or(now, |build| *build.complete.get_or_insert(now));
-        let waited = now.since(since) >= PATIENCE;
+        let Some(build) = self.seen.builds.get_mut(&next.dataflow) else {
+            return false;
+        };
+        let waited = now.since(*build.complete.get_or_insert(now)) >= PATIENCE;
+        // Replicas are not asked again: they would seem to lag while they build the next object.
+        if !(build.awaits_window || waited || self.is_everywhere(state, item, next).await) {
+            return false;
+        }
+        if let Some(build) = self.seen.builds.get_mut(&next.dataflow) {
+            build.awaits_window = true;
+        }
         state.last_ts() >= next.plan.as_of + READ_WINDOW_US
-            && (waited || self.is_everywhere(state, item, next).await)
     }
 
     /// Whether every reachable replica has built all its dataflows, or at least the new one if it
@@ -349,14 +384,9 @@ impl ReplanProgress {
         let is_built = |id: &GlobalId| next.values().any(|next| next.dataflow == *id);
         self.builds.retain(|id, _| is_built(id));
         for (item, next) in next {
-            let build = self.builds.entry(next.dataflow).or_insert(Build {
-                since: now,
-                is_slow: false,
-                awaits_history: false,
-                closed: None,
-                complete: None,
-            });
-            if !build.is_slow && !build.awaits_history && now.since(build.since) >= SLOW {
+            let build = self.builds.entry(next.dataflow);
+            let build = build.or_insert(Build::new(next.plan.cluster, now));
+            if build.is_due() && now.since(build.since) >= SLOW {
                 build.is_slow = true;
                 let object = named::item(catalog, *item);
                 tracing::warn!(
@@ -369,15 +399,38 @@ impl ReplanProgress {
 
     /// CLUSTERs in which no further object may be started. Dataflows read only others of their own
     /// CLUSTER.
-    fn busy(&self, catalog: &Catalog) -> BTreeSet<ClusterId> {
-        let next = catalog.replans.next.values();
-        let gives_way = |next: &&NextPlan| {
+    fn busy(&self) -> BTreeSet<ClusterId> {
+        let mut busy = BTreeSet::new();
+        let mut counts: BTreeMap<ClusterId, usize> = BTreeMap::new();
+        for build in self.builds.values().filter(|build| build.is_due()) {
+            let count = counts.entry(build.cluster).or_default();
+            *count += 1;
+            if !build.awaits_window || *count >= OVERLAP_MAX {
+                busy.insert(build.cluster);
+            }
+        }
+        busy
+    }
+
+    /// Objects of the other CLUSTERs that are about to switch to a new dataflow, and those that
+    /// read them, also indirectly. What is built for a reader now would be dropped at the switch.
+    fn unsettled(&self, catalog: &Catalog, busy: &BTreeSet<ClusterId>) -> BTreeSet<GlobalId> {
+        let is_due = |next: &NextPlan| {
             let build = self.builds.get(&next.dataflow);
-            build.is_some_and(|build| build.is_slow || build.awaits_history)
+            !busy.contains(&next.plan.cluster) && build.is_some_and(Build::is_due)
         };
-        next.filter(|next| !gives_way(next))
-            .map(|next| next.plan.cluster)
-            .collect()
+        let due = catalog.replans.next.iter().filter(|(_, next)| is_due(next));
+        let mut found: BTreeSet<GlobalId> = due.map(|(item, _)| *item).collect();
+        if found.is_empty() {
+            return found;
+        }
+        for item in catalog.items.maintained() {
+            let mut inputs = item.plan().into_iter().flat_map(imports);
+            if inputs.any(|input| found.contains(&input)) {
+                found.insert(item.id);
+            }
+        }
+        found
     }
 
     /// Replaced dataflows that no statement, sink or dataflow can read any more.
@@ -450,6 +503,9 @@ fn take_over(catalog: &Catalog, item: GlobalId) -> Vec<CatalogOp> {
     );
     let plans = catalog.items.maintained();
     let plans = plans.filter_map(|reader| Some((reader.id, reader.plan()?)));
+    // A new plan may read the object although the one that it replaces does not.
+    let next = catalog.replans.next.iter();
+    let plans = plans.chain(next.map(|(reader, next)| (*reader, &next.plan)));
     let readers = plans.filter(|(_, plan)| imports(plan).any(|import| import == item));
     let items: BTreeMap<GlobalId, String> = readers.map(|(id, _)| (id, why.clone())).collect();
     let mut ops = vec![CatalogOp::EndReplan {
@@ -535,5 +591,26 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::EndReplacement { .. }
         | CatalogOp::PutExternal(_)
         | CatalogOp::DropExternals(_) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_so_many_built_dataflows_give_way() {
+        let cluster = catalog::DEFAULT_CLUSTER;
+        let mut seen = ReplanProgress::default();
+        for id in (0..OVERLAP_MAX as u64).map(GlobalId) {
+            assert_eq!(seen.busy(), BTreeSet::new());
+            seen.builds
+                .insert(id, Build::new(cluster, Instant::default()));
+            assert_eq!(seen.busy(), BTreeSet::from([cluster]));
+            seen.builds.get_mut(&id).unwrap().awaits_window = true;
+        }
+        assert_eq!(seen.busy(), BTreeSet::from([cluster]));
+        seen.builds.remove(&GlobalId(0));
+        assert_eq!(seen.busy(), BTreeSet::new());
     }
 }
