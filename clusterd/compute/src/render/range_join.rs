@@ -38,7 +38,7 @@ use plan::lir::{Comparison, RangeJoin};
 use plan::{Mfp, ScalarExpr};
 use repr::{Datum, Row, RowPacker, RowRef, SqlError, SqlType};
 use timely::dataflow::operators::Concatenate;
-use tree::{Item, Order, Search, Tree};
+use tree::{Entry, Item, Order, Search, Tally, Tree};
 
 /// The rows of the join; its errors are added to `errs`.
 pub fn render<'s>(
@@ -180,8 +180,7 @@ struct Matcher {
     orders: [Order; 2],
     /// Over the two payloads.
     closure: RowMfp,
-    /// Bytes of the items of all keys.
-    kept: usize,
+    tally: Tally,
 }
 
 /// The rows of one key.
@@ -201,8 +200,7 @@ struct Work {
 
 struct Probe {
     side: usize,
-    payload: Row,
-    failure: Option<Row>,
+    item: Item,
     diff: WideDiff,
     search: Search,
 }
@@ -216,18 +214,20 @@ impl Matcher {
         Matcher {
             orders: [0, 1].map(|side| Order::new(plan, side)),
             closure: RowMfp::new(&closure, &widths),
-            kept: 0,
+            tally: Tally::default(),
         }
-    }
-
-    /// `added` is the change in the number of times that an item of this size is kept.
-    fn account(&mut self, bytes: usize, added: isize) {
-        self.kept = self.kept.wrapping_add_signed(added * bytes as isize);
     }
 
     /// Enters the next change into its tree, and with it the other half of a move. Returns whether
     /// there was a change.
-    fn begin_next(&mut self, trees: &mut [Tree; 2], work: &mut Work) -> bool {
+    fn begin_next(
+        &mut self,
+        trees: &mut [Tree; 2],
+        work: &mut Work,
+        time: T,
+        out: &mut Changes,
+    ) -> bool {
+        work.pending.sort(&mut self.tally);
         let Some(((side, item), diff)) = work.pending.pop() else {
             return false;
         };
@@ -235,25 +235,52 @@ impl Matcher {
             (*other_side, &other.payload, other_diff) == (side, &item.payload, -diff)
                 && other.failure() == item.failure()
         });
-        let moved = moved.map(|((_, other), _)| other);
-        let mut begin = |item: &Item, diff: WideDiff, except: Option<&Item>| {
-            let added = trees[side].update(self.orders[side], item, diff);
-            self.account(item.bytes(), added - 1);
-            if !trees[1 - side].is_empty() {
-                work.probes.push(Probe {
-                    side,
-                    payload: item.payload.clone(),
-                    failure: item.failure().map(RowRef::to_row),
-                    diff,
-                    search: Search::new(item, except),
-                });
-            }
+        let moved = moved.map(|((_, other), _)| (Search::new(&other, Some(&item)), other));
+        let search = Search::new(&item, moved.as_ref().map(|(_, other)| other));
+        let mut begin = |search, item, diff| {
+            let probe = Probe {
+                side,
+                item,
+                diff,
+                search,
+            };
+            work.probes.extend(self.begin(trees, probe, time, out));
         };
-        begin(&item, diff, moved.as_ref());
-        if let Some(other) = &moved {
-            begin(other, -diff, Some(&item));
+        begin(search, item, diff);
+        if let Some((search, item)) = moved {
+            begin(search, item, -diff);
         }
         true
+    }
+
+    /// Enters a change into its tree. Returns it if its partners are in more than one leaf, and
+    /// else matches it at once.
+    fn begin(
+        &mut self,
+        trees: &mut [Tree; 2],
+        probe: Probe,
+        time: T,
+        out: &mut Changes,
+    ) -> Option<Probe> {
+        let (own, other, order) = (probe.side, 1 - probe.side, self.orders[probe.side]);
+        if trees[other].has_several() {
+            trees[own].sort(order, &mut self.tally);
+            trees[other].prepare_scan(self.orders[other], &mut self.tally);
+        }
+        let Some(leaf) = trees[other].only_leaf() else {
+            trees[own].update(order, probe.item.clone(), probe.diff, &mut self.tally);
+            return Some(probe);
+        };
+        self.emit_matches(&probe, leaf, time, out);
+        trees[own].update(order, probe.item, probe.diff, &mut self.tally);
+        None
+    }
+
+    fn emit_matches(&mut self, probe: &Probe, leaf: &[Entry], time: T, out: &mut Changes) {
+        self.tally.steps += leaf.len();
+        for (partner, count) in probe.search.matches(leaf, self.orders[1 - probe.side]) {
+            self.emit_pair(probe, partner, time, probe.diff * *count, out);
+        }
     }
 
     fn emit_pair(
@@ -264,8 +291,8 @@ impl Matcher {
         diff: WideDiff,
         out: &mut Changes,
     ) {
-        let mut payloads = [probe.payload.as_ref(), partner.payload.as_ref()];
-        let mut failures = [probe.failure.as_ref().map(Row::as_ref), partner.failure()];
+        let mut payloads = [probe.item.payload.as_ref(), partner.payload.as_ref()];
+        let mut failures = [probe.item.failure(), partner.failure()];
         payloads.swap(0, probe.side);
         failures.swap(0, probe.side);
         let Some(failure) = failures[0].or(failures[1]) else {
@@ -298,13 +325,8 @@ impl GroupLogic for Matcher {
         let operands = datums.take_packed(3).to_row();
         let payload = datums.remainder().to_row();
         let item = Item { payload, operands };
-        let bytes = item.bytes();
-        let added = state
-            .work
-            .get_or_insert_default()
-            .pending
-            .add((side, item), diff);
-        self.account(bytes, added);
+        let work = state.work.get_or_insert_default();
+        work.pending.add((side, item), diff, &mut self.tally);
     }
 
     fn emit(&mut self, key: &Row, state: &mut Sides, time: T, out: &mut Changes) {
@@ -323,31 +345,22 @@ impl GroupLogic for Matcher {
             if *steps == 0 {
                 return false;
             }
-            *steps -= 1;
-            let Some(mut probe) = work.probes.pop() else {
-                if !self.begin_next(&mut state.trees, work) {
-                    state.work = None;
+            if let Some(mut probe) = work.probes.pop() {
+                let (tree, order) = (&state.trees[1 - probe.side], self.orders[1 - probe.side]);
+                if let Some(leaf) = probe.search.next_leaf(tree, order) {
+                    self.emit_matches(&probe, leaf, time, out);
+                    work.probes.push(probe);
                 }
-                continue;
-            };
-            let (tree, order) = (&state.trees[1 - probe.side], self.orders[1 - probe.side]);
-            let only_leaf = tree.only_leaf();
-            let Some(leaf) = only_leaf.or_else(|| probe.search.next_leaf(tree, order)) else {
-                continue;
-            };
-            *steps = steps.saturating_sub(leaf.len());
-            for (partner, count) in probe.search.matches(leaf, order) {
-                self.emit_pair(&probe, partner, time, probe.diff * *count, out);
+            } else if !self.begin_next(&mut state.trees, work, time, out) {
+                state.work = None;
             }
-            if only_leaf.is_none() {
-                work.probes.push(probe);
-            }
+            *steps = steps.saturating_sub(1 + std::mem::take(&mut self.tally.steps));
         }
         true
     }
 
     fn kept_bytes(&self) -> usize {
-        self.kept
+        self.tally.bytes
     }
 
     fn is_removable(state: &Sides) -> bool {

@@ -144,3 +144,60 @@ fn a_change_reads_little_more_than_the_rows_that_it_changes() {
         assert!(steps < 200, "{steps} steps for {change:?}");
     }
 }
+
+#[test]
+fn rows_of_a_single_partner_are_found_before_and_after_they_are_sorted() {
+    // The sizes are on both sides of the limits of unsorted leaves and of listed changes.
+    for (seed, size) in [3, 40, 700, 1100, 3000].into_iter().enumerate() {
+        let (mut random, mut join) = (Random(seed as u64), Overlaps::new());
+        let (mut points, mut interval): (Vec<Values>, Option<Values>) = (vec![], None);
+        let output = |points: &[Values], interval: Option<Values>, diff: i64| {
+            let is_inside = |p: &&Values| interval.is_some_and(|i| i[0] < p[1] && p[0] < i[1]);
+            let pair = |p: &Values| (Row::pack([p[2], 0].map(Datum::Int64)), diff);
+            Vec::from_iter(points.iter().filter(is_inside).map(pair))
+        };
+        for round in 0..=16 {
+            let (mut changes, mut expected) = (vec![], output(&points, interval, -1));
+            let (inserted, deleted) = match round {
+                0 => (size, 1),
+                16 => (0, points.len()),
+                _ => (1 + random.below(3), random.below(2)),
+            };
+            for _ in 0..inserted {
+                // Some are equal.
+                let at = random.below(size) as i64;
+                points.push([at, at + 1, at % 7]);
+                changes.push((0, [at, at + 1, at % 7], 1));
+            }
+            for _ in 0..deleted {
+                changes.push((0, points.swap_remove(random.below(points.len())), -1));
+            }
+            if round % 4 == 0 {
+                changes.extend(interval.map(|old| (1, old, -1)));
+                let start = random.below(size) as i64;
+                interval = (round < 16).then_some([start - 2, start + size as i64 / 3, 0]);
+                changes.extend(interval.map(|new| (1, new, 1)));
+            }
+            expected.extend(output(&points, interval, 1));
+            consolidate(&mut expected);
+            let (found, _) = join.commit(&changes, 1 + random.below(100));
+            assert_eq!(found, expected, "size {size}, round {round}");
+        }
+        assert!(Matcher::is_removable(&join.sides));
+        assert_eq!(join.matcher.kept_bytes(), 0);
+    }
+}
+
+#[test]
+fn repeated_searches_stop_scanning_the_rows_of_a_single_partner() {
+    let mut join = Overlaps::new();
+    let points = Vec::from_iter((0..1000).map(|n| (0, [n, n + 1, n], 1)));
+    join.commit(&points, usize::MAX);
+    join.commit(&[(1, [0, 10, 0], 1)], usize::MAX);
+    for end in 10..20 {
+        let moved = [(1, [0, end, 0], -1), (1, [0, end + 1, 0], 1)];
+        let (found, steps) = join.commit(&moved, usize::MAX);
+        assert_eq!(found.len(), 1);
+        assert!(end < 15 || steps < 200, "{steps} steps");
+    }
+}

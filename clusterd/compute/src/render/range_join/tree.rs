@@ -22,6 +22,10 @@
 //! narrowest operands pass for that one.
 //!
 //! Nodes are removed when they are empty, and never merged.
+//!
+//! A tree begins as one *unsorted* leaf, to which insertions are appended, and which searches and
+//! deletions scan. It is sorted for good when it is long, has been scanned a few times, or is told
+//! to. So rows that arrive for a single partner that seldom changes are never sorted.
 
 use crate::pace;
 use crate::types::WideDiff;
@@ -32,6 +36,11 @@ use std::cmp::Ordering;
 /// A node of this size is split.
 const LEAF_ITEMS_MAX: usize = 32;
 const CHILDREN_MAX: usize = 16;
+
+/// An unsorted leaf of this size is sorted. That must not take long.
+const UNSORTED_ITEMS_MAX: usize = 1024;
+/// So many scans cost about as much as sorting.
+const SCANS_MAX: u8 = 8;
 
 /// An item's share of inner nodes and of unused capacity.
 const OVERHEAD_BYTES: usize = 16;
@@ -56,13 +65,46 @@ impl Item {
         Some(RowRef::from_bytes(bytes).expect("they are the bytes of a row"))
     }
 
-    pub fn bytes(&self) -> usize {
+    fn bytes(&self) -> usize {
         let heap = self.payload.heap_bytes() + self.operands.heap_bytes();
         size_of::<Entry>() + OVERHEAD_BYTES + heap
     }
 }
 
 pub(super) type Entry = (Item, WideDiff);
+
+/// What the items of all keys take.
+#[derive(Default)]
+pub(super) struct Tally {
+    pub bytes: usize,
+    /// Work that the operator has yet to take off its allowance.
+    pub steps: usize,
+}
+
+impl Tally {
+    /// `added` is the change in the number of times that the item is kept.
+    pub fn count(&mut self, item: &Item, added: isize) {
+        self.bytes = (self.bytes).wrapping_add_signed(added * item.bytes() as isize);
+    }
+
+    /// Sums up equal neighbours, and removes those whose sum is zero.
+    pub fn consolidate<K: Eq>(&mut self, list: &mut Vec<(K, WideDiff)>, item: fn(&K) -> &Item) {
+        list.dedup_by(|next, first| {
+            let is_equal = next.0 == first.0;
+            if is_equal {
+                first.1 += next.1;
+                self.count(item(&next.0), -1);
+            }
+            is_equal
+        });
+        list.retain(|(key, diff)| {
+            if *diff == WideDiff::ZERO {
+                self.count(item(key), -1);
+            }
+            *diff != WideDiff::ZERO
+        });
+    }
+}
 
 /// Each is the first column of its row.
 type Operands<'a> = [RowRef<'a>; 2];
@@ -125,9 +167,20 @@ impl Order {
 }
 
 /// Items with their multiplicities, none of which is zero.
-#[derive(Default)]
 pub(super) struct Tree {
     root: Node,
+    /// Until it is zero, the root is an unsorted leaf. An item may be there more than once, and all
+    /// multiplicities are positive.
+    scans_left: u8,
+}
+
+impl Default for Tree {
+    fn default() -> Tree {
+        Tree {
+            root: Node::default(),
+            scans_left: SCANS_MAX,
+        }
+    }
 }
 
 enum Node {
@@ -160,6 +213,11 @@ impl Tree {
         self.root.is_empty()
     }
 
+    /// Whether there is more than one entry.
+    pub fn has_several(&self) -> bool {
+        self.only_leaf().is_none_or(|entries| entries.len() > 1)
+    }
+
     /// All items, if they are in a single leaf.
     pub fn only_leaf(&self) -> Option<&[Entry]> {
         match &self.root {
@@ -168,9 +226,48 @@ impl Tree {
         }
     }
 
-    /// Changes the multiplicity of an item. Returns the change in the number of items.
-    pub fn update(&mut self, order: Order, item: &Item, diff: WideDiff) -> isize {
-        let added = self.root.update(order, item, diff);
+    /// Precedes each search among several entries.
+    pub fn prepare_scan(&mut self, order: Order, tally: &mut Tally) {
+        match self.scans_left {
+            0 | 1 => self.sort(order, tally),
+            2.. => self.scans_left -= 1,
+        }
+    }
+
+    /// Ends the unsorted state.
+    #[inline]
+    pub fn sort(&mut self, order: Order, tally: &mut Tally) {
+        if std::mem::take(&mut self.scans_left) > 0
+            && let Node::Leaf(entries) = &mut self.root
+        {
+            tally.steps += entries.len();
+            entries.sort_unstable_by(|(a, _), (b, _)| order.against(b)(a));
+            tally.consolidate(entries, |item| item);
+            self.root = Node::of_sorted(std::mem::take(entries), order);
+        }
+    }
+
+    /// Changes the multiplicity of an item, which is in the tally as an entry of its own.
+    pub fn update(&mut self, order: Order, item: Item, diff: WideDiff, tally: &mut Tally) {
+        if diff < WideDiff::ZERO {
+            self.prepare_scan(order, tally);
+        }
+        if self.scans_left > 0
+            && let Node::Leaf(entries) = &mut self.root
+        {
+            if diff < WideDiff::ZERO {
+                tally.steps += entries.len();
+                let covers = |(other, count): &Entry| *other == item && *count >= -diff;
+                if let Some(at) = entries.iter().rposition(covers) {
+                    return tally.count(&item, change_at(entries, Ok(at), &item, diff) - 1);
+                }
+            } else if entries.len() < UNSORTED_ITEMS_MAX {
+                make_room(entries);
+                return entries.push((item, diff));
+            }
+            self.sort(order, tally);
+        }
+        tally.count(&item, self.root.update(order, &item, diff) - 1);
         if let Some(second) = self.root.split_if_full(order) {
             let first = Child::new(Item::default(), std::mem::take(&mut self.root), order);
             self.root = Node::Inner(vec![first, second]);
@@ -180,16 +277,16 @@ impl Tree {
         {
             self.root = children.remove(0).node;
         }
-        added
     }
 }
 
 impl Drop for Tree {
     fn drop(&mut self) {
-        let Node::Inner(children) = &mut self.root else {
-            return;
+        let mut rest = match &mut self.root {
+            Node::Leaf(entries) if entries.len() < LEAF_ITEMS_MAX => return,
+            Node::Leaf(entries) => return pace::discard(std::mem::take(entries)),
+            Node::Inner(children) => std::mem::take(children),
         };
-        let mut rest = std::mem::take(children);
         pace::discard(std::iter::from_fn(move || {
             if let Node::Inner(children) = rest.pop()?.node {
                 rest.extend(children);
@@ -199,21 +296,25 @@ impl Drop for Tree {
     }
 }
 
-/// Changes a multiplicity in a sorted list, at the result of a binary search. Returns the change in
-/// its length. Most lists stay short, so they have little spare capacity.
-pub(super) fn change_at<K>(
-    list: &mut Vec<(K, WideDiff)>,
+/// Room for one more. Most lists stay short, so they have little spare capacity.
+fn make_room(list: &mut Vec<Entry>) {
+    if list.len() == list.capacity() {
+        list.reserve_exact(1 + list.len() / 3);
+    }
+}
+
+/// Changes a multiplicity at the result of a search. Returns the change in the list's length.
+fn change_at(
+    list: &mut Vec<Entry>,
     found: Result<usize, usize>,
-    key: impl FnOnce() -> K,
+    item: &Item,
     diff: WideDiff,
 ) -> isize {
     match found {
         Err(_) if diff == WideDiff::ZERO => 0,
         Err(at) => {
-            if list.len() == list.capacity() {
-                list.reserve_exact(1 + list.len() / 3);
-            }
-            list.insert(at, (key(), diff));
+            make_room(list);
+            list.insert(at, (item.clone(), diff));
             1
         }
         Ok(at) if list[at].1 == -diff => {
@@ -236,7 +337,30 @@ fn child_of(children: &[Child], order: Order, item: &Item) -> usize {
     children[1..].partition_point(|child| position(&child.separator).is_le())
 }
 
+/// Cuts a list into the contents of nodes, which have room to grow before they are full.
+fn into_nodes<I>(list: Vec<I>, full: usize) -> impl Iterator<Item = Vec<I>> {
+    let mut rest = list.into_iter();
+    std::iter::from_fn(move || (rest.len() > 0).then(|| rest.by_ref().take(full * 3 / 4).collect()))
+}
+
 impl Node {
+    fn of_sorted(mut entries: Vec<Entry>, order: Order) -> Node {
+        if entries.len() < LEAF_ITEMS_MAX {
+            if entries.len() < entries.capacity() / 2 {
+                entries.shrink_to_fit();
+            }
+            return Node::Leaf(entries);
+        }
+        let leaf = |part: Vec<Entry>| Child::new(part[0].0.clone(), Node::Leaf(part), order);
+        let inner =
+            |part: Vec<Child>| Child::new(part[0].separator.clone(), Node::Inner(part), order);
+        let mut level: Vec<Child> = into_nodes(entries, LEAF_ITEMS_MAX).map(leaf).collect();
+        while level.len() >= CHILDREN_MAX {
+            level = into_nodes(level, CHILDREN_MAX).map(inner).collect();
+        }
+        Node::Inner(level)
+    }
+
     fn is_empty(&self) -> bool {
         match self {
             Node::Leaf(entries) => entries.is_empty(),
@@ -251,7 +375,7 @@ impl Node {
             Node::Leaf(entries) => {
                 let position = order.against(item);
                 let found = entries.binary_search_by(|(other, _)| position(other));
-                return change_at(entries, found, || item.clone(), diff);
+                return change_at(entries, found, item, diff);
             }
         };
         let at = child_of(children, order, item);
