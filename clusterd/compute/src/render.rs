@@ -20,6 +20,7 @@ pub mod recursion;
 pub mod reduce;
 pub mod row_mfp;
 pub mod source;
+pub mod subexpressions;
 pub mod subscribe;
 pub mod threshold;
 pub mod top_k;
@@ -47,6 +48,7 @@ use source::{KeyedRowMfp, SourceInput, SourcePort, count_uses, import_below};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use subexpressions::shared;
 use subscribe::SubscribeSink;
 use timely::dataflow::Stream;
 use timely::dataflow::operators::core::input::Input;
@@ -266,7 +268,7 @@ impl<'s> Context<'s> {
             let (errs, err_rows) = self.new_input::<Update>();
             let rows = self.delayed(rows, &import.mfp);
             self.bind_more(id, Bundle::from_rows(rows, err_rows));
-            let mfp = RowMfp::new(&import.mfp, &[import.mfp.input_arity]);
+            let mfp = RowMfp::new(&shared(&import.mfp), &[import.mfp.input_arity]);
             self.sources
                 .push(SourcePort::rows(import.shard, mfp, oks, errs));
         }
@@ -802,7 +804,7 @@ fn after(first: &Mfp, second: &Mfp) -> Mfp {
 
 /// Applies an MFP to rows.
 pub fn map_rows<'s>(rows: Rows<'s>, mfp: &Mfp, name: &str) -> (Rows<'s>, Rows<'s>) {
-    let mut mfp = RowMfp::new(mfp, &[mfp.input_arity]);
+    let mut mfp = RowMfp::new(&shared(mfp), &[mfp.input_arity]);
     row_by_row(rows, name, move |(row, time, diff), out: &mut Changes| {
         let before = out.oks.len();
         mfp.apply(&[row.as_ref()], time, diff, out);

@@ -37,6 +37,7 @@ use crate::render::arrange::PassHasher;
 use crate::render::groups::{GroupLogic, maintain};
 use crate::render::ok_err::{Changes, OkErr, demux};
 use crate::render::row_mfp::{RowMfp, View};
+use crate::render::subexpressions::shared;
 use crate::types::*;
 use hashbrown::HashTable;
 use plan::agg::ReductionKind;
@@ -110,7 +111,8 @@ pub fn total<'s>(
     )
 }
 
-/// An MFP that evaluates expressions over the output of another one.
+/// An MFP that evaluates expressions over the output of another one, and what they have in common
+/// only once.
 pub fn compose(input: &Mfp, exprs: &[ScalarExpr]) -> Mfp {
     let mut block = Mfp {
         projection: vec![],
@@ -133,7 +135,7 @@ pub fn compose(input: &Mfp, exprs: &[ScalarExpr]) -> Mfp {
             }
         }
     }
-    block
+    shared(&block)
 }
 
 /// Evaluates group key and arguments of each row and sums them up per activation.
