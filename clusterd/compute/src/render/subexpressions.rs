@@ -13,12 +13,18 @@
 //!
 //! So nothing is evaluated for a row for which it was not before. Errors stay the same, because the
 //! error of a column is raised only where the column is read (see [`Mfp::eval`]). What occurs only
-//! in branches stays repeated. So do comparisons of columns and literals, which `RowMfp` evaluates
-//! faster than it would a column for them.
+//! in branches stays repeated.
+//!
+//! A *plain condition* is a comparison of columns and literals, or a conjunction of a few. `RowMfp`
+//! evaluates it without the interpreter as a predicate and in a CASE between columns and literals.
+//! That is faster than a column for it, so there it is repeated even if the plan has shared it.
 
 use plan::scalar::func::{Kind, LazyKind};
 use plan::{Mfp, ScalarExpr};
 use std::collections::HashMap;
+
+/// Longer conjunctions are not plain.
+const CONJUNCTS_MAX: usize = 4;
 
 /// The same MFP, in which repeated subexpressions are evaluated once.
 pub fn shared(mfp: &Mfp) -> Mfp {
@@ -53,7 +59,8 @@ pub fn shared(mfp: &Mfp) -> Mfp {
     for (known, number) in predicates {
         graph.mark_certain(number);
         stage(&mut graph, &mut result, known);
-        let predicate = graph.write(number, &mut result);
+        let plain = graph.plain_condition(number);
+        let predicate = plain.unwrap_or_else(|| graph.write(number, &mut result));
         result.predicates.push((result.mapped_arity(), predicate));
     }
     stage(&mut graph, &mut result, mfp.mapped_arity());
@@ -174,42 +181,65 @@ impl Graph {
         }
     }
 
-    /// Whether it is a comparison of columns and literals, or a conjunction of those.
-    fn is_plain_condition(&self, number: usize) -> bool {
-        let expr = &self.values[number].expr;
-        let ScalarExpr::Call { func, .. } = expr else {
-            return false;
-        };
-        let is_plain = |n: usize| self.values[n].column.is_some() || self.is_leaf(n);
-        match func.name() {
-            "and" => (arguments(expr).into_iter())
-                .all(|n| self.values[n].column.is_none() && self.is_plain_condition(n)),
-            "eq" | "ne" | "lt" | "le" | "gt" | "ge" => arguments(expr).into_iter().all(is_plain),
-            _ => false,
-        }
+    /// The value over the columns of the new MFP, if it is a plain condition.
+    fn plain_condition(&self, number: usize) -> Option<ScalarExpr> {
+        let comparison =
+            |n| self.written(n, &["eq", "ne", "lt", "le", "gt", "ge"], &|n| self.atom(n));
+        comparison(number).or_else(|| self.written(number, &["and"], &comparison))
     }
 
-    fn is_leaf(&self, number: usize) -> bool {
+    /// The value, if it calls one of these functions and `argument` writes all its arguments.
+    fn written(
+        &self,
+        number: usize,
+        names: &[&str],
+        argument: &dyn Fn(usize) -> Option<ScalarExpr>,
+    ) -> Option<ScalarExpr> {
         let expr = &self.values[number].expr;
-        !matches!(expr, ScalarExpr::Call { .. } | ScalarExpr::If { .. })
+        let ScalarExpr::Call { func, args, ty } = expr else {
+            return None;
+        };
+        if !names.contains(&func.name()) || args.len() > CONJUNCTS_MAX {
+            return None;
+        }
+        let args = arguments(expr).into_iter().map(argument);
+        Some(ScalarExpr::call(
+            *func,
+            args.collect::<Option<_>>()?,
+            ty.clone(),
+        ))
+    }
+
+    /// The value, if it needs no further evaluation.
+    fn atom(&self, number: usize) -> Option<ScalarExpr> {
+        let value = &self.values[number];
+        match value.expr {
+            ScalarExpr::Call { .. } | ScalarExpr::If { .. } => value.column.map(ScalarExpr::Column),
+            ScalarExpr::Column(_)
+            | ScalarExpr::Literal(..)
+            | ScalarExpr::Param(..)
+            | ScalarExpr::Unmaterializable(_) => Some(value.expr.clone()),
+        }
     }
 
     /// The value as an expression over the columns of `mfp`, to which it may add some.
     fn write(&mut self, number: usize, mfp: &mut Mfp) -> ScalarExpr {
+        if let Some(atom) = self.atom(number) {
+            return atom;
+        }
         let value = &self.values[number];
-        if self.is_leaf(number) {
-            return value.expr.clone();
-        }
-        if let Some(column) = value.column {
-            return ScalarExpr::Column(column);
-        }
         let is_shared = value.is_certain && value.uses > 1;
         let mut expr = value.expr.clone();
         let numbers = arguments(&expr);
+        let is_choice = matches!(expr, ScalarExpr::If { .. })
+            && numbers[1..].iter().all(|n| self.atom(*n).is_some());
+        let mut condition = is_choice
+            .then(|| self.plain_condition(numbers[0]))
+            .flatten();
         for (argument, number) in expr.children_mut().into_iter().zip(numbers) {
-            *argument = self.write(number, mfp);
+            *argument = condition.take().unwrap_or_else(|| self.write(number, mfp));
         }
-        if is_shared && !self.is_plain_condition(number) {
+        if is_shared {
             return ScalarExpr::Column(self.add_column(number, expr, mfp));
         }
         expr
@@ -263,7 +293,7 @@ mod tests {
     fn what_every_row_evaluates_is_read_by_later_branches() {
         let f = || divided(int(6), Column(0));
         let either = |f| call("or", [positive(f), positive(Column(1))], SqlType::Bool);
-        let branch = |f| case(positive(Column(1)), f, int(0));
+        let branch = |f| case(positive(Column(0)), f, int(0));
         let mfp = Mfp::identity(2).filter([either(f())]).map([branch(f())]);
         let expected = Mfp {
             expressions: vec![f(), branch(Column(2))],
@@ -277,11 +307,23 @@ mod tests {
     #[test]
     fn nothing_leaves_a_branch_or_passes_a_filter() {
         let f = || divided(int(6), Column(0));
-        let branch = |n| case(positive(Column(0)), f(), int(n));
-        let in_branches = Mfp::identity(1).map([branch(1), branch(2)]);
+        let branch = |n| case(positive(Column(n as usize)), f(), int(n));
+        let in_branches = Mfp::identity(2).map([branch(0), branch(1)]);
         assert_eq!(shared(&in_branches), in_branches);
-        let filtered = Mfp::identity(1).filter([positive(branch(1))]).map([f()]);
+        let filtered = Mfp::identity(2).filter([positive(branch(1))]).map([f()]);
         assert_eq!(shared(&filtered), filtered);
+    }
+
+    #[test]
+    fn plain_conditions_are_repeated_in_choices() {
+        let choice = |cond, n| case(cond, Column(0), int(n));
+        let choices = [1, 2].map(|n| choice(positive(Column(0)), n));
+        let repeated = Mfp::identity(1).map(choices.clone());
+        assert_eq!(shared(&repeated), repeated);
+        let mut planned = repeated;
+        planned.optimize();
+        assert_eq!(planned.expressions[1], choice(Column(1), 1));
+        assert_eq!(shared(&planned).expressions[1..], choices);
     }
 
     struct Random(u64);
