@@ -1,6 +1,7 @@
 //! Reading and writing records in CSV format.
 
 use super::line_end::{Found, LineEnds, Stray};
+use super::text::length_before;
 use planner::plans::CopyOptions;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
@@ -55,7 +56,16 @@ impl RecordScan {
         escape: u8,
         complete: bool,
     ) -> Result<Option<(usize, usize)>, Stray> {
-        while let Some(&b) = bytes.get(self.at) {
+        loop {
+            let rest = bytes.get(self.at..).unwrap_or_default();
+            if self.quoted {
+                self.at += length_before(quote, escape, rest);
+            } else if self.delimiter.is_none() {
+                self.at += memchr::memchr3(quote, b'\n', b'\r', rest).unwrap_or(rest.len());
+            }
+            let Some(&b) = bytes.get(self.at) else {
+                break;
+            };
             let next = bytes.get(self.at + 1);
             if self.quoted {
                 if b == escape && escape != quote {
@@ -91,6 +101,36 @@ impl RecordScan {
 /// Splits a record into fields.
 pub fn split(record: &str, delimiter: u8, quote: u8, escape: u8) -> Result<Vec<Field>> {
     split_as(record, delimiter, quote, escape, false)
+}
+
+/// As [`split`], without copies, for the usual record: each field has no quote, or is quoted as a
+/// whole and has no escape. Passes each value and whether it is quoted. Returns `None` at the first
+/// field that is not like this.
+pub fn split_plain<'a>(
+    record: &'a str,
+    delimiter: u8,
+    quote: u8,
+    escape: u8,
+    mut field: impl FnMut(&'a str, bool),
+) -> Option<()> {
+    let bytes = record.as_bytes();
+    let mut at = 0;
+    loop {
+        let quoted = bytes.get(at) == Some(&quote);
+        let start = at + usize::from(quoted);
+        let stop = if quoted { escape } else { delimiter };
+        let end = start + length_before(quote, stop, &bytes[start..]);
+        at = end + usize::from(quoted);
+        let is_closed = !quoted || bytes.get(end) == Some(&quote);
+        if !is_closed || bytes.get(at).is_some_and(|b| *b != delimiter) {
+            return None;
+        }
+        field(record.get(start..end)?, quoted);
+        if at == bytes.len() {
+            return Some(());
+        }
+        at += 1;
+    }
 }
 
 /// As [`split`]. With `is_lenient`, spaces around a field do not count unless they are quoted, and
@@ -213,6 +253,27 @@ mod tests {
         );
         assert_eq!(cut("\"\""), [f("", true)]);
         assert!(split("\"open", b',', b'"', b'"').is_err());
+    }
+
+    #[test]
+    fn plain_records_are_split_like_all_others() {
+        let mut plain = 0;
+        for escape in [b'"', b'\\', b','] {
+            for (length, n) in (0..7).flat_map(|l| (0..1 << (2 * l)).map(move |n| (l, n))) {
+                let letter = |i: usize| ['é', ',', '"', '\\'][(n >> (2 * i)) & 3_usize];
+                let record: String = (0..length).map(letter).collect();
+                let mut fields = vec![];
+                let add = |value: &str, quoted| {
+                    let value = value.to_owned();
+                    fields.push(Field { value, quoted });
+                };
+                if split_plain(&record, b',', b'"', escape, add).is_some() {
+                    assert_eq!(split(&record, b',', b'"', escape), Ok(fields), "{record}");
+                    plain += usize::from(record.contains('"'));
+                }
+            }
+        }
+        assert!(plain > 100);
     }
 
     #[test]

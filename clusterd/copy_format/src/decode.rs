@@ -28,6 +28,8 @@ const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub struct DecodedRow {
     pub row: Row,
     pub line: u64,
+    /// If not, the row keeps every NOT NULL constraint.
+    pub may_have_null: bool,
 }
 
 impl DecodedRow {
@@ -320,7 +322,7 @@ impl LineDecoder {
             };
             self.line += 1;
             let object = object.map_err(|e| self.locate(e, None))?;
-            self.accept(self.text_of(&rest[object.clone()])?)?;
+            self.accept(self.text_of(&rest[object.clone()])?, &mut vec![])?;
             rest = &rest[object.end..];
         }
         Ok(buffer.len() - rest.len())
@@ -397,6 +399,10 @@ impl LineDecoder {
     /// Decodes the complete lines. Returns how many bytes they took.
     fn drain_lines(&mut self, buffer: &[u8], complete: bool) -> Result<usize> {
         let mut start = 0;
+        let mut fields = vec![];
+        // All lines are checked at once, but only when the first is complete: a long line arrives
+        // in many pieces.
+        let mut valid = None;
         while !self.ended && start < buffer.len() {
             let (length, end) = match self.line_end(&buffer[start..], complete) {
                 Ok(Some(found)) => found,
@@ -411,10 +417,14 @@ impl LineDecoder {
             self.line += 1;
             if self.options.format == CopyFormat::Csv {
                 // A record may span several lines.
-                self.line += line.iter().filter(|b| **b == b'\n').count() as u64;
+                self.line += memchr::memchr_iter(b'\n', line).count() as u64;
             }
-            let line = self.text_of(line)?;
-            self.accept(line)
+            let valid = *valid.get_or_insert_with(|| valid_text(buffer));
+            let line = match valid.get(start..start + length) {
+                Some(line) => line,
+                None => self.text_of(line)?,
+            };
+            self.accept(line, &mut fields)
                 .map_err(|e| self.explain(e, line, is_first_line))?;
             start += length + end;
         }
@@ -464,7 +474,8 @@ impl LineDecoder {
         Ok(None)
     }
 
-    fn accept(&mut self, line: &str) -> Result<()> {
+    /// `fields` is space that the lines share.
+    fn accept<'a>(&mut self, line: &'a str, fields: &mut Vec<Option<Cow<'a, str>>>) -> Result<()> {
         let format = self.options.format;
         if format == CopyFormat::Json {
             let values = json::split(line, &self.desc.names).transpose();
@@ -491,39 +502,38 @@ impl LineDecoder {
             self.check_dates(&fields);
             return self.decode(&fields);
         }
-        match self.options.format {
-            CopyFormat::Csv => {
-                let record = csv::split(
-                    line,
-                    self.options.delimiter,
-                    self.options.quote,
-                    self.options.escape,
-                )
-                .map_err(|e| self.locate(e, None))?;
-                let fields: Vec<_> = record
-                    .iter()
-                    .enumerate()
-                    .map(|(i, field)| {
-                        self.is_value(i, field)
-                            .then_some(Cow::Borrowed(field.value.as_str()))
-                    })
-                    .collect();
-                self.check_count(&fields)?;
-                self.decode(&fields)
-            }
-            CopyFormat::Text | CopyFormat::Binary | CopyFormat::Json | CopyFormat::Parquet => {
-                let mut fields = Vec::with_capacity(self.desc.types.len());
-                text::split(
-                    line,
-                    self.options.delimiter,
-                    &self.options.null,
-                    &mut fields,
-                )
-                .map_err(|e| self.locate(e, None))?;
-                self.check_count(&fields)?;
-                self.decode(&fields)
-            }
+        let split = if format == CopyFormat::Csv {
+            self.csv_fields(line, fields)
+        } else {
+            text::split(line, self.options.delimiter, &self.options.null, fields)
+        };
+        split.map_err(|e| self.locate(e, None))?;
+        self.check_count(fields)?;
+        self.decode(fields)
+    }
+
+    /// Replaces `fields` by the values of a CSV record.
+    fn csv_fields<'a>(&self, line: &'a str, fields: &mut Vec<Option<Cow<'a, str>>>) -> Result<()> {
+        let CopyOptions {
+            delimiter,
+            quote,
+            escape,
+            ..
+        } = self.options;
+        fields.clear();
+        let add = |text, quoted| {
+            let is_value = self.is_value(fields.len(), text, quoted);
+            fields.push(is_value.then_some(Cow::Borrowed(text)));
+        };
+        if csv::split_plain(line, delimiter, quote, escape, add).is_some() {
+            return Ok(());
         }
+        fields.clear();
+        for field in csv::split(line, delimiter, quote, escape)? {
+            let is_value = self.is_value(fields.len(), &field.value, field.quoted);
+            fields.push(is_value.then_some(Cow::Owned(field.value)));
+        }
+        Ok(())
     }
 
     /// The values of a line, in the order of the columns.
@@ -548,7 +558,8 @@ impl LineDecoder {
                         .types
                         .get(column)
                         .is_some_and(|column| !has_empty_value(&column.ty));
-                (!is_missing && self.is_value(column, &field)).then_some(Cow::Owned(field.value))
+                (!is_missing && self.is_value(column, &field.value, field.quoted))
+                    .then_some(Cow::Owned(field.value))
             };
             fields.extend(record.into_iter().zip(columns).map(value));
         } else {
@@ -575,12 +586,12 @@ impl LineDecoder {
     }
 
     /// Whether a CSV field is a value and not NULL.
-    fn is_value(&self, column: usize, field: &csv::Field) -> bool {
+    fn is_value(&self, column: usize, text: &str, quoted: bool) -> bool {
         let options = &self.options;
-        if field.value != options.null {
+        if text != options.null {
             return true;
         }
-        if field.quoted {
+        if quoted {
             !options.force_null.contains(&column)
         } else {
             options.force_not_null.contains(&column)
@@ -659,14 +670,11 @@ impl LineDecoder {
         self.has_rows |= row.is_ok();
         match row {
             Ok(Some(row)) => {
-                self.bytes += row.byte_len() + 16;
+                self.bytes += row.row.byte_len() + 16;
                 if self.bytes > TRANSACTION_BYTES_MAX {
                     return Err(self.locate(transaction_too_large(), None));
                 }
-                self.rows.push(DecodedRow {
-                    row,
-                    line: self.line,
-                });
+                self.rows.push(row);
                 Ok(())
             }
             Ok(None) => Ok(()),
@@ -685,22 +693,33 @@ impl LineDecoder {
 
     /// Computes the table's row; `None` if WHERE excludes it. An error comes with the column of the
     /// data.
-    fn parse_row<F: Field>(&mut self, fields: &[F]) -> Result<Option<Row>, (usize, SqlError)> {
+    fn parse_row<F: Field>(
+        &mut self,
+        fields: &[F],
+    ) -> Result<Option<DecodedRow>, (usize, SqlError)> {
+        let line = self.line;
+        let decoded = |row, may_have_null| DecodedRow {
+            row,
+            line,
+            may_have_null,
+        };
         let (arena, packer) = (&self.arena, &mut self.packer);
         let encoding = self.options.encoding.unwrap_or_default();
         if self.row.is_none() && self.selection.is_none() {
             // Lines and their escapes have been checked for zero bytes. Values of JSON have not.
             let is_checked = matches!(self.options.format, CopyFormat::Text | CopyFormat::Csv);
+            let mut has_null = false;
             for (i, field) in fields.iter().enumerate() {
                 let ty = &self.desc.types[i].ty;
-                if let (true, SqlType::Text, Some(text)) = (is_checked, ty, field.text()) {
-                    packer.push(Datum::String(text));
-                    continue;
-                }
-                let parsed = field.parse(ty, &self.ctx, encoding, arena);
-                packer.push(parsed.map_err(|e| (i, e))?);
+                let text = field.text().filter(|_| is_checked);
+                let datum = match text.and_then(|text| plain_value(ty, text)) {
+                    Some(datum) => datum,
+                    None => (field.parse(ty, &self.ctx, encoding, arena)).map_err(|e| (i, e))?,
+                };
+                has_null |= datum.is_null();
+                packer.push(datum);
             }
-            return Ok(Some(packer.finish_row()));
+            return Ok(Some(decoded(packer.finish_row(), has_null)));
         }
         let mut datums = Vec::with_capacity(fields.len());
         for (i, field) in fields.iter().enumerate() {
@@ -718,6 +737,7 @@ impl LineDecoder {
             &self.ctx,
             arena,
         )
+        .map(|row| row.map(|row| decoded(row, true)))
         .map_err(|e| (usize::MAX, e))
     }
 
@@ -734,6 +754,29 @@ impl LineDecoder {
             None => context,
         });
         error
+    }
+}
+
+/// The longest beginning that is UTF-8 and has no zero byte.
+fn valid_text(bytes: &[u8]) -> &str {
+    let bytes = &bytes[..memchr::memchr(0, bytes).unwrap_or(bytes.len())];
+    let text = std::str::from_utf8(bytes);
+    let text = text.or_else(|error| std::str::from_utf8(&bytes[..error.valid_up_to()]));
+    text.unwrap_or_default()
+}
+
+/// The value of a text without zero bytes, if it is of the most common kinds. `None`: the type's
+/// own parser has to read or refuse it.
+#[inline]
+fn plain_value<'a>(ty: &SqlType, text: &'a str) -> Option<Datum<'a>> {
+    if matches!(ty, SqlType::Text) {
+        Some(Datum::String(text))
+    } else if matches!(ty, SqlType::Int64) {
+        text.parse().ok().map(Datum::Int64)
+    } else if matches!(ty, SqlType::Int32) {
+        text.parse().ok().map(Datum::Int32)
+    } else {
+        None
     }
 }
 

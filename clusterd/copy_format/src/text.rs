@@ -17,14 +17,11 @@ pub fn split<'a>(
     let mut at = 0;
     let mut escaped = false;
     loop {
+        at += length_before(delimiter, b'\\', bytes.get(at..).unwrap_or_default());
         match bytes.get(at) {
             Some(b'\\') => {
                 escaped = true;
                 at += 2;
-            }
-            Some(b) if *b != delimiter => {
-                let rest = &bytes[at..];
-                at += memchr::memchr2(delimiter, b'\\', rest).unwrap_or(rest.len());
             }
             end => {
                 let raw = line.get(start..at.min(line.len())).ok_or_else(|| {
@@ -49,6 +46,29 @@ pub fn split<'a>(
             }
         }
     }
+}
+
+/// The number of bytes before the first `a` or `b`, or of all if there is none.
+///
+/// Most fields are so short that a call of `memchr` takes longer than the search. So the first two
+/// words are searched here: subtracting 1 from each byte of a word sets the high bit of its lowest
+/// zero byte, and of no byte below it that did not have that bit.
+#[inline]
+pub fn length_before(a: u8, b: u8, bytes: &[u8]) -> usize {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let zeros = |word: u64| word.wrapping_sub(ONES) & !word & (ONES << 7);
+    let mut at = 0;
+    while at < 16
+        && let Some(word) = bytes[at..].first_chunk()
+    {
+        let word = u64::from_le_bytes(*word);
+        let found = zeros(word ^ (ONES * u64::from(a))) | zeros(word ^ (ONES * u64::from(b)));
+        if found != 0 {
+            return at + found.trailing_zeros() as usize / 8;
+        }
+        at += 8;
+    }
+    memchr::memchr2(a, b, &bytes[at..]).map_or(bytes.len(), |found| at + found)
 }
 
 fn unescape(raw: &str) -> Result<String> {
@@ -155,6 +175,18 @@ mod tests {
             escape(&format!("{long}{last}"), b'|', &mut whole);
             escape(&last.to_string(), b'|', &mut expected);
             assert_eq!(whole, expected);
+        }
+    }
+
+    #[test]
+    fn the_first_of_two_bytes_is_found_at_any_place() {
+        for other in (0..=255).filter(|b| !b"\t\\".contains(b)) {
+            for length in 0..26 {
+                for end in [&b""[..], b"\t", b"\\\t", b"\t\x08\\]]]]]]]]"] {
+                    let bytes = [&vec![other; length], end].concat();
+                    assert_eq!(length_before(b'\t', b'\\', &bytes), length);
+                }
+            }
         }
     }
 

@@ -160,7 +160,11 @@ pub async fn dml(
         )?),
         None => None,
     };
-    scratch::write(session, point, item, table.shard, changed.updates, false)?;
+    if dml.kind == DmlKind::Insert && dml.conflict.is_none() {
+        scratch::insert(session, point, item, table.shard, changed.updates)?;
+    } else {
+        scratch::write(session, point, item, table.shard, changed.updates, false)?;
+    }
     Ok(match (returned, dml.kind) {
         (Some(rows), DmlKind::Insert) => Output::Rows(rows.with_tag("INSERT 0")),
         (Some(rows), _) => Output::Rows(rows.with_tag(name)),

@@ -24,6 +24,7 @@ use executor::transaction::block::{fail_transaction, reset_transaction};
 use executor::transaction::locks::{check_locks, renew_read_point, settle_locks};
 use executor::transaction::references::{set_constraints, settle_references};
 use executor::transaction::snapshot::{known_point, local_read_point, statement_read_point};
+use executor::transaction::unapplied::{apply_inserts, only_inserts};
 use planner::Plan;
 use planner::plans::{CopyToSource, DeclareSource, QueryPlan, WritePlan};
 use replay::remember_step;
@@ -114,6 +115,9 @@ pub(crate) async fn attempt(
     };
     check_locks(session, &point.state)?;
     let current = current_plan(session, prepared, &point)?;
+    if !only_inserts(&current) {
+        apply_inserts(&session.context, &mut session.txn, &point)?;
+    }
     session.txn.reads.catalog |= current.reads_catalog;
     session.txn.history.complete &= params.names.is_empty();
     let params = &*named_params(&session.context, &mut session.txn, params, &point)?;

@@ -134,6 +134,9 @@ pub struct ShardWrites {
     /// Changes by a statement before `updates`, too large to be held in memory.
     pub bulk: Option<Arc<Bulk>>,
     pub updates: Vec<(Row, Diff)>,
+    /// So many of the last `updates` are not in the scratch state yet: see
+    /// `executor::transaction::unapplied`.
+    pub unapplied: usize,
 }
 
 impl ShardWrites {
@@ -402,14 +405,26 @@ pub fn consolidate(mut updates: Vec<(Row, Diff)>) -> Vec<(Row, Diff)> {
 
 /// Sorts updates by the bytes of their rows. This takes one pass if they are sorted already.
 pub fn sort_by_row(updates: &mut [(Row, Diff)]) {
-    updates.sort_unstable_by(|a, b| {
-        let (a, b) = (a.0.as_bytes(), b.0.as_bytes());
-        // Most rows differ in their first bytes, which are compared without a call.
-        match (a.first_chunk(), b.first_chunk()) {
-            (Some(x), Some(y)) if x != y => u128::from_be_bytes(*x).cmp(&u128::from_be_bytes(*y)),
-            (_, _) => a.cmp(b),
-        }
+    if updates.is_sorted_by_key(|(row, _)| row.as_bytes()) {
+        return;
+    }
+    // Most rows differ in their first bytes. Copies of those are compared without a cache miss.
+    updates.sort_by_cached_key(|(row, _)| first_bytes(row));
+    for run in updates.chunk_by_mut(|a, b| first_bytes(&a.0) == first_bytes(&b.0)) {
+        run.sort_unstable_by(|a, b| a.0.as_bytes().cmp(b.0.as_bytes()));
+    }
+}
+
+/// The first 16 bytes, filled up with zeros. If they differ, rows have the order of these numbers.
+fn first_bytes(row: &Row) -> (u64, u64) {
+    let bytes = row.as_bytes();
+    let first = bytes.first_chunk().copied().unwrap_or_else(|| {
+        let mut filled = [0; 16];
+        filled[..bytes.len()].copy_from_slice(bytes);
+        filled
     });
+    let number = u128::from_be_bytes(first);
+    ((number >> 64) as u64, number as u64)
 }
 
 /// Statements that begin, end or divide a transaction. They depend on nothing but the session.

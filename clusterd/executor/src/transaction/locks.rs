@@ -287,6 +287,10 @@ fn write_again(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> R
     let done = apply_to_scratch(context, txn, point, step);
     if done.is_err() {
         txn.scratch = None;
+    } else {
+        for writes in txn.writes.values_mut() {
+            writes.unapplied = 0;
+        }
     }
     done
 }

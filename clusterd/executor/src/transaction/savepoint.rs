@@ -1,6 +1,7 @@
 //! SAVEPOINT, RELEASE and ROLLBACK TO. [`session::transaction::savepoint`] explains what they keep.
 
 use crate::transaction::block::store_read_only;
+use crate::transaction::unapplied::apply_inserts;
 use repr::error::Result;
 use session::Session;
 use session::context::Context;
@@ -15,6 +16,9 @@ pub fn set_savepoint(session: &mut Session, name: &str) -> Result<Output> {
 
 /// Sets a savepoint in any kind of block.
 pub fn begin_subtransaction(session: &mut Session, name: &str) -> Result<()> {
+    if let Some(point) = session.txn.read_point.clone() {
+        apply_inserts(&session.context, &mut session.txn, &point)?;
+    }
     let settings = session.context.settings.save();
     let bytes =
         session.txn.held_bytes(session.txn.write_bytes) + session.txn.savepoint_bytes(&settings);

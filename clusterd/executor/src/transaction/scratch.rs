@@ -1,6 +1,6 @@
 //! A transaction's own writes, and its scratch state, which its later statements read.
 
-use crate::transaction::rejection;
+use crate::transaction::{rejection, unapplied};
 use catalog::Item;
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
 use repr::error::Result;
@@ -35,6 +35,44 @@ pub fn write(
     updates: Vec<(Row, Diff)>,
     truncate: bool,
 ) -> Result<()> {
+    let kind = if truncate {
+        Kind::Replace
+    } else {
+        Kind::Change
+    };
+    write_linked(session, point, item, shard, updates, kind)
+}
+
+/// As [`write()`], for new rows that the statement does not read afterwards. They may reach the
+/// scratch state later: see [`unapplied`].
+pub fn insert(
+    session: &mut Session,
+    point: &ReadPoint,
+    item: &Item,
+    shard: ShardId,
+    updates: Vec<(Row, Diff)>,
+) -> Result<()> {
+    write_linked(session, point, item, shard, updates, Kind::Insert)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// See [`insert`].
+    Insert,
+    Change,
+    /// The table is truncated first.
+    Replace,
+}
+
+fn write_linked(
+    session: &mut Session,
+    point: &ReadPoint,
+    item: &Item,
+    shard: ShardId,
+    updates: Vec<(Row, Diff)>,
+    kind: Kind,
+) -> Result<()> {
+    let truncate = kind == Kind::Replace;
     if updates.is_empty() && !truncate {
         return Ok(());
     }
@@ -46,7 +84,7 @@ pub fn write(
     session
         .txn
         .note_references(&catalog, item, &updates, truncate)?;
-    write_unlinked(session, point, item, shard, updates, truncate)
+    add_writes(session, point, item, shard, updates, kind)
 }
 
 /// As [`write()`], for changes that foreign keys do not depend on.
@@ -55,9 +93,26 @@ pub fn write_unlinked(
     point: &ReadPoint,
     item: &Item,
     shard: ShardId,
-    mut updates: Vec<(Row, Diff)>,
+    updates: Vec<(Row, Diff)>,
     truncate: bool,
 ) -> Result<()> {
+    let kind = if truncate {
+        Kind::Replace
+    } else {
+        Kind::Change
+    };
+    add_writes(session, point, item, shard, updates, kind)
+}
+
+fn add_writes(
+    session: &mut Session,
+    point: &ReadPoint,
+    item: &Item,
+    shard: ShardId,
+    mut updates: Vec<(Row, Diff)>,
+    kind: Kind,
+) -> Result<()> {
+    let truncate = kind == Kind::Replace;
     check_level(point, updates.iter().map(|(row, _)| row))?;
     let bytes: usize = updates.iter().map(|(row, _)| row.byte_len() + 16).sum();
     let too_many = updates
@@ -72,8 +127,20 @@ pub fn write_unlinked(
     if session.txn.block != Block::Auto {
         session.txn.references.note_keys(item);
     }
+    let mut waits = false;
     if session.txn.is_read_back() {
-        show_writes(&session.context, &mut session.txn, point)?;
+        let (context, txn) = (&session.context, &mut session.txn);
+        show_writes(context, txn, point)?;
+        if kind == Kind::Insert && unapplied::surely_fit(txn, point, &updates, write_bytes) {
+            waits = unapplied::may_wait(txn, point, item, shard);
+        } else {
+            unapplied::apply_inserts(context, txn, point)?;
+        }
+    }
+    if waits {
+        // Without a scratch state, `show_writes` would apply these rows as well.
+        (session.txn.scratch).get_or_insert_with(|| Arc::clone(&point.state));
+    } else if session.txn.is_read_back() {
         // Sorted once, for both the scratch state and the commit. Rows with keys keep their order,
         // in which deferred constraints report duplicates.
         let stored = session.txn.view(point).0.shard(shard);
@@ -104,7 +171,14 @@ pub fn write_unlinked(
     }
     let pending = session.txn.writes.entry(shard).or_default();
     pending.truncate |= truncate;
-    pending.updates.extend(updates);
+    if waits {
+        pending.unapplied += updates.len();
+    }
+    if pending.updates.is_empty() {
+        pending.updates = updates;
+    } else {
+        pending.updates.extend(updates);
+    }
     Ok(())
 }
 

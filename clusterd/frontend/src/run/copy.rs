@@ -141,14 +141,7 @@ pub(crate) async fn finish_copy(session: &mut Session, mut copy: CopyIn) -> Resu
     let count = rows.len() as u64;
     session.txn.copied = CopiedKeys::of(&rows, origins, table);
     let updates = rows.into_iter().map(|row| (row.row, 1)).collect();
-    scratch::write(
-        session,
-        &copy.point,
-        &copy.item,
-        table.shard,
-        updates,
-        false,
-    )?;
+    scratch::insert(session, &copy.point, &copy.item, table.shard, updates)?;
     settle_references(session, &copy.point)?;
     if session.txn.block == Block::Auto {
         commit_or_error(session).await?;
@@ -171,7 +164,7 @@ async fn copied_numbers(
     let completed = Box::pin(copied_rows(session, calls, given, table, &params, point)).await;
     let completed = completed.map_err(Failure::into_error)?;
     for (row, completed) in rows.iter_mut().zip(completed) {
-        row.row = completed;
+        (row.row, row.may_have_null) = (completed, true);
     }
     Ok(())
 }
@@ -271,7 +264,8 @@ fn pass_all<'r>(
     new_rows: &NewRows,
     origins: &Origins,
 ) -> Result<()> {
-    for row in rows {
+    let only_nulls = new_rows.only_refuses_nulls();
+    for row in (rows.into_iter()).filter(|row| row.may_have_null || !only_nulls) {
         let given = std::mem::replace(&mut row.row, Row::empty());
         row.row = new_rows.pass(given).map_err(|e| row.locate(e, origins))?;
     }

@@ -63,6 +63,11 @@ impl NewRows {
         self.rules.changes_nothing()
     }
 
+    /// Whether every row without a NULL passes unchanged.
+    pub fn only_refuses_nulls(&self) -> bool {
+        self.rules.exprs().next().is_none()
+    }
+
     /// The row as it is stored, if it keeps all rules.
     pub fn pass(&self, row: Row) -> Result<Row> {
         let row = self.complete(row)?;
