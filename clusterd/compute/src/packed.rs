@@ -38,6 +38,33 @@ pub struct PackedList(Box<[u8]>);
 #[derive(Default)]
 pub struct ListBuilder(Vec<u8>);
 
+/// How many counts a row can have in [`PackedList::add_in_place`].
+pub const COUNTS_MAX: usize = Selection::BITS as usize;
+/// Some of these counts, a bit for each.
+pub type Selection = u8;
+
+const CACHE_LINE_BYTES: usize = 64;
+/// Beyond this, a list mostly has few entries, of which little is read.
+const PREFETCH_BYTES_MAX: usize = 1 << 10;
+
+/// The numbers of the selected counts, ascending.
+#[inline]
+pub fn selected(mut which: Selection) -> impl Iterator<Item = usize> {
+    std::iter::from_fn(move || {
+        let index = which.trailing_zeros() as usize;
+        which &= which.checked_sub(1)?;
+        Some(index)
+    })
+}
+
+/// As `==`, but mostly without a call for rows that differ: the second byte is the lowest of a
+/// number, and strings tend to differ at their ends.
+#[inline]
+pub fn is_same(left: RowRef<'_>, right: RowRef<'_>) -> bool {
+    let (left, right) = (left.as_bytes(), right.as_bytes());
+    left.get(1) == right.get(1) && left.last() == right.last() && left == right
+}
+
 impl<'a> Entry<'a> {
     pub fn new(row: RowRef<'a>, count: WideDiff) -> Self {
         Entry {
@@ -76,6 +103,23 @@ fn zigzag(count: WideDiff) -> u128 {
     ((count << 1) ^ (count >> 127)) as u128
 }
 
+#[inline]
+fn from_zigzag(number: u128) -> WideDiff {
+    WideDiff::new((number >> 1) as i128 ^ -((number & 1) as i128))
+}
+
+/// A varint of one or two bytes, and what follows it.
+#[inline(always)]
+fn short_varint(bytes: &[u8]) -> Option<(usize, &[u8])> {
+    match *bytes {
+        [byte @ ..0x80, ref rest @ ..] => Some((byte.into(), rest)),
+        [low, high @ ..0x80, ref rest @ ..] => {
+            Some((usize::from(low & 0x7f) | usize::from(high) << 7, rest))
+        }
+        _ => None,
+    }
+}
+
 fn varint_len(number: u128) -> usize {
     (number | 1).ilog2() as usize / 7 + 1
 }
@@ -107,6 +151,15 @@ impl<'a> List<'a> {
         self.next()
     }
 
+    /// Brings the list into the cache. A walk over its entries would wait for one cache line after
+    /// another, because each header tells where the next one is; these loads overlap.
+    #[inline]
+    pub fn prefetch(self) {
+        let bytes = &self.0[..self.0.len().min(PREFETCH_BYTES_MAX)];
+        let lines = bytes.chunks(CACHE_LINE_BYTES);
+        std::hint::black_box(lines.fold(0, |all, line| all | line[0]));
+    }
+
     /// The entries before `rest`.
     ///
     /// # Panics
@@ -135,15 +188,17 @@ impl<'a> List<'a> {
     /// Of the first entry: the bytes of header, row and children, and the encoded count.
     #[inline(always)]
     fn header(self) -> (usize, usize, usize, u128) {
-        match *self.0 {
-            [row, children, count, ..] if row | children | count < 0x80 => {
-                (3, row as usize, children as usize, count as u128)
-            }
-            [low @ 0x80..=0xff, high, children, count, ..] if high | children | count < 0x80 => {
-                let row = usize::from(low & 0x7f) | usize::from(high) << 7;
-                (4, row, children as usize, count as u128)
-            }
-            _ => self.long_header(),
+        if let [row, children, count, ..] = *self.0
+            && row | children | count < 0x80
+        {
+            (3, row as usize, children as usize, count as u128)
+        } else if let Some((row, rest)) = short_varint(self.0)
+            && let Some((children, rest)) = short_varint(rest)
+            && let Some((count, rest)) = short_varint(rest)
+        {
+            (self.0.len() - rest.len(), row, children, count as u128)
+        } else {
+            self.long_header()
         }
     }
 
@@ -172,7 +227,7 @@ impl<'a> Iterator for List<'a> {
         Some(Entry {
             // SAFETY: by the invariant of the list, these bytes were copied from a row.
             row: unsafe { RowRef::from_bytes_unchecked(row) },
-            count: WideDiff::new((count >> 1) as i128 ^ -((count & 1) as i128)),
+            count: from_zigzag(count),
             children: List(children),
         })
     }
@@ -191,23 +246,50 @@ impl PackedList {
         PackedList(bytes.into_boxed_slice())
     }
 
-    /// Changes the count of a row without a copy of the list, and returns the count before. Does
-    /// nothing if the row has no entry, or if the count becomes zero or changes its length.
+    /// Changes counts of a row without a copy of the list, and passes on the number of each and
+    /// what it was before. Count 0 is that of the row's entry; those of its children follow.
+    ///
+    /// Returns the counts that are left as they were: those that do not exist, or would become zero
+    /// or change their length.
     #[inline]
-    pub fn add_in_place(&mut self, row: RowRef<'_>, diff: WideDiff) -> Option<WideDiff> {
+    pub fn add_in_place(
+        &mut self,
+        row: RowRef<'_>,
+        mut which: Selection,
+        diff: WideDiff,
+        mut changed: impl FnMut(usize, WideDiff),
+    ) -> Selection {
         let mut rest = self.list();
-        let entry = rest.find(|entry| entry.row == row)?;
-        let (before, after) = (entry.count, entry.count + diff);
-        let (mut number, length) = (zigzag(after), varint_len(zigzag(before)));
-        if after == WideDiff::ZERO || varint_len(number) != length {
-            return None;
+        let (mut at, end) = loop {
+            let at = self.0.len() - rest.byte_len();
+            match rest.next() {
+                Some(entry) if is_same(entry.row, row) => {
+                    break (at, self.0.len() - rest.byte_len());
+                }
+                Some(_) => {}
+                None => return which,
+            }
+        };
+        let mut index = 0;
+        while at < end && u32::from(which) >> index != 0 {
+            let (header, row, children, count) = List(&self.0[at..]).header();
+            at += header;
+            if which >> index & 1 == 1 {
+                let before = from_zigzag(count);
+                let (mut number, length) = (zigzag(before + diff), varint_len(count));
+                if number != 0 && varint_len(number) == length {
+                    for byte in &mut self.0[at - length..at] {
+                        *byte = (*byte & 0x80) | (number as u8 & 0x7f);
+                        number >>= 7;
+                    }
+                    which &= !(1 << index);
+                    changed(index, before);
+                }
+            }
+            at += if index == 0 { row } else { row + children };
+            index += 1;
         }
-        let end = self.0.len() - rest.byte_len() - entry.children.byte_len() - row.byte_len();
-        for byte in &mut self.0[end - length..end] {
-            *byte = (*byte & 0x80) | (number as u8 & 0x7f);
-            number >>= 7;
-        }
-        Some(before)
+        which
     }
 
     pub fn list(&self) -> List<'_> {
@@ -279,7 +361,7 @@ mod tests {
     #[test]
     fn entries_come_back_as_pushed() {
         let huge = WideDiff::from(i64::MAX) * WideDiff::from(1 << 61);
-        let small = [0, 1, -1, 63, 64, -64, -65, i64::MIN].map(WideDiff::from);
+        let small = [0, 1, -1, 63, 64, -64, -65, 8_191, 8_192, i64::MIN].map(WideDiff::from);
         let rows = [0, 1, 124, 125, 126, 127, 128, 20_000]
             .map(|len| Row::pack_slice(&[Datum::String(&"x".repeat(len))]));
         let mut children = ListBuilder::default();

@@ -9,6 +9,8 @@
 //! [ (1 3 4) (7 8) ] [ (10 12 15) (20) ]          [ section ( leaf ) ]
 //! ```
 //!
+//! Rows often arrive in order. So after a change at either end, a search looks there first.
+//!
 //! The order is not stored, because many groups share one. Callers must always pass the same, and
 //! it must be total: only identical rows are equal.
 
@@ -34,6 +36,31 @@ pub struct SortedRows {
     len: usize,
     /// Heap bytes of all sections and leaves.
     bytes: usize,
+    /// Where the last row was added.
+    hint: Hint,
+}
+
+#[derive(Clone, Copy, Default)]
+enum Hint {
+    Front,
+    #[default]
+    Anywhere,
+    Back,
+}
+
+impl Hint {
+    /// As that of slices, but with one comparison if the hint is right.
+    #[inline]
+    fn partition_point<I>(self, items: &[I], is_before: impl Fn(&I) -> bool) -> usize {
+        let (skipped, open) = match (self, items) {
+            (Hint::Front, [first, ..]) if !is_before(first) => return 0,
+            (Hint::Front, [_, later @ ..]) => (1, later),
+            (Hint::Back, [.., last]) if is_before(last) => return items.len(),
+            (Hint::Back, [earlier @ .., _]) => (0, earlier),
+            (Hint::Anywhere, _) | (Hint::Front | Hint::Back, []) => (0, items),
+        };
+        skipped + open.partition_point(is_before)
+    }
 }
 
 /// A place between two entries, valid until the next change. The default is before all entries.
@@ -59,6 +86,7 @@ fn is_kept(entry: &Entry<'_>) -> bool {
     entry.count != WideDiff::ZERO || !entry.children.is_empty()
 }
 
+#[inline]
 fn first_row(list: List<'_>) -> RowRef<'_> {
     list.first().expect("not empty").row
 }
@@ -89,15 +117,20 @@ impl SortedRows {
             return (Position::default(), suffixes);
         };
         let begins_before = |leaf: &PackedList| is_before(first_row(leaf.list()));
-        let section = later.partition_point(|leaves| begins_before(&leaves[0]));
+        let section = self
+            .hint
+            .partition_point(later, |leaves| begins_before(&leaves[0]));
         let leaves = &self.sections[section];
-        let leaf = leaves[1..].partition_point(begins_before);
+        let leaf = self.hint.partition_point(&leaves[1..], begins_before);
         let mut rest = leaves[leaf].list();
+        rest.prefetch();
         while !rest.is_empty() {
             suffixes.push(rest);
             rest = rest.tail();
         }
-        let entries = suffixes.partition_point(|suffix| is_before(first_row(*suffix)));
+        let entries = self
+            .hint
+            .partition_point(&suffixes, |suffix| is_before(first_row(*suffix)));
         suffixes.push(rest);
         let position = Position {
             section,
@@ -142,14 +175,14 @@ impl SortedRows {
         leaf.unwrap_or_default().split_at(at.entries)
     }
 
-    /// Changes the count of a row.
+    /// Changes the count of a row. `order`: how another row compares with it.
     pub fn add(
         &mut self,
         row: RowRef<'_>,
         diff: WideDiff,
-        order: &dyn Fn(RowRef<'_>, RowRef<'_>) -> Ordering,
+        order: &dyn Fn(RowRef<'_>) -> Ordering,
     ) -> Added {
-        let (at, suffixes) = self.search(&|other| order(other, row).is_le());
+        let (at, suffixes) = self.search(&|other| order(other).is_le());
         let previous = suffixes[..at.entries].last().and_then(|list| list.first());
         let old = previous.filter(|entry| entry.row == row);
         let mut entry = old.unwrap_or(Entry::new(row, WideDiff::ZERO));
@@ -159,7 +192,19 @@ impl SortedRows {
         let before = suffixes[0].before(suffixes[at.entries - usize::from(was_kept)]);
         let leaf = PackedList::join(before, is_kept.then_some(entry), suffixes[at.entries]);
         let entries = suffixes.len() - 1 + usize::from(is_kept) - usize::from(was_kept);
+        let is_last_leaf = |leaves: &Vec<PackedList>| at.leaf + 1 == leaves.len();
+        let hint = if (at.section, at.leaf) == (0, 0) && before.is_empty() {
+            Hint::Front
+        } else if at.entries + 1 == suffixes.len()
+            && at.section + 1 == self.sections.len()
+            && is_last_leaf(&self.sections[at.section])
+        {
+            Hint::Back
+        } else {
+            Hint::Anywhere
+        };
         drop(suffixes);
+        self.hint = hint;
         self.len = self.len + usize::from(is_kept) - usize::from(was_kept);
         if self.sections.is_empty() {
             self.sections = vec![vec![PackedList::default()]];
@@ -308,16 +353,22 @@ mod tests {
             state = (state.wrapping_mul(6364136223846793005)).wrapping_add(1442695040888963407);
             ((state >> 33) % n) as i64
         };
-        let order = |a: RowRef<'_>, b: RowRef<'_>| key_of(a).cmp(&key_of(b));
         let (mut rows, mut model) = (SortedRows::default(), Model::new());
         let mut sections_max = 0;
         for round in 0..120 {
             for _ in 0..40 {
                 let (mut key, mut diff) = (below(1000), below(5) - 2);
+                // Sometimes at an end, or near it.
+                match (below(8), model.first_key_value(), model.last_key_value()) {
+                    (0, Some((first, _)), _) => key = (first + below(3) - 1).max(0),
+                    (1, _, Some((last, _))) => key = (last + below(3) - 1).min(999),
+                    _ => {}
+                }
                 if round >= 60 {
                     let mut counted = model.range(key..).chain(&model).filter(|(_, v)| v.0 != 0);
                     (key, diff) = counted.next().map_or((key, 0), |(key, v)| (*key, -v.0));
                 }
+                let order = |other: RowRef<'_>| key_of(other).cmp(&key);
                 let added = rows.add(row(key).as_ref(), diff.into(), &order);
                 let value = model.entry(key).or_default();
                 assert_eq!(added.count_before, value.0.into());

@@ -11,17 +11,20 @@
 //! ```
 
 use crate::pace;
-use crate::packed::{Entry, List, ListBuilder, PackedList};
+use crate::packed::{
+    COUNTS_MAX, Entry, List, ListBuilder, PackedList, Selection, is_same, selected,
+};
 use crate::render::arrange::key_hash;
 use crate::types::WideDiff;
 use repr::RowRef;
+use smallvec::{SmallVec, smallvec};
 
 /// Buckets per allocation, so that growing never copies all of them.
 const CHUNK_BUCKETS: usize = 256;
 
 /// It grows when the average bucket has `BUCKET_BYTES`, and shrinks at a quarter of that.
 pub struct PackedTable<const BUCKET_BYTES: usize> {
-    chunks: Vec<Vec<PackedList>>,
+    chunks: SmallVec<[Vec<PackedList>; 1]>,
     /// At least one.
     buckets: usize,
     entries: usize,
@@ -66,7 +69,7 @@ fn parent(bucket: usize) -> usize {
 impl<const BUCKET_BYTES: usize> PackedTable<BUCKET_BYTES> {
     pub fn new() -> Self {
         PackedTable {
-            chunks: vec![vec![PackedList::default()]],
+            chunks: smallvec![vec![PackedList::default()]],
             buckets: 1,
             entries: 0,
             bytes: 0,
@@ -79,7 +82,11 @@ impl<const BUCKET_BYTES: usize> PackedTable<BUCKET_BYTES> {
 
     pub fn heap_bytes(&self) -> usize {
         let buckets = self.chunks[0].capacity() + (self.chunks.len() - 1) * CHUNK_BUCKETS;
-        let chunks = self.chunks.capacity() * size_of::<Vec<PackedList>>();
+        let chunks = if self.chunks.spilled() {
+            self.chunks.capacity() * size_of::<Vec<PackedList>>()
+        } else {
+            0
+        };
         self.bytes + buckets * size_of::<PackedList>() + chunks
     }
 
@@ -87,10 +94,11 @@ impl<const BUCKET_BYTES: usize> PackedTable<BUCKET_BYTES> {
     pub fn find(&self, hash: u64, row: RowRef<'_>) -> BucketLookup<'_> {
         let at = self.bucket_of(hash);
         let bucket = self.bucket(at);
+        bucket.prefetch();
         let mut after = bucket;
         loop {
             let (from, entry) = (after, after.next());
-            if entry.is_none_or(|entry| entry.row == row) {
+            if entry.is_none_or(|entry| is_same(entry.row, row)) {
                 return BucketLookup {
                     entry,
                     bucket_bytes: bucket.byte_len(),
@@ -113,20 +121,57 @@ impl<const BUCKET_BYTES: usize> PackedTable<BUCKET_BYTES> {
         }
     }
 
-    /// Changes the count of a row without children, and returns the count before. At zero the row
-    /// is removed.
-    pub fn add(&mut self, row: RowRef<'_>, diff: WideDiff) -> WideDiff {
+    /// Changes some of the counts of a row, and passes on the number of each and what it was before.
+    /// The row is removed when all are zero. Count 0 is that of its entry; the others, up to the
+    /// last that is not zero, are those of children with empty rows.
+    #[inline]
+    pub fn add(
+        &mut self,
+        row: RowRef<'_>,
+        which: Selection,
+        diff: WideDiff,
+        mut changed: impl FnMut(usize, WideDiff),
+    ) {
         let hash = key_hash(row);
-        let at = self.bucket_of(hash);
-        if let Some(before) = self.bucket_mut(at).add_in_place(row, diff) {
-            return before;
+        let bucket = self.bucket_mut(self.bucket_of(hash));
+        let left = bucket.add_in_place(row, which, diff, &mut changed);
+        if left != 0 {
+            self.add_by_copy(hash, row, left, diff, &mut changed);
         }
+    }
+
+    fn add_by_copy(
+        &mut self,
+        hash: u64,
+        row: RowRef<'_>,
+        which: Selection,
+        diff: WideDiff,
+        changed: &mut dyn FnMut(usize, WideDiff),
+    ) {
         let found = self.find(hash, row);
-        let before = found.entry.map_or(WideDiff::ZERO, |entry| entry.count);
-        let after = before + diff;
-        let edit = found.replaced_by((after != WideDiff::ZERO).then_some(Entry::new(row, after)));
+        let mut counts = [WideDiff::ZERO; COUNTS_MAX];
+        if let Some(entry) = found.entry {
+            counts[0] = entry.count;
+            for (count, child) in counts[1..].iter_mut().zip(entry.children) {
+                *count = child.count;
+            }
+        }
+        for index in selected(which) {
+            changed(index, counts[index]);
+            counts[index] += diff;
+        }
+        let last = counts.iter().rposition(|count| *count != WideDiff::ZERO);
+        let others = &counts[1..last.unwrap_or(0) + 1];
+        let mut children = ListBuilder::with_capacity(4 * others.len());
+        for count in others {
+            children.push(Entry::new(RowRef::default(), *count));
+        }
+        let edit = found.replaced_by(last.map(|_| Entry {
+            row,
+            count: counts[0],
+            children: children.list(),
+        }));
         self.apply(edit);
-        before
     }
 
     fn bucket_of(&self, hash: u64) -> usize {
@@ -178,7 +223,9 @@ impl<const BUCKET_BYTES: usize> PackedTable<BUCKET_BYTES> {
         self.replace(parent(last), both);
         self.buckets = last;
         self.chunks[last / CHUNK_BUCKETS].pop();
-        self.chunks.pop_if(|chunk| chunk.is_empty());
+        if last.is_multiple_of(CHUNK_BUCKETS) {
+            self.chunks.pop();
+        }
     }
 }
 
@@ -196,6 +243,40 @@ mod tests {
     use repr::{Datum, Row};
 
     #[test]
+    fn the_counts_of_a_row_are_independent() {
+        let mut state = 1u64;
+        let mut below = |n: usize| {
+            state = (state.wrapping_mul(6364136223846793005)).wrapping_add(1442695040888963407);
+            (state >> 33) as usize % n
+        };
+        let mut table = PackedTable::<48>::new();
+        let mut model = [[0i64; COUNTS_MAX]; 200];
+        let mut add = |counts: &mut [i64; COUNTS_MAX], n: usize, which: Selection, diff: i64| {
+            let text = "x".repeat(n);
+            let row = Row::pack_slice(&[Datum::String(&text)]);
+            let mut seen = 0;
+            table.add(row.as_ref(), which, diff.into(), |index, before| {
+                assert_eq!(before, counts[index].into());
+                counts[index] += diff;
+                seen += 1 << index;
+            });
+            assert_eq!(seen, u32::from(which));
+        };
+        for _ in 0..10_000 {
+            let (n, which) = (below(model.len()), (below(256) & below(256)) as Selection);
+            let diff = [1, 1, -1, -1, 0, 63, -63, 9_000, -9_000][below(9)];
+            add(&mut model[n], n, which, diff);
+        }
+        for (n, counts) in model.iter_mut().enumerate() {
+            for index in (n..n + COUNTS_MAX).map(|index| index % COUNTS_MAX) {
+                let diff = -counts[index];
+                add(counts, n, 1 << index, diff);
+            }
+        }
+        assert_eq!((table.entries, table.buckets, table.bytes), (0, 1, 0));
+    }
+
+    #[test]
     fn counts_are_kept_while_the_table_grows_and_shrinks() {
         const ROWS: i64 = 6_000;
         let mut table = PackedTable::<48>::new();
@@ -204,8 +285,10 @@ mod tests {
         for count in [1, 2, -64, 64, 8_191, -8_000, 1 << 40, 1 << 39, 3, 0] {
             for n in 0..ROWS {
                 let row = Row::pack_slice(&[Datum::Int64(n)]);
-                let found = table.add(row.as_ref(), WideDiff::from(count - before));
-                assert_eq!(found, WideDiff::from(before));
+                let mut found = vec![];
+                let diff = WideDiff::from(count - before);
+                table.add(row.as_ref(), 1, diff, |_, count| found.push(count));
+                assert_eq!(found, [WideDiff::from(before)]);
             }
             assert_eq!(table.chunks.len() > 2, count != 0);
             before = count;

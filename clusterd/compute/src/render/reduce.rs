@@ -25,6 +25,8 @@
 //! nothing is summed before the exchange (see `sets`).
 
 mod distinct;
+mod extremes;
+mod integers;
 mod sets;
 mod statistics;
 mod values;

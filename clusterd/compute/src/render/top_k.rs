@@ -122,7 +122,7 @@ impl Ord for Ordered {
 /// The order of [`Ordered`].
 pub fn compare_rows(order: &[ColumnOrder], left: RowRef<'_>, right: RowRef<'_>) -> Ordering {
     for term in order {
-        let by_column = compare(left, right, term);
+        let by_column = compare(from_column(left, term), from_column(right, term), term);
         if by_column != Ordering::Equal {
             return by_column;
         }
@@ -134,6 +134,17 @@ pub fn compare_rows(order: &[ColumnOrder], left: RowRef<'_>, right: RowRef<'_>) 
     }
 }
 
+/// How other rows compare with this one in the order of [`Ordered`], for a search. The column that
+/// decides most comparisons is found only once.
+pub fn compare_with(order: &[ColumnOrder], row: RowRef<'_>) -> impl Fn(RowRef<'_>) -> Ordering {
+    let first = order.first().map(|term| (term, from_column(row, term)));
+    move |other| match first {
+        Some((term, column)) => compare(from_column(other, term), column, term)
+            .then_with(|| compare_rows(&order[1..], other, row)),
+        None => compare_rows(order, other, row),
+    }
+}
+
 /// Planted bug `h25`: an order that differs between workers.
 fn by_chance(row: RowRef<'_>) -> u64 {
     thread_local! {
@@ -142,12 +153,17 @@ fn by_chance(row: RowRef<'_>) -> u64 {
     ORDER.with(|order| order.hash_one(row.as_bytes()))
 }
 
+/// The row from the term's column on.
+#[inline]
+fn from_column<'a>(row: RowRef<'a>, term: &ColumnOrder) -> RowRef<'a> {
+    let mut columns = row.iter();
+    columns.skip_n(term.column);
+    columns.remainder()
+}
+
+/// Compares the first columns in the term's direction.
 #[inline]
 fn compare(left: RowRef<'_>, right: RowRef<'_>, term: &ColumnOrder) -> Ordering {
-    let (mut left, mut right) = (left.iter(), right.iter());
-    left.skip_n(term.column);
-    right.skip_n(term.column);
-    let (left, right) = (left.remainder(), right.remainder());
     // As a datum, NULL is the greatest.
     let is_reversed = if left.starts_with_null() || right.starts_with_null() {
         !term.nulls_last
@@ -247,7 +263,7 @@ impl GroupLogic for TopK {
     }
 
     fn apply_row(&mut self, state: &mut Group, row: RowRef<'_>, diff: WideDiff) {
-        (state.rows).add(row, diff, &|a, b| compare_rows(&self.order, a, b));
+        (state.rows).add(row, diff, &compare_with(&self.order, row));
     }
 
     fn emit(&mut self, key: &Row, state: &mut Group, time: T, out: &mut Changes) {

@@ -113,6 +113,37 @@ fn statistics() -> Vec<AggregateExpr> {
     all
 }
 
+/// Aggregates that keep their values together: of few arguments, under more filters than share one
+/// set of distinct values.
+fn filtered() -> Vec<AggregateExpr> {
+    let mut all = vec![];
+    let arguments = [
+        (col(1), SqlType::Int64, Some(AggregateFunc::SumInt8)),
+        (col(3), SqlType::Text, None),
+        (
+            equal_numerics(),
+            numeric(),
+            Some(AggregateFunc::SumDecimal { scale: None }),
+        ),
+    ];
+    for (argument, ty, sum) in arguments {
+        let filters = [(0, 3), (1, 0), (0, 1), (1, 1)];
+        let null = || ScalarExpr::null(ty.clone());
+        let filtered = filters.map(|(column, above)| case(column, above, argument.clone(), null()));
+        for expr in filtered.into_iter().chain([argument]) {
+            for func in sum.iter().cloned().chain([AggregateFunc::Count]) {
+                all.push(AggregateExpr {
+                    distinct: true,
+                    ..agg(func, expr.clone())
+                });
+            }
+            all.push(agg(AggregateFunc::Max(ty.clone()), expr.clone()));
+            all.push(agg(AggregateFunc::Min(ty.clone()), expr));
+        }
+    }
+    all
+}
+
 /// Each with its name and its number of columns.
 pub fn plans() -> Vec<(&'static str, (Node, usize))> {
     let grouped = |key: &[usize], aggregates: Vec<AggregateExpr>| {
@@ -129,6 +160,7 @@ pub fn plans() -> Vec<(&'static str, (Node, usize))> {
     vec![
         ("sparse sums", grouped(&[0], sums())),
         ("distinct sparse sums", grouped(&[3], distinct)),
+        ("shared values", grouped(&[], filtered())),
         ("order statistics", grouped(&[], statistics())),
         ("order statistics beside sums", grouped(&[3], beside)),
     ]

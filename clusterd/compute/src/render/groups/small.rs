@@ -77,15 +77,19 @@ impl SmallGroups {
     pub fn push(&mut self, hash: u64, key: RowRef<'_>, change: Entry<'_>) -> Pushed {
         let found = self.table.find(hash, key);
         let group = found.entry.unwrap_or(Entry::new(key, WideDiff::ZERO));
-        let copies = group.children.chain([change]);
-        let copies = copies.map(|row| row.count.get().unsigned_abs().max(1));
-        if copies.sum::<u128>() > GROUP_ROWS_MAX
+        let copies_of = |row: Entry<'_>| row.count.get().unsigned_abs().max(1);
+        let (mut rows, mut copies) = (0, copies_of(change));
+        for row in group.children {
+            rows += 1;
+            copies += copies_of(row);
+        }
+        if copies > GROUP_ROWS_MAX
             || group.byte_len() + change.byte_len() > GROUP_BYTES_MAX
             || found.bucket_bytes > BUCKET_BYTES_MAX
         {
             return Pushed::Refused;
         }
-        let pushed = if group_of(group).pending.is_empty() {
+        let pushed = if rows == group.count.get() {
             Pushed::First
         } else {
             Pushed::Further

@@ -1,4 +1,4 @@
-//! The values of an accumulable aggregate with DISTINCT in one group.
+//! The values of accumulable aggregates with DISTINCT in one group.
 //!
 //! The aggregate sees each value once, so only a value that appears or disappears changes it. Equal
 //! integers, times and strings have equal bytes, and are counted in a hash table. Equal values of
@@ -12,14 +12,18 @@
 //! +1.0     {1.0: 1, 1.00: 2}     +1.0 -1.00
 //! -1.00    {1.0: 1, 1.00: 1}
 //! ```
+//!
+//! Aggregates that differ only in their function or FILTER share the hash table, which has a count
+//! for each of them with every value. So a row takes one lookup for all of them.
 
 use super::values::{Values, datum};
+use crate::packed::{Selection, selected};
 use crate::render::packed_table::PackedTable;
 use crate::types::WideDiff;
 use repr::{Datum, RowRef};
 
-/// About seven integers, which a lookup steps over.
-const BUCKET_BYTES: usize = 48;
+/// About nine integers with one count, or four with several, which a lookup steps over.
+const BUCKET_BYTES: usize = 64;
 
 /// All values have one type, so the first decides how they are kept.
 #[derive(Default)]
@@ -27,50 +31,54 @@ pub enum DistinctValues {
     #[default]
     Unused,
     Hashed(PackedTable<BUCKET_BYTES>),
-    Sorted(Values),
+    /// For each aggregate, up to the last that has had a value.
+    Sorted(Vec<Values>),
 }
 
 impl DistinctValues {
-    /// Changes the multiplicity of a value, and passes on the changes that the aggregate sees.
+    /// Changes the multiplicity of a value for some of the aggregates, and passes on the changes
+    /// that each of them sees.
+    #[inline]
     pub fn change(
         &mut self,
         value: RowRef<'_>,
+        which: Selection,
         diff: WideDiff,
-        mut aggregate: impl FnMut(Datum<'_>, WideDiff),
+        mut aggregate: impl FnMut(usize, RowRef<'_>, WideDiff),
     ) {
         if let DistinctValues::Unused = self {
             *self = if equals_only_itself(datum(value)) {
                 DistinctValues::Hashed(PackedTable::new())
             } else {
-                DistinctValues::Sorted(Values::default())
+                DistinctValues::Sorted(vec![])
             };
         }
-        let before = match self {
+        match self {
             DistinctValues::Unused => unreachable!("just replaced"),
-            DistinctValues::Hashed(table) => table.add(value, diff),
-            DistinctValues::Sorted(values) => values.change(value, diff),
-        };
-        let change = match (before.is_present(), (before + diff).is_present()) {
-            (false, true) => WideDiff::ONE,
-            (true, false) => -WideDiff::ONE,
-            (false, false) | (true, true) => return,
-        };
-        if let DistinctValues::Sorted(values) = self {
-            let mut equal = values.equal_to(datum(value));
-            match equal.find(|other| other.row != value && other.count.is_present()) {
-                Some(earlier) if earlier.row < value => return,
-                Some(later) => aggregate(datum(later.row), -change),
-                None => {}
+            DistinctValues::Hashed(table) => table.add(value, which, diff, |index, before| {
+                if let Some(change) = change_of_presence(before, diff) {
+                    aggregate(index, value, change);
+                }
+            }),
+            DistinctValues::Sorted(all) => {
+                for index in selected(which) {
+                    if all.len() <= index {
+                        all.reserve_exact(index + 1 - all.len());
+                        all.resize_with(index + 1, Values::default);
+                    }
+                    change_sorted(&mut all[index], value, diff, &mut |value, change| {
+                        aggregate(index, value, change)
+                    });
+                }
             }
         }
-        aggregate(datum(value), change);
     }
 
     pub fn is_empty(&self) -> bool {
         match self {
             DistinctValues::Unused => true,
             DistinctValues::Hashed(table) => table.is_empty(),
-            DistinctValues::Sorted(values) => values.is_empty(),
+            DistinctValues::Sorted(all) => all.iter().all(Values::is_empty),
         }
     }
 
@@ -78,9 +86,39 @@ impl DistinctValues {
         match self {
             DistinctValues::Unused => 0,
             DistinctValues::Hashed(table) => table.heap_bytes(),
-            DistinctValues::Sorted(values) => values.heap_bytes(),
+            DistinctValues::Sorted(all) => {
+                size_of_val(all.as_slice()) + all.iter().map(Values::heap_bytes).sum::<usize>()
+            }
         }
     }
+}
+
+/// Whether a value with this multiplicity appears (+1) or disappears (-1).
+#[inline]
+fn change_of_presence(before: WideDiff, diff: WideDiff) -> Option<WideDiff> {
+    match (before.is_present(), (before + diff).is_present()) {
+        (false, true) => Some(WideDiff::ONE),
+        (true, false) => Some(-WideDiff::ONE),
+        (false, false) | (true, true) => None,
+    }
+}
+
+fn change_sorted(
+    values: &mut Values,
+    value: RowRef<'_>,
+    diff: WideDiff,
+    aggregate: &mut dyn FnMut(RowRef<'_>, WideDiff),
+) {
+    let Some(change) = change_of_presence(values.change(value, diff), diff) else {
+        return;
+    };
+    let mut equal = values.equal_to(datum(value));
+    match equal.find(|other| other.row != value && other.count.is_present()) {
+        Some(earlier) if earlier.row < value => return,
+        Some(later) => aggregate(later.row, -change),
+        None => {}
+    }
+    aggregate(value, change);
 }
 
 /// Whether equal values of this type are known to have equal bytes.

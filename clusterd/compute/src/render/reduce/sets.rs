@@ -17,10 +17,12 @@
 //! ```
 
 use super::distinct::DistinctValues;
+use super::extremes::Extremes;
 use super::statistics::{Frequencies, Ranking};
 use super::values::{Values, datum};
 use super::{GroupOutput, LastOutput, compose, negative_group};
 use crate::footprint::{Footprint, NegativeCounter};
+use crate::packed::{COUNTS_MAX, Selection, selected};
 use crate::render::accum::{Accum, AccumPlan};
 use crate::render::groups::{GroupLogic, maintain};
 use crate::render::ok_err::{Changes, row_by_row};
@@ -30,6 +32,7 @@ use plan::agg::{AggregateFunc, ReductionKind, Statistic};
 use plan::lir::ReducePlan;
 use plan::{AggregateExpr, Mfp, ScalarExpr, guarded};
 use repr::{Datum, Row, RowArena, RowPacker, RowRef, SqlError, SqlType};
+use smallvec::SmallVec;
 
 pub fn reduce<'s>(
     rows: Rows<'s>,
@@ -80,8 +83,10 @@ pub fn logic_of_rows(
 ) -> impl GroupLogic<Update = KeyedUpdate> + use<> {
     let aggregates = &plan.aggregates;
     let parts = (0..aggregates.len()).map(|i| Part::new(&aggregates[i], &aggregates[..i]));
+    let parts: Vec<Part> = parts.collect();
     Sets {
-        parts: parts.collect(),
+        distinct: sharing_distinct_values(aggregates, &parts),
+        parts,
         output: GroupOutput::new(plan),
         negative_counter: footprint.negative_counter(),
         list_bytes_max: if footprint.is_of_query() {
@@ -90,6 +95,32 @@ pub fn logic_of_rows(
             usize::MAX
         },
     }
+}
+
+/// Divides the parts with DISTINCT into those that keep their values together: they have the same
+/// argument, but for a FILTER.
+fn sharing_distinct_values(aggregates: &[AggregateExpr], parts: &[Part]) -> Vec<Vec<usize>> {
+    let argument = |i: usize| unfiltered(&aggregates[i].expr);
+    let mut all: Vec<Vec<usize>> = vec![];
+    for i in (0..parts.len()).filter(|i| matches!(parts[*i], Part::Distinct(_))) {
+        let fits =
+            |sharing: &[usize]| sharing.len() < COUNTS_MAX && argument(sharing[0]) == argument(i);
+        match all.iter_mut().find(|sharing| fits(sharing)) {
+            Some(sharing) => sharing.push(i),
+            None => all.push(vec![i]),
+        }
+    }
+    all
+}
+
+/// `x` of `case when c then x else null end`, which is how FILTER is planned.
+fn unfiltered(mut expr: &ScalarExpr) -> &ScalarExpr {
+    while let ScalarExpr::If { then, els, .. } = expr
+        && els.as_literal() == Some(Datum::Null)
+    {
+        expr = then;
+    }
+    expr
 }
 
 /// Whether the aggregate is computed from all values of a group after each change.
@@ -102,10 +133,13 @@ enum Part {
     /// The number of values that are not NULL.
     Count,
     Sum(AccumPlan),
-    /// Counters over the distinct values.
-    DistinctSum(AccumPlan),
-    Least,
-    Greatest,
+    /// A count or sum of the distinct values.
+    Distinct(Box<Part>),
+    Extreme {
+        is_greatest: bool,
+        /// The earlier aggregate that has the values, if there is one.
+        shared: Option<usize>,
+    },
     /// A percentile, or the value at a place.
     Ranked {
         statistic: Statistic,
@@ -125,8 +159,13 @@ impl Part {
                 Part::List(aggregate.clone())
             }
             (AggregateFunc::Count, false) => Part::Count,
-            (AggregateFunc::Min(_), _) => Part::Least,
-            (AggregateFunc::Max(_), _) => Part::Greatest,
+            (AggregateFunc::Count, true) => Part::Distinct(Box::new(Part::Count)),
+            (func @ (AggregateFunc::Min(_) | AggregateFunc::Max(_)), _) => Part::Extreme {
+                is_greatest: matches!(func, AggregateFunc::Max(_)),
+                shared: earlier.iter().position(|e| {
+                    e.expr == aggregate.expr && matches!(Part::new(e, &[]), Part::Extreme { .. })
+                }),
+            },
             (AggregateFunc::OrderStatistic(mode @ Statistic::Mode { .. }, _), false) => {
                 Part::Mode(mode.clone())
             }
@@ -141,7 +180,7 @@ impl Part {
             (func, distinct) if func.kind() == ReductionKind::Accumulable => {
                 let plan = AccumPlan::new(std::slice::from_ref(aggregate));
                 if distinct {
-                    Part::DistinctSum(plan)
+                    Part::Distinct(Box::new(Part::Sum(plan)))
                 } else {
                     Part::Sum(plan)
                 }
@@ -155,16 +194,38 @@ impl Part {
         match self {
             Part::Count => AggregateState::Count(WideDiff::ZERO),
             Part::Sum(_) => AggregateState::Sum(Accum::default()),
-            Part::DistinctSum(_) => AggregateState::Distinct(Box::default()),
-            Part::Least | Part::Greatest => AggregateState::Values(Values::default()),
+            Part::Distinct(part) => part.state(),
+            Part::Extreme { .. } => AggregateState::Extremes(Extremes::default()),
             Part::Ranked { .. } => AggregateState::Ranking(Ranking::default()),
             Part::Mode(_) => AggregateState::Frequencies(Frequencies::default()),
             Part::List(_) => AggregateState::List(Values::default(), 0),
         }
     }
 
-    /// `value`: the argument, packed.
-    fn apply(&self, kept: &mut AggregateState, value: RowRef<'_>, diff: WideDiff) {
+    /// `value`: the argument, packed; with DISTINCT, a value that appears or disappears. `bytes`
+    /// follows the heap bytes of `kept`.
+    #[inline]
+    fn apply(
+        &self,
+        kept: &mut AggregateState,
+        value: RowRef<'_>,
+        diff: WideDiff,
+        bytes: &mut usize,
+    ) {
+        if value.starts_with_null() && !matches!(self, Part::List(_)) {
+            return;
+        }
+        if let AggregateState::Count(count) = kept {
+            *count += diff;
+        } else {
+            *bytes -= kept.heap_bytes();
+            self.keep(kept, value, diff);
+            *bytes += kept.heap_bytes();
+        }
+    }
+
+    /// What `apply` does to all states but counts.
+    fn keep(&self, kept: &mut AggregateState, value: RowRef<'_>, diff: WideDiff) {
         match (self, kept) {
             (Part::List(_), AggregateState::List(values, bytes)) => {
                 let before = values.len();
@@ -172,15 +233,12 @@ impl Part {
                 *bytes = *bytes + values.len() * value.byte_len() - before * value.byte_len();
             }
             (Part::List(_), AggregateState::TooMuch) => {}
-            _ if value.starts_with_null() => {}
-            (Part::Count, AggregateState::Count(count)) => *count += diff,
             (Part::Sum(plan), AggregateState::Sum(accum)) => add(plan, accum, datum(value), diff),
-            (Part::Least | Part::Greatest, AggregateState::Values(values)) => {
-                values.change(value, diff);
-            }
-            (Part::DistinctSum(plan), AggregateState::Distinct(distinct)) => {
-                let (values, accum) = &mut **distinct;
-                values.change(value, diff, |value, diff| add(plan, accum, value, diff));
+            (Part::Distinct(part), kept) => part.keep(kept, value, diff),
+            (Part::Extreme { shared, .. }, AggregateState::Extremes(extremes)) => {
+                if shared.is_none() {
+                    extremes.change(value, diff);
+                }
             }
             (
                 Part::Ranked {
@@ -212,19 +270,22 @@ impl Part {
     ) -> Result<(), SqlError> {
         let holder = match self {
             Part::Ranked { ranking, .. } => *ranking,
-            _ => own,
+            Part::Extreme { shared, .. } => shared.unwrap_or(own),
+            Part::Distinct(part) => return part.finish(own, states, packer),
+            Part::Count | Part::Sum(_) | Part::Mode(_) | Part::List(_) => own,
         };
         match (self, &mut states[holder]) {
             (Part::Count, AggregateState::Count(count)) => {
                 packer.push(Datum::Int64(count.count()?))
             }
             (Part::Sum(plan), AggregateState::Sum(accum)) => plan.finish(accum, packer)?,
-            (Part::DistinctSum(plan), AggregateState::Distinct(distinct)) => {
-                plan.finish(&distinct.1, packer)?
-            }
-            (Part::Least, AggregateState::Values(values)) => packer.push(values.least().into()),
-            (Part::Greatest, AggregateState::Values(values)) => {
-                packer.push(values.greatest().into())
+            (Part::Extreme { is_greatest, .. }, AggregateState::Extremes(extremes)) => {
+                let value = if *is_greatest {
+                    extremes.greatest()
+                } else {
+                    extremes.least()
+                };
+                packer.push(value.into())
             }
             (Part::Ranked { statistic, .. }, AggregateState::Ranking(ranking)) => {
                 packer.push(ranking.value(own, statistic)?)
@@ -273,6 +334,8 @@ fn add(plan: &AccumPlan, accum: &mut Accum, value: Datum<'_>, diff: WideDiff) {
 
 struct Sets {
     parts: Vec<Part>,
+    /// For each set of distinct values, the parts that it is for.
+    distinct: Vec<Vec<usize>>,
     output: GroupOutput,
     negative_counter: NegativeCounter,
     /// Size in bytes beyond which a list cannot become a value any more.
@@ -286,15 +349,18 @@ const QUERY_LIST_BYTES_MAX: usize = 2 * plan::agg::COLLECTED_BYTES_MAX;
 #[derive(Default)]
 struct State {
     rows: WideDiff,
-    parts: Vec<AggregateState>,
+    /// That of each part, and then each set of distinct values.
+    parts: Box<[AggregateState]>,
+    /// The sum of their heap bytes.
+    bytes: usize,
     last_output: LastOutput,
 }
 
 enum AggregateState {
     Count(WideDiff),
     Sum(Accum),
-    Distinct(Box<(DistinctValues, Accum)>),
-    Values(Values),
+    Distinct(DistinctValues),
+    Extremes(Extremes),
     Ranking(Ranking),
     Frequencies(Frequencies),
     /// With the bytes used by the values.
@@ -307,10 +373,9 @@ impl AggregateState {
     fn heap_bytes(&self) -> usize {
         match self {
             AggregateState::Sum(accum) => accum.heap_bytes(),
-            AggregateState::Distinct(distinct) => {
-                size_of_val(&**distinct) + distinct.0.heap_bytes() + distinct.1.heap_bytes()
-            }
-            AggregateState::Values(values) | AggregateState::List(values, _) => values.heap_bytes(),
+            AggregateState::Distinct(distinct) => distinct.heap_bytes(),
+            AggregateState::Extremes(extremes) => extremes.heap_bytes(),
+            AggregateState::List(values, _) => values.heap_bytes(),
             AggregateState::Ranking(ranking) => ranking.heap_bytes(),
             AggregateState::Frequencies(frequencies) => frequencies.heap_bytes(),
             AggregateState::Count(_) | AggregateState::TooMuch => 0,
@@ -324,7 +389,39 @@ impl Sets {
         packer.clear();
         let parts = self.parts.iter().enumerate();
         let errors = parts.filter_map(|(i, part)| part.finish(i, &mut state.parts, packer).err());
-        errors.min().map_or_else(|| Ok(packer.finish_row()), Err)
+        let error = errors.min();
+        // Cursors have moved.
+        state.bytes = state.parts.iter().map(AggregateState::heap_bytes).sum();
+        error.map_or_else(|| Ok(packer.finish_row()), Err)
+    }
+
+    /// Applies a row to the parts with DISTINCT. `args` has a value for every part.
+    fn apply_distinct(&self, state: &mut State, args: &[RowRef<'_>], diff: WideDiff) {
+        let (kept, sets) = state.parts.split_at_mut(self.parts.len());
+        for (sharing, set) in self.distinct.iter().zip(sets) {
+            let AggregateState::Distinct(set) = set else {
+                unreachable!("sets of distinct values follow the parts")
+            };
+            let mut left: Selection = 0;
+            for (index, part) in sharing.iter().enumerate() {
+                left |= Selection::from(!args[*part].starts_with_null()) << index;
+            }
+            state.bytes -= set.heap_bytes();
+            // One round, unless the argument is volatile.
+            while let Some(first) = selected(left).next() {
+                let value = args[sharing[first]];
+                let same = selected(left)
+                    .skip(1)
+                    .filter(|i| args[sharing[*i]] == value);
+                let which: Selection = same.fold(1 << first, |which, index| which | 1 << index);
+                left &= !which;
+                set.change(value, which, diff, |index, value, diff| {
+                    let part = sharing[index];
+                    self.parts[part].apply(&mut kept[part], value, diff, &mut state.bytes);
+                });
+            }
+            state.bytes += set.heap_bytes();
+        }
     }
 }
 
@@ -351,19 +448,33 @@ impl GroupLogic for Sets {
     fn apply_row(&mut self, state: &mut State, args: RowRef<'_>, diff: WideDiff) {
         state.rows += diff;
         if state.parts.is_empty() {
-            state.parts = self.parts.iter().map(Part::state).collect();
+            let sets = self
+                .distinct
+                .iter()
+                .map(|_| AggregateState::Distinct(DistinctValues::default()));
+            state.parts = self.parts.iter().map(Part::state).chain(sets).collect();
+            state.bytes = state.parts.iter().map(AggregateState::heap_bytes).sum();
         }
         let mut args = args.iter();
+        let mut values = SmallVec::<[RowRef<'_>; 16]>::new();
         for (part, kept) in self.parts.iter().zip(&mut state.parts) {
-            part.apply(kept, args.take_packed(1), diff);
+            let value = args.take_packed(1);
+            if !self.distinct.is_empty() {
+                values.push(value);
+            }
+            if !matches!(part, Part::Distinct(_)) {
+                part.apply(kept, value, diff, &mut state.bytes);
+            }
             // The limit applies to the value that is built from the list.
             if let (Part::List(aggregate), AggregateState::List(_, bytes)) = (part, &*kept)
                 && *bytes > self.list_bytes_max
                 && aggregate.func.collects()
             {
+                state.bytes -= kept.heap_bytes();
                 *kept = AggregateState::TooMuch;
             }
         }
+        self.apply_distinct(state, &values, diff);
     }
 
     fn emit(&mut self, key: &Row, state: &mut State, time: T, out: &mut Changes) {
@@ -378,8 +489,7 @@ impl GroupLogic for Sets {
     }
 
     fn heap_bytes(state: &State) -> usize {
-        let parts: usize = state.parts.iter().map(AggregateState::heap_bytes).sum();
-        size_of_val(state.parts.as_slice()) + parts + state.last_output.heap_bytes()
+        size_of_val(&*state.parts) + state.bytes + state.last_output.heap_bytes()
     }
 
     fn is_removable(state: &State) -> bool {
@@ -387,10 +497,9 @@ impl GroupLogic for Sets {
             && state.parts.iter().all(|kept| match kept {
                 AggregateState::Count(count) => *count == WideDiff::ZERO,
                 AggregateState::Sum(accum) => accum.is_zero(),
-                AggregateState::Values(values) | AggregateState::List(values, _) => {
-                    values.is_empty()
-                }
-                AggregateState::Distinct(distinct) => distinct.0.is_empty(),
+                AggregateState::List(values, _) => values.is_empty(),
+                AggregateState::Extremes(extremes) => extremes.is_empty(),
+                AggregateState::Distinct(distinct) => distinct.is_empty(),
                 AggregateState::Ranking(ranking) => ranking.is_empty(),
                 AggregateState::Frequencies(frequencies) => frequencies.is_empty(),
                 AggregateState::TooMuch => false,

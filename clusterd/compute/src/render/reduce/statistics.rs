@@ -83,7 +83,8 @@ impl Ranking {
                 cursor.before += diff;
             }
         }
-        self.records.add(record, diff, &|a, b| compare(order, a, b));
+        self.records
+            .add(record, diff, &|other| compare(order, other, record));
     }
 
     pub fn heap_bytes(&self) -> usize {
@@ -156,7 +157,9 @@ impl Frequencies {
             (self.entry(record), WideDiff::ONE),
         ] {
             if let Some(entry) = entry {
-                self.repeated.add(entry.as_ref(), diff, &by_frequency);
+                let entry = entry.as_ref();
+                self.repeated
+                    .add(entry, diff, &|other| by_frequency(other, entry));
             }
         }
     }

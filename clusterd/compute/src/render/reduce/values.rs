@@ -23,7 +23,9 @@ pub struct Values(SortedRows);
 impl Values {
     /// Returns the multiplicity before.
     pub fn change(&mut self, value: RowRef<'_>, diff: WideDiff) -> WideDiff {
-        self.0.add(value, diff, &compare).count_before
+        self.0
+            .add(value, diff, &|other| compare(other, value))
+            .count_before
     }
 
     pub fn len(&self) -> usize {

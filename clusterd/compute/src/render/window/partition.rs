@@ -5,7 +5,7 @@ use crate::pace;
 use crate::packed::{Entry, List, difference};
 use crate::render::groups::kept_row_bytes;
 use crate::render::ok_err::Changes;
-use crate::render::top_k::{Ordered, compare_rows};
+use crate::render::top_k::{Ordered, compare_rows, compare_with};
 use crate::sorted_rows::{Position, SortedRows};
 use crate::types::*;
 use plan::window::{PARTITION_ROWS_MAX, Prefix};
@@ -52,9 +52,11 @@ impl Partition {
     /// Changes the count of a row. `may_fail`: whether the row is exceptional with any count.
     pub fn update(&mut self, row: Ordered, diff: WideDiff, may_fail: bool) {
         self.horizon.take_if(|horizon| row <= **horizon);
-        let added = (self.rows).add(row.row.as_ref(), diff, &|a, b| {
-            compare_rows(&row.order, a, b)
-        });
+        let added = (self.rows).add(
+            row.row.as_ref(),
+            diff,
+            &compare_with(&row.order, row.row.as_ref()),
+        );
         let weight = |count: WideDiff| match u64::try_from(count.get()) {
             Ok(0) => (0, 0),
             Ok(copies) if copies <= PARTITION_ROWS_MAX as u64 && !may_fail => (copies, 0),
@@ -161,7 +163,8 @@ fn compare(row: RowRef<'_>, with: &Ordered) -> Ordering {
 
 /// The position before a row, whether the partition has it or not.
 pub(super) fn position_of(rows: &SortedRows, row: &Ordered) -> Position {
-    rows.seek(&|other| compare(other, row).is_lt())
+    let order = compare_with(&row.order, row.row.as_ref());
+    rows.seek(&|other| order(other).is_lt())
 }
 
 /// The position at which a span begins.
@@ -169,7 +172,10 @@ pub(super) fn start_of(rows: &SortedRows, start: &Bound<Rc<Ordered>>) -> Positio
     match start {
         Bound::Unbounded => Position::default(),
         Bound::Included(first) => position_of(rows, first),
-        Bound::Excluded(before) => rows.seek(&|row| compare(row, before).is_le()),
+        Bound::Excluded(before) => {
+            let order = compare_with(&before.order, before.row.as_ref());
+            rows.seek(&|other| order(other).is_le())
+        }
     }
 }
 
