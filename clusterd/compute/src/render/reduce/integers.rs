@@ -171,10 +171,10 @@ impl Overflow {
 impl Drop for Overflow {
     fn drop(&mut self) {
         if self.leaves.len() > FREED_AT_ONCE {
-            pace::discard(std::mem::take(&mut self.leaves).into_iter());
+            pace::discard(std::mem::take(&mut self.leaves));
         }
         if self.counts.len() > FREED_AT_ONCE {
-            pace::discard(std::mem::take(&mut self.counts).into_iter());
+            pace::discard(std::mem::take(&mut self.counts));
         }
     }
 }
