@@ -21,6 +21,7 @@ use repr::{Diff, Row, RowPacker, RowRef, ShardId, Timestamp};
 pub use batch::Batch;
 pub(crate) use batch::{BatchBuilder, Entry, consolidate, hash_row_key};
 pub use cursor::Cursor;
+pub(crate) use cursor::Place;
 pub(crate) use keys::KeyList;
 pub use keys::KeySpace;
 pub use layout::Layout;

@@ -50,6 +50,8 @@ struct Contents {
     diffs: Values<Diff>,
     /// Sum of the differences.
     rows_left: Diff,
+    /// Whether a difference is negative.
+    deletes: bool,
     /// Indexes for keys that the table is about to get.
     prepared: Mutex<Vec<(KeySpace, LazyIndex)>>,
     orders: Orders,
@@ -196,7 +198,7 @@ impl Batch {
 
     /// Whether the batch contains no deletions.
     pub(crate) fn only_adds(&self) -> bool {
-        !self.negated && matches!(self.contents.diffs, Values::Same(diff, _) if diff > 0)
+        !self.negated && !self.contents.deletes
     }
 
     /// Row `index`.
@@ -514,6 +516,7 @@ impl BatchBuilder {
             row_ends: self.row_ends.into(),
             update_ends: many.then(|| self.update_ends.into()),
             rows_left: self.diffs.iter().copied().fold(0, Diff::wrapping_add),
+            deletes: self.diffs.iter().any(|diff| *diff < 0),
             diffs: Values::from_vec(self.diffs),
             prepared: Mutex::default(),
             orders: Orders::default(),

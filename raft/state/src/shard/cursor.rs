@@ -9,55 +9,89 @@ use super::batch::{Batch, prefix};
 /// Iterates over the distinct rows of several batches in order. It owns the data that it reads, so
 /// the shard may change in the meantime.
 ///
-/// A shard has few batches, so the smallest head is found by comparing the prefixes of all.
+/// This is a k-way merge with a binary heap, so a row costs the logarithm of the number of batches.
 pub struct Cursor {
-    heads: Vec<Head>,
-    /// The heads that are at the current row: (head, row number).
-    current: Vec<(usize, usize)>,
+    batches: Vec<Arc<Batch>>,
+    /// The next row of each batch that has one. No head is less than its parent.
+    heap: Vec<Head>,
+    /// Where the batches have the current row.
+    current: Vec<Place>,
 }
 
+/// A row of one of a cursor's batches.
+#[derive(Clone, Copy)]
+pub(crate) struct Place {
+    batch: u32,
+    row: u32,
+}
+
+#[derive(Clone, Copy)]
 struct Head {
-    batch: Arc<Batch>,
-    next: usize,
+    /// Decides most comparisons without reading the row.
     prefix: u64,
-}
-
-impl Head {
-    #[inline]
-    fn settle(&mut self) {
-        if self.next < self.batch.rows() {
-            self.prefix = prefix(self.batch.row(self.next));
-        }
-    }
-
-    #[inline]
-    fn done(&self) -> bool {
-        self.next == self.batch.rows()
-    }
+    place: Place,
 }
 
 impl Cursor {
     pub fn new(batches: impl Iterator<Item = Arc<Batch>>) -> Cursor {
-        let heads = batches.filter(|batch| batch.rows() > 0).map(|batch| {
-            let mut head = Head {
-                batch,
-                next: 0,
-                prefix: 0,
-            };
-            head.settle();
-            head
-        });
-        Cursor {
-            heads: heads.collect(),
+        let mut cursor = Cursor {
+            batches: batches.collect(),
+            heap: vec![],
             current: vec![],
-        }
+        };
+        cursor.start(|_| 0);
+        cursor
     }
 
     /// Skips all rows less than `first`.
     pub(crate) fn seek(&mut self, first: RowRef<'_>) {
-        for head in &mut self.heads {
-            head.next = head.batch.first_from(first);
-            head.settle();
+        self.start(|batch| batch.first_from(first));
+    }
+
+    /// Continues in each batch with the row that has this number.
+    fn start(&mut self, first: impl Fn(&Batch) -> usize) {
+        let heads = (0..).zip(&self.batches).filter_map(|(number, batch)| {
+            self.head(Place {
+                batch: number,
+                row: first(batch) as u32,
+            })
+        });
+        self.heap = heads.collect();
+        for at in (0..self.heap.len() / 2).rev() {
+            self.sift_down(at);
+        }
+    }
+
+    /// `None` at the end of the batch.
+    #[inline]
+    fn head(&self, place: Place) -> Option<Head> {
+        ((place.row as usize) < self.batch(place).rows()).then(|| Head {
+            prefix: prefix(self.row_at(place)),
+            place,
+        })
+    }
+
+    #[inline]
+    fn is_less(&self, a: Head, b: Head) -> bool {
+        if a.prefix == b.prefix {
+            self.row_at(a.place) < self.row_at(b.place)
+        } else {
+            a.prefix < b.prefix
+        }
+    }
+
+    #[inline]
+    fn sift_down(&mut self, mut at: usize) {
+        while 2 * at + 1 < self.heap.len() {
+            let mut child = 2 * at + 1;
+            if let Some(right) = self.heap.get(child + 1) {
+                child += usize::from(self.is_less(*right, self.heap[child]));
+            }
+            if !self.is_less(self.heap[child], self.heap[at]) {
+                return;
+            }
+            self.heap.swap(at, child);
+            at = child;
         }
     }
 
@@ -65,56 +99,52 @@ impl Cursor {
     #[inline]
     fn advance(&mut self) -> bool {
         self.current.clear();
-        let Some(least) = self.least() else {
+        let Some(&least) = self.heap.first() else {
             return false;
         };
-        self.current.push((least, self.heads[least].next));
-        if self.heads.len() > 1 {
-            let (prefix, row) = (
-                self.heads[least].prefix,
-                self.heads[least].batch.row(self.heads[least].next),
-            );
-            for (i, head) in self.heads.iter().enumerate() {
-                if i != least && head.prefix == prefix && head.batch.row(head.next) == row {
-                    self.current.push((i, head.next));
-                }
+        loop {
+            let place = self.heap[0].place;
+            self.current.push(place);
+            let row = place.row + 1;
+            match self.head(Place { row, ..place }) {
+                Some(next) => self.heap[0] = next,
+                None => _ = self.heap.swap_remove(0),
+            }
+            self.sift_down(0);
+            let is_greater = |next: &Head| self.is_less(least, *next);
+            if self.heap.first().is_none_or(is_greater) {
+                return true;
             }
         }
-        for (i, _) in &self.current {
-            self.heads[*i].next += 1;
-            self.heads[*i].settle();
-        }
-        true
     }
 
     #[inline]
-    fn least(&mut self) -> Option<usize> {
-        // Finished heads are removed only now, because the current row may have been in their
-        // batches.
-        self.heads.retain(|head| !head.done());
-        let mut least = 0;
-        for i in 1..self.heads.len() {
-            let (a, b) = (&self.heads[least], &self.heads[i]);
-            if b.prefix < a.prefix
-                || (b.prefix == a.prefix && b.batch.row(b.next) < a.batch.row(a.next))
-            {
-                least = i;
-            }
-        }
-        (!self.heads.is_empty()).then_some(least)
+    fn batch(&self, place: Place) -> &Batch {
+        &self.batches[place.batch as usize]
+    }
+
+    /// Where the row that was returned last is.
+    #[inline]
+    pub(crate) fn place(&self) -> Place {
+        self.current[0]
+    }
+
+    /// A row that this cursor has returned, however far it has moved since.
+    #[inline]
+    pub(crate) fn row_at(&self, place: Place) -> RowRef<'_> {
+        self.batch(place).row(place.row as usize)
     }
 
     #[inline]
     fn row(&self) -> RowRef<'_> {
-        let (head, row) = self.current[0];
-        self.heads[head].batch.row(row)
+        self.row_at(self.place())
     }
 
     /// The next row that occurs at `ts`, and its count.
     #[inline]
     pub(crate) fn next_at(&mut self, ts: Timestamp) -> Option<(RowRef<'_>, Diff)> {
         while self.advance() {
-            let count = |(head, row): &(usize, usize)| self.heads[*head].batch.count_at(*row, ts);
+            let count = |place: &Place| self.batch(*place).count_at(place.row as usize, ts);
             let diff = self.current.iter().map(count).fold(0, Diff::wrapping_add);
             if diff != 0 {
                 return Some((self.row(), diff));
@@ -155,11 +185,13 @@ impl Cursor {
         if !self.advance() {
             return false;
         }
-        for (head, row) in &self.current {
-            let updates = self.heads[*head].batch.updates_of(*row);
-            out.extend(updates.map(|(time, diff)| (time.max(since), diff)));
+        for place in &self.current {
+            let updates = self.batch(*place).updates_of(place.row as usize);
+            updates.for_each(|(time, diff)| out.push((time.max(since), diff)));
         }
-        sum_by_time(out);
+        if !matches!(out[..], [(_, diff)] if diff != 0) {
+            sum_by_time(out);
+        }
         true
     }
 }
@@ -175,4 +207,54 @@ fn sum_by_time(updates: &mut Vec<(Timestamp, Diff)>) {
         same
     });
     updates.retain(|(_, diff)| *diff != 0);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::collection::{btree_map, vec};
+    use proptest::prelude::*;
+    use repr::{Datum, Row};
+
+    use super::*;
+    use crate::shard::BatchBuilder;
+
+    /// Rows with the same remainder have the same prefix.
+    fn row(number: i32) -> Row {
+        let first = Datum::Int32(number % 5);
+        Row::pack_slice(&[first, Datum::String("the same"), Datum::Int32(number)])
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            cases: 64,
+            failure_persistence: None,
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn many_batches_are_read_as_their_sum(
+            batches in vec(btree_map((0..60).prop_map(row), -1..=1i64, 0..20), 0..40),
+            first in (0..60).prop_map(row),
+        ) {
+            let mut sums: BTreeMap<Row, Diff> = BTreeMap::new();
+            let mut cursor = Cursor::new(batches.iter().map(|updates| {
+                let mut builder = BatchBuilder::default();
+                for (row, diff) in updates.iter().filter(|(_, diff)| **diff != 0) {
+                    builder.push(row.as_ref(), 1, *diff);
+                    *sums.entry(row.clone()).or_default() += diff;
+                }
+                Arc::new(builder.finish(&[]))
+            }));
+            cursor.seek(first.as_ref());
+            let mut found = vec![];
+            while let Some((row, diff)) = cursor.next_at(1) {
+                found.push((row.to_row(), diff));
+            }
+            sums.retain(|row, diff| *row >= first && *diff != 0);
+            prop_assert_eq!(found, Vec::from_iter(sums));
+        }
+    }
 }

@@ -8,6 +8,11 @@
 //! Merging batches that only add rows removes nothing, and just makes them fewer. So those wait
 //! until there are [`TIER_BATCHES`] of a similar size, and a growing table is copied less often.
 //!
+//! The number of batches matters to lookups, which search each, and hardly to scans. Nothing
+//! is looked up in a table that has no keys, no deletions and no index that queries use. Its
+//! batches settle sooner and wait for [`WIDE_TIER_BATCHES`], which halves the copies of a row. The
+//! first deletion or use of an index brings the narrow tiers back.
+//!
 //! Batches that have ended, because the table was truncated, are not merged with others. They are
 //! removed as soon as no one can read that far back.
 
@@ -25,6 +30,9 @@ use catalog::session::Session;
 const SETTLED_UPDATES: usize = if cfg!(test) { 16 } else { 4096 };
 /// Batches with at least this many bytes of rows are settled, too.
 const SETTLED_BYTES: usize = 4 << 20;
+/// The same for a shard without keys and deletions. This is half a chunk of a staged transaction,
+/// so that apply does not copy chunks again.
+const SETTLED_APPENDED_BYTES: usize = 128 << 10;
 /// Maximum number of bytes of rows in one batch; offsets have 32 bits.
 pub(crate) const BATCH_BYTES_MAX: usize = 3 << 30;
 /// Batches with more bytes of rows in total are merged only if much of their content cancels out.
@@ -33,6 +41,8 @@ const MERGE_BYTES_MAX: usize = if cfg!(test) { 600 } else { BATCH_BYTES_MAX };
 const MERGED_BYTES: usize = MERGE_BYTES_MAX / 3;
 /// So many batches that only add rows are merged together.
 const TIER_BATCHES: usize = 4;
+/// The same for a shard in which nothing is looked up.
+const WIDE_TIER_BATCHES: usize = if cfg!(test) { 6 } else { 16 };
 /// A single batch is rewritten if at least one in this many of its updates can be removed.
 const REMOVABLE_FRACTION: usize = 4;
 
@@ -84,7 +94,11 @@ impl MergeJob {
         let left = inputs.filter(|batch| !batch.has_ended(self.since));
         let bytes: usize = left.clone().map(|batch| batch.row_bytes()).sum();
         let mut output = if bytes > MERGE_BYTES_MAX {
-            self.merge_row_by_row()
+            self.merge_row_by_row(BatchBuilder::default(), MERGED_BYTES)
+        } else if left.clone().all(|batch| batch.only_adds()) {
+            // Nothing cancels out, so the size of the result is known.
+            let builder = BatchBuilder::with_capacity(self.updates(), bytes);
+            self.merge_row_by_row(builder, usize::MAX)
         } else {
             let left = left.map(|batch| &**batch);
             vec![Batch::merge(left, self.since, &self.spaces)]
@@ -102,16 +116,19 @@ impl MergeJob {
         }
     }
 
-    /// Slower than [`Batch::merge`], but needs memory only for the result.
-    fn merge_row_by_row(&self) -> Vec<Batch> {
-        let mut cursor = Cursor::new(self.inputs.iter().cloned());
-        let (mut merged, mut builder) = (vec![], BatchBuilder::default());
+    /// Reads each row once and needs memory only for the result, which is divided into batches of
+    /// `batch_bytes`.
+    fn merge_row_by_row(&self, mut builder: BatchBuilder, batch_bytes: usize) -> Vec<Batch> {
+        let inputs = self.inputs.iter();
+        let left = inputs.filter(|batch| !batch.has_ended(self.since));
+        let mut cursor = Cursor::new(left.cloned());
+        let mut merged = vec![];
         let mut updates = vec![];
         while let Some(row) = cursor.next_updates(self.since, &mut updates) {
             for (time, diff) in &updates {
                 builder.push(row, *time, *diff);
             }
-            if builder.row_bytes() >= MERGED_BYTES {
+            if builder.row_bytes() >= batch_bytes {
                 merged.push(std::mem::take(&mut builder).finish(&self.spaces));
             }
         }
@@ -120,17 +137,29 @@ impl MergeJob {
     }
 }
 
-fn is_settled(batch: &Batch) -> bool {
-    batch.updates() >= SETTLED_UPDATES || batch.row_bytes() >= SETTLED_BYTES
-}
-
 impl Shard {
+    /// Whether writes have searched no batch: there are no keys to check and no deleted rows.
+    fn is_appended_to(&self) -> bool {
+        self.spaces.is_empty() && self.live().iter().all(|batch| batch.only_adds())
+    }
+
+    /// The test for whether a batch of this shard is settled.
+    fn settled_test(&self) -> impl Fn(&Batch) -> bool + Copy + use<> {
+        let bytes = if self.is_appended_to() {
+            SETTLED_APPENDED_BYTES
+        } else {
+            SETTLED_BYTES
+        };
+        move |batch: &Batch| batch.updates() >= SETTLED_UPDATES || batch.row_bytes() >= bytes
+    }
+
     /// Merges the newest batches with the one before them, as long as that has at most twice as
     /// many updates.
     pub(super) fn merge_young(&mut self, since: Timestamp) {
         let Some(last) = self.batches.last() else {
             return;
         };
+        let is_settled = self.settled_test();
         if is_settled(last) {
             return;
         }
@@ -188,23 +217,40 @@ impl Shard {
 
     /// The live batches up to the newest settled one.
     fn settled(&self) -> Option<std::ops::Range<usize>> {
+        let is_settled = self.settled_test();
         let last = self.live().iter().rposition(|batch| is_settled(batch))?;
         Some(self.ended()..self.ended() + last + 1)
     }
 
     /// Adjacent settled batches that only add rows, of which the oldest has at most twice as many
-    /// updates as the newest.
+    /// updates as the newest. Batches of a similar size before them are included: left in front of
+    /// the larger result, they would soon have it copied again.
     fn full_tier(&self) -> Option<std::ops::Range<usize>> {
         let settled = self.settled()?;
-        let is_full = |tier: &[Arc<Batch>]| {
-            let bytes: usize = tier.iter().map(|batch| batch.row_bytes()).sum();
-            tier.iter().all(|batch| batch.only_adds())
-                && tier[0].updates() <= 2 * tier[TIER_BATCHES - 1].updates()
-                && bytes <= MERGE_BYTES_MAX
+        let is_unordered = |batch: &Arc<Batch>| batch.orders().is_empty();
+        let width = if self.is_appended_to() && self.live().iter().all(is_unordered) {
+            WIDE_TIER_BATCHES
+        } else {
+            TIER_BATCHES
         };
-        let mut tiers = self.batches[settled.clone()].windows(TIER_BATCHES);
-        let first = settled.start + tiers.position(is_full)?;
-        Some(first..first + TIER_BATCHES)
+        let can_merge = |tier: &[Arc<Batch>]| {
+            let bytes: usize = tier.iter().map(|batch| batch.row_bytes()).sum();
+            tier.iter().all(|batch| batch.only_adds()) && bytes <= MERGE_BYTES_MAX
+        };
+        let is_full = |tier: &[Arc<Batch>]| {
+            tier[0].updates() <= 2 * tier[width - 1].updates() && can_merge(tier)
+        };
+        let mut tiers = self.batches[settled.clone()].windows(width);
+        let mut first = settled.start + tiers.position(is_full)?;
+        let end = first + width;
+        let newest = self.batches[end - 1].updates();
+        while first > settled.start
+            && self.batches[first - 1].updates() <= 2 * newest
+            && can_merge(&self.batches[first - 1..end])
+        {
+            first -= 1;
+        }
+        Some(first..end)
     }
 
     /// Two adjacent settled batches of which the older has at most twice as many updates as the
@@ -232,6 +278,7 @@ impl Shard {
 
     /// A settled batch that consists to a large part of history that no one can read any more.
     fn worn(&self, since: Timestamp) -> Option<std::ops::Range<usize>> {
+        let is_settled = self.settled_test();
         let worn = |batch: &Batch| {
             is_settled(batch)
                 && batch.removable() * REMOVABLE_FRACTION >= batch.updates()
@@ -249,6 +296,7 @@ impl Shard {
         if since == 0 {
             return None;
         }
+        let is_settled = self.settled_test();
         let is_old = |batch: &&Arc<Batch>| is_settled(batch) && batch.time_max() <= since;
         let old = self.live().iter().take_while(is_old);
         let updates: usize = old.clone().map(|batch| batch.updates()).sum();
@@ -276,5 +324,93 @@ impl Shard {
         self.batches.splice(at..at + done.inputs.len(), output);
         self.merge_young(done.since);
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use repr::{Datum, Diff, Row};
+
+    use super::*;
+
+    /// A shard without keys.
+    fn shard() -> Shard {
+        Shard::new(ShardId(1), 1, [].into(), 0)
+    }
+
+    fn push(shard: &mut Shard, mut updates: Vec<(Row, Diff)>) {
+        updates.sort();
+        let mut builder = BatchBuilder::default();
+        for (row, diff) in &updates {
+            builder.push(row.as_ref(), 1, *diff);
+        }
+        shard.push(Arc::new(builder.finish(&[])), 1);
+    }
+
+    /// Pushes batches with so many rows, of which the first occurs twice.
+    fn append(shard: &mut Shard, sizes: &[i32]) {
+        let update = |i| (Row::pack_slice(&[Datum::Int32(i)]), 1 + Diff::from(i == 0));
+        for size in sizes {
+            push(shard, (0..*size).map(update).collect());
+        }
+    }
+
+    fn next_inputs(shard: &Shard) -> usize {
+        shard.merge_job(1).map_or(0, |job| job.inputs.len())
+    }
+
+    #[test]
+    fn tiers_are_wide_until_rows_are_looked_up() {
+        let waiting = || {
+            let mut shard = shard();
+            append(&mut shard, &[16; WIDE_TIER_BATCHES - 1]);
+            assert_eq!(next_inputs(&shard), 0);
+            shard
+        };
+        let indexed = waiting();
+        indexed.ordered(&[0], 1, &|| true).unwrap();
+        assert_eq!(next_inputs(&indexed), TIER_BATCHES);
+
+        let mut deleted = waiting();
+        let deletion = (Row::pack_slice(&[Datum::Int32(3)]), -1);
+        push(&mut deleted, vec![deletion]);
+        assert_eq!(next_inputs(&deleted), TIER_BATCHES);
+
+        let mut full = waiting();
+        append(&mut full, &[16]);
+        assert!(full.install(&full.merge_job(1).unwrap().run()));
+        let [merged] = &full.batches[..] else {
+            panic!("{} batches", full.batches.len());
+        };
+        let copies: Diff = merged.iter().map(|(_, _, diff)| diff).sum();
+        assert_eq!(
+            (merged.rows(), copies),
+            (16, 17 * WIDE_TIER_BATCHES as Diff)
+        );
+    }
+
+    #[test]
+    fn a_tier_leaves_no_small_batch_in_front_of_it() {
+        let mut shard = shard();
+        append(&mut shard, &[40]);
+        append(&mut shard, &[16; WIDE_TIER_BATCHES - 1]);
+        // The remainder of a transaction is too small to end a tier.
+        append(&mut shard, &[2, 16]);
+        assert_eq!(next_inputs(&shard), WIDE_TIER_BATCHES + 1);
+    }
+
+    #[test]
+    fn apply_copies_no_appended_chunk_unless_it_is_deleted() {
+        let chunk = |letter: &str, diff| {
+            let text = letter.repeat(SETTLED_APPENDED_BYTES);
+            vec![(Row::pack_slice(&[Datum::String(&text)]), diff)]
+        };
+        let mut shard = shard();
+        push(&mut shard, chunk("a", 1));
+        push(&mut shard, chunk("b", 1));
+        assert_eq!(shard.batches.len(), 2);
+        push(&mut shard, chunk("a", -1));
+        push(&mut shard, chunk("b", -1));
+        assert_eq!(shard.batches.len(), 0);
     }
 }

@@ -66,6 +66,11 @@ impl Orders {
         lazy
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.is_empty()
+    }
+
     /// The columns of the orders that queries have used.
     fn used(&self) -> Vec<Vec<usize>> {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);

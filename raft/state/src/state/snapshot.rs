@@ -7,6 +7,7 @@
 //! states write equal bytes.
 
 mod read;
+mod rows;
 
 use super::key_uses::{KeyUse, TableUse};
 use super::locks::{Owner, Waiting};
@@ -31,6 +32,7 @@ use catalog::types::UserType;
 use catalog::{Catalog, Item, Items, Retention, Subject};
 use imbl::OrdMap;
 use repr::{ClusterId, Diff, GlobalId, Level, NodeId, Row, ShardId, Timestamp};
+use rows::RowsFrame;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -80,6 +82,7 @@ enum Part {
     },
     /// Followed by the rows of the shard.
     Shard(ShardHeader),
+    /// Written by [`RowsFrame`].
     Rows(Vec<RowUpdates>),
     End {
         checksum: u64,
@@ -439,7 +442,8 @@ struct Frames<'a> {
 }
 
 impl Frames<'_> {
-    fn put(&mut self, part: &Part) -> Result<(), SnapshotError> {
+    /// `part` is a [`Part`], or is encoded like one.
+    fn put(&mut self, part: &impl Serialize) -> Result<(), SnapshotError> {
         self.buffer.clear();
         repr::codec::encode_into(SNAPSHOT_VERSION, part, &mut self.buffer);
         let length = u32::try_from(self.buffer.len())
@@ -468,30 +472,30 @@ impl Frames<'_> {
     }
 
     fn rows(&mut self, shard: &Shard, since: Timestamp) -> Result<(), SnapshotError> {
-        let (mut rows, mut bytes, mut updates) = (vec![], 0, vec![]);
-        let mut cursor = shard.history(since);
-        while let Some(row) = cursor.next_updates(since, &mut updates) {
+        let mut frame = RowsFrame::new(shard.history(since));
+        let mut updates = vec![];
+        while frame.cursor.next_updates(since, &mut updates).is_some() {
             let mut rest = &updates[..];
             while self.splits_rows && rest.len() > FRAME_UPDATES {
-                if !rows.is_empty() {
-                    self.put(&Part::Rows(std::mem::take(&mut rows)))?;
-                    bytes = 0;
-                }
+                self.close(&mut frame)?;
                 self.put(&Part::EarlyUpdates(rest[..FRAME_UPDATES].to_vec()))?;
                 rest = &rest[FRAME_UPDATES..];
             }
-            bytes += row.byte_len() + 16 * rest.len();
-            rows.push((row.to_row(), rest.to_vec()));
-            if bytes >= FRAME_BYTES {
-                self.put(&Part::Rows(std::mem::take(&mut rows)))?;
-                bytes = 0;
+            frame.push_current(rest);
+            if frame.bytes() >= FRAME_BYTES {
+                self.close(&mut frame)?;
             }
         }
-        if rows.is_empty() {
-            Ok(())
-        } else {
-            self.put(&Part::Rows(rows))
+        self.close(&mut frame)
+    }
+
+    /// Writes the rows that a frame has, if any, and empties it.
+    fn close(&mut self, frame: &mut RowsFrame) -> Result<(), SnapshotError> {
+        if !frame.is_empty() {
+            self.put(&*frame)?;
+            frame.clear();
         }
+        Ok(())
     }
 
     fn end(mut self) -> Result<(), SnapshotError> {
