@@ -3,19 +3,20 @@
 //! Merges copy long runs: where several keys of one batch lie between two keys of the other, their
 //! bytes are copied at once, and only times and differences are processed one by one.
 
+mod buffer;
 mod runs;
 
-use crate::rows::{Ends, RowContainer};
-use crate::types::{KeyedUpdate, T, WideDiff};
+use crate::rows::{Ends, PrefixedRow, RowContainer, trim};
+use crate::types::{T, WideDiff};
+pub use buffer::UpdateBuffer;
+#[cfg(test)]
+pub use buffer::batch_of;
 use differential_dataflow::consolidation::consolidate;
 use differential_dataflow::trace::implementations::BatchContainer;
-use differential_dataflow::trace::{
-    Batch, BatchReader, Builder, Cursor, Description, Merger, Navigable,
-};
+use differential_dataflow::trace::{Batch, BatchReader, Cursor, Description, Merger, Navigable};
 use repr::{Row, RowRef};
 pub use runs::{RunMerger, at_once};
 use std::cmp::Ordering;
-use std::rc::Rc;
 use timely::PartialOrder;
 use timely::progress::Timestamp;
 use timely::progress::frontier::{Antichain, AntichainRef};
@@ -51,18 +52,6 @@ impl Updates {
         self.ends.heap_bytes() + UPDATE_BYTES * self.times.len()
     }
 
-    /// Gives back the room that was reserved for updates that turned out to repeat others, if there
-    /// is much of it and little to copy.
-    fn trim(&mut self) {
-        const SPARE_MIN: usize = 1 << 7;
-        const COPIED_MAX: usize = 1 << 16;
-        let len = self.times.len();
-        if len <= COPIED_MAX && self.times.capacity() >= 2 * len + SPARE_MIN {
-            self.times.shrink_to_fit();
-            self.diffs.shrink_to_fit();
-        }
-    }
-
     #[inline]
     fn bounds(&self, val: usize) -> (usize, usize) {
         let (start, end) = self.ends.bounds(val);
@@ -83,6 +72,22 @@ impl Updates {
             self.diffs.push(diff);
         }
         self.ends.push(self.times.len());
+    }
+
+    /// The update that each of these values has as its only one, if they all have the same.
+    #[inline]
+    fn shared_by(&self, vals: std::ops::Range<usize>) -> Option<(T, WideDiff)> {
+        let (start, end) = self.bounds(vals.start);
+        let is_shared = end - start == 1 && self.ends.start(vals.end) == end;
+        is_shared.then(|| (self.times[start], self.diffs[start]))
+    }
+
+    /// Adds one value or more, each with this update.
+    #[inline]
+    fn push_shared(&mut self, vals: usize, time: T, diff: WideDiff) {
+        self.push_single(time, diff);
+        self.count += vals - 1;
+        self.ends.push_empty(vals - 1);
     }
 
     /// Adds a value with these updates; false if they cancel out.
@@ -118,7 +123,7 @@ struct Parts {
 impl SortedBatch {
     /// Number and bytes of a key's values.
     pub fn values_of(&self, key: RowRef<'_>) -> (usize, usize) {
-        let at = self.keys.advance(0, self.keys.len(), |other| other < key);
+        let at = self.keys.seek(0..self.keys.len(), PrefixedRow::new(key));
         if self.keys.get(at) != Some(key) {
             return (0, 0);
         }
@@ -206,6 +211,13 @@ impl PendingColumns {
 }
 
 impl Parts {
+    fn trim(&mut self) {
+        self.keys.trim();
+        self.val_ends.trim();
+        self.vals.trim();
+        self.updates.ends.trim();
+    }
+
     fn heap_bytes(&self) -> usize {
         let rows = self.keys.heap_bytes() + self.vals.heap_bytes();
         rows + self.val_ends.heap_bytes() + self.updates.heap_bytes()
@@ -237,7 +249,8 @@ impl SortedBatch {
             vals,
             mut updates,
         } = parts;
-        updates.trim();
+        trim(&mut updates.times);
+        trim(&mut updates.diffs);
         assert_eq!(keys.len(), val_ends.len(), "every key has values");
         assert_eq!(vals.len(), updates.ends.len(), "every value has updates");
         SortedBatch {
@@ -345,7 +358,7 @@ impl Cursor for SortedCursor {
 
     #[inline]
     fn seek_key(&mut self, batch: &SortedBatch, key: RowRef<'_>) {
-        self.key += batch.keys.advance(self.key, batch.keys.len(), |k| k < key);
+        self.key = (batch.keys).seek(self.key..batch.keys.len(), PrefixedRow::new(key));
         self.rewind_vals(batch);
     }
 
@@ -359,7 +372,7 @@ impl Cursor for SortedCursor {
         // When several batches are read together, some may be exhausted.
         if self.key_valid(batch) {
             let end = batch.val_ends.start(self.key + 1);
-            self.val += batch.vals.advance(self.val, end, |v| v < val);
+            self.val = batch.vals.seek(self.val..end, PrefixedRow::new(val));
         }
     }
 
@@ -477,24 +490,22 @@ impl SortedMerger {
             return self.merge_key(first, second, within, fuel);
         }
         let [a, b] = self.at;
-        let order = match (first.keys.get(a), second.keys.get(b)) {
-            (Some(in_first), Some(in_second)) => in_first.cmp(&in_second),
+        let in_first = (a < first.keys.len()).then(|| first.keys.prefixed(a));
+        let in_second = (b < second.keys.len()).then(|| second.keys.prefixed(b));
+        let order = match (in_first, in_second) {
+            (Some(in_first), Some(in_second)) => in_first.compare(in_second),
             (Some(_), None) => Ordering::Less,
             (None, _) => Ordering::Greater,
         };
+        let run_end = |batch: &SortedBatch, start: usize, before: Option<PrefixedRow<'_>>| {
+            let end = batch.keys.len().min(start + VALUES_AT_ONCE);
+            before.map_or(end, |key| batch.keys.seek(start + 1..end, key))
+        };
         if order == Ordering::Less && !first.has_large_key(a) {
-            let run = match second.keys.get(b) {
-                Some(key) => first.keys.advance(a, first.keys.len(), |k| k < key),
-                None => first.keys.len() - a,
-            };
-            return self.copy_run(first, 0, a + run, fuel);
+            return self.copy_run(first, 0, run_end(first, a, in_second), fuel);
         }
         if order == Ordering::Greater && !second.has_large_key(b) {
-            let run = match first.keys.get(a) {
-                Some(key) => second.keys.advance(b, second.keys.len(), |k| k < key),
-                None => second.keys.len() - b,
-            };
-            return self.copy_run(second, 1, b + run, fuel);
+            return self.copy_run(second, 1, run_end(second, b, in_first), fuel);
         }
         let values = |batch: &SortedBatch, takes_part: bool, key: usize| {
             if takes_part {
@@ -520,6 +531,15 @@ impl SortedMerger {
         let start = self.at[side];
         let before = self.parts.updates.count;
         let fuel = fuel.max(1) as usize;
+        let vals = source.val_ends.start(start)..source.val_ends.start(end);
+        if vals.len() <= fuel
+            && let Some((time, diff)) = source.updates.shared_by(vals.clone())
+        {
+            (self.parts.updates).push_shared(vals.len(), time.max(self.since), diff);
+            self.copy_rows(source, start, end);
+            self.at[side] = end;
+            return 1 + vals.len() as isize;
+        }
         let (mut copied, mut next) = (start, start);
         while next < end && self.parts.updates.count - before < fuel {
             let key = next;
@@ -628,7 +648,7 @@ impl SortedMerger {
                 return effort;
             }
             let order = match (a < a_end, b < b_end) {
-                (true, true) => first.vals.index(a).cmp(&second.vals.index(b)),
+                (true, true) => first.vals.prefixed(a).compare(second.vals.prefixed(b)),
                 (true, false) => Ordering::Less,
                 (false, _) => Ordering::Greater,
             };
@@ -637,6 +657,20 @@ impl SortedMerger {
             } else {
                 second.vals.index(b)
             };
+            let (source, at) = if order.is_le() {
+                (first, &mut a)
+            } else {
+                (second, &mut b)
+            };
+            if order.is_ne()
+                && let Some((time, diff)) = source.updates.shared_by(*at..*at + 1)
+            {
+                self.parts.updates.push_single(time.max(self.since), diff);
+                self.parts.vals.push_ref(val);
+                *at += 1;
+                effort += 1;
+                continue;
+            }
             if order.is_le() {
                 self.stash(first, a);
                 a += 1;
@@ -660,118 +694,13 @@ impl SortedMerger {
     }
 }
 
-/// Builds a batch from sorted updates with exactly sized allocations.
-pub struct SortedBuilder {
-    parts: Parts,
-    stash: Vec<(T, WideDiff)>,
-}
-
-impl SortedBuilder {
-    fn with_room(extent: Extent) -> SortedBuilder {
-        let mut parts = Parts::default();
-        let mut wanted = PendingColumns { extent, next: 0 };
-        while wanted.get(&mut parts) {}
-        SortedBuilder {
-            parts,
-            stash: vec![],
-        }
-    }
-
-    fn push_update(&mut self, (key, val): &(Row, Row), time: T, diff: WideDiff) {
-        let same_key = self.parts.keys.last().is_some_and(|k| k == key.as_ref());
-        let same_val = same_key && self.parts.vals.last().is_some_and(|v| v == val.as_ref());
-        if !same_val {
-            self.end_val();
-            if !same_key {
-                if !self.parts.keys.is_empty() {
-                    self.parts.val_ends.push(self.parts.vals.len());
-                }
-                self.parts.keys.push_own(key);
-            }
-            self.parts.vals.push_own(val);
-        }
-        self.stash.push((time, diff));
-    }
-
-    fn end_val(&mut self) {
-        if !self.stash.is_empty() {
-            let kept = self.parts.updates.push(&mut self.stash);
-            assert!(kept, "updates to build from are consolidated");
-        }
-    }
-}
-
-impl Builder for SortedBuilder {
-    type Input = Vec<KeyedUpdate>;
-    type Time = T;
-    type Output = Rc<SortedBatch>;
-
-    fn with_capacity(keys: usize, vals: usize, updates: usize) -> Self {
-        SortedBuilder::with_room(Extent {
-            keys,
-            vals,
-            updates,
-            ..Extent::default()
-        })
-    }
-
-    fn push(&mut self, chunk: &mut Vec<KeyedUpdate>) {
-        for (row, time, diff) in chunk.drain(..) {
-            self.push_update(&row, time, diff);
-        }
-    }
-
-    fn done(mut self, description: Description<T>) -> Rc<SortedBatch> {
-        self.end_val();
-        if !self.parts.keys.is_empty() {
-            self.parts.val_ends.push(self.parts.vals.len());
-        }
-        Rc::new(SortedBatch::new(self.parts, description))
-    }
-
-    fn seal(chain: &mut Vec<Vec<KeyedUpdate>>, description: Description<T>) -> Rc<SortedBatch> {
-        let mut extent = Extent::default();
-        let mut last: Option<&KeyedUpdate> = None;
-        for update in chain.iter().flatten() {
-            let same_key = last.is_some_and(|l| l.0.0 == update.0.0);
-            let same_val = same_key && last.is_some_and(|l| l.0.1 == update.0.1);
-            if !same_key {
-                extent.keys += 1;
-                extent.key_bytes += update.0.0.byte_len();
-            }
-            if !same_val {
-                extent.vals += 1;
-                extent.val_bytes += update.0.1.byte_len();
-            }
-            // Runs of equal time and difference share one entry.
-            if same_val || last.is_none_or(|l| (l.1, l.2) != (update.1, update.2)) {
-                extent.updates += 1;
-            }
-            last = Some(update);
-        }
-        let mut builder = SortedBuilder::with_room(extent);
-        for chunk in chain.drain(..) {
-            for (row, time, diff) in &chunk {
-                builder.push_update(row, *time, *diff);
-            }
-        }
-        builder.done(description)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::KeyedUpdate;
     use differential_dataflow::consolidation::consolidate_updates;
     use differential_dataflow::trace::cursor::cursor_list;
     use repr::Datum;
-
-    fn built(mut updates: Vec<KeyedUpdate>, lower: T, upper: T) -> Rc<SortedBatch> {
-        consolidate_updates(&mut updates);
-        let bounds = [lower, upper, 0].map(Antichain::from_elem);
-        let [lower, upper, since] = bounds;
-        SortedBuilder::seal(&mut vec![updates], Description::new(lower, upper, since))
-    }
 
     fn contents(batch: &SortedBatch) -> Vec<KeyedUpdate> {
         let mut cursor = batch.cursor();
@@ -788,12 +717,36 @@ mod tests {
         out
     }
 
+    /// Rows that differ before, at and after the ends of the digits by which they are sorted.
+    #[test]
+    fn a_batch_is_the_consolidated_sum_of_its_updates() {
+        let texts = (0..32).flat_map(|len| ["\0", "a"].map(|last| "x".repeat(len) + last));
+        let texts: Vec<String> = texts.collect();
+        let rows = texts.iter().map(|text| Datum::String(text));
+        let rows: Vec<Row> = rows.chain([Datum::Null]).map(|d| Row::pack([d])).collect();
+        for count in [0, 1, 2, 10, 8000] {
+            let update = |n: usize| {
+                let (key, val) = (n * 7 % rows.len(), n * 11 % 61);
+                let diff = WideDiff::from((n % 4) as i64 - 1);
+                (
+                    (rows[key].clone(), rows[val].clone()),
+                    (n % 3 / 2) as T,
+                    diff,
+                )
+            };
+            let mut updates: Vec<KeyedUpdate> = (0..count).map(update).collect();
+            let batch = batch_of(&updates, 0, 2);
+            consolidate_updates(&mut updates);
+            assert!(contents(&batch) == updates, "{count} updates");
+        }
+    }
+
     #[test]
     fn values_are_sought_where_another_batch_has_ended() {
         let row = |n: i64| Row::pack_slice(&[Datum::Int64(n)]);
         let update = |key: i64, val: i64, time: T| ((row(key), row(val)), time, WideDiff::ONE);
-        let first = built(vec![update(1, 1, 0)], 0, 1);
-        let second = built(vec![update(2, 1, 1), update(2, 5, 1)], 1, 2);
+        let first = batch_of(&[update(1, 1, 0)], 0, 1);
+        let second = batch_of(&[update(2, 1, 1), update(2, 5, 1)], 1, 2);
         let (mut cursor, batches) = cursor_list(vec![first, second]);
         cursor.seek_key(&batches, row(2).as_ref());
         cursor.seek_val(&batches, row(3).as_ref());
@@ -820,7 +773,7 @@ mod tests {
             (many(5, 0, 0), vec![]),
             (vec![], many(5, 0, 4)),
         ] {
-            let (a, b) = (built(first.clone(), 0, 4), built(second.clone(), 4, 8));
+            let (a, b) = (batch_of(&first, 0, 4), batch_of(&second, 4, 8));
             let mut merger = SortedMerger::across(&a, &b, Antichain::from_elem(0).borrow());
             let (mut fuel, mut pieces) = (0, 0);
             while fuel <= 0 {
@@ -861,7 +814,7 @@ mod tests {
             };
             let (first, second) = (random(0), random(4));
             let since = 3 * (round % 3);
-            let (a, b) = (built(first.clone(), 0, 4), built(second.clone(), 4, 8));
+            let (a, b) = (batch_of(&first, 0, 4), batch_of(&second, 4, 8));
             let frontier = Antichain::from_elem(since);
             let mut merger = SortedMerger::new(&a, &b, frontier.borrow());
             let mut fuel = 0;

@@ -1,25 +1,20 @@
 //! Turns a stream of keyed updates into the batches of an arrangement.
 //!
-//! Updates are sorted and packed as they arrive, in small *runs*. When the frontier has passed
+//! Updates are sorted and packed as they arrive, in *runs*. When the frontier has passed
 //! them, the runs are merged in one pass. So no single step is long, and waiting updates take
 //! little more memory than the batch that they become.
 
-use crate::batch::{RunMerger, SortedBuilder};
+use crate::batch::{RunMerger, UpdateBuffer};
 use crate::chunked_vec::ChunkedVec;
 use crate::footprint::Footprint;
 use crate::pace::{self, Slice};
-use crate::types::{KeyedUpdate, RowBatch, T, WideDiff};
-use differential_dataflow::trace::{BatchReader, Builder, Description};
-use repr::Row;
+use crate::types::{KeyedUpdate, RowBatch, T};
+use differential_dataflow::trace::{BatchReader, Description};
 use std::cell::Cell;
 use std::rc::Rc;
 use timely::progress::Timestamp;
 use timely::progress::frontier::Antichain;
 
-/// Maximum number of updates in a run: few enough to sort in one step.
-const RUN: usize = 1 << 11;
-/// Bytes of rows after which a run ends.
-const RUN_BYTES: usize = 1 << 20;
 /// With fewer waiting updates than this, consolidation is not worth the effort.
 const CONSOLIDATE_MIN: usize = 1 << 16;
 
@@ -66,8 +61,7 @@ struct Unsorted {
 #[derive(Default)]
 struct Runs {
     /// Updates that are not sorted yet.
-    recent: Vec<KeyedUpdate>,
-    recent_bytes: usize,
+    recent: UpdateBuffer,
     runs: Vec<RowBatch>,
     /// Updates in `runs`.
     len: usize,
@@ -101,7 +95,7 @@ impl Unsorted {
 impl Waiting {
     fn push(&mut self, update: KeyedUpdate) {
         if *self.time.get_or_insert(update.1) == update.1 {
-            self.runs.push(update);
+            self.runs.push(&update);
         } else {
             self.others.push(update);
         }
@@ -114,20 +108,19 @@ impl Waiting {
 }
 
 impl Runs {
-    fn push(&mut self, update: KeyedUpdate) {
-        self.recent_bytes += row_bytes(&update);
-        self.recent.push(update);
-        if self.recent.len() >= RUN || self.recent_bytes >= RUN_BYTES {
+    #[inline]
+    fn push(&mut self, ((key, value), time, diff): &KeyedUpdate) {
+        self.recent.push(key.as_ref(), value.as_ref(), *time, *diff);
+        if self.recent.is_full() {
             self.end_run();
         }
     }
 
     fn end_run(&mut self) {
-        let recent = sorted(std::mem::take(&mut self.recent));
-        self.recent_bytes = 0;
-        if !recent.is_empty() {
-            self.len += recent.len();
-            self.runs.push(packed(recent, span(0, None)));
+        if !self.recent.is_empty() {
+            let run = std::mem::take(&mut self.recent).into_batch(span(0, None));
+            self.len += run.len();
+            self.runs.push(run);
         }
     }
 
@@ -164,7 +157,7 @@ impl Runs {
     fn heap_bytes(&self) -> usize {
         let runs: usize = self.runs.iter().map(|run| run.heap_bytes()).sum();
         let merging = self.merger.as_ref().map_or(0, RunMerger::heap_bytes);
-        runs + merging + self.recent.len() * size_of::<KeyedUpdate>() + self.recent_bytes
+        runs + merging + self.recent.heap_bytes()
     }
 }
 
@@ -173,10 +166,6 @@ fn span(lower: T, upper: Option<T>) -> Description<T> {
     let upper = upper.into_iter().collect();
     let since = Antichain::from_elem(T::minimum());
     Description::new(Antichain::from_elem(lower), upper, since)
-}
-
-fn packed(sorted: Vec<KeyedUpdate>, description: Description<T>) -> RowBatch {
-    SortedBuilder::seal(&mut vec![sorted], description)
 }
 
 impl Batcher {
@@ -283,7 +272,7 @@ impl Sealing {
         if let Some(chunk) = self.sifted.take_chunk() {
             for update in chunk {
                 if self.upper.is_none_or(|upper| update.1 < upper) {
-                    self.runs.push(update);
+                    self.runs.push(&update);
                 } else {
                     waiting.push(update);
                 }
@@ -296,8 +285,8 @@ impl Sealing {
         }
         let Some(merger) = &mut self.merger else {
             if self.runs.runs.is_empty() {
-                let recent = sorted(std::mem::take(&mut self.runs.recent));
-                return Some(packed(recent, span(lower, self.upper)));
+                let recent = std::mem::take(&mut self.runs.recent);
+                return Some(recent.into_batch(span(lower, self.upper)));
             }
             self.runs.end_run();
             let runs = std::mem::take(&mut self.runs.runs);
@@ -310,91 +299,15 @@ impl Sealing {
     }
 }
 
-/// The first eight bytes: wherever two prefixes differ, they compare like the rows.
-#[inline]
-fn prefix(row: &Row) -> u64 {
-    let bytes = row.as_bytes();
-    match bytes.first_chunk::<8>() {
-        Some(chunk) => u64::from_be_bytes(*chunk),
-        None => {
-            let mut chunk = [0; 8];
-            chunk[..bytes.len()].copy_from_slice(bytes);
-            u64::from_be_bytes(chunk)
-        }
-    }
-}
-
-/// Sorts the updates by key, value and time, and consolidates them.
-fn sorted(mut updates: Vec<KeyedUpdate>) -> Vec<KeyedUpdate> {
-    if updates.len() <= 1 {
-        updates.retain(|(_, _, d)| *d != WideDiff::ZERO);
-        return updates;
-    }
-    if updates.is_sorted_by(|a, b| (&a.0, a.1) < (&b.0, b.1)) {
-        updates.retain(|(_, _, d)| *d != WideDiff::ZERO);
-        return updates;
-    }
-    let Ok(count) = u32::try_from(updates.len()) else {
-        differential_dataflow::consolidation::consolidate_updates(&mut updates);
-        return updates;
-    };
-    let mut order: Vec<(u64, u32)> = (0..count)
-        .map(|i| (prefix(&updates[i as usize].0.0), i))
-        .collect();
-    order.sort_unstable_by(|(p, i), (q, j)| {
-        p.cmp(q).then_with(|| {
-            let (a, b) = (&updates[*i as usize], &updates[*j as usize]);
-            a.0.cmp(&b.0).then(a.1.cmp(&b.1))
-        })
-    });
-    let mut out: Vec<KeyedUpdate> = Vec::with_capacity(updates.len());
-    for (_, i) in order {
-        let update = std::mem::take(&mut updates[i as usize]);
-        match out.last_mut() {
-            Some(last) if last.0 == update.0 && last.1 == update.1 => {
-                last.2 += update.2;
-            }
-            Some(last) if last.2 == WideDiff::ZERO => *last = update,
-            Some(_) | None => out.push(update),
-        }
-    }
-    if out.last().is_some_and(|(_, _, d)| *d == WideDiff::ZERO) {
-        out.pop();
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::WideDiff;
     use differential_dataflow::trace::{Cursor, Navigable};
-    use repr::Datum;
+    use repr::{Datum, Row};
 
-    #[test]
-    fn sorted_equals_plain_consolidation() {
-        let mut seed = 7u64;
-        let mut next = || {
-            seed = seed
-                .wrapping_mul(6364136223846793005)
-                .wrapping_add(1442695040888963407);
-            seed >> 33
-        };
-        for size in [0, 1, 2, 10, 1000] {
-            let updates: Vec<KeyedUpdate> = (0..size)
-                .map(|_| {
-                    let key = Row::pack_slice(&[
-                        Datum::String("a long shared prefix"),
-                        Datum::Int64((next() % 20) as i64),
-                    ]);
-                    let val = Row::pack_slice(&[Datum::Int64((next() % 3) as i64)]);
-                    ((key, val), next() % 3, ((next() % 3) as i64 - 1).into())
-                })
-                .collect();
-            let mut expected = updates.clone();
-            differential_dataflow::consolidation::consolidate_updates(&mut expected);
-            assert_eq!(sorted(updates), expected);
-        }
-    }
+    /// Updates in a message.
+    const CHUNK: usize = 1 << 11;
 
     #[test]
     fn nothing_is_merged_for_a_dropped_dataflow() {
@@ -404,8 +317,8 @@ mod tests {
             let key = Row::pack_slice(&[Datum::Int64(n as i64)]);
             ((key, Row::empty()), 0, WideDiff::ONE)
         };
-        for first in (0..2 * CONSOLIDATE_MIN).step_by(RUN) {
-            batcher.push((first..first + RUN).map(update).collect());
+        for first in (0..2 * CONSOLIDATE_MIN).step_by(CHUNK) {
+            batcher.push((first..first + CHUNK).map(update).collect());
         }
         assert!(batcher.tidy(&mut Slice::of_pieces(3)), "a merge has begun");
         footprint.dropped().set(true);
@@ -430,7 +343,7 @@ mod tests {
             let (mut lower, mut all, mut found): (T, Vec<KeyedUpdate>, Vec<KeyedUpdate>) =
                 (0, vec![], vec![]);
             for round in 0..4 {
-                let count = [5, 3 * RUN, 34 * RUN][next(3) as usize];
+                let count = [5, 3 * CHUNK, 100 * CHUNK][next(3) as usize];
                 let updates = (0..count).map(|_| {
                     let key = if keys == 0 {
                         Row::empty()

@@ -69,17 +69,27 @@ pub fn plus(a: i128, b: i128) -> i128 {
 }
 
 /// The product modulo [`PRIME`] of two numbers within [`LARGEST`].
-#[inline]
+#[inline(always)]
 pub fn times(a: i128, b: i128) -> i128 {
-    if a.unsigned_abs() >> 64 == 0 && b.unsigned_abs() >> 63 == 0 {
-        return centred(a * b);
+    match i64::try_from(b) {
+        Ok(b) if a.unsigned_abs() >> 64 == 0 => centred(a * i128::from(b)),
+        Ok(_) | Err(_) => wide_product(a, b),
     }
-    wide_product(a, b)
 }
 
 /// The representative within [`LARGEST`] of a number below 2^127.
-#[inline]
+#[inline(always)]
 fn centred(value: i128) -> i128 {
+    // Nearly every number is so far within the range that its high half shows it.
+    const NEAR: i64 = (LARGEST >> 64) as i64;
+    if (-NEAR..NEAR).contains(&((value >> 64) as i64)) {
+        return value;
+    }
+    centred_large(value)
+}
+
+#[cold]
+fn centred_large(value: i128) -> i128 {
     if value > LARGEST {
         value - PRIME
     } else if value < -LARGEST {

@@ -13,7 +13,9 @@ pub struct Exertion {
     /// Updates merged per activation while there is time.
     pub effort: usize,
     /// When idle, the oldest batch is not merged while it is at least this many times as large as
-    /// all newer ones together; the factor halves from batch to batch.
+    /// all newer ones together; the factor halves from batch to batch. Each update is
+    /// copied about as many times as this, and an idle arrangement has up to its inverse in
+    /// updates that would cancel.
     pub factor: usize,
 }
 
@@ -21,7 +23,7 @@ impl Default for Exertion {
     fn default() -> Self {
         Exertion {
             effort: 1000,
-            factor: 16,
+            factor: 4,
         }
     }
 }
@@ -71,7 +73,7 @@ mod tests {
             Urgency::Never,
             "a small change does not merge the whole"
         );
-        assert_eq!(rule.urgency(0, 1_000_000, 200_000), Urgency::WhenIdle);
+        assert_eq!(rule.urgency(0, 1_000_000, 300_000), Urgency::WhenIdle);
         assert_eq!(rule.urgency(0, 1_000_000, 1_000_000), Urgency::Now);
         assert_eq!(rule.urgency(3, 400, 200), Urgency::Never);
         assert_eq!(rule.urgency(70, 200, 200), Urgency::Now);

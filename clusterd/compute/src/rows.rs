@@ -2,6 +2,7 @@
 
 use differential_dataflow::trace::implementations::BatchContainer;
 use repr::{Row, RowRef};
+use std::cmp::Ordering;
 use timely::container::PushInto;
 
 /// A list of rows in one allocation of bytes.
@@ -41,18 +42,39 @@ impl Ends {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn push(&mut self, end: usize) {
+        match (&mut *self, u32::try_from(end)) {
+            (Ends::Narrow(ends), Ok(end)) => ends.push(end),
+            (Ends::Narrow(_) | Ends::Wide(_), _) => self.push_wide(end),
+        }
+    }
+
+    #[cold]
+    fn push_wide(&mut self, end: usize) {
         match self {
-            Ends::Narrow(ends) => match u32::try_from(end) {
-                Ok(end) => ends.push(end),
-                Err(_) => {
-                    let mut wide: Vec<u64> = ends.iter().map(|e| u64::from(*e)).collect();
-                    wide.push(end as u64);
-                    *self = Ends::Wide(wide);
-                }
-            },
+            Ends::Narrow(ends) => {
+                let narrow = ends.iter().map(|end| u64::from(*end));
+                *self = Ends::Wide(narrow.chain([end as u64]).collect());
+            }
             Ends::Wide(ends) => ends.push(end as u64),
+        }
+    }
+
+    /// Appends this many empty items.
+    #[inline]
+    pub fn push_empty(&mut self, count: usize) {
+        match self {
+            Ends::Narrow(ends) => ends.resize(ends.len() + count, *ends.last().unwrap_or(&0)),
+            Ends::Wide(ends) => ends.resize(ends.len() + count, *ends.last().unwrap_or(&0)),
+        }
+    }
+
+    /// Gives back spare room: see [`trim`].
+    pub fn trim(&mut self) {
+        match self {
+            Ends::Narrow(ends) => trim(ends),
+            Ends::Wide(ends) => trim(ends),
         }
     }
 
@@ -67,7 +89,7 @@ impl Ends {
     }
 
     /// Start and end of the item at this index.
-    #[inline]
+    #[inline(always)]
     pub fn bounds(&self, index: usize) -> (usize, usize) {
         match self {
             Ends::Narrow(ends) => {
@@ -107,7 +129,93 @@ impl Ends {
     }
 }
 
+/// Gives back the room that was reserved and not needed, if there is much of it and little to copy.
+pub fn trim<I>(items: &mut Vec<I>) {
+    const SPARE_BYTES_MIN: usize = 1 << 10;
+    const COPIED_BYTES_MAX: usize = 1 << 20;
+    let used = size_of_val(&items[..]);
+    if used <= COPIED_BYTES_MAX && items.capacity() * size_of::<I>() >= 2 * used + SPARE_BYTES_MIN {
+        items.shrink_to_fit();
+    }
+}
+
+/// The first eight bytes, padded with zeros, of the first `len` bytes. Where two prefixes differ,
+/// they compare like the bytes.
+#[inline(always)]
+fn prefix(bytes: &[u8], len: usize) -> u64 {
+    let word = match bytes.first_chunk() {
+        Some(word) => u64::from_be_bytes(*word),
+        None => (bytes.iter().rev()).fold(0, |word, byte| word >> 8 | u64::from(*byte) << 56),
+    };
+    word & !u64::MAX.checked_shr(8 * len.min(8) as u32).unwrap_or(0)
+}
+
+/// A row that compares as rows do, mostly without reading its bytes again.
+#[derive(Clone, Copy)]
+pub struct PrefixedRow<'a> {
+    prefix: u64,
+    row: RowRef<'a>,
+}
+
+impl<'a> PrefixedRow<'a> {
+    #[inline]
+    pub fn new(row: RowRef<'a>) -> Self {
+        let prefix = prefix(row.as_bytes(), row.byte_len());
+        PrefixedRow { prefix, row }
+    }
+
+    #[inline(always)]
+    pub fn compare(self, other: PrefixedRow<'_>) -> Ordering {
+        self.prefix.cmp(&other.prefix).then_with(|| {
+            let (len, other_len) = (self.row.byte_len(), other.row.byte_len());
+            if len.min(other_len) <= 8 {
+                len.cmp(&other_len)
+            } else {
+                self.row.as_bytes().cmp(other.row.as_bytes())
+            }
+        })
+    }
+}
+
 impl RowContainer {
+    #[inline(always)]
+    pub fn prefixed(&self, index: usize) -> PrefixedRow<'_> {
+        let row = self.index(index);
+        // The bytes of the next rows let a short one be read as one word.
+        let prefix = prefix(&self.bytes[self.ends.start(index)..], row.byte_len());
+        PrefixedRow { prefix, row }
+    }
+
+    /// The first index in a sorted range whose row is not less than this one, or the range's end.
+    /// The nearer it is to the start, the faster it is found.
+    #[inline]
+    pub fn seek(&self, range: std::ops::Range<usize>, row: PrefixedRow<'_>) -> usize {
+        let is_less = |index| self.prefixed(index).compare(row).is_lt();
+        let (mut low, mut high, mut step) = (range.start, range.end, 1);
+        while low + step <= high {
+            if !is_less(low + step - 1) {
+                high = low + step - 1;
+                break;
+            }
+            (low, step) = (low + step, 2 * step);
+        }
+        while low < high {
+            let middle = low.midpoint(high);
+            if is_less(middle) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        low
+    }
+
+    /// Gives back spare room: see [`trim`].
+    pub fn trim(&mut self) {
+        trim(&mut self.bytes);
+        self.ends.trim();
+    }
+
     /// An empty container with room for this number of rows with this number of bytes in total.
     pub fn with_bytes(rows: usize, bytes: usize) -> Self {
         RowContainer {
@@ -198,7 +306,7 @@ impl BatchContainer for RowContainer {
         item
     }
 
-    #[inline]
+    #[inline(always)]
     fn index(&self, index: usize) -> RowRef<'_> {
         let (start, end) = self.ends.bounds(index);
         // SAFETY: the bytes between two ends were copied from a row.
@@ -222,6 +330,28 @@ impl PushInto<Row> for RowContainer {
 mod tests {
     use super::*;
     use repr::Datum;
+
+    #[test]
+    fn a_row_is_sought_where_it_belongs() {
+        let texts = ["", "\0", "a", "abcdef", "abcdefg", "abcdefgh", "abcdefgi"];
+        let firsts = texts.map(Datum::String).into_iter().chain([Datum::Null]);
+        let mut rows = vec![Row::empty()];
+        for first in firsts {
+            let rest = [first, Datum::Null, Datum::Int64(-1)];
+            rows.extend((1..=3).map(|arity| Row::pack_slice(&rest[..arity])));
+        }
+        rows.sort();
+        let mut container = RowContainer::default();
+        rows.iter().for_each(|row| container.push_own(row));
+        for (at, row) in rows.iter().enumerate() {
+            for start in 0..rows.len() {
+                for end in start..=rows.len() {
+                    let found = container.seek(start..end, PrefixedRow::new(row.as_ref()));
+                    assert_eq!(found, at.clamp(start, end), "{row:?} in {start}..{end}");
+                }
+            }
+        }
+    }
 
     #[test]
     fn rows_come_back_as_pushed() {

@@ -347,17 +347,11 @@ impl Trace for RowSpine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::SortedBuilder;
+    use crate::batch::batch_of;
     use crate::types::{KeyedUpdate, WideDiff};
     use differential_dataflow::consolidation::consolidate_updates;
-    use differential_dataflow::trace::{Builder, Cursor, Description};
+    use differential_dataflow::trace::Cursor;
     use repr::{Datum, Row};
-
-    fn batch(mut updates: Vec<KeyedUpdate>, lower: T, upper: T) -> RowBatch {
-        consolidate_updates(&mut updates);
-        let [lower, upper, since] = [lower, upper, 0].map(Antichain::from_elem);
-        SortedBuilder::seal(&mut vec![updates], Description::new(lower, upper, since))
-    }
 
     /// All updates before `upper`, with times advanced to `since`.
     fn contents(spine: &mut RowSpine, upper: AntichainRef<'_, T>, since: T) -> Vec<KeyedUpdate> {
@@ -405,7 +399,7 @@ mod tests {
                 });
                 let updates: Vec<KeyedUpdate> = updates.collect();
                 all.extend(updates.iter().cloned());
-                spine.insert(batch(updates, time, time + 1));
+                spine.insert(batch_of(&updates, time, time + 1));
                 if next(4) == 0 {
                     since = time.saturating_sub(next(9)).max(since);
                     through = (time + 1 - next(2)).max(through);

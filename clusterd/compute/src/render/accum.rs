@@ -253,9 +253,9 @@ impl AccumPlan {
 
     /// Adds a row `diff` times; `args` returns an argument by index.
     #[inline]
-    pub fn accumulate<'a>(
+    pub fn accumulate<'v, 'a: 'v>(
         &self,
-        args: impl Fn(usize) -> Datum<'a>,
+        args: impl Fn(usize) -> &'v Datum<'a>,
         diff: WideDiff,
         slots: &mut [i128],
         sparse: &mut Sparse,
@@ -277,8 +277,8 @@ impl AccumPlan {
                 (Slots::Count, _) | (_, Datum::Null) => {}
                 (Slots::Int(sum), value) => {
                     let value = match value {
-                        Datum::Int16(v) => i128::from(v),
-                        Datum::Int32(v) => i128::from(v),
+                        Datum::Int16(v) => i128::from(*v),
+                        Datum::Int32(v) => i128::from(*v),
                         other => i128::from(other.unwrap_int64()),
                     };
                     add(slots, *sum, times(value, diff));
@@ -289,13 +289,13 @@ impl AccumPlan {
                     }
                 }
                 (Slots::Numeric { scale, sum }, Datum::Numeric(value)) => {
-                    accumulate_numeric(value, *scale, *sum, diff, slots)
+                    accumulate_numeric(value, *scale, sum, diff, slots)
                 }
                 (Slots::Spread { scale, sums }, Datum::Numeric(value)) => {
-                    accumulate_moments(value, *scale, sums, diff, slots)
+                    accumulate_moments(*value, *scale, sums, diff, slots)
                 }
                 (Slots::Numeric { .. } | Slots::Spread { .. } | Slots::None, value) => {
-                    aggregate.func.count_value(value, &mut |counter, amount| {
+                    aggregate.func.count_value(*value, &mut |counter, amount| {
                         sparse.add((number, counter), times(amount, diff))
                     })
                 }
@@ -308,11 +308,11 @@ impl AccumPlan {
         // In place, unless room would have to be made for trailing zeros.
         if self.slots <= accum.slots.capacity() {
             accum.slots.resize(self.slots, 0);
-            self.accumulate(|i| args[i], diff, &mut accum.slots, &mut accum.sparse);
+            self.accumulate(|i| &args[i], diff, &mut accum.slots, &mut accum.sparse);
             return accum.trim();
         }
         let mut slots: SmallVec<[i128; 8]> = SmallVec::from_elem(0, self.slots);
-        self.accumulate(|i| args[i], diff, &mut slots, &mut accum.sparse);
+        self.accumulate(|i| &args[i], diff, &mut slots, &mut accum.sparse);
         accum.add(&Accum::new(&slots, Sparse::default()));
     }
 
@@ -431,13 +431,22 @@ fn values_max(func: &AggregateFunc) -> i128 {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn add(slots: &mut [i128], slot: usize, change: i128) {
     slots[slot] = plus(slots[slot], change);
 }
 
-#[inline]
-fn accumulate_numeric(value: Numeric, scale: u16, sum: Wide, diff: i128, slots: &mut [i128]) {
+#[inline(always)]
+fn accumulate_numeric(value: &Numeric, scale: u16, sum: &Wide, diff: i128, slots: &mut [i128]) {
+    match u64::try_from(value.mantissa()) {
+        Ok(low) if value.is_finite() && value.scale() == scale => {
+            add(slots, sum.low, times(low.into(), diff))
+        }
+        Ok(_) | Err(_) => accumulate_any_numeric(*value, scale, sum, diff, slots),
+    }
+}
+
+fn accumulate_any_numeric(value: Numeric, scale: u16, sum: &Wide, diff: i128, slots: &mut [i128]) {
     if !value.is_finite() {
         let slot = if value.is_nan() {
             sum.nans

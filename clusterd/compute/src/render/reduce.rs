@@ -245,7 +245,7 @@ impl LocalSums {
         if self.bypass > 0 {
             self.bypass -= 1;
             self.scratch.fill(0);
-            let args = |i| row.datum(self.key_arity + i);
+            let args = |i| row.value(self.key_arity + i);
             let mut sparse = Sparse::default();
             (self.plan).accumulate(args, diff, &mut self.scratch, &mut sparse);
             let accum = Accum::new(&self.scratch, sparse);
@@ -296,7 +296,7 @@ impl LocalSums {
     fn accumulate(&mut self, group: usize, row: &View<'_, '_>, diff: WideDiff) {
         let width = self.plan.slots();
         let slots = &mut self.slots[group * width..(group + 1) * width];
-        let args = |i| row.datum(self.key_arity + i);
+        let args = |i| row.value(self.key_arity + i);
         (self.plan).accumulate(args, diff, slots, &mut self.sparse[group]);
     }
 

@@ -4,26 +4,32 @@
 //! columns used by expressions are decoded, columns that are only output are copied as bytes, and
 //! the others are skipped.
 
+mod arithmetic;
 mod comparisons;
+mod program;
+mod slots;
+#[cfg(test)]
+mod tests;
 
 use crate::render::ok_err::Changes;
 use crate::types::{T, WideDiff};
-use comparisons::Comparisons;
 use plan::mfp::TemporalBound;
 use plan::scalar::EvalCtx;
 use plan::{Mfp, ScalarExpr, guarded};
+use program::Program;
 use repr::{Datum, Row, RowArena, RowPacker, RowRef, SqlError};
+use slots::Slots;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A compiled [`Mfp`].
 pub struct RowMfp {
-    /// Values of literals, which fill the first slots. Decoding them for every row would cost as
-    /// much as decoding a column.
-    constants: Vec<Datum<'static>>,
+    slots: Slots,
+    /// The slot of the first column that is decoded.
+    first_load: usize,
     /// Columns to load, in order, per part.
     loads: Vec<Vec<Load>>,
-    steps: Vec<Step>,
+    program: Program,
     output: Vec<Output>,
     temporal: Vec<TemporalBound>,
     identity: bool,
@@ -44,43 +50,12 @@ struct Load {
     copy: bool,
 }
 
-enum Step {
-    /// Adds the value to the slots.
-    Map(ScalarExpr),
-    /// As `Map`, for a CASE whose value is one of two slots.
-    Choose {
-        when: Comparisons,
-        then: usize,
-        els: usize,
-    },
-    Filter(ScalarExpr),
-    /// As `Filter`.
-    Compare(Comparisons),
-}
-
-impl Step {
-    fn map(expr: ScalarExpr) -> Step {
-        if let ScalarExpr::If { cond, then, els } = &expr
-            && let (&ScalarExpr::Column(then), &ScalarExpr::Column(els)) = (&**then, &**els)
-            && let Some(when) = Comparisons::of(cond)
-        {
-            return Step::Choose { when, then, els };
-        }
-        Step::Map(expr)
-    }
-
-    fn filter(predicate: ScalarExpr) -> Step {
-        Comparisons::of(&predicate).map_or(Step::Filter(predicate), Step::Compare)
-    }
-}
-
 #[derive(Clone, Copy)]
 enum Output {
     Slot(usize),
     Slice(usize),
 }
 
-type Slots<'a> = SmallVec<[Datum<'a>; 32]>;
 type Slices<'a> = SmallVec<[RowRef<'a>; 16]>;
 
 /// The times at which a row is present: from `from` on, before `until`.
@@ -115,6 +90,15 @@ impl<'a> View<'_, 'a> {
                 .iter()
                 .next()
                 .expect("a slice holds one datum"),
+        }
+    }
+
+    /// A column that was compiled as a value: see [`RowMfp::with_values`].
+    #[inline]
+    pub fn value(&self, column: usize) -> &Datum<'a> {
+        match self.output[column] {
+            Output::Slot(slot) => &self.slots[slot],
+            Output::Slice(_) => unreachable!("values are decoded"),
         }
     }
 
@@ -190,13 +174,13 @@ impl RowMfp {
             loads.push(part);
         }
 
-        let mut steps = vec![];
+        let mut program = Program::new(first + slots.len());
         let to_slots = |expr: &ScalarExpr, slots: &BTreeMap<usize, usize>| {
             let mut expr = expr.clone();
             expr.permute(&|c| slots[&c]);
             expr.visit_mut_post(&mut |e| {
                 if let ScalarExpr::Literal(Ok(row), _) = e
-                    && let Some(slot) = literals.iter().position(|l| l == row)
+                    && let Ok(slot) = literals.binary_search(row)
                 {
                     *e = ScalarExpr::Column(slot);
                 }
@@ -206,14 +190,14 @@ impl RowMfp {
         let mut filters = reference.predicates.iter().peekable();
         for (i, expr) in reference.expressions.iter().enumerate() {
             while let Some((_, p)) = filters.next_if(|(n, _)| *n <= reference.input_arity + i) {
-                steps.push(Step::filter(to_slots(p, &slots)));
+                program.filter(to_slots(p, &slots));
             }
             if decoded.contains(&(reference.input_arity + i)) {
-                steps.push(Step::map(to_slots(expr, &slots)));
-                slots.insert(reference.input_arity + i, first + slots.len());
+                let slot = program.map(to_slots(expr, &slots));
+                slots.insert(reference.input_arity + i, slot);
             }
         }
-        steps.extend(filters.map(|(_, p)| Step::filter(to_slots(p, &slots))));
+        filters.for_each(|(_, p)| program.filter(to_slots(p, &slots)));
         let temporal = reference.temporal.iter().map(|bound| {
             let mut bound = bound.clone();
             *bound.expression_mut() = to_slots(bound.expression(), &slots);
@@ -230,9 +214,10 @@ impl RowMfp {
         RowMfp {
             temporal: temporal.collect(),
             output: output.collect(),
-            constants: literals.iter().filter_map(constant).collect(),
+            slots: Slots::new(literals, program.slots()),
+            first_load: first,
             loads,
-            steps,
+            program,
             identity: part_arities.len() == 1 && reference.is_identity(),
             reference,
             ctx: EvalCtx::default(),
@@ -272,24 +257,26 @@ impl RowMfp {
         parts: &[RowRef<'_>],
         time: T,
     ) -> Result<Option<(Row, Presence)>, SqlError> {
-        let mut slots = Slots::new();
+        // SAFETY: `load` and the program write the slots after the literals in order, and nothing
+        // reads a slot before that.
+        let slots = unsafe { self.slots.for_row() };
         let mut slices = Slices::new();
-        slots.extend_from_slice(&self.constants);
-        load(&self.loads, parts, &mut slots, &mut slices);
+        load(
+            &self.loads,
+            parts,
+            &mut slots[self.first_load..],
+            &mut slices,
+        );
         let arena = &self.arena;
-        let result = match run(&self.ctx, &self.steps, &mut slots, arena) {
-            Ok(false) => Ok(None),
-            Ok(true) if self.temporal.is_empty() => Ok(Some(Presence {
-                from: time,
-                until: None,
-            })),
-            Ok(true) => presence(&self.ctx, &self.temporal, &slots, arena, time),
-            Err(error) => Err(error),
+        let result = match self.program.run(&self.ctx, slots, arena) {
+            Some(false) => Some(None),
+            Some(true) => presence(&self.ctx, &self.temporal, slots, arena, time).ok(),
+            None => None,
         };
         let result = result.map(|presence| {
             presence.map(|presence| {
                 let view = View {
-                    slots: &slots,
+                    slots,
                     slices: &slices,
                     output: &self.output,
                 };
@@ -297,13 +284,9 @@ impl RowMfp {
                 (self.packer.finish_row(), presence)
             })
         });
-        drop(slots);
         drop(slices);
         self.arena.clear();
-        match result {
-            Ok(result) => Ok(result),
-            Err(_) => self.evaluate_by_reference(parts, time),
-        }
+        result.map_or_else(|| self.evaluate_by_reference(parts, time), Ok)
     }
 
     #[cold]
@@ -332,34 +315,47 @@ impl RowMfp {
         show: impl FnOnce(View<'_, '_>) -> R,
     ) -> Result<Option<R>, SqlError> {
         assert!(self.temporal.is_empty(), "temporal filters need whole rows");
-        let mut slots = Slots::new();
+        // SAFETY: as in `evaluate`.
+        let slots = unsafe { self.slots.for_row() };
         let mut slices = Slices::new();
-        slots.extend_from_slice(&self.constants);
-        load(&self.loads, parts, &mut slots, &mut slices);
-        let result = match run(&self.ctx, &self.steps, &mut slots, &self.arena) {
-            Ok(false) => Ok(None),
-            Ok(true) => Ok(Some(show(View {
-                slots: &slots,
+        load(
+            &self.loads,
+            parts,
+            &mut slots[self.first_load..],
+            &mut slices,
+        );
+        let passes = self.program.run(&self.ctx, slots, &self.arena);
+        let Some(passes) = passes else {
+            drop(slices);
+            self.arena.clear();
+            return self.view_by_reference(parts, show);
+        };
+        let shown = passes.then(|| {
+            show(View {
+                slots,
                 slices: &slices,
                 output: &self.output,
-            }))),
-            Err(_) => match self.evaluate_by_reference(parts, 0) {
-                Ok(None) => Ok(None),
-                Ok(Some((row, _))) => {
-                    let output: Vec<Output> = (0..self.output.len()).map(Output::Slot).collect();
-                    Ok(Some(show(View {
-                        slots: &row.unpack(),
-                        slices: &[],
-                        output: &output,
-                    })))
-                }
-                Err(error) => Err(error),
-            },
-        };
-        drop(slots);
+            })
+        });
         drop(slices);
         self.arena.clear();
-        result
+        Ok(shown)
+    }
+
+    #[cold]
+    fn view_by_reference<R>(
+        &self,
+        parts: &[RowRef<'_>],
+        show: impl FnOnce(View<'_, '_>) -> R,
+    ) -> Result<Option<R>, SqlError> {
+        let output: Vec<Output> = (0..self.output.len()).map(Output::Slot).collect();
+        Ok(self.evaluate_by_reference(parts, 0)?.map(|(row, _)| {
+            show(View {
+                slots: &row.unpack(),
+                slices: &[],
+                output: &output,
+            })
+        }))
     }
 }
 
@@ -423,120 +419,54 @@ fn demand(mfp: &Mfp, packed: usize) -> (BTreeSet<usize>, BTreeSet<usize>) {
     (decoded, copied)
 }
 
-/// The distinct literals of the MFP whose values can be kept decoded.
+/// The distinct literals of the MFP, sorted.
 fn literals(mfp: &Mfp) -> Vec<Row> {
-    let mut literals: Vec<Row> = vec![];
+    let mut literals = BTreeSet::new();
     let predicates = mfp.predicates.iter().map(|(_, p)| p);
     let temporal = mfp.temporal.iter().map(|bound| bound.expression());
     for expr in mfp.expressions.iter().chain(predicates).chain(temporal) {
         expr.visit(&mut |e| {
             if let ScalarExpr::Literal(Ok(row), _) = e
-                && constant(row).is_some()
-                && !literals.contains(row)
+                && !row.is_empty()
             {
-                literals.push(row.clone());
+                literals.insert(row.clone());
             }
         });
     }
-    literals
-}
-
-/// The row's datum, unless it borrows from the row.
-fn constant(row: &Row) -> Option<Datum<'static>> {
-    match row.iter().next()? {
-        Datum::Null => Some(Datum::Null),
-        Datum::Bool(v) => Some(Datum::Bool(v)),
-        Datum::Int16(v) => Some(Datum::Int16(v)),
-        Datum::Int32(v) => Some(Datum::Int32(v)),
-        Datum::Int64(v) => Some(Datum::Int64(v)),
-        Datum::Float32(v) => Some(Datum::Float32(v)),
-        Datum::Float64(v) => Some(Datum::Float64(v)),
-        Datum::Numeric(v) => Some(Datum::Numeric(v)),
-        Datum::Date(v) => Some(Datum::Date(v)),
-        Datum::Time(v) => Some(Datum::Time(v)),
-        Datum::Timestamp(v) => Some(Datum::Timestamp(v)),
-        Datum::TimestampTz(v) => Some(Datum::TimestampTz(v)),
-        Datum::Interval(v) => Some(Datum::Interval(v)),
-        Datum::Uuid(v) => Some(Datum::Uuid(v)),
-        Datum::Inet(v) => Some(Datum::Inet(v)),
-        Datum::Oid(v) => Some(Datum::Oid(v)),
-        Datum::MzTimestamp(v) => Some(Datum::MzTimestamp(v)),
-        Datum::String(_)
-        | Datum::Bytes(_)
-        | Datum::Array(_)
-        | Datum::Record(_)
-        | Datum::Decimal(_)
-        | Datum::Jsonb(_)
-        | Datum::Enum(_) => None,
-    }
+    literals.into_iter().collect()
 }
 
 #[inline]
 fn load<'a>(
     loads: &[Vec<Load>],
     parts: &[RowRef<'a>],
-    slots: &mut Slots<'a>,
+    slots: &mut [Datum<'a>],
     slices: &mut Slices<'a>,
 ) {
-    debug_assert_eq!(loads.len(), parts.len());
+    assert_eq!(loads.len(), parts.len());
+    let mut slots = slots.iter_mut();
     for (part_loads, part) in loads.iter().zip(parts) {
         let mut datums = part.iter();
         for Load { skip, decode, copy } in part_loads {
             if *skip > 0 {
                 datums.skip_n(*skip);
             }
-            let mut column = datums;
             if *copy {
-                slices.push(datums.take_packed(1));
+                let mut column = datums;
+                slices.push(column.take_packed(1));
+                if !*decode {
+                    datums = column;
+                    continue;
+                }
             }
-            if *decode {
-                slots.push(Datum::Null);
-                let slot = slots.last_mut().expect("just pushed");
-                assert!(column.next_into(slot), "row has the columns of its plan");
-                datums = column;
-            }
+            let slot = slots.next().expect("a slot for each decoded column");
+            assert!(datums.next_into(slot), "row has the columns of its plan");
         }
     }
-}
-
-#[inline]
-fn run<'a>(
-    ctx: &EvalCtx,
-    steps: &'a [Step],
-    slots: &mut Slots<'a>,
-    arena: &'a RowArena,
-) -> Result<bool, SqlError> {
-    if steps.is_empty() {
-        return Ok(true);
-    }
-    guarded(|| {
-        for step in steps {
-            match step {
-                Step::Map(expr) => {
-                    let value = expr.eval(ctx, slots, arena)?;
-                    slots.push(value);
-                }
-                Step::Choose { when, then, els } => {
-                    let value = slots[*if when.are_true(slots) { then } else { els }];
-                    slots.push(value);
-                }
-                Step::Compare(comparisons) => {
-                    if !comparisons.are_true(slots) {
-                        return Ok(false);
-                    }
-                }
-                Step::Filter(expr) => {
-                    if !expr.eval(ctx, slots, arena)?.is_true() {
-                        return Ok(false);
-                    }
-                }
-            }
-        }
-        Ok(true)
-    })
 }
 
 /// The times at or after `time` at which the row is present.
+#[inline]
 fn presence<'a>(
     ctx: &EvalCtx,
     temporal: &'a [TemporalBound],
@@ -562,5 +492,5 @@ fn presence<'a>(
             }
         }
     }
-    Ok((!presence.is_empty()).then_some(presence))
+    Ok((temporal.is_empty() || !presence.is_empty()).then_some(presence))
 }

@@ -3,7 +3,7 @@
 //! Most filters and CASE conditions have this form once their literals are columns. Such a
 //! condition cannot fail, and only whether it is true matters, not whether it is false or NULL.
 
-use plan::ScalarExpr;
+use plan::{Func, ScalarExpr};
 use repr::Datum;
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 
@@ -22,7 +22,24 @@ fn bit(order: Ordering) -> u8 {
     1 << (order as i8 + 1)
 }
 
+fn accepted(func: Func) -> Option<u8> {
+    Some(match func.name() {
+        "eq" => bit(Equal),
+        "ne" => bit(Less) | bit(Greater),
+        "lt" => bit(Less),
+        "le" => bit(Less) | bit(Equal),
+        "gt" => bit(Greater),
+        "ge" => bit(Greater) | bit(Equal),
+        _ => return None,
+    })
+}
+
 impl Comparisons {
+    /// Whether the function is one of the comparisons.
+    pub fn compares(func: Func) -> bool {
+        accepted(func).is_some()
+    }
+
     /// `None` if the condition has another form.
     pub fn of(condition: &ScalarExpr) -> Option<Comparisons> {
         let mut all = Comparisons(vec![]);
@@ -33,15 +50,11 @@ impl Comparisons {
         let ScalarExpr::Call { func, args, .. } = condition else {
             return false;
         };
-        let accepted = match func.name() {
-            "and" => return args.iter().all(|arg| self.add(arg)),
-            "eq" => bit(Equal),
-            "ne" => bit(Less) | bit(Greater),
-            "lt" => bit(Less),
-            "le" => bit(Less) | bit(Equal),
-            "gt" => bit(Greater),
-            "ge" => bit(Greater) | bit(Equal),
-            _ => return false,
+        if func.name() == "and" {
+            return args.iter().all(|arg| self.add(arg));
+        }
+        let Some(accepted) = accepted(*func) else {
+            return false;
         };
         let [ScalarExpr::Column(left), ScalarExpr::Column(right)] = args[..] else {
             return false;
@@ -60,6 +73,9 @@ impl Comparisons {
             let order = match (&columns[comparison.left], &columns[comparison.right]) {
                 (Datum::Int64(a), Datum::Int64(b)) => a.cmp(b),
                 (Datum::Int32(a), Datum::Int32(b)) => a.cmp(b),
+                (Datum::Date(a), Datum::Date(b)) => a.cmp(b),
+                (Datum::Timestamp(a), Datum::Timestamp(b))
+                | (Datum::TimestampTz(a), Datum::TimestampTz(b)) => a.cmp(b),
                 (Datum::Null, _) | (_, Datum::Null) => return false,
                 (a, b) => a.cmp(b),
             };
@@ -71,7 +87,6 @@ impl Comparisons {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use plan::Func;
     use plan::scalar::EvalCtx;
     use repr::{RowArena, SqlType};
 

@@ -1,0 +1,159 @@
+//! Arithmetic and widening casts of ordinary values, evaluated without the interpreter.
+//!
+//! The interpreter copies the arguments and the result of every call, which takes several times as
+//! long as an addition. These operations read their arguments in place and write the result in
+//! place. They give up on whatever is rare: an error, a numeric of more than 38 digits, a float
+//! that is not finite. The interpreter then evaluates the row.
+
+use plan::Func;
+use repr::{Datum, Numeric};
+
+/// A function of two values of the same type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Arithmetic {
+    Add,
+    Subtract,
+    Multiply,
+    Divide,
+    Remainder,
+}
+
+/// A cast of an integer that cannot fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Widening {
+    Int64,
+    Float64,
+    Numeric,
+}
+
+impl Arithmetic {
+    pub fn of(func: Func) -> Option<Arithmetic> {
+        Some(match func.name() {
+            "int4pl" | "int8pl" | "float8pl" | "numeric_add" | "decimal_add" => Self::Add,
+            "int4mi" | "int8mi" | "float8mi" | "numeric_sub" | "decimal_sub" => Self::Subtract,
+            "int4mul" | "int8mul" | "float8mul" | "numeric_mul" | "decimal_mul" => Self::Multiply,
+            "int4div" | "int8div" => Self::Divide,
+            "int4mod" | "int8mod" => Self::Remainder,
+            _ => return None,
+        })
+    }
+
+    /// Writes the result to `out`; `None` if it gives up.
+    #[inline(always)]
+    pub fn apply(self, left: &Datum<'_>, right: &Datum<'_>, out: &mut Datum<'_>) -> Option<()> {
+        match (left, right) {
+            (Datum::Numeric(x), Datum::Numeric(y)) => match self.of_small_numerics(x, y) {
+                Some(result) => *out = Datum::Numeric(result),
+                None => *out = Datum::Numeric(self.of_numerics(x, y)?),
+            },
+            (Datum::Int64(x), Datum::Int64(y)) => *out = Datum::Int64(self.of_integers(*x, *y)?),
+            (Datum::Int32(x), Datum::Int32(y)) => {
+                let result = self.of_integers(i64::from(*x), i64::from(*y))?;
+                *out = Datum::Int32(result.try_into().ok()?);
+            }
+            (Datum::Float64(x), Datum::Float64(y)) => {
+                *out = Datum::Float64(self.of_floats(*x, *y)?)
+            }
+            (Datum::Null, _) | (_, Datum::Null) => *out = Datum::Null,
+            _ => return None,
+        }
+        Some(())
+    }
+
+    #[inline(always)]
+    fn of_integers(self, x: i64, y: i64) -> Option<i64> {
+        match self {
+            Self::Add => x.checked_add(y),
+            Self::Subtract => x.checked_sub(y),
+            Self::Multiply => x.checked_mul(y),
+            Self::Divide => x.checked_div(y),
+            Self::Remainder => x.checked_rem(y),
+        }
+    }
+
+    #[inline(always)]
+    fn of_floats(self, x: f64, y: f64) -> Option<f64> {
+        let result = match self {
+            Self::Add => x + y,
+            Self::Subtract => x - y,
+            // A product that underflows to zero is an error.
+            Self::Multiply if x * y != 0.0 || x == 0.0 || y == 0.0 => x * y,
+            Self::Multiply | Self::Divide | Self::Remainder => return None,
+        };
+        result.is_finite().then_some(result)
+    }
+
+    /// For mantissas of 64 bits, whose sums and products cannot overflow 128 bits.
+    #[inline(always)]
+    fn of_small_numerics(self, x: &Numeric, y: &Numeric) -> Option<Numeric> {
+        let (a, b) = (small_mantissa(x)?, small_mantissa(y)?);
+        if self == Self::Multiply {
+            return Numeric::from_parts(i128::from(a) * i128::from(b), x.scale() + y.scale()).ok();
+        }
+        let scale = x.scale().max(y.scale());
+        let aligned = |mantissa: i64, own: u16| {
+            let factor = POWERS_OF_TEN.get(usize::from(scale - own))?;
+            Some(i128::from(mantissa) * i128::from(*factor))
+        };
+        let (a, b) = (aligned(a, x.scale())?, aligned(b, y.scale())?);
+        match self {
+            Self::Add => Numeric::from_parts(a + b, scale).ok(),
+            Self::Subtract => Numeric::from_parts(a - b, scale).ok(),
+            Self::Multiply | Self::Divide | Self::Remainder => None,
+        }
+    }
+
+    #[inline(never)]
+    fn of_numerics(self, x: &Numeric, y: &Numeric) -> Option<Numeric> {
+        match self {
+            Self::Add => x.checked_add(*y).ok(),
+            Self::Subtract => x.checked_sub(*y).ok(),
+            Self::Multiply => x.checked_mul(*y).ok(),
+            Self::Divide | Self::Remainder => None,
+        }
+    }
+}
+
+/// All that fit 64 bits.
+const POWERS_OF_TEN: [i64; 19] = {
+    let mut powers = [1; 19];
+    let mut exponent = 1;
+    while exponent < powers.len() {
+        powers[exponent] = 10 * powers[exponent - 1];
+        exponent += 1;
+    }
+    powers
+};
+
+#[inline(always)]
+fn small_mantissa(value: &Numeric) -> Option<i64> {
+    let mantissa = i64::try_from(value.mantissa()).ok()?;
+    value.is_finite().then_some(mantissa)
+}
+
+impl Widening {
+    pub fn of(func: Func) -> Option<Widening> {
+        Some(match func.name() {
+            "cast_int4_to_int8" => Self::Int64,
+            "cast_int4_to_float8" | "cast_int8_to_float8" => Self::Float64,
+            "cast_int4_to_numeric" | "cast_int8_to_numeric" => Self::Numeric,
+            _ => return None,
+        })
+    }
+
+    /// Writes the result to `out`; `None` if it gives up.
+    #[inline(always)]
+    pub fn apply(self, argument: &Datum<'_>, out: &mut Datum<'_>) -> Option<()> {
+        let value = match argument {
+            Datum::Int32(value) => i64::from(*value),
+            Datum::Int64(value) => *value,
+            other => return other.is_null().then(|| *out = Datum::Null),
+        };
+        match self {
+            Self::Int64 => *out = Datum::Int64(value),
+            Self::Float64 => *out = Datum::Float64(value as f64),
+            Self::Numeric => *out = Datum::Numeric(Numeric::from_parts(value.into(), 0).ok()?),
+        }
+        Some(())
+    }
+}

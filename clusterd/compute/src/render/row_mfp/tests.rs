@@ -1,0 +1,134 @@
+//! A compiled MFP agrees with the interpreter.
+
+use super::*;
+use plan::Func;
+use repr::{Date, Decimal, Numeric, SqlType};
+
+fn call(name: &str, args: Vec<ScalarExpr>, ty: &SqlType) -> ScalarExpr {
+    ScalarExpr::call(Func::get(name), args, ty.clone())
+}
+
+fn literal(datum: Datum<'_>, ty: &SqlType) -> ScalarExpr {
+    ScalarExpr::Literal(Ok(Row::pack_slice(&[datum])), ty.clone())
+}
+
+/// Compares bytes, so that scales and the signs of zeros count.
+fn assert_agrees(expressions: Vec<ScalarExpr>, filter: Option<ScalarExpr>, values: &[Datum<'_>]) {
+    let mfp = Mfp {
+        projection: (1..2 + expressions.len()).collect(),
+        predicates: filter.into_iter().map(|p| (2, p)).collect(),
+        expressions,
+        ..Mfp::identity(2)
+    };
+    let mut compiled = RowMfp::new(&mfp, &[1, 1]);
+    for x in values {
+        for y in values {
+            let expected = mfp.eval_temporal(&EvalCtx::default(), &[*x, *y]);
+            let expected = expected.map(|found| found.map(|(row, _)| row));
+            let rows = [x, y].map(|datum| Row::pack_slice(&[*datum]));
+            let parts = [rows[0].as_ref(), rows[1].as_ref()];
+            let packed = compiled.evaluate(&parts, 0);
+            let packed = packed.map(|found| found.map(|(row, _)| row));
+            assert_eq!(packed, expected, "{mfp:?} of {x:?} and {y:?}");
+            let viewed = compiled.view(&parts, |v| Row::pack((0..v.arity()).map(|c| v.datum(c))));
+            assert_eq!(viewed, expected, "{mfp:?} of {x:?} and {y:?}");
+        }
+    }
+}
+
+fn assert_arithmetic_agrees(prefix: &str, names: &[&str], ty: &SqlType, values: &[Datum<'_>]) {
+    let values = [values, &[Datum::Null]].concat();
+    let [x, y] = [0, 1].map(ScalarExpr::Column);
+    for name in names.iter().map(|name| format!("{prefix}{name}")) {
+        let once = call(&name, vec![x.clone(), y.clone()], ty);
+        let nested = call(&name, vec![literal(values[1], ty), once.clone()], ty);
+        let less = call("lt", vec![once.clone(), y.clone()], &SqlType::Bool);
+        let choice = |cond: &ScalarExpr, then: &ScalarExpr| ScalarExpr::If {
+            cond: Box::new(cond.clone()),
+            then: Box::new(then.clone()),
+            els: Box::new(y.clone()),
+        };
+        assert_agrees(vec![once.clone()], None, &values);
+        assert_agrees(vec![nested.clone()], Some(less.clone()), &values);
+        assert_agrees(
+            vec![choice(&less, &x), choice(&less, &nested)],
+            None,
+            &values,
+        );
+    }
+}
+
+const INTEGERS: [i64; 10] = [
+    0,
+    1,
+    -1,
+    7,
+    -50_000,
+    i32::MAX as i64,
+    i32::MIN as i64,
+    (1 << 53) + 1,
+    i64::MAX,
+    i64::MIN,
+];
+
+#[test]
+fn arithmetic_of_integers_and_floats() {
+    let names = ["pl", "mi", "mul", "div", "mod"];
+    let int4 = INTEGERS.map(|n| Datum::Int32(n as i32));
+    assert_arithmetic_agrees("int4", &names, &SqlType::Int32, &int4);
+    assert_arithmetic_agrees("int8", &names, &SqlType::Int64, &INTEGERS.map(Datum::Int64));
+    let floats = [0.0, 1.5, -0.0, -1e-300, 1e308, f64::INFINITY, f64::NAN].map(Datum::Float64);
+    assert_arithmetic_agrees("float8", &names[..4], &SqlType::Float64, &floats);
+}
+
+#[test]
+fn arithmetic_of_numerics() {
+    let wide = [i128::from(i64::MAX) + 1, -Numeric::MANTISSA_MAX];
+    let mantissas = [0, 1, -25, i64::MAX, i64::MIN].map(i128::from);
+    let mut values = vec![];
+    for mantissa in mantissas.into_iter().chain(wide) {
+        let at_scale = |scale| Datum::Numeric(Numeric::from_parts(mantissa, scale).unwrap());
+        values.extend([0, 2, 18, 19].map(at_scale));
+    }
+    values.extend([Numeric::NAN, Numeric::INFINITY, Numeric::NEG_INFINITY].map(Datum::Numeric));
+    let arena = RowArena::new();
+    let large = Decimal::from(Numeric::from_parts(Numeric::MANTISSA_MAX, 0).unwrap());
+    values.push(large.checked_mul(&large).unwrap().to_datum(&arena));
+    for prefix in ["numeric_", "decimal_"] {
+        let ty = SqlType::Numeric(None);
+        assert_arithmetic_agrees(prefix, &["add", "sub", "mul"], &ty, &values);
+    }
+}
+
+#[test]
+fn casts_of_integers() {
+    let int4 = INTEGERS.map(|n| Datum::Int32(n as i32));
+    for (from, values) in [("int4", int4), ("int8", INTEGERS.map(Datum::Int64))] {
+        let mut targets = vec![
+            ("float8", SqlType::Float64),
+            ("numeric", SqlType::Numeric(None)),
+        ];
+        targets.extend((from == "int4").then_some(("int8", SqlType::Int64)));
+        for (to, ty) in targets {
+            let name = format!("cast_{from}_to_{to}");
+            let cast = call(&name, vec![ScalarExpr::Column(0)], &ty);
+            assert_agrees(vec![cast], None, &[&values[..], &[Datum::Null]].concat());
+        }
+    }
+}
+
+/// The slots keep the literals, whatever earlier rows left in the others.
+#[test]
+fn literals_outlive_rows() {
+    let long = "long enough not to be inline in a row";
+    let texts = ["", "a", long].map(Datum::String);
+    let dates = [-1, 0, 9].map(|day| Datum::Date(Date(day)));
+    for (values, ty) in [(texts, SqlType::Text), (dates, SqlType::Date)] {
+        for value in values {
+            let args = vec![ScalarExpr::Column(0), literal(value, &ty)];
+            let filter = call("ge", args, &SqlType::Bool);
+            let output = vec![literal(value, &ty), ScalarExpr::Column(0)];
+            assert_agrees(output, Some(filter), &values);
+        }
+    }
+}
