@@ -88,13 +88,27 @@ impl Comparisons {
 mod tests {
     use super::*;
     use plan::scalar::EvalCtx;
-    use repr::{RowArena, SqlType};
+    use repr::{Interval, Numeric, PgTimestamp, RowArena, SqlType};
 
     #[test]
     fn comparisons_are_true_where_the_interpreter_says_so() {
         let call = |name, args| ScalarExpr::call(Func::get(name), args, SqlType::Bool);
         let of = |name, left, right| call(name, [left, right].map(ScalarExpr::Column).into());
+        let numeric =
+            |mantissa, scale| Datum::Numeric(Numeric::from_parts(mantissa, scale).unwrap());
+        let interval = |months, days| {
+            Datum::Interval(Interval {
+                months,
+                days,
+                micros: 0,
+            })
+        };
+        let instant = |micros| Datum::Timestamp(PgTimestamp(micros));
         let types = [
+            [numeric(1, 0), numeric(100, 2), Datum::Numeric(Numeric::NAN)],
+            [interval(1, 0), interval(0, 30), interval(0, 31)],
+            [instant(-1), instant(1), Datum::Null],
+            [0.0, -0.0, f64::NAN].map(Datum::Float64),
             [Datum::Int64(-1), Datum::Int64(1), Datum::Null],
             [Datum::Int32(-1), Datum::Int32(1), Datum::Null],
             [Datum::Float64(0.0), Datum::Float64(f64::NAN), Datum::Null],

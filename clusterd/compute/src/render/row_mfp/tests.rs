@@ -9,7 +9,7 @@ fn call(name: &str, args: Vec<ScalarExpr>, ty: &SqlType) -> ScalarExpr {
 }
 
 fn literal(datum: Datum<'_>, ty: &SqlType) -> ScalarExpr {
-    ScalarExpr::Literal(Ok(Row::pack_slice(&[datum])), ty.clone())
+    ScalarExpr::literal(datum, ty.clone())
 }
 
 /// Compares bytes, so that scales and the signs of zeros count.
