@@ -63,7 +63,7 @@ impl Updates {
     }
 
     /// Adds a value with one update.
-    #[inline]
+    #[inline(always)]
     fn push_single(&mut self, time: T, diff: WideDiff) {
         self.count += 1;
         if self.times.last() != Some(&time) || self.diffs.last() != Some(&diff) {
@@ -75,7 +75,7 @@ impl Updates {
     }
 
     /// The update that each of these values has as its only one, if they all have the same.
-    #[inline]
+    #[inline(always)]
     fn shared_by(&self, vals: std::ops::Range<usize>) -> Option<(T, WideDiff)> {
         let (start, end) = self.bounds(vals.start);
         let is_shared = end - start == 1 && self.ends.start(vals.end) == end;

@@ -80,9 +80,8 @@ pub fn times(a: i128, b: i128) -> i128 {
 /// The representative within [`LARGEST`] of a number below 2^127.
 #[inline(always)]
 fn centred(value: i128) -> i128 {
-    // Nearly every number is so far within the range that its high half shows it.
-    const NEAR: i64 = (LARGEST >> 64) as i64;
-    if (-NEAR..NEAR).contains(&((value >> 64) as i64)) {
+    // Nearly every number has fewer than 96 bits, which is quicker to see.
+    if i32::try_from((value >> 64) as i64).is_ok() {
         return value;
     }
     centred_large(value)

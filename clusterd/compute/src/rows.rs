@@ -180,9 +180,10 @@ impl<'a> PrefixedRow<'a> {
 impl RowContainer {
     #[inline(always)]
     pub fn prefixed(&self, index: usize) -> PrefixedRow<'_> {
-        let row = self.index(index);
+        let (start, end) = self.ends.bounds(index);
         // The bytes of the next rows let a short one be read as one word.
-        let prefix = prefix(&self.bytes[self.ends.start(index)..], row.byte_len());
+        let prefix = prefix(&self.bytes[start..], end - start);
+        let row = self.index(index);
         PrefixedRow { prefix, row }
     }
 
@@ -190,10 +191,9 @@ impl RowContainer {
     /// The nearer it is to the start, the faster it is found.
     #[inline]
     pub fn seek(&self, range: std::ops::Range<usize>, row: PrefixedRow<'_>) -> usize {
-        let is_less = |index| self.prefixed(index).compare(row).is_lt();
         let (mut low, mut high, mut step) = (range.start, range.end, 1);
         while low + step <= high {
-            if !is_less(low + step - 1) {
+            if self.prefixed(low + step - 1).compare(row).is_ge() {
                 high = low + step - 1;
                 break;
             }
@@ -201,7 +201,7 @@ impl RowContainer {
         }
         while low < high {
             let middle = low.midpoint(high);
-            if is_less(middle) {
+            if self.prefixed(middle).compare(row).is_lt() {
                 low = middle + 1;
             } else {
                 high = middle;
@@ -259,7 +259,7 @@ impl RowContainer {
         self.ends.extend_from(&other.ends, range, at);
     }
 
-    #[inline]
+    #[inline(always)]
     fn push_bytes(&mut self, row: &[u8]) {
         self.bytes.extend_from_slice(row);
         self.ends.push(self.bytes.len());

@@ -8,6 +8,7 @@ mod compare;
 mod iter;
 mod list;
 mod pack;
+mod select;
 mod tag;
 mod validate;
 
@@ -27,6 +28,7 @@ use crate::error::ReprError;
 pub use iter::{DatumIter, DatumSink, decode_columns};
 pub use list::RowList;
 pub use pack::RowPacker;
+pub use select::{ColumnUse, Selection};
 pub(crate) use validate::is_numeric;
 
 /// An owned row: 24 bytes, of which 23 hold short rows inline.

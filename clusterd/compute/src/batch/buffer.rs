@@ -12,6 +12,7 @@ use crate::types::{RowBatch, T, WideDiff};
 use differential_dataflow::trace::Description;
 use differential_dataflow::trace::implementations::BatchContainer;
 use repr::RowRef;
+use smallvec::{SmallVec, smallvec};
 use std::rc::Rc;
 
 const DIGIT_BYTES: usize = 14;
@@ -101,7 +102,7 @@ impl UpdateBuffer {
             let (key, val) = self.rows(entry);
             let (time, diff) = self.changes[entry.change as usize];
             let (same_key, same_val) = match order.get(at + 1) {
-                Some(next) => self.shared(entry, self.entry(*next)),
+                Some(next) => self.shared(*item, *next),
                 None => (false, false),
             };
             if same_val {
@@ -127,30 +128,43 @@ impl UpdateBuffer {
         Rc::new(SortedBatch::new(parts, description))
     }
 
-    /// One item per update, in order; see [`UpdateBuffer::entry`].
+    /// One item per update, in order: its first digit and its index.
     fn sorted(&self) -> Vec<u128> {
-        let mut items: Vec<u128> = (0..self.entries.len() as u128).collect();
-        let mut unsorted = vec![];
-        let mut next = (items.len() > 1).then_some((0..items.len(), 0));
-        while let Some((range, offset)) = next {
-            let mut start = range.start;
-            let tied = &mut items[range];
-            for item in tied.iter_mut() {
-                let entry = self.entry(*item);
-                *item = self.digit(entry, offset) | u128::from(*item as u16);
-            }
-            tied.sort_unstable();
-            let offset = offset + DIGIT_BYTES;
-            for equal in tied.chunk_by(|a, b| a >> INDEX_BITS == b >> INDEX_BITS) {
-                // If one ends within the digit, all do: none is a prefix of another.
-                if equal.len() > 1 && self.string(self.entry(equal[0])).len() > offset {
-                    unsorted.push((start..start + equal.len(), offset));
+        let item = |(entry, index)| self.digit(entry, 0) | index;
+        let mut items: Vec<u128> = self.entries.iter().zip(0..).map(item).collect();
+        items.sort_unstable();
+        for tied in items.chunk_by_mut(same_digit) {
+            if self.is_undecided(tied, DIGIT_BYTES) {
+                let first_digit = tied[0] >> INDEX_BITS << INDEX_BITS;
+                self.break_ties(tied);
+                for item in tied {
+                    *item = first_digit | u128::from(*item as u16);
                 }
-                start += equal.len();
             }
-            next = unsorted.pop();
         }
         items
+    }
+
+    /// Sorts items whose first digits are equal by the others.
+    fn break_ties(&self, items: &mut [u128]) {
+        let mut unsorted: SmallVec<[_; 8]> = smallvec![(items, DIGIT_BYTES)];
+        while let Some((items, offset)) = unsorted.pop() {
+            for item in items.iter_mut() {
+                *item = self.digit(self.entry(*item), offset) | u128::from(*item as u16);
+            }
+            items.sort_unstable();
+            let offset = offset + DIGIT_BYTES;
+            let tied = items.chunk_by_mut(same_digit);
+            let tied = tied.filter(|tied| self.is_undecided(tied, offset));
+            unsorted.extend(tied.map(|tied| (tied, offset)));
+        }
+    }
+
+    /// Whether items that are equal before this offset may differ. If one ends there, all do: none
+    /// is a prefix of another.
+    #[inline]
+    fn is_undecided(&self, tied: &[u128], offset: usize) -> bool {
+        tied.len() > 1 && self.string(self.entry(tied[0])).len() > offset
     }
 
     /// The update whose index is in the low bits of the item.
@@ -194,14 +208,20 @@ impl UpdateBuffer {
 
     /// Whether two updates have the same key, and whether also the same value.
     #[inline]
-    fn shared(&self, a: &Entry, b: &Entry) -> (bool, bool) {
-        let first_difference = (self.digit(a, 0) ^ self.digit(b, 0)).leading_zeros() as usize / 8;
+    fn shared(&self, item: u128, next: u128) -> (bool, bool) {
+        let first_difference = (item ^ next).leading_zeros() as usize / 8;
+        let a = self.entry(item);
         if first_difference < DIGIT_BYTES {
             return ((a.key_end - a.start) as usize <= first_difference, false);
         }
-        let (a, b) = (self.rows(a), self.rows(b));
+        let (a, b) = (self.rows(a), self.rows(self.entry(next)));
         (a.0 == b.0, a == b)
     }
+}
+
+#[inline]
+fn same_digit(a: &u128, b: &u128) -> bool {
+    a >> INDEX_BITS == b >> INDEX_BITS
 }
 
 /// A batch of updates that fit one buffer.

@@ -107,7 +107,22 @@ pub struct AccumPlan {
     /// The distinct arguments to evaluate per row, each with its counter of NULLs.
     args: Vec<(ScalarExpr, Option<usize>)>,
     aggregates: Vec<Aggregate>,
+    /// What a row changes, beside the number of rows.
+    terms: Vec<Term>,
     slots: usize,
+}
+
+/// The contribution of one argument to one aggregate.
+#[derive(Clone, Debug)]
+struct Term {
+    aggregate: u32,
+    arg: usize,
+    /// The argument's counter of NULLs, in the first of its terms.
+    nulls: Option<usize>,
+    /// For a sum of numerics, its scale and the slot of the low halves.
+    numeric: Option<(u16, usize)>,
+    /// For a sum of integers, its slot.
+    integer: Option<usize>,
 }
 
 #[derive(Clone, Debug)]
@@ -168,6 +183,7 @@ impl AccumPlan {
         let mut plan = AccumPlan {
             args: vec![],
             aggregates: vec![],
+            terms: vec![],
             slots: 1,
         };
         let args: Vec<usize> = aggregates.iter().map(|a| plan.arg(&a.expr)).collect();
@@ -186,9 +202,29 @@ impl AccumPlan {
                 None if func == AggregateFunc::Count => Slots::Count,
                 None => Slots::None,
             };
+            plan.push_term(arg, slots);
             plan.aggregates.push(Aggregate { func, arg, slots });
         }
         plan
+    }
+
+    /// For the aggregate that is added next.
+    fn push_term(&mut self, arg: usize, slots: Slots) {
+        let is_first = self.terms.iter().all(|term| term.arg != arg);
+        let mut term = Term {
+            aggregate: self.aggregates.len() as u32,
+            arg,
+            nulls: self.args[arg].1.filter(|_| is_first),
+            numeric: None,
+            integer: None,
+        };
+        match slots {
+            Slots::Count if term.nulls.is_none() => return,
+            Slots::Int(sum) => term.integer = Some(sum),
+            Slots::Numeric { scale, sum } => term.numeric = Some((scale, sum.low)),
+            Slots::Count | Slots::Bool { .. } | Slots::Spread { .. } | Slots::None => {}
+        }
+        self.terms.push(term);
     }
 
     fn arg(&mut self, expr: &ScalarExpr) -> usize {
@@ -262,43 +298,61 @@ impl AccumPlan {
     ) {
         let diff = diff.get();
         add(slots, TOTAL, diff);
-        for (arg, (_, nulls)) in self.args.iter().enumerate() {
-            if let Some(nulls) = nulls
-                && args(arg).is_null()
-            {
-                add(slots, *nulls, diff);
+        let Ok(small_diff) = i32::try_from(diff) else {
+            let any = |term: &Term| self.accumulate_any(term, args(term.arg), diff, slots, sparse);
+            return self.terms.iter().for_each(any);
+        };
+        for term in &self.terms {
+            let value = args(term.arg);
+            match term.small_amount(value) {
+                Some((slot, amount)) => {
+                    add(slots, slot, i128::from(amount) * i128::from(small_diff));
+                }
+                None => self.accumulate_any(term, value, diff, slots, sparse),
             }
         }
-        for (number, aggregate) in (0..).zip(&self.aggregates) {
-            if matches!(aggregate.slots, Slots::Count) {
-                continue;
+    }
+
+    #[inline(never)]
+    fn accumulate_any(
+        &self,
+        term: &Term,
+        value: &Datum<'_>,
+        diff: i128,
+        slots: &mut [i128],
+        sparse: &mut Sparse,
+    ) {
+        let aggregate = &self.aggregates[term.aggregate as usize];
+        match (&aggregate.slots, value) {
+            (_, Datum::Null) => {
+                if let Some(nulls) = term.nulls {
+                    add(slots, nulls, diff);
+                }
             }
-            match (&aggregate.slots, args(aggregate.arg)) {
-                (Slots::Count, _) | (_, Datum::Null) => {}
-                (Slots::Int(sum), value) => {
-                    let value = match value {
-                        Datum::Int16(v) => i128::from(*v),
-                        Datum::Int32(v) => i128::from(*v),
-                        other => i128::from(other.unwrap_int64()),
-                    };
-                    add(slots, *sum, times(value, diff));
+            (Slots::Count, _) => {}
+            (Slots::Int(sum), value) => {
+                let value = match value {
+                    Datum::Int16(v) => i128::from(*v),
+                    Datum::Int32(v) => i128::from(*v),
+                    other => i128::from(other.unwrap_int64()),
+                };
+                add(slots, *sum, times(value, diff));
+            }
+            (Slots::Bool { decisive, count }, value) => {
+                if value.unwrap_bool() == *decisive {
+                    add(slots, *count, diff);
                 }
-                (Slots::Bool { decisive, count }, value) => {
-                    if value.unwrap_bool() == *decisive {
-                        add(slots, *count, diff);
-                    }
-                }
-                (Slots::Numeric { scale, sum }, Datum::Numeric(value)) => {
-                    accumulate_numeric(value, *scale, sum, diff, slots)
-                }
-                (Slots::Spread { scale, sums }, Datum::Numeric(value)) => {
-                    accumulate_moments(*value, *scale, sums, diff, slots)
-                }
-                (Slots::Numeric { .. } | Slots::Spread { .. } | Slots::None, value) => {
-                    aggregate.func.count_value(*value, &mut |counter, amount| {
-                        sparse.add((number, counter), times(amount, diff))
-                    })
-                }
+            }
+            (Slots::Numeric { scale, sum }, Datum::Numeric(value)) => {
+                accumulate_numeric(*value, *scale, sum, diff, slots)
+            }
+            (Slots::Spread { scale, sums }, Datum::Numeric(value)) => {
+                accumulate_moments(*value, *scale, sums, diff, slots)
+            }
+            (Slots::Numeric { .. } | Slots::Spread { .. } | Slots::None, value) => {
+                aggregate.func.count_value(*value, &mut |counter, amount| {
+                    sparse.add((term.aggregate, counter), times(amount, diff))
+                })
             }
         }
     }
@@ -398,6 +452,23 @@ impl AccumPlan {
     }
 }
 
+impl Term {
+    /// In the usual case, the only slot that the value changes, and by how much.
+    #[inline(always)]
+    fn small_amount(&self, value: &Datum<'_>) -> Option<(usize, i64)> {
+        if let Datum::Numeric(value) = value {
+            let (scale, low) = self.numeric?;
+            let mantissa = i64::try_from(u64::try_from(value.mantissa()).ok()?).ok()?;
+            return (value.is_finite() && value.scale() == scale).then_some((low, mantissa));
+        }
+        match value {
+            Datum::Int64(value) => Some((self.integer?, *value)),
+            Datum::Int32(value) => Some((self.integer?, i64::from(*value))),
+            _ => None,
+        }
+    }
+}
+
 /// Whether the aggregate's argument changes slots of its own.
 fn has_slots(func: &AggregateFunc) -> bool {
     matches!(
@@ -436,17 +507,7 @@ fn add(slots: &mut [i128], slot: usize, change: i128) {
     slots[slot] = plus(slots[slot], change);
 }
 
-#[inline(always)]
-fn accumulate_numeric(value: &Numeric, scale: u16, sum: &Wide, diff: i128, slots: &mut [i128]) {
-    match u64::try_from(value.mantissa()) {
-        Ok(low) if value.is_finite() && value.scale() == scale => {
-            add(slots, sum.low, times(low.into(), diff))
-        }
-        Ok(_) | Err(_) => accumulate_any_numeric(*value, scale, sum, diff, slots),
-    }
-}
-
-fn accumulate_any_numeric(value: Numeric, scale: u16, sum: &Wide, diff: i128, slots: &mut [i128]) {
+fn accumulate_numeric(value: Numeric, scale: u16, sum: &Wide, diff: i128, slots: &mut [i128]) {
     if !value.is_finite() {
         let slot = if value.is_nan() {
             sum.nans

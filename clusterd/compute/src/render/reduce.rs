@@ -27,6 +27,7 @@
 mod distinct;
 mod extremes;
 mod integers;
+mod local_sums;
 mod sets;
 mod statistics;
 mod values;
@@ -35,18 +36,15 @@ use crate::footprint::{Footprint, NegativeCounter};
 use crate::inbox::Inbox;
 use crate::pace::SchedulerHandle;
 use crate::render::accum::{Accum, AccumPlan, Sparse, TOTAL};
-use crate::render::arrange::PassHasher;
 use crate::render::groups::{GroupLogic, maintain};
 use crate::render::ok_err::{Changes, OkErr, demux};
-use crate::render::row_mfp::{RowMfp, View};
+use crate::render::row_mfp::RowMfp;
 use crate::render::subexpressions::shared;
 use crate::types::*;
-use hashbrown::HashTable;
 use plan::agg::ReductionKind;
 use plan::lir::ReducePlan;
 use plan::{Mfp, ScalarExpr};
 use repr::{Row, RowPacker, RowRef, SqlError, SqlState};
-use std::cell::Cell;
 use std::rc::Rc;
 use timely::container::NoopBuilder;
 use timely::dataflow::Stream;
@@ -54,6 +52,7 @@ use timely::dataflow::channels::pact::Pipeline;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
 
+pub use local_sums::LocalSums;
 pub use sets::{key_and_arguments, logic_of_rows, reads_all_values};
 
 /// A change to a group's counters.
@@ -189,152 +188,6 @@ fn sum_locally<'s>(
             }
         });
     demux(changes, &name)
-}
-
-/// Sums per key at one time. If most rows have distinct keys, it passes them on without summing.
-pub struct LocalSums {
-    plan: AccumPlan,
-    /// Number of key columns; the arguments follow.
-    key_arity: usize,
-    time: T,
-    rows: usize,
-    keys: Vec<Row>,
-    slots: Vec<i128>,
-    sparse: Vec<Sparse>,
-    table: HashTable<u32>,
-    packer: RowPacker,
-    /// Rows to pass on individually before summing is tried again.
-    bypass: usize,
-    scratch: Vec<i128>,
-    /// The group of the previous row.
-    last: usize,
-    /// Reports the buffers, which keep their capacity.
-    gauge: Rc<Cell<usize>>,
-}
-
-/// With fewer rows than this, the share of distinct keys says little.
-const SAMPLE_ROWS_MIN: usize = 512;
-/// Rows passed on individually after a sample with hardly any repeated keys.
-const BYPASS_ROWS: usize = 1 << 16;
-/// Maximum number of groups summed together: more would not fit the cache, and take long to emit.
-const LOCAL_GROUPS_MAX: usize = 1 << 12;
-
-impl LocalSums {
-    pub fn new(plan: AccumPlan, key_arity: usize) -> Self {
-        LocalSums {
-            key_arity,
-            scratch: vec![0; plan.slots()],
-            plan,
-            time: 0,
-            rows: 0,
-            keys: vec![],
-            slots: vec![],
-            sparse: vec![],
-            table: HashTable::new(),
-            packer: RowPacker::new(),
-            bypass: 0,
-            last: 0,
-            gauge: Footprint::building().new_gauge(),
-        }
-    }
-
-    /// Adds a row of key and arguments.
-    #[inline]
-    pub fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<AccumUpdate>) {
-        row.pack(0..self.key_arity, &mut self.packer);
-        if self.bypass > 0 {
-            self.bypass -= 1;
-            self.scratch.fill(0);
-            let args = |i| row.value(self.key_arity + i);
-            let mut sparse = Sparse::default();
-            (self.plan).accumulate(args, diff, &mut self.scratch, &mut sparse);
-            let accum = Accum::new(&self.scratch, sparse);
-            out.push((self.packer.finish_row(), time, accum));
-            return;
-        }
-        if time != self.time || self.keys.len() >= LOCAL_GROUPS_MAX {
-            self.flush(out);
-            self.time = time;
-        }
-        self.rows += 1;
-        // A deleted row and its replacement mostly belong to the same group.
-        if let Some(key) = self.keys.get(self.last)
-            && key.as_bytes() == self.packer.as_bytes()
-        {
-            self.packer.clear();
-            return self.accumulate(self.last, row, diff);
-        }
-        let hash = self.packer.as_row_ref().to_hash();
-        let keys = &self.keys;
-        let found = self
-            .table
-            .find(hash, |i| {
-                keys[*i as usize].as_bytes() == self.packer.as_bytes()
-            })
-            .copied();
-        let index = match found {
-            Some(index) => {
-                self.packer.clear();
-                index as usize
-            }
-            None => {
-                let index = self.keys.len();
-                self.keys.push(self.packer.finish_row());
-                self.slots.resize(self.slots.len() + self.plan.slots(), 0);
-                self.sparse.push(Sparse::default());
-                let keys = &self.keys;
-                self.table
-                    .insert_unique(hash, index as u32, |i| keys[*i as usize].as_ref().to_hash());
-                index
-            }
-        };
-        self.last = index;
-        self.accumulate(index, row, diff);
-    }
-
-    #[inline]
-    fn accumulate(&mut self, group: usize, row: &View<'_, '_>, diff: WideDiff) {
-        let width = self.plan.slots();
-        let slots = &mut self.slots[group * width..(group + 1) * width];
-        let args = |i| row.value(self.key_arity + i);
-        (self.plan).accumulate(args, diff, slots, &mut self.sparse[group]);
-    }
-
-    /// Emits the sums and clears them.
-    pub fn flush(&mut self, out: &mut Vec<AccumUpdate>) {
-        if self.rows >= SAMPLE_ROWS_MIN && self.keys.len() > self.rows / 2 {
-            self.bypass = BYPASS_ROWS;
-        }
-        let counters = self.slots.chunks_exact(self.plan.slots());
-        for (key, (slots, sparse)) in self.keys.drain(..).zip(counters.zip(self.sparse.drain(..))) {
-            let accum = Accum::new(slots, sparse);
-            if !accum.is_zero() {
-                out.push((key, self.time, accum));
-            }
-        }
-        self.slots.clear();
-        self.table.clear();
-        self.rows = 0;
-        self.gauge.set(
-            self.keys.capacity() * size_of::<Row>()
-                + self.slots.capacity() * size_of::<i128>()
-                + self.sparse.capacity() * size_of::<Sparse>()
-                + self.table.allocation_size(),
-        );
-    }
-}
-
-/// The stable hash of a key.
-trait ToHash {
-    fn to_hash(self) -> u64;
-}
-
-impl ToHash for repr::RowRef<'_> {
-    #[inline]
-    fn to_hash(self) -> u64 {
-        use std::hash::{BuildHasher, BuildHasherDefault};
-        BuildHasherDefault::<PassHasher>::default().hash_one(self)
-    }
 }
 
 /// The output last emitted for a group.

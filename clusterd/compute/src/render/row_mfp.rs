@@ -17,9 +17,8 @@ use plan::mfp::TemporalBound;
 use plan::scalar::EvalCtx;
 use plan::{Mfp, ScalarExpr, guarded};
 use program::Program;
-use repr::{Datum, Row, RowArena, RowPacker, RowRef, SqlError};
+use repr::{ColumnUse, Datum, Row, RowArena, RowPacker, RowRef, Selection, SqlError};
 use slots::Slots;
-use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A compiled [`Mfp`].
@@ -27,8 +26,8 @@ pub struct RowMfp {
     slots: Slots,
     /// The slot of the first column that is decoded.
     first_load: usize,
-    /// Columns to load, in order, per part.
-    loads: Vec<Vec<Load>>,
+    /// The columns to read of each part.
+    selections: Vec<Selection>,
     program: Program,
     output: Vec<Output>,
     temporal: Vec<TemporalBound>,
@@ -41,22 +40,11 @@ pub struct RowMfp {
     packer: RowPacker,
 }
 
-/// A column to load, after a number of columns to skip.
-struct Load {
-    skip: usize,
-    /// Add its value to the slots.
-    decode: bool,
-    /// Add its bytes to the slices.
-    copy: bool,
-}
-
 #[derive(Clone, Copy)]
 enum Output {
     Slot(usize),
     Slice(usize),
 }
-
-type Slices<'a> = SmallVec<[RowRef<'a>; 16]>;
 
 /// The times at which a row is present: from `from` on, before `until`.
 pub struct Presence {
@@ -110,6 +98,15 @@ impl<'a> View<'_, 'a> {
         }
     }
 
+    /// The packed bytes of a column, if it is copied from the input.
+    #[inline]
+    pub fn copied(&self, column: usize) -> Option<RowRef<'a>> {
+        match self.output[column] {
+            Output::Slot(_) => None,
+            Output::Slice(slice) => Some(self.slices[slice]),
+        }
+    }
+
     #[inline]
     pub fn pack(&self, columns: std::ops::Range<usize>, packer: &mut RowPacker) {
         for output in &self.output[columns] {
@@ -149,30 +146,16 @@ impl RowMfp {
 
         let literals = literals(&reference);
         let first = literals.len();
-        let (mut slots, mut slices) = (BTreeMap::new(), BTreeMap::new());
-        let mut loads = vec![];
-        let mut start = 0;
-        for arity in part_arities {
-            let mut part = vec![];
-            let mut at = start;
-            for c in (start..start + arity).filter(|c| decoded.contains(c) || copied.contains(c)) {
-                let load = Load {
-                    skip: c - at,
-                    decode: decoded.contains(&c),
-                    copy: copied.contains(&c),
-                };
-                if load.decode {
-                    slots.insert(c, first + slots.len());
-                }
-                if load.copy {
-                    slices.insert(c, slices.len());
-                }
-                part.push(load);
-                at = c + 1;
-            }
-            start += arity;
-            loads.push(part);
-        }
+        let arity = reference.input_arity;
+        let mut slots: BTreeMap<usize, usize> =
+            decoded.range(..arity).copied().zip(first..).collect();
+        let slices: BTreeMap<usize, usize> = copied.iter().copied().zip(0..).collect();
+        let mut uses = (0..arity).map(|c| ColumnUse {
+            decode: decoded.contains(&c),
+            copy: copied.contains(&c),
+        });
+        let of_part = |arity: &usize| Selection::new(uses.by_ref().take(*arity));
+        let selections = part_arities.iter().map(of_part).collect();
 
         let mut program = Program::new(first + slots.len());
         let to_slots = |expr: &ScalarExpr, slots: &BTreeMap<usize, usize>| {
@@ -214,9 +197,9 @@ impl RowMfp {
         RowMfp {
             temporal: temporal.collect(),
             output: output.collect(),
-            slots: Slots::new(literals, program.slots()),
+            slots: Slots::new(literals, program.slots(), slices.len()),
             first_load: first,
-            loads,
+            selections,
             program,
             identity: part_arities.len() == 1 && reference.is_identity(),
             reference,
@@ -257,15 +240,14 @@ impl RowMfp {
         parts: &[RowRef<'_>],
         time: T,
     ) -> Result<Option<(Row, Presence)>, SqlError> {
-        // SAFETY: `load` and the program write the slots after the literals in order, and nothing
-        // reads a slot before that.
-        let slots = unsafe { self.slots.for_row() };
-        let mut slices = Slices::new();
+        // SAFETY: `load` writes all slices; it and the program write the slots after the literals in
+        // order, and nothing reads a slot before that.
+        let (slots, slices) = unsafe { self.slots.for_row() };
         load(
-            &self.loads,
+            &self.selections,
             parts,
             &mut slots[self.first_load..],
-            &mut slices,
+            slices,
         );
         let arena = &self.arena;
         let result = match self.program.run(&self.ctx, slots, arena) {
@@ -277,14 +259,13 @@ impl RowMfp {
             presence.map(|presence| {
                 let view = View {
                     slots,
-                    slices: &slices,
+                    slices,
                     output: &self.output,
                 };
                 view.pack(0..self.output.len(), &mut self.packer);
                 (self.packer.finish_row(), presence)
             })
         });
-        drop(slices);
         self.arena.clear();
         result.map_or_else(|| self.evaluate_by_reference(parts, time), Ok)
     }
@@ -316,28 +297,24 @@ impl RowMfp {
     ) -> Result<Option<R>, SqlError> {
         assert!(self.temporal.is_empty(), "temporal filters need whole rows");
         // SAFETY: as in `evaluate`.
-        let slots = unsafe { self.slots.for_row() };
-        let mut slices = Slices::new();
+        let (slots, slices) = unsafe { self.slots.for_row() };
         load(
-            &self.loads,
+            &self.selections,
             parts,
             &mut slots[self.first_load..],
-            &mut slices,
+            slices,
         );
-        let passes = self.program.run(&self.ctx, slots, &self.arena);
-        let Some(passes) = passes else {
-            drop(slices);
+        let Some(passes) = self.program.run(&self.ctx, slots, &self.arena) else {
             self.arena.clear();
             return self.view_by_reference(parts, show);
         };
         let shown = passes.then(|| {
             show(View {
                 slots,
-                slices: &slices,
+                slices,
                 output: &self.output,
             })
         });
-        drop(slices);
         self.arena.clear();
         Ok(shown)
     }
@@ -436,32 +413,16 @@ fn literals(mfp: &Mfp) -> Vec<Row> {
     literals.into_iter().collect()
 }
 
-#[inline]
 fn load<'a>(
-    loads: &[Vec<Load>],
+    selections: &[Selection],
     parts: &[RowRef<'a>],
     slots: &mut [Datum<'a>],
-    slices: &mut Slices<'a>,
+    slices: &mut [RowRef<'a>],
 ) {
-    assert_eq!(loads.len(), parts.len());
-    let mut slots = slots.iter_mut();
-    for (part_loads, part) in loads.iter().zip(parts) {
-        let mut datums = part.iter();
-        for Load { skip, decode, copy } in part_loads {
-            if *skip > 0 {
-                datums.skip_n(*skip);
-            }
-            if *copy {
-                let mut column = datums;
-                slices.push(column.take_packed(1));
-                if !*decode {
-                    datums = column;
-                    continue;
-                }
-            }
-            let slot = slots.next().expect("a slot for each decoded column");
-            assert!(datums.next_into(slot), "row has the columns of its plan");
-        }
+    assert_eq!(selections.len(), parts.len());
+    let (mut slots, mut slices) = (slots.iter_mut(), slices.iter_mut());
+    for (selection, part) in selections.iter().zip(parts) {
+        selection.read(*part, &mut slots, &mut slices);
     }
 }
 

@@ -255,7 +255,7 @@ fn sized_length(bytes: &[u8]) -> usize {
 }
 
 /// The width of a datum whose tag does not tell it.
-fn variable_width(bytes: &[u8]) -> usize {
+pub(super) fn variable_width(bytes: &[u8]) -> usize {
     match bytes[0] {
         tag::BYTES | tag::JSONB | tag::ENUM => 2 + usize::from(bytes[1]),
         tag::BYTES_LONG
@@ -280,17 +280,27 @@ pub(super) fn sign_extended(body: &[u8]) -> i128 {
 }
 
 /// The sign-extended integer in the first `length` (0 to 8) bytes.
-#[inline]
+#[inline(always)]
 pub(super) fn load(bytes: &[u8], length: usize) -> i64 {
-    // Usually eight bytes can be read although fewer belong to this datum: one load and two shifts.
+    // Usually eight bytes can be read although fewer belong to this datum.
     let word = match bytes.first_chunk::<8>() {
         Some(eight) => i64::from_le_bytes(*eight),
         None => load_tail(bytes),
     };
-    let unused = 64 - 8 * length as u32;
-    // Shifting by all 64 bits in two steps gives 0 for no bytes.
-    (word << (unused / 2) << (unused - unused / 2)) >> (unused / 2) >> (unused - unused / 2)
+    let (kept, sign) = BITS_OF_LENGTH[length];
+    ((word & kept) ^ sign).wrapping_sub(sign)
 }
+
+/// The bits of an integer of 0 to 8 bytes, and its sign bit. Shifts by a variable are slower.
+const BITS_OF_LENGTH: [(i64, i64); 9] = {
+    let (mut bits, mut length) = ([(0, 0); 9], 1);
+    while length <= 8 {
+        let sign: i64 = 1 << (8 * length - 1);
+        bits[length] = (sign | sign.wrapping_sub(1), sign);
+        length += 1;
+    }
+    bits
+};
 
 /// Fewer than eight bytes, padded with zeros.
 #[inline]

@@ -41,11 +41,14 @@ impl Arithmetic {
     /// Writes the result to `out`; `None` if it gives up.
     #[inline(always)]
     pub fn apply(self, left: &Datum<'_>, right: &Datum<'_>, out: &mut Datum<'_>) -> Option<()> {
+        if let (Datum::Numeric(x), Datum::Numeric(y)) = (left, right) {
+            let Some(result) = self.of_small_numerics(x, y) else {
+                return self.of_numerics(x, y, out);
+            };
+            *out = Datum::Numeric(result);
+            return Some(());
+        }
         match (left, right) {
-            (Datum::Numeric(x), Datum::Numeric(y)) => match self.of_small_numerics(x, y) {
-                Some(result) => *out = Datum::Numeric(result),
-                None => *out = Datum::Numeric(self.of_numerics(x, y)?),
-            },
             (Datum::Int64(x), Datum::Int64(y)) => *out = Datum::Int64(self.of_integers(*x, *y)?),
             (Datum::Int32(x), Datum::Int32(y)) => {
                 let result = self.of_integers(i64::from(*x), i64::from(*y))?;
@@ -83,34 +86,37 @@ impl Arithmetic {
         result.is_finite().then_some(result)
     }
 
-    /// For mantissas of 64 bits, whose sums and products cannot overflow 128 bits.
+    /// For mantissas of 64 bits, in the result too.
     #[inline(always)]
     fn of_small_numerics(self, x: &Numeric, y: &Numeric) -> Option<Numeric> {
         let (a, b) = (small_mantissa(x)?, small_mantissa(y)?);
         if self == Self::Multiply {
-            return Numeric::from_parts(i128::from(a) * i128::from(b), x.scale() + y.scale()).ok();
+            return Numeric::from_parts(a.checked_mul(b)?.into(), x.scale() + y.scale()).ok();
         }
-        let scale = x.scale().max(y.scale());
-        let aligned = |mantissa: i64, own: u16| {
-            let factor = POWERS_OF_TEN.get(usize::from(scale - own))?;
-            Some(i128::from(mantissa) * i128::from(*factor))
+        let aligned = |mantissa: i64, digits: u16| {
+            mantissa.checked_mul(*POWERS_OF_TEN.get(usize::from(digits))?)
         };
-        let (a, b) = (aligned(a, x.scale())?, aligned(b, y.scale())?);
-        match self {
-            Self::Add => Numeric::from_parts(a + b, scale).ok(),
-            Self::Subtract => Numeric::from_parts(a - b, scale).ok(),
-            Self::Multiply | Self::Divide | Self::Remainder => None,
-        }
+        let (a, b, scale) = match x.scale().checked_sub(y.scale()) {
+            Some(digits) => (a, aligned(b, digits)?, x.scale()),
+            None => (aligned(a, y.scale() - x.scale())?, b, y.scale()),
+        };
+        let result = match self {
+            Self::Add => a.checked_add(b)?,
+            Self::Subtract => a.checked_sub(b)?,
+            Self::Multiply | Self::Divide | Self::Remainder => return None,
+        };
+        Numeric::from_parts(result.into(), scale).ok()
     }
 
     #[inline(never)]
-    fn of_numerics(self, x: &Numeric, y: &Numeric) -> Option<Numeric> {
-        match self {
-            Self::Add => x.checked_add(*y).ok(),
-            Self::Subtract => x.checked_sub(*y).ok(),
-            Self::Multiply => x.checked_mul(*y).ok(),
-            Self::Divide | Self::Remainder => None,
-        }
+    fn of_numerics(self, x: &Numeric, y: &Numeric, out: &mut Datum<'_>) -> Option<()> {
+        *out = Datum::Numeric(match self {
+            Self::Add => x.checked_add(*y).ok()?,
+            Self::Subtract => x.checked_sub(*y).ok()?,
+            Self::Multiply => x.checked_mul(*y).ok()?,
+            Self::Divide | Self::Remainder => return None,
+        });
+        Some(())
     }
 }
 

@@ -67,9 +67,9 @@ impl Comparisons {
         true
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn are_true(&self, columns: &[Datum<'_>]) -> bool {
-        self.0.iter().all(|comparison| {
+        for comparison in &self.0 {
             let order = match (&columns[comparison.left], &columns[comparison.right]) {
                 (Datum::Int64(a), Datum::Int64(b)) => a.cmp(b),
                 (Datum::Int32(a), Datum::Int32(b)) => a.cmp(b),
@@ -79,8 +79,11 @@ impl Comparisons {
                 (Datum::Null, _) | (_, Datum::Null) => return false,
                 (a, b) => a.cmp(b),
             };
-            comparison.accepted & bit(order) != 0
-        })
+            if comparison.accepted & bit(order) == 0 {
+                return false;
+            }
+        }
+        true
     }
 }
 

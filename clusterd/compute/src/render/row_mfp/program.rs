@@ -30,6 +30,8 @@ pub struct Program {
     interprets: bool,
 }
 
+/// With a tag of its own, which is quicker to read than one within an expression.
+#[repr(u8)]
 enum Step {
     Map(ScalarExpr),
     Arithmetic(Arithmetic, usize, usize),
@@ -129,17 +131,30 @@ impl Program {
 
     /// Runs the steps, each of which reads only slots before its own. Returns whether the row
     /// passes the filters, and `None` if a step failed.
-    #[inline]
+    #[inline(always)]
     pub fn run<'a>(
         &'a self,
         ctx: &EvalCtx,
         slots: &mut [Datum<'a>],
         arena: &'a RowArena,
     ) -> Option<bool> {
-        if self.interprets {
-            return guarded(|| Ok(self.run_steps(ctx, slots, arena))).ok()?;
+        if self.steps.is_empty() {
+            Some(true)
+        } else if self.interprets {
+            self.run_guarded(ctx, slots, arena)
+        } else {
+            self.run_steps(ctx, slots, arena)
         }
-        self.run_steps(ctx, slots, arena)
+    }
+
+    #[inline(never)]
+    fn run_guarded<'a>(
+        &'a self,
+        ctx: &EvalCtx,
+        slots: &mut [Datum<'a>],
+        arena: &'a RowArena,
+    ) -> Option<bool> {
+        guarded(|| Ok(self.run_steps(ctx, slots, arena))).ok()?
     }
 
     fn run_steps<'a>(
