@@ -97,12 +97,13 @@ impl<'q> Query<'q> {
         if self.run(base, &mut |row, diff| take(row, diff, &mut last))? == Next::Enough {
             return Ok(Next::Enough);
         }
-        if last.rows.is_empty() {
+        // The step runs at least once, unless it is known to make no rows of no rows.
+        if last.rows.is_empty() && recursion.step.is_empty_without(recursion.id) {
             return Ok(Next::More);
         }
         let step = recursion.step.clone();
         let mut steps = self.steps(recursion.id, step, &recursion.locals)?;
-        while !last.rows.is_empty() {
+        loop {
             (self.runner.check)()?;
             let step = steps.next(Arc::new(last))?;
             last = RowBuffer::new(&self.ledger);
@@ -110,9 +111,11 @@ impl<'q> Query<'q> {
             if steps.query.run(&step, &mut take)? == Next::Enough {
                 return Ok(Next::Enough);
             }
+            if last.rows.is_empty() {
+                return Ok(Next::More);
+            }
             steps.give_back(step);
         }
-        Ok(Next::More)
     }
 
     /// Replaces the rows by `base` and `step` until they stay the same. Each round computes all

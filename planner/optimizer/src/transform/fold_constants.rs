@@ -72,8 +72,16 @@ fn is_empty_result(mir: &Mir) -> bool {
                     .is_some_and(|l| l.as_literal() == Some(repr::Datum::Int64(0)))
         }
         Mir::Join { inputs, .. } => inputs.iter().any(is_empty),
-        Mir::Recursive { base, kind, .. } => match kind {
-            RecursionKind::UnionAll | RecursionKind::Union => is_empty(base),
+        Mir::Recursive {
+            id,
+            base,
+            step,
+            kind,
+            ..
+        } => match kind {
+            RecursionKind::UnionAll | RecursionKind::Union => {
+                is_empty(base) && step.is_empty_without(*id)
+            }
             // Its step runs also without rows.
             RecursionKind::Fixpoint(_) => false,
         },

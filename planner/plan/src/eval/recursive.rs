@@ -18,6 +18,8 @@ impl Interpreter<'_> {
         let mut output = self.output(None);
         let (mut seen, mut held) = (HashSet::new(), self.held());
         let mut found = self.eval(base)?;
+        // The step runs at least once: it may make rows of no rows.
+        let mut has_stepped = false;
         loop {
             // An error of one step would come again in the next.
             if found.error.is_some() {
@@ -40,9 +42,10 @@ impl Interpreter<'_> {
                 last.push((row.clone(), diff));
                 output.push(row.clone(), diff)?;
             }
-            if last.is_empty() {
+            if last.is_empty() && has_stepped {
                 return Ok(output.finish());
             }
+            has_stepped = true;
             let shadowed = self.locals.insert(id, Rows::new(last));
             let next = self.eval(step);
             match shadowed {

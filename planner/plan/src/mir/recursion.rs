@@ -1,19 +1,60 @@
 //! The kinds of recursion, and their limits.
 
+use super::{Id, Mir};
 use repr::{SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
-/// What a [`Mir::Recursive`](super::Mir::Recursive) makes of its base and its step.
+/// What a [`Mir::Recursive`] makes of its base and its step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RecursionKind {
     /// The rows of the base, then what the step makes of them, then what it makes of those, until
-    /// it makes none. The step reads the rows found last.
+    /// it makes none. The step reads the rows found last. It runs also if the base has no rows.
     UnionAll,
     /// The same, but a row that equals one found before is left out.
     Union,
     /// Starts without rows. Each *round* replaces all rows by the base plus what the step makes of
     /// them, until a round changes nothing. An error in any round is an error of the result.
     Fixpoint(RecursionLimit),
+}
+
+impl Mir {
+    /// Whether the plan is known to have no rows if the binding `id` has none.
+    pub fn is_empty_without(&self, id: u64) -> bool {
+        is_empty(self, &[id])
+    }
+}
+
+/// `empty`: the bindings in scope that have no rows.
+fn is_empty(mir: &Mir, empty: &[u64]) -> bool {
+    match mir {
+        Mir::Constant { rows, .. } => rows.iter().all(Vec::is_empty),
+        Mir::Get { id, .. } => matches!(id, Id::Local(id) if empty.contains(id)),
+        Mir::Let { id, value, body } => {
+            let mut inside = empty.to_vec();
+            inside.retain(|other| other != id);
+            if is_empty(value, empty) {
+                inside.push(*id);
+            }
+            is_empty(body, &inside)
+        }
+        Mir::Project { input, .. }
+        | Mir::Map { input, .. }
+        | Mir::FlatMap { input, .. }
+        | Mir::Filter { input, .. }
+        | Mir::Reduce { input, .. }
+        | Mir::TopK { input, .. }
+        | Mir::Negate { input }
+        | Mir::Threshold { input }
+        | Mir::ArrangeBy { input, .. }
+        | Mir::Window { input, .. } => is_empty(input, empty),
+        Mir::Join { inputs, .. } => inputs.iter().any(|input| is_empty(input, empty)),
+        Mir::Union { inputs } => inputs.iter().all(|input| is_empty(input, empty)),
+        Mir::Recursive { id, base, step, .. } => {
+            let mut inside = empty.to_vec();
+            inside.push(*id);
+            is_empty(base, empty) && is_empty(step, &inside)
+        }
+    }
 }
 
 /// When a fixpoint is given up. Stored in plans: append only.

@@ -4,13 +4,17 @@
 //! The rows get a hidden column with the number of their step. All rows that a step reads have the
 //! same number, so its result is joined with that number plus one, and the step itself stays as it
 //! is. Sorting needs all rows, so a query that a LIMIT may end early gets no order.
+//!
+//! The first step runs also if the base has no rows. If it may make rows then, the base gets a
+//! placeholder, a row of NULLs, so that there is a number to join with. It counts as number 1, and
+//! is hidden from the step and from the result.
 
 use super::input::any_observes_order;
 use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::query::with::recursive::mentions;
 use crate::scope::{Scope, ScopeColumn, ascending};
 use plan::mir::RecursionKind;
-use repr::{Datum, SqlType};
+use repr::{Datum, Row, SqlType};
 use syntax::ast::sql::Query;
 
 /// Who looks at the order of the queries of a WITH RECURSIVE.
@@ -60,6 +64,16 @@ pub(crate) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) 
         return (hir, scope);
     }
     let (arity, number) = (types.len(), SqlType::Int64.nullable(true));
+    let has_placeholder = !is_empty_without(step, *id);
+    let test = |func| HirScalar::call(func, vec![HirScalar::column(arity)], SqlType::Bool);
+    let without_placeholder = |rows: Hir| {
+        if has_placeholder {
+            rows.filter(vec![test("is_not_null")])
+        } else {
+            rows
+        }
+    };
+    let one = || HirScalar::literal(Datum::Int64(1), SqlType::Int64);
     types.push(number.clone());
     step.visit_mut(0, &mut |node, _| {
         if let Hir::Working {
@@ -69,7 +83,7 @@ pub(crate) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) 
             && types.len() == arity
         {
             types.push(number.clone());
-            *node = take(node).project((0..arity).collect());
+            *node = without_placeholder(take(node)).project((0..arity).collect());
         }
     });
     let last = Hir::Working {
@@ -77,14 +91,23 @@ pub(crate) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) 
         types: types.clone(),
         params: params.clone(),
     };
+    let numbers = if has_placeholder {
+        let or_one = HirScalar::If {
+            cond: Box::new(test("is_null")),
+            then: Box::new(one()),
+            els: Box::new(HirScalar::column(arity)),
+        };
+        last.map(vec![or_one]).project(vec![arity + 1])
+    } else {
+        last.project(vec![arity])
+    };
     let with_last = Hir::Join {
         left: Box::new(take(step)),
-        right: Box::new(last.project(vec![arity]).distinct()),
+        right: Box::new(numbers.distinct()),
         on: vec![],
         kind: JoinKind::Inner,
         lateral: false,
     };
-    let one = || HirScalar::literal(Datum::Int64(1), SqlType::Int64);
     let next = HirScalar::call(
         "int8pl",
         vec![HirScalar::column(arity), one()],
@@ -92,9 +115,50 @@ pub(crate) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) 
     );
     **step = (with_last.map(vec![next])).project((0..arity).chain([arity + 1]).collect());
     **base = take(base).map(vec![one()]);
+    if has_placeholder {
+        let placeholder = Hir::Constant {
+            rows: vec![Row::pack_slice(&vec![Datum::Null; arity + 1])],
+            types: types.clone(),
+        };
+        let inputs = vec![take(base), placeholder];
+        **base = Hir::Union { inputs };
+    }
     scope.order = vec![ascending(arity)];
     scope.columns.push(ScopeColumn::nameless(number));
-    (hir, scope)
+    (without_placeholder(hir), scope)
+}
+
+/// Whether a step is known to have no rows if the working table `id` has none.
+fn is_empty_without(step: &Hir, id: u64) -> bool {
+    let is_empty = |hir: &Hir| is_empty_without(hir, id);
+    match step {
+        Hir::Working { id: read, .. } => *read == id,
+        Hir::Constant { .. } | Hir::Get { .. } | Hir::LocalGet { .. } | Hir::Recursive { .. } => {
+            false
+        }
+        Hir::Let { body: input, .. }
+        | Hir::Project { input, .. }
+        | Hir::Map { input, .. }
+        | Hir::FlatMap { input, .. }
+        | Hir::Filter { input, .. }
+        | Hir::Distinct { input }
+        | Hir::TopK { input, .. }
+        | Hir::Negate { input }
+        | Hir::Threshold { input }
+        | Hir::Window { input, .. } => is_empty(input),
+        Hir::Reduce {
+            input, group_key, ..
+        } => !group_key.is_empty() && is_empty(input),
+        Hir::Join {
+            left, right, kind, ..
+        } => match kind {
+            JoinKind::Inner => is_empty(left) || is_empty(right),
+            JoinKind::Left => is_empty(left),
+            JoinKind::Right => is_empty(right),
+            JoinKind::Full => is_empty(left) && is_empty(right),
+        },
+        Hir::Union { inputs } => inputs.iter().all(is_empty),
+    }
 }
 
 fn take(hir: &mut Hir) -> Hir {
