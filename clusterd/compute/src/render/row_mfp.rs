@@ -161,13 +161,7 @@ impl RowMfp {
         let to_slots = |expr: &ScalarExpr, slots: &BTreeMap<usize, usize>| {
             let mut expr = expr.clone();
             expr.permute(&|c| slots[&c]);
-            expr.visit_mut_post(&mut |e| {
-                if let ScalarExpr::Literal(Ok(row), _) = e
-                    && let Ok(slot) = literals.binary_search(row)
-                {
-                    *e = ScalarExpr::Column(slot);
-                }
-            });
+            replace_literals(&mut expr, &literals);
             expr
         };
         let mut filters = reference.predicates.iter().peekable();
@@ -411,6 +405,19 @@ fn literals(mfp: &Mfp) -> Vec<Row> {
         });
     }
     literals.into_iter().collect()
+}
+
+/// Replaces literals by their slots. The number of an operand stays: it is read as a literal.
+fn replace_literals(expr: &mut ScalarExpr, literals: &[Row]) {
+    if let ScalarExpr::Literal(Ok(row), _) = &*expr {
+        if let Ok(slot) = literals.binary_search(row) {
+            *expr = ScalarExpr::Column(slot);
+        }
+    } else if expr.as_operand().is_none() {
+        for child in expr.children_mut() {
+            replace_literals(child, literals);
+        }
+    }
 }
 
 fn load<'a>(

@@ -132,3 +132,19 @@ fn literals_outlive_rows() {
         }
     }
 }
+
+#[test]
+fn operands_are_read_without_the_reference() {
+    let ty = SqlType::Int32;
+    let zero = || literal(Datum::Int32(0), &ty);
+    let operand = || call("operand", vec![zero()], &ty);
+    let square = call("int4mul", vec![operand(), operand()], &ty);
+    let body = call("int4pl", vec![square, zero()], &ty);
+    let expr = call("with_operands", vec![ScalarExpr::Column(0), body], &ty);
+    let mut compiled = RowMfp::new(&Mfp::identity(1).map([expr]).project([1]), &[1]);
+    // The result shows if the reference is asked.
+    compiled.reference = Mfp::identity(1);
+    let row = |n| Row::pack_slice(&[Datum::Int32(n)]);
+    let (found, _) = compiled.evaluate(&[row(3).as_ref()], 0).unwrap().unwrap();
+    assert_eq!(found, row(9));
+}
