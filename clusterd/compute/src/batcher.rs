@@ -119,8 +119,11 @@ impl Runs {
     fn end_run(&mut self) {
         if !self.recent.is_empty() {
             let run = std::mem::take(&mut self.recent).into_batch(span(0, None));
-            self.len += run.len();
-            self.runs.push(run);
+            // Empty runs would pile up: they bring no merge nearer.
+            if !run.is_empty() {
+                self.len += run.len();
+                self.runs.push(run);
+            }
         }
     }
 
@@ -308,6 +311,16 @@ mod tests {
 
     /// Updates in a message.
     const CHUNK: usize = 1 << 11;
+
+    #[test]
+    fn updates_that_cancel_leave_no_run() {
+        let mut runs = Runs::default();
+        for diff in [WideDiff::ONE, -WideDiff::ONE] {
+            runs.push(&((Row::empty(), Row::empty()), 0, diff));
+        }
+        runs.end_run();
+        assert!(runs.runs.is_empty());
+    }
 
     #[test]
     fn nothing_is_merged_for_a_dropped_dataflow() {
