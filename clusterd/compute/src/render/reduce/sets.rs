@@ -402,24 +402,21 @@ impl Sets {
             let AggregateState::Distinct(set) = set else {
                 unreachable!("sets of distinct values follow the parts")
             };
-            let mut left: Selection = 0;
+            let mut which: Selection = 0;
             for (index, part) in sharing.iter().enumerate() {
-                left |= Selection::from(!args[*part].starts_with_null()) << index;
+                which |= Selection::from(!args[*part].starts_with_null()) << index;
             }
+            let Some(first) = selected(which).next() else {
+                continue;
+            };
+            // The arguments differ only in their filters, so all that are not NULL are the same.
+            let value = args[sharing[first]];
+            debug_assert!(selected(which).all(|index| args[sharing[index]] == value));
             state.bytes -= set.heap_bytes();
-            // One round, unless the argument is volatile.
-            while let Some(first) = selected(left).next() {
-                let value = args[sharing[first]];
-                let same = selected(left)
-                    .skip(1)
-                    .filter(|i| args[sharing[*i]] == value);
-                let which: Selection = same.fold(1 << first, |which, index| which | 1 << index);
-                left &= !which;
-                set.change(value, which, diff, |index, value, diff| {
-                    let part = sharing[index];
-                    self.parts[part].apply(&mut kept[part], value, diff, &mut state.bytes);
-                });
-            }
+            set.change(value, which, diff, |index, value, diff| {
+                let part = sharing[index];
+                self.parts[part].apply(&mut kept[part], value, diff, &mut state.bytes);
+            });
             state.bytes += set.heap_bytes();
         }
     }
