@@ -39,17 +39,17 @@ pub struct PackedList(Box<[u8]>);
 pub struct ListBuilder(Vec<u8>);
 
 /// How many counts a row can have in [`PackedList::add_in_place`].
-pub const COUNTS_MAX: usize = Selection::BITS as usize;
+pub const COUNTS_MAX: usize = CountMask::BITS as usize;
 /// Some of these counts, a bit for each.
-pub type Selection = u8;
+pub type CountMask = u8;
 
 const CACHE_LINE_BYTES: usize = 64;
 /// Beyond this, a list mostly has few entries, of which little is read.
 const PREFETCH_BYTES_MAX: usize = 1 << 10;
 
-/// The numbers of the selected counts, ascending.
+/// The indexes of the selected counts, ascending.
 #[inline]
-pub fn selected(mut which: Selection) -> impl Iterator<Item = usize> {
+pub fn selected(mut which: CountMask) -> impl Iterator<Item = usize> {
     std::iter::from_fn(move || {
         let index = which.trailing_zeros() as usize;
         which &= which.checked_sub(1)?;
@@ -246,8 +246,8 @@ impl PackedList {
         PackedList(bytes.into_boxed_slice())
     }
 
-    /// Changes counts of a row without a copy of the list, and passes on the number of each and
-    /// what it was before. Count 0 is that of the row's entry; those of its children follow.
+    /// Changes counts of a row without a copy of the list, and calls `changed` with the index and
+    /// the old value of each. Count 0 is that of the row's entry; those of its children follow.
     ///
     /// Returns the counts that are left as they were: those that do not exist, or would become zero
     /// or change their length.
@@ -255,10 +255,10 @@ impl PackedList {
     pub fn add_in_place(
         &mut self,
         row: RowRef<'_>,
-        mut which: Selection,
+        mut which: CountMask,
         diff: WideDiff,
         mut changed: impl FnMut(usize, WideDiff),
-    ) -> Selection {
+    ) -> CountMask {
         let mut rest = self.list();
         let (mut at, end) = loop {
             let at = self.0.len() - rest.byte_len();

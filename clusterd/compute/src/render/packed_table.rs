@@ -12,7 +12,7 @@
 
 use crate::pace;
 use crate::packed::{
-    COUNTS_MAX, Entry, List, ListBuilder, PackedList, Selection, is_same, selected,
+    COUNTS_MAX, CountMask, Entry, List, ListBuilder, PackedList, is_same, selected,
 };
 use crate::render::arrange::key_hash;
 use crate::types::WideDiff;
@@ -121,14 +121,14 @@ impl<const BUCKET_BYTES: usize> PackedTable<BUCKET_BYTES> {
         }
     }
 
-    /// Changes some of the counts of a row, and passes on the number of each and what it was before.
-    /// The row is removed when all are zero. Count 0 is that of its entry; the others, up to the
-    /// last that is not zero, are those of children with empty rows.
+    /// Changes some of the counts of a row, and calls `changed` with the index and the old value of
+    /// each. The row is removed when all are zero. Count 0 is that of its entry; the others, up to
+    /// the last that is not zero, are those of children with empty rows.
     #[inline]
     pub fn add(
         &mut self,
         row: RowRef<'_>,
-        which: Selection,
+        which: CountMask,
         diff: WideDiff,
         mut changed: impl FnMut(usize, WideDiff),
     ) {
@@ -144,7 +144,7 @@ impl<const BUCKET_BYTES: usize> PackedTable<BUCKET_BYTES> {
         &mut self,
         hash: u64,
         row: RowRef<'_>,
-        which: Selection,
+        which: CountMask,
         diff: WideDiff,
         changed: &mut dyn FnMut(usize, WideDiff),
     ) {
@@ -251,7 +251,7 @@ mod tests {
         };
         let mut table = PackedTable::<48>::new();
         let mut model = [[0i64; COUNTS_MAX]; 200];
-        let mut add = |counts: &mut [i64; COUNTS_MAX], n: usize, which: Selection, diff: i64| {
+        let mut add = |counts: &mut [i64; COUNTS_MAX], n: usize, which: CountMask, diff: i64| {
             let text = "x".repeat(n);
             let row = Row::pack_slice(&[Datum::String(&text)]);
             let mut seen = 0;
@@ -263,7 +263,7 @@ mod tests {
             assert_eq!(seen, u32::from(which));
         };
         for _ in 0..10_000 {
-            let (n, which) = (below(model.len()), (below(256) & below(256)) as Selection);
+            let (n, which) = (below(model.len()), (below(256) & below(256)) as CountMask);
             let diff = [1, 1, -1, -1, 0, 63, -63, 9_000, -9_000][below(9)];
             add(&mut model[n], n, which, diff);
         }

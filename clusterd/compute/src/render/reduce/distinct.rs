@@ -17,7 +17,7 @@
 //! for each of them with every value. So a row takes one lookup for all of them.
 
 use super::values::{Values, datum};
-use crate::packed::{Selection, selected};
+use crate::packed::{CountMask, selected};
 use crate::render::packed_table::PackedTable;
 use crate::types::WideDiff;
 use repr::{Datum, RowRef};
@@ -42,7 +42,7 @@ impl DistinctValues {
     pub fn change(
         &mut self,
         value: RowRef<'_>,
-        which: Selection,
+        which: CountMask,
         diff: WideDiff,
         mut aggregate: impl FnMut(usize, RowRef<'_>, WideDiff),
     ) {

@@ -22,7 +22,7 @@ use super::statistics::{Frequencies, Ranking};
 use super::values::{Values, datum};
 use super::{GroupOutput, LastOutput, compose, negative_group};
 use crate::footprint::{Footprint, NegativeCounter};
-use crate::packed::{COUNTS_MAX, Selection, selected};
+use crate::packed::{COUNTS_MAX, CountMask, selected};
 use crate::render::accum::{Accum, AccumPlan};
 use crate::render::groups::{GroupLogic, maintain};
 use crate::render::ok_err::{Changes, row_by_row};
@@ -402,9 +402,9 @@ impl Sets {
             let AggregateState::Distinct(set) = set else {
                 unreachable!("sets of distinct values follow the parts")
             };
-            let mut which: Selection = 0;
+            let mut which: CountMask = 0;
             for (index, part) in sharing.iter().enumerate() {
-                which |= Selection::from(!args[*part].starts_with_null()) << index;
+                which |= CountMask::from(!args[*part].starts_with_null()) << index;
             }
             let Some(first) = selected(which).next() else {
                 continue;
