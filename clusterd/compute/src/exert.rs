@@ -13,9 +13,9 @@ pub struct Exertion {
     /// Updates merged per activation while there is time.
     pub effort: usize,
     /// When idle, the oldest batch is not merged while it is at least this many times as large as
-    /// all newer ones together; the factor halves from batch to batch. Each update is
-    /// copied about as many times as this, and an idle arrangement has up to its inverse in
-    /// updates that would cancel.
+    /// all newer ones together; the factor halves from batch to batch. A greater factor copies
+    /// updates more often. With a smaller one, more updates that would cancel stay in memory: up to
+    /// `1 / factor` of the oldest batch.
     pub factor: usize,
 }
 

@@ -1,11 +1,14 @@
 //! Sorts a limited number of updates into a batch.
 //!
 //! The bytes of each key are followed by those of its value. Such strings are in the same order as
-//! pairs of key and value: no key of an arrangement is a prefix of another, because the encoding of
-//! a datum marks its end. They are sorted like numbers, most significant digit first, where a digit
-//! is 14 bytes: each update becomes one integer, of its digit and its index, and only updates with
-//! equal digits are sorted again by the next one. So no comparison follows a pointer, and the time
-//! is bounded by the bytes in the buffer however similar the rows are.
+//! pairs of key and value, if all keys have the same number of columns, and all values too: the
+//! encoding of a datum marks its end, so none is a prefix of another. It must not be used for other
+//! rows, because NULL is a zero byte and cannot be told from padding.
+//!
+//! The strings are sorted like numbers, most significant digit first, where a digit is 14 bytes:
+//! each update becomes one integer, of its digit and its index, and only updates with equal digits
+//! are sorted again by the next one. So no comparison follows a pointer, and the time is bounded by
+//! the bytes in the buffer however similar the rows are.
 
 use super::{Extent, Parts, PendingColumns, SortedBatch};
 use crate::types::{RowBatch, T, WideDiff};
@@ -20,6 +23,7 @@ const INDEX_BITS: u32 = u16::BITS;
 /// A buffer is full with this many updates or bytes: few enough to sort in one step.
 const UPDATES_MAX: usize = 1 << 15;
 const BYTES_MAX: usize = 1 << 19;
+const _: () = assert!(UPDATES_MAX <= 1 << INDEX_BITS, "indexes fit their bits");
 
 /// Updates in the order of their arrival.
 #[derive(Default)]
@@ -45,7 +49,7 @@ impl UpdateBuffer {
     /// If the buffer is full.
     #[inline]
     pub fn push(&mut self, key: RowRef<'_>, val: RowRef<'_>, time: T, diff: WideDiff) {
-        assert!(!self.is_full(), "indexes fit their bits");
+        assert!(!self.is_full(), "a full buffer is sorted first");
         if diff == WideDiff::ZERO {
             return;
         }

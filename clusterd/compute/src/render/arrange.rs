@@ -175,7 +175,7 @@ pub fn key_hash(key: RowRef<'_>) -> u64 {
 
 /// A hasher for rows that already carry their hash.
 #[derive(Default, Clone, Copy)]
-pub struct PassHasher(u64);
+struct PassHasher(u64);
 
 impl std::hash::Hasher for PassHasher {
     fn finish(&self) -> u64 {

@@ -234,8 +234,9 @@ impl RowMfp {
         parts: &[RowRef<'_>],
         time: T,
     ) -> Result<Option<(Row, Presence)>, SqlError> {
-        // SAFETY: `load` writes all slices; it and the program write the slots after the literals in
-        // order, and nothing reads a slot before that.
+        // SAFETY: `load` writes all slices and the slots of the columns, or panics. Each step of
+        // the program writes the next slot and reads only earlier ones. Bounds and output are read
+        // only after all steps. Nothing writes the literals, which are before `first_load`.
         let (slots, slices) = unsafe { self.slots.for_row() };
         load(
             &self.selections,

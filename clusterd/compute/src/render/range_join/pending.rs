@@ -24,6 +24,7 @@ pub(super) struct Pending {
 impl Pending {
     /// Must not be called after `sort`.
     pub fn add(&mut self, new: Change, diff: WideDiff, tally: &mut Tally) {
+        assert!(!self.is_sorted, "all changes come before the first `pop`");
         tally.count(&new.1, 1);
         if self.listed.len() == LISTED_MAX {
             return self.add_to_map(new, diff, tally);

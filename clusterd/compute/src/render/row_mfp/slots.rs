@@ -14,7 +14,7 @@ pub struct Slots {
 }
 
 impl Slots {
-    /// `count` slots, of which the first hold the rows' only datums.
+    /// `count` slots, which begin with the literals. Each of those is a row of one datum.
     pub fn new(literals: Vec<Row>, count: usize, slices: usize) -> Slots {
         let mut values: Vec<Datum<'_>> = literals.iter().map(|row| row.column(0)).collect();
         values.resize(count, Datum::Null);
