@@ -697,6 +697,7 @@ impl SortedMerger {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::random::Random;
     use crate::types::KeyedUpdate;
     use differential_dataflow::consolidation::consolidate_updates;
     use differential_dataflow::trace::cursor::cursor_list;
@@ -790,13 +791,8 @@ mod tests {
 
     #[test]
     fn a_merge_is_the_consolidated_sum_at_the_frontier() {
-        let mut seed = 11u64;
-        let mut next = |n: u64| {
-            seed = seed
-                .wrapping_mul(6364136223846793005)
-                .wrapping_add(1442695040888963407);
-            (seed >> 33) % n
-        };
+        let mut numbers = Random(11);
+        let mut next = |n: u64| numbers.below(n as usize) as u64;
         for round in 0..200 {
             let (keys, vals) = (1 + next(40), 1 + next(3));
             let mut random = |lower: T| -> Vec<KeyedUpdate> {

@@ -305,6 +305,7 @@ impl Sealing {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::random::Random;
     use crate::types::WideDiff;
     use differential_dataflow::trace::{Cursor, Navigable};
     use repr::{Datum, Row};
@@ -342,13 +343,8 @@ mod tests {
 
     #[test]
     fn a_batch_has_what_came_before_its_end_however_small_the_pieces() {
-        let mut seed = 3u64;
-        let mut next = |n: u64| {
-            seed = seed
-                .wrapping_mul(6364136223846793005)
-                .wrapping_add(1442695040888963407);
-            (seed >> 33) % n
-        };
+        let mut numbers = Random(3);
+        let mut next = |n: u64| numbers.below(n as usize) as u64;
         let one = |n: u64| Row::pack_slice(&[Datum::Int64(n as i64)]);
         // Many equal rows, hardly any equal rows, and a key without columns.
         for (keys, vals) in [(7, 9), (1 << 30, 1), (0, 1 << 20)] {

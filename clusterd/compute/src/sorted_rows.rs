@@ -322,6 +322,7 @@ fn backwards(leaf: List<'_>) -> impl Iterator<Item = Entry<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::random::Random;
     use repr::{Datum, Row};
     use std::collections::BTreeMap;
 
@@ -348,11 +349,8 @@ mod tests {
 
     #[test]
     fn it_behaves_like_an_ordered_map() {
-        let mut state = 1u64;
-        let mut below = |n: u64| {
-            state = (state.wrapping_mul(6364136223846793005)).wrapping_add(1442695040888963407);
-            ((state >> 33) % n) as i64
-        };
+        let mut numbers = Random(1);
+        let mut below = |n: u64| numbers.below(n as usize) as i64;
         let (mut rows, mut model) = (SortedRows::default(), Model::new());
         let mut sections_max = 0;
         for round in 0..120 {

@@ -348,6 +348,7 @@ impl Trace for RowSpine {
 mod tests {
     use super::*;
     use crate::batch::batch_of;
+    use crate::random::Random;
     use crate::types::{KeyedUpdate, WideDiff};
     use differential_dataflow::consolidation::consolidate_updates;
     use differential_dataflow::trace::Cursor;
@@ -372,13 +373,8 @@ mod tests {
 
     #[test]
     fn merging_changes_nothing_that_can_still_be_told_apart() {
-        let mut seed = 5u64;
-        let mut next = |n: u64| {
-            seed = seed
-                .wrapping_mul(6364136223846793005)
-                .wrapping_add(1442695040888963407);
-            (seed >> 33) % n
-        };
+        let mut numbers = Random(5);
+        let mut next = |n: u64| numbers.below(n as usize) as u64;
         let expected = |all: &[KeyedUpdate], upper: T, since: T| {
             let before = all.iter().filter(|(_, time, _)| *time < upper);
             let advanced = before.map(|(row, time, diff)| (row.clone(), (*time).max(since), *diff));

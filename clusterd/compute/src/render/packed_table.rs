@@ -240,15 +240,12 @@ impl<const BUCKET_BYTES: usize> Drop for PackedTable<BUCKET_BYTES> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::random::Random;
     use repr::{Datum, Row};
 
     #[test]
     fn the_counts_of_a_row_are_independent() {
-        let mut state = 1u64;
-        let mut below = |n: usize| {
-            state = (state.wrapping_mul(6364136223846793005)).wrapping_add(1442695040888963407);
-            (state >> 33) as usize % n
-        };
+        let mut random = Random(1);
         let mut table = PackedTable::<48>::new();
         let mut model = [[0i64; COUNTS_MAX]; 200];
         let mut add = |counts: &mut [i64; COUNTS_MAX], n: usize, which: CountMask, diff: i64| {
@@ -263,8 +260,11 @@ mod tests {
             assert_eq!(seen, u32::from(which));
         };
         for _ in 0..10_000 {
-            let (n, which) = (below(model.len()), (below(256) & below(256)) as CountMask);
-            let diff = [1, 1, -1, -1, 0, 63, -63, 9_000, -9_000][below(9)];
+            let (n, which) = (
+                random.below(model.len()),
+                (random.below(256) & random.below(256)) as CountMask,
+            );
+            let diff = [1, 1, -1, -1, 0, 63, -63, 9_000, -9_000][random.below(9)];
             add(&mut model[n], n, which, diff);
         }
         for (n, counts) in model.iter_mut().enumerate() {

@@ -263,6 +263,7 @@ impl Graph {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::random::Random;
     use ScalarExpr::Column;
     use plan::Func;
     use plan::scalar::EvalCtx;
@@ -326,34 +327,30 @@ mod tests {
         assert_eq!(shared(&planned).expressions[1..], choices);
     }
 
-    struct Random(u64);
-
-    impl Random {
-        fn below(&mut self, n: usize) -> usize {
-            self.0 = (self.0.wrapping_mul(6364136223846793005)).wrapping_add(1442695040888963407);
-            (self.0 >> 33) as usize % n
-        }
-
-        /// An integer expression, often one that was made before.
-        fn expr(&mut self, arity: usize, depth: usize, made: &mut Vec<ScalarExpr>) -> ScalarExpr {
-            let kind = self.below(if depth == 0 { 3 } else { 8 });
-            let mut part = || self.expr(arity, depth - 1, made);
-            let expr = match kind {
-                3 => divided(part(), part()),
-                4 => call("int8mul", [part(), part()], SqlType::Int64),
-                5 => call("coalesce", [part(), part()], SqlType::Int64),
-                6 => case(positive(part()), part(), part()),
-                7 => {
-                    let arms = [positive(part()), positive(part())];
-                    case(call("or", arms, SqlType::Bool), int(1), int(0))
-                }
-                0 if !made.is_empty() => made[self.below(made.len())].clone(),
-                1 => int(self.below(3) as i64),
-                _ => Column(self.below(arity)),
-            };
-            made.push(expr.clone());
-            expr
-        }
+    /// An integer expression, often one that was made before.
+    fn random_expr(
+        random: &mut Random,
+        arity: usize,
+        depth: usize,
+        made: &mut Vec<ScalarExpr>,
+    ) -> ScalarExpr {
+        let kind = random.below(if depth == 0 { 3 } else { 8 });
+        let mut part = || random_expr(random, arity, depth - 1, made);
+        let expr = match kind {
+            3 => divided(part(), part()),
+            4 => call("int8mul", [part(), part()], SqlType::Int64),
+            5 => call("coalesce", [part(), part()], SqlType::Int64),
+            6 => case(positive(part()), part(), part()),
+            7 => {
+                let arms = [positive(part()), positive(part())];
+                case(call("or", arms, SqlType::Bool), int(1), int(0))
+            }
+            0 if !made.is_empty() => made[random.below(made.len())].clone(),
+            1 => int(random.below(3) as i64),
+            _ => Column(random.below(arity)),
+        };
+        made.push(expr.clone());
+        expr
     }
 
     #[test]
@@ -364,7 +361,7 @@ mod tests {
         for _ in 0..400 {
             let (mut mfp, mut made) = (Mfp::identity(2), vec![]);
             for _ in 0..5 {
-                let expr = random.expr(mfp.output_arity(), 2, &mut made);
+                let expr = random_expr(&mut random, mfp.output_arity(), 2, &mut made);
                 mfp = match random.below(4) {
                     0 => mfp.filter([positive(expr)]),
                     _ => mfp.map([expr]),

@@ -182,22 +182,19 @@ impl Drop for Overflow {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::random::Random;
 
     #[test]
     fn it_behaves_like_an_ordered_map() {
-        let mut state = 1u64;
-        let mut below = |n: usize| {
-            state = (state.wrapping_mul(6364136223846793005)).wrapping_add(1442695040888963407);
-            (state >> 33) as usize % n
-        };
+        let mut random = Random(1);
         let diffs = [1, 1, 1, 2, 0, -1, -1, 32_767, -32_767, -32_768, i64::MAX];
         let mut integers = Integers::default();
         let mut model = BTreeMap::<i64, WideDiff>::new();
         let mut leaves_max = 0;
         // It grows and shrinks twice: the second time among the bounds of the first.
         for step in 0..6_000 {
-            let mut value = below(400) as i64 - 200;
-            let mut diff = WideDiff::from(diffs[below(diffs.len())]);
+            let mut value = random.below(400) as i64 - 200;
+            let mut diff = WideDiff::from(diffs[random.below(diffs.len())]);
             if (1_500..1_850).contains(&step) || step >= 5_000 {
                 let next = model.range(value..).chain(&model).next();
                 (value, diff) = next.map_or((value, WideDiff::ZERO), |(v, count)| (*v, -*count));
