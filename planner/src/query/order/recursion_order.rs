@@ -8,6 +8,9 @@
 //! The first step runs also if the base has no rows. If it may make rows then, the base gets a
 //! placeholder, a row of NULLs, so that there is a number to join with. It counts as number 1, and
 //! is hidden from the step and from the result.
+//!
+//! A correlated query with such a step is numbered even if its order does not matter. Its steps run
+//! for all enclosing rows at once, and the join leaves out those whose recursion has ended.
 
 use super::input::any_observes_order;
 use crate::hir::{Hir, HirScalar, JoinKind};
@@ -43,12 +46,7 @@ impl OrderDemand {
 
 /// Numbers the steps of a recursive query if that is needed and possible.
 pub(crate) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) -> (Hir, Scope) {
-    let is_wanted = match demand {
-        OrderDemand::None => false,
-        // It is computed for all enclosing rows at once, and never ends early.
-        OrderDemand::Partial => hir.is_correlated(),
-        OrderDemand::Complete => true,
-    };
+    let is_correlated = hir.is_correlated();
     let Hir::Recursive {
         id,
         base,
@@ -60,11 +58,17 @@ pub(crate) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) 
     else {
         return (hir, scope);
     };
+    let has_placeholder = !is_empty_without(step, *id);
+    let is_wanted = match demand {
+        OrderDemand::None => is_correlated && has_placeholder,
+        // It is computed for all enclosing rows at once, and never ends early.
+        OrderDemand::Partial => is_correlated,
+        OrderDemand::Complete => true,
+    };
     if !is_wanted {
         return (hir, scope);
     }
     let (arity, number) = (types.len(), SqlType::Int64.nullable(true));
-    let has_placeholder = !is_empty_without(step, *id);
     let test = |func| HirScalar::call(func, vec![HirScalar::column(arity)], SqlType::Bool);
     let without_placeholder = |rows: Hir| {
         if has_placeholder {
