@@ -173,7 +173,7 @@ impl Leader {
             }
         }
         let busy = self.seen.busy();
-        let unsettled = host::block_in_place(|| self.seen.unsettled(catalog, &busy));
+        let unsettled = self.seen.unsettled(catalog, &busy);
         let wanted = replans.wanted.iter();
         let wanted =
             wanted.filter(|(id, _)| !replans.next.contains_key(id) && !unsettled.contains(id));
@@ -412,8 +412,9 @@ impl ReplanProgress {
         busy
     }
 
-    /// Objects of the other CLUSTERs that are about to switch to a new dataflow, and those that
-    /// read them, also indirectly. What is built for a reader now would be dropped at the switch.
+    /// Objects that are about to switch to a new dataflow, and those that read them, also
+    /// indirectly: what is built for a reader now would be dropped at the switch. CLUSTERs that are
+    /// `busy` are left out, because nothing begins there.
     fn unsettled(&self, catalog: &Catalog, busy: &BTreeSet<ClusterId>) -> BTreeSet<GlobalId> {
         let is_due = |next: &NextPlan| {
             let build = self.builds.get(&next.dataflow);
@@ -424,12 +425,15 @@ impl ReplanProgress {
         if found.is_empty() {
             return found;
         }
-        for item in catalog.items.maintained() {
-            let mut inputs = item.plan().into_iter().flat_map(imports);
-            if inputs.any(|input| found.contains(&input)) {
-                found.insert(item.id);
+        // This decodes every plan.
+        host::block_in_place(|| {
+            for item in catalog.items.maintained() {
+                let mut inputs = item.plan().into_iter().flat_map(imports);
+                if inputs.any(|input| found.contains(&input)) {
+                    found.insert(item.id);
+                }
             }
-        }
+        });
         found
     }
 
