@@ -4,7 +4,7 @@
 //! - Reads: [`snapshot`] chooses the read point.
 //! - Own changes: [`scratch`] collects writes and shows them to later statements, [`catalog_ops`]
 //!   does so for DDL. [`references`] checks what the writes owe to foreign keys. [`unapplied`]
-//!   spares inserts that are never read the way into the scratch state.
+//!   keeps inserts out of the scratch state until a statement may read them.
 //! - Locks: [`locks`] asks ENV for them and waits.
 //! - Commit: [`commit`] sends the transaction, [`stage`] and [`bulk`] send a large one in chunks,
 //!   and [`rejection`] has the errors. [`temporary`] does what ON COMMIT says, `slots` drops the

@@ -8,7 +8,7 @@ use repr::{Diff, Level, NumericError, Row, ShardId, SqlError};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
-use session::transaction::{Block, Transaction, consolidate, sort_by_row};
+use session::transaction::{Block, ROW_BYTES, Transaction, consolidate, sort_by_row};
 use state::command::{Command, Token, Write};
 use state::state::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX};
 use state::{Batch, Outcome, Txn};
@@ -35,11 +35,7 @@ pub fn write(
     updates: Vec<(Row, Diff)>,
     truncate: bool,
 ) -> Result<()> {
-    let kind = if truncate {
-        Kind::Replace
-    } else {
-        Kind::Change
-    };
+    let kind = WriteKind::of(truncate);
     write_linked(session, point, item, shard, updates, kind)
 }
 
@@ -52,16 +48,26 @@ pub fn insert(
     shard: ShardId,
     updates: Vec<(Row, Diff)>,
 ) -> Result<()> {
-    write_linked(session, point, item, shard, updates, Kind::Insert)
+    write_linked(session, point, item, shard, updates, WriteKind::Insert)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum WriteKind {
     /// See [`insert`].
     Insert,
     Change,
     /// The table is truncated first.
     Replace,
+}
+
+impl WriteKind {
+    fn of(truncate: bool) -> WriteKind {
+        if truncate {
+            WriteKind::Replace
+        } else {
+            WriteKind::Change
+        }
+    }
 }
 
 fn write_linked(
@@ -70,9 +76,9 @@ fn write_linked(
     item: &Item,
     shard: ShardId,
     updates: Vec<(Row, Diff)>,
-    kind: Kind,
+    kind: WriteKind,
 ) -> Result<()> {
-    let truncate = kind == Kind::Replace;
+    let truncate = kind == WriteKind::Replace;
     if updates.is_empty() && !truncate {
         return Ok(());
     }
@@ -96,11 +102,7 @@ pub fn write_unlinked(
     updates: Vec<(Row, Diff)>,
     truncate: bool,
 ) -> Result<()> {
-    let kind = if truncate {
-        Kind::Replace
-    } else {
-        Kind::Change
-    };
+    let kind = WriteKind::of(truncate);
     add_writes(session, point, item, shard, updates, kind)
 }
 
@@ -110,11 +112,14 @@ fn add_writes(
     item: &Item,
     shard: ShardId,
     mut updates: Vec<(Row, Diff)>,
-    kind: Kind,
+    kind: WriteKind,
 ) -> Result<()> {
-    let truncate = kind == Kind::Replace;
+    let truncate = kind == WriteKind::Replace;
     check_level(point, updates.iter().map(|(row, _)| row))?;
-    let bytes: usize = updates.iter().map(|(row, _)| row.byte_len() + 16).sum();
+    let bytes: usize = updates
+        .iter()
+        .map(|(row, _)| row.byte_len() + ROW_BYTES)
+        .sum();
     let too_many = updates
         .iter()
         .any(|(_, diff)| diff.unsigned_abs() > ROWS_MAX);
@@ -127,17 +132,17 @@ fn add_writes(
     if session.txn.block != Block::Auto {
         session.txn.references.note_keys(item);
     }
-    let mut waits = false;
+    let mut is_unapplied = false;
     if session.txn.is_read_back() {
         let (context, txn) = (&session.context, &mut session.txn);
         show_writes(context, txn, point)?;
-        if kind == Kind::Insert && unapplied::surely_fit(txn, point, &updates, write_bytes) {
-            waits = unapplied::may_wait(txn, point, item, shard);
+        if kind == WriteKind::Insert && unapplied::surely_fit(txn, point, &updates, write_bytes) {
+            is_unapplied = unapplied::may_wait(txn, point, item, shard);
         } else {
             unapplied::apply_inserts(context, txn, point)?;
         }
     }
-    if waits {
+    if is_unapplied {
         // Without a scratch state, `show_writes` would apply these rows as well.
         (session.txn.scratch).get_or_insert_with(|| Arc::clone(&point.state));
     } else if session.txn.is_read_back() {
@@ -171,8 +176,10 @@ fn add_writes(
     }
     let pending = session.txn.writes.entry(shard).or_default();
     pending.truncate |= truncate;
-    if waits {
+    if is_unapplied {
         pending.unapplied += updates.len();
+    } else {
+        assert_eq!(pending.unapplied, 0, "unapplied rows are the last ones");
     }
     if pending.updates.is_empty() {
         pending.updates = updates;
