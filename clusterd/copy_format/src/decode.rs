@@ -28,7 +28,7 @@ const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub struct DecodedRow {
     pub row: Row,
     pub line: u64,
-    /// If not, the row keeps every NOT NULL constraint.
+    /// False if no column is NULL, so that NOT NULL constraints need no check.
     pub may_have_null: bool,
 }
 
@@ -329,9 +329,10 @@ impl LineDecoder {
     }
 
     fn text_of<'a>(&self, line: &'a [u8]) -> Result<&'a str> {
-        // The search of `memchr` is several times as fast as that of `text_of`.
-        if let (None, Ok(text)) = (memchr::memchr(0, line), std::str::from_utf8(line)) {
-            return Ok(text);
+        // This is several times as fast as the check below, which only has to make the error.
+        let valid = valid_text(line);
+        if valid.len() == line.len() {
+            return Ok(valid);
         }
         text_of(line).map_err(|mut error| {
             error.hint = hints::of_encoding(line, self.options.format).map(str::to_owned);
@@ -474,7 +475,7 @@ impl LineDecoder {
         Ok(None)
     }
 
-    /// `fields` is space that the lines share.
+    /// Decodes one line. `fields` is a buffer that is reused for each line.
     fn accept<'a>(&mut self, line: &'a str, fields: &mut Vec<Option<Cow<'a, str>>>) -> Result<()> {
         let format = self.options.format;
         if format == CopyFormat::Json {
