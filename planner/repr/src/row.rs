@@ -227,7 +227,12 @@ impl<'a> RowRef<'a> {
 
     /// The number of columns. Takes a pass over the row.
     pub fn arity(self) -> usize {
-        self.iter().count()
+        let (mut datums, mut count) = (self.iter(), 0);
+        while !datums.is_done() {
+            datums.skip_n(1);
+            count += 1;
+        }
+        count
     }
 
     /// The packed bytes.

@@ -146,12 +146,12 @@ impl Shard {
 
     /// Whether this can be written to the shard, stored or whole.
     pub(crate) fn accepts(&self, row: RowRef<'_>) -> bool {
-        self.layout.accepts(count_columns(row), self.arity)
+        self.layout.accepts(row.arity(), self.arity)
     }
 
     /// Whether this can be a stored row of the shard.
     pub(crate) fn fits(&self, row: RowRef<'_>) -> bool {
-        self.layout.fits(count_columns(row), self.arity)
+        self.layout.fits(row.arity(), self.arity)
     }
 
     /// Calls `f` with each row at `ts` and its multiplicity, sorted by the rows' stored bytes.
@@ -353,16 +353,6 @@ impl SnapshotCursor {
     pub fn next_stored(&mut self) -> Option<(RowRef<'_>, Diff)> {
         self.cursor.next_at(self.ts)
     }
-}
-
-/// The arity of a row, found without decoding its values.
-fn count_columns(row: RowRef<'_>) -> usize {
-    let (mut datums, mut count) = (row.iter(), 0);
-    while !datums.is_done() {
-        datums.skip_n(1);
-        count += 1;
-    }
-    count
 }
 
 /// Adds up the counts of equal rows, and removes rows with count 0.

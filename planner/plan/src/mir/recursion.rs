@@ -27,7 +27,7 @@ impl Mir {
 /// `empty`: the bindings in scope that have no rows.
 fn is_empty(mir: &Mir, empty: &[u64]) -> bool {
     match mir {
-        Mir::Constant { rows, .. } => rows.iter().all(Vec::is_empty),
+        Mir::Constant { rows, .. } => rows.as_ref().is_ok_and(Vec::is_empty),
         Mir::Get { id, .. } => matches!(id, Id::Local(id) if empty.contains(id)),
         Mir::Let { id, value, body } => {
             let mut inside = empty.to_vec();

@@ -27,7 +27,8 @@ impl Selection {
         Selection(uses)
     }
 
-    /// Writes the values and the packed bytes that are needed, in order, to the next places.
+    /// Writes the values and the packed bytes that are needed, in order, to the next places. It
+    /// writes a place for every one of them, or panics: callers may rely on that for safety.
     ///
     /// # Panics
     /// If the row lacks one of the columns, or if there are too few places.
