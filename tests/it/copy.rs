@@ -51,6 +51,32 @@ fn text_and_csv_load_what_postgres_would_load() {
 }
 
 #[test]
+fn a_block_reads_what_it_has_copied_into_a_table_without_keys() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after("create table t (k int); insert into t values (1)")
+            .await;
+        let copy = async |data| copy_in(&sql, "copy t from stdin", data).await.expect(data);
+        let execute = async |text| sql.client().batch_execute(text).await.expect(text);
+        let rows = async || column(&sql, "select k from t order by k").await;
+        execute("begin").await;
+        copy("3\n2\n").await;
+        copy("2\n").await;
+        assert_eq!(rows().await, "1 2 2 3");
+        copy("4\n").await;
+        execute("savepoint s").await;
+        copy("5\n").await;
+        execute("rollback to s; release s").await;
+        copy("6\n7\n").await;
+        execute("delete from t where k in (2, 6)").await;
+        copy("8\n").await;
+        execute("commit").await;
+        assert_eq!(rows().await, "1 3 4 7 8");
+    });
+}
+
+#[test]
 fn bad_line_is_named_and_nothing_is_loaded() {
     run(async {
         let node = Node::start();

@@ -334,10 +334,8 @@ fn widen_indexes(
             .get(&index.id)
             .is_some_and(|new| is_planned_otherwise(catalog, new));
         if !is_new && importing(catalog, &BTreeSet::from([index.id]))?.is_empty() {
-            items.insert(
-                index.id,
-                format!("ALTER TABLE ... ADD COLUMN{BY_STATEMENT}"),
-            );
+            let why = format!("ALTER TABLE ... ADD COLUMN{BY_STATEMENT}");
+            items.insert(index.id, catalog.replans.reason_to_record(index.id, &why));
         }
     }
     Ok((!items.is_empty()).then_some(CatalogOp::WantReplans {

@@ -684,7 +684,7 @@ fn want_replan(catalog: &Catalog, id: GlobalId, kind: ObjectKind) -> Result<Vec<
     check_level(catalog, "REPLAN")?;
     let why = format!("{}{BY_STATEMENT}", alter_tag(kind));
     Ok(vec![CatalogOp::WantReplans {
-        items: BTreeMap::from([(id, why)]),
+        items: BTreeMap::from([(id, catalog.replans.reason_to_record(id, &why))]),
         examined: Level::default(),
     }])
 }

@@ -11,7 +11,7 @@
 //! what its object retains, which may take days. The next object begins as soon as the dataflow is
 //! built, so these waits overlap.
 
-use catalog::replan::{BY_STATEMENT, NextPlan, Replans};
+use catalog::replan::{BY_STATEMENT, NextPlan};
 use catalog::session::Session;
 use catalog::{Catalog, Item, Plan};
 use ddl::planned_now;
@@ -512,7 +512,7 @@ fn take_over(catalog: &Catalog, item: GlobalId) -> Vec<CatalogOp> {
     let plans = plans.chain(next.map(|(reader, next)| (*reader, &next.plan)));
     let readers = plans.filter(|(_, plan)| imports(plan).any(|import| import == item));
     let items: BTreeMap<GlobalId, String> = readers
-        .map(|(id, _)| (id, reason_to_record(&catalog.replans, id, &why)))
+        .map(|(id, _)| (id, catalog.replans.reason_to_record(id, &why)))
         .collect();
     let mut ops = vec![CatalogOp::EndReplan {
         item,
@@ -525,16 +525,6 @@ fn take_over(catalog: &Catalog, item: GlobalId) -> Vec<CatalogOp> {
         });
     }
     ops
-}
-
-/// The reason `why`, unless it would make a plan count as right that is known to be wrong.
-fn reason_to_record(replans: &Replans, item: GlobalId, why: &str) -> String {
-    match replans.wanted.get(&item) {
-        Some(known) if why.ends_with(BY_STATEMENT) && !known.ends_with(BY_STATEMENT) => {
-            known.clone()
-        }
-        Some(_) | None => why.to_owned(),
-    }
 }
 
 fn log_op(catalog: &Catalog, op: &CatalogOp) {
@@ -613,16 +603,6 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_wrong_plan_stays_wrong_when_its_input_is_replanned_on_request() {
-        let (wrong, right) = (GlobalId(1), GlobalId(2));
-        let mut replans = Replans::default();
-        replans.wanted.insert(wrong, "a mistake".to_owned());
-        let why = format!("it reads v, which was planned again{BY_STATEMENT}");
-        assert_eq!(reason_to_record(&replans, wrong, &why), "a mistake");
-        assert_eq!(reason_to_record(&replans, right, &why), why);
-    }
 
     #[test]
     fn only_so_many_built_dataflows_give_way() {

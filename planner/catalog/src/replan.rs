@@ -33,6 +33,16 @@ pub struct Replans {
 pub const BY_STATEMENT: &str = " ... REPLAN";
 
 impl Replans {
+    /// The reason `why`, unless it would make a plan count as right that is known to be wrong.
+    pub fn reason_to_record(&self, item: GlobalId, why: &str) -> String {
+        let mistake = self
+            .wanted
+            .get(&item)
+            .filter(|known| !known.ends_with(BY_STATEMENT));
+        let kept = mistake.filter(|_| why.ends_with(BY_STATEMENT));
+        kept.map_or(why, String::as_str).to_owned()
+    }
+
     /// Whether the object's plan may return wrong results: it is known to return something else
     /// than a plan of this release would, or nobody has checked it yet.
     pub fn may_be_wrong(&self, item: GlobalId, level: Level) -> bool {
@@ -130,5 +140,20 @@ impl Catalog {
         let earlier = self.replans.earlier.iter();
         let earlier = earlier.map(|(dataflow, earlier)| (*dataflow, &earlier.plan));
         current.chain(next).chain(earlier)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_plan_stays_wrong_when_a_statement_asks_for_a_new_one() {
+        let (wrong, right) = (GlobalId(1), GlobalId(2));
+        let mut replans = Replans::default();
+        replans.wanted.insert(wrong, "a mistake".to_owned());
+        let why = format!("it reads v, which was planned again{BY_STATEMENT}");
+        assert_eq!(replans.reason_to_record(wrong, &why), "a mistake");
+        assert_eq!(replans.reason_to_record(right, &why), why);
     }
 }
