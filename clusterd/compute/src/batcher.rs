@@ -348,17 +348,14 @@ mod tests {
         let one = |n: u64| Row::pack_slice(&[Datum::Int64(n as i64)]);
         // Many equal rows, hardly any equal rows, and a key without columns.
         for (keys, vals) in [(7, 9), (1 << 30, 1), (0, 1 << 20)] {
+            let key = |n| if keys == 0 { Row::empty() } else { one(n) };
             let mut batcher = Batcher::new(&Footprint::default());
             let (mut lower, mut all, mut found): (T, Vec<KeyedUpdate>, Vec<KeyedUpdate>) =
                 (0, vec![], vec![]);
             for round in 0..4 {
                 let count = [5, 3 * CHUNK, 100 * CHUNK][next(3) as usize];
                 let updates = (0..count).map(|_| {
-                    let key = if keys == 0 {
-                        Row::empty()
-                    } else {
-                        one(next(keys))
-                    };
+                    let key = key(next(keys.max(1)));
                     let diff: WideDiff = (next(3) as i64 - 1).into();
                     (
                         (key, one(next(vals))),
@@ -377,7 +374,7 @@ mod tests {
                 let batch = loop {
                     // Updates that arrive meanwhile belong to later batches.
                     if let Some(upper) = upper {
-                        let update = ((one(next(9)), one(1)), upper + next(2), WideDiff::ONE);
+                        let update = ((key(next(9)), one(1)), upper + next(2), WideDiff::ONE);
                         all.push(update.clone());
                         batcher.push(vec![update]);
                     }

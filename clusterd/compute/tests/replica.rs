@@ -340,11 +340,11 @@ fn dataflows_that_are_built_last_wait_for_all_others_and_for_each_other() {
     }
 }
 
-/// Expressions whose columns have other types than they say panic in every function.
+/// A function panics if its arguments have other types than the plan says.
 #[test]
 fn a_panic_in_an_expression_is_an_error_of_its_view_alone() {
-    let added = |a: usize, b: usize| call("int4pl", vec![col(a), col(b)], SqlType::Int32);
-    let positive = call("gt", vec![added(0, 1), col(0)], SqlType::Bool);
+    let failing = |a: usize, b: usize| call("int4gcd", vec![col(a), col(b)], SqlType::Int32);
+    let positive = call("gt", vec![failing(0, 1), col(0)], SqlType::Bool);
     let mapped = |expressions, predicates, projection: &[usize]| plan::lir::Node::Mfp {
         input: Box::new(get(1)),
         mfp: mfp(2, expressions, predicates, projection),
@@ -353,15 +353,15 @@ fn a_panic_in_an_expression_is_an_error_of_its_view_alone() {
         plan::agg::AggregateFunc::ArrayAgg {
             element: SqlType::Int64,
         },
-        added(0, 1),
+        failing(0, 1),
     );
     let views = [
-        ("map", mapped(vec![added(0, 1)], vec![], &[0, 2])),
+        ("map", mapped(vec![failing(0, 1)], vec![], &[0, 2])),
         ("filter", mapped(vec![], vec![positive], &[0, 1])),
         (
             "group key",
             reduce(
-                mapped(vec![added(0, 1)], vec![], &[0, 2]),
+                mapped(vec![failing(0, 1)], vec![], &[0, 2]),
                 2,
                 &[1],
                 vec![count_all()],

@@ -50,6 +50,10 @@ impl UpdateBuffer {
     #[inline]
     pub fn push(&mut self, key: RowRef<'_>, val: RowRef<'_>, time: T, diff: WideDiff) {
         assert!(!self.is_full(), "a full buffer is sorted first");
+        debug_assert!(self.entries.first().is_none_or(|first| {
+            let (first_key, first_val) = self.rows(first);
+            (first_key.arity(), first_val.arity()) == (key.arity(), val.arity())
+        }));
         if diff == WideDiff::ZERO {
             return;
         }
