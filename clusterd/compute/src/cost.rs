@@ -11,7 +11,7 @@
 //! select x, (select max(x) from b) from a     not reported: all rows of the result change, too
 //! ```
 //!
-//! A join with a key is reported only in the cases of [`fan_out`].
+//! A join with a key is reported only in the cases of `fan_out`.
 
 mod fan_out;
 
