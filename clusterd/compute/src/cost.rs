@@ -2,7 +2,7 @@
 //!
 //! Whether an aggregate, a window or a top-k is one of them is asked of the code that renders it. A
 //! join is one if a stage has no key. None of them counts if it reads only a few rows, so each node
-//! gets a [`Size`], from the plan and the unique keys alone: how many rows the tables have today
+//! gets a `Size`, from the plan and the unique keys alone: how many rows the tables have today
 //! does not matter.
 //!
 //! ```text

@@ -3,7 +3,7 @@
 //!
 //! In a maintained view `now()` is `mz_now()::timestamptz`, so this also covers `now()`,
 //! `current_date` and the like. A comparison with a monotone function of the time is solved for the
-//! time ([`clock`]):
+//! time (`clock`):
 //!
 //! ```text
 //! Filter ts > now() - '1 day'        ->     Filter mz_now() < ts + '1 day'
