@@ -248,6 +248,21 @@ impl<SM: StateMachine> RaftGroup<SM> {
         Ok(pos)
     }
 
+    /// Whether [`RaftGroup::read_index`] would return at once: this node is the only voter, leads,
+    /// and has applied what is committed.
+    pub fn is_readable_alone(&self) -> bool {
+        let Some(pos) = self.inner.confirmer.confirm_alone() else {
+            return false;
+        };
+        let applied = *self.inner.shared.applied.borrow();
+        applied.is_some_and(|applied| applied.index >= pos.index)
+    }
+
+    /// Tells the followers at once that the entry at `index` is committed: one waits for it.
+    pub fn announce_commit(&self, index: u64) {
+        self.inner.shared.commit_delay.wants(index);
+    }
+
     /// The highest term in which this node has voted or followed a leader, for a [`Witness`]. 0
     /// while this node may not vote.
     pub fn voted_term(&self) -> u64 {

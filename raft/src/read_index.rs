@@ -152,6 +152,15 @@ impl Confirmer {
         confirmed.then_some(lead.pos)
     }
 
+    /// The read position, if this node leads and is a quorum by itself.
+    pub fn confirm_alone(&self) -> Option<LogPos> {
+        let (lead, own) = (self.lead()?, self.shared.config.node);
+        let mut configs = lead.membership.membership().get_joint_config().iter();
+        configs
+            .all(|voters| voters.iter().eq([&own]))
+            .then_some(lead.pos)
+    }
+
     /// This node's leadership, if readers can rely on it.
     fn lead(&self) -> Option<Lead> {
         let readers = &self.shared.read_index;

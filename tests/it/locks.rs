@@ -22,7 +22,7 @@ async fn answers(sql: &Sql, cases: &[(&str, &str)]) {
 }
 
 /// Waits until so many requests for locks wait.
-async fn waiting(sql: &Sql, count: u32) {
+pub async fn waiting(sql: &Sql, count: u32) {
     let query = "select count(distinct pid) from pg_locks where not granted";
     let wanted = count.to_string();
     let found = sql.wait_for(query, SOON, |line| line == wanted).await;

@@ -828,6 +828,14 @@ fn modes_are_not_reset_after_the_first_query() {
 fn planted_bugs_are_caught() {
     let bugs = [
         (
+            "h31r",
+            "read_checks::only_changes_of_what_was_read_conflict",
+        ),
+        (
+            "h55",
+            "write_locks::a_writer_waits_and_then_changes_the_newest_version",
+        ),
+        (
             "h31v",
             "transactions::write_skew_through_a_materialized_view_is_refused",
         ),

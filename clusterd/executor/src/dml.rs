@@ -8,7 +8,7 @@ pub mod with;
 use crate::prepare::block_in_place_if;
 use crate::sequence::written_numbers;
 use crate::transaction::locks::lock_changed_rows;
-use crate::transaction::scratch;
+use crate::transaction::{scratch, write_locks};
 use bulk::{Changes, change_many, delete_all};
 use catalog::{Catalog, ItemKind};
 use merge::merge_rows;
@@ -30,7 +30,7 @@ use session::statement::output::{Output, RowSet, gather};
 use session::statement::params::Params;
 use session::transaction::bulk::returned::ReturningRows;
 use session::transaction::failure::Failure;
-use session::transaction::{Block, gap};
+use session::transaction::gap;
 use std::sync::Arc;
 use upsert::resolve_conflicts;
 
@@ -56,15 +56,10 @@ pub async fn dml(
         )
         .into());
     };
-    if let Some(count) = delete_all(session, dml, item, params, point)? {
+    if let Some(count) = delete_all(session, dml, item, params, point).await? {
         return Ok(Output::Complete(format!("{name} {count}")));
     }
-    let is_read = session.txn.reads.shards.contains(&table.shard);
-    let may_wait = session.txn.block != Block::Auto && session.txn.pending.is_none() && {
-        let view = session.adapter.env.storage().view();
-        view.locks().rows_of(table.shard) > 0
-    };
-    let before = may_wait.then(|| session.txn.reads.clone());
+    let before = dml.finds_locked.then(|| session.txn.reads.clone());
     let rows = match bulk::changes(session, dml, item, params, point).await? {
         Changes::Few(rows) => rows,
         Changes::Many(mut bulk) => {
@@ -80,9 +75,9 @@ pub async fn dml(
             });
         }
     };
-    if dml.finds_locked && !is_read {
+    if let Some(before) = &before {
         // Their keys count as read since they were locked.
-        session.txn.reads.shards.remove(&table.shard);
+        session.txn.reads.restore_scans(table.shard, before);
     }
     let arity = table.columns.len();
     let rows = if dml.order_by.is_empty() {
@@ -129,24 +124,13 @@ pub async fn dml(
             let proposed = rows.into_iter();
             let proposed = proposed.map(|(row, diff)| Ok((new_rows.pass(row)?, diff)));
             let rows = proposed.collect::<Result<Vec<_>>>()?;
-            let resolved = resolve_conflicts(
-                session,
-                conflict,
-                rows,
-                table.shard,
-                params,
-                point,
-                &mut changed,
-            );
+            let resolved =
+                resolve_conflicts(session, conflict, rows, item, params, point, &mut changed);
             Box::pin(resolved).await?;
         }
     }
-    if let Some(before) = before {
-        let unlocked = Box::pin(lock_changed_rows(session, table.shard, &changed.updates));
-        if let Err(failure) = unlocked.await {
-            session.txn.reads = before;
-            return Err(failure);
-        }
+    if session.txn.undo.is_some() && !write_locks::are_supported(&session.txn) {
+        Box::pin(lock_changed_rows(session, table.shard, &changed.updates)).await?;
     }
     let count = changed.count;
     let returned = match &dml.returning {

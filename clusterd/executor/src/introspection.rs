@@ -38,6 +38,11 @@ pub(crate) fn asks_replicas(id: GlobalId) -> bool {
     builtin::by_id(id).is_some_and(|relation| relation.name == "mz_hydration_statuses")
 }
 
+/// Whether the relation contains write locks, which must be requested before it is read.
+pub(crate) fn asks_lock_manager(id: GlobalId) -> bool {
+    builtin::by_id(id).is_some_and(|relation| matches!(relation.name, "pg_locks" | "mz_lock_waits"))
+}
+
 /// Whether the relation contains the figures of operators, which must be requested before it is
 /// read.
 pub(crate) fn asks_workers(id: GlobalId) -> bool {
@@ -179,8 +184,13 @@ fn node_rows(
         "pg_locks" => {
             // Locks do not wait for commits: the transaction's own snapshot has old ones.
             locks::pg_locks(&session.adapter.env.storage().view(), catalog, &mut table);
+            locks::write_locks(&session.write_locks.report, catalog, &mut table);
         }
-        "mz_lock_waits" => locks::waits(&session.adapter.env.storage().view(), &mut table),
+        "mz_lock_waits" => locks::waits(
+            &session.adapter.env.storage().view(),
+            &session.write_locks.report,
+            &mut table,
+        ),
         _ => return Err(unknown()),
     }
     Ok(table.into_rows())

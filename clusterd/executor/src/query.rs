@@ -6,6 +6,7 @@ mod first;
 mod locked;
 pub mod past;
 pub(crate) mod read;
+mod read_set;
 mod relations;
 pub mod view;
 
@@ -19,6 +20,7 @@ use crate::transaction::snapshot::statement_read_point;
 use analyze::Recorder;
 use catalog::{Catalog, ItemKind};
 use controller::desired::name_imports;
+use node::env::write_locks;
 use node::lead::{PeekRequest, TransientQuery};
 use once;
 use optimizer::optimize::{
@@ -609,6 +611,14 @@ async fn rows_within(
             if read.any(|id| introspection::asks_workers(*id)) {
                 Box::pin(session.adapter.clusters.refresh_operator_reports()).await;
             }
+            if exec
+                .depends_on
+                .iter()
+                .any(|id| introspection::asks_lock_manager(*id))
+            {
+                let report = Box::pin(write_locks::report(&session.adapter.env)).await;
+                session.write_locks.report = report.unwrap_or_default();
+            }
             let unordered = finishing.order_by.is_empty();
             // With an OFFSET, rows are read in a fixed order: clients that fetch page after
             // page expect the same order for each page.
@@ -784,7 +794,7 @@ pub(crate) fn bind_reads(
     let mut bound = exec.bind(params, &session.context.eval)?;
     bound.fix_time(as_of.unwrap_or(point.ts));
     check_readable(&session.txn, exec)?;
-    remember_reads(&mut session.txn, exec, &bound.path);
+    read_set::remember_reads(&mut session.txn, exec, &bound.path, params, point);
     check_queues(&session.adapter, &session.txn)?;
     Ok(bound)
 }
@@ -873,38 +883,6 @@ fn check_readable(txn: &Transaction, exec: &SelectExec) -> Result<()> {
     Ok(())
 }
 
-/// Records the reads of a transaction that may still write.
-fn remember_reads(txn: &mut Transaction, exec: &SelectExec, path: &BoundPath) {
-    // A single SELECT commits nothing, so there is nothing to check at commit.
-    if !txn.may_write() || txn.block == Block::Auto && !txn.writing {
-        return;
-    }
-    txn.reads.catalog |= exec.depends_on.iter().any(|id| id.is_system());
-    remember_definitions(txn, exec);
-    match path {
-        BoundPath::Table {
-            shard,
-            access: BoundAccess::Lookup { space, keys },
-            ..
-        } => {
-            txn.reads
-                .keys
-                .extend(keys.iter().map(|key| (*shard, *space, key.clone())));
-        }
-        BoundPath::Peek { .. } if planted::is("h31v") => {}
-        BoundPath::Constant { .. }
-        | BoundPath::Table {
-            access: BoundAccess::Scan,
-            ..
-        }
-        | BoundPath::Interpret { .. }
-        | BoundPath::Peek { .. }
-        | BoundPath::Dataflow { .. } => {
-            txn.reads.shards.extend(exec.shards.iter().copied());
-        }
-    }
-}
-
 /// Makes an autocommit statement queue behind those that wait to change what it reads. If it
 /// overtook them, they would conflict again.
 pub fn check_queues(adapter: &Adapter, txn: &Transaction) -> Result<(), Failure> {
@@ -917,22 +895,6 @@ pub fn check_queues(adapter: &Adapter, txn: &Transaction) -> Result<(), Failure>
     match reads.find(|of| fair.is_queued(*of)) {
         Some(of) => Err(Failure::Queued(of)),
         None => Ok(()),
-    }
-}
-
-/// Records the versions of the objects that were read: what was read through a view is valid
-/// only while the view has the same definition.
-fn remember_definitions(txn: &mut Transaction, exec: &SelectExec) {
-    let Some(point) = &txn.read_point else {
-        return;
-    };
-    let catalog = point.state.catalog();
-    for id in &exec.depends_on {
-        if let Some(item) = catalog.item(*id)
-            && is_definition(&item.kind)
-        {
-            txn.schema.insert(*id, item.version);
-        }
     }
 }
 

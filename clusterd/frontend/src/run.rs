@@ -11,20 +11,22 @@ pub(crate) mod portal;
 pub mod replay;
 pub(super) mod retry;
 mod round;
+mod write;
 
 use copy::transfer::run_copy;
 use ddl::admin;
 use executor::advisory;
-use executor::dml::{self, with};
 use executor::prepare::authorize::Occasion;
 use executor::prepare::params::named_params;
 use executor::prepare::{self, current_plan};
 use executor::query::{self, does_without_cluster};
 use executor::transaction::block::{fail_transaction, reset_transaction};
-use executor::transaction::locks::{check_locks, renew_read_point, settle_locks};
+use executor::transaction::locks::{check_locks, settle_locks};
 use executor::transaction::references::{set_constraints, settle_references};
+use executor::transaction::refresh::{refresh, refresh_if_read_committed};
 use executor::transaction::snapshot::{known_point, local_read_point, statement_read_point};
 use executor::transaction::unapplied::{apply_inserts, only_inserts};
+use executor::transaction::write_locks;
 use planner::Plan;
 use planner::plans::{CopyToSource, DeclareSource, QueryPlan, WritePlan};
 use replay::remember_step;
@@ -90,6 +92,7 @@ pub(crate) async fn run(
     if result.is_err() {
         fail_transaction(session);
     }
+    write_locks::settle(session);
     result
 }
 
@@ -107,6 +110,9 @@ pub(crate) async fn attempt(
     }
     if !needs_read_point(&prepared.source.statement) {
         return Box::pin(attempt_control(session, prepared, params)).await;
+    }
+    if !session.write_locks.is_rerun {
+        refresh_if_read_committed(session).await?;
     }
     let point = if blind {
         local_read_point(session)
@@ -156,7 +162,7 @@ pub(crate) async fn attempt(
             output => output?,
         },
         Compiled::Dml(dml) => {
-            let output = dml::dml(session, dml, params, &point).await?;
+            let output = write::run_write(session, authorized, params, &point).await?;
             // No commit checks what it has read, or whether the role may still insert.
             let needs_commit =
                 dml.conflict.is_some() || rights_check(&session.context, &session.txn).is_some();
@@ -165,7 +171,9 @@ pub(crate) async fn attempt(
             }
             output
         }
-        Compiled::With(with) => Box::pin(with::run_in_parts(session, with, params, &point)).await?,
+        Compiled::With(_) => {
+            Box::pin(write::run_write(session, authorized, params, &point)).await?
+        }
         Compiled::Plan(plan) => {
             let text = &current.source.text;
             Box::pin(run_plan(session, plan, text, params, &point)).await?
@@ -188,7 +196,8 @@ pub(crate) async fn attempt(
     if session.txn.block != Block::Auto {
         remember_step(session, &current, params, &point, &output, notices);
         if session.locks.is_newer {
-            renew_read_point(session);
+            // If it cannot see what the last holder has committed, its commit fails.
+            let _ = refresh(session);
         }
     }
     // COPY FROM and SUBSCRIBE continue after this. They end their transaction themselves.

@@ -15,6 +15,7 @@ mod leader;
 mod serve;
 pub mod steering;
 mod time;
+pub mod write_locks;
 
 pub use leader::Applied;
 
@@ -237,6 +238,7 @@ pub struct Env {
     told: AtomicU64,
     /// Commits the transactions of other gateways while this node leads.
     committer: OnceLock<Committer>,
+    write_locks: write_locks::WriteLocks,
 }
 
 impl Env {
@@ -261,6 +263,7 @@ impl Env {
             marks,
             told: AtomicU64::new(0),
             committer: OnceLock::new(),
+            write_locks: write_locks::WriteLocks::new(),
         });
         // Must be done before any candidate can ask for this node's vote.
         env.follow_level();

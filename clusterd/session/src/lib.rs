@@ -32,6 +32,7 @@ pub mod settings;
 pub mod socket;
 pub mod statement;
 pub mod transaction;
+pub mod write_locks;
 
 use crate::adapter::{Adapter, SessionStart};
 use activity::Activity;
@@ -47,6 +48,7 @@ use numbers::SessionNumbers;
 use pgwire::messages::response::TransactionStatus;
 use plan::memory::{Account, Pool};
 use planner::statement::rights::Authorizer;
+use protocol::write_locks::LockCommand;
 use registry::{CancelHandle, Registration, SessionKey};
 use repr::error::{ErrorKind, Result};
 use repr::format::FormatCtx;
@@ -61,6 +63,7 @@ use statement::prepared::Statements;
 use std::sync::Arc;
 use std::time::Duration;
 use transaction::{Block, Transaction};
+use write_locks::OwnWriteLocks;
 
 /// The state of one client's session.
 pub struct Session {
@@ -84,6 +87,7 @@ pub struct Session {
     pub last_block: Option<LastBlock>,
     pub numbers: SessionNumbers,
     pub locks: OwnLocks,
+    pub write_locks: OwnWriteLocks,
     /// `None` until it listens or asks for a lock.
     pub inbox: Option<Arc<Inbox>>,
     pub messages: Messages,
@@ -238,6 +242,7 @@ impl Session {
             last_block: None,
             numbers: SessionNumbers::default(),
             locks: OwnLocks::default(),
+            write_locks: OwnWriteLocks::default(),
             inbox: None,
             messages,
         })
@@ -315,6 +320,7 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         self.withdraw_snapshots();
+        self.release_write_locks();
         self.adapter.leases.close(self.key.number);
         if self.inbox.is_some() {
             self.adapter.notification_hub.close(self.key.number);
@@ -327,6 +333,15 @@ impl Drop for Session {
 }
 
 impl Session {
+    /// Called when a transaction ends.
+    pub fn release_write_locks(&mut self) {
+        if self.write_locks.asked {
+            self.write_locks.clear();
+            let me = *self.context.session();
+            node::env::write_locks::release(&self.adapter.env, me, LockCommand::ReleaseAll);
+        }
+    }
+
     /// Called when the transaction that has exported snapshots ends.
     pub fn withdraw_snapshots(&mut self) {
         if !self.txn.exported.is_empty() {

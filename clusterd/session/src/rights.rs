@@ -176,8 +176,11 @@ pub fn rights_check(context: &Context, txn: &Transaction) -> Option<Check> {
     let first = catalog.roles.get(&DEFAULT_ROLE);
     let is_first = first.is_some_and(|role| role.name == context.role());
     let is_known = catalog.level >= Level(1);
-    (is_known && !is_first && !txn.depends_on_catalog()).then(|| Check::RightsUnchanged {
-        version: catalog.grants.changed_at(),
+    // Under `read committed`, the rights at the start of each statement count.
+    (is_known && !is_first && !txn.depends_on_catalog() && !txn.read_committed).then(|| {
+        Check::RightsUnchanged {
+            version: catalog.grants.changed_at(),
+        }
     })
 }
 

@@ -78,13 +78,13 @@ const KEEPALIVES_MAX: i64 = 127;
 /// Transactions are strict serializable, except those that request `serializable`. Drivers and
 /// connection pools read the level, and some set it again later. So the level shown is one that
 /// PostgreSQL has, and setting it selects the same level again. `clusterd.isolation` shows the
-/// actual level.
+/// actual level. `read committed` means what it says only if that setting allows it.
 const ISOLATION: &[(&str, &str)] = &[
     ("strict serializable", "repeatable read"),
     ("serializable", "serializable"),
     ("repeatable read", "repeatable read"),
-    ("read committed", "repeatable read"),
-    ("read uncommitted", "repeatable read"),
+    (READ_COMMITTED, READ_COMMITTED),
+    ("read uncommitted", READ_COMMITTED),
 ];
 
 macro_rules! setting {
@@ -100,6 +100,7 @@ macro_rules! setting {
 }
 
 const STRICT: &str = "strict serializable";
+const READ_COMMITTED: &str = "read committed";
 
 /// PostgreSQL settings that scripts, connection pools and dumps set, and that do not affect
 /// results. They are accepted and shown as they were set. Sorted by name.
@@ -292,9 +293,9 @@ static SETTINGS: &[SettingDef] = &[
     setting!(
         "clusterd.isolation",
         STRICT,
-        Kind::ReadOnly,
+        Kind::Words(&[(STRICT, STRICT), (READ_COMMITTED, READ_COMMITTED)]),
         false,
-        "The actual isolation level of the current transaction."
+        "The isolation of transactions that ask for no level, or for READ COMMITTED. Shows the actual level."
     ),
     SettingDef {
         name: "clusterd.memory_limit",
@@ -319,7 +320,7 @@ static SETTINGS: &[SettingDef] = &[
     ),
     setting!(
         "default_transaction_isolation",
-        "repeatable read",
+        READ_COMMITTED,
         Kind::Words(ISOLATION),
         false,
         "Isolation level of new transactions."
@@ -554,7 +555,7 @@ static SETTINGS: &[SettingDef] = &[
     ),
     setting!(
         "transaction_isolation",
-        "repeatable read",
+        READ_COMMITTED,
         Kind::Words(ISOLATION),
         false,
         "Isolation level of the current transaction."
@@ -658,6 +659,7 @@ struct Hot {
     idle_timeout: Option<Duration>,
     read_only_by_default: bool,
     relaxed_reads: bool,
+    read_committed: bool,
     client_encoding: Encoding,
     memory_bytes_max: Option<usize>,
 }
@@ -728,6 +730,7 @@ impl Settings {
             idle_timeout: self.millis("idle_session_timeout"),
             read_only_by_default: self.known("default_transaction_read_only") == "on",
             relaxed_reads: self.known("transaction_isolation") == "serializable",
+            read_committed: self.known("transaction_isolation") == READ_COMMITTED,
             client_encoding: Encoding::by_name(self.known("client_encoding"))
                 .and_then(std::result::Result::ok)
                 .unwrap_or_default(),
@@ -847,13 +850,32 @@ impl Settings {
     }
 
     fn value(&self, def: &'static SettingDef) -> &str {
-        if def.name == "clusterd.isolation" && self.relaxed_reads() {
-            return "serializable";
+        match (def.name, self.as_set(def)) {
+            ("clusterd.isolation", _) if self.relaxed_reads() => "serializable",
+            ("clusterd.isolation", _) if !self.read_committed() => STRICT,
+            ("transaction_isolation" | "default_transaction_isolation", level) => {
+                self.granted_level(level)
+            }
+            (_, "0") => self.system.get(def.name).map_or("0", String::as_str),
+            (_, value) => value,
         }
-        match self.as_set(def) {
-            "0" => self.system.get(def.name).map_or("0", String::as_str),
-            value => value,
+    }
+
+    /// The isolation level that a transaction gets when it asks for this one.
+    pub fn granted_level<'a>(&self, level: &'a str) -> &'a str {
+        if level == READ_COMMITTED && self.known_as_set("clusterd.isolation") != READ_COMMITTED {
+            "repeatable read"
+        } else {
+            level
         }
+    }
+
+    pub fn read_committed(&self) -> bool {
+        self.hot.read_committed
+    }
+
+    fn known_as_set(&self, name: &'static str) -> &str {
+        builtin(name).map_or("", |def| self.as_set(def))
     }
 
     fn as_set(&self, def: &'static SettingDef) -> &str {
@@ -862,7 +884,7 @@ impl Settings {
         }
         // A transaction mode applies to one transaction; the next one has the default.
         match default_of_mode(def.name) {
-            Some(default) => self.known(default),
+            Some(default) => self.known_as_set(default),
             None => self
                 .current
                 .get(def.name)
@@ -929,7 +951,7 @@ impl Settings {
     /// to the next one.
     pub fn keep_modes(&mut self) {
         for mode in ["transaction_isolation", "transaction_read_only"] {
-            let value = self.known(mode).to_owned();
+            let value = self.known_as_set(mode).to_owned();
             Arc::make_mut(&mut self.local).insert(mode.into(), value.into());
         }
     }
@@ -981,7 +1003,9 @@ impl Settings {
         self.keep_custom(&local);
         // Mostly there are only the modes that the transaction began with.
         let mut values = local.iter();
-        changed |= values.any(|(name, value)| self.get(name) != Some(value.as_str()));
+        changed |= values.any(|(name, value)| {
+            builtin(name).is_none_or(|def| self.as_set(def) != value.as_str())
+        });
         if changed {
             self.changed();
         }

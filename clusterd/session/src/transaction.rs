@@ -3,19 +3,24 @@
 //! What changes it is in `executor::transaction`.
 
 pub mod bulk;
+pub mod claims;
 pub mod copied_keys;
 pub mod failure;
 pub mod history;
 pub mod notifications;
 pub mod pending;
+mod reads;
 pub mod references;
 pub mod round;
 pub mod savepoint;
 pub mod sequences;
+pub mod undo;
 
-use crate::adapter::fair::Contended;
+pub use reads::ReadSet;
+
 use crate::adapter::read_point::ReadPoint;
 use bulk::Bulk;
+use claims::Claim;
 use copied_keys::CopiedKeys;
 use history::Steps;
 use notifications::{Listening, Notifications};
@@ -26,11 +31,12 @@ use repr::error::Result;
 use repr::{Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use savepoint::Savepoints;
 use sequences::OwnSequences;
-use state::State;
 use state::command::{CatalogOp, Check, Token, Write};
+use state::{Shard, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use syntax::ast::{SnapshotId, Statement};
+use undo::StatementUndo;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Block {
@@ -72,12 +78,17 @@ pub struct Transaction {
     pub behind: bool,
     /// Set by the first statement that reads.
     pub read_point: Option<ReadPoint>,
+    /// Whether that is no longer its first read point.
+    pub has_moved: bool,
+    /// Each statement gets a new read point, and what queries read is not checked at commit.
+    pub read_committed: bool,
+    /// It is a single statement that is run again if its commit is refused.
+    pub is_retried: bool,
     /// The state at the read point with this transaction's own DDL and writes applied. If present,
     /// its statements read this state.
     pub scratch: Option<Arc<State>>,
     pub catalog_ops: Vec<CatalogOp>,
-    /// Number of steps applied to `scratch`.
-    pub steps: u64,
+
     /// What the block's statements have used of the catalog.
     pub history: Steps,
     /// Set while a statement runs again with the newest catalog: the operations that it had before.
@@ -100,6 +111,10 @@ pub struct Transaction {
     /// The origin of the keys that a COPY FROM is writing, for error messages.
     pub copied: Option<CopiedKeys>,
     pub reads: ReadSet,
+    /// What it has written and not yet locked.
+    pub claims: Vec<Claim>,
+    /// While a statement runs that may be taken back.
+    pub undo: Option<StatementUndo>,
     pub sequences: OwnSequences,
     pub notifications: Notifications,
     /// LISTEN and UNLISTEN, in their order.
@@ -149,40 +164,6 @@ impl ShardWrites {
     }
 }
 
-/// What the transaction has read, as precisely as it can be checked.
-#[derive(Clone, Debug, Default)]
-pub struct ReadSet {
-    pub shards: BTreeSet<ShardId>,
-    pub keys: BTreeSet<(ShardId, u32, Row)>,
-    /// A system relation was read.
-    pub catalog: bool,
-}
-
-impl ReadSet {
-    /// What a statement that has read the table queues for after a conflict: the key, if it has
-    /// looked up only one, otherwise the whole table.
-    pub fn contended(&self, shard: ShardId) -> Contended {
-        let mut keys = self.keys.iter().filter(|(of, ..)| *of == shard);
-        match (keys.next(), keys.next()) {
-            (Some((_, space, key)), None) if !self.shards.contains(&shard) => {
-                Contended::key(shard, *space, key)
-            }
-            (_, _) => Contended::table(shard),
-        }
-    }
-
-    /// Everything that a statement with these reads may have to queue for.
-    pub fn all_contended(&self) -> BTreeSet<Contended> {
-        let keys = self.keys.iter().map(|(shard, ..)| shard);
-        let tables = self.shards.iter().chain(keys);
-        let catalog = self.catalog.then_some(Contended::CATALOG);
-        tables
-            .map(|shard| self.contended(*shard))
-            .chain(catalog)
-            .collect()
-    }
-}
-
 impl Transaction {
     pub fn new(block: Block, read_only: bool) -> Self {
         Transaction {
@@ -195,7 +176,11 @@ impl Transaction {
             behind: false,
             read_point: None,
             scratch: None,
-            steps: 0,
+            read_committed: false,
+            is_retried: false,
+            has_moved: false,
+            claims: vec![],
+            undo: None,
             catalog_ops: vec![],
             history: Steps::default(),
             replaying: None,
@@ -281,6 +266,11 @@ impl Transaction {
         Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
     }
 
+    /// Between statements: whether there is no transaction, or it has failed for good.
+    pub fn has_ended(&self) -> bool {
+        self.block == Block::Auto || self.failed && !self.savepoints.are_open()
+    }
+
     pub fn has_effects(&self) -> bool {
         !self.writes.is_empty() || self.savepoints.have_writes() || !self.catalog_ops.is_empty()
     }
@@ -320,7 +310,7 @@ impl Transaction {
 
     /// Whether the commit checks the version of the whole catalog.
     pub fn depends_on_catalog(&self) -> bool {
-        self.reads.catalog || !self.catalog_ops.is_empty()
+        self.reads.catalog && !self.read_committed || !self.catalog_ops.is_empty()
     }
 
     /// The catalog version that must be unchanged at commit.
@@ -334,40 +324,38 @@ impl Transaction {
         let Some(point) = &self.read_point else {
             return vec![];
         };
-        let since = point.ts;
-        // No other transaction can have changed a table that this one has created.
+        let earlier = self.undo.iter().flat_map(|undo| undo.reads.checks(point));
         let existed = |shard: &ShardId| point.state.shard(*shard).is_some();
-        let shards = self
-            .reads
-            .shards
-            .iter()
-            .filter(|shard| existed(shard))
-            .map(|shard| Check::ShardUnchanged {
-                shard: *shard,
-                since,
-            });
-        let keys = self
-            .reads
-            .keys
-            .iter()
-            .filter(|(shard, ..)| existed(shard) && !self.reads.shards.contains(shard))
-            .map(|(shard, space, key)| Check::KeyUnchanged {
-                shard: *shard,
-                space: *space,
-                key: key.clone(),
-                since,
-            });
         let references = self.references.checks(existed);
         let catalog = self.depends_on_catalog().then(|| Check::CatalogUnchanged {
             version: self.catalog_version(),
         });
         let numbers = self.sequences.checks();
-        shards
-            .chain(keys)
+        earlier
+            .chain(self.reads.checks(point))
             .chain(references)
             .chain(catalog)
             .chain(numbers)
             .collect()
+    }
+
+    /// The number of claims, including those before the running statement.
+    pub fn claim_count(&self) -> usize {
+        self.claims.len() + self.undo.as_ref().map_or(0, |undo| undo.claims.len())
+    }
+
+    /// The committed table, unless this transaction has created it or changed its definition.
+    pub fn committed_shard<'a>(&self, point: &'a ReadPoint, id: ShardId) -> Option<&'a Arc<Shard>> {
+        let is_same = |shard: &&Arc<Shard>| {
+            self.view(point)
+                .0
+                .shard(id)
+                .is_some_and(|own| own.is_defined_like(shard))
+        };
+        point
+            .state
+            .shard(id)
+            .filter(|shard| self.catalog_ops.is_empty() || is_same(shard))
     }
 
     /// The changes that have to be sent before the others.

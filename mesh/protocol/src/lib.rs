@@ -35,6 +35,7 @@ pub mod node;
 pub mod operators;
 pub mod raft;
 pub mod runners;
+pub mod write_locks;
 
 pub use compute::{
     Command, Epoch, Numbered, Peek, PeekId, PeekResponse, PeekRows, PeekTarget, Refusal, Response,

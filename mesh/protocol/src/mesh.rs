@@ -138,6 +138,14 @@ impl Kind {
     /// To a CLUSTER's leader, on [`Lane::Peek`], an [`AnalyzeCall`](crate::operators::AnalyzeCall):
     /// a query whose operators are measured. Sent from feature level 2 on.
     pub const ANALYZE: Kind = Kind(31);
+    /// From a gateway to ENV's leader, on [`Lane::Control`], a stream: frames of
+    /// [`LockCommands`](crate::write_locks::LockCommands) one way and of
+    /// [`LockReplies`](crate::write_locks::LockReplies) the other. The locks end with the stream.
+    /// Sent from feature level 2 on.
+    pub const WRITE_LOCKS: Kind = Kind(32);
+    /// To ENV's leader, on [`Lane::Control`]: who holds write locks, and who waits. The answer is a
+    /// [`LockReport`](crate::write_locks::LockReport). Sent from feature level 2 on.
+    pub const LOCK_REPORT: Kind = Kind(33);
 }
 
 impl fmt::Display for Kind {

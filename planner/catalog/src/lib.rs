@@ -21,6 +21,7 @@ pub mod item;
 mod items;
 pub mod lock_mode;
 pub mod logins;
+pub mod predicate;
 pub mod progress;
 pub mod replacement;
 pub mod replan;

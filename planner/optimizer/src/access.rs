@@ -3,6 +3,7 @@
 
 pub mod catalog;
 pub mod extract;
+pub mod footprint;
 pub mod lookup;
 
 use repr::{Row, SqlType};

@@ -17,6 +17,7 @@ pub use crate::access::Params;
 pub use crate::access::catalog::{
     Arrangement, CatalogOracle, Check, Definitions, OptimizerCatalog, StoredKey, StoredRelation,
 };
+pub use crate::access::footprint::Footprint;
 pub use crate::access::lookup::{KeyColumn, KeyExpr, LookupKeys, key_datum};
 pub use crate::transform::Zone;
 pub use bind::{

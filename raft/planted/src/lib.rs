@@ -103,6 +103,8 @@ pub const BUGS: &[(&str, &str)] = &[
         "h31",
         "a scan is checked for changes to the rows that it read, but not for new rows",
     ),
+    ("h31r", "a range check misses a phantom"),
+    ("h55", "a waiter keeps its old snapshot"),
     ("h31v", "the tables read through a view are not checked"),
     (
         "h32",

@@ -6,13 +6,14 @@ pub use codec::{COMMAND_BYTES_MAX, COMMAND_VERSION};
 
 use crate::audit::AuditEvent;
 use crate::keys::KeyOp;
-use crate::lock::{LockRequest, NotLocked, Notification, Unlock};
+use crate::lock::{LockRequest, NotLocked, Notification, Unlock, WriteLock};
 use crate::node::{Authority, NodeStatus, Placement};
 use crate::state::ReservedNumbers;
 use catalog::access::{Membership, RoleDetails};
 use catalog::external::External;
 use catalog::grants::{DefaultsOf, Grant};
 use catalog::logins::{AccessToken, LoginRule, TokenHash};
+use catalog::predicate::Predicate;
 use catalog::replacement::Replacement;
 use catalog::replan::NextPlan;
 use catalog::rules::Rule;
@@ -241,6 +242,24 @@ pub enum Check {
     /// What roles may do was last changed in this version of the catalog
     /// ([`catalog::grants::Grants::changed_at`]).
     RightsUnchanged { version: u64 },
+    /// No commit after `since` has inserted or deleted a row that satisfies one of the predicates.
+    /// This kind and those below are used from feature level 2 on.
+    RowsUnchanged {
+        shard: ShardId,
+        predicates: Vec<Predicate>,
+        since: Timestamp,
+    },
+    /// A row has this key, whatever its other columns are.
+    KeyExists {
+        shard: ShardId,
+        space: u32,
+        key: Row,
+    },
+    /// ENV's leader takes these write locks for the commit, and removes the check before it
+    /// proposes the transaction. If it is still there, they were not free: it always fails. The
+    /// refusal goes through the log because an earlier attempt with the same token may have
+    /// committed.
+    WriteLocks(Vec<WriteLock>),
 }
 
 /// Changes to one shard. Apply assigns their timestamp.

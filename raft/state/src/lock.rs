@@ -30,6 +30,83 @@ pub enum AdvisoryKey {
     Two(i32, i32),
 }
 
+impl LockObject {
+    /// The table of a row.
+    pub fn shard(&self) -> Option<ShardId> {
+        match self {
+            LockObject::Row { shard, .. } | LockObject::Rows { shard } => Some(*shard),
+            LockObject::Advisory { .. } => None,
+        }
+    }
+}
+
+/// A lock that orders the writers of a row or a table. It exists only in the memory of ENV's
+/// leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteLock {
+    pub object: LockObject,
+    pub mode: WriteMode,
+}
+
+/// Sessions can hold a [`WriteLock`] together if they all have the same mode, and that is not
+/// `Exclusive`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum WriteMode {
+    /// On a table: the session writes or locks some of its rows.
+    Intent,
+    /// The session relies on the row: FOR SHARE, or a foreign key.
+    Share,
+    /// A single statement changes the row. Those need not exclude each other: after a conflict they
+    /// run again, and then share a commit.
+    Autocommit,
+    Exclusive,
+}
+
+impl WriteMode {
+    /// The weakest mode that includes both.
+    pub fn join(self, other: WriteMode) -> WriteMode {
+        if self == other {
+            self
+        } else {
+            WriteMode::Exclusive
+        }
+    }
+
+    pub fn includes(self, other: WriteMode) -> bool {
+        self.join(other) == self
+    }
+
+    pub fn is_compatible(self, other: WriteMode) -> bool {
+        self.join(other) != WriteMode::Exclusive
+    }
+}
+
+impl WriteLock {
+    pub fn intent(shard: ShardId) -> WriteLock {
+        WriteLock {
+            object: LockObject::Rows { shard },
+            mode: WriteMode::Intent,
+        }
+    }
+
+    /// The locks that go with one of FOR UPDATE and its like, in the order in which they are taken.
+    pub fn of_row_lock(object: LockObject, mode: LockMode) -> Vec<WriteLock> {
+        let mode = match mode {
+            // It must not exclude FOR NO KEY UPDATE. Writers wait for it when they commit.
+            LockMode::KeyShare => return vec![],
+            LockMode::Share => WriteMode::Share,
+            LockMode::NoKeyUpdate | LockMode::Update => WriteMode::Exclusive,
+        };
+        match object {
+            LockObject::Row { shard, .. } => {
+                vec![WriteLock::intent(shard), WriteLock { object, mode }]
+            }
+            LockObject::Rows { .. } => vec![WriteLock { object, mode }],
+            LockObject::Advisory { .. } => vec![],
+        }
+    }
+}
+
 /// When a lock ends, unless it is given back before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockScope {

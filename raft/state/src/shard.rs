@@ -5,12 +5,14 @@
 //! nodes, so nothing that `apply` decides, hashes or returns may depend on it.
 
 mod batch;
+mod changes;
 mod cursor;
 mod index;
 mod keys;
 mod layout;
 mod merge;
 mod order;
+mod overlay;
 mod parts;
 mod rekey;
 
@@ -51,6 +53,8 @@ pub struct Shard {
     pub bytes: u64,
     /// Sum of the hashes of those rows.
     pub(crate) content: u64,
+    /// Only in a private copy to which its transaction has written.
+    pub(crate) underlay: Option<overlay::Underlay>,
 }
 
 impl Shard {
@@ -66,6 +70,7 @@ impl Shard {
             rows: 0,
             bytes: 0,
             content: 0,
+            underlay: None,
         }
     }
 
@@ -91,6 +96,11 @@ impl Shard {
     /// Packed bytes of the rows at the latest time.
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// What the rows count towards the limit on stored bytes.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.bytes + self.rows * crate::state::ROW_OVERHEAD_BYTES
     }
 
     /// Memory used by the batches, including history and indexes. Differs between nodes.
@@ -165,12 +175,7 @@ impl Shard {
     /// All updates with times after `after`, sorted by row and time. The rows are as they are
     /// stored.
     pub fn updates_after(&self, after: Timestamp) -> Vec<(Row, Timestamp, Diff)> {
-        let mut cursor = Cursor::new(
-            self.batches
-                .iter()
-                .filter(|batch| batch.time_max() > after)
-                .cloned(),
-        );
+        let mut cursor = Cursor::new(self.batches_after(after).cloned());
         let (mut out, mut updates) = (vec![], vec![]);
         while let Some(row) = cursor.next_updates(0, &mut updates) {
             out.extend(
@@ -255,6 +260,17 @@ impl Shard {
         counts.fold(0, Diff::wrapping_add)
     }
 
+    /// How often a row occurs at the latest time.
+    pub fn copies_of(&self, row: &Row) -> Diff {
+        self.count_row(self.layout.stored(row.as_ref()))
+    }
+
+    /// Whether a row has this key at the latest time.
+    pub fn has_key(&self, space: u32, key: &Row) -> bool {
+        let space = space as usize;
+        space < self.spaces.len() && self.count_key(space, key.as_ref(), key.hash64()) > 0
+    }
+
     /// How many rows have a key at the latest time.
     pub(crate) fn count_key(&self, space: usize, key: RowRef<'_>, hash: u64) -> Diff {
         let keys = &self.spaces[space];
@@ -273,7 +289,7 @@ impl Shard {
         };
         let hash = hash_row_key(key);
         let mut entries: Vec<Entry<'_>> = vec![];
-        for batch in self.batches.iter().filter(|batch| batch.time_max() > since) {
+        for batch in self.batches_after(since) {
             for r in batch.find_key(space, keys, key, hash, since) {
                 let late = batch.updates_of(r).filter(|(time, _)| *time > since);
                 entries.extend(late.map(|(time, diff)| Entry::new(batch.row(r), time, diff)));

@@ -12,6 +12,7 @@ mod keys;
 mod locks;
 mod logins;
 mod members;
+mod private;
 mod replacement;
 mod replan;
 mod retention;
@@ -24,7 +25,7 @@ mod temporary;
 mod txn;
 mod types;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -90,8 +91,7 @@ pub struct State {
     stored_bytes: u64,
     /// Hash of the effects of all entries so far.
     chain: u64,
-    /// Only in a transaction's private copy: keys of which there may be duplicates until COMMIT.
-    deferred: Arc<BTreeSet<(ShardId, u32)>>,
+    private: private::PrivateChanges,
 }
 
 /// The result of applying an entry.
@@ -230,12 +230,6 @@ impl State {
             });
         }
         Ok(shard)
-    }
-
-    /// From now on, these key spaces may have duplicates: a transaction checks them later. For a
-    /// private copy of the state.
-    pub fn defer_keys(&mut self, keys: Arc<BTreeSet<(ShardId, u32)>>) {
-        self.deferred = keys;
     }
 
     /// The earliest time that transactions and statements without their own lease may read.

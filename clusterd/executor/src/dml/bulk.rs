@@ -21,6 +21,7 @@ use crate::query::{self, bind_reads, prepared_block, show_rows};
 use crate::transaction::commit::{CHUNK_BYTES, send_transaction};
 use crate::transaction::places::Places;
 use crate::transaction::scratch::{self, check_level};
+use crate::transaction::write_locks::lock_table;
 use catalog::{Item, ItemKind};
 use host::block_in_place;
 use once::Next;
@@ -89,7 +90,7 @@ pub fn walks_large_table(adapter: &Adapter, compiled: &Compiled) -> bool {
 
 /// Deletes all rows of a large table in a transaction block, also after other changes to it.
 /// Returns their number; `None` if this is another statement.
-pub(super) fn delete_all(
+pub(super) async fn delete_all(
     session: &mut Session,
     dml: &CompiledDml,
     item: &Item,
@@ -122,6 +123,7 @@ pub(super) fn delete_all(
         return Ok(None);
     }
     bind_reads(session, &dml.exec, params, point, None)?;
+    Box::pin(lock_table(session, point, item, *shard)).await?;
     scratch::write(session, point, item, *shard, vec![], true)?;
     Ok(Some(count))
 }
@@ -368,6 +370,7 @@ pub(super) async fn change_many(
     item: &Item,
     bulk: Bulk,
 ) -> Result<(), Failure> {
+    lock_table(session, point, item, bulk.shard.id()).await?;
     if session.txn.block != Block::Auto {
         return Ok(block::change_in_block(session, point, item, bulk)?);
     }

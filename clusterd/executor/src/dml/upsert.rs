@@ -8,12 +8,14 @@
 use crate::dml::DmlChanges;
 use crate::prepare::block_in_place_if;
 use crate::query::{self, check_queues, prepared_block};
+use crate::transaction::write_locks::{self, WriteKind};
+use catalog::Item;
 use optimizer::access::lookup::KEYS_MAX;
 use optimizer::optimize::bind_block;
 use plan::mfp::MfpScratch;
 use planner::statement::PAIRS;
 use repr::error::Result;
-use repr::{Datum, Diff, Row, ShardId, SqlError, SqlState, Timestamp};
+use repr::{Datum, Diff, Level, Row, ShardId, SqlError, SqlState, Timestamp};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
@@ -36,13 +38,14 @@ pub(super) async fn resolve_conflicts(
     session: &mut Session,
     conflict: &CompiledConflict,
     rows: Vec<(Row, Diff)>,
-    shard: ShardId,
+    item: &Item,
     params: &Params,
     point: &ReadPoint,
     changed: &mut DmlChanges,
 ) -> Result<(), Failure> {
     let (state, ts) = session.txn.view(point);
     let state = Arc::clone(state);
+    let shard = item.shard().ok_or(Failure::CatalogMoved)?;
     let table = state.shard(shard).ok_or(Failure::CatalogMoved)?;
     let mut touched = HashMap::new();
     if let Some(pending) = &session.txn.pending {
@@ -59,10 +62,18 @@ pub(super) async fn resolve_conflicts(
             &touched,
         )
     })?;
-    remember_keys(&mut session.txn, shard, &rows);
+    if !session.txn.read_committed {
+        remember_keys(&mut session.txn, conflict, shard, &rows, point);
+    }
     check_queues(&session.adapter, &session.txn)?;
     if let Some(update) = &conflict.update {
         update_stored(session, update, &mut rows, params, point).await?;
+        // As in PostgreSQL, rows that its WHERE refuses are locked, too.
+        let refused = rows.iter().filter(|row| row.new.is_none());
+        let refused: Vec<_> = refused
+            .filter_map(|row| Some((row.stored.clone()?, -1)))
+            .collect();
+        write_locks::claim(session, point, item, &refused, WriteKind::Change);
     }
     let writer = Writer {
         table,
@@ -125,15 +136,31 @@ fn look_up(
 
 /// Makes the keys that were looked up conditions of the commit. If they are many, the whole
 /// table is a condition instead: checking each key would take too long.
-fn remember_keys(txn: &mut Transaction, shard: ShardId, rows: &[Proposed]) {
+fn remember_keys(
+    txn: &mut Transaction,
+    conflict: &CompiledConflict,
+    shard: ShardId,
+    rows: &[Proposed],
+    point: &ReadPoint,
+) {
+    // DO NOTHING does not depend on the other columns of a row that it finds.
+    let ignores_rows = conflict.update.is_none() && point.state.catalog().level >= Level(2);
+    let committed = txn.committed_shard(point, shard).filter(|_| ignores_rows);
     let keys = rows.iter().flat_map(|row| &row.keys);
     let reads = &mut txn.reads;
     if keys.clone().take(KEYS_MAX + 1).count() > KEYS_MAX {
         reads.shards.insert(shard);
         return;
     }
-    let keys = keys.map(|(space, key)| (shard, *space, key.clone()));
-    reads.keys.extend(keys);
+    for (space, key) in keys {
+        let is_taken = committed.is_some_and(|table| table.has_key(*space, key));
+        let known = if is_taken {
+            &mut reads.taken_keys
+        } else {
+            &mut reads.keys
+        };
+        known.insert((shard, *space, key.clone()));
+    }
 }
 
 /// Computes the new versions of the stored rows.

@@ -2,9 +2,10 @@
 
 use catalog::Catalog;
 use catalog::lock_mode::LockMode;
-use repr::Datum;
+use protocol::write_locks::LockReport;
+use repr::{Datum, ShardId};
 use state::State;
-use state::lock::{AdvisoryKey, LockObject};
+use state::lock::{AdvisoryKey, LockObject, WriteMode};
 use state::state::LockEntry;
 use system_catalog::environment::database_oid;
 use system_catalog::table::Table;
@@ -18,11 +19,7 @@ pub(super) fn pg_locks(state: &State, catalog: &Catalog, table: &mut Table) {
             mode,
             granted,
         } = entry;
-        let mut row = vec![
-            ("pid", Datum::Int32(pid)),
-            ("granted", Datum::Bool(granted)),
-            ("fastpath", Datum::FALSE),
-        ];
+        let mut row = of_session(pid, granted);
         match object {
             LockObject::Advisory { database, key } => {
                 // As PostgreSQL divides the keys: 1 is for a bigint, 2 for two integers.
@@ -44,9 +41,6 @@ pub(super) fn pg_locks(state: &State, catalog: &Catalog, table: &mut Table) {
                 ]);
             }
             LockObject::Row { shard, .. } | LockObject::Rows { shard } => {
-                let mut items = catalog.items.values();
-                let of = items.find(|item| item.shard() == Some(shard));
-                let schema = of.and_then(|item| catalog.schemas.get(&item.schema));
                 // PostgreSQL's names for what locks of rows are stored as.
                 let name = match mode {
                     LockMode::KeyShare => "AccessShareLock",
@@ -54,28 +48,80 @@ pub(super) fn pg_locks(state: &State, catalog: &Catalog, table: &mut Table) {
                     LockMode::NoKeyUpdate => "ExclusiveLock",
                     LockMode::Update => "AccessExclusiveLock",
                 };
-                let database = schema.map(|schema| schema.database);
-                row.extend([
-                    ("locktype", Datum::String("tuple")),
-                    (
-                        "database",
-                        database.map_or(Datum::Null, |id| Datum::Oid(database_oid(id))),
-                    ),
-                    (
-                        "relation",
-                        of.map_or(Datum::Null, |item| Datum::Oid(item.id.oid())),
-                    ),
-                    ("mode", Datum::String(name)),
-                ]);
+                row.extend(on_table(catalog, shard, "tuple", name));
             }
         }
         table.add(&row);
     }
 }
 
+/// As in PostgreSQL, a writer shows as a lock on its table, and a row only while it is waited for.
+pub(super) fn write_locks(report: &LockReport, catalog: &Catalog, table: &mut Table) {
+    let held = report
+        .held
+        .iter()
+        .map(|&(pid, shard, mode)| (pid, LockObject::Rows { shard }, mode, true));
+    let awaited = report
+        .waits
+        .iter()
+        .map(|w| (w.pid, w.lock.object, w.lock.mode, false));
+    for (pid, object, mode, granted) in held.chain(awaited) {
+        let (shard, kind) = match object {
+            LockObject::Row { shard, .. } => (shard, "tuple"),
+            LockObject::Rows { shard } => (shard, "relation"),
+            LockObject::Advisory { .. } => continue,
+        };
+        let mode = match mode {
+            WriteMode::Intent => "RowExclusiveLock",
+            WriteMode::Share => "ShareLock",
+            WriteMode::Autocommit | WriteMode::Exclusive => "ExclusiveLock",
+        };
+        let mut row = of_session(pid, granted);
+        row.extend(on_table(catalog, shard, kind, mode));
+        table.add(&row);
+    }
+}
+
+type Field = (&'static str, Datum<'static>);
+
+fn of_session(pid: i32, granted: bool) -> Vec<Field> {
+    vec![
+        ("pid", Datum::Int32(pid)),
+        ("granted", Datum::Bool(granted)),
+        ("fastpath", Datum::FALSE),
+    ]
+}
+
+fn on_table(
+    catalog: &Catalog,
+    shard: ShardId,
+    kind: &'static str,
+    mode: &'static str,
+) -> [Field; 4] {
+    let item = catalog
+        .items
+        .owner_of(shard)
+        .and_then(|id| catalog.item(id));
+    let schema = item.and_then(|item| catalog.schemas.get(&item.schema));
+    let database = schema.map(|schema| database_oid(schema.database));
+    [
+        ("locktype", Datum::String(kind)),
+        ("database", database.map_or(Datum::Null, Datum::Oid)),
+        (
+            "relation",
+            item.map_or(Datum::Null, |item| Datum::Oid(item.id.oid())),
+        ),
+        ("mode", Datum::String(mode)),
+    ]
+}
+
 /// Which session waits for which others.
-pub(super) fn waits(state: &State, table: &mut Table) {
-    for (pid, blocked_by) in state.locks().waits() {
+pub(super) fn waits(state: &State, report: &LockReport, table: &mut Table) {
+    let mut waits = state.locks().waits();
+    for wait in &report.waits {
+        waits.extend(wait.blocked_by.iter().map(|other| (wait.pid, *other)));
+    }
+    for (pid, blocked_by) in waits {
         table.add(&[
             ("pid", Datum::Int32(pid)),
             ("blocked_by", Datum::Int32(blocked_by)),

@@ -5,11 +5,14 @@
 //! transaction then has the locks, so the second answer stays true. With SKIP LOCKED, more rows are
 //! read than the client wants, and ENV gives the session the first ones that nobody has.
 //!
+//! The rows' write locks are taken first, as every writer does, so it is there that sessions wait.
+//!
 //! What a transaction has read is checked at its commit. Of a locked table, only the rows that the
 //! client has got count as read: otherwise two workers of a job queue would always conflict.
 
 use crate::query::{Budget, finished_rows};
 use crate::transaction::locks::{self, LockReply, refused, request_locks};
+use crate::transaction::write_locks;
 use catalog::ItemKind;
 use optimizer::optimize::SelectExec;
 use plan::Finishing;
@@ -23,7 +26,10 @@ use session::statement::params::Params;
 use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::{Block, ReadSet, Transaction};
 use state::State;
-use state::lock::{IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, ReadRow};
+use state::lock::{
+    IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, ReadRow, WriteLock,
+};
+use state::state::LOCKS_MAX;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -93,7 +99,9 @@ pub(super) async fn select_locked(
             session.txn.reads = before;
             return Err(failure);
         }
-        remember_locked(session, &tables, &before, &rows, skips, point.ts);
+        if !session.txn.read_committed {
+            remember_locked(session, &tables, &before, &rows, skips, point.ts);
+        }
     }
     let offset = usize::try_from(finishing.offset).unwrap_or(usize::MAX);
     let answer = rows.iter().skip(offset);
@@ -159,6 +167,23 @@ async fn lock_rows(
     for target in rows.iter().flat_map(|row| locks_of(tables, row, since)) {
         targets.insert((target.object, target.mode), target);
     }
+    if targets.len() > LOCKS_MAX {
+        return Err(refused(NotLocked::TooMany).into());
+    }
+    if let Err(blocked) =
+        write_locks::lock_or_retry(session, write_locks_of(targets.values())).await
+    {
+        return Err(match locked.otherwise {
+            LockWait::Refuse => {
+                not_obtained(session, tables, &Vec::from_iter(targets.into_values())).into()
+            }
+            LockWait::Wait | LockWait::Skip => blocked,
+        });
+    }
+    if session.write_locks.are_newer {
+        // Before the locks in the log, which cost more and last until the transaction ends.
+        check_as_read(&session.adapter, tables, targets.values(), since)?;
+    }
     let missing: Choice = {
         let view = session.adapter.env.storage().view();
         let missing = targets
@@ -221,18 +246,26 @@ async fn lock_free_rows(
     if free.len() < wanted && may_find_more {
         return Err(Failure::Unlocked(LockRetry::Missed));
     }
-    let most = wanted.saturating_add(SPARE_ROWS as usize);
-    let enough = if is_all && free.len() <= most {
+    // Writers' locks are not known here, so each miss doubles the offer.
+    let most = wanted.saturating_add((SPARE_ROWS as usize) << session.locks.misses.min(32));
+    let mut enough = if is_all && free.len() <= most {
         0
     } else {
-        wanted as u64
+        wanted
     };
     free.truncate(most);
+    if write_locks::are_supported(&session.txn) {
+        free = without_writers(session, &choices, &free, wanted).await?;
+        if free.len() < enough {
+            return Err(Failure::Unlocked(LockRetry::Missed));
+        }
+        enough = free.len();
+    }
     if !free.is_empty() && wanted > 0 {
         let offered = free.iter().map(|i| choices[*i].clone()).collect();
         let otherwise = IfLocked::Skip {
             wanted: wanted as u64,
-            enough,
+            enough: enough as u64,
         };
         match lock_choices(session, offered, otherwise).await? {
             LockReply::Locked => {}
@@ -261,6 +294,36 @@ async fn lock_free_rows(
     session.locks.is_newer = true;
     let locked = free.iter().flat_map(|i| &choices[*i]);
     check_as_read(&session.adapter, tables, locked, since)
+}
+
+/// Takes the write locks of the first `wanted` candidates that no writer has, and returns these.
+async fn without_writers(
+    session: &mut Session,
+    choices: &[Choice],
+    candidates: &[usize],
+    wanted: usize,
+) -> Result<Vec<usize>, SqlError> {
+    let mut got = vec![];
+    for part in candidates.chunks(LOCKS_MAX) {
+        if got.len() == wanted {
+            break;
+        }
+        let offered: Vec<_> = part
+            .iter()
+            .map(|i| write_locks_of(choices[*i].iter()))
+            .collect();
+        let chosen = write_locks::try_lock(session, &offered, wanted - got.len()).await;
+        got.extend(chosen.into_iter().map(|at| part[at]));
+        if got.len() > LOCKS_MAX {
+            return Err(refused(NotLocked::TooMany));
+        }
+    }
+    Ok(got)
+}
+
+fn write_locks_of<'t>(targets: impl Iterator<Item = &'t LockTarget>) -> Vec<WriteLock> {
+    let locks = targets.flat_map(|target| WriteLock::of_row_lock(target.object, target.mode));
+    write_locks::in_order(locks.collect())
 }
 
 async fn lock_choices(
@@ -295,13 +358,18 @@ fn check_as_read<'t>(
         let shard = view.shard(shard);
         shard.is_some_and(|shard| shard.last_write() <= since)
     };
-    let same =
-        whole.all(|table| is_as_read(table.shard)) && locked.all(|target| view.is_as_read(target));
-    if same {
-        Ok(())
-    } else {
-        Err(Failure::Unlocked(LockRetry::Changed))
-    }
+    let table = whole
+        .find(|table| !is_as_read(table.shard))
+        .map(|table| table.shard);
+    let changed = table.or_else(|| {
+        locked
+            .find(|target| !view.is_as_read(target))?
+            .object
+            .shard()
+    });
+    changed.map_or(Ok(()), |shard| {
+        Err(Failure::Unlocked(LockRetry::Changed(shard)))
+    })
 }
 
 fn not_obtained(session: &Session, tables: &[Table<'_>], wanted: &[LockTarget]) -> SqlError {
@@ -309,11 +377,9 @@ fn not_obtained(session: &Session, tables: &[Table<'_>], wanted: &[LockTarget]) 
     let me = locks::identity(session);
     let is_free = view.locks().free_for(&me);
     let taken = wanted.iter().find(|target| !is_free(target));
-    let of = |target: &LockTarget| match target.object {
-        LockObject::Row { shard, .. } | LockObject::Rows { shard } => Some(shard),
-        LockObject::Advisory { .. } => None,
-    };
-    let shard = taken.or(wanted.first()).and_then(of);
+    let shard = taken
+        .or(wanted.first())
+        .and_then(|target| target.object.shard());
     let table = tables.iter().find(|table| Some(table.shard) == shard);
     let name = table.map_or("", |table| &table.name);
     let message = format!("could not obtain lock on row in relation \"{name}\"");
@@ -338,9 +404,7 @@ fn remember_locked(
         }
         let shard = table.shard;
         let reads = &mut session.txn.reads;
-        if !before.shards.contains(&shard) {
-            reads.shards.remove(&shard);
-        }
+        reads.restore_scans(shard, before);
         reads
             .keys
             .retain(|key| key.0 != shard || before.keys.contains(key));

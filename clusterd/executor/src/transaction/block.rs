@@ -9,6 +9,7 @@ use session::context::Context;
 use session::messages::Messages;
 use session::statement::output::Output;
 use session::statement::portal::close_portals;
+use session::transaction::undo::keep_statement;
 use session::transaction::{Block, Transaction};
 use syntax::ast::{IsolationLevel, ONE_PHASE, SnapshotId, TransactionMode, TransactionScope};
 
@@ -37,6 +38,8 @@ fn import_snapshot(session: &mut Session, id: SnapshotId) -> Result<()> {
         .with_detail("The transaction that has exported it has ended, or runs on another node.")
     })?;
     fix_read_point(session, point);
+    // It has asked for this one snapshot.
+    session.txn.read_committed = false;
     Ok(())
 }
 
@@ -62,6 +65,7 @@ pub fn abandon_pipeline(session: &mut Session) {
 
 /// Called after an error. A transaction block stays open, as failed, until it is ended.
 pub fn fail_transaction(session: &mut Session) {
+    keep_statement(&mut session.txn);
     match session.txn.block {
         Block::Auto => reset_transaction(session, Block::Auto),
         Block::Implicit | Block::Explicit => session.txn.failed = true,
@@ -74,6 +78,7 @@ pub fn end_block(session: &mut Session, committed: bool) {
     session.context.settings.end_transaction(committed);
     session.report_changes(&before);
     reset_transaction(session, Block::Auto);
+    session.release_write_locks();
     close_portals(&mut session.portals);
     session.cursors.end_block(committed);
 }
@@ -176,7 +181,8 @@ pub fn set_mode(
     }
     let is_late = txn.read_point.is_some();
     let is_nested = txn.savepoints.are_open();
-    let is_new = value != context.settings.known("transaction_isolation");
+    let is_new =
+        context.settings.granted_level(&value) != context.settings.known("transaction_isolation");
     let refused = match name.to_ascii_lowercase().as_str() {
         "transaction_read_only" => return set_read_only(context, txn, value == "on"),
         "transaction_isolation" if is_new && is_late => {
@@ -238,6 +244,8 @@ pub fn rollback_block(session: &mut Session, chain: bool) -> Result<Output> {
 pub fn modes(context: &Context, txn: &Transaction) -> [TransactionMode; 3] {
     let level = if context.settings.relaxed_reads() {
         IsolationLevel::Serializable
+    } else if context.settings.read_committed() {
+        IsolationLevel::ReadCommitted
     } else {
         IsolationLevel::StrictSerializable
     };
@@ -311,9 +319,9 @@ fn on_or_off(on: bool) -> &'static str {
 fn isolation_setting(level: IsolationLevel) -> &'static str {
     match level {
         IsolationLevel::Serializable => "serializable",
-        IsolationLevel::ReadUncommitted
-        | IsolationLevel::ReadCommitted
-        | IsolationLevel::RepeatableRead
-        | IsolationLevel::StrictSerializable => "strict serializable",
+        IsolationLevel::ReadUncommitted | IsolationLevel::ReadCommitted => "read committed",
+        IsolationLevel::RepeatableRead | IsolationLevel::StrictSerializable => {
+            "strict serializable"
+        }
     }
 }

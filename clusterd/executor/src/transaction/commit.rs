@@ -2,15 +2,16 @@
 
 use crate::transaction::block::reset_transaction;
 use crate::transaction::bulk::send_bulks;
-use crate::transaction::locks::{locks_held, wait_for_written_rows};
+use crate::transaction::locks::{locked_by_others, locks_held, wait_for_written_rows};
 use crate::transaction::slots::{drop_slots, slots_of_dropped};
 use crate::transaction::temporary::{created_schema, drop_temporary_tables};
-use crate::transaction::{rejection, stage};
+use crate::transaction::write_locks::{blocked, lock_commit};
+use crate::transaction::{conflict, rejection, stage};
 use catalog::ItemKind;
 use node::env::commit::txn_bytes;
 use node::outcome::unknown_outcome;
-use repr::GlobalId;
 use repr::error::Result;
+use repr::{GlobalId, SqlError};
 use session::adapter::Adapter;
 use session::adapter::fair::Contended;
 use session::adapter::notification_hub::lost_locks;
@@ -18,7 +19,7 @@ use session::rights::rights_check;
 use session::transaction::failure::{Failure, ReadConflict};
 use session::transaction::{Block, Queued, SentAhead, Transaction};
 use session::{Session, audit};
-use state::command::{CatalogOp, Token};
+use state::command::{CatalogOp, Check, Token};
 use state::lock::{NotLocked, Unlock};
 use state::{Outcome, Txn};
 use std::collections::BTreeSet;
@@ -36,12 +37,19 @@ const AHEAD_MAX: Duration = Duration::from_secs(1);
 pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     drop_temporary_tables(session)?;
     wait_for_priority_writers(&session.adapter, &session.txn).await;
-    let has_locked_rows = session.adapter.env.storage().view().locks().have_rows();
-    if has_locked_rows && session.txn.sent_ahead.is_none() {
+    let must_wait = session.txn.sent_ahead.is_none() && !locked_by_others(session).is_empty();
+    // Write locks come before those in ENV's state, and a large commit is not sent on trial.
+    let is_small = session.txn.write_bytes <= CHUNK_BYTES
+        && session.txn.writes.values().all(|w| w.bulk.is_none());
+    let unlocked = lock_commit(session, is_small && !must_wait).await?;
+    if must_wait {
         Box::pin(wait_for_written_rows(session)).await?;
     }
     let depends_on_catalog = session.txn.depends_on_catalog();
     let mut checks = session.txn.checks();
+    if !unlocked.is_empty() {
+        checks.insert(0, Check::WriteLocks(unlocked.clone()));
+    }
     checks.extend(locks_held(session));
     checks.extend(rights_check(&session.context, &session.txn));
     let bulks = session.txn.take_bulks();
@@ -107,6 +115,16 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
                 session.context.note_temporary_schema(schema, ts);
             }
             None
+        }
+        Outcome::NotLocked(NotLocked::Taken) => Some(blocked(session, unlocked)),
+        Outcome::Conflict { shard: Some(shard) } if session.txn.block != Block::Auto => {
+            Some(Failure::Rejected(conflict::at_commit(session, shard)))
+        }
+        // No check protects the rows that it changes, so the state has found one of them missing.
+        Outcome::Invalid { .. } if session.txn.read_committed => {
+            Some(Failure::SnapshotTooOld(SqlError::conflict().with_detail(
+                "The transaction has lost its locks, and another one has changed its rows.",
+            )))
         }
         Outcome::Conflict { shard: table } => Some(Failure::Conflict(match table {
             Some(shard) => ReadConflict {

@@ -10,22 +10,20 @@
 
 use crate::transaction::block::reset_transaction;
 use crate::transaction::commit::next_token;
-use crate::transaction::rejection;
-use crate::transaction::scratch::{apply_to_scratch, empty_txn};
-use crate::transaction::snapshot::fix_read_point;
+use crate::transaction::refresh::refresh;
+use crate::transaction::scratch::empty_txn;
+use crate::transaction::{conflict, rejection, write_locks};
 use catalog::lock_mode::LockMode;
 use node::outcome::unknown_outcome;
 use repr::error::Result;
 use repr::{Diff, Row, ShardId, SqlError, SqlState};
 use session::adapter::fair::Contended;
 use session::adapter::notification_hub::{Inbox, lost_locks};
-use session::adapter::read_point::{ReadPoint, latest_state};
-use session::context::Context;
-use session::locks::OwnLocks;
+
 use session::transaction::failure::{Failure, LockRetry};
-use session::transaction::{Block, Queued, Transaction, consolidate};
+use session::transaction::{Block, Queued};
 use session::{Session, limits};
-use state::command::{CatalogOp, Check, Write};
+use state::command::{CatalogOp, Check};
 use state::lock::{IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Unlock};
 use state::{Outcome, State, Txn};
 use std::collections::BTreeSet;
@@ -34,8 +32,6 @@ use std::time::Duration;
 
 /// How often a session that waits for a lock checks whether its node has lost the majority.
 const CONTACT_EVERY: Duration = Duration::from_secs(10);
-/// A transaction that has written more keeps its read point when it gets a lock.
-const MOVED_BYTES_MAX: usize = 1024 * 1024;
 
 /// The answer to a request for locks.
 #[derive(Debug, PartialEq, Eq)]
@@ -161,19 +157,31 @@ fn refresh_own_locks(session: &mut Session) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the session has the locks that it has asked for.
-pub(crate) async fn wait_for_locks(session: &mut Session) -> Result<()> {
-    let (inbox, me) = (inbox(session), identity(session));
+/// Resolves when a wait that begins now has lasted for `lock_timeout`.
+pub(super) fn lock_timeout(session: &Session) -> impl Future<Output = SqlError> + use<> {
     let clock = Arc::clone(&session.adapter.host.clock);
-    let limit = session.context.settings.lock_timeout();
-    let deadline = limit.map(|limit| clock.now() + limit);
-    let late = async {
+    let deadline = session
+        .context
+        .settings
+        .lock_timeout()
+        .map(|limit| clock.now() + limit);
+    async move {
         match deadline {
             Some(deadline) => clock.sleep_until(deadline).await,
             None => std::future::pending().await,
         }
-    };
-    let mut late = std::pin::pin!(late);
+        SqlError::new(
+            SqlState::LOCK_NOT_AVAILABLE,
+            "canceling statement due to lock timeout",
+        )
+    }
+}
+
+/// Waits until the session has the locks that it has asked for.
+pub(crate) async fn wait_for_locks(session: &mut Session) -> Result<()> {
+    let (inbox, me) = (inbox(session), identity(session));
+    let clock = Arc::clone(&session.adapter.host.clock);
+    let mut late = std::pin::pin!(lock_timeout(session));
     loop {
         let waits = {
             let view = session.adapter.env.storage().view();
@@ -186,10 +194,7 @@ pub(crate) async fn wait_for_locks(session: &mut Session) -> Result<()> {
             biased;
             error = session.cancel.ended_early() => return Err(error),
             () = inbox.news() => {}
-            () = &mut late => return Err(SqlError::new(
-                SqlState::LOCK_NOT_AVAILABLE,
-                "canceling statement due to lock timeout",
-            )),
+            error = &mut late => return Err(error),
             () = clock.sleep(CONTACT_EVERY) => {
                 if let Some(error) = session.adapter.env.cut_off().await {
                     return Err(error);
@@ -222,92 +227,38 @@ pub async fn try_again(session: &mut Session, why: LockRetry) -> Result<()> {
             // This node may not know yet who has locked the rows.
             session.adapter.read_points.join().await?;
         }
-        LockRetry::Changed => {}
-    }
-    let moved = renew_read_point(session);
-    match why {
-        LockRetry::Changed if !moved => Err(SqlError::conflict()),
-        LockRetry::Changed | LockRetry::Waits | LockRetry::Missed => Ok(()),
-    }
-}
-
-/// Lets a block that has got a lock see what others have committed before they gave it back.
-/// Returns false if the block has read something that has changed since: then it keeps its read
-/// point.
-pub fn renew_read_point(session: &mut Session) -> bool {
-    session.locks.is_newer = false;
-    let Some(old) = session.txn.read_point.clone() else {
-        return true;
-    };
-    let new = latest_state(&session.adapter);
-    let is_same = new.state.catalog().version == old.state.catalog().version;
-    let keeps_catalog = session.txn.catalog_ops.is_empty()
-        && (is_same || !session.txn.reads.catalog && session.txn.history.use_nothing());
-    let savepoints_see_writes = session.txn.savepoints.are_open() && session.txn.scratch.is_some();
-    if new.ts <= old.ts {
-        return false;
-    }
-    let mut writes = session.txn.writes.values();
-    if !keeps_catalog
-        || savepoints_see_writes
-        || writes.any(|writes| writes.bulk.is_some())
-        || !session.txn.may_write()
-        || session.txn.write_bytes > MOVED_BYTES_MAX
-    {
-        return false;
-    }
-    let conditions = Txn {
-        schema: session.txn.schema.iter().map(|(id, v)| (*id, *v)).collect(),
-        checks: session.txn.checks(),
-        ..empty_txn(&session.context)
-    };
-    if !new.state.accepts(&conditions) {
-        return false;
-    }
-    let scratch = session.txn.scratch.take();
-    if scratch.is_some() && write_again(&session.context, &mut session.txn, &new).is_err() {
-        session.txn.scratch = scratch;
-        return false;
-    }
-    fix_read_point(session, new);
-    true
-}
-
-/// Applies the transaction's writes to another state.
-fn write_again(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> Result<()> {
-    let writes = txn.writes.iter().map(|(shard, writes)| Write {
-        shard: *shard,
-        updates: consolidate(writes.updates.clone()),
-        truncate: writes.truncate,
-    });
-    let step = Txn {
-        writes: writes.collect(),
-        ..empty_txn(context)
-    };
-    let done = apply_to_scratch(context, txn, point, step);
-    if done.is_err() {
-        txn.scratch = None;
-    } else {
-        for writes in txn.writes.values_mut() {
-            writes.unapplied = 0;
+        LockRetry::Blocked => {
+            let wanted = std::mem::take(&mut session.write_locks.wanted);
+            write_locks::wait(session, wanted).await?;
         }
+        LockRetry::Changed(_) | LockRetry::Outdated => {}
     }
-    done
+    session.cancel.check()?;
+    session.write_locks.use_again();
+    match (refresh(session), why) {
+        (Err(error), LockRetry::Changed(shard)) => {
+            Err(conflict::at_statement(session, shard, error))
+        }
+        // The next attempt finds out whether its rows have changed.
+        (_, _) => Ok(()),
+    }
+}
+
+/// The rows that this transaction changes and others have locked in ENV's state.
+pub(super) fn locked_by_others(session: &Session) -> BTreeSet<LockObject> {
+    let view = session.adapter.env.storage().view();
+    let me = identity(session);
+    let locked = session.txn.writes.iter().flat_map(|(shard, writes)| {
+        let changes_many = writes.truncate || writes.bulk.is_some();
+        view.locks_in_the_way(&me, *shard, changes_many, &writes.updates)
+    });
+    locked.collect()
 }
 
 /// Waits for sessions that have locked rows which this transaction changes.
 pub(crate) async fn wait_for_written_rows(session: &mut Session) -> Result<(), Failure> {
     loop {
-        let rows: BTreeSet<LockObject> = {
-            let view = session.adapter.env.storage().view();
-            let me = identity(session);
-            let writes = session.txn.writes.iter();
-            let locked = writes.flat_map(|(shard, writes)| {
-                let changes_many = writes.truncate || writes.bulk.is_some();
-                view.locks_in_the_way(&me, *shard, changes_many, &writes.updates)
-            });
-            locked.collect()
-        };
+        let rows = locked_by_others(session);
         if rows.is_empty() {
             return Ok(());
         }
@@ -330,6 +281,7 @@ pub(crate) async fn wait_for_written_rows(session: &mut Session) -> Result<(), F
 }
 
 /// Waits in a block for sessions that have locked rows which its statement is about to change.
+/// For feature levels without write locks.
 ///
 /// # Errors
 /// After that, the statement runs again, to see what the others have made of the rows.
@@ -371,19 +323,14 @@ async fn request_row_locks(session: &mut Session, rows: BTreeSet<LockObject>) ->
     }
 }
 
-/// Whether the locks of the transaction end now: also when it has failed for good.
-fn has_ended_locks(txn: &Transaction, locks: &OwnLocks) -> bool {
-    let is_lost = txn.failed && !txn.savepoints.are_open();
-    locks.asked_in_transaction && (txn.block == Block::Auto || is_lost)
-}
-
 /// Gives back the locks of a transaction that has ended, and ends requests of statements that have
 /// failed.
 ///
 /// # Errors
 /// Fatal ones: ENV cannot be told, so only the end of the session ends its locks.
 pub async fn settle_locks(session: &mut Session) -> Result<()> {
-    let ends = has_ended_locks(&session.txn, &session.locks);
+    write_locks::settle(session);
+    let ends = session.locks.asked_in_transaction && session.txn.has_ended();
     let mut back = vec![];
     if session.locks.waits {
         back.push(Unlock::Request);

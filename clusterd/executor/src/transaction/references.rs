@@ -13,6 +13,7 @@ use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::statement::output::Output;
+use session::transaction::claims::{Claim, ClaimTarget};
 use session::transaction::references::link::{Link, Referred};
 use session::transaction::references::{KEYS_LISTED_MAX, Name, ROWS_PER_CHECK, Side};
 use session::transaction::{Block, Transaction};
@@ -229,12 +230,29 @@ fn depend_on(
         txn.schema.insert(parent.id, parent.version);
     }
     if link.is_known(point.state.catalog()) {
-        let keys = txn.references.referenced.entry(link.constraint());
-        keys.or_default().add(key.clone(), since);
+        use_key(txn, Side::Referenced, link, key, since);
     } else {
         // Others do not know the foreign key yet, so they do not tell which keys they remove.
         let (shard, space) = link.key_space();
         txn.reads.keys.insert((shard, space, key.clone()));
+    }
+}
+
+/// Notes a key that the transaction refers to or removes, for its commit and its write locks.
+fn use_key(txn: &mut Transaction, side: Side, link: &Link<'_>, key: &Row, since: Timestamp) {
+    let (shard, constraint) = link.constraint();
+    if txn
+        .references
+        .keys(side, (shard, constraint))
+        .add(key, since)
+    {
+        let target = ClaimTarget::Reference {
+            side,
+            constraint,
+            key: key.clone(),
+            since,
+        };
+        txn.claims.push(Claim { shard, target });
     }
 }
 

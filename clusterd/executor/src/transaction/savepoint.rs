@@ -1,6 +1,7 @@
 //! SAVEPOINT, RELEASE and ROLLBACK TO. [`session::transaction::savepoint`] explains what they keep.
 
 use crate::transaction::block::store_read_only;
+use crate::transaction::refresh::rebase_restored;
 use crate::transaction::unapplied::apply_inserts;
 use repr::error::Result;
 use session::Session;
@@ -66,5 +67,5 @@ pub fn undo_subtransaction(session: &mut Session, name: &str) -> Result<()> {
     }
     session.portals.close_since(number);
     session.cursors.close_since(number);
-    Ok(())
+    rebase_restored(&mut session.txn)
 }

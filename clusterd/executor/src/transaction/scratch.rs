@@ -1,5 +1,6 @@
 //! A transaction's own writes, and its scratch state, which its later statements read.
 
+use crate::transaction::write_locks::{WriteKind, claim};
 use crate::transaction::{rejection, unapplied};
 use catalog::Item;
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
@@ -9,14 +10,10 @@ use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::transaction::{Block, ROW_BYTES, Transaction, consolidate, sort_by_row};
-use state::command::{Command, Token, Write};
+use state::Txn;
+use state::command::{Token, Write};
 use state::state::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX};
-use state::{Batch, Outcome, Txn};
 use std::sync::Arc;
-
-/// First sequence number of the tokens for steps on a transaction's scratch state. They never reach
-/// the log.
-const SCRATCH_SEQ: u64 = 1 << 62;
 
 /// Maximum number of rows in a table, with multiplicity. Sums of such numbers do not overflow.
 const ROWS_MAX: u64 = STORED_BYTES_MAX / ROW_OVERHEAD_BYTES;
@@ -35,7 +32,7 @@ pub fn write(
     updates: Vec<(Row, Diff)>,
     truncate: bool,
 ) -> Result<()> {
-    let kind = WriteKind::of(truncate);
+    let kind = kind_of(truncate);
     write_linked(session, point, item, shard, updates, kind)
 }
 
@@ -51,22 +48,11 @@ pub fn insert(
     write_linked(session, point, item, shard, updates, WriteKind::Insert)
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum WriteKind {
-    /// See [`insert`].
-    Insert,
-    Change,
-    /// The table is truncated first.
-    Replace,
-}
-
-impl WriteKind {
-    fn of(truncate: bool) -> WriteKind {
-        if truncate {
-            WriteKind::Replace
-        } else {
-            WriteKind::Change
-        }
+fn kind_of(truncate: bool) -> WriteKind {
+    if truncate {
+        WriteKind::Replace
+    } else {
+        WriteKind::Change
     }
 }
 
@@ -102,7 +88,7 @@ pub fn write_unlinked(
     updates: Vec<(Row, Diff)>,
     truncate: bool,
 ) -> Result<()> {
-    let kind = WriteKind::of(truncate);
+    let kind = kind_of(truncate);
     add_writes(session, point, item, shard, updates, kind)
 }
 
@@ -169,6 +155,7 @@ fn add_writes(
             return Err(error);
         }
     }
+    claim(session, point, item, &updates, kind);
     session.txn.write_bytes = write_bytes;
     session.txn.rely_on(point, item.id);
     if truncate {
@@ -213,42 +200,16 @@ pub fn apply_to_scratch(
     point: &ReadPoint,
     step: Txn,
 ) -> Result<()> {
-    // Each step needs a token of its own. Otherwise S would treat it as a repetition.
-    let step = Txn {
-        token: Token {
-            seq: SCRATCH_SEQ + txn.steps,
-            ..step.token
-        },
-        ..step
-    };
-    txn.steps += 1;
-    let base = txn.scratch.get_or_insert_with(|| Arc::clone(&point.state));
-    let scratch = Arc::make_mut(base);
-    // Others may lock these rows until the commit.
-    scratch.forget_locks();
-    scratch.defer_keys(txn.references.unchecked());
-    let index = scratch.applied() + 1;
-    let applied = scratch.apply(
-        index,
-        &Command::Batch(Batch {
-            wall_us: 0,
-            txns: vec![step],
-        }),
-    );
-    match applied.outcomes.into_iter().next() {
-        Some(Outcome::Committed { .. }) => Ok(()),
-        Some(outcome) => {
-            let state = Arc::clone(base);
-            Err(rejection::rejection(context, txn, outcome, &state))
-        }
-        None => Err(SqlError::internal("a step without an outcome")),
-    }
+    let scratch = txn.scratch.get_or_insert_with(|| Arc::clone(&point.state));
+    let applied = Arc::make_mut(scratch).apply_private(&step, txn.references.unchecked());
+    applied.map_err(|outcome| rejection::rejection(context, txn, outcome, txn.view(point).0))
 }
 
+/// Its token is valid only for the scratch state.
 pub fn empty_txn(context: &Context) -> Txn {
     let token = Token {
         session: *context.session(),
-        seq: SCRATCH_SEQ,
+        seq: u64::MAX,
         base: u64::MAX,
     };
     Txn {

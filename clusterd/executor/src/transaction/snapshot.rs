@@ -1,5 +1,6 @@
 //! The snapshot at which a session plans and reads.
 
+use crate::transaction::refresh::refresh_if_read_committed;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
 use session::Session;
@@ -61,6 +62,9 @@ pub(crate) async fn planning_point(
     session: &mut Session,
     statement: &Statement,
 ) -> Result<ReadPoint> {
+    if needs_read_point(statement) {
+        refresh_if_read_committed(session).await?;
+    }
     match &session.txn.read_point {
         Some(point) => Ok(point.clone()),
         None if !needs_read_point(statement) || planted::is("h33") => {
@@ -98,6 +102,7 @@ pub fn local_read_point(session: &mut Session) -> ReadPoint {
 pub(super) fn fix_read_point(session: &mut Session, point: ReadPoint) {
     if session.txn.block != Block::Auto {
         session.adapter.leases.open(session.key.number, point.ts);
+        session.txn.read_committed = session.context.settings.read_committed();
     }
     session.txn.read_point = Some(point);
 }

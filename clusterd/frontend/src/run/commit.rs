@@ -9,10 +9,12 @@ use executor::transaction::block::{
 use executor::transaction::commit::send_transaction;
 use executor::transaction::references::settle_deferred;
 use executor::transaction::temporary::empty_temporary_tables;
+use executor::transaction::write_locks::lock_commit;
 use repr::error::Result;
 use session::Session;
 use session::statement::output::Output;
 use session::transaction::failure::Failure;
+use session::transaction::undo::keep_statement;
 use session::transaction::{Block, ReadSet};
 
 /// Commits the implicit transaction, if there is one.
@@ -60,6 +62,7 @@ pub(crate) async fn commit_block(session: &mut Session, chain: bool) -> Result<O
 /// Proposes the transaction's effects to the log. Without effects there is nothing to commit.
 pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
     if session.txn.block != Block::Auto {
+        keep_statement(&mut session.txn);
         session.txn.end_savepoints();
     }
     if !session.txn.has_effects() && !session.txn.notifications.is_empty() {
@@ -79,6 +82,8 @@ pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
     }
     settle_deferred(session)?;
     if session.txn.block != Block::Auto && session.txn.depends_on_catalog() {
+        // Now, because it must not wait for writers when it has its turn at the catalog.
+        lock_commit(session, false).await?;
         return commit_with_catalog(session).await;
     }
     send_transaction(session).await

@@ -42,6 +42,7 @@ pub(crate) async fn run_with_retries(
     session.txn.effects_done = false;
     session.numbers.begin_statement();
     session.locks.begin_statement();
+    session.write_locks.begin_statement();
     let sent = session.txn.notifications.count();
     let mut attempt = 0;
     loop {

@@ -113,9 +113,9 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
         Err(Failure::Rejected(error) | Failure::Sql(error)) if statements == 1 => {
             RoundStatus::Failed(error)
         }
-        Err(Failure::Rejected(_) | Failure::Sql(_) | Failure::LeavesRound(_)) => {
-            RoundStatus::Refused
-        }
+        Err(
+            Failure::Rejected(_) | Failure::Sql(_) | Failure::LeavesRound(_) | Failure::Unlocked(_),
+        ) => RoundStatus::Refused,
         Err(Failure::Conflict(lost)) => RoundStatus::Conflict(lost.table),
         Err(_) => RoundStatus::Conflict(None),
     });

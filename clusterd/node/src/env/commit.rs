@@ -13,8 +13,10 @@
 //! proposes the entry. A single writer has nothing to share an entry with, and each additional task
 //! on the way adds latency.
 
+use crate::env::write_locks::CommitLocks;
 use crate::env::{Applied, Env, disk_full};
 use crate::outcome::unknown_outcome;
+use catalog::predicate::Predicate;
 use catalog::rules::Rule;
 use futures::stream::{FuturesUnordered, StreamExt};
 use host::BoxFuture;
@@ -219,7 +221,12 @@ pub fn txn_bytes(txn: &Txn) -> usize {
 
 fn check_bytes(check: &Check) -> usize {
     let key = match check {
-        Check::KeyUnchanged { key, .. } => Some(key),
+        Check::RowsUnchanged { predicates, .. } => {
+            let comparisons = predicates.iter().flat_map(Predicate::comparisons);
+            return 48 + comparisons.map(|c| 8 + c.value.byte_len()).sum::<usize>();
+        }
+        Check::WriteLocks(locks) => return 24 * locks.len(),
+        Check::KeyExists { key, .. } | Check::KeyUnchanged { key, .. } => Some(key),
         Check::KeyReferenced { key, .. } | Check::KeyRemoved { key, .. } => key.as_ref(),
         Check::ShardUnchanged { .. }
         | Check::RightsUnchanged { .. }
@@ -513,7 +520,8 @@ fn early(replies: Vec<Reply>, ts: repr::Timestamp) -> Vec<Reply> {
 
 /// Proposes an entry and sends the outcomes. Returns the number of its transactions.
 async fn commit(env: Arc<Env>, metrics: Metrics, entry: Entry) -> usize {
-    let Entry { txns, replies } = entry;
+    let Entry { mut txns, replies } = entry;
+    let locks = CommitLocks::take(&env, &mut txns);
     let replies = if planted::is("h5") {
         early(replies, env.storage().view().last_ts() + 1)
     } else {
@@ -527,6 +535,7 @@ async fn commit(env: Arc<Env>, metrics: Metrics, entry: Entry) -> usize {
     });
     match env.propose_at(&command).await {
         Ok(Applied { index, outcomes }) => {
+            locks.finish(&outcomes);
             let of_catalog = |reply: &Reply| matches!(reply, Reply::Catalog(_));
             if replies.iter().any(of_catalog) && env.applied_in_time(index).await.is_none() {
                 tracing::warn!(index, "a committed catalog change is not applied here yet");

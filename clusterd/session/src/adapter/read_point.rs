@@ -62,6 +62,14 @@ impl ReadPoints {
 
     /// Returns a read point that is requested after this call began.
     pub async fn join(&self) -> Result<ReadPoint> {
+        // A lone voter has nobody to ask, so a round would only add two changes of task.
+        if self.env.group().is_readable_alone() {
+            let state = self.env.storage().view();
+            return Ok(ReadPoint {
+                ts: state.last_ts(),
+                state,
+            });
+        }
         let (sender, receiver) = oneshot::channel();
         {
             let mut waiting = self.waiting.lock();

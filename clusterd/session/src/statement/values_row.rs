@@ -79,6 +79,7 @@ mod tests {
         });
         let mir = Arc::new(Mir::Map { input, scalars });
         ValuesRow::of(&SelectExec {
+            footprint: Default::default(),
             path: SelectPath::Interpret { mir },
             finishing,
             shards: [].into(),

@@ -95,8 +95,12 @@ impl Failure {
 pub enum LockRetry {
     /// It waits for locks.
     Waits,
-    /// Rows have changed since they were read.
-    Changed,
+    /// Others have write locks that it needs.
+    Blocked,
+    /// Rows of this table have changed between the read and the lock.
+    Changed(ShardId),
+    /// Other rows that it has read have changed, so its commit would fail.
+    Outdated,
     /// Too many of the rows that it has looked at were locked.
     Missed,
 }

@@ -218,7 +218,7 @@ impl Transaction {
         kept.read_point.clone_from(&self.read_point);
         kept.scratch.clone_from(&self.scratch);
         kept.catalog_ops.clone_from(&self.catalog_ops);
-        kept.steps = self.steps;
+        kept.read_committed = self.read_committed;
         kept.unreadable.clone_from(&self.unreadable);
         kept.writes.clone_from(&self.writes);
         kept.write_bytes = self.write_bytes;
@@ -241,7 +241,7 @@ impl Transaction {
 
     /// The tables whose rows it has written, read, checked, or given a value in a new column.
     pub fn tables_with_rows(&self, catalog: &Catalog) -> BTreeSet<GlobalId> {
-        let shards = self.writes.keys().chain(&self.reads.shards);
+        let shards = self.writes.keys().chain(self.reads.scanned());
         let changed = self.catalog_ops.iter().filter_map(|op| match op {
             CatalogOp::ChangeTable { item, .. } => Some(item.id),
             _ => None,

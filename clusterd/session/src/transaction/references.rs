@@ -82,12 +82,23 @@ impl Default for Keys {
 }
 
 impl Keys {
-    pub fn add(&mut self, key: Row, since: Timestamp) {
+    /// Returns whether the key is listed now, and was not before.
+    pub fn add(&mut self, key: &Row, since: Timestamp) -> bool {
         match self {
-            Keys::Listed(keys) if keys.len() < KEYS_LISTED_MAX || keys.contains_key(&key) => {
-                keys.entry(key).or_insert(since);
+            Keys::Listed(keys) if keys.contains_key(key) => false,
+            Keys::Listed(keys) if keys.len() < KEYS_LISTED_MAX => {
+                keys.insert(key.clone(), since).is_none()
             }
-            Keys::Listed(_) | Keys::Many(_) => self.add_all(since),
+            Keys::Listed(_) | Keys::Many(_) => {
+                self.add_all(since);
+                false
+            }
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &Row) {
+        if let Keys::Listed(keys) = self {
+            keys.remove(key);
         }
     }
 
@@ -128,6 +139,15 @@ impl References {
     /// From now on the checks see the transaction's own writes.
     pub fn find_own_rows(&mut self) {
         self.reads_own = true;
+    }
+
+    /// The conditions for the keys of a table's constraint.
+    pub fn keys(&mut self, side: Side, constraint: (ShardId, GlobalId)) -> &mut Keys {
+        let all = match side {
+            Side::Referenced => &mut self.referenced,
+            Side::Removed => &mut self.removed,
+        };
+        all.entry(constraint).or_default()
     }
 
     /// The tables whose keys the commit depends on.

@@ -294,7 +294,7 @@ impl Transaction {
         };
         let added = updates.iter().filter(|(_, diff)| *diff > 0);
         let spaces = existing.key_spaces();
-        if spaces.is_empty() || added.clone().next().is_none() {
+        if self.read_committed || spaces.is_empty() || added.clone().next().is_none() {
             return;
         }
         // If the transaction has changed the table's definition, the rows may have other columns.

@@ -29,6 +29,7 @@
 
 use crate::access::catalog::{Arrangement, OptimizerCatalog, StoredRelation};
 use crate::access::extract::{KeyForm, lookup_keys};
+use crate::access::footprint::Footprint;
 use crate::access::lookup::LookupKeys;
 use crate::block::Block;
 use crate::lower_lir::to_mfp;
@@ -104,6 +105,8 @@ pub struct SelectExec {
     pub finishing: Arc<Finishing>,
     /// Base shards that the answer depends on, transitively, for conflict checks.
     pub shards: BTreeSet<ShardId>,
+    /// Which of their rows.
+    pub footprint: Footprint,
     /// All objects that the plan reads or was made from: views, tables, indexes.
     pub depends_on: BTreeSet<GlobalId>,
     /// How many parameters must be bound.
@@ -182,6 +185,7 @@ fn choose(
         options,
         finishing,
         made_from: BTreeSet::new(),
+        footprint: Footprint::default(),
         param_count,
     };
     let logical = chooser.logical(mir.clone(), first)?;
@@ -296,6 +300,8 @@ struct Chooser<'a> {
     finishing: Finishing,
     /// The relations in the query and in its views.
     made_from: BTreeSet<GlobalId>,
+    /// Of the last logical plan.
+    footprint: Footprint,
     param_count: usize,
 }
 
@@ -307,7 +313,9 @@ impl Chooser<'_> {
         // answer.
         let named = mir.depends_on().into_iter();
         self.made_from.extend(named.filter(|id| id.is_user()));
-        optimize_while(mir, || self.catalog.check())
+        let mir = optimize_while(mir, || self.catalog.check())?;
+        self.footprint = Footprint::of(&mir);
+        Ok(mir)
     }
 
     fn exec(&self, path: SelectPath, reads: BTreeSet<GlobalId>) -> SelectExec {
@@ -320,6 +328,7 @@ impl Chooser<'_> {
         SelectExec {
             path,
             finishing: Arc::new(self.finishing.clone()),
+            footprint: self.footprint.clone(),
             shards,
             depends_on,
             param_count: self.param_count,

@@ -250,6 +250,13 @@ impl Batch {
         })
     }
 
+    /// No update of row `index` is later than this.
+    #[inline]
+    pub(super) fn last_time_of(&self, index: usize) -> Timestamp {
+        self.ended
+            .unwrap_or_else(|| self.times.get(self.update_range(index).end - 1))
+    }
+
     fn count_before_end(&self, index: usize) -> Diff {
         let diffs = self.stored_updates(index).map(|(_, diff)| diff);
         diffs.fold(0, Diff::wrapping_add)

@@ -39,7 +39,7 @@ impl State {
             audit: self.audit.clone(),
             stored_bytes: self.stored_bytes,
             chain: self.chain,
-            deferred: Arc::default(),
+            private: Default::default(),
         };
         state.drop_temporary(|_| true);
         state.drop_replacements(|_| true);

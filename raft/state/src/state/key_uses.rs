@@ -106,6 +106,9 @@ impl<'a> Used<'a> {
             | Check::CatalogUnchanged { .. }
             | Check::RightsUnchanged { .. }
             | Check::SequenceUnchanged { .. }
+            | Check::RowsUnchanged { .. }
+            | Check::KeyExists { .. }
+            | Check::WriteLocks(_)
             | Check::LocksHeld { .. } => return None,
         };
         Some(Used {

@@ -236,6 +236,18 @@ impl Locks {
         waits
     }
 
+    /// For each session that waits, those that hold what it wants.
+    pub fn awaited_holders(&self) -> BTreeMap<Session, BTreeSet<Session>> {
+        let holders = |waiting: &Arc<Waiting>| {
+            let holders = waiting
+                .targets
+                .iter()
+                .flat_map(|(object, _)| self.holders_of(object));
+            (waiting.session, holders.copied().collect())
+        };
+        self.waiting.values().map(holders).collect()
+    }
+
     /// Tells which locks a session could have at once.
     pub fn free_for<'a>(&'a self, session: &'a Session) -> impl Fn(&LockTarget) -> bool + 'a {
         let wanted = self.wanted_before(u64::MAX, session);
@@ -523,13 +535,6 @@ impl State {
 
     pub fn locks(&self) -> &Locks {
         &self.locks
-    }
-
-    /// For a private copy of the state, in which others are not in the way.
-    pub fn forget_locks(&mut self) {
-        if !self.locks.is_empty() {
-            self.locks = Arc::default();
-        }
     }
 
     /// The locks of other sessions that forbid these changes of a table.

@@ -120,7 +120,12 @@ impl State {
         outcome
     }
 
-    fn execute(&mut self, txn: &Txn, ts: Timestamp, effects: &mut Effects) -> Result<(), Outcome> {
+    pub(super) fn execute(
+        &mut self,
+        txn: &Txn,
+        ts: Timestamp,
+        effects: &mut Effects,
+    ) -> Result<(), Outcome> {
         self.check_schema(txn)?;
         if !planted::is("h22") {
             txn.checks.iter().try_for_each(|check| self.check(check))?;
@@ -190,7 +195,9 @@ impl State {
         }
     }
 
-    fn check(&self, check: &Check) -> Result<(), Outcome> {
+    /// # Errors
+    /// The outcome of a transaction with this check, if it fails now.
+    pub fn check(&self, check: &Check) -> Result<(), Outcome> {
         match check {
             Check::CatalogUnchanged { version } if self.catalog.version == *version => Ok(()),
             Check::RightsUnchanged { version } if self.catalog.grants.changed_at() == *version => {
@@ -209,14 +216,9 @@ impl State {
                     })
                 }
             }
-            Check::ShardUnchanged { shard, since } => {
-                let read = self.shards.get(shard).ok_or(Outcome::CatalogMoved)?;
-                let unchanged =
-                    read.last_write <= *since || planted::is("h31") && only_grew(read, *since);
-                unchanged.then_some(()).ok_or(Outcome::Conflict {
-                    shard: Some(*shard),
-                })
-            }
+            Check::ShardUnchanged { shard, since } => self.check_shard(*shard, |read| {
+                read.last_write <= *since || planted::is("h31") && only_grew(read, *since)
+            }),
             Check::KeyUnchanged {
                 shard: id,
                 space,
@@ -229,6 +231,18 @@ impl State {
                     .then_some(())
                     .ok_or(Outcome::Conflict { shard: Some(*id) })
             }
+            Check::RowsUnchanged {
+                shard,
+                predicates,
+                since,
+            } => self.check_shard(*shard, |read| {
+                read.last_write <= *since
+                    || self.has_history(*shard, *since) && !read.rows_changed(predicates, *since)
+            }),
+            Check::KeyExists { shard, space, key } => {
+                self.check_shard(*shard, |read| read.has_key(*space, key))
+            }
+            Check::WriteLocks(_) => Err(Outcome::NotLocked(NotLocked::Taken)),
             Check::KeyReferenced { .. } | Check::KeyRemoved { .. } => self.check_key_use(check),
             Check::LocksHeld { session, since } => {
                 let held = self.locks.since(session) == Some(*since);
@@ -238,9 +252,21 @@ impl State {
         }
     }
 
+    fn check_shard(&self, id: ShardId, holds: impl FnOnce(&Shard) -> bool) -> Result<(), Outcome> {
+        let shard = self.shards.get(&id).ok_or(Outcome::CatalogMoved)?;
+        holds(shard)
+            .then_some(())
+            .ok_or(Outcome::Conflict { shard: Some(id) })
+    }
+
+    /// Whether the times of a shard's updates after `since` are still known.
+    fn has_history(&self, id: ShardId, since: Timestamp) -> bool {
+        self.since(id).is_some_and(|readable| readable <= since)
+    }
+
     /// Whether no row with this key was inserted or deleted after `since`; `None` if there is no
     /// such table.
-    pub(super) fn key_is_unchanged(
+    pub fn key_is_unchanged(
         &self,
         id: ShardId,
         space: u32,
@@ -248,14 +274,9 @@ impl State {
         since: Timestamp,
     ) -> Option<bool> {
         let shard = self.shards.get(&id)?;
-        let is_kept = self.since(id).is_some_and(|readable| readable <= since);
-        let unchanged = || is_kept && !shard.key_changed(space as usize, key, since);
+        let unchanged =
+            || self.has_history(id, since) && !shard.key_changed(space as usize, key, since);
         Some(shard.last_write <= since || unchanged())
-    }
-
-    /// Whether a transaction with these versions and checks could commit now.
-    pub fn accepts(&self, txn: &Txn) -> bool {
-        self.check_schema(txn).is_ok() && txn.checks.iter().all(|check| self.check(check).is_ok())
     }
 
     /// Refuses to change rows that other sessions have locked.
@@ -296,7 +317,7 @@ impl State {
             let shard = self.shards.get(&id).ok_or(Outcome::CatalogMoved)?;
             let rules = Checked {
                 level,
-                deferred: &self.deferred,
+                deferred: &self.private.deferred,
             };
             match staged.and_then(|staged| staged.shards.get(&id)) {
                 None => prepare_shard(shard, writes, ts, rules),
@@ -336,7 +357,10 @@ impl State {
             } = part;
             let since = self.since(id).expect("the shard was found");
             let shard = Arc::make_mut(self.shards.get_mut(&id).expect("the shard was found"));
-            let before = shard.bytes + shard.rows * ROW_OVERHEAD_BYTES;
+            if self.private.written.contains(&id) {
+                shard.begin_overlay(txn.writes.iter().any(|w| w.shard == id && w.truncate));
+            }
+            let before = shard.stored_bytes();
             shard.rows = add(shard.rows, sums.rows);
             shard.bytes = add(shard.bytes, sums.bytes);
             shard.content = shard.content.wrapping_add(sums.content);
@@ -345,8 +369,7 @@ impl State {
             for batch in &batches {
                 shard.push(batch.clone(), since);
             }
-            self.stored_bytes =
-                self.stored_bytes - before + shard.bytes + shard.rows * ROW_OVERHEAD_BYTES;
+            self.stored_bytes = self.stored_bytes - before + shard.stored_bytes();
             Stages::follow(&mut self.stages, shard, clears, &batches);
             if !shard.layout.is_plain() {
                 effects.layouts.insert(id, shard.layout.clone());
@@ -428,7 +451,7 @@ fn clears(shard: &Shard, writes: &Writes<'_>, level: Level) -> bool {
 #[derive(Clone, Copy)]
 struct Checked<'a> {
     level: Level,
-    /// See [`State::defer_keys`].
+    /// See [`State::apply_private`].
     deferred: &'a BTreeSet<(ShardId, u32)>,
 }
 

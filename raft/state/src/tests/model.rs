@@ -209,6 +209,9 @@ impl Model {
             | Check::SequenceUnchanged { .. }
             | Check::KeyReferenced { .. }
             | Check::KeyRemoved { .. }
+            | Check::RowsUnchanged { .. }
+            | Check::KeyExists { .. }
+            | Check::WriteLocks(_)
             | Check::LocksHeld { .. } => return None,
         };
         if self.last_write[&shard] <= since {

@@ -47,8 +47,7 @@ pub(super) fn run_action(
     let mut affected = vec![];
     for RemovedKey { key, new } in keys {
         if is_known && !link.exists(&state, &key, ts) {
-            let removed = session.txn.references.removed.entry(link.constraint());
-            removed.or_default().add(key.clone(), point.ts);
+            super::use_key(&mut session.txn, Side::Removed, &link, &key, point.ts);
         }
         let action = match new {
             None => link.key.on_delete,
@@ -89,7 +88,9 @@ fn change_referring(
     affected: Vec<ReferencingRows>,
     point: &ReadPoint,
 ) -> Result<()> {
-    depend_on_rows(&mut session.txn, link, &affected);
+    if !session.txn.read_committed {
+        depend_on_rows(&mut session.txn, link, &affected);
+    }
     let rules = RowRules::new(catalog, link.child, |_| true)?;
     session.txn.reads.catalog |= rules.exprs().any(looks_into_catalog);
     let new_rows = new_rows_by(session, rules, link.child, catalog);

@@ -380,7 +380,7 @@ impl Loader {
             audit: self.audit,
             stored_bytes: header.stored_bytes,
             chain: header.chain,
-            deferred: Arc::default(),
+            private: Default::default(),
         })
     }
 }

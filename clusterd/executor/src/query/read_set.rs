@@ -1,0 +1,89 @@
+//! Records what a query reads, for the checks of its transaction's commit.
+
+use super::is_definition;
+use crate::prepare::compile::ViewDefinitions;
+use optimizer::optimize::{BoundAccess, BoundPath, CatalogOracle, SelectExec};
+use repr::Level;
+use session::adapter::read_point::ReadPoint;
+use session::statement::params::Params;
+use session::transaction::{Block, Transaction};
+
+/// Records the reads of a transaction that may still write.
+pub(super) fn remember_reads(
+    txn: &mut Transaction,
+    exec: &SelectExec,
+    path: &BoundPath,
+    params: &Params,
+    point: &ReadPoint,
+) {
+    // A single SELECT commits nothing, so there is nothing to check at commit.
+    if txn.read_committed || !txn.may_write() || txn.block == Block::Auto && !txn.writing {
+        return;
+    }
+    txn.reads.catalog |= exec.depends_on.iter().any(|id| id.is_system());
+    remember_definitions(txn, exec);
+    match path {
+        BoundPath::Table {
+            shard,
+            access: BoundAccess::Lookup { space, keys },
+            ..
+        } => {
+            let keys = keys.iter().map(|key| (*shard, *space, key.clone()));
+            txn.reads.keys.extend(keys);
+        }
+        BoundPath::Peek { .. } if planted::is("h31v") => {}
+        BoundPath::Constant { .. }
+        | BoundPath::Table {
+            access: BoundAccess::Scan,
+            ..
+        }
+        | BoundPath::Interpret { .. }
+        | BoundPath::Peek { .. }
+        | BoundPath::Dataflow { .. } => remember_footprint(txn, exec, params, point),
+    }
+}
+
+fn remember_footprint(
+    txn: &mut Transaction,
+    exec: &SelectExec,
+    params: &Params,
+    point: &ReadPoint,
+) {
+    let catalog = txn.view(point).0.catalog();
+    // Without constraints, so that no table is left out because of one.
+    let definitions = ViewDefinitions::maintained(true);
+    let rows = (catalog.level >= Level(2) && !exec.shards.is_empty()).then(|| {
+        exec.footprint
+            .bind(&CatalogOracle::new(catalog, &definitions), params)
+    });
+    let Some(rows) = rows.flatten() else {
+        return txn.reads.shards.extend(&exec.shards);
+    };
+    for (shard, predicate) in rows {
+        if txn.committed_shard(point, shard).is_some() {
+            txn.reads.add_rows(shard, predicate);
+        } else {
+            txn.reads.shards.insert(shard);
+        }
+        // A predicate means the same only while the columns have their types.
+        if let Some(table) = point.state.catalog().items.owner_of(shard) {
+            txn.rely_on(point, table);
+        }
+    }
+}
+
+/// Records the versions of the objects that were read: what was read through a view is valid
+/// only while the view has the same definition.
+fn remember_definitions(txn: &mut Transaction, exec: &SelectExec) {
+    let Some(point) = &txn.read_point else {
+        return;
+    };
+    let catalog = point.state.catalog();
+    for id in &exec.depends_on {
+        if let Some(item) = catalog.item(*id)
+            && is_definition(&item.kind)
+        {
+            txn.schema.insert(*id, item.version);
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Moves a block to a later read point.
+//!
+//! If nothing that a block has read has changed, all its answers are also those of the later point.
+//! So it may go on there as if it had begun there, and sees the newest version of a row that it has
+//! waited for. Under `read committed` queries record no reads, and every statement moves.
+//!
+//! The lease stays at the first read point: foreign keys and large changes refer to earlier times.
+
+use repr::SqlError;
+use repr::error::Result;
+use session::Session;
+use session::adapter::read_point::{ReadPoint, latest_state};
+use session::rights::rights_check;
+use session::transaction::Transaction;
+use state::command::Check;
+use std::sync::Arc;
+
+/// Why a block keeps its read point.
+pub enum RefreshError {
+    /// What it has read has changed.
+    Read(Check),
+    /// It relies on an object of the catalog that has changed.
+    Catalog,
+    /// Its writes do not apply to the later state, or it has not recorded its reads.
+    Other,
+}
+
+/// Moves to the latest state of this node.
+pub fn refresh(session: &mut Session) -> Result<(), RefreshError> {
+    session.locks.is_newer = false;
+    move_to(session, latest_state(&session.adapter))?;
+    session.write_locks.are_newer = false;
+    Ok(())
+}
+
+/// Called before each statement.
+pub async fn refresh_if_read_committed(session: &mut Session) -> Result<()> {
+    if session.txn.read_committed {
+        let point = session.adapter.read_points.join().await?;
+        // After concurrent DDL or a failover the block may have to stay. Its commit decides.
+        let _ = move_to(session, point);
+    }
+    Ok(())
+}
+
+fn move_to(session: &mut Session, mut new: ReadPoint) -> Result<(), RefreshError> {
+    let txn = &mut session.txn;
+    let Some(old) = txn.read_point.as_ref().filter(|old| old.ts < new.ts) else {
+        return Ok(());
+    };
+    if !txn.may_write() && !txn.read_committed {
+        return Err(RefreshError::Other);
+    }
+    let (version, catalog) = (old.state.catalog().version, new.state.catalog());
+    let is_other_catalog = catalog.version != version;
+    if is_other_catalog {
+        let is_same = |(id, version)| catalog.item(id).is_some_and(|item| item.version == version);
+        let rights = rights_check(&session.context, txn);
+        if txn.depends_on_catalog()
+            || !txn
+                .schema
+                .iter()
+                .all(|(id, version)| is_same((*id, *version)))
+            || rights.is_some_and(|rights| new.state.check(&rights).is_err())
+        {
+            return Err(RefreshError::Catalog);
+        }
+    }
+    if let Some(check) = txn
+        .reads
+        .checks(old)
+        .find(|check| new.state.check(check).is_err())
+    {
+        return Err(RefreshError::Read(check));
+    }
+    if planted::is("h55") {
+        new.state = Arc::clone(&old.state);
+    }
+    if let Some(scratch) = &mut txn.scratch {
+        *scratch = Arc::new(scratch.rebased(&new.state).ok_or(RefreshError::Other)?);
+    }
+    if is_other_catalog && !txn.read_committed && !txn.history.use_nothing() {
+        // If the block comes to depend on the whole catalog, COMMIT plans its statements again.
+        txn.planned_at.get_or_insert(version);
+    }
+    (txn.read_point, txn.has_moved) = (Some(new), true);
+    Ok(())
+}
+
+/// Called after ROLLBACK TO: the savepoint's scratch state may be that of an earlier read point.
+pub(super) fn rebase_restored(txn: &mut Transaction) -> Result<()> {
+    if txn.has_moved
+        && let (Some(scratch), Some(point)) = (&mut txn.scratch, &txn.read_point)
+    {
+        *scratch = Arc::new(
+            scratch
+                .rebased(&point.state)
+                .ok_or_else(SqlError::conflict)?,
+        );
+    }
+    Ok(())
+}

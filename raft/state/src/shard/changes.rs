@@ -1,0 +1,76 @@
+//! Whether the rows that a transaction has read by predicates have changed.
+
+use std::sync::Arc;
+
+use catalog::predicate::Predicate;
+use repr::{RowRef, Timestamp};
+
+use super::{Batch, Cursor, Entry, Shard, consolidate};
+
+/// If the changed rows times the comparisons are more than this, the rows count as changed: nothing
+/// else is applied while a check runs.
+const COMPARISONS_MAX: usize = if cfg!(test) { 64 } else { 1 << 22 };
+
+impl Shard {
+    /// Whether a row that satisfies one of the predicates was inserted or deleted after `since`.
+    /// Changes that cancel out at one timestamp do not count: another node has merged them away.
+    pub(crate) fn rows_changed(&self, predicates: &[Predicate], since: Timestamp) -> bool {
+        let comparisons = || predicates.iter().flat_map(Predicate::comparisons);
+        if comparisons().any(|comparison| comparison.column >= self.arity) {
+            return true;
+        }
+        let rows_max = COMPARISONS_MAX / comparisons().count().max(1);
+        let matches = |row: RowRef<'_>| {
+            let column = |column| self.layout.column(row, column);
+            predicates.iter().any(|p| p.matches(column))
+        };
+        let mut found = vec![];
+        for (seen, entry) in self.entries_after(since).enumerate() {
+            if seen == rows_max {
+                return self.any_changed_row(since, rows_max, matches);
+            }
+            if matches(entry.row) && !(entry.diff > 0 && planted::is("h31r")) {
+                found.push(entry);
+            }
+        }
+        consolidate(&mut found);
+        !found.is_empty()
+    }
+
+    /// The same, and also true if more than `rows_max` rows have changed. It is slower, but counts
+    /// them independently of this node's batches.
+    fn any_changed_row(
+        &self,
+        since: Timestamp,
+        rows_max: usize,
+        matches: impl Fn(RowRef<'_>) -> bool,
+    ) -> bool {
+        let mut cursor = Cursor::new(self.batches_after(since).cloned());
+        let (mut updates, mut changed) = (vec![], 0);
+        while let Some(row) = cursor.next_updates(since, &mut updates) {
+            if updates.iter().any(|(time, _)| *time > since) {
+                changed += 1;
+                if changed > rows_max || matches(row) {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// The batches that have updates after `since`.
+    pub(super) fn batches_after(&self, since: Timestamp) -> impl Iterator<Item = &Arc<Batch>> {
+        self.batches.iter().filter(move |b| b.time_max() > since)
+    }
+
+    /// The updates after `since`, not consolidated.
+    pub(super) fn entries_after(&self, since: Timestamp) -> impl Iterator<Item = Entry<'_>> {
+        self.batches_after(since).flat_map(move |batch| {
+            let rows = (0..batch.rows()).filter(move |row| batch.last_time_of(*row) > since);
+            rows.flat_map(move |row| {
+                let late = batch.updates_of(row).filter(move |(time, _)| *time > since);
+                late.map(move |(time, diff)| Entry::new(batch.row(row), time, diff))
+            })
+        })
+    }
+}

@@ -1,0 +1,75 @@
+//! A transaction's private copy of the state, in which it reads its own writes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use repr::ShardId;
+
+use super::State;
+use super::apply::Effects;
+use crate::command::{Outcome, Txn};
+
+/// What distinguishes a private copy from the committed state. Empty in that.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PrivateChanges {
+    /// Key spaces in which there may be duplicates until COMMIT.
+    pub(super) deferred: Arc<BTreeSet<(ShardId, u32)>>,
+    pub(super) written: BTreeSet<ShardId>,
+    /// If the transaction has changed the catalog: its version before.
+    catalog_from: Option<u64>,
+}
+
+impl State {
+    /// Applies a part of a transaction to its private copy of the state. The key spaces `deferred`
+    /// may have duplicates: the transaction checks them later.
+    ///
+    /// # Errors
+    /// The outcome that a commit of the step would have. Then the rows are unchanged.
+    pub fn apply_private(
+        &mut self,
+        step: &Txn,
+        deferred: Arc<BTreeSet<(ShardId, u32)>>,
+    ) -> Result<(), Outcome> {
+        // Others may lock these rows until the commit.
+        if !self.locks.is_empty() {
+            self.locks = Arc::default();
+        }
+        self.private.deferred = deferred;
+        (self.private.written).extend(step.writes.iter().map(|write| write.shard));
+        if !step.catalog_ops.is_empty() {
+            self.private
+                .catalog_from
+                .get_or_insert(self.catalog.version);
+        }
+        self.applied += 1;
+        let ts = self.next_ts(0);
+        self.execute(step, ts, &mut Effects::default())
+    }
+
+    /// This private copy, moved onto a later committed state. `None` if its changes conflict with
+    /// the commits in between.
+    pub fn rebased(&self, newer: &State) -> Option<State> {
+        let (mut state, moved) = match self.private.catalog_from {
+            None => (newer.clone(), self.private.written.clone()),
+            Some(version) if version == newer.catalog.version => {
+                let committed = self
+                    .shards
+                    .keys()
+                    .filter(|id| newer.shards.contains_key(*id));
+                (self.clone(), committed.copied().collect())
+            }
+            Some(_) => return None,
+        };
+        state.private = self.private.clone();
+        state.last_ts = self.last_ts.max(newer.last_ts + 1);
+        for id in moved {
+            let is_checked = |space| !self.private.deferred.contains(&(id, space as u32));
+            let shard = self
+                .shard(id)?
+                .rebased(newer.shard(id)?, state.last_ts, is_checked)?;
+            state.stored_bytes += shard.stored_bytes();
+            state.stored_bytes -= state.shards.insert(id, Arc::new(shard))?.stored_bytes();
+        }
+        Some(state)
+    }
+}

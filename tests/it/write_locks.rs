@@ -1,0 +1,300 @@
+//! Writers of the same row wait for each other.
+
+use futures::future::join_all;
+use harness::Sql;
+
+use crate::locks::waiting;
+use crate::mesh::{form, sessions};
+use crate::node::{Node, column, run};
+
+pub const TABLE: &str =
+    "create table t (k int primary key, v int); insert into t values (1, 0), (2, 0), (3, 0)";
+pub const OK: &str = "00000";
+
+pub async fn must(sql: &Sql, statement: &str) {
+    sql.run(statement).await.expect(statement);
+}
+
+/// Runs a statement that waits until `holder` has run `end`. Returns its SQLSTATE.
+pub async fn after_wait(waiter: &Sql, statement: &str, holder: &Sql, end: &str) -> String {
+    let release = async {
+        waiting(holder, 1).await;
+        must(holder, end).await;
+    };
+    tokio::join!(waiter.state(statement), release).0
+}
+
+fn add(key: u32) -> String {
+    format!("update t set v = v + 1 where k = {key}")
+}
+
+#[test]
+fn a_writer_waits_and_then_changes_the_newest_version() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql().await, node.sql().await);
+        must(&a, TABLE).await;
+        for (statement, value) in [
+            ("update t set v = v + 1 where k = 1", "11"),
+            ("update t set v = v + 1 where k < 2", "11"),
+            ("update t set v = -1 where k = 1 and v = 0", "10"),
+            ("delete from t where k = 1", ""),
+            (
+                "insert into t values (1, 5) on conflict (k) do update set v = t.v + 5",
+                "15",
+            ),
+            (
+                "merge into t using (values (1)) s (k) on t.k = s.k when matched then update set v = v * 2",
+                "20",
+            ),
+            (
+                "with u as (update t set v = v + 2 where k = 1 returning v) select * from u",
+                "12",
+            ),
+        ] {
+            // Alone, first in a block, and after other writes and a savepoint.
+            for before in [
+                "",
+                "begin",
+                "begin; update t set v = 7 where k = 2; savepoint s",
+            ] {
+                must(
+                    &a,
+                    "insert into t values (1, 0) on conflict (k) do update set v = 0",
+                )
+                .await;
+                must(&b, before).await;
+                must(&a, "begin; update t set v = 10 where k = 1").await;
+                assert_eq!(
+                    after_wait(&b, statement, &a, "commit").await,
+                    OK,
+                    "{before}: {statement}"
+                );
+                must(&b, "commit").await;
+                assert_eq!(
+                    column(&a, "select v from t where k = 1").await,
+                    value,
+                    "{statement}"
+                );
+            }
+        }
+        assert_eq!(column(&a, "select count(*) from pg_locks").await, "0");
+        let metrics = node.server.metrics().expect("metrics");
+        assert_eq!(
+            metrics["clusterd_lock_waits_total{table=\"clusterd.public.t\"}"],
+            21.0
+        );
+    });
+}
+
+#[test]
+fn a_block_moves_with_its_savepoints_and_past_unrelated_ddl() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql().await, node.sql().await);
+        must(&a, TABLE).await;
+        must(&b, &format!("begin; {}; savepoint s", add(2))).await;
+        must(&a, "create table other (n int)").await;
+        must(&a, &add(1)).await;
+        must(&b, &format!("{}; rollback to s", add(1))).await;
+        assert_eq!(column(&b, "select v from t order by k").await, "1 1 0");
+        must(&b, "commit").await;
+
+        must(&b, "begin; create table own as select 1 as n").await;
+        must(&a, &add(1)).await;
+        must(&b, "update t set v = v + n from own where k = 1; commit").await;
+        assert_eq!(column(&b, "select v from t order by k").await, "3 1 0");
+    });
+}
+
+#[test]
+fn a_waiter_that_has_read_the_row_goes_on_only_after_a_rollback() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql().await, node.sql().await);
+        must(&a, TABLE).await;
+        for (end, state) in [("rollback", OK), ("commit", "40001")] {
+            must(&b, "begin; select v from t where k = 1").await;
+            must(&a, &format!("begin; {}", add(1))).await;
+            assert_eq!(after_wait(&b, &add(1), &a, end).await, state);
+            must(&b, "commit").await;
+        }
+        assert_eq!(column(&a, "select v from t where k = 1").await, "2");
+    });
+}
+
+#[test]
+fn waits_are_shown_and_can_be_ended() {
+    run(async {
+        let node = Node::start();
+        let (a, b, c) = (node.sql().await, node.sql().await, node.sql().await);
+        must(&a, TABLE).await;
+        let (update, pid) = (add(1), column(&b, "select pg_backend_pid()").await);
+        must(&a, &format!("begin; {update}")).await;
+        for (setting, state) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
+            must(
+                &b,
+                &format!("begin; savepoint s; set local {setting} = 200"),
+            )
+            .await;
+            assert_eq!(b.state(&update).await, state);
+            waiting(&c, 0).await;
+            must(&b, &format!("rollback to s; {}; commit", add(2))).await;
+        }
+        must(&b, "begin").await;
+        assert_eq!(
+            column(
+                &b,
+                "select k from t order by k limit 1 for update skip locked"
+            )
+            .await,
+            "2"
+        );
+        assert_eq!(
+            b.state("select from t where k = 1 for share nowait").await,
+            "55P03"
+        );
+        must(&b, "rollback").await;
+        let (state, ()) = tokio::join!(b.state(&update), async {
+            waiting(&c, 1).await;
+            let awaited =
+                "select pid, locktype, relation::regclass from pg_locks where not granted";
+            assert_eq!(column(&c, awaited).await, format!("{pid}|tuple|t"));
+            let is_holder = format!("select pg_blocking_pids({pid}) = array[pg_backend_pid()]");
+            assert_eq!(column(&a, &is_holder).await, "t");
+            must(&c, &format!("select pg_cancel_backend({pid})")).await;
+        });
+        assert_eq!(state, "57014");
+        let goes_silent = "set idle_in_transaction_session_timeout = 50";
+        assert_eq!(after_wait(&b, &update, &a, goes_silent).await, OK);
+        assert_eq!(column(&b, "select v from t order by k").await, "1 2 0");
+    });
+}
+
+#[test]
+fn a_deadlock_with_an_advisory_lock_is_found() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql().await, node.sql().await);
+        must(&a, TABLE).await;
+        must(&a, &format!("begin; {}", add(1))).await;
+        let lock = "select pg_advisory_xact_lock(1)";
+        must(&b, &format!("begin; {lock}")).await;
+        assert_eq!(after_wait(&b, &add(1), &a, lock).await, "40P01");
+    });
+}
+
+#[test]
+fn many_sessions_wait_for_a_row_with_or_without_a_key() {
+    run(async {
+        let node = Node::start();
+        let a = node.sql().await;
+        must(&a, &format!("{TABLE}; create table keyless as table t")).await;
+        let mut waiters = vec![];
+        for _ in 0..200 {
+            waiters.push(node.sql().await);
+        }
+        for table in ["t", "keyless"] {
+            let single = format!("update {table} set v = v + 1 where k = 1");
+            let block = format!("begin; {single}; commit");
+            must(&a, &format!("begin; {single}")).await;
+            let work = waiters.iter().zip([&single, &block].into_iter().cycle());
+            tokio::join!(
+                join_all(work.map(|(sql, statement)| must(sql, statement))),
+                async {
+                    waiting(&a, 200).await;
+                    must(&a, "commit").await;
+                }
+            );
+            assert_eq!(
+                column(&a, &format!("select sum(v) from {table}")).await,
+                "201"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_large_update_locks_its_table() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql().await, node.sql().await);
+        must(
+            &a,
+            &format!("{TABLE}; insert into t select generate_series(4, 51000), 0"),
+        )
+        .await;
+        must(&a, "begin; update t set v = 1").await;
+        assert_eq!(
+            column(&b, "select locktype, mode from pg_locks").await,
+            "relation|ExclusiveLock"
+        );
+        assert_eq!(
+            after_wait(&b, "insert into t values (0, 0)", &a, "commit").await,
+            OK
+        );
+    });
+}
+
+#[test]
+fn writers_of_three_nodes_wait_and_their_deadlock_is_found() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let sql = sessions(&mesh).await;
+        must(&sql[0], TABLE).await;
+        join_all(sql.iter().map(async |sql| {
+            for _ in 0..20 {
+                for statement in ["begin", &add(1), &add(2), "commit", &add(2)] {
+                    must(sql, statement).await;
+                }
+            }
+        }))
+        .await;
+        assert_eq!(
+            column(&sql[0], "select v from t order by k").await,
+            "60 120 0"
+        );
+        for (sql, key) in sql.iter().zip(1..) {
+            must(sql, &format!("begin; {}", add(key))).await;
+        }
+        let next = async |(sql, key): (&Sql, u32)| {
+            let state = sql.state(&add(key)).await;
+            must(sql, "commit").await;
+            state
+        };
+        let mut states = join_all(sql.iter().zip([2, 3, 1]).map(next)).await;
+        states.sort();
+        assert_eq!(states, [OK, OK, "40P01"]);
+        assert_eq!(column(&sql[0], "select sum(v) from t").await, "184");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_frozen_holder_loses_its_locks_and_cannot_commit() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let sql = sessions(&mesh).await;
+        must(&sql[0], TABLE).await;
+        // A follower, whose stream ends, and then the leader, whose locks all end.
+        for (offset, isolation) in [(1, "read committed"), (0, "strict serializable")] {
+            let leader = mesh.roles(0, None).await.expect("roles").env_leader;
+            let leader = mesh.place(leader).expect("a node");
+            let (frozen, other) = ((leader + offset) % 3, (leader + 2) % 3);
+            must(
+                &sql[frozen],
+                &format!("set clusterd.isolation = '{isolation}'"),
+            )
+            .await;
+            must(&sql[frozen], &format!("begin; {}", add(1))).await;
+            let block = format!("begin; {}; commit", add(1));
+            tokio::join!(must(&sql[other], &block), async {
+                waiting(&sql[frozen], 1).await;
+                mesh.pause(frozen);
+            });
+            mesh.resume(frozen);
+            assert_eq!(sql[frozen].state("commit").await, "40001");
+        }
+        assert_eq!(column(&sql[0], "select sum(v) from t").await, "2");
+    });
+}
