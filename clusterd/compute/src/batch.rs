@@ -123,12 +123,30 @@ struct Parts {
 impl SortedBatch {
     /// Number and bytes of a key's values.
     pub fn values_of(&self, key: RowRef<'_>) -> (usize, usize) {
+        self.find_values(key)
+            .map_or((0, 0), |values| (values.len(), self.vals.bytes_of(values)))
+    }
+
+    /// A key's values, each with the sum of its updates up to `ts`.
+    pub fn values_at(
+        &self,
+        key: RowRef<'_>,
+        ts: T,
+    ) -> impl Iterator<Item = (RowRef<'_>, WideDiff)> {
+        self.find_values(key).unwrap_or_default().map(move |value| {
+            let (start, end) = self.updates.bounds(value);
+            let mut count = WideDiff::ZERO;
+            for update in (start..end).filter(|update| self.updates.times[*update] <= ts) {
+                count += self.updates.diffs[update];
+            }
+            (self.vals.index(value), count)
+        })
+    }
+
+    fn find_values(&self, key: RowRef<'_>) -> Option<std::ops::Range<usize>> {
         let at = self.keys.seek(0..self.keys.len(), PrefixedRow::new(key));
-        if self.keys.get(at) != Some(key) {
-            return (0, 0);
-        }
-        let values = self.val_ends.start(at)..self.val_ends.start(at + 1);
-        (values.len(), self.vals.bytes_of(values))
+        (self.keys.get(at) == Some(key))
+            .then(|| self.val_ends.start(at)..self.val_ends.start(at + 1))
     }
 }
 

@@ -56,6 +56,7 @@ mod meters;
 mod pace;
 mod packed;
 mod peek;
+mod published;
 #[cfg(test)]
 mod random;
 mod render;

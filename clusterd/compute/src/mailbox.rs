@@ -4,6 +4,7 @@ use crate::feed::{TableChanges, TableSnapshot};
 use crate::floor::Floor;
 use crate::measure::Measurement;
 use crate::peek::PeekTask;
+use crate::published::PublishedTraces;
 use protocol::compute::{Numbered, PeekId};
 use repr::{GlobalId, ShardId, SqlError};
 use std::collections::{BTreeMap, VecDeque};
@@ -161,6 +162,8 @@ impl SendPermit<'_> {
 pub struct Mailbox {
     orders: Mutex<VecDeque<Order>>,
     peeks: Mutex<Peeks>,
+    /// What readers can look up without a message.
+    pub published: Arc<PublishedTraces>,
     /// Whether the worker sleeps or is about to.
     parked: AtomicBool,
     /// Whether a peek has arrived since the worker last began a round.

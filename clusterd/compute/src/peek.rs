@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-/// Receives the answer on a worker's thread, so it must not block.
+/// Receives the answer on a worker's thread or the caller's, so it must not block.
 pub type Reply = Box<dyn FnOnce(PeekResponse) + Send>;
 
 /// One worker's share of a peek. Dropping it unanswered refuses the peek, so that no client waits
@@ -192,7 +192,7 @@ impl Gather {
 }
 
 /// What a row counts towards the answer's size limit.
-fn row_bytes(row: &Row) -> u64 {
+pub fn row_bytes(row: &Row) -> u64 {
     row.byte_len() as u64 + 16
 }
 

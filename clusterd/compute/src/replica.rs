@@ -9,11 +9,12 @@ use crate::mailbox::{
 };
 use crate::measure::{self, Measurement};
 use crate::peek::{PeekTask, PendingPeeks, Reply};
+use crate::published::lookup_key;
 use crate::render::arrange::key_hash;
 use crate::worker::{ComputeWorker, WorkerShared};
 use host::{Clock, Routine, Spawn, ThreadHandle};
-use protocol::compute::{Command, Numbered, Peek, PeekId, Response};
-use repr::{GlobalId, Row, ShardId, SqlError, SqlState};
+use protocol::compute::{Command, Numbered, Peek, PeekId, PeekResponse, PeekRows, Response};
+use repr::{GlobalId, Row, RowRef, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -262,9 +263,17 @@ impl ReplicaHandle {
         }
     }
 
-    /// Reads an arrangement. `reply` is called exactly once, on a worker's thread, and must not
-    /// block.
+    /// Reads an arrangement. `reply` is called exactly once, on a worker's thread or this one, and
+    /// must not block.
     pub fn peek(&self, peek: Peek, reply: Reply) {
+        let mailboxes = &self.inner.mailboxes;
+        if let Some(key) = lookup_key(&peek, peek.target.keys.as_deref())
+            && let Some(rows) = mailboxes[owner_of(key, mailboxes.len())]
+                .published
+                .look_up(&peek, key)
+        {
+            return reply(PeekResponse::Rows(PeekRows { rows }));
+        }
         if let [mailbox] = &**self.inner.mailboxes {
             // The only worker; the peek wakes it and so makes it process all orders.
             return mailbox.push_peek(PeekTask::whole(peek, reply, &self.inner.pending));
@@ -369,6 +378,10 @@ fn not_readable(error: &FeedError) -> SqlError {
     }
 }
 
+fn owner_of(key: RowRef<'_>, workers: usize) -> usize {
+    (key_hash(key) % workers as u64) as usize
+}
+
 /// The workers that answer a peek: all, or the owners of its keys.
 fn shares(peek: &Peek, workers: usize) -> Vec<(usize, Option<Vec<Row>>)> {
     match &peek.target.keys {
@@ -376,7 +389,7 @@ fn shares(peek: &Peek, workers: usize) -> Vec<(usize, Option<Vec<Row>>)> {
         Some(keys) => {
             let mut by_worker: Vec<Vec<Row>> = vec![vec![]; workers];
             for key in keys {
-                by_worker[(key_hash(key.as_ref()) % workers as u64) as usize].push(key.clone());
+                by_worker[owner_of(key.as_ref(), workers)].push(key.clone());
             }
             let mut shares: Vec<_> = by_worker
                 .into_iter()

@@ -41,6 +41,7 @@ use crate::footprint::Footprint;
 use crate::mailbox::{DataflowLiveness, Mailbox, Mailboxes, Order};
 use crate::meters::Meters;
 use crate::pace::{Pace, SchedulerHandle, StepOwner};
+use crate::published::Publisher;
 use crate::render::DataflowToken;
 use crate::render::import::{Gate, ImportPort};
 use crate::render::subscribe::SubscribeSink;
@@ -103,6 +104,7 @@ pub struct ComputeWorker {
     /// Tables are complete before this time.
     upper: TablesUpper,
     peeks: peeks::Peeks,
+    publisher: Publisher,
     report: report::Report,
     negative_groups: IntCounter,
     meter: BusyMeter,
@@ -151,6 +153,7 @@ impl ComputeWorker {
             timely,
             index,
             peeks: peeks::Peeks::new(shared.config.peeks_max),
+            publisher: Publisher::new(Arc::clone(&mailbox.published)),
             mailbox,
             shared,
             traces: TraceManager::default(),
@@ -232,7 +235,11 @@ impl ComputeWorker {
         let mut slice = pace.small_work_slice();
         let mut orders = 0;
         while orders < ORDERS_PER_ROUND && slice.may_continue() {
-            match self.mailbox.next_order() {
+            let order = self.mailbox.next_order();
+            if order.is_some() {
+                self.publisher.withdraw_all();
+            }
+            match order {
                 None => break,
                 Some(Order::Command(command)) => self.command(&command),
                 Some(Order::Tables(changes)) => {

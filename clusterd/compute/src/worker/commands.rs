@@ -215,6 +215,7 @@ impl ComputeWorker {
             return;
         };
         self.active.remove(&running);
+        self.publisher.withdraw_all();
         for export in std::mem::take(&mut running.exports) {
             self.traces.remove(export);
             self.peeks.forget(export);

@@ -4,6 +4,7 @@
 use super::ComputeWorker;
 use crate::mailbox::Mailbox;
 use crate::peek::{MfpCache, PeekTask, Scan, answer};
+use crate::published::lookup_key;
 use crate::types::T;
 use protocol::compute::{Epoch, PeekId, Refusal};
 use repr::GlobalId;
@@ -199,6 +200,12 @@ impl ComputeWorker {
             ready.iter().all(|task| since <= task.peek.ts) || planted::is("h7s"),
             "an accepted peek's time is held"
         );
+        // An arrangement that is behind the tables would be of no use to the next reader.
+        let is_lookup = |task: &PeekTask| lookup_key(&task.peek, task.keys.as_deref()).is_some();
+        if ready.iter().any(is_lookup) && upper.is_none_or(|upper| upper >= self.upper.get()) {
+            self.publisher
+                .publish(id, managed, self.epoch, self.processed);
+        }
         let scans = answer(id, &mut managed.trace, ready, &mut self.peeks.cache);
         self.peeks.scans.extend(scans);
     }
