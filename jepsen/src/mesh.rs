@@ -7,6 +7,7 @@
 mod append;
 mod bank;
 mod client;
+mod contended;
 mod ddl;
 pub mod entries;
 mod families;
@@ -15,6 +16,7 @@ mod guarded;
 mod history;
 mod nemesis;
 mod orders;
+mod ranges;
 mod register;
 mod rights;
 
@@ -101,6 +103,7 @@ struct Workloads {
     entries: Arc<entries::Entries>,
     orders: Arc<orders::Orders>,
     guarded: Arc<guarded::Guarded>,
+    counter: Arc<contended::Counter>,
     rights: Arc<rights::Rights>,
 }
 
@@ -171,6 +174,11 @@ async fn clients_and_faults(
     println!("operations: {}", shared.show_counts());
     let faults = faults?;
     judge(mesh, &shared, &workloads, dir).await?;
+    let conflicts = contended::OPERATIONS.map(|what| shared.counted(what, "40001"));
+    ensure!(
+        !options.peace || conflicts == [0, 0],
+        "contended blocks have failed instead of waiting"
+    );
     if options.sets_back() {
         println!("{}", nemesis::set_back::all(mesh).await?);
     }
@@ -195,6 +203,8 @@ async fn set_up(mesh: &Mesh) -> Result<()> {
         orders::SETUP,
         families::SETUP,
         guarded::SETUP,
+        contended::SETUP,
+        ranges::SETUP,
         rights::SETUP,
     ];
     let statements = setups.iter().flat_map(|setup| setup.split(';'));
@@ -241,6 +251,9 @@ fn start(
             rng.random(),
         )));
         tasks.push(tokio::spawn(families::run(shared(), number, rng.random())));
+        tasks.push(tokio::spawn(ranges::run(shared(), number, rng.random())));
+        let counter = workloads.counter.clone();
+        tasks.push(tokio::spawn(contended::run(shared(), counter, number)));
         tasks.push(tokio::spawn(guarded::run(
             shared(),
             workloads.guarded.clone(),
@@ -326,6 +339,10 @@ async fn judge(mesh: &mut Mesh, shared: &Shared, workloads: &Workloads, dir: &Pa
         families.with_context(|| format!("place {place}"))?;
         let guarded = workloads.guarded.check(&sql).await;
         guarded.with_context(|| format!("place {place}"))?;
+        let counter = workloads.counter.check(&sql).await;
+        counter.with_context(|| format!("place {place}"))?;
+        let ranges = ranges::check(&sql).await;
+        ranges.with_context(|| format!("place {place}"))?;
         println!("place {place} holds: {held}; {orders}");
     }
     let lists = workloads

@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use tokio_postgres::Error;
 
-use super::client::{Failure, Hopper, Shared, think};
+use super::client::{DEADLOCK, Failure, Hopper, Shared, think};
 use super::history::{End, Recorder};
 
 pub const SETUP: &str = "
@@ -78,9 +78,7 @@ impl Lists {
                 let value = self.values.fetch_add(1, Ordering::Relaxed) + 1;
                 return Step::Append { key, value };
             }
-            // A read of a view conflicts with every write of its table: rare where something is
-            // written.
-            let from = if rng.random_bool(if writes { 0.05 } else { 0.5 }) {
+            let from = if rng.random_bool(0.5) {
                 "lists_view"
             } else {
                 "lists"
@@ -132,7 +130,10 @@ async fn transaction(hopper: &mut Hopper, sql: &Sql, steps: &[Step]) -> Result<R
     let begun = hopper.attempt("begin", sql.run("begin")).await;
     begun.map_err(|_| End::Fail)?;
     for step in steps {
-        match hopper.attempt(step.name(), step.run(sql)).await {
+        match hopper
+            .attempt_or(step.name(), DEADLOCK, step.run(sql))
+            .await
+        {
             Ok(value) => read.push(value),
             Err(_) => {
                 // Nothing commits without COMMIT.

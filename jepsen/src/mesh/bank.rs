@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio_postgres::Error;
 
-use super::client::{Failure, Hopper, Shared, think};
+use super::client::{DEADLOCK, Failure, Hopper, Shared, think};
 
 pub const SETUP: &str = "
     create table account (id int primary key, balance bigint not null);
@@ -85,7 +85,7 @@ async fn transfer(
         ))
         .await
     };
-    let done = hopper.attempt("transfer", steps).await;
+    let done = hopper.attempt_or("transfer", DEADLOCK, steps).await;
     or_rollback(hopper, sql, done).await?;
     hopper.attempt("commit", sql.run("commit")).await
 }

@@ -27,6 +27,9 @@ const STATES_ALLOWED: [&str; 7] = [
     "57P03",
 ];
 
+/// The end of a block that writes rows in another order than others do.
+pub const DEADLOCK: &str = "40P01";
+
 /// What all clients of a run have in common.
 pub struct Shared {
     pub targets: Vec<Target>,
