@@ -126,7 +126,7 @@ fn print_row(
     };
     let ratio = rates[1] / rates[0];
     let goal = match (work, clients) {
-        (Work::Put, 1) => Some(1.0),
+        (Work::Put, 1) => Some(1.8),
         (_, 64 | 256) => Some(2.0),
         _ => None,
     };

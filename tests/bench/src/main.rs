@@ -19,6 +19,7 @@ mod measure;
 mod memory;
 mod mesh;
 mod nexmark;
+mod oltp;
 mod one_shot;
 mod postgres;
 mod processor;
@@ -42,6 +43,8 @@ struct Arguments {
 enum Command {
     /// Point SELECT, durable INSERT, and update-to-visible against REFRESH, beside PostgreSQL 15.
     SideBySide(side_by_side::Options),
+    /// pgbench's default script and sysbench's oltp_read_write, beside PostgreSQL 15.
+    Oltp(oltp::Options),
     /// Point SELECTs over TLS, and by a role that is no superuser.
     Access(access::Options),
     /// Queries that run once over a million rows, beside PostgreSQL 15.
@@ -91,6 +94,7 @@ async fn main() -> ExitCode {
 async fn run(command: Command) -> Result<()> {
     match command {
         Command::SideBySide(options) => side_by_side::run(&options).await,
+        Command::Oltp(options) => oltp::run(&options).await,
         Command::Access(options) => access::run(&options).await,
         Command::OneShot(options) => one_shot::run(&options).await,
         Command::Conflicts(options) => conflicts::run(&options).await,

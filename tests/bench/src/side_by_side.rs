@@ -108,6 +108,15 @@ impl Pair {
         ])
     }
 
+    /// The sum of clusterd's series with this name.
+    pub fn metric_sum(&self, name: &str) -> Result<f64> {
+        let series = self.clusterd.metrics()?.into_iter();
+        Ok(series
+            .filter(|(of, _)| of.starts_with(name))
+            .map(|(_, value)| value)
+            .sum())
+    }
+
     pub fn targets(&self) -> [Target; 2] {
         [self.postgres.target(), self.clusterd.target()]
     }
@@ -169,9 +178,9 @@ async fn select(pair: &mut Pair, options: &Options) -> Result<()> {
     must(&pair.postgres.target().connect().await?, "vacuum analyze").await?;
     let script = pair.script("select.sql", LOOKUP)?;
     for (mode, clients, goal) in [
-        ("simple", 1, None),
+        ("simple", 1, Some(0.9)),
         ("simple", 128, Some(1.5)),
-        ("prepared", 1, None),
+        ("prepared", 1, Some(0.9)),
         ("prepared", 128, Some(1.0)),
     ] {
         let what = "SELECT by key of an indexed materialized view of 100k rows";
@@ -185,7 +194,7 @@ async fn insert(pair: &mut Pair, options: &Options) -> Result<()> {
         must(&sql, "create table ins (k bigint, v text)").await?;
     }
     let script = pair.script("insert.sql", INSERT)?;
-    for (clients, goal) in [(1, 0.8), (128, 2.0)] {
+    for (clients, goal) in [(1, 0.9), (128, 2.0)] {
         let what = "durable single-row INSERT";
         pair.rounds(what, &script, "simple", clients, Some(goal), options)?;
     }
