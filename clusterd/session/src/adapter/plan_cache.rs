@@ -2,8 +2,9 @@
 //! plan.
 //!
 //! Literals are replaced by typed parameters where this cannot change the meaning of the statement:
-//! after a comparison operator, and in the tuples of `INSERT ... VALUES`. All others remain part of
-//! the key. A statement that the lexer does not understand is not cached.
+//! after a comparison operator or BETWEEN, in the tuples of `INSERT ... VALUES`, and where UPDATE
+//! adds or subtracts them. All others remain part of the key. A statement that the lexer does not
+//! understand is not cached.
 
 use crate::statement::prepared::Prepared;
 use parking_lot::RwLock;
@@ -121,7 +122,11 @@ pub fn lift(sql: &str) -> Option<Lifted<'_>> {
     if sql.len() > TEXT_BYTES_MAX {
         return None;
     }
-    let mut lexer = Lexer { sql, at: 0 };
+    let mut lexer = Lexer {
+        sql,
+        at: 0,
+        expects_operand: false,
+    };
     let first = lexer.next()?;
     let insert = first.is_word("insert");
     if !(insert
@@ -138,6 +143,8 @@ pub fn lift(sql: &str) -> Option<Lifted<'_>> {
         copied: 0,
         insert,
         values: false,
+        assignments: first.is_word("update"),
+        between: false,
     };
     let mut previous = first;
     let mut current = lexer.next()?;
@@ -175,6 +182,10 @@ struct Lifter<'a> {
     insert: bool,
     /// Inside the tuples of VALUES.
     values: bool,
+    /// Inside SET of an UPDATE. Elsewhere a sum may have to match an index or GROUP BY.
+    assignments: bool,
+    /// After BETWEEN, up to the token behind its AND.
+    between: bool,
 }
 
 impl<'a> Lifter<'a> {
@@ -188,8 +199,14 @@ impl<'a> Lifter<'a> {
                     "null" | "true" | "false" | "default"
                 );
         }
+        self.assignments &= !["select", "from", "where"]
+            .iter()
+            .any(|word| current.is_word(word));
+        let is_bound = previous.is_word("between") || self.between && previous.is_word("and");
+        self.between = current.is_word("between") || self.between && !previous.is_word("and");
         let literal = match current.kind {
-            Kind::Number => number(current.text),
+            // `- 2147483648` is an integer, although the number alone is a bigint.
+            Kind::Number => number(current.text).filter(|n| *n != Literal::Int8(1 << 31)),
             Kind::String => plain_string(current.text),
             _ => None,
         };
@@ -204,7 +221,11 @@ impl<'a> Lifter<'a> {
         let safe_word = next.kind != Kind::Word || is_clause_word(next.text);
         let in_tuple =
             self.values && matches!(previous.text, "(" | ",") && matches!(next.text, ")" | ",");
-        if !(in_tuple || compared && ends && safe_word) || self.literals.len() >= LITERALS_MAX {
+        let is_added =
+            self.assignments && current.kind == Kind::Number && matches!(previous.text, "+" | "-");
+        if !(in_tuple || (compared || is_bound || is_added) && ends && safe_word)
+            || self.literals.len() >= LITERALS_MAX
+        {
             return Some(());
         }
         self.text.push_str(&self.sql[self.copied..current.start]);
@@ -242,9 +263,6 @@ fn is_clause_word(word: &str) -> bool {
 }
 
 fn number(text: &str) -> Option<Literal<'static>> {
-    if !text.bytes().all(|b| b.is_ascii_digit()) {
-        return None;
-    }
     let value: i64 = text.parse().ok()?;
     Some(i32::try_from(value).map_or(Literal::Int8(value), Literal::Int4))
 }
@@ -284,6 +302,8 @@ impl Token<'_> {
 struct Lexer<'a> {
     sql: &'a str,
     at: usize,
+    /// A minus before the next token is its sign.
+    expects_operand: bool,
 }
 
 impl<'a> Lexer<'a> {
@@ -303,12 +323,12 @@ impl<'a> Lexer<'a> {
         };
         let (kind, length) = match first {
             b'a'..=b'z' | b'A'..=b'Z' | b'_' => self.word(start),
-            b'0'..=b'9' => (
-                Kind::Number,
-                run(&bytes[start..], |b| {
-                    b.is_ascii_alphanumeric() || b == b'.' || b == b'_'
-                }),
-            ),
+            b'0'..=b'9' => (Kind::Number, number_length(&bytes[start..])),
+            b'-' if self.expects_operand
+                && bytes.get(start + 1).is_some_and(u8::is_ascii_digit) =>
+            {
+                (Kind::Number, 1 + number_length(&bytes[start + 1..]))
+            }
             b'\'' => (Kind::String, quoted(&bytes[start..], b'\'')?),
             b'"' => (Kind::Word, quoted(&bytes[start..], b'"')?),
             b'(' | b')' | b',' | b'.' | b'[' | b']' | b':' => (Kind::Punctuation, 1),
@@ -329,6 +349,7 @@ impl<'a> Lexer<'a> {
             return None;
         }
         self.at = start + length;
+        self.expects_operand = kind == Kind::Operator || matches!(first, b'(' | b',');
         Some(Token {
             kind,
             text: self.sql.get(start..start + length)?,
@@ -346,6 +367,12 @@ impl<'a> Lexer<'a> {
             || bytes.get(length) == Some(&b'&') && length == 1;
         (if prefixed { Kind::Foreign } else { Kind::Word }, length)
     }
+}
+
+fn number_length(bytes: &[u8]) -> usize {
+    run(bytes, |b| {
+        b.is_ascii_alphanumeric() || b == b'.' || b == b'_'
+    })
 }
 
 fn run(bytes: &[u8], accept: impl Fn(u8) -> bool) -> usize {
@@ -384,11 +411,18 @@ mod tests {
         );
         assert_eq!(
             lifted("insert into t values (1, 'x'), (-2, null)"),
-            ("insert into t values ($1, $2), (-2, null)".into(), 2)
+            ("insert into t values ($1, $2), ($3, null)".into(), 3)
         );
         assert_eq!(
             lifted("update t set v = v + 1 where k = 5 and s >= 'a'"),
-            ("update t set v = v + 1 where k = $1 and s >= $2".into(), 2)
+            ("update t set v = v + $1 where k = $2 and s >= $3".into(), 3)
+        );
+        assert_eq!(
+            lifted("update t set v = v + -7 where k between 1 and 2 and v = k + 1"),
+            (
+                "update t set v = v + $1 where k between $2 and $3 and v = k + 1".into(),
+                3
+            )
         );
     }
 
@@ -402,7 +436,8 @@ mod tests {
             "select x from t where s = E'a'",
             "select x from t where s = 'it''s'",
             "select x from t where k = 1.5",
-            "select x from t where k = -5",
+            "select x from t where k = -5::int2",
+            "select x -5 from t",
             "select x from t where k in (1, 2)",
             "insert into t select 5, 'a'",
             "select x from t where k = 5 + 1",
