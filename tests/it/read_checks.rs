@@ -1,7 +1,7 @@
 //! A commit fails if what its transaction has read has changed, and only then.
 
 use crate::node::{Node, run};
-use crate::write_locks::must;
+use crate::write_locks::{OK, must};
 
 const SCHEMA: &str = "
     create table customers (id int primary key, name varchar(9));
@@ -160,6 +160,38 @@ fn only_changes_of_what_was_read_conflict() {
                 "{read}: {error}"
             );
             assert!(error.hint().is_some_and(|h| h.contains("read committed")));
+        }
+    });
+}
+
+#[test]
+fn the_visited_parts_of_an_index_count_as_read() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql().await, node.sql().await);
+        must(&a, "create table log (n int); create table t (k int primary key, next int); insert into t select 2 * g, 2 * g + 2 from generate_series(1, 5000) g").await;
+        for (read, harmful) in [
+            (
+                "select * from t join t u on u.k = t.next where t.k = 10",
+                "delete from t where k = 12",
+            ),
+            (
+                "select * from t order by k limit 2",
+                "insert into t values (3)",
+            ),
+            (
+                "select * from t order by k desc limit 1",
+                "insert into t values (10001)",
+            ),
+        ] {
+            for (write, state) in [
+                ("update t set next = next + 1 where k = 500", OK),
+                (harmful, "40001"),
+            ] {
+                must(&a, &format!("begin; {read}; insert into log values (1)")).await;
+                must(&b, write).await;
+                assert_eq!(a.state("commit").await, state, "{read}; {write}");
+            }
         }
     });
 }

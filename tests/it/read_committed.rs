@@ -115,6 +115,12 @@ fn keys_and_foreign_keys_wait_and_give_their_own_errors() {
                 "23503",
             ),
             (
+                "update t set v = 5",
+                "lock table t; update t set v = v + 1",
+                OK,
+            ),
+            ("lock table t", "update t set v = v + 1", OK),
+            (
                 "insert into child values (2)",
                 "delete from t where k = 2",
                 OK,

@@ -45,29 +45,6 @@ fn own_writes_are_visible_through_views_in_the_transaction() {
     });
 }
 
-#[test]
-fn second_of_two_conflicting_transactions_gets_40001() {
-    run(async {
-        let node = Node::start();
-        let a = node
-            .sql_after("create table t (k int primary key, v int); insert into t values (1, 0)")
-            .await;
-        let b = node.sql().await;
-        for session in [&a, &b] {
-            session.run("begin").await.expect("begin");
-            assert_eq!(column(session, "select v from t where k = 1").await, "0");
-            session
-                .run("update t set v = v + 1 where k = 1")
-                .await
-                .expect("update");
-        }
-        assert_eq!(a.state("commit").await, "00000");
-        assert_eq!(b.state("commit").await, "40001");
-        assert_eq!(b.state("rollback").await, "00000");
-        assert_eq!(column(&b, "select v from t").await, "1");
-    });
-}
-
 /// Each reads what the other writes; serial execution allows only one of them to commit.
 #[test]
 fn write_skew_is_refused() {

@@ -36,6 +36,7 @@ use executor::query::check_queues;
 use executor::sequence::sequence_position;
 use executor::transaction::catalog_ops::{add_ops, check_keeps_history};
 use executor::transaction::scratch;
+use executor::transaction::write_locks::exclude_writers;
 use host::BoxFuture;
 use ingest::create_sink;
 use optimizer::optimize::{
@@ -129,7 +130,7 @@ async fn change_catalog(
         DdlPlan::Lock {
             tables,
             excludes_writers,
-        } => return Ok(lock(&mut session.txn, tables, *excludes_writers, &catalog)?),
+        } => return lock(session, tables, *excludes_writers, point).await,
         plan => AccessMode::of_ddl(plan)
             .writes
             .ok_or_else(|| SqlError::internal(format!("{plan:?} is not a catalog statement")))?,
@@ -467,21 +468,28 @@ async fn alter_sequence(
     Ok(())
 }
 
-/// LOCK TABLE takes no lock. The block cannot commit if somebody else has changed a table that it
-/// wanted for itself.
-fn lock(
-    txn: &mut Transaction,
+/// LOCK TABLE. The block cannot commit if somebody else has changed a table that it wanted for
+/// itself. Under `read committed` they wait instead.
+async fn lock(
+    session: &mut Session,
     tables: &[GlobalId],
     excludes_writers: bool,
-    catalog: &Catalog,
-) -> Result<Output> {
-    if txn.block == Block::Auto {
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    if session.txn.block == Block::Auto {
         let message = "LOCK TABLE can only be used in transaction blocks";
-        return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+        return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message).into());
     }
     if excludes_writers {
-        let tables = tables.iter().filter_map(|id| catalog.item(*id)?.shard());
-        txn.reads.shards.extend(tables);
+        let catalog = session.txn.view(point).0.catalog();
+        let tables: Vec<_> = tables
+            .iter()
+            .filter_map(|id| catalog.item(*id)?.shard())
+            .collect();
+        if session.txn.read_committed {
+            exclude_writers(session, point, &tables).await?;
+        }
+        session.txn.reads.shards.extend(tables);
     }
     Ok(Output::Complete("LOCK TABLE".to_owned()))
 }

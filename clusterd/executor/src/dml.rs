@@ -19,15 +19,16 @@ use planner::plans::Returning;
 use planner::query::OWN_TRANSACTION;
 use planner::statement::{RandomDefault, with_random_defaults};
 use repr::error::Result;
-use repr::{Datum, Diff, Row, SqlError, SqlState, Timestamp};
+use repr::{Datum, Diff, Row, SqlError, SqlState, SqlType, Timestamp};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::registry::CancelHandle;
-use session::statement::compiled::{CompiledDml, DmlKind};
+use session::statement::compiled::{CompiledDml, DmlKind, NowParam};
 use session::statement::new_rows::{self, NewRows};
 use session::statement::output::{Output, RowSet, gather};
 use session::statement::params::Params;
+use session::statement::values::statement_time;
 use session::transaction::bulk::returned::ReturningRows;
 use session::transaction::failure::Failure;
 use session::transaction::gap;
@@ -45,6 +46,11 @@ pub async fn dml(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
+    let with_now = dml.now.map(|NowParam { index, fixed }| {
+        let now = Datum::TimestampTz(fixed.unwrap_or_else(|| statement_time(session)));
+        params.with(index, now, SqlType::TimestampTz(None))
+    });
+    let params = with_now.as_ref().unwrap_or(params);
     let name = dml.kind.name();
     session.txn.writing = true;
     let catalog = Arc::clone(session.txn.view(point).0.catalog());

@@ -91,7 +91,11 @@ impl Preparer<'_> {
                     format!("target lists can have at most {RESULT_COLUMNS_MAX} entries"),
                 ));
             }
-            let (compiled, volatile) = compile(plan, values, self.options(sources))?;
+            let options = CompileOptions {
+                now_param: (!reads_clock).then_some(param_types.len()),
+                ..self.options(sources)
+            };
+            let (compiled, volatile) = compile(plan, values, options)?;
             let volatile = volatile || reads_clock;
             check_cluster(&compiled, values.view)?;
             // Planning does not await, so a cancel or timeout may not have been noticed yet.
@@ -188,6 +192,7 @@ impl Preparer<'_> {
             execution,
             inline_materialized,
             transient: self.session.adapter.transient_id(),
+            now_param: None,
         }
     }
 

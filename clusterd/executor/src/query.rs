@@ -3,6 +3,8 @@
 
 pub mod analyze;
 mod first;
+mod index_reads;
+mod inline;
 mod locked;
 pub mod past;
 pub(crate) mod read;
@@ -20,6 +22,8 @@ use crate::transaction::snapshot::statement_read_point;
 use analyze::Recorder;
 use catalog::{Catalog, ItemKind};
 use controller::desired::name_imports;
+use index_reads::IndexReads;
+use inline::InlineBudget;
 use node::env::write_locks;
 use node::lead::{PeekRequest, TransientQuery};
 use once;
@@ -41,7 +45,7 @@ use session::adapter::Adapter;
 use session::adapter::read_point::{ReadPoint, latest_state};
 use session::context::Context;
 use session::statement::compiled::{Compiled, CompiledSelect, LastBlock};
-use session::statement::cost::{is_cheap, is_small};
+use session::statement::cost::is_small;
 use session::statement::output::{Output, RESULT_BYTES_MAX, RowSet, gather};
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
@@ -577,6 +581,7 @@ async fn rows_within(
     as_of: Option<Timestamp>,
     budget: &Budget,
 ) -> Result<Rows, Failure> {
+    let read_before = &exec.shards & &session.txn.reads.shards;
     let bound = bind_reads(session, exec, params, point, as_of)?;
     let view = match as_of {
         Some(ts) => {
@@ -624,7 +629,9 @@ async fn rows_within(
             // page expect the same order for each page.
             let skips = (finishing.offset > 0).then_some(u64::MAX);
             let wanted = finishing.wanted().or(skips).filter(|_| unordered);
-            match interpret(session, &mir, &view, budget, wanted) {
+            let visits = read_set::watch_indexes(&session.txn, exec, &read_before, point)
+                .filter(|_| as_of.is_none());
+            match interpret(session, &mir, &view, budget, wanted, visits.as_ref()) {
                 Err(error)
                     if error.kind() == ErrorKind::OutOfMemory
                         && budget.has_clusters
@@ -633,7 +640,13 @@ async fn rows_within(
                 {
                     Box::pin(rows_in_cluster(session, &mir, point, budget, error)).await
                 }
-                rows => Ok(rows?),
+                Err(error) => Err(error.into()),
+                Ok(rows) => {
+                    if let Some(visits) = visits {
+                        read_set::narrow(&mut session.txn, visits);
+                    }
+                    Ok(rows)
+                }
             }
         }
         BoundPath::Peek {
@@ -1014,15 +1027,16 @@ fn interpret(
     view: &TableView,
     budget: &Budget,
     wanted: Option<u64>,
+    visits: Option<&IndexReads>,
 ) -> Result<Rows> {
     let catalog = view.state.catalog();
     let ctx = session.context.eval_context(catalog);
-    let relations = GatewayRelations::new(session, view, catalog, budget);
+
     let check = || session.cancel.check();
-    let is_small = is_small(mir) || reads_little(mir, view);
+    let is_small = is_small(mir);
     let pool = (!is_small).then_some(&session.memory);
     let time = Some(view.ts);
-    let by_reference = || {
+    let by_reference = |relations: GatewayRelations<'_>| {
         let limits = eval::Limits {
             rows_max: budget.rows_max,
             bytes_max: budget.bytes_max,
@@ -1037,7 +1051,7 @@ fn interpret(
         };
         eval::eval_in_order(mir, &env)
     };
-    let once = || {
+    let once = |relations: GatewayRelations<'_>| {
         let limits = once::Limits {
             bytes_max: budget.bytes_max,
             pool,
@@ -1055,16 +1069,27 @@ fn interpret(
             None => once::run(mir, wanted, &env),
         }
     };
-    let evaluate = || match session.context.execution() {
-        Execution::Interpreter => by_reference(),
-        Execution::Auto | Execution::Dataflow => once(),
+    let evaluate = |inline: Option<&InlineBudget>| {
+        let relations =
+            GatewayRelations::new(session, view, catalog, budget).watched(visits, inline);
+        match session.context.execution() {
+            Execution::Interpreter => by_reference(relations),
+            Execution::Auto | Execution::Dataflow => once(relations),
+        }
     };
     // `block_in_place` costs more than most INSERTs.
     if is_small {
-        evaluate()
-    } else {
-        host::block_in_place(evaluate)
+        return evaluate(None);
     }
+    if budget.recorder.is_none()
+        && let Some(inline) = InlineBudget::of(mir)
+    {
+        let rows = evaluate(Some(&inline));
+        if !inline.is_exhausted() {
+            return rows;
+        }
+    }
+    host::block_in_place(|| evaluate(None))
 }
 
 /// Whether an object affects the results of its readers. An index does not.
@@ -1118,27 +1143,4 @@ fn with_names(message: &str, catalog: &Catalog) -> String {
 /// Whether a query that failed with this error is computed on this node instead.
 pub fn does_without_cluster(context: &Context, error: &SqlError) -> bool {
     context.settings.relaxed_reads() && error.kind() == ErrorKind::Unreachable
-}
-
-/// Whether a plan reads one small table and computes little, so that it does not block the thread
-/// for long, either.
-pub(super) fn reads_little(mir: &plan::Mir, view: &TableView) -> bool {
-    let (mut rows, mut is_simple) = (0u64, true);
-    mir.visit(&mut |node| match node {
-        plan::Mir::Get {
-            id: plan::mir::Id::Global(id),
-            ..
-        } => {
-            let item = view.state.catalog().item(*id);
-            let shard = item.and_then(|item| item.shard());
-            rows = shard
-                .map_or(u64::MAX, |shard| view.row_count(shard))
-                .saturating_add(rows);
-        }
-        plan::Mir::Map { scalars, .. } => is_simple &= scalars.iter().all(is_cheap),
-        plan::Mir::Filter { predicates, .. } => is_simple &= predicates.iter().all(is_cheap),
-        plan::Mir::Project { .. } | plan::Mir::TopK { .. } => {}
-        _ => is_simple = false,
-    });
-    is_simple && rows <= INLINE_SCAN_ROWS
 }

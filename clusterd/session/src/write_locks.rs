@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct OwnWriteLocks {
     /// What it need not ask for again. After a failover it may have lost them.
     held: BTreeMap<LockObject, WriteMode>,
-    /// The locks that the running statement has taken.
-    new: Vec<LockObject>,
-    /// Those of them that its current attempt has not needed so far.
+    /// The same in the order in which they were taken, each with the number of savepoints by then.
+    taken: Vec<(LockObject, u64)>,
+    /// Where those of the running statement begin.
+    statement: usize,
+    /// Locks to give back, such as those that the statement's current attempt has not needed so far.
     unused: BTreeSet<LockObject>,
     /// What the statement has to wait for before its next attempt.
     pub wanted: Vec<WriteLock>,
@@ -18,8 +20,8 @@ pub struct OwnWriteLocks {
     pub request: u64,
     /// The leader has to be told when the transaction ends.
     pub asked: bool,
-    /// A request may still wait although its statement has ended.
-    pub waits: bool,
+    /// The new locks of a request that was not granted. It may still wait after its statement.
+    pub unanswered: Option<Vec<LockObject>>,
     /// The statement has got locks after its read point was chosen.
     pub are_newer: bool,
     /// The statement has been attempted before.
@@ -35,14 +37,15 @@ impl OwnWriteLocks {
 
     /// Called before the first attempt at a statement.
     pub fn begin_statement(&mut self) {
-        self.new.clear();
+        self.statement = self.taken.len();
         self.unused.clear();
         (self.are_newer, self.is_rerun) = (false, false);
     }
 
     /// Called before another attempt.
     pub fn use_again(&mut self) {
-        self.unused.extend(&self.new);
+        let new = self.taken.iter().skip(self.statement);
+        self.unused.extend(new.map(|(object, _)| object));
         self.is_rerun = true;
     }
 
@@ -60,11 +63,26 @@ impl OwnWriteLocks {
                 .is_some_and(|held| held.includes(lock.mode))
     }
 
-    pub fn add(&mut self, locks: &[WriteLock]) {
+    /// Called before a request. If the statement ends meanwhile, it may have got some of the locks.
+    pub fn begin_request(&mut self, locks: &[WriteLock]) {
+        let new = locks
+            .iter()
+            .filter(|lock| !self.held.contains_key(&lock.object));
+        self.unanswered = Some(new.map(|lock| lock.object).collect());
+    }
+
+    /// ROLLBACK TO the savepoint with this number: later locks become unused, unless `keeps`.
+    pub fn roll_back(&mut self, savepoint: u64, keeps: impl Fn(&LockObject) -> bool) {
+        let first = self.taken.partition_point(|(_, after)| *after < savepoint);
+        let undone = self.taken.drain(first..).map(|(object, _)| object);
+        self.unused.extend(undone.filter(|object| !keeps(object)));
+    }
+
+    pub fn add(&mut self, locks: &[WriteLock], savepoints: u64) {
         for &WriteLock { object, mode } in locks {
             self.unused.remove(&object);
             let held = self.held.entry(object).or_insert_with(|| {
-                self.new.push(object);
+                self.taken.push((object, savepoints));
                 mode
             });
             *held = held.join(mode);

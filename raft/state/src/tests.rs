@@ -7,6 +7,8 @@ mod build;
 mod connectors;
 mod golden;
 mod model;
+mod predicates;
+mod private;
 mod replacements;
 mod replans;
 mod retention;

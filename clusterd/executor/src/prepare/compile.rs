@@ -18,7 +18,7 @@ use repr::{Datum, GlobalId, Row, SqlError, SqlType, Timestamp};
 use session::registry::CancelHandle;
 use session::statement::compiled::{
     Compiled, CompiledConflict, CompiledDml, CompiledPart, CompiledRecursion, CompiledSelect,
-    CompiledWith, DmlKind, UpdatedRows,
+    CompiledWith, DmlKind, NowParam, UpdatedRows,
 };
 use session::statement::cost::has_costly_constants;
 use session::statement::values::StatementValues;
@@ -37,6 +37,8 @@ pub struct CompileOptions {
     pub execution: Execution,
     pub inline_materialized: bool,
     pub transient: GlobalId,
+    /// The first free parameter, if a write may take `now()` as that.
+    pub now_param: Option<usize>,
 }
 
 /// The queries of views and the keys of indexes, planned from the SQL in the catalog.
@@ -97,7 +99,7 @@ impl Definitions for ViewDefinitions<'_> {
 /// Compiles a plan. The flag tells whether it contains values that are valid only for this
 /// statement: then it must not be cached.
 pub fn compile(
-    plan: Plan,
+    mut plan: Plan,
     values: &StatementValues<'_>,
     options: CompileOptions,
 ) -> Result<(Compiled, bool)> {
@@ -108,8 +110,38 @@ pub fn compile(
         any_time: false,
         volatile: false,
     };
-    let compiled = compiler.compile(plan)?;
+    let now_param = options
+        .now_param
+        .filter(|index| lift_now(&mut plan, *index));
+    let mut compiled = compiler.compile(plan)?;
+    if let (Some(index), Compiled::Dml(dml)) = (now_param, &mut compiled) {
+        let fixed = compiler.volatile.then_some(values.now);
+        Arc::get_mut(dml).expect("it is new").now = Some(NowParam { index, fixed });
+    }
     Ok((compiled, compiler.volatile))
+}
+
+/// Replaces `now()` in the values that an INSERT or UPDATE writes by a parameter. Returns whether
+/// there was one. In conditions it stays a constant, which is not computed for each row.
+fn lift_now(plan: &mut Plan, index: usize) -> bool {
+    let rows = match plan {
+        Plan::Write(WritePlan::Insert(insert)) => &mut insert.rows,
+        Plan::Write(WritePlan::Update(update)) => &mut update.rows,
+        _ => return false,
+    };
+    let mut found = false;
+    let mut lift = |e: &mut ScalarExpr| {
+        if *e == ScalarExpr::Unmaterializable(Unmaterializable::Now) {
+            *e = ScalarExpr::Param(index, SqlType::TimestampTz(None));
+            found = true;
+        }
+    };
+    rows.visit_mut_post(&mut |node| {
+        if let Mir::Map { scalars, .. } = node {
+            scalars.iter_mut().for_each(|e| e.visit_mut_post(&mut lift));
+        }
+    });
+    found
 }
 
 /// Compiles a query over tables into a temporary dataflow.
@@ -122,6 +154,7 @@ pub fn compile_dataflow(
         execution: Execution::Dataflow,
         inline_materialized: false,
         transient,
+        now_param: None,
     };
     let mut compiler = Compiler {
         values,
@@ -323,6 +356,7 @@ impl Compiler<'_> {
             links: false,
             finds_locked: false,
             reads_time,
+            now: None,
         })
     }
 

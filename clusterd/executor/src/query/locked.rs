@@ -82,7 +82,7 @@ pub(super) async fn select_locked(
         offset: 0,
         ..finishing.clone()
     };
-    let params = with_spare(params, locked.spare, spare);
+    let params = params.with(locked.spare, Datum::Int64(spare as i64), SqlType::Int64);
     let before = session.txn.reads.clone();
     let found = finished_rows(session, exec, &wider, &params, point, None, budget);
     let mut rows = found.await?;
@@ -444,15 +444,4 @@ fn locks_of(tables: &[Table<'_>], row: &Row, since: Timestamp) -> Choice {
         }
     });
     locks.collect()
-}
-
-/// The parameters of the client, and the one that tells how many rows are read in addition.
-fn with_spare(params: &Params, place: usize, spare: u64) -> Params {
-    let mut params = params.clone();
-    let spare = Datum::Int64(spare as i64);
-    params.values.truncate(place);
-    params
-        .values
-        .push((Row::pack_slice(&[spare]), SqlType::Int64));
-    params
 }

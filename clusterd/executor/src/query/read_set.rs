@@ -1,12 +1,14 @@
 //! Records what a query reads, for the checks of its transaction's commit.
 
+use super::index_reads::IndexReads;
 use super::is_definition;
 use crate::prepare::compile::ViewDefinitions;
 use optimizer::optimize::{BoundAccess, BoundPath, CatalogOracle, SelectExec};
-use repr::Level;
+use repr::{Level, ShardId};
 use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
 use session::transaction::{Block, Transaction};
+use std::collections::BTreeSet;
 
 /// Records the reads of a transaction that may still write.
 pub(super) fn remember_reads(
@@ -84,6 +86,29 @@ fn remember_definitions(txn: &mut Transaction, exec: &SelectExec) {
             && is_definition(&item.kind)
         {
             txn.schema.insert(*id, item.version);
+        }
+    }
+}
+
+/// Watches the tables that count as read whole because of this query, and did not `before`.
+pub(super) fn watch_indexes(
+    txn: &Transaction,
+    exec: &SelectExec,
+    before: &BTreeSet<ShardId>,
+    point: &ReadPoint,
+) -> Option<IndexReads> {
+    let whole = exec.shards.intersection(&txn.reads.shards).copied();
+    let new = whole
+        .filter(|shard| !before.contains(shard) && txn.committed_shard(point, *shard).is_some());
+    IndexReads::of(new).filter(|_| point.state.catalog().level >= Level(2))
+}
+
+/// Replaces the reads of whole tables by what the query has visited.
+pub(super) fn narrow(txn: &mut Transaction, visits: IndexReads) {
+    for (shard, predicates) in visits.finish() {
+        txn.reads.shards.remove(&shard);
+        for predicate in predicates {
+            txn.reads.add_rows(shard, predicate);
         }
     }
 }

@@ -6,6 +6,8 @@
 
 use crate::introspection;
 use crate::query::Budget;
+use crate::query::index_reads::IndexReads;
+use crate::query::inline::InlineBudget;
 use crate::query::view::TableView;
 use ::once::{self, Index, KeyRange, Next, OpenIndex, RowSink};
 use catalog::Catalog;
@@ -32,6 +34,8 @@ pub(crate) struct GatewayRelations<'a> {
     budget: &'a Budget,
     /// System relations that the query has read. Their rows are computed once per query.
     made: RefCell<BTreeMap<GlobalId, Arc<SystemRelation>>>,
+    visits: Option<&'a IndexReads>,
+    inline: Option<&'a InlineBudget>,
 }
 
 impl<'a> GatewayRelations<'a> {
@@ -47,7 +51,34 @@ impl<'a> GatewayRelations<'a> {
             catalog,
             budget,
             made: RefCell::default(),
+            visits: None,
+            inline: None,
         }
+    }
+
+    /// Reports the reads of tables to these.
+    pub(super) fn watched(
+        self,
+        visits: Option<&'a IndexReads>,
+        inline: Option<&'a InlineBudget>,
+    ) -> Self {
+        GatewayRelations {
+            visits,
+            inline,
+            ..self
+        }
+    }
+
+    /// A table of which all rows are about to be read.
+    fn whole_shard(&self, id: GlobalId) -> Result<&Arc<Shard>> {
+        let shard = self.shard(id)?;
+        if let Some(inline) = self.inline {
+            inline.spend(shard.rows())?;
+        }
+        if let Some(visits) = self.visits {
+            visits.note_scan(shard.id());
+        }
+        Ok(shard)
     }
 
     fn shard_of(&self, id: GlobalId) -> Option<ShardId> {
@@ -88,7 +119,7 @@ impl<'a> GatewayRelations<'a> {
 
     /// All rows of a table.
     fn table(&self, id: GlobalId) -> Result<Rows> {
-        let shard = self.shard(id)?.id();
+        let shard = self.whole_shard(id)?.id();
         self.session.cancel.check()?;
         match self.view.all(shard, self.budget.bytes_max as u64)? {
             Some(rows) => Ok(rows),
@@ -132,7 +163,7 @@ impl once::Relations for GatewayRelations<'_> {
             }
             return Ok(Next::More);
         }
-        let mut cursor = self.shard(id)?.cursor(self.view.ts);
+        let mut cursor = self.whole_shard(id)?.cursor(self.view.ts);
         while let Some((row, diff)) = cursor.next() {
             if sink(row, diff)? == Next::Enough {
                 return Ok(Next::Enough);
@@ -148,7 +179,7 @@ impl once::Relations for GatewayRelations<'_> {
         if id.is_system() {
             return Ok(None);
         }
-        let parts = self.shard(id)?.parts(self.view.ts);
+        let parts = self.whole_shard(id)?.parts(self.view.ts);
         Ok(parts.map(|parts| Box::new(TableParts(parts)) as Box<dyn once::Parts>))
     }
 
@@ -213,7 +244,23 @@ impl once::Relations for GatewayRelations<'_> {
             _ => &[],
         };
         let is_whole = |key: &catalog::KeyConstraint| key.columns == index.columns;
+        // Keys of such types are looked up in another form than rows have them.
+        let columns = self
+            .catalog
+            .item(id)
+            .and_then(|item| item.columns())
+            .unwrap_or_default();
+        if let Some(visits) = self.visits
+            && index
+                .columns
+                .iter()
+                .any(|c| columns[*c].ty.needs_key_canonical())
+        {
+            visits.note_scan(shard.id());
+        }
         Ok(Box::new(TableIndex {
+            visits: self.visits,
+            inline: self.inline,
             shard,
             ts: self.view.ts,
             columns: index.columns.clone(),
@@ -254,13 +301,22 @@ struct TableIndex<'a> {
     /// The rows in order. Created on demand, because lookups of whole keys do not need it.
     ordered: OnceLock<Ordered>,
     cancel: &'a CancelHandle,
+    visits: Option<&'a IndexReads>,
+    inline: Option<&'a InlineBudget>,
 }
 
 impl TableIndex<'_> {
+    fn count_row(&self) -> Result<()> {
+        self.inline.map_or(Ok(()), |inline| inline.spend(1))
+    }
+
     /// Returns the rows in order. They may have to be sorted first.
     fn ordered(&self) -> std::result::Result<&Ordered, SqlError> {
         if let Some(ordered) = self.ordered.get() {
             return Ok(ordered);
+        }
+        if let Some(inline) = self.inline {
+            inline.spend(self.shard.unsorted_rows(&self.columns) as u64)?;
         }
         let go_on = || self.cancel.check().is_ok();
         match self.shard.ordered(&self.columns, self.ts, &go_on) {
@@ -275,10 +331,13 @@ impl TableIndex<'_> {
 
 impl OpenIndex for TableIndex<'_> {
     fn find(&self, key: RowRef<'_>, sink: RowSink<'_>) -> std::result::Result<Next, SqlError> {
+        if let Some(visits) = self.visits {
+            visits.note_key(self.shard.id(), &self.columns, key);
+        }
         let mut result = Ok(Next::More);
         let mut take = |row: RowRef<'_>, diff: Diff| {
             if let Ok(Next::More) = result {
-                result = sink(row, diff);
+                result = self.count_row().and_then(|()| sink(row, diff));
             }
             matches!(result, Ok(Next::More))
         };
@@ -308,11 +367,23 @@ impl OpenIndex for TableIndex<'_> {
         let mut result = Ok(Next::More);
         let range = (slice(&from), slice(&to));
         let go_on = || self.cancel.check().is_ok();
+        let mut visited = between.clone();
         self.ordered()?
             .scan(&range, backwards, &go_on, |row, diff| {
-                result = sink(row, diff);
+                result = self.count_row().and_then(|()| sink(row, diff));
+                if matches!(result, Ok(Next::Enough)) {
+                    let end = if backwards {
+                        &mut visited.from
+                    } else {
+                        &mut visited.to
+                    };
+                    *end = Bound::Included(Row::pack_slice(&[row.column(self.columns[0])]));
+                }
                 matches!(result, Ok(Next::More))
             });
+        if let Some(visits) = self.visits {
+            visits.note_range(self.shard.id(), self.columns[0], &visited);
+        }
         self.cancel.check()?;
         result
     }

@@ -21,9 +21,9 @@ use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::undo::keep_statement;
 use session::transaction::{Block, Queued, Transaction};
 use session::{Session, limits};
-use state::Shard;
 use state::command::CatalogOp;
 use state::lock::{LockObject, NotLocked, WriteLock, WriteMode};
+use state::{Shard, State};
 
 /// A transaction that would have more locks on rows locks their table instead.
 const LOCKS_MAX: usize = 100_000;
@@ -90,11 +90,8 @@ pub async fn lock_statement(session: &mut Session, point: &ReadPoint) -> Result<
     lock_or_retry(session, locks).await?;
     let (txn, latest) = (&mut session.txn, session.adapter.env.storage().view());
     if latest.last_ts() > point.ts {
-        let is_outdated = |claim: &&Claim| !claim.is_current(point, &latest);
-        if session.write_locks.are_newer
-            && let Some(claim) = txn.claims.iter().find(is_outdated)
-        {
-            return Err(Failure::Unlocked(LockRetry::Changed(claim.shard)));
+        if session.write_locks.are_newer {
+            check_current(&txn.claims, point, &latest)?;
         }
         // Only once: without locks, these rows may change again and again.
         if !session.write_locks.is_rerun
@@ -126,6 +123,32 @@ pub(crate) async fn lock_table(
         keep_statement(&mut session.txn);
     }
     Ok(())
+}
+
+/// LOCK TABLE under `read committed`: waits for the tables' writers, and excludes new ones.
+pub async fn exclude_writers(
+    session: &mut Session,
+    point: &ReadPoint,
+    tables: &[ShardId],
+) -> Result<(), Failure> {
+    let committed = tables
+        .iter()
+        .filter(|shard| point.state.shard(**shard).is_some());
+    let claims: Vec<_> = committed
+        .map(|&shard| Claim {
+            shard,
+            target: ClaimTarget::Table,
+        })
+        .collect();
+    lock_or_retry(session, locks_of(&claims, WriteMode::Exclusive)).await?;
+    check_current(&claims, point, &session.adapter.env.storage().view())
+}
+
+fn check_current(claims: &[Claim], point: &ReadPoint, latest: &State) -> Result<(), Failure> {
+    let changed = claims.iter().find(|claim| !claim.is_current(point, latest));
+    changed.map_or(Ok(()), |claim| {
+        Err(Failure::Unlocked(LockRetry::Changed(claim.shard)))
+    })
 }
 
 /// Locks what the transaction has written and not locked so far. With `may_defer`, it may return the
@@ -226,9 +249,11 @@ pub(crate) async fn try_lock(
         && let Some(LockAnswer::Chosen(mut chosen)) = request(session, wanted).await
     {
         chosen.retain(|at| *at < choices.len());
-        chosen
-            .iter()
-            .for_each(|at| session.write_locks.add(&choices[*at]));
+        chosen.iter().for_each(|at| {
+            session
+                .write_locks
+                .add(&choices[*at], session.txn.savepoints.count())
+        });
         return chosen;
     }
     (0..choices.len().min(count)).collect()
@@ -238,14 +263,14 @@ pub(crate) async fn try_lock(
 pub(super) async fn wait(session: &mut Session, locks: Vec<WriteLock>) -> Result<()> {
     release_unused(session);
     let (cancel, timeout) = (session.cancel.clone(), lock_timeout(session));
-    session.write_locks.waits = true;
+    session.write_locks.begin_request(&locks);
     let answer = tokio::select! {
         biased;
         answer = request(session, || Acquisition::Wait(locks.clone())) => answer,
         error = cancel.ended_early() => return Err(error),
         error = timeout => return Err(error),
     };
-    session.write_locks.waits = false;
+
     match answer {
         Some(LockAnswer::Deadlock(object)) => {
             let state = session.adapter.env.storage().view();
@@ -254,9 +279,12 @@ pub(super) async fn wait(session: &mut Session, locks: Vec<WriteLock>) -> Result
             error.context = Some(format!("while locking rows of table \"{table}\""));
             return Err(error);
         }
-        Some(LockAnswer::Granted) => session.write_locks.add(&locks),
+        Some(LockAnswer::Granted) => session
+            .write_locks
+            .add(&locks, session.txn.savepoints.count()),
         Some(LockAnswer::Chosen(_)) | None => {}
     }
+    session.write_locks.unanswered = None;
     Ok(())
 }
 
@@ -284,11 +312,25 @@ async fn request(session: &mut Session, wanted: impl Fn() -> Acquisition) -> Opt
 /// Gives back what only earlier attempts at the statement needed, and withdraws the request of a
 /// statement that has ended.
 pub(crate) fn release_unused(session: &mut Session) {
-    let unused = session.write_locks.take_unused();
-    if std::mem::take(&mut session.write_locks.waits) || !unused.is_empty() {
+    let mut unused = session.write_locks.take_unused();
+    let unanswered = session.write_locks.unanswered.take();
+    if unanswered.is_some() || !unused.is_empty() {
+        unused.extend(unanswered.into_iter().flatten());
         let me = *session.context.session();
         leader::release(&session.adapter.env, me, LockCommand::Release(unused));
     }
+}
+
+/// ROLLBACK TO the savepoint with this number. Rows that FOR UPDATE has locked stay locked in ENV's
+/// state, and so keep their write locks.
+pub(super) fn roll_back(session: &mut Session, savepoint: u64) {
+    let (state, me) = (
+        session.adapter.env.storage().view(),
+        session.context.session(),
+    );
+    let keeps = |object: &LockObject| state.locks().covers(me, object);
+    session.write_locks.roll_back(savepoint, keeps);
+    release_unused(session);
 }
 
 /// Called between statements.

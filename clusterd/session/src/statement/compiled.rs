@@ -11,7 +11,7 @@ use planner::plans::{
     AsOfPlan, ControlPlan, DdlPlan, Effect, MergeClausePlan, Returning, SelectPlan,
 };
 use planner::statement::{PAIRS, RandomDefault, RowRules, RowSteps, SequenceCalls};
-use repr::{GlobalId, RelationDesc, ShardId};
+use repr::{GlobalId, PgTimestamp, RelationDesc, ShardId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -143,6 +143,16 @@ pub struct CompiledDml {
     pub finds_locked: bool,
     /// Whether its rows depend on `mz_now()`.
     pub reads_time: bool,
+    /// If `exec` takes `now()` as a parameter, so that later statements can use the plan, too.
+    pub now: Option<NowParam>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct NowParam {
+    /// After the parameters of the client.
+    pub index: usize,
+    /// The time that other parts of the plan have as a constant, if they do.
+    pub fixed: Option<PgTimestamp>,
 }
 
 /// ON CONFLICT.

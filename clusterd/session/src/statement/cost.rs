@@ -52,8 +52,8 @@ pub fn has_costly_constants(mir: &plan::Mir) -> bool {
     found
 }
 
-/// Whether an expression takes no more than linear time in the size of its arguments: casts, logic
-/// and simple arithmetic.
+/// Whether an expression takes no more than linear time in the size of its arguments: casts, logic,
+/// comparisons and simple arithmetic.
 pub fn is_cheap(expr: &ScalarExpr) -> bool {
     const FAMILIES: [&str; 9] = [
         "cast_",
@@ -66,7 +66,13 @@ pub fn is_cheap(expr: &ScalarExpr) -> bool {
         "float4",
         "float8",
     ];
-    const OTHERS: [&str; 13] = [
+    const OTHERS: [&str; 19] = [
+        "eq",
+        "ne",
+        "lt",
+        "le",
+        "gt",
+        "ge",
         "relabel",
         "text_to_value",
         "not",

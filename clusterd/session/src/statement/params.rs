@@ -1,7 +1,7 @@
 //! The values of a statement's parameters.
 
 use repr::error::Result;
-use repr::{FormatCtx, Row, RowArena, SqlType};
+use repr::{Datum, FormatCtx, Row, RowArena, SqlType};
 use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -26,6 +26,15 @@ impl From<Vec<(Row, SqlType)>> for Params {
 }
 
 impl Params {
+    /// The first `index` parameters, and one that the plan has in addition to the client's.
+    pub fn with(&self, index: usize, value: Datum<'_>, ty: SqlType) -> Params {
+        let own = self.values.iter().take(index).cloned();
+        Params {
+            values: own.chain([(Row::pack_slice(&[value]), ty)]).collect(),
+            names: self.names.clone(),
+        }
+    }
+
     /// The values with the labels that enum types have in these types. The statement may have been
     /// planned again since its parameters were read.
     pub fn relabeled(&self, types: &[SqlType]) -> Result<Cow<'_, Params>> {

@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// If the predicates on a table have more comparisons, the whole table counts as read.
 const COMPARISONS_MAX: usize = 2_000;
+/// A comparison with a larger value is left out: it would be written to the log.
+const VALUE_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Debug, Default)]
 pub struct ReadSet {
@@ -30,7 +32,10 @@ struct Predicates {
 
 impl ReadSet {
     /// Adds the rows that satisfy a predicate, including those that do not exist.
-    pub fn add_rows(&mut self, shard: ShardId, predicate: Predicate) {
+    pub fn add_rows(&mut self, shard: ShardId, mut predicate: Predicate) {
+        predicate
+            .clauses
+            .retain(|clause| clause.iter().all(|c| c.value.byte_len() <= VALUE_BYTES_MAX));
         if predicate.clauses.is_empty() || self.shards.contains(&shard) {
             self.shards.insert(shard);
             return;
@@ -41,7 +46,6 @@ impl ReadSet {
             known.comparisons += comparisons;
         }
         if known.comparisons > COMPARISONS_MAX {
-            self.ranges.remove(&shard);
             self.shards.insert(shard);
         }
     }

@@ -286,6 +286,15 @@ pub struct Ordered {
 }
 
 impl Shard {
+    /// How many rows [`Shard::ordered`] would have to sort first.
+    pub fn unsorted_rows(&self, columns: &[usize]) -> usize {
+        let unsorted = self
+            .live()
+            .iter()
+            .filter(|batch| batch.orders().get(columns).order.get().is_none());
+        unsorted.map(|batch| batch.rows()).sum()
+    }
+
     /// The rows at `ts`, sorted by these columns, of which there must be at least one. The first
     /// use sorts the rows. Returns `None` if the query no longer waits.
     pub fn ordered(

@@ -157,6 +157,16 @@ impl Locks {
         held.is_some_and(|held| held.within(scope) & mode.bit() != 0)
     }
 
+    /// Whether the session has a lock on the object or, if that is a table, on a row of it.
+    pub fn covers(&self, session: &Session, object: &LockObject) -> bool {
+        self.owners.get(session).is_some_and(|owner| match object {
+            LockObject::Rows { shard } => {
+                owner.held.keys().any(|held| held.shard() == Some(*shard))
+            }
+            LockObject::Row { .. } | LockObject::Advisory { .. } => owner.held.contains_key(object),
+        })
+    }
+
     /// Whether the session has any lock that ends with its transaction.
     pub fn holds_for_transaction(&self, session: &Session) -> bool {
         let owner = self.owners.get(session);

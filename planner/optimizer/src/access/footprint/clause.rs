@@ -10,8 +10,6 @@ use std::sync::Arc;
 
 /// A longer list is left out.
 const ALTERNATIVES_MAX: usize = 1_000;
-/// So is a comparison with a larger value: it would be written to the log.
-const VALUE_BYTES_MAX: usize = 256;
 
 /// One of these holds.
 #[derive(Clone, Debug, PartialEq)]
@@ -119,11 +117,7 @@ impl Clause {
                 value => comparisons.push(compare(value)),
             }
         }
-        let is_small = comparisons.len() <= ALTERNATIVES_MAX
-            && comparisons
-                .iter()
-                .all(|c| c.value.byte_len() <= VALUE_BYTES_MAX);
-        is_small.then_some(comparisons)
+        (comparisons.len() <= ALTERNATIVES_MAX).then_some(comparisons)
     }
 }
 

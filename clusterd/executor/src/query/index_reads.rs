@@ -1,0 +1,84 @@
+//! The keys and ranges of indexes that a query has visited.
+//!
+//! The conditions of a plan do not tell which rows a join looks up, or where `ORDER BY .. LIMIT`
+//! stops. But if a table was read only through indexes, the same run on any other state with the
+//! same rows in these places gives the same answer.
+
+use catalog::predicate::{Comparison, Operator, Predicate};
+use once::KeyRange;
+use repr::{Datum, Row, RowRef, ShardId};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::{Mutex, PoisonError};
+
+/// After more visits, the whole table counts as read.
+const VISITS_MAX: usize = 500;
+
+/// The visits of some tables. A table is removed when it is read in any other way.
+pub(super) struct IndexReads(Mutex<BTreeMap<ShardId, Vec<Predicate>>>);
+
+impl IndexReads {
+    pub fn of(tables: impl Iterator<Item = ShardId>) -> Option<IndexReads> {
+        let tables: BTreeMap<_, _> = tables.map(|shard| (shard, vec![])).collect();
+        (!tables.is_empty()).then(|| IndexReads(Mutex::new(tables)))
+    }
+
+    pub fn note_scan(&self, shard: ShardId) {
+        self.note(shard, Vec::new);
+    }
+
+    pub fn note_key(&self, shard: ShardId, columns: &[usize], key: RowRef<'_>) {
+        let equal = |(column, value): (&usize, _)| vec![compare(*column, Operator::Equal, value)];
+        self.note(shard, || {
+            columns.iter().zip(key.iter()).map(equal).collect()
+        });
+    }
+
+    /// Notes a range by its first column. Its ends count as included, and NULL sorts last.
+    pub fn note_range(&self, shard: ShardId, column: usize, range: &KeyRange) {
+        let or_null = |from| {
+            vec![
+                compare(column, Operator::GreaterOrEqual, from),
+                compare(column, Operator::Equal, Datum::Null),
+            ]
+        };
+        let from = first_value(&range.from).map(or_null);
+        let to = first_value(&range.to).filter(|to| !to.is_null());
+        let to = to.map(|to| vec![compare(column, Operator::LessOrEqual, to)]);
+        self.note(shard, || from.into_iter().chain(to).collect());
+    }
+
+    fn note(&self, shard: ShardId, clauses: impl FnOnce() -> Vec<Vec<Comparison>>) {
+        let mut tables = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(visits) = tables.get_mut(&shard) else {
+            return;
+        };
+        let clauses = clauses();
+        if clauses.is_empty() || visits.len() == VISITS_MAX {
+            tables.remove(&shard);
+        } else {
+            visits.push(Predicate { clauses });
+        }
+    }
+
+    /// The tables that were read through indexes, and only so.
+    pub fn finish(self) -> impl Iterator<Item = (ShardId, Vec<Predicate>)> {
+        let tables = self.0.into_inner().unwrap_or_else(PoisonError::into_inner);
+        tables.into_iter().filter(|(_, visits)| !visits.is_empty())
+    }
+}
+
+fn compare(column: usize, operator: Operator, value: Datum<'_>) -> Comparison {
+    Comparison {
+        column,
+        operator,
+        value: Row::pack_slice(&[value]),
+    }
+}
+
+fn first_value(bound: &Bound<Row>) -> Option<Datum<'_>> {
+    match bound {
+        Bound::Included(key) | Bound::Excluded(key) => key.iter().next(),
+        Bound::Unbounded => None,
+    }
+}
