@@ -28,7 +28,7 @@ use session::registry::CancelHandle;
 use session::statement::access::needs_read_point;
 use session::statement::compiled::Compiled;
 use session::statement::cursor::Cursors;
-use session::statement::prepared::{Prepared, Source, Statements};
+use session::statement::prepared::{PlanScope, Prepared, Source, Statements};
 use session::statement::values::{StatementValues, statement_time, with_values};
 use session::transaction::history::remember_refusal;
 use session::{Session, secrecy};
@@ -100,7 +100,9 @@ impl Preparer<'_> {
             check_cluster(&compiled, values.view)?;
             // Planning does not await, so a cancel or timeout may not have been noticed yet.
             self.session.cancel.check()?;
+            let is_reusable = compiled.plan().is_none() && !values.is_single_use.get();
             let prepared = Prepared {
+                scope: is_reusable.then(|| PlanScope::new(&self.session.txn, catalog)),
                 source,
                 param_types,
                 desc,
@@ -108,7 +110,7 @@ impl Preparer<'_> {
                 compiled,
                 needs,
                 promised: false,
-                // Plans over a transaction's own DDL are never reused.
+                // Plans over a transaction's own DDL are reused only in their scope.
                 catalog_version: if self.session.txn.catalog_ops.is_empty() && !volatile {
                     catalog.version
                 } else {
@@ -210,8 +212,11 @@ impl Preparer<'_> {
 
     /// Whether planning the statement again would give the same plan.
     fn is_current(self, prepared: &Prepared, point: &ReadPoint) -> bool {
-        self.session.txn.catalog_ops.is_empty()
-            && prepared.catalog_version == point.state.catalog().version
+        let txn = &self.session.txn;
+        let in_scope = |scope: &PlanScope| scope.is_current(txn, txn.view(point).0.catalog());
+        let has_version =
+            txn.catalog_ops.is_empty() && prepared.catalog_version == point.state.catalog().version;
+        (has_version || prepared.scope.as_ref().is_some_and(in_scope))
             && prepared.context == self.session.context.hash
             && self.has_same_indexes(prepared)
     }

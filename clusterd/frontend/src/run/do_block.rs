@@ -5,6 +5,7 @@
 //! when one of them catches an error, what the block has done is undone first.
 
 mod loops;
+mod plans;
 mod raise;
 mod variables;
 
@@ -18,6 +19,7 @@ use executor::transaction::savepoint::{
 };
 use planner::plans::DdlPlan;
 use planner::{Plan, Variable};
+use plans::Plans;
 use repr::error::Result;
 use repr::{Datum, Row, SqlError, SqlState, SqlType};
 use session::statement::output::{Output, RowSet};
@@ -39,6 +41,9 @@ type Running<'s, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 's>>;
 /// What a running DO statement knows.
 struct Frame {
     variables: Variables,
+    plans: Plans,
+    /// How often loops have run their statements.
+    iterations: u64,
     /// How many rows the last statement has returned or changed.
     row_count: i64,
     /// The errors whose handlers are running.
@@ -64,6 +69,8 @@ pub(crate) fn run_do<'s>(session: &'s mut Session, block: &'s Block) -> Running<
         let mut frame = Frame {
             variables: Variables::default(),
             row_count: 0,
+            plans: Plans::default(),
+            iterations: 0,
             caught: vec![],
         };
         let running = session.cancel.running(limit);
@@ -252,17 +259,22 @@ fn run_one<'s>(
 }
 
 /// Runs a statement that sees the variables.
-async fn run_statement(session: &mut Session, parsed: &Parsed, frame: &Frame) -> Result<Output> {
+async fn run_statement(
+    session: &mut Session,
+    parsed: &Parsed,
+    frame: &mut Frame,
+) -> Result<Output> {
     let (names, values) = frame.variables.as_parameters();
-    run_statement_with(session, parsed.clone(), names, values).await
+    run_statement_with(session, parsed, names, values, &mut frame.plans).await
 }
 
 /// Runs a statement with parameters, of which the first ones may have names.
 async fn run_statement_with(
     session: &mut Session,
-    parsed: Parsed,
+    parsed: &Parsed,
     variables: Arc<[Variable]>,
     values: Vec<(Row, SqlType)>,
+    plans: &mut Plans,
 ) -> Result<Output> {
     if is_refused(&parsed.statement) {
         return Err(SqlError::unsupported(
@@ -274,17 +286,39 @@ async fn run_statement_with(
     let (bytes, mut memory) = (values.iter().map(|(row, _)| row.byte_len()), None);
     // They are copies of the variables.
     session.memory.hold(&mut memory, 2 * bytes.sum::<usize>())?;
+    if let Some(cached) = plans.get(session, parsed, &variables, &values) {
+        let (Some(expression), Some(desc), Some(point)) = (
+            &cached.expression,
+            &cached.prepared.desc,
+            &session.txn.read_point,
+        ) else {
+            return run::run(session, Arc::clone(&cached.prepared), &Params::from(values)).await;
+        };
+        let evaluate =
+            || plan::guarded(|| expression.evaluate(&values, point.ts, &session.context.eval));
+        let row = limits::statement_limits(session).compute(evaluate);
+        let row = row.inspect_err(|_| fail_transaction(session))?;
+        return Ok(Output::Rows(RowSet::new(
+            Arc::clone(desc),
+            vec![row],
+            "SELECT",
+        )));
+    }
     let declared = values.iter().map(|(_, ty)| Some(ty.clone())).collect();
     let source = Source {
         variables,
-        ..Source::new(parsed.statement, &parsed.text, declared)
+        ..Source::new(Arc::clone(&parsed.statement), &parsed.text, declared)
     };
     let guard = limits::statement_limits(session);
     let prepared = guard
         .run(pin!(prepare_statement(session, source, false)))
         .await;
     match prepared.and_then(check_can_be_undone) {
-        Ok(prepared) => run::run(session, prepared, &Params::from(values)).await,
+        Ok(prepared) => {
+            let output = run::run(session, Arc::clone(&prepared), &Params::from(values)).await?;
+            plans.insert(session, prepared);
+            Ok(output)
+        }
         Err(error) => {
             fail_transaction(session);
             Err(error)
@@ -293,7 +327,11 @@ async fn run_statement_with(
 }
 
 /// Runs what EXECUTE names. It does not see the variables, only the values in USING.
-async fn run_command(session: &mut Session, command: &Command, frame: &Frame) -> Result<Output> {
+async fn run_command(
+    session: &mut Session,
+    command: &Command,
+    frame: &mut Frame,
+) -> Result<Output> {
     let Some(text) = text_value(session, &command.text, frame).await? else {
         let message = "query string argument of EXECUTE is null";
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
@@ -307,7 +345,10 @@ async fn run_command(session: &mut Session, command: &Command, frame: &Frame) ->
     let mut output = Output::Empty;
     let (statements, _memory) = parse_held(session, &text)?;
     for parsed in statements {
-        output = run_statement_with(session, parsed, Arc::default(), values.clone()).await?;
+        // The next execution has another syntax tree, so the plan is not kept.
+        let plans = &mut Plans::default();
+        output =
+            run_statement_with(session, &parsed, Arc::default(), values.clone(), plans).await?;
     }
     Ok(output)
 }
@@ -364,7 +405,11 @@ async fn take_rows(
 }
 
 /// The value of an expression with its type.
-async fn value_of(session: &mut Session, query: &Parsed, frame: &Frame) -> Result<(Row, SqlType)> {
+async fn value_of(
+    session: &mut Session,
+    query: &Parsed,
+    frame: &mut Frame,
+) -> Result<(Row, SqlType)> {
     let Output::Rows(mut rows) = run_statement(session, query, frame).await? else {
         return Err(SqlError::internal("an expression has no value"));
     };
@@ -388,7 +433,7 @@ async fn value_of(session: &mut Session, query: &Parsed, frame: &Frame) -> Resul
 async fn text_value(
     session: &mut Session,
     query: &Parsed,
-    frame: &Frame,
+    frame: &mut Frame,
 ) -> Result<Option<String>> {
     let (value, ty) = value_of(session, query, frame).await?;
     let value = value.column(0);
@@ -396,7 +441,7 @@ async fn text_value(
 }
 
 /// Whether a condition is true. NULL is not.
-async fn holds(session: &mut Session, condition: &Parsed, frame: &Frame) -> Result<bool> {
+async fn holds(session: &mut Session, condition: &Parsed, frame: &mut Frame) -> Result<bool> {
     Ok(text_value(session, condition, frame).await?.as_deref() == Some("t"))
 }
 

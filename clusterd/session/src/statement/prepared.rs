@@ -2,13 +2,15 @@
 
 use crate::secrecy;
 use crate::statement::compiled::Compiled;
+use crate::transaction::Transaction;
+use catalog::Catalog;
 use plan::memory::{Account, Charge, Share};
 use planner::Variable;
 use planner::statement::rights::Needs;
 use repr::error::Result;
 use repr::{Datum, PgTimestamp, RelationDesc, RowArena, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use syntax::ast::Statement;
 use system_catalog::table::Table;
 
@@ -52,12 +54,38 @@ pub struct Prepared {
     pub promised: bool,
     /// Catalog version for which it was planned; at another version it is planned again.
     pub catalog_version: u64,
+    /// Where it may run again whatever that version is: `now()` and the transaction's own DDL are
+    /// the same there.
+    pub scope: Option<PlanScope>,
     /// Hash of the names and settings that the plan depends on.
     pub context: u64,
     /// Version of the set of usable indexes, see [`node::lead::BuiltIndexes`].
     pub indexes_version: u64,
     /// What a large plan holds of its session's memory.
     pub memory: Option<Share>,
+}
+
+/// A transaction block, for as long as the catalog that it sees stays the same.
+#[derive(Debug)]
+pub struct PlanScope {
+    started: Option<PgTimestamp>,
+    /// Not its version, which ROLLBACK TO lets a transaction reach twice.
+    catalog: Weak<Catalog>,
+}
+
+impl PlanScope {
+    pub fn new(txn: &Transaction, catalog: &Arc<Catalog>) -> PlanScope {
+        PlanScope {
+            started: txn.started,
+            catalog: Arc::downgrade(catalog),
+        }
+    }
+
+    pub fn is_current(&self, txn: &Transaction, catalog: &Arc<Catalog>) -> bool {
+        txn.started.is_some()
+            && self.started == txn.started
+            && std::ptr::eq(self.catalog.as_ptr(), Arc::as_ptr(catalog))
+    }
 }
 
 impl Prepared {
@@ -115,6 +143,7 @@ impl Prepared {
             reads_catalog: false,
             promised: true,
             catalog_version: 0,
+            scope: None,
             context: 0,
             indexes_version: 0,
             memory: None,

@@ -10,6 +10,7 @@ use plan::scalar::{SECOND_DRAW, Unmaterializable};
 use plan::{Mir, ScalarExpr};
 use planner::SessionView;
 use repr::{ColumnType, Datum, GlobalId, Row, SqlType};
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -31,6 +32,7 @@ pub fn with_values<T>(
             watched,
             numbers: &session.numbers,
             cancel: &session.cancel,
+            is_single_use: Cell::new(false),
         })
     })
 }
@@ -61,6 +63,8 @@ pub struct StatementValues<'a> {
     pub numbers: &'a SessionNumbers,
     /// Cancels the planning when nobody waits for it any more.
     pub cancel: &'a CancelHandle,
+    /// A value was used that the next statement of the same transaction may not have.
+    pub is_single_use: Cell<bool>,
 }
 
 impl StatementValues<'_> {
@@ -111,6 +115,14 @@ impl StatementValues<'_> {
 
     /// The value of one function.
     pub fn literal(&self, value: &Unmaterializable) -> ScalarExpr {
+        if matches!(
+            value,
+            Unmaterializable::Random { .. }
+                | Unmaterializable::Setting(_)
+                | Unmaterializable::SequenceNumber { .. }
+        ) {
+            self.is_single_use.set(true);
+        }
         let name = |text: &str| ScalarExpr::literal(Datum::String(text), SqlType::Name);
         match value {
             Unmaterializable::MzNow => ScalarExpr::Unmaterializable(value.clone()),

@@ -11,6 +11,9 @@ use session::statement::output::Output;
 use syntax::ast::{Loop, LoopKind, Rows};
 use syntax::parse::Parsed;
 
+/// Letting other tasks use the thread takes longer than a short iteration.
+const ITERATIONS_PER_YIELD: u64 = 16;
+
 pub(super) async fn run_loop(session: &mut Session, of: &Loop, frame: &mut Frame) -> Result<Flow> {
     let outside = frame.variables.len();
     let done = match &of.kind {
@@ -119,7 +122,10 @@ async fn run_iteration(
     frame: &mut Frame,
 ) -> Result<Option<Flow>> {
     session.cancel.check()?;
-    tokio::task::yield_now().await;
+    frame.iterations += 1;
+    if frame.iterations.is_multiple_of(ITERATIONS_PER_YIELD) {
+        tokio::task::yield_now().await;
+    }
     let is_own = |label: &Option<String>| label.is_none() || *label == of.label;
     Ok(match run_each(session, &of.statements, frame).await? {
         Flow::Next => None,
@@ -134,9 +140,14 @@ async fn run_iteration(
     })
 }
 
-async fn bound(session: &mut Session, query: &Parsed, what: &str, frame: &Frame) -> Result<i32> {
+async fn bound(
+    session: &mut Session,
+    query: &Parsed,
+    what: &str,
+    frame: &mut Frame,
+) -> Result<i32> {
     let (value, ty) = value_of(session, query, frame).await?;
-    let value = variables::cast(session, value, &ty, "integer").await?;
+    let value = variables::cast(session, value, &ty, "integer", &mut frame.plans).await?;
     match value.column(0) {
         Datum::Int32(value) => Ok(value),
         _ => Err(SqlError::new(

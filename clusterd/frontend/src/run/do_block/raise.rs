@@ -7,7 +7,7 @@ use repr::{Notice, SqlError, SqlState};
 use session::Session;
 use syntax::ast::{Raise, RaiseOption, Severity};
 
-pub(super) async fn raise(session: &mut Session, raise: &Raise, frame: &Frame) -> Result<()> {
+pub(super) async fn raise(session: &mut Session, raise: &Raise, frame: &mut Frame) -> Result<()> {
     let mut sqlstate = raise.condition.as_ref().map(|(_, code)| *code);
     let mut message = match &raise.format {
         Some(format) => Some(raised_message(session, format, raise, frame).await?),
@@ -70,7 +70,7 @@ async fn raised_message(
     session: &mut Session,
     format: &str,
     raise: &Raise,
-    frame: &Frame,
+    frame: &mut Frame,
 ) -> Result<String> {
     let (mut message, mut memory) = (String::new(), None);
     let mut values = raise.values.iter();

@@ -1,8 +1,8 @@
 //! Variables of PL/pgSQL: what they are, and how they get values.
 
 use super::Frame;
+use super::plans::Plans;
 use crate::run::do_block::{run_statement, run_statement_with, value_of};
-use executor::prepare;
 use executor::transaction::snapshot::known_point;
 use planner::Variable;
 use repr::error::Result;
@@ -266,7 +266,7 @@ pub(super) async fn assign(
     frame: &mut Frame,
 ) -> Result<()> {
     let (_, kind) = frame.variables.place(target)?;
-    let value = converted(session, value, ty, &kind).await?;
+    let value = converted(session, value, ty, &kind, &mut frame.plans).await?;
     if value.column(0).is_null() && frame.variables.of(target)?.not_null {
         let name = &target.name;
         let message =
@@ -304,7 +304,7 @@ pub(super) async fn assign_record(
         let value = match new.next() {
             Some((_, value, from)) => {
                 let kind = Kind::plain(ty.clone());
-                converted(session, value, &from, &kind).await?
+                converted(session, value, &from, &kind, &mut frame.plans).await?
             }
             None => Row::pack_slice(&[Datum::Null]),
         };
@@ -318,9 +318,15 @@ pub(super) async fn assign_record(
 }
 
 /// A value as an assignment converts it.
-async fn converted(session: &mut Session, value: Row, from: &SqlType, to: &Kind) -> Result<Row> {
+async fn converted(
+    session: &mut Session,
+    value: Row,
+    from: &SqlType,
+    to: &Kind,
+    plans: &mut Plans,
+) -> Result<Row> {
     if to.is_domain {
-        return cast(session, value, from, &to.name).await;
+        return cast(session, value, from, &to.name, plans).await;
     }
     if value.column(0).is_null() || *from == to.ty {
         return Ok(value);
@@ -331,9 +337,9 @@ async fn converted(session: &mut Session, value: Row, from: &SqlType, to: &Kind)
         SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Enum(_)
     );
     if !is_read {
-        return cast(session, value, from, &to.name).await;
+        return cast(session, value, from, &to.name, plans).await;
     }
-    let text = cast(session, value, from, "text").await?;
+    let text = cast(session, value, from, "text", plans).await?;
     let (format, arena) = (FormatCtx::default(), RowArena::new());
     let datum = repr::format::read_datum(&to.ty, text.column(0).unwrap_str(), &format, &arena)?;
     Ok(Row::pack_slice(&[datum]))
@@ -344,14 +350,12 @@ pub(super) async fn cast(
     value: Row,
     from: &SqlType,
     to: &str,
+    plans: &mut Plans,
 ) -> Result<Row> {
-    let mut parsed = prepare::parse(session, &format!("SELECT CAST($1 AS {to})"))?;
-    let parsed = parsed
-        .pop()
-        .ok_or_else(|| SqlError::internal("a cast is no statement"))?;
+    let parsed = plans.cast(session, from, to)?;
     let values = vec![(value, from.clone())];
     let Output::Rows(mut rows) =
-        run_statement_with(session, parsed, Arc::default(), values).await?
+        run_statement_with(session, &parsed, Arc::default(), values, plans).await?
     else {
         return Err(SqlError::internal("a cast has no value"));
     };
