@@ -364,6 +364,10 @@ impl Chooser<'_> {
         }
         let path = match self.catalog.stored(id) {
             Some(stored) => {
+                // The arrangement lacks the transaction's writes, but the node can search its own rows
+                // in the order of that index.
+                let is_indexed = self.options.inline_materialized
+                    && self.peek_by_key(id, &block, &types).is_some();
                 let (path, export) = self.read_table(id, stored, block, &types);
                 let scans = matches!(
                     &path,
@@ -371,7 +375,7 @@ impl Chooser<'_> {
                         access: TableAccess::Scan,
                         mfp,
                         ..
-                    } if self.may_be_ordered(mfp)
+                    } if is_indexed || self.may_be_ordered(mfp)
                 );
                 (!scans).then_some((path, export))
             }
