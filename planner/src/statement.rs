@@ -36,7 +36,7 @@ pub use definition::stored::{
 };
 pub use dml::locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use dml::random_defaults::{RandomDefault, with_random_defaults};
-pub use dml::session_relations::{PAIRS, is_session_relation};
+pub use dml::session_relations::{PAIRS, WRITTEN_ROWS, is_session_relation};
 pub use show::create_sql;
 
 use crate::params::ParamTypes;

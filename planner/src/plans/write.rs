@@ -68,6 +68,8 @@ pub struct ConflictUpdate {
     /// Reads [`PAIRS`](crate::statement::PAIRS). Returns the new version of the stored row and the
     /// number of the pair; nothing for pairs that WHERE refuses.
     pub rows: Mir,
+    /// What the session fills in.
+    pub sequences: Option<SequenceCalls>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -4,6 +4,7 @@ mod conflict;
 pub(crate) mod locked;
 pub(super) mod merge;
 pub(crate) mod random_defaults;
+mod returning;
 pub(super) mod session_relations;
 mod subfield;
 pub(super) mod with;
@@ -16,10 +17,9 @@ use super::ddl::sequence::calls::{lower_rows, take_calls};
 use super::ddl::types::domain::inherited_default;
 use super::definition::stored::plan_default;
 use crate::hir::{Hir, HirScalar, JoinKind};
-use crate::lower::lower_scalar;
 use crate::names::{Relation, item_desc, visible_columns};
 use crate::params::ParamTypes;
-use crate::plans::{DeletePlan, InsertPlan, Plan, Returning, UpdatePlan, WritePlan};
+use crate::plans::{DeletePlan, InsertPlan, Plan, UpdatePlan, WritePlan};
 use crate::query::expr::json::assign_part;
 use crate::query::expr::subquery::row_subquery;
 use crate::query::function::sequence_fn;
@@ -28,10 +28,10 @@ use crate::query::select::project_set::calls_table_function;
 use crate::query::set_operation::item_position;
 use crate::query::with::lower_with_ctes;
 use crate::query::{
-    self, QueryContext, desc_scope, exists_from, from_clause, returning_list, row_fields, rows_of,
-    scalar_for, source_relation, stored_hir,
+    self, QueryContext, desc_scope, exists_from, from_clause, row_fields, rows_of, scalar_for,
+    source_relation, stored_hir,
 };
-use crate::scope::{RelationName, Scope, ScopeColumn, Written};
+use crate::scope::{RelationName, Scope, Written};
 use crate::session::SessionView;
 use crate::statement::ddl::sequence::column::{check_updatable, ignores_value};
 use crate::types::cast::CastContext;
@@ -41,6 +41,7 @@ use catalog::{Item, ItemKind, Table, is_dropped};
 use plan::mir::ColumnOrder;
 use random_defaults::RandomDefault;
 use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
+use returning::{returning, with_returning};
 use std::rc::Rc;
 use std::sync::Arc;
 use subfield::{field_target, with_field};
@@ -48,8 +49,8 @@ use syntax::ast::clauses::subscripts;
 use syntax::ast::position;
 use syntax::ast::sql::{
     AccessExpr, Assignment, AssignmentTarget, Delete, Expr, FromTable, Ident, Insert, ObjectName,
-    ObjectNamePart, OnInsert, Query, SelectItem, SetExpr, Spanned, TableFactor, TableObject,
-    TableWithJoins, Update, UpdateTableFromKind,
+    ObjectNamePart, OnInsert, Query, SetExpr, Spanned, TableFactor, TableObject, TableWithJoins,
+    Update, UpdateTableFromKind,
 };
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
@@ -294,8 +295,8 @@ pub(super) fn insert(
             Written::Plainly
         };
         let items = insert.returning.as_deref();
-        let returning = returning(planner, &target, &scope, written, items)?;
-        Ok(Plan::Write(WritePlan::Insert(InsertPlan {
+        let (returning, query) = returning(planner, &target, &scope, written, items)?;
+        let write = WritePlan::Insert(InsertPlan {
             table: target.item.id,
             views: target.views(),
             rows,
@@ -305,7 +306,8 @@ pub(super) fn insert(
             rules: row_rules(scx.session, &target, |_| true)?,
             on_conflict,
             returning,
-        })))
+        });
+        Ok(with_returning(query, write))
     })
 }
 
@@ -470,51 +472,6 @@ pub(super) fn assign(
         })
 }
 
-fn returning(
-    planner: &QueryContext<'_>,
-    target: &Target<'_>,
-    scope: &Scope,
-    written: Written,
-    items: Option<&[SelectItem]>,
-) -> Result<Option<Returning>, SqlError> {
-    let Some(items) = items else { return Ok(None) };
-    let mut scope = scope.clone();
-    let table = scope.tables.first();
-    scope.written = table.map(|(table, _)| (table.clone(), written));
-    if let Written::Either(_) = written {
-        scope
-            .columns
-            .push(ScopeColumn::nameless(SqlType::Xid.nullable(false)));
-    }
-    let scope = &scope;
-    let list = match &target.shown {
-        None => returning_list(planner, scope, items)?,
-        Some(view) => {
-            let is_joined = scope.columns.len() > target.desc.arity();
-            returning_list(planner, scope, &view.returned(items, is_joined)?)?
-        }
-    };
-    let types = scope.types();
-    let mut exprs = vec![];
-    let mut desc = RelationDesc::empty();
-    for (name, typed) in list {
-        if typed.expr.has_subquery() {
-            return Err(unsupported_feature("a subquery in RETURNING").with_hint(
-                "Make the statement a WITH query, and query the rows that it returns.",
-            ));
-        }
-        let expr = lower_scalar(typed.expr, &types)?;
-        let nullable = expr.typ(&types).nullable;
-        desc.push(name, typed.ty.nullable(nullable));
-        desc.origins.push(match &expr {
-            plan::ScalarExpr::Column(column) => scope.columns[*column].origin,
-            _ => None,
-        });
-        exprs.push(expr);
-    }
-    Ok(Some(Returning { exprs, desc }))
-}
-
 /// The table's columns under its name or alias.
 pub(super) fn target_scope(
     session: &SessionView<'_>,
@@ -585,7 +542,7 @@ pub(crate) fn update(
         let mut outputs: Vec<usize> = (0..arity).chain(width..width + arity).collect();
         let sequence_use = sequence_fn::sequence_use(planner);
         let items = update.returning.as_deref();
-        let returning = returning(planner, &target, &all, Written::Plainly, items)?;
+        let (returning, query) = returning(planner, &target, &all, Written::Plainly, items)?;
         if returning.is_some() {
             outputs.extend(arity..width);
         }
@@ -597,7 +554,7 @@ pub(crate) fn update(
         let rows = lower_with_ctes(planner, rows)?;
         let sequences = calls.map(|calls| calls.lower(&rows.types())).transpose()?;
         let (item, table) = (target.item, target.table);
-        Ok(Plan::Write(WritePlan::Update(UpdatePlan {
+        let write = WritePlan::Update(UpdatePlan {
             table: target.item.id,
             views: target.views(),
             finds_locked: locked::finds_locked(scx, item, table, &all, &conditions, &rows),
@@ -606,7 +563,8 @@ pub(crate) fn update(
             rules: row_rules(scx.session, &target, |c| assigned.contains(&c))?,
             assigned,
             returning,
-        })))
+        });
+        Ok(with_returning(query, write))
     })
 }
 
@@ -806,16 +764,17 @@ pub(super) fn delete(
             }
         }
         let items = delete.returning.as_deref();
-        let returning = returning(planner, &target, &all, Written::Deleted, items)?;
+        let (returning, query) = returning(planner, &target, &all, Written::Deleted, items)?;
         let rows = lower_with_ctes(planner, hir)?;
         let (item, table) = (target.item, target.table);
-        Ok(Plan::Write(WritePlan::Delete(DeletePlan {
+        let write = WritePlan::Delete(DeletePlan {
             table: target.item.id,
             views: target.views(),
             finds_locked: locked::finds_locked(scx, item, table, &all, &conditions, &rows),
             rows,
             returning,
-        })))
+        });
+        Ok(with_returning(query, write))
     })
 }
 

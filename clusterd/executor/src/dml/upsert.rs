@@ -8,14 +8,15 @@
 use crate::dml::DmlChanges;
 use crate::prepare::block_in_place_if;
 use crate::query::{self, check_queues, prepared_block};
+use crate::sequence::written_numbers;
 use crate::transaction::write_locks::{self, WriteKind};
 use catalog::Item;
 use optimizer::access::lookup::KEYS_MAX;
 use optimizer::optimize::bind_block;
 use plan::mfp::MfpScratch;
-use planner::statement::PAIRS;
+use planner::statement::{PAIRS, SequenceCalls};
 use repr::error::Result;
-use repr::{Datum, Diff, Level, Row, ShardId, SqlError, SqlState, Timestamp};
+use repr::{Datum, Diff, GlobalId, Level, Row, ShardId, SqlError, SqlState, Timestamp};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
@@ -67,7 +68,8 @@ pub(super) async fn resolve_conflicts(
     }
     check_queues(&session.adapter, &session.txn)?;
     if let Some(update) = &conflict.update {
-        update_stored(session, update, &mut rows, params, point).await?;
+        let calls = conflict.sequences.as_ref().map(|calls| (calls, item.id));
+        update_stored(session, update, calls, &mut rows, params, point).await?;
         // As in PostgreSQL, rows that its WHERE refuses are locked, too.
         let refused = rows.iter().filter(|row| row.new.is_none());
         let refused: Vec<_> = refused
@@ -167,6 +169,7 @@ fn remember_keys(
 async fn update_stored(
     session: &mut Session,
     update: &UpdatedRows,
+    calls: Option<(&SequenceCalls, GlobalId)>,
     rows: &mut [Proposed],
     params: &Params,
     point: &ReadPoint,
@@ -197,7 +200,14 @@ async fn update_stored(
             session.txn.given.insert(PAIRS, Arc::new(pairs));
             let new = query::read_rows(session, query, params, point, None).await;
             session.txn.given.remove(&PAIRS);
-            for (new, _) in new? {
+            let mut new = new?;
+            if let Some((calls, table)) = calls {
+                // Numbers are drawn in the order of the proposed rows.
+                let pair = calls.arity - 1;
+                new.sort_by(|(a, _), (b, _)| a.column(pair).cmp(&b.column(pair)));
+                new = Box::pin(written_numbers(session, calls, new, table, params, point)).await?;
+            }
+            for (new, _) in new {
                 let mut columns = new.unpack();
                 let number = columns.pop().and_then(|n| match n {
                     Datum::Int64(n) => usize::try_from(n).ok(),

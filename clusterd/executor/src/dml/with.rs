@@ -60,11 +60,17 @@ async fn run_parts(
     }
     let output = match &with.main {
         Compiled::Select(select) => {
-            let rows = select_set(session, select, params, point, "SELECT").await?;
+            let tag = match with.tag() {
+                "INSERT" => "INSERT 0",
+                tag => tag,
+            };
+            let rows = select_set(session, select, params, point, tag).await?;
             Output::Rows(rows.returned())
         }
-        Compiled::Dml(dml) => dml::dml(session, dml, params, point).await?,
-        Compiled::With(_) | Compiled::Plan(_) => return Err(no_part()),
+        write @ (Compiled::Dml(_) | Compiled::With(_)) => {
+            run_write(session, write, params, point).await?
+        }
+        Compiled::Plan(_) => return Err(no_part()),
     };
     for part in &with.after {
         run_part(session, part, &with.main, params, point).await?;
@@ -82,19 +88,21 @@ async fn run_part(
     point: &ReadPoint,
 ) -> Result<(), Failure> {
     let rows = match &part.query {
-        Compiled::Dml(dml) => match dml::dml(session, dml, params, point).await? {
-            Output::Rows(mut rows) => {
-                let numbered = |row: Row, n| Row::pack(row.iter().chain([Datum::Int64(n)]));
-                let rows = rows
-                    .rest()
-                    .zip(1..)
-                    .map(|(row, n)| row.map(|row| numbered(row, n)));
-                rows.collect::<Result<Vec<_>, _>>()?
+        Compiled::Dml(_) | Compiled::With(_) => {
+            match run_write(session, &part.query, params, point).await? {
+                Output::Rows(mut rows) => {
+                    let numbered = |row: Row, n| Row::pack(row.iter().chain([Datum::Int64(n)]));
+                    let rows = rows
+                        .rest()
+                        .zip(1..)
+                        .map(|(row, n)| row.map(|row| numbered(row, n)));
+                    rows.collect::<Result<Vec<_>, _>>()?
+                }
+                _ => return Ok(()),
             }
-            _ => return Ok(()),
-        },
+        }
         Compiled::Select(select) => select_rows(session, select, params, point).await?,
-        Compiled::With(_) | Compiled::Plan(_) => return Err(no_part()),
+        Compiled::Plan(_) => return Err(no_part()),
     };
     let rows = match &part.recursion {
         None => rows,
@@ -106,6 +114,20 @@ async fn run_part(
     };
     set_part_rows(&mut session.txn, part.returned, rows);
     Ok(())
+}
+
+/// Runs a part that changes rows. It has parts of its own if its RETURNING clause has subqueries.
+async fn run_write(
+    session: &mut Session,
+    write: &Compiled,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    match write {
+        Compiled::Dml(dml) => dml::dml(session, dml, params, point).await,
+        Compiled::With(with) => Box::pin(run_parts(session, with, params, point)).await,
+        Compiled::Select(_) | Compiled::Plan(_) => Err(no_part()),
+    }
 }
 
 fn set_part_rows(txn: &mut Transaction, relation: GlobalId, rows: Vec<Row>) {

@@ -361,16 +361,21 @@ impl Compiler<'_> {
     }
 
     fn on_conflict(&mut self, dml: &mut CompiledDml, plan: ConflictPlan) -> Result<()> {
-        let mut update = None;
+        let (mut update, mut sequences) = (None, None);
         if let Some(plan) = plan.update {
             dml.reads_time |= reads_time(&plan.rows);
             let finishing = Finishing::trivial(plan.rows.arity());
             let exec = self.select(plan.rows, finishing, None, true)?;
-            update = Some(UpdatedRows::new(exec));
+            sequences = self.called(plan.sequences);
+            update = Some(match sequences {
+                Some(_) => UpdatedRows::Query(exec),
+                None => UpdatedRows::new(exec),
+            });
         }
         dml.conflict = Some(CompiledConflict {
             arbiters: plan.arbiters.into_iter().map(|key| key as u32).collect(),
             update,
+            sequences,
         });
         Ok(())
     }

@@ -32,7 +32,7 @@ impl<'a> AccessMode<'a> {
             },
             Compiled::With(with) => AccessMode {
                 // Without changes it locks something at most, which is checked when it does.
-                writes: with.changes_rows().then(|| with.main.tag()),
+                writes: with.changes_rows().then(|| with.tag()),
                 changes: &with.tables,
                 ..AccessMode::default()
             },

@@ -10,7 +10,7 @@ use planner::Plan;
 use planner::plans::{
     AsOfPlan, ControlPlan, DdlPlan, Effect, MergeClausePlan, Returning, SelectPlan,
 };
-use planner::statement::{PAIRS, RandomDefault, RowRules, RowSteps, SequenceCalls};
+use planner::statement::{PAIRS, RandomDefault, RowRules, RowSteps, SequenceCalls, WRITTEN_ROWS};
 use repr::{GlobalId, PgTimestamp, RelationDesc, ShardId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -74,13 +74,22 @@ impl CompiledWith {
             after,
             tables: vec![],
         };
-        let tables = with.parts().filter_map(|part| match part {
-            Compiled::Dml(dml) => Some(dml.table),
-            Compiled::Select(_) | Compiled::With(_) | Compiled::Plan(_) => None,
+        let tables = with.parts().flat_map(|part| match part {
+            Compiled::Dml(dml) => std::slice::from_ref(&dml.table),
+            Compiled::With(with) => &with.tables[..],
+            Compiled::Select(_) | Compiled::Plan(_) => &[],
         });
-        let tables: BTreeSet<GlobalId> = tables.collect();
+        let tables: BTreeSet<GlobalId> = tables.copied().collect();
         with.tables = tables.into_iter().collect();
         with
+    }
+
+    /// The name of the command: that of the main query, unless this only computes RETURNING.
+    pub fn tag(&self) -> &'static str {
+        match &self.before[..] {
+            [write] if write.returned == WRITTEN_ROWS => write.query.tag(),
+            _ => self.main.tag(),
+        }
     }
 
     /// Whether it has more than queries.
@@ -162,6 +171,8 @@ pub struct CompiledConflict {
     pub arbiters: Vec<u32>,
     /// `None`: DO NOTHING.
     pub update: Option<UpdatedRows>,
+    /// Values of DO UPDATE that call functions of sequences, which its query leaves out.
+    pub sequences: Option<SequenceCalls>,
 }
 
 /// How DO UPDATE computes the new versions of stored rows.
@@ -169,7 +180,7 @@ pub struct CompiledConflict {
 pub enum UpdatedRows {
     /// From one pair of rows at a time. Returns the new row.
     Block(Arc<Mfp>),
-    /// By a query over [`PAIRS`], because it has subqueries.
+    /// By a query over [`PAIRS`], because it has subqueries or calls sequences.
     Query(SelectExec),
 }
 
@@ -238,7 +249,7 @@ impl Compiled {
         match self {
             Compiled::Select(_) | Compiled::Plan(_) => "SELECT",
             Compiled::Dml(dml) => dml.kind.name(),
-            Compiled::With(with) => with.main.tag(),
+            Compiled::With(with) => with.tag(),
         }
     }
 
@@ -303,11 +314,13 @@ impl Compiled {
 
     /// The calls of `nextval` and the like, which the session evaluates for each row.
     pub fn sequence_calls(&self) -> impl Iterator<Item = &SequenceCalls> {
-        let (effects, written) = match self {
+        let (effects, dml) = match self {
             Compiled::Select(select) => (select.effects.as_slice(), None),
-            Compiled::Dml(dml) => (&[][..], dml.sequences.as_ref()),
+            Compiled::Dml(dml) => (&[][..], Some(dml)),
             Compiled::With(_) | Compiled::Plan(_) => (&[][..], None),
         };
+        let written = dml.and_then(|dml| dml.sequences.as_ref());
+        let updated = dml.and_then(|dml| dml.conflict.as_ref()?.sequences.as_ref());
         let answered = effects.iter().filter_map(|effect| match effect {
             Effect::Sequences(calls) => Some(calls),
             Effect::Sleep(_)
@@ -316,7 +329,7 @@ impl Compiled {
             | Effect::Lock(_)
             | Effect::Steps(_) => None,
         });
-        answered.chain(written)
+        answered.chain(written).chain(updated)
     }
 
     /// What the session does with each row of a query.

@@ -31,6 +31,11 @@ pub fn sequence_use(qcx: &QueryContext<'_>) -> SequenceUse {
     qcx.sequence_use.get()
 }
 
+/// Begins to count the calls of another query of the statement.
+pub(crate) fn reset_sequence_use(qcx: &QueryContext<'_>) {
+    qcx.sequence_use.take();
+}
+
 /// Notes a call that is planned elsewhere.
 pub fn count_sequence_call(qcx: &QueryContext<'_>, by_row: bool) {
     let SequenceUse {

@@ -9,12 +9,13 @@ use crate::hir::Hir;
 use crate::lower::lower_scalar;
 use crate::plans::{ConflictPlan, ConflictUpdate};
 use crate::query::from::check_duplicates;
+use crate::query::function::sequence_fn::reset_sequence_use;
 use crate::query::needs::note_target_read;
-use crate::query::with::lower_with_ctes;
 use crate::query::{self, QueryContext, desc_scope};
 use crate::scope::Scope;
 use crate::session::SessionView;
 use crate::statement::ddl::rules::{key_parts, predicate_of};
+use crate::statement::ddl::sequence::calls::lower_rows;
 use crate::statement::dml::{assigned_row, target_scope};
 use crate::statement::plan_stored_expr;
 use catalog::KeyConstraint;
@@ -78,6 +79,7 @@ fn conflict_update(
         types,
         keys: vec![vec![number]],
     };
+    reset_sequence_use(planner);
     if let Some(selection) = &update.selection {
         let predicate = query::condition(planner, selection, &both, "WHERE")?;
         pairs = pairs.filter(predicate.into_conjuncts());
@@ -87,9 +89,8 @@ fn conflict_update(
     let rows = pairs
         .map(new)
         .project(new_columns.chain([number]).collect());
-    Ok(ConflictUpdate {
-        rows: lower_with_ctes(planner, rows)?,
-    })
+    let (rows, sequences) = lower_rows(planner, rows, arity + 1)?;
+    Ok(ConflictUpdate { rows, sequences })
 }
 
 fn find_arbiters(

@@ -11,11 +11,14 @@ const FIRST: GlobalId = GlobalId(16_000);
 /// proposed for insertion, and the number of this pair (int8).
 pub const PAIRS: GlobalId = FIRST;
 
+/// For RETURNING with subqueries: each row that the clause sees, followed by its number (int8).
+pub const WRITTEN_ROWS: GlobalId = GlobalId(GlobalId::FIRST_USER.0 - 1);
+
 /// The rows that a data-modifying WITH query returns. `number` counts such queries of the
 /// statement.
 pub(super) fn returned_by(number: usize) -> Result<GlobalId, SqlError> {
     let id = GlobalId(FIRST.0 + 1 + number as u64);
-    if is_session_relation(id) {
+    if id < WRITTEN_ROWS {
         Ok(id)
     } else {
         Err(SqlError::too_complex())
