@@ -22,6 +22,7 @@ mod replacement;
 pub(crate) mod retain;
 mod role;
 mod types;
+mod unique;
 
 use catalog::replan::BY_STATEMENT;
 use catalog::temporary::OnCommit;
@@ -152,6 +153,11 @@ async fn change_catalog(
     {
         return Ok(role::create_access_token(session, token, desc, point)?);
     }
+    if let DdlPlan::CreateIndex(create) = plan
+        && session.txn.replaying.is_none()
+    {
+        Box::pin(unique::check_rows(session, create, point, &catalog)).await?;
+    }
     let ops = match plan {
         DdlPlan::CreateMaterializedView(_)
         | DdlPlan::CreateIndex(_)
@@ -184,6 +190,10 @@ async fn change_catalog(
     };
     if let DdlPlan::Drop(_) = plan {
         let change = |name: &str| format!("drop an index that \"{name}\" reads");
+        check_keeps_history(&session.txn, &ops, point, change)?;
+    }
+    if let DdlPlan::CreateIndex(_) = plan {
+        let change = |name: &str| format!("build \"{name}\" again for a UNIQUE index");
         check_keeps_history(&session.txn, &ops, point, change)?;
     }
     let replaces_view = matches!(plan, DdlPlan::CreateView(_));
@@ -266,8 +276,16 @@ fn catalog_ops(
         }
         DdlPlan::CreateIndex(create) => {
             session.messages.planner_notices(&create.notices);
+            let maker = PlanOptions {
+                again: true,
+                ..PlanOptions::new(&session.cancel)
+            };
+            let view = Vec::from_iter(unique::view_with_check(catalog, create, &maker)?);
+            let mut after = Catalog::clone(catalog);
+            after.items.extend(view.iter().cloned());
+            let mut ops = readers::update_ops(catalog, view, &BTreeSet::new(), &maker)?;
             let item = plan_index(
-                catalog,
+                &after,
                 create.item.clone(),
                 create.on,
                 &create.keys,
@@ -276,7 +294,7 @@ fn catalog_ops(
             session
                 .messages
                 .planner_notices(&cost_notices(catalog, &item));
-            let mut ops = vec![CatalogOp::CreateItem(Arc::new(item))];
+            ops.push(CatalogOp::CreateItem(Arc::new(item)));
             ops.extend(create.rules.iter().map(|rules| CatalogOp::SetRules {
                 table: create.on,
                 rules: rules.clone(),
@@ -545,15 +563,31 @@ fn plan_materialized_view(
     let ItemKind::MaterializedView(view) = &mut item.kind else {
         return Err(SqlError::internal("not a materialized view"));
     };
-    let spec = ExportSpec::MaterializedView {
+    let spec = |preferred_key| ExportSpec::MaterializedView {
         id: item.id,
-        types,
-        preferred_key: None,
+        types: types.clone(),
+        preferred_key,
     };
-    let exec = optimize(catalog, &item.name, mir, &spec, view.plan.cluster, maker)?;
+    let exec = optimize(
+        catalog,
+        &item.name,
+        mir.clone(),
+        &spec(None),
+        view.plan.cluster,
+        maker,
+    )?;
     view.arranged_by.clone_from(&exec.arranged_by);
     view.unique_keys.clone_from(&exec.unique_keys);
     view.plan = stored_plan(&exec)?;
+    // The checks add no rows, so the view keeps the keys of its query.
+    let spec = spec(Some(exec.arranged_by));
+    if let Some(checked) = unique::checked_query(catalog, &item, &mir, &maker.hidden)?
+        && let ItemKind::MaterializedView(view) = &mut item.kind
+    {
+        let checked = optimize(catalog, &item.name, checked, &spec, exec.cluster, maker)?;
+        view.arranged_by.clone_from(&checked.arranged_by);
+        view.plan = stored_plan(&checked)?;
+    }
     Ok(item)
 }
 
@@ -637,7 +671,8 @@ fn drop_ops(catalog: &Catalog, drop: &DropPlan, cancel: &CancelHandle) -> Result
         again: true,
         cancel: Some(cancel),
     };
-    let mut ops = readers::update_ops(catalog, vec![], &maker.hidden, &maker)?;
+    let views = unique::views_without_checks(catalog, &maker)?;
+    let mut ops = readers::update_ops(catalog, views, &maker.hidden, &maker)?;
     // A key goes after the foreign keys that refer to it.
     ops.extend(drop.losses.iter().map(|loss| CatalogOp::SetRules {
         table: loss.table,

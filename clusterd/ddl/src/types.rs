@@ -83,15 +83,16 @@ fn type_ops(
     alter: &AlterTypePlan,
     catalog: &Catalog,
 ) -> Result<Vec<CatalogOp>> {
-    let ty = Arc::new(alter.ty.clone());
+    let types = std::iter::once(&alter.ty).chain(&alter.domains);
+    let types: Vec<_> = types.cloned().map(Arc::new).collect();
     let mut before = catalog.clone();
-    before.change_type(&ty);
+    types.iter().for_each(|ty| before.change_type(ty));
     let mut after = before.clone();
     let mut updates: BTreeMap<_, _> = (alter.updates.iter().cloned())
         .map(|item| (item.id, Arc::new(item)))
         .collect();
     after.items.extend(updates.values().cloned());
-    let mut ops = vec![CatalogOp::ChangeType(ty)];
+    let mut ops: Vec<_> = types.into_iter().map(CatalogOp::ChangeType).collect();
     if let Some(renamed) = &alter.renamed {
         let maker = PlanOptions {
             again: true,

@@ -18,6 +18,7 @@ use crate::query::with::statement_cte;
 use crate::query::{concrete_outputs, plan_query};
 use crate::scope::{RelationName, Scope, ScopeColumn, TABLEOID, ascending};
 use crate::session::SessionView;
+use crate::statement::definition::time_columns::with_read_time;
 use crate::types::coerce::Typed;
 use crate::types::scale;
 use catalog::{ItemKind, is_dropped};
@@ -573,7 +574,10 @@ pub fn relation_hir(relation: &Relation<'_>, schema: &str) -> Result<(Hir, Scope
     {
         return super::function::sequence_fn::sequence_relation(item, schema);
     }
-    let (hir, scope) = stored_hir(relation, schema)?;
+    let (mut hir, scope) = stored_hir(relation, schema)?;
+    if let Relation::Item(item) = relation {
+        hir = with_read_time(item, hir)?;
+    }
     let is_visible = |column: &usize| !scope.columns[*column].hidden;
     let visible: Vec<usize> = (0..scope.columns.len()).filter(is_visible).collect();
     Ok(if visible.len() == scope.columns.len() {

@@ -4,3 +4,5 @@ pub mod declared;
 pub(super) mod method;
 pub mod shown;
 pub mod stored;
+pub(crate) mod time_columns;
+pub mod unique;

@@ -8,6 +8,7 @@ use crate::plans::{DdlPlan, Plan};
 use crate::session::SessionView;
 use crate::statement::connector::external::connection_to;
 use crate::statement::connector::ingest::{connector_item, new_connector};
+use crate::statement::definition::time_columns::time_columns;
 use catalog::external::System;
 use catalog::sink::Topic;
 use catalog::topic::{Encoding, Envelope, SinkFormat};
@@ -30,6 +31,12 @@ pub(crate) fn create_sink(
 
 fn sink(session: &SessionView<'_>, new: Connector, create: &CreateSink) -> Result<Plan, SqlError> {
     let from = sinkable(session, &Name::new(&create.from)?)?;
+    if !time_columns(from)?.is_empty() {
+        return Err(SqlError::unsupported(
+            "a sink from a view with now() as a column",
+            "Send a materialized view of its other columns.",
+        ));
+    }
     let columns = from.columns().unwrap_or_default().iter();
     let sent: Vec<Column> = columns
         .filter(|column| !column.is_dropped())

@@ -17,11 +17,12 @@ use crate::statement::ddl::view::check_materializable;
 use crate::statement::definition::declared::{index_attributes, unique_rule};
 use crate::statement::definition::method::is_method;
 use crate::statement::definition::stored::independent_expr;
+use crate::statement::definition::unique::follows_from_query;
 use crate::types::equality::check_index;
 use catalog::rules::Rule;
 use catalog::{Index, IndexKey, Item, ItemKind};
 use plan::ScalarExpr;
-use repr::{GlobalId, Notice, RelationDesc, SqlError, SqlState};
+use repr::{GlobalId, Level, Notice, RelationDesc, SqlError, SqlState};
 use std::collections::BTreeSet;
 use syntax::ast::sql::{Expr, Spanned};
 use syntax::ast::{CreateIndex, position};
@@ -100,7 +101,9 @@ pub(crate) fn create_index(
         if !matches!(on.kind, ItemKind::MaterializedView(_)) {
             return create_unique_index(session, create, on, name, &keys, &exprs);
         }
-        check_unique_in_view(&keys, &desc)?;
+        if !follows_from_query(on, &keys) {
+            check_enforceable(session, create)?;
+        }
     }
     let cluster = create.cluster.as_ref().map(fold);
     let cluster = match (&cluster, &on.kind) {
@@ -253,17 +256,17 @@ fn index_name(
     })
 }
 
-/// A view cannot refuse a duplicate. So its keys have to follow from its query.
-fn check_unique_in_view(keys: &[IndexKey], desc: &RelationDesc) -> Result<(), SqlError> {
-    let columns: BTreeSet<usize> = keys.iter().filter_map(|key| key.column).collect();
-    let mut known = desc.keys.iter();
-    if known.any(|key| key.iter().all(|column| columns.contains(column))) {
-        return Ok(());
-    }
+/// Refuses a UNIQUE index that the dataflow of its view cannot check.
+fn check_enforceable(session: &SessionView<'_>, create: &CreateIndex) -> Result<(), SqlError> {
     let what = "a UNIQUE index whose keys do not follow from the view's query";
-    Err(unsupported_feature(what).with_hint(
-        "Index the columns of its GROUP BY or DISTINCT, or leave UNIQUE out: that serves the same queries.",
-    ))
+    if session.catalog.level < Level(2) {
+        return Err(SqlError::needs_upgrade(what));
+    }
+    if !create.nulls_distinct {
+        return Err(unsupported_feature(format!("NULLS NOT DISTINCT in {what}"))
+            .with_hint("Index an expression such as coalesce(a, 0) in place of the column a."));
+    }
+    Ok(())
 }
 
 /// What the columns of an index are called: a column as in its table, an expression (`Err`) by its

@@ -9,7 +9,7 @@ pub(crate) mod domain;
 mod enumeration;
 pub(super) mod usage;
 
-use super::alter::names::after_type_change;
+use super::alter::names::{after_type_change, domains_with_new_texts};
 use crate::names::is_system_schema;
 use crate::plans::{AlterPlan, DdlPlan, Plan};
 use crate::session::SessionView;
@@ -53,6 +53,8 @@ pub struct AlterTypePlan {
     /// Items and rules of tables whose texts name the type or its labels, with their new texts.
     pub updates: Vec<Item>,
     pub rules: Vec<(GlobalId, Vec<Rule>)>,
+    /// The same for domains.
+    pub domains: Vec<UserType>,
     /// What dataflows that are to be planned again have in their plans: the value that RENAME VALUE
     /// changes, or the old name of an attribute.
     pub renamed: Option<Vec<u8>>,
@@ -90,6 +92,7 @@ impl AlterTypePlan {
             ty,
             updates: vec![],
             rules: vec![],
+            domains: vec![],
             renamed: None,
             scan: None,
         }
@@ -265,7 +268,7 @@ fn renamed_type(
         TypeKind::Composite(ty) => Arc::make_mut(ty).name = name,
         TypeKind::Domain(_) => {}
     }
-    with_texts(session, new, &old.name, |_| true)
+    with_texts(session, new, &old.name)
 }
 
 /// The change of a type with everything whose text has the word and means the type or a label by
@@ -274,13 +277,18 @@ fn with_texts(
     session: &SessionView<'_>,
     new: UserType,
     word: &str,
-    is_meant: impl Fn(&UserType) -> bool,
 ) -> Result<AlterTypePlan, SqlError> {
     let before = session.catalog;
     let mut after = Catalog::clone(before);
     after.change_type(&Arc::new(new.clone()));
-    let (updates, rules) = after_type_change(before, &after, word, is_meant)?;
+    // These come first: planning a cast to a domain reads its conditions.
+    let domains = domains_with_new_texts(before, &after, word)?;
+    for domain in &domains {
+        after.change_type(&Arc::new(domain.clone()));
+    }
+    let (updates, rules) = after_type_change(before, &after, word)?;
     Ok(AlterTypePlan {
+        domains,
         updates,
         rules,
         ..AlterTypePlan::of(new)

@@ -11,6 +11,7 @@ use crate::statement::StatementContext;
 use crate::statement::ddl::table::check_free;
 use crate::statement::ddl::temporary::{are_temporary, schema_of_new};
 use crate::statement::definition::stored::plan_query;
+use crate::statement::definition::time_columns::time_columns;
 use crate::types::coerce::LiteralRewrite;
 use catalog::{Column, Item, ItemKind, MaterializedView, Plan as StoredPlan, View};
 use plan::scalar::Unmaterializable;
@@ -148,6 +149,15 @@ pub(crate) fn create_view(
         kind,
     };
     item.create_sql = crate::statement::create_sql(scx.session.catalog, &item);
+    // Running subscriptions and sinks would take the stored constant for the value.
+    if let Some(old) = replaced
+        && time_columns(old)? != time_columns(&item)?
+    {
+        return Err(SqlError::unsupported(
+            "changing which columns of a materialized view are now()",
+            "Drop the view, and create it again.",
+        ));
+    }
     Ok(if create.materialized {
         let planned = CreateDataflowPlan { item, mir, desc };
         Plan::Ddl(match replaced {

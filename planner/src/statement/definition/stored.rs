@@ -1,5 +1,6 @@
 //! Definitions that the catalog keeps as SQL, planned again.
 
+use super::time_columns::store_constants;
 use crate::hir::{Hir, HirScalar};
 use crate::lower::{lower, lower_scalar};
 use crate::names::{Relation, item_desc};
@@ -17,10 +18,10 @@ use crate::types::coerce::Typed;
 use catalog::{Catalog, ItemKind};
 use plan::scalar::EvalCtx;
 use plan::{Mir, ScalarExpr};
-use repr::{ColumnType, GlobalId, RelationDesc, SchemaId, SqlError, SqlType};
+use repr::{ColumnType, GlobalId, Level, RelationDesc, SchemaId, SqlError, SqlType};
 
 /// The database of an item; none if there is no such item.
-fn database_of(catalog: &Catalog, id: GlobalId) -> &str {
+pub(super) fn database_of(catalog: &Catalog, id: GlobalId) -> &str {
     let schema = catalog
         .item(id)
         .and_then(|item| catalog.schemas.get(&item.schema));
@@ -75,7 +76,10 @@ pub fn plan_stored_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<M
         database,
         sql,
         &view.unwrap_or_default(),
-        ViewReadOptions::default(),
+        ViewReadOptions {
+            is_materialized: catalog.item(id).is_some_and(|item| item.plan().is_some()),
+            ..ViewReadOptions::default()
+        },
     )
 }
 
@@ -92,6 +96,7 @@ pub fn plan_ordered_query(
     let view = item.and_then(|item| item_desc(item)).unwrap_or_default();
     let reading = ViewReadOptions {
         with_sort_keys: is_plain,
+        is_materialized: !is_plain,
         any_time,
     };
     plan_as(catalog, database_of(catalog, id), sql, &view, reading)
@@ -101,6 +106,7 @@ pub fn plan_ordered_query(
 #[derive(Clone, Copy, Default)]
 struct ViewReadOptions {
     with_sort_keys: bool,
+    is_materialized: bool,
     any_time: bool,
 }
 
@@ -140,14 +146,17 @@ pub fn mentions_of_expr(catalog: &Catalog, on: GlobalId, sql: &str) -> Result<Me
     })
 }
 
-/// As [`plan_stored_query`], for a view that is about to be stored.
+/// As [`plan_stored_query`], for a materialized view that is about to be stored.
 pub(crate) fn plan_query(catalog: &Catalog, database: &str, sql: &str) -> Result<Mir, SqlError> {
     plan_as(
         catalog,
         database,
         sql,
         &RelationDesc::default(),
-        ViewReadOptions::default(),
+        ViewReadOptions {
+            is_materialized: true,
+            ..ViewReadOptions::default()
+        },
     )
 }
 
@@ -158,7 +167,10 @@ fn plan_as(
     stored: &RelationDesc,
     reading: ViewReadOptions,
 ) -> Result<Mir, SqlError> {
-    let query = syntax::parse::parse_query(sql)?;
+    let mut query = syntax::parse::parse_query(sql)?;
+    if reading.is_materialized && catalog.level >= Level(2) {
+        store_constants(&mut query)?;
+    }
     stored_session(catalog, database, |session| {
         let planner = QueryContext::of_stored(session);
         if reading.any_time {
@@ -249,6 +261,25 @@ pub(crate) fn mentions_of_default(
         )?;
         let coercer = planner.coercer();
         coercer.coerce(typed, ty, CastContext::Assignment)?;
+        Ok(planner.take_mentions())
+    })
+}
+
+/// What an expression of type `ty` names that belongs to an object in a schema.
+pub(crate) fn mentions_in_schema(
+    catalog: &Catalog,
+    schema: SchemaId,
+    sql: &str,
+    scope: &Scope,
+    ty: &SqlType,
+) -> Result<Mentions, SqlError> {
+    let expr = syntax::parse::parse_expr(sql)?;
+    schema_planner(catalog, schema, |planner| {
+        let planner = QueryContext::of_stored(planner.session).with_mentions();
+        let typed = scalar_for(&planner, &expr, scope, "stored expressions", ty)?;
+        planner
+            .coercer()
+            .coerce(typed, ty, CastContext::Assignment)?;
         Ok(planner.take_mentions())
     })
 }

@@ -11,18 +11,19 @@ use crate::query::mentions::{
 };
 use crate::statement::create_sql;
 use crate::statement::ddl::sequence::text::sequence_of;
+use crate::statement::ddl::types::domain::value_scope;
 use crate::statement::ddl::types::usage::{text_of_rule, texts_of, texts_of_type};
 use crate::statement::definition::stored::{
-    mentions_of_default, mentions_of_expr, mentions_of_query, stable_query,
+    mentions_in_schema, mentions_of_default, mentions_of_expr, mentions_of_query, stable_query,
 };
 use crate::statement::query::item_kind;
 use crate::types::declared::full_name;
 use catalog::rules::{CheckRule, GeneratedColumn, Rule};
-use catalog::types::UserType;
+use catalog::types::{TypeKind, UserType};
 use catalog::{Catalog, Item, ItemKind};
 use plan::scalar::func::quote_literal;
 use repr::format::to_text;
-use repr::{FormatCtx, GlobalId, RowArena, SqlError, SqlState};
+use repr::{FormatCtx, GlobalId, RowArena, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -64,12 +65,10 @@ type Retold = (Vec<Item>, Vec<(GlobalId, Vec<Rule>)>);
 
 /// Items and rules of tables whose texts are others after a type has another name, or one of its
 /// labels or fields. Those that do not have the old word in their texts are not looked at.
-/// `is_meant`: whether the texts of a domain may mean the type by it.
 pub(crate) fn after_type_change(
     before: &Catalog,
     after: &Catalog,
     word: &str,
-    is_meant: impl Fn(&UserType) -> bool,
 ) -> Result<Retold, SqlError> {
     let renaming = Renaming { before, after };
     let (mut updates, mut rules) = (vec![], vec![]);
@@ -88,13 +87,39 @@ pub(crate) fn after_type_change(
             rules.extend(new.map(|new| (table, new)));
         }
     }
-    for ty in before.types.iter().filter(|ty| is_meant(ty)) {
-        if texts_of_type(ty).iter().any(|text| text.contains(word)) {
-            let message = format!("cannot change the names that domain {} uses", ty.name);
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    Ok((updates, rules))
+}
+
+/// As [`after_type_change`], for the defaults and conditions of domains.
+pub(crate) fn domains_with_new_texts(
+    before: &Catalog,
+    after: &Catalog,
+    word: &str,
+) -> Result<Vec<UserType>, SqlError> {
+    let renaming = Renaming { before, after };
+    let has_word = |ty: &&Arc<UserType>| texts_of_type(ty).iter().any(|text| text.contains(word));
+    let mut changed = vec![];
+    for old in before.types.iter().filter(has_word) {
+        let Some(mut new) = after.types.get(old.id).map(|ty| UserType::clone(ty)) else {
+            continue;
+        };
+        let (Some(was), TypeKind::Domain(domain)) = (old.as_domain(), &mut new.kind) else {
+            continue;
+        };
+        let checks = domain
+            .checks
+            .iter_mut()
+            .map(|check| (&mut check.sql, &SqlType::Bool));
+        for (sql, ty) in checks.chain(domain.default.as_mut().map(|sql| (sql, &was.base))) {
+            let mentions =
+                mentions_in_schema(before, old.schema, sql, &value_scope(&was.base), ty)?;
+            *sql = written(sql, renaming.new_names(sql, &mentions));
+        }
+        if texts_of_type(old) != texts_of_type(&new) {
+            changed.push(new);
         }
     }
-    Ok((updates, rules))
+    Ok(changed)
 }
 
 /// The rules of a table after a change of names, if they are others.

@@ -1,14 +1,16 @@
-//! DROP ... CASCADE of types: the columns and the types that are made of them go, too.
+//! DROP ... CASCADE of types: the columns and the types that are made of them go, too, and the
+//! defaults that name them.
 
 use super::usage::{has_name, is_of_type, text_of_rule, texts_of};
 use crate::plans::{AlterPlan, DdlPlan, Plan};
 use crate::statement::StatementContext;
 use crate::statement::ddl::alter::alter_actions;
 use crate::types::declared::full_name;
-use catalog::ItemKind;
 use catalog::types::UserType;
+use catalog::{ItemKind, Schema};
 use repr::{GlobalId, Notice, SqlError};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use syntax::ast::sql::Ident;
 use syntax::ast::{AlterAction, ConstraintNotes, ObjectKind};
 use syntax::error::unsupported_feature;
@@ -17,7 +19,7 @@ use syntax::name::quote;
 /// What is dropped before the types.
 #[derive(Default)]
 pub(super) struct Cascade {
-    /// Tables that lose columns.
+    /// Tables that lose columns or defaults.
     pub tables: Vec<AlterPlan>,
     /// What does not use the types any more.
     pub freed: Vec<GlobalId>,
@@ -54,8 +56,22 @@ pub(super) fn cascade(
     }
     let dropped = types.iter().filter_map(|id| catalog.types.get(*id));
     let dropped: Vec<_> = dropped.collect();
+    let names: Vec<String> = dropped.iter().map(|ty| full_name(catalog, ty)).collect();
+    let names_one = |text: &str| names.iter().any(|name| has_name(text, name));
+    // Another database may have a type with the same full name.
+    let database = |schema| {
+        catalog
+            .schemas
+            .get(&schema)
+            .map(|schema: &Arc<Schema>| schema.database)
+    };
+    let is_near = |schema| {
+        dropped
+            .iter()
+            .any(|ty| database(ty.schema) == database(schema))
+    };
     let (mut cascade, mut touched) = (Cascade::default(), BTreeSet::new());
-    for item in catalog.items.values() {
+    for item in catalog.items.values().filter(|item| is_near(item.schema)) {
         let ItemKind::Table(table) = &item.kind else {
             continue;
         };
@@ -69,6 +85,17 @@ pub(super) fn cascade(
                     name: Ident::with_quote('"', &column.name),
                     if_exists: false,
                     cascade: true,
+                });
+            } else if table
+                .defaults
+                .iter()
+                .any(|d| d.column == at && names_one(&d.sql))
+            {
+                let (name, table) = (quote(&column.name), quote(&item.name));
+                tell(format!("default value for column {name} of table {table}"));
+                actions.push(AlterAction::SetDefault {
+                    column: Ident::with_quote('"', &column.name),
+                    value: None,
                 });
             }
         }
@@ -95,8 +122,7 @@ pub(super) fn cascade(
         let rules = alter.rules.as_deref().unwrap_or(rules);
         let texts = alter.updates.iter().flat_map(texts_of);
         let mut texts = texts.chain(rules.iter().filter_map(text_of_rule));
-        let names: Vec<String> = dropped.iter().map(|ty| full_name(catalog, ty)).collect();
-        if !texts.any(|text| names.iter().any(|name| has_name(text, name))) {
+        if !texts.any(names_one) {
             cascade.freed.push(item.id);
         }
         cascade.freed.extend(views);

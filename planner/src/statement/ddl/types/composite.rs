@@ -3,7 +3,7 @@
 //! Their values are stored as records, field by field. So a field cannot be added or removed while
 //! a column has the type.
 
-use super::usage::{has_name, texts_of_type, users};
+use super::usage::users;
 use super::{AlterTypePlan, TypePlan};
 use crate::plans::Plan;
 use crate::session::SessionView;
@@ -13,7 +13,6 @@ use crate::statement::ddl::table::COLUMNS_MAX;
 use crate::statement::ddl::types::{new_type, with_texts};
 use crate::statement::query::item_kind;
 use crate::types::DeclaredType;
-use crate::types::declared::full_name;
 use catalog::types::{TypeKind, UserType};
 use plan::scalar::catalog_fns::has_names;
 use repr::{CompositeType, GlobalId, Notice, SqlError, SqlState, SqlType};
@@ -287,14 +286,9 @@ fn renamed_attribute(
         kind: TypeKind::Composite(Arc::new(new)),
         ..ty.clone()
     };
-    let name = full_name(session.catalog, ty);
-    let is_meant = |user: &UserType| {
-        let texts = texts_of_type(user);
-        user.is_made_of(ty.id) || texts.iter().any(|text| has_name(text, &name))
-    };
     Ok(AlterTypePlan {
         renamed: Some(from.clone().into_bytes()),
-        ..with_texts(session, new, &from, is_meant)?
+        ..with_texts(session, new, &from)?
     })
 }
 

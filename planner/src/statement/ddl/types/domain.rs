@@ -201,7 +201,7 @@ fn condition(
 }
 
 /// The names that a condition can use: VALUE.
-fn value_scope(base: &SqlType) -> Scope {
+pub(crate) fn value_scope(base: &SqlType) -> Scope {
     let column = ("value", base.clone().nullable(true));
     desc_scope(&RelationDesc::from_columns([column]), None, "")
 }

@@ -3,13 +3,10 @@
 //! A label keeps its OID and its place. See [`repr::enumeration`] for how values are stored.
 
 use super::domain::not_composite;
-use super::usage::texts_of_type;
 use super::{AlterTypePlan, TypePlan};
 use crate::plans::Plan;
 use crate::session::SessionView;
 use crate::statement::ddl::types::{new_type, with_texts};
-use crate::types::declared::full_name;
-use catalog::Catalog;
 use catalog::types::{TypeKind, UserType};
 use repr::enumeration::LABEL_BYTES_MAX;
 use repr::{EnumKey, EnumLabel, EnumType, EnumValue, GlobalId, Notice, SqlError, SqlState};
@@ -129,10 +126,9 @@ pub(super) fn alter_enum(
             let mut labels = labels.clone();
             let old = labels.labels[at].value.clone();
             labels.labels[at].value = EnumValue::new(&old.key(), to);
-            let is_meant = |domain: &UserType| may_have_values(session.catalog, domain, ty);
             Ok(Some(AlterTypePlan {
                 renamed: Some(old.into()),
-                ..with_texts(session, with(labels), &from.replace('\'', "''"), is_meant)?
+                ..with_texts(session, with(labels), &from.replace('\'', "''"))?
             }))
         }
         TypeChange::Rename(_) | TypeChange::Owner(_) | TypeChange::SetSchema(_) => {
@@ -149,18 +145,6 @@ pub(super) fn alter_enum(
             Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
         }
     }
-}
-
-/// Whether the texts of a domain may have values of an enum type: it is made of the type, or names
-/// one that is.
-fn may_have_values(catalog: &Catalog, domain: &UserType, of: &UserType) -> bool {
-    let texts = texts_of_type(domain);
-    let types = catalog.types.iter();
-    let mut types = types.filter(|ty| ty.id == of.id || ty.is_made_of(of.id));
-    types.any(|ty| {
-        let name = full_name(catalog, ty);
-        ty.id == domain.id || texts.iter().any(|text| text.contains(&name))
-    })
 }
 
 /// The type with one more label, whose key is between those of its neighbours.
