@@ -342,3 +342,24 @@ fn a_child_and_the_deletion_of_its_parent_never_both_commit() {
         assert!(inserted > 0 && deleted > 0, "{inserted} {deleted}");
     });
 }
+
+#[test]
+fn a_rewritten_child_and_the_deletion_of_its_new_parent_never_both_commit() {
+    run(async {
+        let node = Node::start();
+        let tables = "create table p (id int primary key); create table c (p int references p)";
+        let one = node.sql_after(tables).await;
+        let other = node
+            .sql_after("insert into p values (1), (2), (3); insert into c values (1)")
+            .await;
+        let rewrite = "alter table c alter p type int using p + 1";
+        for (open, meanwhile) in [
+            ("delete from p where id = 2", rewrite),
+            (rewrite, "delete from p where id = 3"),
+        ] {
+            expect(&one, &[("begin", "00000"), (open, "00000")]).await;
+            expect(&other, &[(meanwhile, "00000")]).await;
+            expect(&one, &[("commit", "40001")]).await;
+        }
+    });
+}

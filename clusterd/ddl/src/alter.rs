@@ -4,6 +4,7 @@
 //! get other values (`rewrite`). Whatever relies on what a table no longer guarantees is updated.
 
 mod checks;
+mod references;
 mod rewrite;
 
 use super::readers::{importing, is_planned_otherwise, update_ops, with_old_dataflow};
@@ -11,9 +12,9 @@ use super::replace::{update_with_dependents, updated_item};
 use super::{PlanOptions, alter_sequence_ops, check_level, drop_ops};
 use crate::alter_sequence;
 use catalog::replan::{BY_STATEMENT, Replans};
-use catalog::rules::{ForeignKey, Rule};
-use catalog::{Catalog, Column, Item, ItemKind, SequencePosition, Table};
+use catalog::{Catalog, Item, ItemKind, SequencePosition, Table};
 use checks::RowChecks;
+use executor::sequence::written_numbers;
 use executor::transaction::catalog_ops::{
     add_ops, check_keeps_history, check_keeps_sinks, has_other_dataflow, show_ops,
     warn_of_lost_history,
@@ -21,12 +22,14 @@ use executor::transaction::catalog_ops::{
 use executor::transaction::scratch::write_unlinked;
 use host::block_in_place;
 use planner::plans::{AlterPlan, SequenceChanges};
+use references::ChangedReferences;
 use repr::error::Result;
-use repr::{Datum, GlobalId, Level, Row, RowArena, SqlError, SqlState};
+use repr::{Datum, Diff, GlobalId, Level, Row, RowArena};
 use rewrite::Rewrite;
 use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
+use session::statement::params::Params;
 use session::statement::subscription::dependencies::guarantees_less;
 use session::statement::values::with_values;
 use session::transaction::failure::Failure;
@@ -61,7 +64,9 @@ pub(super) async fn alter(
             || !plan.passes.changes_nothing()
             || plan.added.iter().any(|column| column.differs),
     };
-    let ops = block_in_place(|| alter_ops(session, &plan, &columns, catalog))?;
+    let references = columns.fills.then(|| ChangedReferences::of(&plan, catalog));
+    let mut ops = block_in_place(|| alter_ops(session, &plan, &columns, catalog))?;
+    ops.extend(references.iter().flat_map(ChangedReferences::version_ops));
     if !columns.fills {
         let change = |name: &str| format!("drop what the plan of \"{name}\" relies on");
         check_keeps_history(&session.txn, &ops, point, change)?;
@@ -73,21 +78,25 @@ pub(super) async fn alter(
     }
     let checks = RowChecks::of(&plan, &columns.added, catalog);
     let numbered = block_in_place(|| numbers_used(&session.txn, &plan, point, catalog));
-    if columns.fills {
-        if !plan
-            .references
-            .iter()
-            .all(|key| is_null(&plan, &columns, key, catalog))
-        {
-            let what = "a foreign key in an ALTER TABLE that gives rows new values";
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                format!("{what} is not supported"),
-            )
-            .with_hint("Add the foreign key in a statement of its own.")
-            .into());
+    if let Some(references) = references {
+        references.add_to(&mut session.txn)?;
+        let mut rewrite = Rewrite::new(
+            session,
+            &plan,
+            &columns.added,
+            checks,
+            references,
+            point,
+            catalog,
+        )?;
+        if let Some(calls) = &plan.called {
+            let nulls = Row::pack_slice(&vec![Datum::Null; calls.arity]);
+            let (rows, params) = (
+                vec![(nulls, rewrite.row_count() as Diff)],
+                Params::default(),
+            );
+            rewrite.called = written_numbers(session, calls, rows, plan.id, &params, point).await?;
         }
-        let rewrite = Rewrite::new(session, &plan, &columns.added, checks, point, catalog)?;
         if session.txn.block == Block::Auto && rewrite.is_large() {
             check_keeps_sinks(catalog, &ops)?;
             warn_of_lost_history(&session.txn, &mut session.messages, &ops, point);
@@ -128,6 +137,8 @@ fn with_statement_values(
     }
     let (_, looked_up) = with_values(session, catalog, |values| {
         let added = plan.added.iter_mut().map(|column| &mut column.value);
+        let called = plan.called.iter_mut().flat_map(|calls| calls.exprs_mut());
+        let added = added.chain(called);
         for value in added.chain(plan.retyped.iter_mut().map(|(_, value)| value)) {
             values.put_into_scalar(value);
             value.fix_time(point.ts);
@@ -342,28 +353,4 @@ fn widen_indexes(
         items,
         examined: Level::default(),
     }))
-}
-
-/// Whether the foreign key consists of new columns that are NULL in all rows, so that no row can
-/// violate it.
-fn is_null(plan: &AlterPlan, columns: &Columns, key: &ForeignKey, catalog: &Catalog) -> bool {
-    let old = catalog.item(plan.id).and_then(|item| item.columns());
-    let old = old.map_or(0, <[Column]>::len);
-    let values = columns.added.unpack();
-    let is_generated = |column: usize| {
-        let mut rules = plan.rules.iter().flatten();
-        rules.any(|rule| matches!(rule, Rule::Generated(generated) if generated.column == column))
-    };
-    let is_null = |column: &usize| {
-        let Some(at) = column.checked_sub(old) else {
-            return false;
-        };
-        let differs = plan.added.get(at).is_none_or(|added| added.differs);
-        !differs && !is_generated(*column) && values.get(at).is_some_and(|value| value.is_null())
-    };
-    if key.match_full {
-        key.columns.iter().all(is_null)
-    } else {
-        key.columns.iter().any(is_null)
-    }
 }

@@ -58,7 +58,7 @@ enum Value {
 }
 
 /// Completes the rows of a DML statement, in the order in which PostgreSQL would.
-pub(crate) async fn written_numbers(
+pub async fn written_numbers(
     session: &mut Session,
     calls: &SequenceCalls,
     rows: Vec<(Row, Diff)>,

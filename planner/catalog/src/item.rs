@@ -115,6 +115,9 @@ pub enum KeyConstraintKind {
     /// A PRIMARY KEY or UNIQUE constraint that is DEFERRABLE. A transaction may see duplicates that
     /// it has made itself, so no query may rely on the key.
     Deferrable(DeferrableKey),
+    /// A UNIQUE index with NULLS NOT DISTINCT and a WHERE clause. Its last column is NULL in the
+    /// rows that it does not contain. From feature level 2 on.
+    PartialIndexNulls,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -133,7 +136,8 @@ impl KeyConstraintKind {
             KeyConstraintKind::Unique
             | KeyConstraintKind::UniqueNulls
             | KeyConstraintKind::Index
-            | KeyConstraintKind::IndexNulls => false,
+            | KeyConstraintKind::IndexNulls
+            | KeyConstraintKind::PartialIndexNulls => false,
         }
     }
 
@@ -145,7 +149,8 @@ impl KeyConstraintKind {
             | KeyConstraintKind::Unique
             | KeyConstraintKind::UniqueNulls
             | KeyConstraintKind::Index
-            | KeyConstraintKind::IndexNulls => Deferral::NotDeferrable,
+            | KeyConstraintKind::IndexNulls
+            | KeyConstraintKind::PartialIndexNulls => Deferral::NotDeferrable,
         }
     }
 
@@ -174,14 +179,18 @@ impl KeyConstraintKind {
             | KeyConstraintKind::Unique
             | KeyConstraintKind::UniqueNulls
             | KeyConstraintKind::Deferrable(_) => true,
-            KeyConstraintKind::Index | KeyConstraintKind::IndexNulls => false,
+            KeyConstraintKind::Index
+            | KeyConstraintKind::IndexNulls
+            | KeyConstraintKind::PartialIndexNulls => false,
         }
     }
 
     /// NULLS NOT DISTINCT: a NULL in the key is a value like any other.
     pub fn nulls_are_equal(self) -> bool {
         match self {
-            KeyConstraintKind::UniqueNulls | KeyConstraintKind::IndexNulls => true,
+            KeyConstraintKind::UniqueNulls
+            | KeyConstraintKind::IndexNulls
+            | KeyConstraintKind::PartialIndexNulls => true,
             KeyConstraintKind::Deferrable(key) => key.nulls_are_equal,
             KeyConstraintKind::Primary | KeyConstraintKind::Unique | KeyConstraintKind::Index => {
                 false

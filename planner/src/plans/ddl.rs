@@ -1,6 +1,7 @@
 //! Plans of statements about objects of the catalog.
 
 use crate::plans::SelectPlan;
+use crate::statement::SequenceCalls;
 use crate::statement::access::role::RolePlan;
 use crate::statement::connector::external::ExternalPlan;
 use crate::statement::connector::ingest::IngestPlan;
@@ -255,6 +256,8 @@ pub struct AlterPlan {
     pub rules: Option<Vec<Rule>>,
     /// The last columns of the table, which it does not have yet.
     pub added: Vec<AddedColumn>,
+    /// Their defaults that call sequences, as a row that is computed once for each existing one.
+    pub called: Option<SequenceCalls>,
     /// Columns with new values in all rows, each over the columns that the table has.
     pub retyped: Vec<(usize, ScalarExpr)>,
     /// What existing rows pass: new generated columns, and new CHECK constraints that are not NOT
@@ -283,7 +286,9 @@ pub struct SequenceChanges {
 pub struct AddedColumn {
     /// Whether each row gets a value of its own. Otherwise, the value is that of row 0.
     pub differs: bool,
-    /// Over one column, the number of the row (int8).
+    /// The column of [`AlterPlan::called`] that has its default.
+    pub called: Option<usize>,
+    /// Over one column: that default, or else the number of the row (int8).
     pub value: ScalarExpr,
 }
 

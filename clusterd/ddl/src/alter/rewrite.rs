@@ -5,6 +5,7 @@
 //! (`executor::dml::bulk`).
 
 use super::checks::{RowChecks, has_nulls, violates};
+use super::references::{ChangedReferences, ReferenceCheck};
 use crate::alter::checks;
 use catalog::rules::Rule;
 use catalog::{Catalog, Item, ItemKind, Table};
@@ -26,6 +27,7 @@ use session::adapter::read_point::ReadPoint;
 use session::statement::new_rows::{NewRows, new_rows_by};
 use session::transaction::failure::Failure;
 use session::transaction::{ROW_BYTES, SentAhead};
+use state::State;
 use state::command::{Command, Write};
 use state::shard::{KeySpace, Shard, SnapshotCursor};
 use std::collections::HashSet;
@@ -56,6 +58,11 @@ pub(super) struct Rewrite {
     /// The rules of the table as they will be.
     rules: Vec<Rule>,
     point: ReadPoint,
+    references: ChangedReferences,
+    /// The tables as the statement finds them.
+    state: Arc<State>,
+    /// For each row, the values of [`AlterPlan::called`].
+    pub called: Vec<(Row, Diff)>,
 }
 
 /// The new value of a column.
@@ -68,6 +75,8 @@ enum Value {
     Same(Row),
     /// Over the number of the row.
     Each(ScalarExpr),
+    /// Over this column of [`Rewrite::called`].
+    Called(usize, ScalarExpr),
 }
 
 /// A pass over the old rows.
@@ -77,6 +86,7 @@ struct Walk<'a> {
     cursor: SnapshotCursor,
     number: i64,
     keys: Vec<Keys>,
+    references: Vec<ReferenceCheck<'a>>,
     memory: Option<Share>,
 }
 
@@ -93,6 +103,7 @@ impl Rewrite {
         plan: &AlterPlan,
         added: &Row,
         checks: Option<RowChecks>,
+        references: ChangedReferences,
         point: &ReadPoint,
         catalog: &Arc<Catalog>,
     ) -> Result<Rewrite> {
@@ -109,7 +120,13 @@ impl Rewrite {
         let value = |(column, now): (usize, &catalog::Column)| {
             let mut retyped = plan.retyped.iter();
             match column.checked_sub(before.columns.len()) {
-                Some(at) if plan.added[at].differs => Value::Each(plan.added[at].value.clone()),
+                Some(at) if plan.added[at].differs => {
+                    let value = plan.added[at].value.clone();
+                    match plan.added[at].called {
+                        Some(called) => Value::Called(called, value),
+                        None => Value::Each(value),
+                    }
+                }
                 Some(at) => Value::Same(Row::pack_slice(&[added.column(at)])),
                 None if now.is_dropped() && !now.is_hidden() => Value::Nothing,
                 None => match retyped.find(|(retyped, _)| *retyped == column) {
@@ -143,6 +160,9 @@ impl Rewrite {
                 None => catalog.rules.of(plan.id).to_vec(),
             },
             point: point.clone(),
+            references,
+            state: Arc::clone(state),
+            called: vec![],
         })
     }
 
@@ -152,6 +172,10 @@ impl Rewrite {
 
     pub fn shard(&self) -> ShardId {
         self.shard.id()
+    }
+
+    pub fn row_count(&self) -> u64 {
+        self.shard.rows()
     }
 
     /// Whether the new rows take more memory than a statement may use without need.
@@ -192,11 +216,13 @@ impl Rewrite {
             cursor: self.shard.cursor(self.ts),
             number: 0,
             keys: keys.collect(),
+            references: self.references.checks(&self.state, self.ts)?,
             memory: None,
         })
     }
 
     fn row(&self, old: &[Datum<'_>], number: i64) -> Result<Row> {
+        let called = self.called.get(number as usize);
         let (number, arena) = ([Datum::Int64(number)], RowArena::new());
         let evaluate = || {
             let mut values = Vec::with_capacity(self.columns.len());
@@ -207,6 +233,11 @@ impl Rewrite {
                     Value::Computed(value) => value.eval(&self.ctx, old, &arena)?,
                     Value::Same(value) => value.column(0),
                     Value::Each(value) => value.eval(&self.ctx, &number, &arena)?,
+                    Value::Called(at, value) => {
+                        let (called, _) =
+                            called.ok_or_else(|| SqlError::internal("a row has no number"))?;
+                        value.eval(&self.ctx, &[called.column(*at)], &arena)?
+                    }
                 });
             }
             Ok(values)
@@ -228,6 +259,9 @@ impl Walk<'_> {
     ) -> Result<bool> {
         for _ in 0..PIECE_ROWS {
             let Some((old, count)) = self.cursor.next() else {
+                self.references
+                    .iter()
+                    .try_for_each(|check| check.finish(session))?;
                 return Ok(false);
             };
             let old = old.unpack();
@@ -247,6 +281,9 @@ impl Walk<'_> {
                     &row,
                     count,
                 )?;
+                for check in &mut self.references {
+                    check.push(session, &row)?;
+                }
                 *bytes += row.byte_len() + ROW_BYTES;
                 rows.push((row, count));
             }
@@ -255,8 +292,9 @@ impl Walk<'_> {
             }
         }
         let keys = self.keys.iter().map(|keys| keys.seen.len()).sum::<usize>();
+        let referenced: usize = self.references.iter().map(|check| check.bytes).sum();
         let memory = &session.memory;
-        memory.hold(&mut self.memory, keys * KEY_BYTES)?;
+        memory.hold(&mut self.memory, keys * KEY_BYTES + referenced)?;
         Ok(true)
     }
 }

@@ -291,7 +291,7 @@ pub fn check_references(
 }
 
 /// The error (23503) for rows that refer to a key that does not exist.
-fn dangling(context: &Context, link: &Link<'_>, key: &Row, side: Side) -> SqlError {
+pub fn dangling(context: &Context, link: &Link<'_>, key: &Row, side: Side) -> SqlError {
     let (child, parent, name) = (&link.child.name, &link.parent.name, &link.key.name);
     let key = values_text(context, link.columns(side), &link.in_order(key));
     let (message, detail) = match side {

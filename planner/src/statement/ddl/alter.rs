@@ -12,15 +12,18 @@ mod identity;
 pub(super) mod index;
 pub(super) mod names;
 pub(crate) mod owner;
+mod recheck;
 pub(crate) mod rename;
 mod retype;
 
 use self::names::with_new_texts;
+use crate::hir::HirScalar;
 use crate::names::Relation;
 use crate::plans::{AddedColumn, AlterPlan, DdlPlan, DropPlan, Plan, SequenceChanges};
 use crate::session::SessionView;
 use crate::statement::ddl::drop::drop_cascade;
 use crate::statement::ddl::rules::{check_rules_known, dependents};
+use crate::statement::ddl::sequence::calls::of_new_columns;
 use crate::statement::ddl::temporary::check_defaults_last;
 use crate::statement::definition::declared::change_parameters;
 use crate::statement::query::{item_kind, item_of_kind};
@@ -53,6 +56,8 @@ struct Draft {
     /// Foreign keys of other tables that refer to a key which the table loses, with their names.
     unlinked: Vec<(GlobalId, String)>,
     added: Vec<AddedColumn>,
+    /// The defaults of new columns that call sequences.
+    called: Vec<HirScalar>,
     retyped: Vec<(usize, ScalarExpr)>,
     /// Columns that were given a type.
     typed: BTreeSet<usize>,
@@ -224,6 +229,7 @@ fn draft(session: &SessionView<'_>, item: &Item, table: &Table) -> Draft {
         references: vec![],
         unlinked: vec![],
         added: vec![],
+        called: vec![],
         retyped: vec![],
         typed: BTreeSet::new(),
         has_other_columns: false,
@@ -358,8 +364,8 @@ fn finish_draft(
     tag: Option<&'static str>,
 ) -> Result<Plan, SqlError> {
     let before = session.catalog;
+    recheck::recheck(session, &mut draft)?;
     let mut after = draft.catalog(before);
-    draft.recheck(&after)?;
     if let Some(item) = after.item(draft.item.id) {
         check_defaults_last(session, item)?;
     }
@@ -372,6 +378,7 @@ fn finish_draft(
         table: _,
         next_id: _,
         not_null,
+        called,
         added,
         retyped,
         typed: _,
@@ -423,6 +430,7 @@ fn finish_draft(
         references,
         not_null: not_null.into_iter().collect(),
         rules: (rules != before.rules.of(item.id)).then_some(rules),
+        called: of_new_columns(called)?,
         added,
         retyped,
         drop,
@@ -515,6 +523,7 @@ impl AlterPlan {
             updates,
             not_null: vec![],
             rules: None,
+            called: None,
             added: vec![],
             retyped: vec![],
             passes: RowRules::default(),

@@ -3,13 +3,13 @@
 use repr::{Row, RowArena, RowPacker, RowRef, SqlType};
 
 use super::Layout;
-use catalog::{Item, ItemKind, KeyConstraint, Origin, Table};
+use catalog::{Item, ItemKind, KeyConstraint, KeyConstraintKind, Origin, Table};
 
 /// The columns of one PRIMARY KEY or UNIQUE constraint.
 ///
 /// Two rows have the same key if and only if [`KeySpace::key`] returns the same row for both. A row
 /// with a NULL in these columns has no key: it never conflicts and cannot be looked up. With NULLS
-/// NOT DISTINCT every row has a key.
+/// NOT DISTINCT every row has a key, unless a partial index leaves it out.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeySpace {
     columns: Vec<usize>,
@@ -18,8 +18,8 @@ pub struct KeySpace {
     plain: bool,
     /// By column, the value in stored rows that do not have it.
     added: Vec<Option<Row>>,
-    /// NULLS NOT DISTINCT.
-    nulls: bool,
+    /// In so many leading columns, NULL is a value like any other: NULLS NOT DISTINCT.
+    nullable: usize,
 }
 
 impl KeySpace {
@@ -43,7 +43,7 @@ impl KeySpace {
                     types: vec![SqlType::Text, SqlType::Int32],
                     plain: true,
                     added: vec![],
-                    nulls: false,
+                    nullable: 0,
                 }])
             }
             Some(_) | None => Some(vec![]),
@@ -59,7 +59,12 @@ impl KeySpace {
             plain: !types.iter().any(SqlType::needs_key_canonical),
             types,
             added: vec![],
-            nulls: key.kind.nulls_are_equal(),
+            nullable: if key.kind.nulls_are_equal() {
+                let marks = usize::from(key.kind == KeyConstraintKind::PartialIndexNulls);
+                key.columns.len().saturating_sub(marks)
+            } else {
+                0
+            },
         })
     }
 
@@ -104,7 +109,7 @@ impl KeySpace {
                 .iter()
                 .next()
                 .expect("the row has the table's columns");
-            if datum.is_null() && !self.nulls {
+            if datum.is_null() && i >= self.nullable {
                 return false;
             }
             if self.plain {

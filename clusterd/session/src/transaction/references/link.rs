@@ -8,10 +8,12 @@ use catalog::{Catalog, Item, ItemKind, Table};
 use optimizer::optimize::key_datum;
 use repr::error::{ConstraintNames, Result};
 use repr::{
-    Datum, Diff, GlobalId, Row, RowArena, RowRef, ShardId, SqlError, SqlState, SqlType, Timestamp,
+    Datum, Diff, GlobalId, Numeric, Row, RowArena, RowRef, ShardId, SqlError, SqlState, SqlType,
+    Timestamp,
 };
 use state::State;
 use state::shard::KeySpace;
+use std::ops::Bound;
 use std::sync::Arc;
 
 pub struct Link<'c> {
@@ -206,13 +208,38 @@ impl<'c> Link<'c> {
         };
         let mut rows = vec![];
         let refers = Referred::Key(key.clone());
-        ordered.find(&values, |row, diff| {
+        let keep = |row: RowRef<'_>, diff| {
             if self.referred(row) == refers {
                 rows.push((row.to_row(), diff));
             }
             true
-        });
+        };
+        if let Some(place) = (0..values.len()).find(|place| self.has_any_padding(*place)) {
+            // The text with any number of blanks after it sorts before the text with a "!".
+            let mut end = values[..=place].to_vec();
+            let text = values[place].unwrap_str().trim_end_matches(' ');
+            values[place] = Datum::String(text);
+            end[place] = Datum::String(arena.push_string(format!("{text}!")));
+            let range = (
+                Bound::Included(&values[..=place]),
+                Bound::Excluded(&end[..]),
+            );
+            ordered.scan(&range, false, &go_on, keep);
+            cancel.check()?;
+        } else {
+            ordered.find(&values, keep);
+        }
         Ok(rows)
+    }
+
+    /// Whether values of a referencing column that differ in trailing blanks refer to the same key.
+    fn has_any_padding(&self, place: usize) -> bool {
+        let own = &self.child_table.columns[self.key.columns[place]].ty;
+        let referenced = &self.parent_table.columns[self.key.referenced[place]].ty;
+        match own {
+            SqlType::Char(length) => length.is_none(),
+            _ => matches!(referenced, SqlType::Char(_)),
+        }
     }
 
     /// The order in which rows are found by the columns of the foreign key: that of an index if
@@ -285,12 +312,15 @@ fn converted<'a>(
         Datum::Int16(n) => Some(i64::from(n)),
         Datum::Int32(n) => Some(i64::from(n)),
         Datum::Int64(n) => Some(n),
+        Datum::Numeric(n) => n.to_i64().ok().filter(|whole| Numeric::from(*whole) == n),
         _ => None,
     };
     match (integer, value, to) {
         (Some(n), _, SqlType::Int16) => Some(Datum::Int16(i16::try_from(n).ok()?)),
         (Some(n), _, SqlType::Int32) => Some(Datum::Int32(i32::try_from(n).ok()?)),
         (Some(n), _, SqlType::Int64) => Some(Datum::Int64(n)),
+        (None, _, SqlType::Int16 | SqlType::Int32 | SqlType::Int64) => None,
+        (Some(n), _, SqlType::Numeric(_)) => key_datum(Datum::Numeric(n.into()), to, arena),
         // Blanks at the end of a char(n) mean nothing.
         (_, Datum::String(text), to) if matches!(from, SqlType::Char(_)) => {
             fitting(text.trim_end_matches(' '), to, arena)

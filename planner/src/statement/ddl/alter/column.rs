@@ -7,10 +7,12 @@ use super::Draft;
 use super::constraint::{depends, is_planned, still_needed};
 use super::names::Renaming;
 use crate::hir::HirScalar;
+use crate::lower::lower_scalar;
 use crate::params::ParamTypes;
 use crate::plans::AddedColumn;
 use crate::query::QueryContext;
 use crate::query::expr::domain::declared_value;
+use crate::query::function::sequence_fn::sequence_use;
 use crate::query::mentions::Mentions;
 use crate::session::SessionView;
 use crate::statement::ddl::alter::constraint::{add_key, add_rules, remove_keys};
@@ -102,6 +104,12 @@ pub(super) fn add_column(
         Some(default) => plan_default(&planner, session, default, &ty)?,
         None => HirScalar::null(ty.clone()),
     };
+    let called = sequence_use(&planner).by_row.then(|| {
+        draft
+            .called
+            .push(std::mem::replace(&mut value, HirScalar::column(0)));
+        draft.called.len() - 1
+    });
     // Without rows there is nothing that could break the conditions of its domain.
     let mut fails = false;
     let is_computed = numbered.is_some() || def.options.iter().any(is_generation);
@@ -128,7 +136,13 @@ pub(super) fn add_column(
     }
     draft.added.push(match numbered {
         Some(numbered) => numbered,
+        None if called.is_some() => AddedColumn {
+            differs: true,
+            called,
+            value: lower_scalar(value, &[ty.nullable(true)])?,
+        },
         None => AddedColumn {
+            called,
             differs: fails || value.is_drawn(),
             value: over_row_number(value)?,
         },
@@ -260,7 +274,7 @@ fn refuses_null(session: &SessionView<'_>, domain: GlobalId) -> bool {
 }
 
 /// The generated columns whose expressions name a column. Those of UNIQUE indexes go with it.
-fn computed_from(session: &SessionView<'_>, draft: &Draft, column: usize) -> Vec<usize> {
+pub(super) fn computed_from(session: &SessionView<'_>, draft: &Draft, column: usize) -> Vec<usize> {
     let generated = draft.rules.iter().filter_map(|rule| match rule {
         Rule::Generated(generated) => Some(generated),
         Rule::Check(_)

@@ -188,6 +188,7 @@ pub(super) fn add_numbered(
     draft.sequences.used.push(id);
     Ok(Some(AddedColumn {
         differs: true,
+        called: None,
         value: over_row_number(value)?,
     }))
 }

@@ -13,7 +13,7 @@ use crate::statement::definition::declared::index_attributes;
 use catalog::rules::{GeneratedColumn, Rule};
 use catalog::{Column, IndexKey, Item, ItemKind, KeyConstraint, KeyConstraintKind};
 use plan::ScalarExpr;
-use repr::{SqlError, SqlState, SqlType};
+use repr::{Level, SqlError, SqlState, SqlType};
 use std::sync::Arc;
 use syntax::ast::CreateIndex;
 use syntax::error::unsupported_feature;
@@ -54,10 +54,9 @@ pub(crate) fn create_unique_index(
         columns.push(draft.hide(expr.typ(&types).ty, key.sql.clone())?);
     }
     if let Some(predicate) = &create.predicate {
-        if !create.nulls_distinct {
-            let what = "NULLS NOT DISTINCT with a WHERE clause";
-            return Err(unsupported_feature(what).with_hint(
-                "An expression such as coalesce(a, 0) in place of the column a makes NULLs equal.",
+        if !create.nulls_distinct && session.catalog.level < Level(2) {
+            return Err(SqlError::needs_upgrade(
+                "NULLS NOT DISTINCT with a WHERE clause",
             ));
         }
         let sql = index_predicate(session, on, predicate)?;
@@ -73,6 +72,8 @@ pub(crate) fn create_unique_index(
         id,
         kind: if create.nulls_distinct {
             KeyConstraintKind::Index
+        } else if create.predicate.is_some() {
+            KeyConstraintKind::PartialIndexNulls
         } else {
             KeyConstraintKind::IndexNulls
         },
@@ -98,6 +99,7 @@ impl Draft {
         }
         self.added.push(AddedColumn {
             differs: false,
+            called: None,
             value: ScalarExpr::null(ty.clone()),
         });
         self.table.columns.push(Column::hidden(ty));

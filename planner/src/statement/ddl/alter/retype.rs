@@ -4,7 +4,7 @@
 //! the plan writes the rows anew.
 
 use super::Draft;
-use super::column::uses_column;
+use super::column::{computed_from, uses_column};
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
 use crate::names::Relation;
@@ -13,20 +13,20 @@ use crate::query::expr::domain::declared_value;
 use crate::query::{self, QueryContext, scalar_for, stored_hir};
 use crate::scope::Scope;
 use crate::session::SessionView;
-use crate::statement::ddl::alter::column::uses_own_column;
 use crate::statement::ddl::alter::identity::own_identity;
+use crate::statement::ddl::rules::generation_of;
 use crate::statement::ddl::sequence::options::Options;
 use crate::statement::ddl::sequence::text::sequence_of;
 use crate::statement::definition::declared::column_collation;
 use crate::statement::definition::stored::{independent_expr, plan_default};
 use crate::statement::query::item_kind;
-use crate::statement::{AlterSequencePlan, RowRules, StatementContext, plan_stored_expr};
+use crate::statement::{AlterSequencePlan, StatementContext};
 use crate::types::DeclaredType;
-use crate::types::cast::{CastContext, is_string};
+use crate::types::cast::CastContext;
 use crate::types::coerce::{CoerceError, Typed};
 use crate::types::declared::type_sql;
-use catalog::rules::{GeneratedColumn, Part, Rule};
-use catalog::{Catalog, ItemKind};
+use catalog::ItemKind;
+use catalog::rules::{Part, Rule};
 use repr::{SqlError, SqlState, SqlType};
 use syntax::ast::position;
 use syntax::ast::sql::{DataType, Expr, Ident, ObjectName, Spanned};
@@ -54,31 +54,7 @@ pub(super) fn set_type(
         return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).at(place));
     }
     let old = draft.table.columns[at].ty.clone();
-    // Constraints hold on if the values mean the same.
-    let keeps_meaning =
-        using.is_none() && (keeps_values(&old, &new) || is_integer(&old) && is_integer(&new));
-    let is_in_rule = draft.rules.iter().any(|rule| match rule {
-        Rule::Check(_) => false,
-        Rule::ForeignKey(key) => !keeps_meaning && key.columns.contains(&at),
-        Rule::Generated(GeneratedColumn { column, sql }) => {
-            let computed = &draft.table.columns[*column];
-            let is_of_index = computed.is_hidden() && computed.ty == computed.ty.without_typmod();
-            let stays = is_of_index && is_string(&old) && keeps_values(&old, &new);
-            !stays && (*column == at || uses_own_column(scx.session, draft, sql, at))
-        }
-        Rule::IndexPredicate { sql, .. } => {
-            !keeps_meaning && uses_own_column(scx.session, draft, sql, at)
-        }
-        Rule::Domain { .. } | Rule::IndexOrder { .. } | Rule::Declared(_) => false,
-    });
-    let mut references = scx.session.catalog.rules.references_to(draft.item.id);
-    let is_referenced = references.any(|(_, key)| key.referenced.contains(&at));
-    if is_in_rule || is_referenced && !keeps_meaning {
-        let message = "cannot alter type of a column that a foreign key, an index expression or a generated column uses";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-            .at(place)
-            .with_hint("Drop what uses it, and make it again."));
-    }
+    check_generation(scx.session, draft, at, using.is_some())?;
     draft
         .rules
         .retain(|rule| rule.domain().is_none_or(|(column, _)| column != at));
@@ -102,24 +78,32 @@ pub(super) fn set_type(
     }
     retype_default(scx, draft, at, &new)?;
     draft.table.columns[at].ty = new;
-    check_index_keys(scx.session, draft, at)
+    Ok(())
 }
 
-/// Expressions of indexes must have a meaning for the new type.
-fn check_index_keys(
+/// As in PostgreSQL, the inputs of a generated column keep their types, and its own values can only
+/// be cast.
+fn check_generation(
     session: &SessionView<'_>,
     draft: &Draft,
     column: usize,
+    has_using: bool,
 ) -> Result<(), SqlError> {
-    let (before, table) = (session.catalog, draft.item.id);
-    let after = draft.catalog(before);
-    for (item, index) in before.indexes_on(table) {
-        let mut exprs = index.keys.iter().filter(|key| key.column.is_none());
-        if uses_column(before, item, table, column) {
-            exprs.try_for_each(|key| plan_stored_expr(&after, table, &key.sql).map(drop))?;
-        }
+    let name = &draft.table.columns[column].name;
+    if has_using && generation_of(&draft.rules, column).is_some() {
+        let message = "cannot specify USING when altering type of generated column";
+        return Err(SqlError::new(SqlState::INVALID_COLUMN_DEFINITION, message)
+            .with_detail(format!("Column \"{name}\" is a generated column.")));
     }
-    Ok(())
+    let Some(user) = computed_from(session, draft, column).pop() else {
+        return Ok(());
+    };
+    let user = &draft.table.columns[user].name;
+    let message = "cannot alter type of a column used by a generated column";
+    let detail = format!("Column \"{name}\" is used by generated column \"{user}\".");
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_detail(detail)
+        .with_hint("Drop the generated column, and add it again."))
 }
 
 /// Views have columns of the type that they were made with.
@@ -287,33 +271,6 @@ impl Draft {
         if let Some(name) = collation {
             let declared = column_collation(at, &self.table.columns[at].ty, name)?;
             self.rules.extend(declared);
-        }
-        Ok(())
-    }
-
-    /// After all changes of types: CHECK constraints must have a meaning for the new types, and
-    /// hold for the new values.
-    pub(super) fn recheck(&mut self, after: &Catalog) -> Result<(), SqlError> {
-        let names_one = |rule: &&Rule| match rule {
-            Rule::Check(check) => check.columns.iter().any(|c| self.typed.contains(c)),
-            Rule::Generated(_)
-            | Rule::ForeignKey(_)
-            | Rule::IndexPredicate { .. }
-            | Rule::IndexOrder { .. }
-            | Rule::Declared(_)
-            | Rule::Domain { .. } => false,
-        };
-        let checks: Vec<Rule> = self.rules.iter().filter(names_one).cloned().collect();
-        if checks.is_empty() {
-            return Ok(());
-        }
-        if let Some(table) = after.item(self.item.id) {
-            RowRules::planned(after, table, &checks, |_| false)?;
-        }
-        for rule in checks {
-            if !self.checked.contains(&rule) {
-                self.check_later(&rule);
-            }
         }
         Ok(())
     }

@@ -7,8 +7,8 @@ use crate::session::SessionView;
 use crate::statement::ddl::rules::check_rules_known;
 use crate::types::cast::{CastContext, cast_context, is_string};
 use catalog::rules::{Action, Deferral, ForeignKey};
-use catalog::{Catalog, Item, ItemKind, KeyConstraint, Table};
-use repr::{GlobalId, SqlError, SqlState, SqlType};
+use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint, Table};
+use repr::{GlobalId, Level, SqlError, SqlState, SqlType};
 use syntax::ast::position;
 use syntax::ast::sql::{
     ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial,
@@ -84,24 +84,10 @@ pub(super) fn foreign_key(
         .map(|c| subject.desc.names[*c].as_str())
         .collect();
     let name = names.of_foreign_key(draft.name.map(fold), &parts.join("_"))?;
+    let own_columns = item.columns().unwrap_or_default();
     for (own, other) in columns.iter().zip(&key_columns) {
-        let (from, to) = (
-            &subject.desc.types[*own].ty,
-            &referenced.table.columns[*other].ty,
-        );
-        check_types(from, to, |what| {
-            what.with_detail(format!(
-                "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
-                subject.desc.names[*own],
-                referenced.table.columns[*other].name,
-                from.base_name(),
-                to.base_name()
-            ))
-        })
-        .map_err(|mut error| {
-            error.message = error.message.replace("{}", &format!("\"{name}\""));
-            error
-        })?;
+        let (own, other) = (&own_columns[*own], &referenced.table.columns[*other]);
+        check_types(&name, own, other, session.catalog.level)?;
     }
     let (on_delete, on_update) = (action(syntax.on_delete), action(syntax.on_update));
     check_generated(subject, &columns, on_delete, on_update)?;
@@ -271,12 +257,15 @@ fn deferrable(what: &str, table: &str) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }
 
-/// Values of both types must be comparable as keys. `{}` in the message stands for the constraint.
-fn check_types(
-    from: &SqlType,
-    to: &SqlType,
-    explain: impl FnOnce(SqlError) -> SqlError,
+/// The values of a column of the foreign key `name` must be comparable with those of the column
+/// that it refers to.
+pub(crate) fn check_types(
+    name: &str,
+    own: &Column,
+    referenced: &Column,
+    level: Level,
 ) -> Result<(), SqlError> {
+    let (from, to) = (&own.ty, &referenced.ty);
     let is_integer = |ty: &SqlType| matches!(ty, SqlType::Int16 | SqlType::Int32 | SqlType::Int64);
     // In other texts, blanks at the end count. Without a length, equal values have different ones.
     let is_padded = |ty: &SqlType| matches!(ty, SqlType::Char(_));
@@ -288,23 +277,36 @@ fn check_types(
     {
         return Ok(());
     }
+    let is_character =
+        |ty: &SqlType| matches!(ty, SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_));
+    if is_character(from) && is_character(to)
+        || is_integer(from) && matches!(to, SqlType::Numeric(_))
+    {
+        // Older releases would not find all rows that refer to a key.
+        return if level < Level(2) {
+            Err(SqlError::needs_upgrade("a foreign key between these types"))
+        } else {
+            Ok(())
+        };
+    }
+    let constraint = format!("foreign key constraint \"{name}\"");
     let error = match cast_context(from, to) {
-        _ if from.same_base(to) => SqlError::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            "foreign key constraint {} on character without a length is not supported",
-        )
-        .with_hint("Give both columns a length, or the type text."),
-        Some(CastContext::Implicit) => SqlError::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            "foreign key constraint {} between columns of these types is not supported",
-        )
-        .with_hint("Give the column the type of the one that it refers to."),
+        Some(CastContext::Implicit) => {
+            unsupported_feature(format!("{constraint} between columns of these types"))
+                .with_hint("Give the column the type of the one that it refers to.")
+        }
         Some(CastContext::Assignment | CastContext::Explicit) | None => SqlError::new(
             SqlState::DATATYPE_MISMATCH,
-            "foreign key constraint {} cannot be implemented",
+            format!("{constraint} cannot be implemented"),
         ),
     };
-    Err(explain(error))
+    Err(error.with_detail(format!(
+        "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
+        own.name,
+        referenced.name,
+        from.base_name(),
+        to.base_name()
+    )))
 }
 
 fn action(syntax: Option<ReferentialAction>) -> Action {

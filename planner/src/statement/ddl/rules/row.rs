@@ -250,11 +250,11 @@ impl RowRules {
             return Ok(row);
         }
         let arena = RowArena::new();
-        let given = row.unpack();
-        let mut columns = given.clone();
+        let mut columns = row.unpack();
         plan::guarded(|| {
             for (column, value) in &self.generated {
-                columns[*column] = value.eval(ctx, &given, &arena)?;
+                // The expression of an index may read a generated column, whose rule comes before.
+                columns[*column] = value.eval(ctx, &columns, &arena)?;
             }
             Ok(())
         })?;

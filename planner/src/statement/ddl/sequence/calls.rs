@@ -282,6 +282,15 @@ pub(crate) fn of_defaults(
     draft.lower(types).map(Some)
 }
 
+/// The defaults of new columns as calls, for rows that have one column for each of them.
+pub(crate) fn of_new_columns(defaults: Vec<HirScalar>) -> Result<Option<SequenceCalls>, SqlError> {
+    let types = defaults
+        .iter()
+        .map(|value| type_of(value).unwrap_or(SqlType::Int64).nullable(true));
+    let types: Vec<ColumnType> = types.collect();
+    of_defaults(defaults.into_iter().enumerate().collect(), &types)
+}
+
 fn called_value(value: HirScalar, types: &[ColumnType]) -> Result<CalledValue, SqlError> {
     if value.is_drawn() {
         let message = "random() and nextval() cannot be used in one expression";
