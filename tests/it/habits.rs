@@ -318,7 +318,7 @@ fn refusals_say_what_to_write_instead() {
                 "WITH MUTUALLY RECURSIVE",
             ),
             (
-                "create table u (a numeric primary key, b int references u)",
+                "create table u (a float8 primary key, b int references u)",
                 "0A000",
                 "refers to",
             ),

@@ -1,6 +1,6 @@
 //! UNIQUE indexes on materialized views whose keys do not follow from the query. The view's own
-//! dataflow checks them ([`planner::statement::definition::unique`]), so it is replaced when such an
-//! index is created or dropped.
+//! dataflow checks them ([`planner::statement::definition::unique`]), so it is replaced when such
+//! an index is created or dropped.
 
 use super::replace::dependents;
 use super::{PlanOptions, plan_again};

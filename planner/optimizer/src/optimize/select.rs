@@ -364,8 +364,8 @@ impl Chooser<'_> {
         }
         let path = match self.catalog.stored(id) {
             Some(stored) => {
-                // The arrangement lacks the transaction's writes, but the node can search its own rows
-                // in the order of that index.
+                // The arrangement lacks the transaction's writes, but the node can search its own
+                // rows in the order of that index.
                 let is_indexed = self.options.inline_materialized
                     && self.peek_by_key(id, &block, &types).is_some();
                 let (path, export) = self.read_table(id, stored, block, &types);

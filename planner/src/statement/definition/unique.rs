@@ -16,7 +16,11 @@ use syntax::name::quote;
 /// Whether a materialized view cannot have duplicates of these keys.
 pub fn follows_from_query(view: &Item, keys: &[IndexKey]) -> bool {
     let is_indexed = |column: &usize| keys.iter().any(|key| key.column == Some(*column));
-    matches!(&view.kind, ItemKind::MaterializedView(view) if view.unique_keys.iter().any(|key| key.iter().all(is_indexed)))
+    let ItemKind::MaterializedView(view) = &view.kind else {
+        return false;
+    };
+    let mut known = view.unique_keys.iter();
+    known.any(|key| key.iter().all(is_indexed))
 }
 
 /// A relation with the columns of the view and no rows. It fails while `rows`, the view's query,
