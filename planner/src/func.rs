@@ -5,6 +5,7 @@
 //! chapter 10).
 
 mod aggregate;
+pub(crate) mod citext;
 pub mod json;
 mod operator;
 mod reference;
@@ -25,8 +26,9 @@ use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{Coercer, Typed};
 use crate::types::equality::check_equality;
 use crate::types::missing::unsupported_function;
+use plan::scalar::Unmaterializable;
 use repr::error::Cause;
-use repr::{SqlError, SqlState, SqlType};
+use repr::{Datum, SqlError, SqlState, SqlType, TimeZone};
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::OnceLock;
@@ -121,6 +123,9 @@ pub fn call(
     args: Vec<Typed>,
     position: usize,
 ) -> Result<Typed, SqlError> {
+    if let Some(call) = citext::call(coercer, name, &args, position)? {
+        return Ok(call);
+    }
     let candidates = overloads(name);
     let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();
     match select(candidates, &types) {
@@ -214,8 +219,17 @@ pub fn build(
             arg
         });
     }
+    if signature.func == "timetz_zone" && !is_fixed_zone(&coerced[0]) {
+        coerced.push(HirScalar::Unmaterializable(Unmaterializable::Now));
+    }
     let expr = cast::call(signature.func, coerced, ret.clone())?;
     Ok(Typed::new(expr, ret))
+}
+
+/// Whether this names a time zone whose offset does not depend on the date.
+fn is_fixed_zone(name: &HirScalar) -> bool {
+    matches!(name.as_literal(), Some(Datum::String(name))
+        if TimeZone::parse(name).is_ok_and(|zone| zone.offset_now(None).is_ok()))
 }
 
 /// Functions that compare elements of arrays and return none of them.

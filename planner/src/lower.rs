@@ -419,8 +419,11 @@ impl Lower {
             let expr = self.scalar(aggregate.expr, &mut input, outer)?;
             // A sum shows the scales of its values, and finds the equal ones by itself.
             let keeps_scale = matches!(aggregate.func, AggregateFunc::SumDecimal { .. });
-            let expr = if aggregate.distinct && !keeps_scale {
-                let ty = expr.typ(&input.types).ty;
+            let ty = expr.typ(&input.types).ty;
+            // So do aggregates that show the case of theirs.
+            let keeps_case =
+                aggregate.func != AggregateFunc::Count && contains_type(&ty, &SqlType::Citext);
+            let expr = if aggregate.distinct && !keeps_scale && !keeps_case {
                 canonical(expr, &ty)
             } else {
                 expr
@@ -525,9 +528,9 @@ impl Lowered {
 /// The groups of a query with their aggregates; `types` are those of both, the first `outer` keys
 /// are the outer query's.
 ///
-/// A group shows its keys in their canonical form, but intervals as they are: '30 days' and '1 mon'
-/// are equal, and move a date to different days. So are values of `char` without a length, whose
-/// canonical form has no trailing blanks. Of several in one group the least by its bytes is shown.
+/// A group shows its keys in their canonical form, except for [`keeps_written_form`] and for `char`
+/// without a length, whose canonical form has no trailing blanks. Of several such values in one
+/// group the least by its bytes is shown.
 fn grouped(
     input: Mir,
     keys: Vec<ScalarExpr>,
@@ -540,7 +543,7 @@ fn grouped(
     let mut group_key = Vec::with_capacity(keys.len());
     for (i, key) in keys.into_iter().enumerate() {
         let ty = &types[i].ty;
-        if i >= outer && (has_interval(ty) || *ty == SqlType::Char(None)) {
+        if i >= outer && (keeps_written_form(ty) || *ty == SqlType::Char(None)) {
             outputs[i] = width + aggregates.len();
             aggregates.push(AggregateExpr {
                 func: AggregateFunc::Min(ty.clone()),
@@ -558,12 +561,18 @@ fn grouped(
     project(reduced, outputs)
 }
 
-/// Whether equal values of the type can mean different things: '30 days' and '1 mon'.
-pub fn has_interval(ty: &SqlType) -> bool {
-    match ty {
-        SqlType::Interval | SqlType::IntervalOf(_) => true,
-        SqlType::Array(element) => has_interval(element),
-        other => other.fields().unwrap_or_default().iter().any(has_interval),
+/// Whether the canonical form must not be shown in place of a value: the intervals '30 days' and
+/// '1 mon' are equal but mean different things, and a `citext` keeps its case.
+pub fn keeps_written_form(ty: &SqlType) -> bool {
+    contains_type(ty, &SqlType::Interval) || contains_type(ty, &SqlType::Citext)
+}
+
+/// Whether values of `ty` are of type `part`, or have elements or fields that are.
+fn contains_type(ty: &SqlType, part: &SqlType) -> bool {
+    match (ty, ty.fields()) {
+        (SqlType::Array(element), _) => contains_type(element, part),
+        (_, Some(fields)) => fields.iter().any(|field| contains_type(field, part)),
+        (_, None) => ty.same_base(part),
     }
 }
 

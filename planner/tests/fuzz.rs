@@ -79,6 +79,11 @@ fn values_as_text() {
             SqlType::TimestampTz(None),
             "2020-02-29 23:59:59.5 +05:30 BC",
         ),
+        (SqlType::VarBit(Some(12)), "x1f"),
+        (
+            SqlType::TimeTz(Some(2)),
+            "2020-07-01 10:00:00.125 Europe/Paris",
+        ),
         (SqlType::Inet, "::ffff:10.0.0.1/120"),
     ] {
         fuzz::run(Mutator::new(Unit::Token, [sample]), 1000, move |input| {

@@ -272,14 +272,8 @@ fn refusals_say_what_to_write_instead() {
     run(async {
         let sql = node.sql_after("create table t (a int)").await;
         for (statement, state, hint) in [
-            ("create table u (a citext)", "0A000", "lower(value)"),
-            ("create table u (a public.citext)", "0A000", "lower(value)"),
+            ("create table u (a public.hstore)", "0A000", "jsonb"),
             ("create table u (a hstore)", "0A000", "jsonb"),
-            (
-                "create table u (a time(3) with time zone)",
-                "0A000",
-                "timestamptz",
-            ),
             ("create table u (a uint4)", "0A000", "signed"),
             ("create table u (a int) inherits (t)", "0A000", "LIKE"),
             (
@@ -308,7 +302,11 @@ fn refusals_say_what_to_write_instead() {
                 "0A000",
                 "random()",
             ),
-            ("select public.gen_salt('bf')", "0A000", "in the program"),
+            (
+                "select public.gen_random_bytes(8)",
+                "0A000",
+                "in the program",
+            ),
             ("select similarity('a', 'b')", "0A000", "ILIKE"),
             ("select pg_stat_clear_snapshot()", "0A000", "pg_proc"),
             ("select list_agg(a) from t", "0A000", "array"),

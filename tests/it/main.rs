@@ -52,6 +52,7 @@ mod joins;
 mod json;
 mod keys;
 mod lagging;
+mod level_2_types;
 mod limits;
 mod locks;
 mod login;

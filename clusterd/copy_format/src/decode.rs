@@ -799,6 +799,8 @@ fn has_empty_value(ty: &SqlType) -> bool {
             | SqlType::Varchar(_)
             | SqlType::Char(_)
             | SqlType::Name
+            | SqlType::Citext
+            | SqlType::VarBit(_)
             | SqlType::Bytea
             | SqlType::Enum(_)
     )

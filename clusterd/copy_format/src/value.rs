@@ -65,6 +65,7 @@ pub fn is_text(ty: &SqlType) -> bool {
             | SqlType::Varchar(_)
             | SqlType::Char(_)
             | SqlType::Name
+            | SqlType::Citext
             | SqlType::Json
             | SqlType::Jsonb
             | SqlType::JsonPath

@@ -246,7 +246,7 @@ fn text(text: Option<&str>) -> Datum<'_> {
 
 pub(super) fn data_type(ty: &SqlType) -> String {
     match ty {
-        SqlType::Enum(_) | SqlType::Composite(_) => "USER-DEFINED".to_owned(),
+        SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Citext => "USER-DEFINED".to_owned(),
         SqlType::Array(_) | SqlType::Int2Vector | SqlType::OidVector => "ARRAY".to_owned(),
         other => other.base_name(),
     }
@@ -309,7 +309,13 @@ impl Measures {
             SqlType::Time | SqlType::Interval => time(None),
             SqlType::TimeDigits(digits) => time(Some(*digits)),
             SqlType::IntervalOf(typmod) => time(typmod.digits),
-            SqlType::Timestamp(digits) | SqlType::TimestampTz(digits) => time(*digits),
+            SqlType::Timestamp(digits) | SqlType::TimestampTz(digits) | SqlType::TimeTz(digits) => {
+                time(*digits)
+            }
+            SqlType::Bit(Some(_)) | SqlType::VarBit(Some(_)) => Measures {
+                characters: Some(ty.typmod()),
+                ..Measures::default()
+            },
             _ => Measures::default(),
         }
     }

@@ -71,6 +71,7 @@ impl<'a> BuiltinCtx<'a> {
 fn name_in_cast(ty: &SqlType) -> String {
     match ty {
         SqlType::Char(_) => "bpchar".to_owned(),
+        SqlType::Bit(_) => SqlType::Bit(None).pg_name(),
         SqlType::Array(element) => format!("{}[]", name_in_cast(element)),
         other => other.base_name(),
     }

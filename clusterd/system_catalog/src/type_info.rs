@@ -50,7 +50,9 @@ const C_COLLATION: u32 = 950;
 /// `attcollation` of a column of this type.
 pub(super) fn collation(ty: &SqlType) -> u32 {
     match ty {
-        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) => DEFAULT_COLLATION,
+        SqlType::Text | SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Citext => {
+            DEFAULT_COLLATION
+        }
         SqlType::Name => C_COLLATION,
         SqlType::Array(element) => collation(element),
         _ => 0,
@@ -224,6 +226,10 @@ const OPERATOR_FAMILIES: &[(u32, &str)] = &[
     (2095, "text_pattern_ops"),
     (2097, "bpchar_pattern_ops"),
     (1996, "time_ops"),
+    (2000, "timetz_ops"),
+    (423, "bit_ops"),
+    (2002, "varbit_ops"),
+    (12510, "citext_ops"),
     (2968, "uuid_ops"),
     (4033, "jsonb_ops"),
     (2994, "record_ops"),

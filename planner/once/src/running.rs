@@ -177,6 +177,7 @@ fn is_exact(value: Datum<'_>) -> bool {
             | Datum::Float32(_)
             | Datum::Float64(_)
             | Datum::Interval(_)
+            | Datum::Citext(_)
             | Datum::Array(_)
             | Datum::Record(_)
             | Datum::Jsonb(_)

@@ -133,6 +133,8 @@ impl RowArena {
             Datum::Interval(v) => Datum::Interval(v),
             Datum::Uuid(v) => Datum::Uuid(v),
             Datum::Inet(v) => Datum::Inet(v),
+            Datum::TimeTz(v) => Datum::TimeTz(v),
+            Datum::Citext(s) => Datum::Citext(self.push_str(s)),
             Datum::Oid(v) => Datum::Oid(v),
             Datum::MzTimestamp(v) => Datum::MzTimestamp(v),
         }

@@ -7,12 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::arena::RowArena;
 use crate::array::{ArrayRef, RecordRef};
+use crate::case;
 use crate::enumeration::EnumRef;
 use crate::inet::Inet;
 use crate::json::JsonbRef;
 use crate::level::Level;
 use crate::numeric::{Numeric, NumericError, PackedDecimal};
-use crate::time::{Date, Interval, PgTimestamp, Time};
+use crate::time::{Date, Interval, PgTimestamp, Time, TimeTz};
 use crate::types::SqlType;
 
 /// A UUID's 16 bytes, in network order.
@@ -78,6 +79,10 @@ pub enum Datum<'a> {
     Enum(EnumRef<'a>),
     /// `inet` and `cidr`
     Inet(Inet),
+    /// `timetz`
+    TimeTz(TimeTz),
+    /// `citext`, as it was written. It compares as its lower case does.
+    Citext(&'a str),
 }
 
 const _: () = assert!(size_of::<Datum<'static>>() <= 24);
@@ -88,7 +93,7 @@ impl Datum<'_> {
         /// A tag, and a length or a value of a fixed size.
         const SMALL: usize = 24;
         match self {
-            Datum::String(text) => SMALL + text.len(),
+            Datum::String(text) | Datum::Citext(text) => SMALL + text.len(),
             Datum::Bytes(bytes) => SMALL + bytes.len(),
             Datum::Array(array) => SMALL + array.as_bytes().len(),
             Datum::Record(record) => SMALL + record.as_bytes().len(),
@@ -111,6 +116,7 @@ impl Datum<'_> {
             | Datum::Uuid(_)
             | Datum::Oid(_)
             | Datum::Inet(_)
+            | Datum::TimeTz(_)
             | Datum::MzTimestamp(_) => SMALL,
         }
     }
@@ -167,6 +173,8 @@ impl<'a> Datum<'a> {
     unwrap!(/** The interval. */ unwrap_interval, Interval, Interval);
     unwrap!(/** The uuid. */ unwrap_uuid, Uuid, Uuid);
     unwrap!(/** The inet or cidr. */ unwrap_inet, Inet, Inet);
+    unwrap!(/** The timetz. */ unwrap_timetz, TimeTz, TimeTz);
+    unwrap!(/** The citext. */ unwrap_citext, Citext, &'a str);
     unwrap!(/** The OID. */ unwrap_oid, Oid, u32);
     unwrap!(/** The mz_timestamp. */ unwrap_mz_timestamp, MzTimestamp, u64);
     unwrap!(/** The array. */ unwrap_array, Array, ArrayRef<'a>);
@@ -177,7 +185,7 @@ impl<'a> Datum<'a> {
     /// equal packed bytes mean SQL-equal values. Values of types that differ in their modifier
     /// compare only after both were made canonical without one. Costs nothing where
     /// [`SqlType::needs_key_canonical`] is false. A trimmed string borrows from `self`; only
-    /// arrays, records, large numerics and `jsonb` use the arena.
+    /// arrays, records, large numerics, `citext` and `jsonb` use the arena.
     pub fn key_canonical(self, ty: &SqlType, arena: &'a RowArena) -> Datum<'a> {
         match (self, ty) {
             (Datum::Numeric(_) | Datum::Decimal(_), SqlType::Numeric(Some(_)))
@@ -188,6 +196,7 @@ impl<'a> Datum<'a> {
             (Datum::Float64(f), _) => Datum::Float64(canonical_f64(f)),
             (Datum::Interval(i), _) => Datum::Interval(i.key_canonical()),
             (Datum::String(s), SqlType::Char(None)) => Datum::String(s.trim_end_matches(' ')),
+            (Datum::Citext(text), _) => Datum::Citext(arena.push_string(case::lower(text))),
             (Datum::Jsonb(json), _) => Datum::Jsonb(json.key_canonical(arena)),
             (Datum::Array(array), SqlType::Array(element)) if element.needs_key_canonical() => {
                 arena.make_datum(|packer| {
@@ -217,6 +226,7 @@ impl<'a> Datum<'a> {
     pub fn level(self) -> Level {
         match self {
             Datum::Decimal(_) | Datum::Jsonb(_) | Datum::Enum(_) | Datum::Inet(_) => Level(1),
+            Datum::TimeTz(_) | Datum::Citext(_) => Level(2),
             Datum::Array(array) => array.iter().map(Datum::level).max().unwrap_or_default(),
             Datum::Record(record) => record.iter().map(Datum::level).max().unwrap_or_default(),
             Datum::Null
@@ -281,6 +291,8 @@ impl<'a> Datum<'a> {
             Datum::Jsonb(_) => 19,
             Datum::Enum(_) => 20,
             Datum::Inet(_) => 21,
+            Datum::TimeTz(_) => 22,
+            Datum::Citext(_) => 23,
             Datum::Null => u8::MAX,
         }
     }
@@ -360,6 +372,8 @@ impl Ord for Datum<'_> {
             (Datum::Jsonb(a), Datum::Jsonb(b)) => a.cmp(&b),
             (Datum::Enum(a), Datum::Enum(b)) => a.cmp(&b),
             (Datum::Inet(a), Datum::Inet(b)) => a.cmp(&b),
+            (Datum::TimeTz(a), Datum::TimeTz(b)) => a.cmp(&b),
+            (Datum::Citext(a), Datum::Citext(b)) => case::cmp_lower(a, b),
             (a, b) => a.rank().cmp(&b.rank()),
         }
     }
@@ -392,6 +406,8 @@ impl Hash for Datum<'_> {
             Datum::Jsonb(v) => v.hash(state),
             Datum::Enum(v) => v.hash(state),
             Datum::Inet(v) => v.hash(state),
+            Datum::TimeTz(v) => v.hash(state),
+            Datum::Citext(v) => case::lower(v).hash(state),
         }
     }
 }

@@ -8,6 +8,7 @@
 
 mod array;
 mod binary;
+mod bits;
 mod bytea;
 pub(crate) mod datetime_in;
 mod datetime_out;
@@ -28,6 +29,7 @@ use crate::{SqlError, SqlState, json};
 use std::fmt;
 
 pub use binary::{parse_binary, write_binary};
+pub use bits::{bits_fit, low_bits};
 pub use datetime_in::parse_zone;
 pub use float_out::{write_float32, write_float64};
 pub use string::{byte_of_char, char_fit, char_of_byte, name_fit, text_of, varchar_fit};
@@ -229,6 +231,13 @@ pub fn parse_datum_by<'a>(
         SqlType::IntervalOf(typmod) => {
             (times.interval)(text, Some(*typmod), ctx).map(Datum::Interval)
         }
+        SqlType::TimeTz(digits) => Ok(Datum::TimeTz(
+            datetime_in::parse_timetz(text, ctx)?.fit(*digits),
+        )),
+        SqlType::Bit(_) | SqlType::VarBit(_) => {
+            bits_fit(bits::parse(text, arena)?, ty, false, arena).map(Datum::String)
+        }
+        SqlType::Citext => string::checked(text).map(Datum::Citext),
         SqlType::Uuid => number::parse_uuid(text).map(Datum::Uuid),
         SqlType::Inet | SqlType::Cidr => Inet::parse(text, *ty == SqlType::Cidr).map(Datum::Inet),
         SqlType::Oid => number::parse_oid(text, "oid").map(Datum::Oid),
@@ -298,10 +307,14 @@ pub fn write_text(
         Datum::Float64(v) => write_float64(v, ctx.extra_float_digits, out),
         Datum::Numeric(v) => write!(out, "{v}"),
         Datum::Decimal(v) => write!(out, "{v}"),
-        Datum::String(v) => out.write_str(v),
+        Datum::String(v) | Datum::Citext(v) => out.write_str(v),
         Datum::Bytes(v) => bytea::write(v, ctx.bytea_output, out),
         Datum::Date(v) => datetime_out::write_date(v, ctx, out),
         Datum::Time(v) => datetime_out::write_time(v, out),
+        Datum::TimeTz(v) => {
+            datetime_out::write_time(v.time(), out)?;
+            crate::time::zone::write_offset(out, v.east_secs())
+        }
         Datum::Timestamp(v) => datetime_out::write_timestamp(v, ctx, out),
         Datum::TimestampTz(v) => datetime_out::write_timestamptz(v, ctx, out),
         Datum::Interval(v) => interval_out::write(v, ctx.interval_style, out),

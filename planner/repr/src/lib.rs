@@ -25,6 +25,7 @@
 
 pub mod arena;
 pub mod array;
+pub mod case;
 pub mod codec;
 pub mod datum;
 pub mod effort;
@@ -63,7 +64,7 @@ pub use relation::{ColumnOrigin, ColumnType, RelationDesc};
 pub use row::{
     ColumnUse, DatumIter, DatumSink, Row, RowList, RowPacker, RowRef, Selection, decode_columns,
 };
-pub use time::{Date, DateField, Interval, PgTimestamp, Time, TimeError, TimeZone};
+pub use time::{Date, DateField, Interval, PgTimestamp, Time, TimeError, TimeTz, TimeZone};
 pub use types::{
     CompositeType, EnumLabel, EnumType, IntervalFields, IntervalTypmod, NumericTypmod, SqlType,
 };

@@ -30,6 +30,8 @@ pub fn order_prefix(value: Datum<'_>) -> u64 {
         | Datum::Array(_)
         | Datum::Record(_)
         | Datum::Inet(_)
+        | Datum::TimeTz(_)
+        | Datum::Citext(_)
         | Datum::Jsonb(_) => 0,
     }
 }

@@ -6,6 +6,7 @@ pub mod calendar;
 mod error;
 pub mod field;
 pub mod listing;
+mod timetz;
 pub mod zone;
 
 use std::cmp::Ordering;
@@ -18,6 +19,7 @@ pub(crate) use calendar::round_micros;
 pub use calendar::{CivilDate, CivilTime};
 pub use error::TimeError;
 pub use field::DateField;
+pub use timetz::TimeTz;
 pub use zone::TimeZone;
 
 /// Microseconds in a second.

@@ -127,6 +127,14 @@ pub enum SqlType {
     Inet,
     /// `cidr`
     Cidr,
+    /// `bit`, with the number of bits. Held as a text of zeros and ones.
+    Bit(Option<u32>),
+    /// `bit varying`, with the most bits allowed. Held like `bit`.
+    VarBit(Option<u32>),
+    /// `time with time zone`, with the digits after the second
+    TimeTz(Option<u8>),
+    /// `citext`: text that is compared without regard to case
+    Citext,
 }
 
 /// One row of the table of types.
@@ -187,6 +195,9 @@ static TYPES: &[TypeInfo] = types! {
     SqlType::Timestamp(None), 1114, 1115, "timestamp", "timestamp without time zone", 8, 'D';
     SqlType::TimestampTz(None), 1184, 1185, "timestamptz", "timestamp with time zone", 8, 'D', preferred;
     SqlType::Interval, 1186, 1187, "interval", "interval", 16, 'T', preferred;
+    SqlType::TimeTz(None), 1266, 1270, "timetz", "time with time zone", 12, 'D';
+    SqlType::Bit(None), 1560, 1561, "bit", "bit", -1, 'V';
+    SqlType::VarBit(None), 1562, 1563, "varbit", "bit varying", -1, 'V', preferred;
     SqlType::Numeric(None), 1700, 1231, "numeric", "numeric", -1, 'N';
     SqlType::RegProcedure, 2202, 2207, "regprocedure", "regprocedure", 4, 'N';
     SqlType::RegOper, 2203, 2208, "regoper", "regoper", 4, 'N';
@@ -204,6 +215,7 @@ static TYPES: &[TypeInfo] = types! {
     SqlType::RegRole, 4096, 4097, "regrole", "regrole", 4, 'N';
     SqlType::RegCollation, 4191, 4192, "regcollation", "regcollation", 4, 'N';
     SqlType::MzTimestamp, 16300, 16301, "mz_timestamp", "mz_timestamp", 8, 'U';
+    SqlType::Citext, 16302, 16303, "citext", "citext", -1, 'S';
 };
 
 /// The OID of `record`.
@@ -223,6 +235,9 @@ impl SqlType {
             SqlType::Numeric(_) => SqlType::Numeric(None),
             SqlType::Varchar(_) => SqlType::Varchar(None),
             SqlType::Char(_) => SqlType::Char(None),
+            SqlType::Bit(_) => SqlType::Bit(None),
+            SqlType::VarBit(_) => SqlType::VarBit(None),
+            SqlType::TimeTz(_) => SqlType::TimeTz(None),
             SqlType::Timestamp(_) => SqlType::Timestamp(None),
             SqlType::TimestampTz(_) => SqlType::TimestampTz(None),
             SqlType::TimeDigits(_) => SqlType::Time,
@@ -335,10 +350,14 @@ impl SqlType {
         let length = u32::try_from(typmod.saturating_sub(VARHDRSZ))
             .ok()
             .filter(|n| *n > 0);
+        let bits = u32::try_from(typmod).ok().filter(|n| *n > 0);
         let subsecond = u8::try_from(typmod).ok();
         match self {
             SqlType::Varchar(_) => SqlType::Varchar(length),
             SqlType::Char(_) => SqlType::Char(length),
+            SqlType::Bit(_) => SqlType::Bit(bits),
+            SqlType::VarBit(_) => SqlType::VarBit(bits),
+            SqlType::TimeTz(_) => SqlType::TimeTz(subsecond.map(|p| p.min(6))),
             SqlType::Timestamp(_) => SqlType::Timestamp(subsecond),
             SqlType::TimestampTz(_) => SqlType::TimestampTz(subsecond),
             SqlType::Time | SqlType::TimeDigits(_) => {
@@ -369,7 +388,9 @@ impl SqlType {
             }
             SqlType::Timestamp(Some(p))
             | SqlType::TimestampTz(Some(p))
+            | SqlType::TimeTz(Some(p))
             | SqlType::TimeDigits(p) => i32::from(*p),
+            SqlType::Bit(Some(n)) | SqlType::VarBit(Some(n)) => i32::try_from(*n).unwrap_or(-1),
             SqlType::IntervalOf(typmod) => typmod.typmod(),
             SqlType::Numeric(Some(NumericTypmod { precision, scale })) => {
                 ((i32::from(*precision) << 16) | (i32::from(*scale) & 0x7ff)) + VARHDRSZ
@@ -399,6 +420,11 @@ impl SqlType {
             SqlType::Varchar(Some(n)) => format!("character varying({n})"),
             SqlType::Char(Some(n)) => format!("character({n})"),
             SqlType::Char(None) => "bpchar".to_owned(),
+            SqlType::Bit(Some(n)) => format!("bit({n})"),
+            // Without quotes it means bit(1).
+            SqlType::Bit(None) => "\"bit\"".to_owned(),
+            SqlType::VarBit(Some(n)) => format!("bit varying({n})"),
+            SqlType::TimeTz(Some(p)) => format!("time({p}) with time zone"),
             SqlType::Numeric(Some(NumericTypmod { precision, scale })) => {
                 format!("numeric({precision},{scale})")
             }
@@ -441,6 +467,11 @@ impl SqlType {
             SqlType::Composite(_) => 'C',
             other => other.listed().category,
         }
+    }
+
+    /// Whether this is `bit` or `bit varying`.
+    pub fn is_bit_string(&self) -> bool {
+        matches!(self, SqlType::Bit(_) | SqlType::VarBit(_))
     }
 
     /// Whether implicit conversion within the category prefers this type.
@@ -539,6 +570,7 @@ impl SqlType {
             | SqlType::Date
             | SqlType::Time
             | SqlType::TimeDigits(_)
+            | SqlType::TimeTz(_)
             | SqlType::Timestamp(_)
             | SqlType::TimestampTz(_)
             | SqlType::Interval
@@ -582,6 +614,9 @@ impl SqlType {
             | SqlType::JsonPath
             | SqlType::Inet
             | SqlType::Cidr
+            | SqlType::Bit(_)
+            | SqlType::VarBit(_)
+            | SqlType::Citext
             | SqlType::Enum(_) => false,
         }
     }
@@ -601,7 +636,11 @@ impl SqlType {
                 fields.is_empty() || fields.iter().any(SqlType::needs_key_canonical)
             }
             SqlType::Composite(ty) => ty.types.iter().any(SqlType::needs_key_canonical),
-            SqlType::Any | SqlType::AnyArray | SqlType::AnyElement | SqlType::Jsonb => true,
+            SqlType::Any
+            | SqlType::AnyArray
+            | SqlType::AnyElement
+            | SqlType::Jsonb
+            | SqlType::Citext => true,
             SqlType::Bool
             | SqlType::Int16
             | SqlType::Int32
@@ -614,6 +653,7 @@ impl SqlType {
             | SqlType::Date
             | SqlType::Time
             | SqlType::TimeDigits(_)
+            | SqlType::TimeTz(_)
             | SqlType::Timestamp(_)
             | SqlType::TimestampTz(_)
             | SqlType::Uuid
@@ -638,6 +678,8 @@ impl SqlType {
             | SqlType::JsonPath
             | SqlType::Inet
             | SqlType::Cidr
+            | SqlType::Bit(_)
+            | SqlType::VarBit(_)
             | SqlType::Enum(_) => false,
         }
     }
@@ -650,8 +692,13 @@ impl SqlType {
             | SqlType::JsonPath
             | SqlType::Inet
             | SqlType::Cidr
-            | SqlType::Enum(_)
-            | SqlType::Composite(_) => Level(1),
+            | SqlType::Enum(_) => Level(1),
+            SqlType::Composite(ty) => ty
+                .types
+                .iter()
+                .map(SqlType::level)
+                .fold(Level(1), Level::max),
+            SqlType::Bit(_) | SqlType::VarBit(_) | SqlType::TimeTz(_) | SqlType::Citext => Level(2),
             SqlType::Array(element) => element.level(),
             SqlType::Record(fields) => fields.iter().map(SqlType::level).max().unwrap_or_default(),
             _ => Level(0),

@@ -545,6 +545,11 @@ fn golden_bytes() {
             Datum::Inet(repr::Inet::parse("fd00::/16", true).unwrap()),
             "40 0310 fd000000000000000000000000000000",
         ),
+        (
+            Datum::TimeTz(repr::TimeTz::new(repr::Time(2), -1).unwrap()),
+            "41 0200000000000000 ffffffff",
+        ),
+        (Datum::Citext("Ab"), "42 02000000 4162"),
         (Datum::Oid(0), "31"),
         (Datum::Oid(16384), "330040"),
         (Datum::MzTimestamp(2), "360200000000000000"),

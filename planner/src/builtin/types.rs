@@ -44,6 +44,9 @@ time d p t time_in 1143 time_out 1144 time_recv 2470 time_send 2471
 timestamp d p t timestamp_in 1312 timestamp_out 1313 timestamp_recv 2474 timestamp_send 2475
 timestamptz d p t timestamptz_in 1150 timestamptz_out 1151 timestamptz_recv 2476 timestamptz_send 2477
 interval d p f interval_in 1160 interval_out 1161 interval_recv 2478 interval_send 2479
+timetz d p f timetz_in 1350 timetz_out 1351 timetz_recv 2472 timetz_send 2473
+bit i x f bit_in 1564 bit_out 1565 bit_recv 2456 bit_send 2457
+varbit i x f varbit_in 1579 varbit_out 1580 varbit_recv 2458 varbit_send 2459
 numeric i m f numeric_in 1701 numeric_out 1702 numeric_recv 2460 numeric_send 2461
 regprocedure i p t regprocedurein 2212 regprocedureout 2213 regprocedurerecv 2446 regproceduresend 2447
 regoper i p t regoperin 2214 regoperout 2215 regoperrecv 2448 regopersend 2449
@@ -62,6 +65,7 @@ regnamespace i p t regnamespacein 4084 regnamespaceout 4085 regnamespacerecv 408
 regrole i p t regrolein 4098 regroleout 4092 regrolerecv 4094 regrolesend 4095
 regcollation i p t regcollationin 4193 regcollationout 4194 regcollationrecv 4196 regcollationsend 4197
 mz_timestamp d p t mz_timestamp_in 12501 mz_timestamp_out 12502 mz_timestamp_recv 12503 mz_timestamp_send 12504
+citext i x f citextin 12505 citextout 12506 citextrecv 12507 citextsend 12508
 ";
 
 /// The functions of all array types.
@@ -173,6 +177,10 @@ interval 10022 interval_ops 1982
 name 10028 name_ops 1994
 oidvector 10032 oidvector_ops 1991
 time 10038 time_ops 1996
+timetz 10041 timetz_ops 2000
+bit 10002 bit_ops 423
+varbit 10043 varbit_ops 2002
+citext 12509 citext_ops 12510
 uuid 10065 uuid_ops 2968
 jsonb 10088 jsonb_ops 4033
 record 10034 record_ops 2994

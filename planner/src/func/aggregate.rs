@@ -134,6 +134,8 @@ pub fn plan_aggregate(
                 | SqlType::Record(_)
                 | SqlType::Composite(_)
                 | SqlType::Bytea
+                | SqlType::Bit(_)
+                | SqlType::VarBit(_)
                 | SqlType::Json
                 | SqlType::Jsonb
                 | SqlType::JsonPath => {
@@ -162,6 +164,12 @@ pub fn plan_aggregate(
             let ty = arg.ty.clone();
             if arg.is_unknown() {
                 return Err(super::ambiguous(&name, &types, position));
+            }
+            if ty.is_bit_string() {
+                let error = unsupported_feature(format!("{name} of bit strings"));
+                return Err(error
+                    .with_hint("Cast the values to bigint, and the result back.")
+                    .at(position));
             }
             if !matches!(ty, SqlType::Int16 | SqlType::Int32 | SqlType::Int64) {
                 return Err(missing());

@@ -1,6 +1,6 @@
 //! Operators.
 
-use super::{Choice, Index, Signature, build, exact, parse_table, select};
+use super::{Choice, Index, Signature, build, citext, exact, parse_table, select};
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext, is_oid_like, is_string};
 use crate::types::coerce::{Coercer, Typed};
@@ -130,6 +130,16 @@ const OPERATORS: &str = "
 +(inet,int8) inet inetpl
 -(inet,int8) inet inetmi_int8
 -(inet,inet) int8 inetmi
++(date,timetz) timestamptz datetimetz_timestamptz
++(timetz,interval) timetz timetz_pl_interval
+-(timetz,interval) timetz timetz_mi_interval
+&(bit,bit) bit bits_and
+|(bit,bit) bit bits_or
+#(bit,bit) bit bits_xor
+~(bit) bit bits_not
+<<(bit,int4) bit bits_shifted_left
+>>(bit,int4) bit bits_shifted_right
+||(varbit,varbit) varbit textcat
 ";
 
 pub(super) fn all() -> &'static Index {
@@ -216,7 +226,13 @@ pub fn binary(
         }
         "+" | "-" | "*" | "/" | "%" => arithmetic(coercer, op, left, right, position),
         "||" => concatenation(coercer, left, right, position),
-        _ => general(coercer, op, left, right, position),
+        _ => general(
+            coercer,
+            citext::operator(op, &left.ty),
+            left,
+            right,
+            position,
+        ),
     };
     result.map(|t| t.at(position))
 }
@@ -448,6 +464,7 @@ pub fn comparison_type(left: &SqlType, right: &SqlType) -> Option<SqlType> {
         (SqlType::Char(_), SqlType::Varchar(_)) | (SqlType::Varchar(_), SqlType::Char(_)) => {
             Some(SqlType::Char(None))
         }
+        (SqlType::Citext, ty) | (ty, SqlType::Citext) if is_string(ty) => Some(SqlType::Text),
         (l, r) if is_string(l) && is_string(r) => Some(SqlType::Text),
         (l, r) if is_oid_like(l) && (is_oid_like(r) || is_integer(r)) => Some(SqlType::Oid),
         (l, r) if is_oid_like(r) && is_integer(l) => Some(SqlType::Oid),
@@ -554,7 +571,7 @@ fn concatenation(
         });
     }
     let bytes = |t: &Typed| t.ty == SqlType::Bytea;
-    let text = |t: &Typed| is_string(&t.ty) && !t.is_unknown();
+    let text = |t: &Typed| is_string(&t.ty) && !t.is_unknown() || t.ty == SqlType::Citext;
     let both_bytes = (bytes(&left) && (bytes(&right) || right.is_unknown()))
         || (bytes(&right) && left.is_unknown());
     if both_bytes {
@@ -562,6 +579,10 @@ fn concatenation(
     }
     let jsonb = |t: &Typed| t.ty == SqlType::Jsonb;
     if jsonb(&left) && (jsonb(&right) || right.is_unknown()) || jsonb(&right) && left.is_unknown() {
+        return general(coercer, "||", left, right, position);
+    }
+    let bits = |t: &Typed| t.ty.is_bit_string();
+    if bits(&left) && (bits(&right) || right.is_unknown()) || bits(&right) && left.is_unknown() {
         return general(coercer, "||", left, right, position);
     }
     let any_text = text(&left) || text(&right) || left.is_unknown() || right.is_unknown();
@@ -693,6 +714,8 @@ fn commuted_name(func: &'static str) -> &'static str {
         "timestamp_pl_interval" => "commuted:timestamp_pl_interval",
         "timestamptz_pl_interval" => "commuted:timestamptz_pl_interval",
         "time_pl_interval" => "commuted:time_pl_interval",
+        "datetimetz_timestamptz" => "commuted:datetimetz_timestamptz",
+        "timetz_pl_interval" => "commuted:timetz_pl_interval",
         "inetpl" => "commuted:inetpl",
         other => other,
     }

@@ -2,7 +2,7 @@
 
 use super::Signature;
 use crate::types::cast::{CastContext, cast_context};
-use repr::SqlType;
+use repr::{Level, SqlType};
 
 /// An overload with its polymorphic types made concrete.
 #[derive(Clone, Debug)]
@@ -25,6 +25,7 @@ pub fn select<'a>(signatures: &'a [Signature], types: &[SqlType]) -> Choice<'a> 
         .iter()
         .filter_map(|s| applicable(s, types))
         .collect();
+    prefer_older_types(&mut candidates, types);
     if let Some(exact) = candidates.iter().position(|c| is_exact(c, types)) {
         return Choice::One(candidates.swap_remove(exact));
     }
@@ -44,6 +45,15 @@ pub fn select<'a>(signatures: &'a [Signature], types: &[SqlType]) -> Choice<'a> 
         0 => Choice::None,
         1 => Choice::One(candidates.remove(0)),
         _ => Choice::Ambiguous,
+    }
+}
+
+/// Overloads for the types of level 2 take no calls from others unless an argument has such a type:
+/// `get_bit('\x01', 0)` in a stored definition is about a `bytea`.
+fn prefer_older_types(candidates: &mut Vec<Candidate<'_>>, types: &[SqlType]) {
+    let are_older = |types: &[SqlType]| types.iter().all(|ty| ty.level() < Level(2));
+    if candidates.len() > 1 && are_older(types) {
+        keep_most(candidates, |c| are_older(&c.args).into());
     }
 }
 

@@ -188,6 +188,9 @@ fn values(ty: &SqlType) -> Vec<&'static str> {
             "::/0",
             "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff",
         ],
+        T::Bit(_) | T::VarBit(_) => vec!["", "1", "010", "xffffffffffffffff0"],
+        T::TimeTz(_) => vec!["00:00+15:59:59", "12:34:56.789+00", "24:00-15:59:59"],
+        T::Citext => vec!["", "Ab", "İß", "%("],
         T::JsonPath => vec![
             "$",
             "strict $.a[last]",
@@ -205,7 +208,7 @@ fn values(ty: &SqlType) -> Vec<&'static str> {
     }
 }
 
-const TYPES: [fn() -> SqlType; 31] = [
+const TYPES: [fn() -> SqlType; 35] = [
     || SqlType::Bool,
     || SqlType::Int16,
     || SqlType::Int32,
@@ -234,6 +237,10 @@ const TYPES: [fn() -> SqlType; 31] = [
     || SqlType::JsonPath,
     || SqlType::Inet,
     || SqlType::Cidr,
+    || SqlType::Bit(None),
+    || SqlType::VarBit(None),
+    || SqlType::TimeTz(None),
+    || SqlType::Citext,
     || SqlType::Int32.array_of(),
     || SqlType::Text.array_of(),
     || SqlType::Float64.array_of(),

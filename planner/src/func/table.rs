@@ -174,6 +174,9 @@ ascii(text) int4 ascii
 : The code point of the first character.
 chr(int4) text chr
 : The character with this code point.
+unaccent(text) text unaccent
+unaccent(text,text) text unaccent_dict
+: Removes diacritics. A first of two arguments names the dictionary, `unaccent`. From unaccent.
 translate(text,text,text) text translate
 : Replaces each character of one list by that of another.
 to_hex(int4) text to_hex32
@@ -230,6 +233,23 @@ set_bit(bytea,int8,int4) bytea byteaSetBit
 bit_count(bytea) int8 bytea_bit_count
 : The number of bits that are set.
 
+# Bit strings
+length(bit) int4 textoctetlen
+bit_length(bit) int4 textoctetlen
+octet_length(bit) int4 bits_octet_length
+: The number of bits, or of the bytes that they fill.
+bit_count(bit) int8 bits_count
+: The number of bits that are set.
+get_bit(bit,int4) int4 bits_get
+set_bit(bit,int4,int4) bit bits_set
+: Reads or replaces a bit, counted from 0 at the left.
+substring(bit,int4) bit text_substr_no_len
+substring(bit,int4,int4) bit text_substr
+overlay(bit,bit,int4) bit textoverlay
+overlay(bit,bit,int4,int4) bit textoverlay
+position(bit,bit) int4 bits_position
+: As for text.
+
 # Regular expressions
 regexp_replace(text,text,text) text regex_replace
 regexp_replace(text,text,text,text) text regex_replace
@@ -281,6 +301,8 @@ digest(bytea,text) bytea pg_digest
 hmac(text,text,text) bytea pg_hmac
 hmac(bytea,bytea,text) bytea pg_hmac
 : A hash, or one with a key, by the algorithm that the last argument names. From pgcrypto.
+crypt(text,text) text pg_crypt
+: The hash of a password with a salt from `gen_salt`, or with that of another hash. From pgcrypto.
 constant_time_eq(text,text) bool constant_time_eq
 constant_time_eq(bytea,bytea) bool constant_time_eq
 : Whether both are equal, in a time that does not tell where they differ. For signatures.
@@ -299,12 +321,14 @@ uuid_ns_x500() uuid uuid_ns_x500
 
 # Dates and times
 date_part(text,time) float8 time_part
+date_part(text,timetz) float8 timetz_part
 date_part(text,timestamp) float8 timestamp_part
 date_part(text,timestamptz) float8 timestamptz_part
 date_part(text,interval) float8 interval_part
 date_part(text,date) float8 date_part_date
 extract(text,date) numeric extract_date
 extract(text,time) numeric extract_time
+extract(text,timetz) numeric extract_timetz
 extract(text,timestamp) numeric extract_timestamp
 extract(text,timestamptz) numeric extract_timestamptz
 extract(text,interval) numeric extract_interval
@@ -321,6 +345,7 @@ overlaps(time,time,time,time) bool overlaps
 overlaps(time,time,time,interval) bool overlaps
 overlaps(time,interval,time,time) bool overlaps
 overlaps(time,interval,time,interval) bool overlaps
+overlaps(timetz,timetz,timetz,timetz) bool overlaps
 overlaps(timestamp,timestamp,timestamp,timestamp) bool overlaps
 overlaps(timestamp,timestamp,timestamp,interval) bool overlaps
 overlaps(timestamp,interval,timestamp,timestamp) bool overlaps
@@ -353,6 +378,8 @@ timezone(text,timestamp) timestamptz timestamp_at_zone
 timezone(text,timestamptz) timestamp timestamptz_at_zone
 timezone(interval,timestamp) timestamptz timestamp_izone
 timezone(interval,timestamptz) timestamp timestamptz_izone
+timezone(text,timetz) timetz timetz_zone
+timezone(interval,timetz) timetz timetz_izone
 : The same as AT TIME ZONE.
 
 # Formatting
@@ -637,6 +664,10 @@ has_any_column_privilege(name,oid,text) bool relation_privilege
 has_any_column_privilege(oid,text,text) bool relation_privilege
 has_any_column_privilege(oid,oid,text) bool relation_privilege
 : The same for columns, which have the privileges of their table.
+has_parameter_privilege(text,text) bool parameter_access
+has_parameter_privilege(name,text,text) bool parameter_access
+has_parameter_privilege(oid,text,text) bool parameter_access
+: The same for settings. Only superusers have these privileges: they cannot be granted.
 has_system_privilege(text) bool system_privilege
 has_system_privilege(name,text) bool system_privilege
 has_system_privilege(oid,text) bool system_privilege
@@ -740,6 +771,9 @@ random() float8 drandom
 gen_random_uuid() uuid gen_random_uuid
 uuid_generate_v4() uuid uuid_generate_v4
 : A random UUID.
+gen_salt(text) text pg_gen_salt
+gen_salt(text,int4) text pg_gen_salt_rounds
+: A random salt for `crypt`: `bf` (bcrypt) with a cost, by default 6, or `md5`. From pgcrypto.
 current_database() name current_database
 current_schema() name current_schema
 : The session's database; the first schema of `search_path` that exists.
@@ -914,6 +948,8 @@ min(numeric) numeric aggregate_dummy
 min(anyarray) anyarray aggregate_dummy
 min(bpchar) bpchar aggregate_dummy
 min(inet) inet aggregate_dummy
+min(timetz) timetz aggregate_dummy
+min(citext) citext aggregate_dummy
 max(int8) int8 aggregate_dummy
 max(int4) int4 aggregate_dummy
 max(int2) int2 aggregate_dummy
@@ -930,6 +966,8 @@ max(numeric) numeric aggregate_dummy
 max(anyarray) anyarray aggregate_dummy
 max(bpchar) bpchar aggregate_dummy
 max(inet) inet aggregate_dummy
+max(timetz) timetz aggregate_dummy
+max(citext) citext aggregate_dummy
 : The least or greatest value.
 min_by(anyelement,any) anyelement aggregate_dummy
 max_by(anyelement,any) anyelement aggregate_dummy

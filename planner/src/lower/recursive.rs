@@ -12,8 +12,8 @@
 //! Only the keys that the recursion reads are carried. One that reads none is computed once.
 
 use super::{
-    Lower, Lowered, Outer, bind, canonical, for_each_key, get_local, has_interval, join, project,
-    same_key,
+    Lower, Lowered, Outer, bind, canonical, for_each_key, get_local, join, keeps_written_form,
+    project, same_key,
 };
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use plan::mir::RecursionKind;
@@ -54,7 +54,7 @@ fn canonical_rows(rows: Lowered, distinct: bool) -> Lowered {
     let arity = rows.types.len();
     let (mut forms, mut outputs) = (vec![], vec![]);
     for (i, column) in rows.types.iter().enumerate() {
-        if distinct && column.ty.needs_key_canonical() && !has_interval(&column.ty) {
+        if distinct && column.ty.needs_key_canonical() && !keeps_written_form(&column.ty) {
             outputs.push(arity + forms.len());
             forms.push(canonical(ScalarExpr::Column(i), &column.ty));
         } else {

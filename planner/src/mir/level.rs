@@ -174,11 +174,6 @@ mod tests {
         "array_percentile_cont",
         "array_percentile_disc",
         "band_bucket",
-        "bits_of_text",
-        "bits_shifted_left",
-        "bits_shifted_right",
-        "bits_to_int4",
-        "bits_to_int8",
         "byteaGetBit",
         "byteaSetBit",
         "byteaSetByte",
@@ -212,9 +207,11 @@ mod tests {
         "lastval",
         "name_get",
         "nextval_oid",
+        "parameter_access",
         "parse_ident",
         "pg_advisory_unlock_all",
         "pg_convert",
+        "pg_crypt",
         "pg_digest",
         "pg_get_serial_sequence",
         "pg_hmac",
@@ -224,6 +221,7 @@ mod tests {
         "pg_sequence_last_value",
         "pg_size_bytes",
         "regression",
+        "salt_of_random",
         "set_config_by_name",
         "setval3_oid",
         "setval_oid",
@@ -234,6 +232,8 @@ mod tests {
         "similar_to_escape",
         "text_format_array",
         "textsimilarsubstr",
+        "unaccent",
+        "unaccent_dict",
         "unicode_is_normalized",
         "unicode_normalize",
         "unistr",
@@ -257,7 +257,10 @@ mod tests {
             .filter(|name| {
                 let func = Func::get(name);
                 let older = func.at_level(Level(0)).or_else(|| by_text(func));
-                let mut new_types = ["json", "inet", "cidr", "network_"].iter();
+                let mut new_types = [
+                    "json", "inet", "cidr", "network_", "bits_", "timetz", "citext",
+                ]
+                .iter();
                 older.is_none()
                     != (ABOVE_LEVEL_0.contains(name) || new_types.any(|ty| name.contains(ty)))
             })

@@ -2,6 +2,7 @@
 
 mod array;
 mod bits;
+mod branches;
 pub(crate) mod domain;
 pub(crate) mod json;
 pub(super) mod literal;
@@ -71,6 +72,7 @@ fn expr_unguarded(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, expr: &Expr) -> Result<
                 DataType::Char(None) | DataType::Character(None) => {
                     &DataType::Custom(vec![Ident::new("bpchar")].into(), vec![])
                 }
+                DataType::Bit(None) => &DataType::Custom(vec![Ident::new("bit")].into(), vec![]),
                 other => other,
             };
             cast(qcx, ctx, &Expr::Value(typed.value.clone()), data_type)
@@ -495,14 +497,8 @@ fn case(
     let parts = tests.iter().chain(results.iter().map(|t| &t.expr));
     refuse_table_functions(qcx, parts, "CASE")?;
     let (mut results, ty) = qcx.coercer().unify(results, "CASE")?;
-    let mut value = results.remove(0);
-    for (test, result) in tests.into_iter().zip(results).rev() {
-        value = HirScalar::If {
-            cond: Box::new(test),
-            then: Box::new(result),
-            els: Box::new(value),
-        };
-    }
+    let otherwise = results.remove(0);
+    let value = branches::first_match(tests.into_iter().zip(results).collect(), otherwise, &ty);
     Ok(Typed::new(operands.around(value, &ty), ty))
 }
 
@@ -688,7 +684,8 @@ pub(super) fn operator_symbol(op: &BinaryOperator) -> Result<String, SqlError> {
     let symbol = match op {
         BinaryOperator::PGCustomBinaryOperator(parts) => match parts.as_slice() {
             [operator] => operator,
-            [schema, operator] if schema == "pg_catalog" => operator,
+            // Dumps name the schema of an extension's operators.
+            [schema, operator] if schema == "pg_catalog" || schema == "public" => operator,
             _ => return Err(unsupported_feature(format!("the operator {op}"))),
         },
         BinaryOperator::PGBitwiseXor => "#",

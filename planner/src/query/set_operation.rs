@@ -2,7 +2,7 @@
 
 use super::{Env, QueryContext};
 use crate::hir::{Hir, HirAggregate, HirScalar};
-use crate::lower::has_interval;
+use crate::lower::keeps_written_form;
 use crate::query::{self, set_expr};
 use crate::scope::Scope;
 use crate::types::cast::CastContext;
@@ -241,7 +241,7 @@ impl SideCounts {
         for (column, ty) in types.iter().enumerate() {
             // '1 mon' and '30 days' are equal, and move a date to different days: the left side's
             // is shown.
-            if has_interval(ty) {
+            if keeps_written_form(ty) {
                 outputs[column] = arity + aggregates.len();
                 aggregates.push(HirAggregate {
                     func: AggregateFunc::Min(ty.clone()),

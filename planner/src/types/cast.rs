@@ -3,6 +3,7 @@
 use crate::hir::HirScalar;
 use CastContext::{Assignment, Explicit, Implicit};
 use plan::Func;
+use plan::scalar::Unmaterializable;
 use plan::scalar::catalog_fns::{self, RegKind};
 use repr::{Datum, SqlError, SqlType};
 use syntax::error::unsupported_feature;
@@ -46,6 +47,11 @@ pub fn is_string(ty: &SqlType) -> bool {
             | SqlType::PgChar
             | SqlType::Unknown
     )
+}
+
+/// Types that take the collations and operator classes of text.
+pub fn is_collatable(ty: &SqlType) -> bool {
+    is_string(ty) || *ty == SqlType::Citext
 }
 
 /// The freest context in which a value of type `from` becomes one of type `to`; modifiers do not
@@ -104,6 +110,15 @@ pub fn cast_context(from: &SqlType, to: &SqlType) -> Option<CastContext> {
         (T::Composite(from), T::Record(to)) if from.types == *to => Implicit,
         // The fields decide: see `Coercer::composite`.
         (T::Record(_), T::Composite(_)) => Implicit,
+        (T::Time | T::TimeDigits(_), T::TimeTz(_)) => Implicit,
+        (T::TimeTz(_), T::Time | T::TimeDigits(_)) | (T::TimestampTz(_), T::TimeTz(_)) => {
+            Assignment
+        }
+        (T::Bit(_), T::VarBit(_)) | (T::VarBit(_), T::Bit(_)) => Implicit,
+        (T::Int32 | T::Int64, T::Bit(_)) | (T::Bit(_), T::Int32 | T::Int64) => Explicit,
+        (T::Citext, T::Text | T::Varchar(_)) => Implicit,
+        (_, T::Citext) => Assignment,
+        (T::Citext, to) if !matches!(to, T::Char(_)) => Explicit,
         (T::Cidr, T::Inet) => Implicit,
         (T::Inet, T::Cidr) => Assignment,
         (T::Json, T::Jsonb) | (T::Jsonb, T::Json) => Assignment,
@@ -141,7 +156,22 @@ pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar,
         (T::Name | T::Text | T::Varchar(_) | T::Char(_), T::PgChar) => {
             "text_to_byte_char".to_owned()
         }
-        (T::Json, T::Jsonb) | (T::Jsonb, T::Json) => {
+        (from, to) if cast_takes_length(from, to) => {
+            return call(
+                &format!("bits_of_{}", from.typname()),
+                vec![expr],
+                to.clone(),
+            );
+        }
+        (T::Bit(_), T::Int32 | T::Int64) => format!("bits_to_{}", to.typname()),
+        (T::Bit(_), T::VarBit(_)) | (T::VarBit(_), T::Bit(_)) => "relabel".to_owned(),
+        (T::Time | T::TimeDigits(_), T::TimeTz(_)) => {
+            let now = HirScalar::Unmaterializable(Unmaterializable::Now);
+            return call("cast_time_to_timetz", vec![expr, now], target);
+        }
+        (T::Text, T::Citext) => "cast_text_to_citext".to_owned(),
+        (T::Citext, T::Text) => "cast_citext_to_text".to_owned(),
+        (T::Json, T::Jsonb) | (T::Jsonb, T::Json) | (T::Citext, _) | (_, T::Citext) => {
             let text = apply(expr, from, &T::Text)?;
             return apply(text, &T::Text, to);
         }
@@ -185,6 +215,11 @@ pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar,
         (T::Array(a), T::Array(b)) => {
             if let Some(cast) = cast_of_elements(a, b)? {
                 let cast = HirScalar::literal(Datum::String(cast), T::Text);
+                let target = if cast_takes_length(a, b) {
+                    to.clone()
+                } else {
+                    target
+                };
                 return call("cast_elements", vec![expr, cast], target);
             }
             // All elements at once, through the text form.
@@ -218,6 +253,14 @@ pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar,
         return Ok(HirScalar::Literal(Ok(row), target.nullable(nullable)));
     }
     call(&name, vec![expr], target)
+}
+
+/// Whether the target's modifier cannot be applied afterwards: an integer keeps its last bits.
+fn cast_takes_length(from: &SqlType, to: &SqlType) -> bool {
+    matches!(
+        (from, to),
+        (SqlType::Int32 | SqlType::Int64, SqlType::Bit(_))
+    )
 }
 
 /// The function that casts the elements of an array, if it is one alone. Texts are read all at

@@ -1,13 +1,14 @@
 //! Names of types, including those that users have made.
 
 use super::name::{access_privileges, resolve_type};
+use crate::mir::level::check_type;
 use crate::names::{PathEntry, Relation, is_system_schema};
 use crate::query::mentions::note_type;
 use crate::query::{QueryContext, needs};
 use crate::session::SessionView;
 use catalog::Catalog;
 use catalog::types::{TypeKind, UserType};
-use repr::{GlobalId, SqlError, SqlState, SqlType};
+use repr::{GlobalId, Level, SqlError, SqlState, SqlType};
 use std::sync::Arc;
 use syntax::ast::sql::{ArrayElemTypeDef, DataType};
 use syntax::error::unsupported_feature;
@@ -162,6 +163,13 @@ impl<'a> SessionView<'a> {
         self.declared_type(data_type)?.plain()
     }
 
+    fn builtin_type(&self, data_type: &DataType) -> Result<SqlType, SqlError> {
+        let ty = resolve_type(data_type)?;
+        // Types of level 1 are checked where they are stored or sent.
+        check_type(&ty, self.catalog.level.max(Level(1)))?;
+        Ok(ty)
+    }
+
     /// Calls `note` with the name of each type of a user.
     fn type_noting(
         &self,
@@ -169,7 +177,7 @@ impl<'a> SessionView<'a> {
         note: &mut dyn FnMut(&Name, &UserType),
     ) -> Result<DeclaredType, SqlError> {
         if self.catalog.types.is_empty() {
-            return resolve_type(data_type).map(DeclaredType::from);
+            return self.builtin_type(data_type).map(DeclaredType::from);
         }
         match data_type {
             DataType::Array(
@@ -179,12 +187,13 @@ impl<'a> SessionView<'a> {
                 | ArrayElemTypeDef::Parenthesis(element),
             ) => self.type_noting(element, note)?.array(),
             DataType::Custom(name, modifiers) => {
-                let builtin = resolve_type(data_type);
+                let builtin = self.builtin_type(data_type);
                 let Ok(name) = Name::new(name) else {
                     return builtin.map(DeclaredType::from);
                 };
-                // What every database has is searched first.
-                if builtin.is_ok() {
+                // What every database has is searched first, but for the types of extensions: a
+                // user's type may stand in for one.
+                if builtin.is_ok() && !syntax::extension::has_type(&name.name) {
                     return builtin.map(DeclaredType::from);
                 }
                 if let Some(ty) = self.find_type(&name)? {
@@ -209,7 +218,7 @@ impl<'a> SessionView<'a> {
                     None => builtin.map(DeclaredType::from),
                 }
             }
-            other => resolve_type(other).map(DeclaredType::from),
+            other => self.builtin_type(other).map(DeclaredType::from),
         }
     }
 }

@@ -11,16 +11,6 @@ const MISSING: &[(&str, &str, &str)] = &[
         "int4range int8range numrange daterange tsrange tstzrange multirange int4multirange int8multirange nummultirange datemultirange tsmultirange tstzmultirange lower_inc upper_inc lower_inf upper_inf isempty range_merge range_agg range_intersect_agg",
         "Use a column for each bound, and OVERLAPS or comparisons.",
     ),
-    (
-        "timetz",
-        "timetz",
-        "Use timestamptz, or time with another column for the zone.",
-    ),
-    (
-        "bit varbit",
-        "bit varbit",
-        "Use integers or bytea, which have functions for single bits.",
-    ),
     ("money", "money cash_words", "Use numeric."),
     (
         "macaddr macaddr8",
@@ -65,11 +55,6 @@ const MISSING: &[(&str, &str, &str)] = &[
     ("refcursor", "", "Use text for the name of a cursor."),
     // Of extensions.
     (
-        "citext",
-        "",
-        "Use text, and compare lower(value). A UNIQUE index on lower(column) makes it a key.",
-    ),
-    (
         "hstore",
         "hstore akeys avals skeys svals hstore_to_json hstore_to_jsonb",
         "Use jsonb.",
@@ -111,9 +96,9 @@ const FAMILIES_OF_POSTGRES: &str = "brin_ gin_ pg_control_ pg_copy_ pg_create_ p
 
 const OF_MATERIALIZE: &str = "mz_version mz_version_num mz_uptime mz_environment_id mz_is_superuser mz_row_size csv_extract regexp_extract crc32 seahash kafka_murmur2 constant_time_eq date_bin_hopping timezone_offset try_parse_monotonic_iso8601_timestamp has_role has_secret_privilege has_connection_privilege";
 
-const OF_PGCRYPTO: &str = "crypt gen_salt gen_random_bytes encrypt decrypt encrypt_iv decrypt_iv armor dearmor pgp_sym_encrypt pgp_sym_decrypt pgp_pub_encrypt pgp_pub_decrypt";
+const OF_PGCRYPTO: &str = "gen_random_bytes encrypt decrypt encrypt_iv decrypt_iv armor dearmor pgp_sym_encrypt pgp_sym_decrypt pgp_pub_encrypt pgp_pub_decrypt";
 
-const OF_SIMILAR_TEXTS: &str = "similarity word_similarity strict_word_similarity show_trgm show_limit set_limit unaccent levenshtein soundex";
+const OF_SIMILAR_TEXTS: &str = "similarity word_similarity strict_word_similarity show_trgm show_limit set_limit levenshtein soundex";
 
 const OF_LARGE_OBJECTS: &str = "lo_from_bytea lo_get lo_put lo_create lo_creat lo_open lo_close lo_unlink lo_import lo_export loread lowrite lo_lseek lo_lseek64 lo_tell lo_tell64 lo_truncate lo_truncate64";
 
@@ -129,11 +114,6 @@ pub(super) fn is_missing(ty: &str) -> bool {
 pub(super) fn unsupported_type(name: &str) -> SqlError {
     let error = unsupported_feature(format!("type {name}"));
     let base = name.split('(').next().unwrap_or(name).trim();
-    let base = match base {
-        "time" | "time with time zone" => "timetz",
-        "bit varying" => "varbit",
-        base => base,
-    };
     match MISSING.iter().find(|(types, _, _)| has(types, base)) {
         Some((_, _, hint)) => error.with_hint(*hint),
         None => error,
@@ -161,7 +141,7 @@ pub(crate) fn unsupported_function(name: &str) -> Option<SqlError> {
 fn instead_of_function(name: &str) -> Option<&'static str> {
     if has(OF_PGCRYPTO, name) {
         return Some(
-            "Compute the value in the program. Of pgcrypto there are digest, hmac and gen_random_uuid.",
+            "Compute the value in the program. Of pgcrypto there are digest, hmac, crypt, gen_salt and gen_random_uuid.",
         );
     }
     if has(OF_SIMILAR_TEXTS, name) {

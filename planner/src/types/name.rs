@@ -6,6 +6,7 @@ use syntax::ast::sql::{
     self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, ObjectNamePart,
     TimezoneInfo,
 };
+use syntax::extension;
 use syntax::parse::fold;
 
 /// The type that a name as written means.
@@ -27,6 +28,13 @@ pub fn resolve_type(data_type: &DataType) -> Result<SqlType, SqlError> {
         D::Char(length) | D::Character(length) => SqlType::Char(Some(
             character_length(length.as_ref(), "char")?.unwrap_or(1),
         )),
+        D::Bit(length) => SqlType::Bit(bit_length(length.or(Some(1)), "bit")?),
+        D::BitVarying(length) | D::VarBit(length) => {
+            SqlType::VarBit(bit_length(*length, "varbit")?)
+        }
+        D::Time(p, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
+            SqlType::TimeTz(precision(*p)?)
+        }
         D::Bytea => SqlType::Bytea,
         D::Date => SqlType::Date,
         D::Time(p, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
@@ -90,7 +98,7 @@ pub(super) fn access_privileges(data_type: &DataType) -> Option<SqlType> {
 /// Types that PostgreSQL has and we do not.
 fn is_known_elsewhere(name: &str) -> bool {
     let base = name.split(['(', ' ']).next().unwrap_or(name);
-    is_missing(base) || matches!(base, "time" | "serial" | "bigserial" | "smallserial")
+    is_missing(base) || matches!(base, "serial" | "bigserial" | "smallserial")
 }
 
 fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, SqlError> {
@@ -111,6 +119,7 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, SqlError> 
         None => false,
         Some((schema, _)) if schema == "pg_catalog" || schema == "mz_catalog" => true,
         // Dumps name the schema into which an extension was installed.
+        Some(_) if extension::has_type(&base) => true,
         Some((schema, _))
             if matches!(schema.as_str(), "public" | "information_schema") && is_missing(&base) =>
         {
@@ -161,6 +170,13 @@ fn with_modifiers(ty: SqlType, numbers: &[i64]) -> Result<SqlType, SqlError> {
         (SqlType::TimestampTz(_), [p]) => {
             Ok(SqlType::TimestampTz(precision(u64::try_from(*p).ok())?))
         }
+        (SqlType::Bit(_), [n]) if *n >= 0 => {
+            bit_length(Some(n.unsigned_abs()), "bit").map(SqlType::Bit)
+        }
+        (SqlType::VarBit(_), [n]) if *n >= 0 => {
+            bit_length(Some(n.unsigned_abs()), "varbit").map(SqlType::VarBit)
+        }
+        (SqlType::TimeTz(_), [p]) => Ok(SqlType::TimeTz(precision(u64::try_from(*p).ok())?)),
         (SqlType::Time, [p]) => {
             let digits = precision(u64::try_from(*p).ok())?;
             Ok(digits.map_or(SqlType::Time, SqlType::TimeDigits))
@@ -173,6 +189,12 @@ fn with_modifiers(ty: SqlType, numbers: &[i64]) -> Result<SqlType, SqlError> {
             Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
         }
     }
+}
+
+/// A bit is held as a character, and has its limit.
+fn bit_length(length: Option<u64>, ty: &str) -> Result<Option<u32>, SqlError> {
+    let length = length.map(|length| CharacterLength::IntegerLength { length, unit: None });
+    character_length(length.as_ref(), ty)
 }
 
 fn character_length(length: Option<&CharacterLength>, ty: &str) -> Result<Option<u32>, SqlError> {

@@ -2,7 +2,10 @@
 //! nothing.
 
 /// Name, version, description, whether PostgreSQL trusts it.
-pub const AVAILABLE: [(&str, &str, &str, bool); 4] = [
+pub const AVAILABLE: [(&str, &str, &str, bool); 8] = [
+    ("btree_gin", "1.3", "GIN indexes on scalar types", true),
+    ("btree_gist", "1.7", "GiST indexes on scalar types", true),
+    ("citext", "1.6", "case-insensitive text", true),
     (
         "pg_trgm",
         "1.6",
@@ -11,6 +14,7 @@ pub const AVAILABLE: [(&str, &str, &str, bool); 4] = [
     ),
     ("pgcrypto", "1.3", "cryptographic functions", true),
     ("plpgsql", "1.0", "PL/pgSQL procedural language", true),
+    ("unaccent", "1.1", "removes accents from text", true),
     (
         "uuid-ossp",
         "1.1",
@@ -26,7 +30,14 @@ pub(crate) fn is_built_in(extension: &str) -> bool {
 /// Whether PostgreSQL has this function in the schema into which its extension was installed. Dumps
 /// name that schema.
 pub fn has_function(name: &str) -> bool {
-    matches!(name, "digest" | "hmac" | "gen_random_uuid" | "uuid_nil")
-        || name.starts_with("uuid_generate_")
+    matches!(
+        name,
+        "digest" | "hmac" | "crypt" | "gen_salt" | "unaccent" | "gen_random_uuid" | "uuid_nil"
+    ) || name.starts_with("uuid_generate_")
         || name.starts_with("uuid_ns_")
+}
+
+/// The same for types.
+pub fn has_type(name: &str) -> bool {
+    matches!(name, "citext" | "_citext")
 }

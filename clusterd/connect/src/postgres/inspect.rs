@@ -486,6 +486,8 @@ fn has_same_text(ty: &SqlType) -> bool {
         | SqlType::Jsonb
         | SqlType::JsonPath => true,
         SqlType::Array(element) => has_same_text(element),
+        // Existing sources have these as text, whatever the feature level is.
+        SqlType::Bit(_) | SqlType::VarBit(_) | SqlType::TimeTz(_) | SqlType::Citext => false,
         SqlType::RegClass
         | SqlType::RegType
         | SqlType::RegProc

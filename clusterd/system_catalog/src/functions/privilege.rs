@@ -32,6 +32,11 @@ pub(super) fn held(
     if of == PrivilegeOf::Role {
         return membership(functions, role, object, wanted);
     }
+    if of == PrivilegeOf::Parameter {
+        check_parameter_privileges(wanted)?;
+        // They cannot be granted.
+        return Ok(Some(catalog.rights_of(role).is_superuser));
+    }
     let on = match (of, object) {
         (PrivilegeOf::Relation | PrivilegeOf::Sequence, object) => {
             Subject::Item(GlobalId(id(functions, RegKind::Class, object)?.into()))
@@ -67,7 +72,7 @@ pub(super) fn held(
                     .id,
             )
         }
-        (PrivilegeOf::System | PrivilegeOf::Role, _) => Subject::System,
+        (PrivilegeOf::System | PrivilegeOf::Role | PrivilegeOf::Parameter, _) => Subject::System,
     };
     let all = match of {
         PrivilegeOf::Relation => Privileges::OF_RELATIONS,
@@ -75,7 +80,7 @@ pub(super) fn held(
         PrivilegeOf::Schema | PrivilegeOf::Cluster => Privileges::OF_SCHEMAS,
         PrivilegeOf::Type => Privileges::USAGE,
         PrivilegeOf::Database => Privileges::OF_DATABASES,
-        PrivilegeOf::System | PrivilegeOf::Role => Privileges::OF_SYSTEM,
+        PrivilegeOf::System | PrivilegeOf::Role | PrivilegeOf::Parameter => Privileges::OF_SYSTEM,
     };
     let wanted = parse(wanted, all)?;
     let rights = catalog.rights_of(role);
@@ -138,6 +143,16 @@ fn parse(text: &str, all: Privileges) -> Result<Vec<PrivilegeRequest>, SqlError>
             Ok((found.ok_or_else(|| unknown(part))?, name.is_some()))
         })
         .collect()
+}
+
+fn check_parameter_privileges(text: &str) -> Result<(), SqlError> {
+    text.split(',').map(str::trim).try_for_each(|part| {
+        let upper = part.to_uppercase();
+        match upper.strip_suffix(" WITH GRANT OPTION").unwrap_or(&upper) {
+            "SET" | "ALTER SYSTEM" => Ok(()),
+            _ => Err(unknown(part)),
+        }
+    })
 }
 
 /// `pg_has_role`. MEMBER: it could become the other role with SET ROLE. USAGE: it has the

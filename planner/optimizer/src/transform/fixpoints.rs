@@ -38,7 +38,7 @@ use crate::transform::inline_lets::{bind, get_local, unused_local};
 use analysis::{Dependence, copies_values, dependence, is_monotone_set};
 use plan::mir::{Id, RecursionKind, RecursionLimit};
 use plan::{Mir, ScalarExpr};
-use planner::lower::has_interval;
+use planner::lower::keeps_written_form;
 use planner::mir::expr::{eq, filtered};
 use planner::mir::{boxed, empty, visit_scalars};
 use repr::{ColumnType, Datum, SqlError, SqlType};
@@ -213,7 +213,12 @@ impl Terms {
 
     /// WITH RECURSIVE.
     fn by_steps(self, is_distinct: bool, next: &mut u64) -> Result<Mir, SqlError> {
-        if is_distinct && self.types.iter().any(|column| has_interval(&column.ty)) {
+        if is_distinct
+            && self
+                .types
+                .iter()
+                .any(|column| keeps_written_form(&column.ty))
+        {
             return Err(not_maintained(
                 "WITH RECURSIVE with UNION over intervals",
                 "Equal intervals can differ. Use UNION ALL, or keep seconds in a number.",

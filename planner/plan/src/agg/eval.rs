@@ -73,6 +73,7 @@ impl AggregateFunc {
                 | Datum::Float32(_)
                 | Datum::Float64(_)
                 | Datum::Interval(_)
+                | Datum::Citext(_)
                 | Datum::String(_)
                 | Datum::Array(_)
                 | Datum::Record(_)

@@ -65,6 +65,8 @@ pub(super) fn datum_text(datum: Datum<'_>, ty: &SqlType) -> String {
         | Datum::Interval(_)
         | Datum::Uuid(_)
         | Datum::Inet(_)
+        | Datum::TimeTz(_)
+        | Datum::Citext(_)
         | Datum::Array(_)
         | Datum::Record(_)
         | Datum::Jsonb(_)

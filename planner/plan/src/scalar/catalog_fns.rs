@@ -47,6 +47,8 @@ impl RegKind {
 /// Objects on which roles have privileges, as functions like `has_table_privilege` name them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PrivilegeOf {
+    /// A setting.
+    Parameter,
     Relation,
     Sequence,
     Schema,
@@ -532,6 +534,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     .since(Level(1)),
     // Of what everybody may use, such as built-in functions.
     FuncDef::strict("has_privilege", |_, _, _, _| Ok(Datum::TRUE)),
+    privilege_on!("parameter_access", PrivilegeOf::Parameter).since(Level(2)),
     privilege_on!("relation_privilege", PrivilegeOf::Relation),
     privilege_on!("sequence_privilege", PrivilegeOf::Sequence),
     privilege_on!("schema_privilege", PrivilegeOf::Schema),

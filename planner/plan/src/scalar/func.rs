@@ -288,6 +288,9 @@ pub fn all() -> impl Iterator<Item = &'static FuncDef> {
         cast::typmod::TABLE,
         uuid::TABLE,
         time::zone::TABLE,
+        time::timetz::TABLE,
+        text::unaccent::TABLE,
+        bytes::crypt::TABLE,
     ];
     tables
         .into_iter()

@@ -322,6 +322,7 @@ format_type o4, pg_size_pretty 8, PG_encoding_to_char 4
 make_array aa, array_get a4, array_get a44, array_slice a44, array_length a4, array_upper a4, array_dims a, array_append a4, array_prepend 4a
 array_cat aa, trim_array a4, array_position a44, array_positions a4, array_remove a4, array_replace a44, arraycontains aa, arrayoverlap aa
 array_to_text at, any_lt 4a, all_ge 4a
+unaccent t, unaccent_dict tt, pg_crypt tt, salt_of_random fft4, bits_of_int8 8, cast_timestamptz_to_timetz z
 ";
 
 /// Numbers of more than 38 digits.

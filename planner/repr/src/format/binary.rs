@@ -1,12 +1,12 @@
 //! Postgres's binary forms. Lengths are compared with what is there before anything is allocated.
 
-use super::{name_fit, string};
+use super::{bits, bits_fit, name_fit, string};
 use crate::arena::RowArena;
 use crate::array::{ARRAY_DIMS_MAX, ArrayDim, ArrayRef, RecordRef};
 use crate::datum::{Datum, Uuid};
 use crate::inet::Inet;
 use crate::numeric::{Decimal, Numeric, NumericBinaryError, NumericError, fit_typmod};
-use crate::time::{Date, Interval, PgTimestamp, Time};
+use crate::time::{Date, Interval, PgTimestamp, Time, TimeTz};
 use crate::types::{CompositeType, SqlType};
 use crate::{SqlError, SqlState, json};
 use bytes::{BufMut, BytesMut};
@@ -121,6 +121,14 @@ fn read<'a>(
         SqlType::TimeDigits(digits) => Datum::Time(read_time(reader)?.round_to_digits(*digits)),
         SqlType::Interval => Datum::Interval(read_interval(reader)?),
         SqlType::IntervalOf(typmod) => Datum::Interval(typmod.apply(read_interval(reader)?)),
+        SqlType::TimeTz(digits) => {
+            let (time, west) = (read_time(reader)?, reader.i32()?);
+            Datum::TimeTz(TimeTz::new(time, west.saturating_neg())?.fit(*digits))
+        }
+        SqlType::Bit(_) | SqlType::VarBit(_) => {
+            Datum::String(bits_fit(read_bits(reader, arena)?, ty, false, arena)?)
+        }
+        SqlType::Citext => Datum::Citext(read_str(reader)?),
         SqlType::Uuid => Datum::Uuid(Uuid(reader.array()?)),
         SqlType::Inet | SqlType::Cidr => {
             let bytes = reader.take(reader.rest.len())?;
@@ -173,6 +181,12 @@ fn read<'a>(
 
 fn read_str<'a>(reader: &mut Reader<'a>) -> Result<&'a str, SqlError> {
     string::text_of(reader.take(reader.rest.len())?)
+}
+
+fn read_bits<'a>(reader: &mut Reader<'_>, arena: &'a RowArena) -> Result<&'a str, SqlError> {
+    let count = usize::try_from(reader.i32()?)
+        .map_err(|_| malformed("invalid length in external bit string"))?;
+    bits::unpack(reader.take(count.div_ceil(8))?, count, arena)
 }
 
 /// The byte before the text of `jsonb` and `jsonpath`.
@@ -341,7 +355,11 @@ pub fn write_binary(ty: &SqlType, datum: Datum<'_>, out: &mut BytesMut) {
         Datum::Decimal(v) => v.unpack().write_binary(out),
         // Always one byte, also where the text is empty.
         Datum::String(v) if *ty == SqlType::PgChar => out.put_u8(string::byte_of_char(v)),
-        Datum::String(v) => {
+        Datum::String(v) if ty.is_bit_string() => {
+            out.put_i32(v.len() as i32);
+            out.extend(bits::pack(v));
+        }
+        Datum::String(v) | Datum::Citext(v) => {
             if *ty == SqlType::JsonPath {
                 out.put_u8(json::BINARY_VERSION);
             }
@@ -350,6 +368,10 @@ pub fn write_binary(ty: &SqlType, datum: Datum<'_>, out: &mut BytesMut) {
         Datum::Bytes(v) => out.put_slice(v),
         Datum::Date(v) => out.put_i32(v.0),
         Datum::Time(v) => out.put_i64(v.0),
+        Datum::TimeTz(v) => {
+            out.put_i64(v.time().0);
+            out.put_i32(-v.east_secs());
+        }
         Datum::Timestamp(v) | Datum::TimestampTz(v) => out.put_i64(v.0),
         Datum::Interval(v) => {
             out.put_i64(v.micros);

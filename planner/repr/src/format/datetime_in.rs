@@ -12,8 +12,8 @@ mod word;
 
 use super::{FormatCtx, invalid_syntax};
 use crate::time::{
-    Date, PgTimestamp, Time, TimeError, TimeZone, UNIX_TO_PG_EPOCH_DAYS, UNIX_TO_PG_EPOCH_USECS,
-    USECS_PER_HOUR, USECS_PER_MINUTE, USECS_PER_SEC,
+    Date, PgTimestamp, Time, TimeError, TimeTz, TimeZone, UNIX_TO_PG_EPOCH_DAYS,
+    UNIX_TO_PG_EPOCH_USECS, USECS_PER_HOUR, USECS_PER_MINUTE, USECS_PER_SEC,
 };
 use crate::{SqlError, SqlState};
 use reader::Reader;
@@ -202,6 +202,14 @@ pub(super) fn parse_time(text: &str, ctx: &FormatCtx) -> Result<Time, SqlError> 
     micros
         .map(Time)
         .map_err(|problem| problem.into_error("time", text))
+}
+
+pub(super) fn parse_timetz(text: &str, ctx: &FormatCtx) -> Result<TimeTz, SqlError> {
+    let reading = Reader::new(text, ctx).and_then(Reader::time_with_offset);
+    match reading.map_err(|problem| problem.into_error("time with time zone", text))? {
+        (micros, Some(east)) => TimeTz::new(Time(micros), east),
+        (micros, None) => TimeTz::today(Time(micros), &ctx.timezone, ctx.now),
+    }
 }
 
 pub(super) fn parse_timestamp(text: &str, ctx: &FormatCtx) -> Result<PgTimestamp, SqlError> {

@@ -7,7 +7,7 @@ use crate::enumeration::EnumRef;
 use crate::inet::Inet;
 use crate::json::JsonbRef;
 use crate::numeric::{Numeric, PackedDecimal};
-use crate::time::{Date, Interval, PgTimestamp, Time};
+use crate::time::{Date, Interval, PgTimestamp, Time, TimeTz};
 
 /// Decodes packed datums one by one.
 #[derive(Clone, Copy, Debug)]
@@ -116,6 +116,16 @@ impl<'a> DatumIter<'a> {
         Datum::Inet(Inet::unpack(self.fixed()).expect("rows are valid"))
     }
 
+    #[inline(never)]
+    fn timetz(&mut self) -> Datum<'a> {
+        Datum::TimeTz(TimeTz::unpack(self.fixed()).expect("rows are valid"))
+    }
+
+    #[inline(never)]
+    fn citext(&mut self) -> Datum<'a> {
+        Datum::Citext(self.str(5, sized_length(self.rest)).unwrap_str())
+    }
+
     #[inline]
     fn interval(&mut self) -> Datum<'a> {
         let [m0, m1, m2, m3, d0, d1, d2, d3, micros @ ..] = self.fixed::<16>();
@@ -180,6 +190,8 @@ impl<'a> DatumIter<'a> {
             tag::INTERVAL => *slot = self.interval(),
             tag::UUID => *slot = Datum::Uuid(Uuid(self.fixed())),
             tag::INET => *slot = self.inet(),
+            tag::TIMETZ => *slot = self.timetz(),
+            tag::CITEXT => *slot = self.citext(),
             tag::MZ_TIMESTAMP => *slot = Datum::MzTimestamp(u64::from_le_bytes(self.fixed())),
             tag::BYTES => {
                 let length = usize::from(self.rest[1]);
@@ -260,6 +272,7 @@ pub(super) fn variable_width(bytes: &[u8]) -> usize {
         tag::BYTES | tag::JSONB | tag::ENUM => 2 + usize::from(bytes[1]),
         tag::BYTES_LONG
         | tag::STRING_LONG
+        | tag::CITEXT
         | tag::ARRAY
         | tag::RECORD
         | tag::NUMERIC_LARGE

@@ -56,6 +56,8 @@ impl RowPacker {
             }
             Datum::Uuid(v) => self.push_fixed(tag::UUID, v.0),
             Datum::Inet(v) => self.push_fixed(tag::INET, v.pack()),
+            Datum::TimeTz(v) => self.push_fixed(tag::TIMETZ, v.pack()),
+            Datum::Citext(v) => self.push_sized(tag::CITEXT, v.as_bytes()),
             Datum::Oid(v) => self.push_oid(v),
             Datum::MzTimestamp(v) => self.push_fixed(tag::MZ_TIMESTAMP, v.to_le_bytes()),
             Datum::Array(v) => self.push_sized(tag::ARRAY, v.as_bytes()),

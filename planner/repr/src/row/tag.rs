@@ -57,6 +57,10 @@ pub(super) const JSONB_LONG: u8 = 0x3e;
 pub(super) const ENUM: u8 = 0x3f;
 /// An `inet` or `cidr` in 18 bytes. Nodes of the first release do not know it.
 pub(super) const INET: u8 = 0x40;
+/// Microseconds (8 bytes), seconds east of UTC (4). From `Level(2)` on.
+pub(super) const TIMETZ: u8 = 0x41;
+/// 4 bytes of length. From `Level(2)` on.
+pub(super) const CITEXT: u8 = 0x42;
 /// `STRING + n`: a string of n = 0..=127 bytes.
 pub(super) const STRING: u8 = 0x80;
 pub(super) const STRING_SHORT_MAX: usize = 127;
@@ -95,6 +99,7 @@ pub(super) const WIDTH: [u8; 256] = {
     width[INTERVAL as usize] = 17;
     width[UUID as usize] = 17;
     width[INET as usize] = 19;
+    width[TIMETZ as usize] = 13;
     width[MZ_TIMESTAMP as usize] = 9;
     let mut n = 0;
     while n <= STRING_SHORT_MAX {

@@ -6,7 +6,7 @@ use super::tag;
 use crate::array::ARRAY_DIMS_MAX;
 use crate::error::ReprError;
 use crate::numeric::{Numeric, SCALE_MAX, check_packed};
-use crate::time::Time;
+use crate::time::{Time, TimeTz};
 
 /// Records may nest; deeper than this is not a row of ours.
 const DEPTH_MAX: usize = 32;
@@ -85,6 +85,8 @@ impl<'a> Validator<'a> {
                 self.nested(offset + width, depth)?;
             }
             tag::TIME => check_time(datum).map_err(malformed)?,
+            tag::TIMETZ => check_timetz(&datum[1..]).map_err(malformed)?,
+            tag::CITEXT => check_utf8(&datum[5..]).map_err(malformed)?,
             tag::INET => check_inet(&datum[1..]).map_err(malformed)?,
             // Any bits are a value.
             _ => {}
@@ -148,6 +150,7 @@ fn variable_width(bytes: &[u8], offset: usize) -> Result<usize, ReprError> {
         tag::NUMERIC_WIDE => Ok(4 + byte(3)?),
         tag::BYTES_LONG
         | tag::STRING_LONG
+        | tag::CITEXT
         | tag::ARRAY
         | tag::RECORD
         | tag::NUMERIC_LARGE
@@ -170,6 +173,13 @@ fn check_time(datum: &[u8]) -> Result<(), &'static str> {
     } else {
         Err("time of day is out of range")
     }
+}
+
+fn check_timetz(body: &[u8]) -> Result<(), &'static str> {
+    let value = body.try_into().ok().and_then(TimeTz::unpack);
+    value
+        .map(|_| ())
+        .ok_or("time of day or offset is out of range")
 }
 
 fn check_long(body: &[u8], short_max: usize) -> Result<(), &'static str> {

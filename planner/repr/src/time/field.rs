@@ -4,7 +4,7 @@ use super::calendar::{CivilDate, CivilTime, days_from_civil};
 use super::error::TimeError;
 use super::zone::TimeZone;
 use super::{
-    Date, Interval, PgTimestamp, Time, USECS_PER_DAY, USECS_PER_HOUR, USECS_PER_MINUTE,
+    Date, Interval, PgTimestamp, Time, TimeTz, USECS_PER_DAY, USECS_PER_HOUR, USECS_PER_MINUTE,
     USECS_PER_SEC,
 };
 use crate::numeric::Numeric;
@@ -13,6 +13,7 @@ const TIMESTAMP: &str = "timestamp without time zone";
 const TIMESTAMPTZ: &str = "timestamp with time zone";
 const DATE: &str = "date";
 const TIME: &str = "time without time zone";
+const TIMETZ: &str = "time with time zone";
 const INTERVAL: &str = "interval";
 
 /// A unit of time, as named in `date_trunc('week', ...)` and `extract(week from ...)`.
@@ -383,6 +384,25 @@ impl Time {
     /// Rounded to this many digits after the second, half away from zero.
     pub fn round_to_digits(self, digits: u8) -> Time {
         Time(super::calendar::round_micros(self.0, digits))
+    }
+}
+
+impl TimeTz {
+    /// `extract(unit from timetz)`.
+    ///
+    /// # Errors
+    /// Unknown unit; one that `timetz` does not have.
+    pub fn extract(self, unit: &str) -> Result<Numeric, TimeError> {
+        let offset = i64::from(self.east_secs());
+        match field_for(unit, TIMETZ)? {
+            DateField::Epoch => Ok(decimal(self.utc_micros(), 6)),
+            DateField::Timezone => Ok(offset.into()),
+            DateField::TimezoneHour => Ok((offset / 3600).into()),
+            DateField::TimezoneMinute => Ok((offset / 60 % 60).into()),
+            field => {
+                extract_time_part(field, self.time().0).ok_or_else(|| unsupported(unit, TIMETZ))
+            }
+        }
     }
 }
 

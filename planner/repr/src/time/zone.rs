@@ -170,7 +170,9 @@ impl TimeZone {
     pub(crate) fn has_one_offset(&self) -> bool {
         const HALF_YEAR: i64 = 182 * USECS_PER_DAY;
         let offset = |halves: i64| self.offset_at_utc(PgTimestamp(halves * HALF_YEAR));
-        (-240..100).all(|halves| offset(halves) == offset(0))
+        *self == TimeZone::UTC
+            || matches!(self, TimeZone::Fixed(_))
+            || (-240..100).all(|halves| offset(halves) == offset(0))
     }
 
     /// The abbreviation in use at a moment, such as `PST`; a fixed offset has none.

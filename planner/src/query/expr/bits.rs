@@ -1,8 +1,8 @@
-//! Bit strings on the way from a text to a number.
+//! Bit strings on the way from a text to a number, below feature level 2.
 //!
 //! Job queues and migrations name their advisory locks by hashes:
-//! `('x' || substr(md5(name), 1, 16))::bit(64)::bigint`. There is no type `bit`, but such an
-//! expression ends as a number. In between, the value is a text of zeros and ones.
+//! `('x' || substr(md5(name), 1, 16))::bit(64)::bigint`. Older nodes have no type `bit`, but
+//! such an expression ends as a number. In between, the value is a text of zeros and ones.
 
 use crate::hir::HirScalar;
 use crate::query::expr::plan_expr;
@@ -24,6 +24,7 @@ pub(super) fn bits_as_number(
     to: &SqlType,
 ) -> Result<Option<Typed>, SqlError> {
     let func = match to {
+        _ if qcx.session.catalog.level >= SqlType::Bit(None).level() => return Ok(None),
         SqlType::Int32 => "bits_to_int4",
         SqlType::Int64 => "bits_to_int8",
         _ => return Ok(None),

@@ -22,12 +22,24 @@ pub(crate) fn value(qcx: &QueryContext<'_>, value: &ValueWithSpan) -> Result<Typ
         | Value::NationalStringLiteral(s) => unknown_text(s),
         Value::DollarQuotedString(s) => unknown_text(&s.value),
         Value::Placeholder(name) => parameter(qcx, name).map_err(|e| e.at(at))?,
-        Value::HexStringLiteral(_) | Value::SingleQuotedByteStringLiteral(_) => {
-            return Err(unsupported_feature("type bit").at(at));
+        Value::HexStringLiteral(digits) => {
+            bits(qcx, &format!("x{digits}")).map_err(|e| e.at(at))?
+        }
+        Value::SingleQuotedByteStringLiteral(digits) => {
+            bits(qcx, &format!("b{digits}")).map_err(|e| e.at(at))?
         }
         _ => return Err(unsupported_feature("this kind of constant").at(at)),
     };
     Ok(typed.at(at))
+}
+
+fn bits(qcx: &QueryContext<'_>, text: &str) -> Result<Typed, SqlError> {
+    let ty = SqlType::Bit(None);
+    crate::mir::level::check_type(&ty, qcx.session.catalog.level)?;
+    let expr = qcx
+        .coercer()
+        .coerce(unknown_text(text), &ty, CastContext::Explicit)?;
+    Ok(Typed::new(expr, ty))
 }
 
 fn parameter(qcx: &QueryContext<'_>, name: &str) -> Result<Typed, SqlError> {

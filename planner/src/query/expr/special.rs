@@ -602,7 +602,7 @@ fn quantified_array(
     at: usize,
 ) -> Result<Typed, SqlError> {
     let kind = if any { "any" } else { "all" };
-    let name = match symbol {
+    let name = match func::citext::operator(symbol, &value.ty) {
         "=" => "eq",
         "<>" => "ne",
         "<" => "lt",

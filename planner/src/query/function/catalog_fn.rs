@@ -83,7 +83,7 @@ pub(crate) fn bare_function(
         "current_date" => now_as(qcx, &SqlType::Date)?.at(at),
         "localtimestamp" => now_as(qcx, &SqlType::Timestamp(None))?.at(at),
         "localtime" => now_as(qcx, &SqlType::Time)?.at(at),
-        "current_time" => return Err(unsupported_feature("type time with time zone").at(at)),
+        "current_time" => now_as(qcx, &SqlType::TimeTz(None))?.at(at),
         "current_user" | "current_role" | "user" => session(Unmaterializable::CurrentUser),
         "session_user" => session(Unmaterializable::SessionUser),
         "current_catalog" => session(Unmaterializable::CurrentDatabase),
@@ -141,18 +141,22 @@ pub(crate) fn call_function(
             Ok(extreme)
         }
         "nullif" if args.len() == 2 => nullif(qcx, args, at),
-        "current_timestamp" | "localtimestamp" | "localtime" if args.len() == 1 => {
+        "current_timestamp" | "localtimestamp" | "current_time" | "localtime"
+            if args.len() == 1 =>
+        {
             let Some(Datum::Int32(digits @ 0..)) = args[0].expr.as_literal() else {
                 return Err(SqlError::syntax(None).at(args[0].position));
             };
             let digits = crate::types::precision(Some(digits as u64))?;
             let ty = match name {
                 "current_timestamp" => SqlType::TimestampTz(digits),
+                "current_time" => SqlType::TimeTz(digits),
                 "localtimestamp" => SqlType::Timestamp(digits),
                 _ => digits.map_or(SqlType::Time, SqlType::TimeDigits),
             };
             Ok(now_as(qcx, &ty)?.at(at))
         }
+        "gen_salt" => gen_salt(qcx, args, at),
         "row" => {
             let mut fields = vec![];
             for arg in args {
@@ -229,6 +233,13 @@ pub(crate) fn call_function(
         {
             Err(unsupported_feature("text search in JSON").at(at))
         }
+        "timestamptz" if args.len() == 2 && matches!(args[1].ty, SqlType::TimeTz(_)) => {
+            let date =
+                qcx.coercer()
+                    .coerce(args.remove(0), &SqlType::Date, CastContext::Implicit)?;
+            let parts = vec![date, args.remove(0).expr];
+            func::exact("datetimetz_timestamptz", parts, SqlType::TimestampTz(None))
+        }
         "timestamp" | "timestamptz" if args.len() == 2 => {
             let (coercer, ty) = (qcx.coercer(), SqlType::Timestamp(None));
             let types: Vec<SqlType> = args.iter().map(|arg| arg.ty.clone()).collect();
@@ -245,6 +256,20 @@ pub(crate) fn call_function(
         }
         _ => func::call(&qcx.coercer(), name, args, at),
     }
+}
+
+fn gen_salt(qcx: &QueryContext<'_>, args: Vec<Typed>, at: usize) -> Result<Typed, SqlError> {
+    let types: Vec<SqlType> = args.iter().map(|arg| arg.ty.clone()).collect();
+    let missing = || func::no_function("gen_salt", &types, at);
+    if !matches!(args.len(), 1 | 2) {
+        return Err(missing());
+    }
+    let mut parts = vec![random_call(qcx, 0), random_call(qcx, SECOND_DRAW)];
+    for (arg, ty) in args.into_iter().zip([SqlType::Text, SqlType::Int32]) {
+        let part = qcx.coercer().try_coerce(arg, &ty, CastContext::Implicit);
+        parts.push(part.map_err(|_| missing())?);
+    }
+    func::exact("salt_of_random", parts, SqlType::Text)
 }
 
 /// The text in which a value is shown, which for some types is not that of a cast.

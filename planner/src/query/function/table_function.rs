@@ -101,6 +101,9 @@ pub(crate) fn table_call(
     if is_json_table_function(name) {
         return json_table_call(qcx, name, args, at);
     }
+    if let Some(texts) = func::citext::regex_arguments(&qcx.coercer(), name, &args)? {
+        args = texts;
+    }
     let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();
     let missing = || func::no_function(name, &types, at);
     let element_of = |arg: &Typed| match &arg.ty {

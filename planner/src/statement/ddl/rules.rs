@@ -494,7 +494,8 @@ pub(super) fn is_immutable(value: &ScalarExpr, types: &[ColumnType]) -> bool {
     !changes
 }
 
-/// Whether no setting changes the text of the type's values.
+/// Whether no setting changes the text of the type's values. As in PostgreSQL, `bytea_output` does
+/// not count: stored expressions are evaluated with its default.
 fn has_one_text(ty: &SqlType) -> bool {
     matches!(
         ty,
@@ -507,6 +508,12 @@ fn has_one_text(ty: &SqlType) -> bool {
             | SqlType::Uuid
             | SqlType::Inet
             | SqlType::Cidr
+            | SqlType::Bytea
+            | SqlType::Json
+            | SqlType::Jsonb
+            | SqlType::JsonPath
+            | SqlType::Bit(_)
+            | SqlType::VarBit(_)
     ) || is_string(ty)
 }
 

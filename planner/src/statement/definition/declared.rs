@@ -5,7 +5,7 @@
 use super::method::{self, BTREE};
 use crate::session::SessionView;
 use crate::statement::ddl::rules::check_rules_known;
-use crate::types::cast::is_string;
+use crate::types::cast::is_collatable;
 use catalog::IndexKey;
 use catalog::rules::{Attribute, DeclaredAttribute, Part, Rule};
 use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
@@ -212,7 +212,7 @@ pub(crate) fn column_collation(
     let at = at.map_or(0, |ident| position(ident.span));
     let collation = known_collation(name)?;
     let element = ty.element();
-    if !is_string(element.as_ref().unwrap_or(ty)) {
+    if !is_collatable(element.as_ref().unwrap_or(ty)) {
         let message = format!("collations are not supported by type {}", ty.base_name());
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
     }
@@ -309,7 +309,7 @@ fn operator_class(
     let Some(class) = class else {
         return Ok(String::new());
     };
-    let is_text = ty.is_none_or(is_string);
+    let is_text = ty.is_none_or(is_collatable);
     if CLASSES.contains(&class) {
         if is_text {
             return Ok(class.to_owned());

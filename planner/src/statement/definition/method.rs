@@ -4,7 +4,7 @@
 //! PostgreSQL would refuse when the index is created is refused here, too, so that dumps load
 //! there. The types of keys that are expressions are not checked.
 
-use crate::types::cast::is_string;
+use crate::types::cast::{is_collatable, is_string};
 use repr::{SqlError, SqlState, SqlType};
 use syntax::ast::CreateIndex;
 
@@ -53,17 +53,26 @@ const CLASSES: &[Class] = &[
     Class::usual(GIN, "array_ops", |ty| matches!(ty, SqlType::Array(_))),
     Class::usual(GIN, "jsonb_ops", |ty| *ty == SqlType::Jsonb),
     Class::named(GIN, "jsonb_path_ops", |ty| *ty == SqlType::Jsonb),
-    Class::named(GIN, "gin_trgm_ops", is_string),
-    Class::named(GIST, "gist_trgm_ops", is_string),
+    Class::named(GIN, "gin_trgm_ops", is_collatable),
+    Class::named(GIST, "gist_trgm_ops", is_collatable),
     Class::named(GIST, "inet_ops", is_address),
     Class::usual(SPGIST, "inet_ops", is_address),
     Class::usual(SPGIST, "text_ops", is_string),
     // PostgreSQL has one of these for each type.
-    Class::usual(BRIN, "minmax_ops", |ty| {
-        matches!(ty.category(), 'N' | 'S' | 'D' | 'T' | 'I')
-            || matches!(ty, SqlType::Uuid | SqlType::Bytea)
-    }),
+    Class::usual(BRIN, "minmax_ops", has_minmax),
+    // The same in the extensions of these names.
+    Class::usual(GIN, "btree_gin", is_scalar),
+    Class::usual(GIST, "btree_gist", is_scalar),
 ];
+
+fn has_minmax(ty: &SqlType) -> bool {
+    matches!(ty.category(), 'N' | 'S' | 'D' | 'T' | 'I' | 'V')
+        || matches!(ty, SqlType::Uuid | SqlType::Bytea)
+}
+
+fn is_scalar(ty: &SqlType) -> bool {
+    has_minmax(ty) || matches!(ty, SqlType::Bool | SqlType::Enum(_))
+}
 
 fn is_address(ty: &SqlType) -> bool {
     matches!(ty, SqlType::Inet | SqlType::Cidr)

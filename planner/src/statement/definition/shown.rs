@@ -34,6 +34,9 @@ pub fn shown_condition(catalog: &Catalog, base: &SqlType, sql: &str) -> Option<S
 /// A constant that is cast to a type, with the name that PostgreSQL has for the type.
 pub fn shown_constant(catalog: &Catalog, sql: &str) -> Option<String> {
     match syntax::parse::parse_expr(sql).ok()? {
+        Expr::Value(value) if matches!(value.value, Value::SingleQuotedByteStringLiteral(_)) => {
+            shown(catalog, &Scope::default(), sql, false)
+        }
         Expr::Cast { expr, .. } if matches!(*expr, Expr::Value(_)) => {
             shown(catalog, &Scope::default(), sql, false)
         }
@@ -129,7 +132,7 @@ impl DefinitionPrinter<'_> {
     fn type_name(&self, ty: &SqlType) -> String {
         match ty {
             SqlType::Char(None) => "bpchar".to_owned(),
-            SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Array(_) => {
+            SqlType::Bit(_) | SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Array(_) => {
                 type_sql(self.catalog, &ty.without_typmod())
             }
             ty => ty.base_name(),
@@ -209,6 +212,12 @@ impl DefinitionPrinter<'_> {
                 ..
             } => {
                 let ty = crate::types::resolve_type(data_type).ok()?;
+                // A user's type may have the name of an extension's.
+                if ty.element().as_ref().unwrap_or(&ty) == &SqlType::Citext
+                    && self.type_of(expr)? != ty
+                {
+                    return None;
+                }
                 let inner = self.expr(inner)?;
                 let text = match inner.ty == SqlType::Unknown {
                     true => format!(
@@ -229,6 +238,9 @@ impl DefinitionPrinter<'_> {
     fn constant(&self, value: &ValueWithSpan, expr: &Expr) -> Option<Part> {
         Some(match &value.value {
             Value::SingleQuotedString(text) => Part::new(text.clone(), SqlType::Unknown),
+            Value::SingleQuotedByteStringLiteral(bits) => {
+                Part::new(format!("'{bits}'::\"bit\""), SqlType::Bit(None))
+            }
             Value::Boolean(value) => Part::bool(value.to_string()),
             Value::Number(digits, _) => match self.type_of(expr)? {
                 ty @ SqlType::Int32 => Part::new(digits.clone(), ty),

@@ -38,6 +38,9 @@ pub(crate) fn merge(
     params: &mut ParamTypes,
 ) -> Result<Plan, SqlError> {
     let target = merge_target(scx.session, &merge.target)?;
+    if merge.clauses.len() > syntax::parse::lex::depth::CHAIN_MAX {
+        return Err(SqlError::too_complex());
+    }
     check_reachable(&merge.clauses)?;
     let own = target_scope(scx.session, &target, merge.alias.as_ref().map(fold));
     let arity = target.desc.arity();

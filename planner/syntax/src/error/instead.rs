@@ -208,10 +208,6 @@ const INSTEAD: &[(&str, &str)] = &[
         "an EXCLUDE constraint",
         "A UNIQUE index on expressions excludes equal values.",
     ),
-    (
-        "the extension citext",
-        "Use text, and compare lower(value). A UNIQUE index on lower(column) makes it a key.",
-    ),
     ("the extension hstore", "Use jsonb."),
     (
         "the extension",
@@ -316,14 +312,6 @@ const INSTEAD: &[(&str, &str)] = &[
         "Use bytea, which has functions for single bits.",
     ),
     ("a cast from", "Cast to text or integer first."),
-    (
-        "type bit",
-        "Use integers or bytea, which have functions for single bits.",
-    ),
-    (
-        "type time with time zone",
-        "Use timestamptz, or time with another column for the zone.",
-    ),
     (
         "text search in JSON",
         "Use ILIKE or regular expressions on the text of a value.",

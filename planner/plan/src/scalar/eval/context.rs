@@ -66,6 +66,8 @@ fn type_of(datum: Datum<'_>) -> SqlType {
         Datum::Uuid(_) => SqlType::Uuid,
         Datum::Inet(value) if value.is_cidr() => SqlType::Cidr,
         Datum::Inet(_) => SqlType::Inet,
+        Datum::TimeTz(_) => SqlType::TimeTz(None),
+        Datum::Citext(_) => SqlType::Citext,
         Datum::Oid(_) => SqlType::Oid,
         Datum::MzTimestamp(_) => SqlType::MzTimestamp,
         Datum::Array(array) => {

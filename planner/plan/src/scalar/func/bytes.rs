@@ -8,6 +8,7 @@ use repr::{Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) mod bit_text;
 pub(super) mod bits;
+pub(super) mod crypt;
 pub(super) mod hash;
 mod level_0;
 pub(super) mod lookup_hash;

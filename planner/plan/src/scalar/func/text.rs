@@ -9,11 +9,13 @@ pub(super) mod pattern;
 pub(super) mod quote;
 pub(crate) mod regex;
 pub(super) mod similar;
+pub(super) mod unaccent;
 
 use super::bytes::hash;
 use super::{EvalResult, FuncDef};
 use crate::effort::wanted;
 use crate::scalar::eval::EvalCtx;
+use repr::case::{lower, lower_char};
 use repr::{Datum, RowArena, SqlError, SqlState, SqlType};
 use std::collections::HashMap;
 
@@ -183,28 +185,11 @@ fn join<'a>(
     Ok(Datum::String(arena.push_string(text)))
 }
 
-/// The lower case of one character, unless that would be several.
-pub(super) fn lower_char(c: char) -> char {
-    let mut lower = c.to_lowercase();
-    match (lower.next(), lower.next()) {
-        (Some(l), None) => l,
-        _ => c,
-    }
-}
-
 fn upper_char(c: char) -> char {
     let mut upper = c.to_uppercase();
     match (upper.next(), upper.next()) {
         (Some(u), None) => u,
         _ => c,
-    }
-}
-
-pub(super) fn lower(s: &str) -> String {
-    if s.is_ascii() {
-        s.to_ascii_lowercase()
-    } else {
-        s.chars().map(lower_char).collect()
     }
 }
 

@@ -574,7 +574,7 @@ impl<'c> Reader<'c> {
     }
 
     /// The zone in the text, as it is at a local time (microseconds since 2000-01-01).
-    fn finish_zone(&self, local: i128) -> Result<Option<TimeZone>, Problem> {
+    pub(super) fn finish_zone(&self, local: i128) -> Result<Option<TimeZone>, Problem> {
         let name = match self.zone_name()? {
             None if self.seen.has(Parts::ZONE) => match self.zone {
                 Zone::Offset(east) => return Ok(Some(TimeZone::Fixed(east))),

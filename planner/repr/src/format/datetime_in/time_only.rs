@@ -6,11 +6,31 @@ use super::lexer::Field;
 use super::parts::Parts;
 use super::reader::{Reader, starts_with_digit};
 use super::word::{Special, Word, word};
-use crate::time::TimeZone;
+use crate::time::{PgTimestamp, TimeZone, USECS_PER_DAY};
 
 impl Reader<'_> {
     /// The text as a time, in microseconds since midnight.
     pub(super) fn time(mut self) -> Result<i64, Problem> {
+        self.time_and_date().map(|(micros, _)| micros)
+    }
+
+    /// The same with the seconds east of UTC, if the text has a zone or a date.
+    pub(super) fn time_with_offset(mut self) -> Result<(i64, Option<i32>), Problem> {
+        let (micros, days) = self.time_and_date()?;
+        let local = match days {
+            Some(days) => {
+                let local = days.saturating_mul(USECS_PER_DAY).saturating_add(micros);
+                PgTimestamp::from_micros(local).map_err(|_| Problem::FieldRange)?
+            }
+            None => self.ctx.now.unwrap_or(PgTimestamp(0)),
+        };
+        let zone = self.finish_zone(local.0.into())?;
+        let zone = zone.or(days.map(|_| self.ctx.timezone));
+        Ok((micros, zone.map(|zone| zone.offset_at_local(local))))
+    }
+
+    /// Microseconds since midnight, and days since 2000-01-01.
+    fn time_and_date(&mut self) -> Result<(i64, Option<i64>), Problem> {
         for index in 0..self.fields.len() {
             let found = match self.fields[index].clone() {
                 Field::Date(text) => {
@@ -39,7 +59,8 @@ impl Reader<'_> {
             };
             self.add(found)?;
         }
-        let has_date = self.finish_date()?.is_some();
+        let days = self.finish_date()?;
+        let has_date = days.is_some();
         self.finish_half_day()?;
         let micros = self.time_of_day()?;
         if self.minute >= 60 || self.second > 60 {
@@ -53,7 +74,7 @@ impl Reader<'_> {
         match self.zone_name()?.map(TimeZone::parse_region) {
             // Without a date nobody knows the offset.
             Some(Ok(zone)) if !has_date && !zone.has_one_offset() => Err(Problem::Syntax),
-            _ => Ok(micros),
+            _ => Ok((micros, days)),
         }
     }
 

@@ -158,7 +158,10 @@ impl RowRules {
                             let ty = &desc.types[rule.column].ty;
                             let context = CastContext::Assignment;
                             let value = planner.coercer().coerce(typed, ty, context)?;
-                            generated.push((rule.column, lower_scalar(value, &desc.types)?));
+                            let mut value = lower_scalar(value, &desc.types)?;
+                            // Keys must not depend on the writer's bytea_output.
+                            value.bind_settings(&repr::FormatCtx::default());
+                            generated.push((rule.column, value));
                         }
                         Rule::Check(rule) => {
                             let expr = syntax::parse::parse_expr(&rule.sql)?;

@@ -11,8 +11,11 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// Operators in a row; joins or branches of a CASE; items of a FROM clause.
+/// Operators in a row; joins; clauses of a MERGE; items of a FROM clause.
 pub const CHAIN_MAX: usize = 1000;
+
+/// Up to so many branches of a CASE are planned as a chain. More make it no deeper.
+pub const CASE_CHAIN_MAX: usize = 100;
 
 /// The depth of a whole statement. Set operations and WITH queries have no other limit.
 const DEPTH_MAX: usize = 3000;
@@ -47,11 +50,16 @@ struct BracketDepth {
 /// What is in a row within one item of a list.
 #[derive(Default)]
 struct ListItem {
-    /// Since the last AND or OR, whose terms make a balanced tree.
+    /// Since the last WHEN, or AND or OR, whose terms make a balanced tree.
     operators: usize,
     /// Operators before the last CASE. An AND inside of it does not end their chain.
     before_case: usize,
+    /// The longest chain that a WHEN has ended. Operators after the END continue it.
+    longest_branch: usize,
     steps: usize,
+    /// WHENs, and the CASEs that they may belong to.
+    branches: usize,
+    cases: usize,
     terms: usize,
     /// BETWEENs whose AND is to come.
     betweens: usize,
@@ -70,7 +78,18 @@ impl ListItem {
                 self.terms += 1;
             }
             Keyword::ON | Keyword::USING => self.open_joins = self.open_joins.saturating_sub(1),
-            Keyword::CASE => self.before_case = self.operators,
+            Keyword::CASE => {
+                self.before_case = self.operators;
+                self.cases += 1;
+            }
+            Keyword::END => {
+                self.operators = self.operators.max(std::mem::take(&mut self.longest_branch))
+            }
+            Keyword::WHEN => {
+                self.longest_branch = self.longest_branch.max(self.operators);
+                self.operators = self.before_case;
+                self.branches += 1;
+            }
             Keyword::BETWEEN => {
                 self.betweens += 1;
                 self.operators += 1;
@@ -91,9 +110,7 @@ impl ListItem {
                 self.open_joins += usize::from(!std::mem::take(&mut self.is_unconditional));
                 self.steps += 1;
             }
-            Keyword::APPLY | Keyword::STRAIGHT_JOIN | Keyword::WHEN => {
-                self.steps += 1;
-            }
+            Keyword::APPLY | Keyword::STRAIGHT_JOIN => self.steps += 1,
             _ => {}
         }
     }
@@ -133,7 +150,9 @@ impl BracketDepth {
             _ => self.item.operators += 1,
         }
         let item = &self.item;
-        let depth = item.operators + item.steps + item.open_joins * LEVELS_PER_NESTED_JOIN;
+        let branches = item.branches.min(item.cases * CASE_CHAIN_MAX);
+        let depth =
+            item.operators + branches + item.steps + item.open_joins * LEVELS_PER_NESTED_JOIN;
         self.deepest_item = self.deepest_item.max(depth);
     }
 
@@ -182,14 +201,19 @@ fn begins_branch(token: &TokenWithSpan) -> bool {
         )
 }
 
-/// Called before each operand. The library would take AND, OR and the set operators for names
-/// there, and [`check`] relies on their ending a chain.
+/// Called before each operand. The library would take AND, OR, WHEN and the set operators for
+/// names there, and [`check`] relies on their ending a chain.
 pub(crate) fn begin_operand(parser: &Parser) -> Result<(), ParserError> {
     plan::budget::checkpoint();
     let token = parser.peek_token_ref();
     match keyword(token) {
         Some(
-            Keyword::AND | Keyword::OR | Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT,
+            Keyword::AND
+            | Keyword::OR
+            | Keyword::WHEN
+            | Keyword::UNION
+            | Keyword::EXCEPT
+            | Keyword::INTERSECT,
         ) => parser.expected_ref("an expression", token),
         _ => Ok(()),
     }

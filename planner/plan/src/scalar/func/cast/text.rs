@@ -74,6 +74,14 @@ pub(crate) static TABLE: &[FuncDef] = &[
             &text[..text.chars().next().map_or(0, char::len_utf8)],
         ))
     }),
+    FuncDef::strict("cast_text_to_citext", |_, _, a, _| {
+        Ok(Datum::Citext(a[0].unwrap_str()))
+    })
+    .since(Level(2)),
+    FuncDef::strict("cast_citext_to_text", |_, _, a, _| {
+        Ok(Datum::String(a[0].unwrap_citext()))
+    })
+    .since(Level(2)),
     FuncDef::strict("cast_uuid_to_bytea", |_, _, a, arena| {
         Ok(Datum::Bytes(arena.push_bytes(&a[0].unwrap_uuid().0)))
     }),

@@ -3,7 +3,7 @@
 
 use crate::scalar::func::number::numeric::compact::without_large;
 use crate::scalar::func::{EvalResult, FuncDef};
-use repr::format::{char_fit, name_fit, varchar_fit};
+use repr::format::{bits_fit, char_fit, name_fit, varchar_fit};
 use repr::{ArrayDim, Datum, Level, RowArena, SqlError, SqlType};
 
 pub(crate) static TABLE: &[FuncDef] = &[
@@ -41,6 +41,10 @@ fn apply<'a>(
         (SqlType::Char(length), Datum::String(s)) => {
             Datum::String(char_fit(s, *length, explicit, arena)?)
         }
+        (SqlType::Bit(_) | SqlType::VarBit(_), Datum::String(bits)) => {
+            Datum::String(bits_fit(bits, ty, explicit, arena)?)
+        }
+        (SqlType::TimeTz(digits), Datum::TimeTz(t)) => Datum::TimeTz(t.fit(*digits)),
         (SqlType::Name, Datum::String(s)) => Datum::String(name_fit(s)),
         (SqlType::Timestamp(Some(digits)), Datum::Timestamp(t)) => {
             Datum::Timestamp(t.round_to_digits(*digits))

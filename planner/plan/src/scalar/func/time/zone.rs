@@ -55,7 +55,7 @@ pub(crate) static TABLE: &[FuncDef] = &[
 ];
 
 /// The zone with this offset from UTC, positive to the east.
-fn offset_zone(offset: Interval) -> Result<TimeZone, SqlError> {
+pub(super) fn offset_zone(offset: Interval) -> Result<TimeZone, SqlError> {
     let invalid = || {
         let mut text = String::new();
         EvalCtx::default().write_text(Datum::Interval(offset), &mut text);

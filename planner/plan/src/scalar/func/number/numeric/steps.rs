@@ -84,6 +84,8 @@ pub(crate) fn to_text(datum: Datum<'_>) -> usize {
         | Datum::Interval(_)
         | Datum::Uuid(_)
         | Datum::Inet(_)
+        | Datum::TimeTz(_)
+        | Datum::Citext(_)
         | Datum::Oid(_)
         | Datum::MzTimestamp(_)
         | Datum::Enum(_) => 0,
