@@ -90,7 +90,11 @@ impl Clause {
             !ty.needs_key_canonical()
                 || matches!(
                     ty,
-                    SqlType::Numeric(_) | SqlType::Float32 | SqlType::Float64 | SqlType::Interval
+                    SqlType::Numeric(_)
+                        | SqlType::Float32
+                        | SqlType::Float64
+                        | SqlType::Interval
+                        | SqlType::Citext
                 )
         };
         (self.0.iter()).all(|a| {
