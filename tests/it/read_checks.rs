@@ -195,3 +195,20 @@ fn the_visited_parts_of_an_index_count_as_read() {
         }
     });
 }
+
+#[test]
+fn a_key_that_was_inserted_and_deleted_must_still_be_free() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql().await, node.sql().await);
+        must(&a, "create table t (k int primary key, v int)").await;
+        must(
+            &a,
+            "begin; insert into t values (1, -5), (0, 0); delete from t where v = -5",
+        )
+        .await;
+        // So many new rows are not locked.
+        must(&b, "insert into t select generate_series(1, 1500), 0").await;
+        assert_eq!(a.state("commit").await, "40001");
+    });
+}

@@ -44,6 +44,11 @@ fn each_statement_sees_what_is_committed_and_its_own_writes() {
         must(&b, "insert into t values (4, 4)").await;
         must(&a, "commit").await;
         assert_eq!(column(&b, VALUES).await, "2 3 31 4");
+
+        must(&a, "begin; create temp table own as select 1 as n").await;
+        must(&b, "create table unrelated (n int); update t set v = 7").await;
+        must(&a, "update t set v = v + n from own; commit").await;
+        assert_eq!(column(&b, VALUES).await, "8 8 8 8");
     });
 }
 
@@ -119,6 +124,7 @@ fn keys_and_foreign_keys_wait_and_give_their_own_errors() {
                 "lock table t; update t set v = v + 1",
                 OK,
             ),
+            ("delete from t where k = 4", "insert into t values (4)", OK),
             ("lock table t", "update t set v = v + 1", OK),
             (
                 "insert into child values (2)",
@@ -137,6 +143,8 @@ fn keys_and_foreign_keys_wait_and_give_their_own_errors() {
         }
         must(&a, "begin; update t set v = 1 where k = 3").await;
         must(&b, "insert into child values (3)").await;
+        assert_eq!(state_of(&b, "begin; lock table t nowait").await, "55P03");
+        must(&b, "rollback").await;
         must(&a, "commit").await;
         assert_eq!(column(&a, "table child").await, "3");
     });

@@ -233,6 +233,13 @@ fn a_large_update_locks_its_table() {
             after_wait(&b, "insert into t values (0, 0)", &a, "commit").await,
             OK
         );
+        // Without the lock, if another writer of the table waits for the block.
+        must(&a, &format!("begin; {}", add(1))).await;
+        let block = format!("begin; {}; {}; commit", add(2), add(1));
+        assert_eq!(
+            after_wait(&b, &block, &a, "update t set v = 0 where k > 2; commit").await,
+            OK
+        );
     });
 }
 
@@ -296,5 +303,26 @@ fn a_frozen_holder_loses_its_locks_and_cannot_commit() {
             assert_eq!(sql[frozen].state("commit").await, "40001");
         }
         assert_eq!(column(&sql[0], "select sum(v) from t").await, "2");
+    });
+}
+
+#[test]
+fn a_waiter_does_not_keep_the_holder_from_further_rows() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql().await, node.sql().await);
+        must(&a, "create table u (e text unique, k int primary key, v int); insert into u select g, g, 0 from generate_series(1, 9) g").await;
+        for statement in [
+            "update u set v = v + 1 where k = 1",
+            "select from u order by k for update",
+        ] {
+            must(&a, "begin; select from u where k = 1 for update").await;
+            let block = format!("begin; {statement}; commit");
+            assert_eq!(
+                after_wait(&b, &block, &a, "update u set v = v + 1; commit").await,
+                OK
+            );
+        }
+        assert_eq!(column(&a, "select sum(v) from u").await, "19");
     });
 }

@@ -131,7 +131,8 @@ async fn change_catalog(
         DdlPlan::Lock {
             tables,
             excludes_writers,
-        } => return lock(session, tables, *excludes_writers, point).await,
+            nowait,
+        } => return lock(session, tables, *excludes_writers, *nowait, point).await,
         plan => AccessMode::of_ddl(plan)
             .writes
             .ok_or_else(|| SqlError::internal(format!("{plan:?} is not a catalog statement")))?,
@@ -492,6 +493,7 @@ async fn lock(
     session: &mut Session,
     tables: &[GlobalId],
     excludes_writers: bool,
+    nowait: bool,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
     if session.txn.block == Block::Auto {
@@ -505,7 +507,7 @@ async fn lock(
             .filter_map(|id| catalog.item(*id)?.shard())
             .collect();
         if session.txn.read_committed {
-            exclude_writers(session, point, &tables).await?;
+            exclude_writers(session, point, &tables, nowait).await?;
         }
         session.txn.reads.shards.extend(tables);
     }

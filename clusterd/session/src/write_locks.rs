@@ -24,6 +24,8 @@ pub struct OwnWriteLocks {
     pub unanswered: Option<Vec<LockObject>>,
     /// The statement has got locks after its read point was chosen.
     pub are_newer: bool,
+    /// The statement is LOCK TABLE.
+    pub needs_table: bool,
     /// The statement has been attempted before.
     pub is_rerun: bool,
     /// For a statement that reads `pg_locks`.
@@ -39,7 +41,7 @@ impl OwnWriteLocks {
     pub fn begin_statement(&mut self) {
         self.statement = self.taken.len();
         self.unused.clear();
-        (self.are_newer, self.is_rerun) = (false, false);
+        (self.are_newer, self.is_rerun, self.needs_table) = (false, false, false);
     }
 
     /// Called before another attempt.

@@ -42,7 +42,7 @@ pub struct AcquireRequest {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Acquisition {
-    /// Takes the locks in this order, and waits for each.
+    /// Takes the locks in this order, and waits for each. No object may occur twice.
     Wait(Vec<WriteLock>),
     /// Takes the first `count` choices of which all locks are free.
     Try {
@@ -64,7 +64,7 @@ pub struct LockReplies {
 pub enum LockAnswer {
     /// To [`Acquisition::Wait`].
     Granted,
-    /// To [`Acquisition::Wait`]: the session would wait for itself. It keeps the locks before this.
+    /// To [`Acquisition::Wait`]: the session would wait for itself.
     Deadlock(LockObject),
     /// To [`Acquisition::Try`]: the positions of the choices that it has got.
     Chosen(Vec<usize>),

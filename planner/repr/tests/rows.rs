@@ -581,3 +581,10 @@ fn golden_bytes() {
         9_926_498_575_889_101_888
     );
 }
+
+/// Keys of `citext` are compared in lower case by every node that applies a commit. A toolchain with
+/// other case tables would make nodes of two releases disagree on the characters that it adds.
+#[test]
+fn the_case_tables_are_those_of_the_feature_level() {
+    assert_eq!(char::UNICODE_VERSION, (17, 0, 0));
+}

@@ -92,6 +92,8 @@ pub enum DdlPlan {
     Lock {
         tables: Vec<GlobalId>,
         excludes_writers: bool,
+        /// NOWAIT.
+        nowait: bool,
     },
     /// A table with what it copies from others beside its columns.
     CreateTableLike {

@@ -619,6 +619,8 @@ pub struct Lock {
     pub names: Vec<ObjectName>,
     /// Whether the mode keeps others from writing.
     pub excludes_writers: bool,
+    /// NOWAIT.
+    pub nowait: bool,
     pub purpose: LockPurpose,
 }
 

@@ -51,7 +51,17 @@ fn move_to(session: &mut Session, mut new: ReadPoint) -> Result<(), RefreshError
     if !txn.may_write() && !txn.read_committed {
         return Err(RefreshError::Other);
     }
-    let (version, catalog) = (old.state.catalog().version, new.state.catalog());
+    let version = old.state.catalog().version;
+    // Against the real state, which may be replaced below.
+    let changed = txn
+        .reads
+        .checks(old)
+        .find(|check| new.state.check(check).is_err());
+    if txn.read_committed && txn.depends_on_catalog() && new.state.catalog().version != version {
+        // COMMIT plans the block's DDL again for the newest catalog.
+        new.state = Arc::new(old.state.with_rows_of(&new.state));
+    }
+    let catalog = new.state.catalog();
     let is_other_catalog = catalog.version != version;
     if is_other_catalog {
         let is_same = |(id, version)| catalog.item(id).is_some_and(|item| item.version == version);
@@ -66,11 +76,7 @@ fn move_to(session: &mut Session, mut new: ReadPoint) -> Result<(), RefreshError
             return Err(RefreshError::Catalog);
         }
     }
-    if let Some(check) = txn
-        .reads
-        .checks(old)
-        .find(|check| new.state.check(check).is_err())
-    {
+    if let Some(check) = changed {
         return Err(RefreshError::Read(check));
     }
     if planted::is("h55") {

@@ -118,6 +118,8 @@ fn add_writes(
     if session.txn.block != Block::Auto {
         session.txn.references.note_keys(item);
     }
+    claim(session, point, item, &updates, kind);
+    remember_own_keys(&mut session.txn, point, shard, &updates);
     let mut is_unapplied = false;
     if session.txn.is_read_back() {
         let (context, txn) = (&session.context, &mut session.txn);
@@ -155,7 +157,7 @@ fn add_writes(
             return Err(error);
         }
     }
-    claim(session, point, item, &updates, kind);
+
     session.txn.write_bytes = write_bytes;
     session.txn.rely_on(point, item.id);
     if truncate {
@@ -174,6 +176,27 @@ fn add_writes(
         pending.updates.extend(updates);
     }
     Ok(())
+}
+
+/// If a transaction deletes a row that it has inserted, its commit has neither. But the keys must
+/// still be free then, or the insertion would have failed.
+fn remember_own_keys(
+    txn: &mut Transaction,
+    point: &ReadPoint,
+    shard: ShardId,
+    updates: &[(Row, Diff)],
+) {
+    let has_written = txn.writes.contains_key(&shard) || txn.savepoints.have_writes();
+    if !has_written || txn.read_committed || txn.reads.shards.contains(&shard) {
+        return;
+    }
+    let committed = txn.committed_shard(point, shard);
+    let is_own = |row| committed.is_none_or(|table| table.copies_of(row) == 0);
+    let own = updates
+        .iter()
+        .filter(|(row, diff)| *diff < 0 && is_own(row));
+    let own: Vec<_> = own.map(|(row, _)| (row.clone(), 1)).collect();
+    txn.remember_keys(shard, &own);
 }
 
 /// Applies what was written before the transaction needed a scratch state.

@@ -16,7 +16,7 @@ use protocol::write_locks::{AcquireRequest, Acquisition, LockAnswer, LockCommand
 use repr::error::Result;
 use repr::{Diff, Row, ShardId};
 use session::adapter::read_point::ReadPoint;
-use session::transaction::claims::{Claim, ClaimTarget};
+use session::transaction::claims::{Claim, ClaimTarget, is_reference};
 use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::undo::keep_statement;
 use session::transaction::{Block, Queued, Transaction};
@@ -130,6 +130,7 @@ pub async fn exclude_writers(
     session: &mut Session,
     point: &ReadPoint,
     tables: &[ShardId],
+    nowait: bool,
 ) -> Result<(), Failure> {
     let committed = tables
         .iter()
@@ -140,7 +141,13 @@ pub async fn exclude_writers(
             target: ClaimTarget::Table,
         })
         .collect();
-    lock_or_retry(session, locks_of(&claims, WriteMode::Exclusive)).await?;
+    session.write_locks.needs_table = true;
+    let locked = lock_or_retry(session, locks_of(&claims, WriteMode::Exclusive)).await;
+    if nowait && locked.is_err() {
+        session.write_locks.wanted.clear();
+        return Err(refused(NotLocked::Taken).into());
+    }
+    locked?;
     check_current(&claims, point, &session.adapter.env.storage().view())
 }
 
@@ -271,7 +278,19 @@ pub(super) async fn wait(session: &mut Session, locks: Vec<WriteLock>) -> Result
         error = timeout => return Err(error),
     };
 
+    let exclusive = |object| WriteLock {
+        object,
+        mode: WriteMode::Exclusive,
+    };
     match answer {
+        // The table's other writers may well have other rows. If not, a commit fails.
+        Some(LockAnswer::Deadlock(object @ LockObject::Rows { .. }))
+            if !session.write_locks.needs_table && locks.contains(&exclusive(object)) =>
+        {
+            session
+                .write_locks
+                .add(&[exclusive(object)], session.txn.savepoints.count());
+        }
         Some(LockAnswer::Deadlock(object)) => {
             let state = session.adapter.env.storage().view();
             let table = object.shard().map_or("", |shard| table_name(&state, shard));
@@ -328,7 +347,10 @@ pub(super) fn roll_back(session: &mut Session, savepoint: u64) {
         session.adapter.env.storage().view(),
         session.context.session(),
     );
-    let keeps = |object: &LockObject| state.locks().covers(me, object);
+    // The commit still checks the keys of undone references, and must not fail.
+    let keeps = |object: &LockObject| {
+        state.locks().covers(me, object) || session.txn.read_committed && is_reference(object)
+    };
     session.write_locks.roll_back(savepoint, keeps);
     release_unused(session);
 }

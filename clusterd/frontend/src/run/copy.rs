@@ -7,13 +7,12 @@
 pub(super) mod transfer;
 
 use crate::run::commit::commit_or_error;
+use crate::run::write::run_write;
 use catalog::{Item, ItemKind};
 use copy_format::decode::DecodedRow;
 use copy_format::decode::LineDecoder;
 use copy_format::encode::RowEncoder;
 use copy_format::origins::Origins;
-use executor::dml;
-use executor::dml::with::run_in_parts;
 use executor::prepare::compile_part;
 use executor::query::select_set;
 use executor::sequence::copied_rows;
@@ -235,16 +234,8 @@ async fn run_here(
     let compiled = compile_part(session, plan, point)?;
     match compiled {
         Compiled::Select(select) => select_set(session, &select, params, point, "COPY").await,
-        Compiled::Dml(dml) => match dml::dml(session, &dml, params, point).await? {
-            Output::Rows(rows) => Ok(rows),
-            _ => Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "COPY query must have a RETURNING clause",
-            )
-            .into()),
-        },
-        Compiled::With(with) => {
-            match Box::pin(run_in_parts(session, &with, params, point)).await? {
+        Compiled::Dml(_) | Compiled::With(_) => {
+            match run_write(session, &compiled, params, point).await? {
                 Output::Rows(rows) => Ok(rows),
                 _ => Err(SqlError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,

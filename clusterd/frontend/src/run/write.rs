@@ -3,7 +3,7 @@
 use executor::dml::{self, with};
 use executor::transaction::references::settle_references;
 use executor::transaction::write_locks::lock_statement;
-use repr::SqlError;
+use repr::{SqlError, SqlState};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::{Compiled, DmlKind};
@@ -31,7 +31,13 @@ pub(super) async fn run_write(
     if txn.read_committed || txn.block != Block::Auto && !is_plain_insert(compiled) {
         begin_statement(txn);
     }
-    let done = write_and_lock(session, compiled, params, point).await;
+    let mut done = write_and_lock(session, compiled, params, point).await;
+    let is_duplicate =
+        matches!(&done, Err(Failure::Sql(error)) if error.sqlstate == SqlState::UNIQUE_VIOLATION);
+    if is_duplicate && session.txn.read_committed && session.txn.undo.is_some() {
+        // Another transaction may be deleting the row that has the key.
+        done = Box::pin(lock_statement(session, point)).await.and(done);
+    }
     match done {
         Err(Failure::Unlocked(_)) => undo_statement(&mut session.txn),
         _ => keep_statement(&mut session.txn),

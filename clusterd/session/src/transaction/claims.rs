@@ -137,3 +137,14 @@ impl Claim {
         }
     }
 }
+
+/// Whether this is the lock of a [`ClaimTarget::Reference`].
+pub fn is_reference(object: &LockObject) -> bool {
+    matches!(
+        object,
+        LockObject::Row {
+            space: REFERENCED_KEYS,
+            ..
+        }
+    )
+}

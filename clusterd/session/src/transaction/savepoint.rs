@@ -69,6 +69,7 @@ pub struct Savepoint {
     writes: Writes,
     /// Whether anything was written before this savepoint.
     has_writes: bool,
+    claims: usize,
     pub write_bytes: usize,
     /// How many notifications, and LISTEN and UNLISTEN statements there were before it.
     notifications: (usize, usize),
@@ -196,6 +197,7 @@ impl Transaction {
             catalog: self.own_catalog(),
             steps: self.history.count(),
             writes: std::mem::take(&mut self.writes),
+            claims: self.claims.len(),
             has_writes,
             write_bytes: self.write_bytes,
             notifications: (self.notifications.count(), self.listening.len()),
@@ -255,6 +257,7 @@ impl Transaction {
         // Undone DDL has told the client which names were free or taken.
         self.reads.catalog |= self.catalog_ops.len() > catalog.ops;
         self.write_bytes = savepoint.write_bytes;
+        self.claims.truncate(savepoint.claims);
         let (sent, listening) = savepoint.notifications;
         self.notifications.truncate(sent);
         self.listening.truncate(listening);

@@ -61,6 +61,7 @@ pub fn undo_statement(txn: &mut Transaction) {
             txn.references.keys(side, (shard, constraint)).remove(&key);
         }
     }
+    txn.references.noted = Default::default();
     txn.writes.retain(|shard, writes| {
         let Ok(at) = before.writes.binary_search_by_key(shard, |w| w.0) else {
             return false;

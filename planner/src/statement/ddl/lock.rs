@@ -34,5 +34,6 @@ pub(crate) fn lock(scx: &StatementContext<'_>, lock: &Lock) -> Result<Plan, SqlE
     Ok(Plan::Ddl(DdlPlan::Lock {
         tables,
         excludes_writers: lock.excludes_writers,
+        nowait: lock.nowait,
     }))
 }

@@ -46,6 +46,30 @@ impl State {
         self.execute(step, ts, &mut Effects::default())
     }
 
+    /// This committed state with the rows of a later one, for a transaction that has to keep its
+    /// catalog. Tables that were altered or dropped meanwhile keep their rows.
+    pub fn with_rows_of(&self, newer: &State) -> State {
+        let mut state = self.clone();
+        for (id, old) in &self.shards {
+            let version = |state: &State| {
+                Some(
+                    state
+                        .catalog
+                        .item(state.catalog.items.owner_of(*id)?)?
+                        .version,
+                )
+            };
+            if let Some(new) = newer.shard(*id)
+                && version(self) == version(newer)
+            {
+                state.stored_bytes = state.stored_bytes + new.stored_bytes() - old.stored_bytes();
+                state.shards.insert(*id, Arc::clone(new));
+            }
+        }
+        state.last_ts = newer.last_ts;
+        state
+    }
+
     /// This private copy, moved onto a later committed state. `None` if its changes conflict with
     /// the commits in between.
     pub fn rebased(&self, newer: &State) -> Option<State> {

@@ -47,6 +47,7 @@ impl LockManager {
                 },
             );
         }
+        table.answers.clear();
         LockManager {
             term,
             adopted: table.sessions().collect(),
@@ -73,10 +74,8 @@ impl LockManager {
         match command {
             LockCommand::Acquire(request) => {
                 self.adopted.remove(&session);
-                let id = request.id;
-                if let Some(answer) = self.table.acquire(session, request) {
-                    self.table.answers.push((session, id, answer));
-                } else if let Some(lock) = self.table.awaited(&session) {
+                self.table.acquire(session, request);
+                if let Some(lock) = self.table.awaited(&session) {
                     self.metrics.count_wait(&self.storage.view(), lock.object);
                 }
             }

@@ -6,19 +6,27 @@
 //!
 //! Whoever is in a queue waits for all holders, directly or through those before it. So deadlocks
 //! are the cycles of the graph from waiters to holders, whose size does not depend on the length of
-//! the queues. The request that would close a cycle is refused.
+//! the queues.
+//!
+//! A waiter keeps what its request has got so far, so that one which needs several busy rows does
+//! not starve. But it has not used these locks yet, and their order is not the client's. So if there
+//! is a cycle, such waiters first give them back, and from then on take all at once. Only a cycle
+//! that remains is a deadlock.
 
 use catalog::session::Session;
 use protocol::write_locks::{AcquireRequest, Acquisition, LockAnswer, LockReport, LockWait};
 use state::lock::{LockObject, WriteLock, WriteMode};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::iter::successors;
 
 #[derive(Default)]
 pub(super) struct LockTable {
     /// Never iterated: the order would differ between the runs of a simulation.
     locks: HashMap<LockObject, Lock>,
     owners: BTreeMap<Session, Owner>,
-    /// Answers to requests that have waited, with their ids.
+    /// Sessions that have begun to wait, and may have closed a cycle.
+    unchecked: Vec<Session>,
+    /// Answers to requests, with their ids.
     pub answers: Vec<(Session, u64, LockAnswer)>,
 }
 
@@ -37,6 +45,10 @@ struct Owner {
     request: u64,
     /// What the request still needs. It waits for the first.
     missing: VecDeque<WriteLock>,
+    /// The new locks that it has got so far: the last ones of `held`.
+    provisional: Vec<WriteLock>,
+    /// It had to give them back, and takes all or none.
+    is_preempted: bool,
 }
 
 impl Lock {
@@ -50,28 +62,33 @@ impl Lock {
 }
 
 impl LockTable {
-    /// `None`: the session waits, and its answer will be in [`LockTable::answers`].
-    pub fn acquire(&mut self, session: Session, request: AcquireRequest) -> Option<LockAnswer> {
+    /// The answer is added to [`LockTable::answers`], now or later.
+    pub fn acquire(&mut self, session: Session, request: AcquireRequest) {
         self.withdraw(session);
         let owner = self.owners.entry(session).or_default();
         (owner.pid, owner.token_seq) = (Some(request.pid), request.token_seq);
         match request.wanted {
             Acquisition::Wait(locks) => {
                 (owner.request, owner.missing) = (request.id, locks.into());
-                self.proceed(session)
+                owner.is_preempted = false;
+                self.proceed(session, false);
             }
             Acquisition::Try { choices, count } => {
                 let got = (0..choices.len()).filter(|at| self.try_all(session, &choices[*at]));
-                Some(LockAnswer::Chosen(got.take(count).collect()))
+                let answer = LockAnswer::Chosen(got.take(count).collect());
+                self.answers.push((session, request.id, answer));
             }
         }
+        self.resolve_cycles(&BTreeMap::new());
     }
 
     /// Takes all locks or none.
     pub fn try_all(&mut self, session: Session, locks: &[WriteLock]) -> bool {
         let are_free = locks.iter().all(|lock| self.is_free(&session, lock));
         if are_free {
-            locks.iter().for_each(|lock| self.take(session, *lock));
+            for lock in locks {
+                self.take(session, *lock);
+            }
         }
         are_free
     }
@@ -94,6 +111,7 @@ impl LockTable {
         let objects: BTreeSet<_> = objects.iter().collect();
         let gone: Vec<_> = owner.held.extract_if(.., |o| objects.contains(o)).collect();
         self.give_back(session, gone);
+        self.resolve_cycles(&BTreeMap::new());
     }
 
     pub fn release_all(&mut self, session: Session) {
@@ -101,6 +119,7 @@ impl LockTable {
         if let Some(owner) = self.owners.remove(&session) {
             self.give_back(session, owner.held);
         }
+        self.resolve_cycles(&BTreeMap::new());
     }
 
     pub fn sessions(&self) -> impl Iterator<Item = Session> {
@@ -110,16 +129,8 @@ impl LockTable {
     /// Refuses requests that are part of a cycle together with `others`: pairs of sessions of which
     /// the first waits for a lock of the second in ENV's state.
     pub fn break_cycles(&mut self, others: &BTreeMap<Session, BTreeSet<Session>>) {
-        for session in self.sessions().collect::<Vec<_>>() {
-            let owner = &self.owners[&session];
-            if let Some(lock) = owner.missing.front()
-                && self.is_in_cycle(session, others)
-            {
-                let refusal = LockAnswer::Deadlock(lock.object);
-                self.answers.push((session, owner.request, refusal));
-                self.withdraw(session);
-            }
-        }
+        self.unchecked.extend(self.owners.keys());
+        self.resolve_cycles(others);
     }
 
     pub fn report(&self) -> LockReport {
@@ -165,7 +176,8 @@ impl LockTable {
         })
     }
 
-    fn take(&mut self, session: Session, WriteLock { object, mode }: WriteLock) {
+    /// Returns whether the session did not hold the lock before.
+    fn take(&mut self, session: Session, WriteLock { object, mode }: WriteLock) -> bool {
         let lock = self.locks.entry(object).or_insert_with(|| Lock {
             mode,
             holders: BTreeSet::new(),
@@ -176,40 +188,88 @@ impl LockTable {
         } else {
             lock.mode.join(mode)
         };
-        if lock.holders.insert(session) {
-            self.owners.entry(session).or_default().held.push(object);
+        let is_new = lock.holders.insert(session);
+        if is_new {
+            self.owner(session).held.push(object);
         }
+        is_new
     }
 
-    fn missing(&mut self, session: Session) -> &mut VecDeque<WriteLock> {
-        &mut self.owners.entry(session).or_default().missing
+    fn owner(&mut self, session: Session) -> &mut Owner {
+        self.owners.entry(session).or_default()
     }
 
     /// Takes the session's missing locks up to the first that is not free, and queues for that.
-    fn proceed(&mut self, session: Session) -> Option<LockAnswer> {
-        while let Some(next) = self.awaited(&session) {
-            if self.is_free(&session, &next) {
-                self.take(session, next);
-                self.missing(session).pop_front();
-                continue;
+    /// `is_admitted`: it has reached the front of the queue for the first one.
+    fn proceed(&mut self, session: Session, is_admitted: bool) {
+        let mut missing = std::mem::take(&mut self.owner(session).missing);
+        // Without holders it was just released. If the session queued for it, two that take all or
+        // none could pass each other's queues for ever.
+        let can_take = |lock: &WriteLock| {
+            self.is_free(&session, lock) || self.locks[&lock.object].holders.is_empty()
+        };
+        let blocked = (usize::from(is_admitted)..missing.len()).find(|at| !can_take(&missing[*at]));
+        match blocked {
+            Some(at) if self.owner(session).is_preempted => missing.rotate_left(at),
+            _ => {
+                for lock in missing.drain(..blocked.unwrap_or(missing.len())) {
+                    if self.take(session, lock) {
+                        self.owner(session).provisional.push(lock);
+                    }
+                }
             }
-            if self.is_in_cycle(session, &BTreeMap::new()) {
-                self.missing(session).clear();
-                return Some(LockAnswer::Deadlock(next.object));
-            }
-            let lock = self.locks.get_mut(&next.object).expect("it is not free");
-            if lock.holders.contains(&session) {
-                lock.queue.push_front(session);
-            } else {
-                lock.queue.push_back(session);
-            }
-            return None;
         }
-        Some(LockAnswer::Granted)
+        let Some(next) = missing.front() else {
+            let owner = self.owner(session);
+            owner.provisional.clear();
+            let answer = (session, owner.request, LockAnswer::Granted);
+            return self.answers.push(answer);
+        };
+        let lock = self.locks.get_mut(&next.object).expect("it is not free");
+        if lock.holders.contains(&session) {
+            lock.queue.push_front(session);
+        } else {
+            lock.queue.push_back(session);
+        }
+        self.owner(session).missing = missing;
+        self.unchecked.push(session);
     }
 
-    fn is_in_cycle(&self, start: Session, others: &BTreeMap<Session, BTreeSet<Session>>) -> bool {
-        let (mut next, mut seen) = (vec![start], BTreeSet::new());
+    fn resolve_cycles(&mut self, others: &BTreeMap<Session, BTreeSet<Session>>) {
+        while let Some(session) = self.unchecked.pop() {
+            while self.awaited(&session).is_some()
+                && let Some(cycle) = self.find_cycle(session, others)
+            {
+                let can_yield = |s: &&Session| {
+                    self.owners
+                        .get(s)
+                        .is_some_and(|owner| !owner.provisional.is_empty())
+                };
+                // A whole table mostly stands for some of its rows, and its waiter can do without.
+                let wants_table = |s: &&Session| {
+                    matches!(
+                        self.awaited(s),
+                        Some(WriteLock {
+                            object: LockObject::Rows { .. },
+                            mode: WriteMode::Exclusive
+                        })
+                    )
+                };
+                match cycle.iter().find(can_yield) {
+                    Some(waiter) => self.preempt(*waiter),
+                    None => self.refuse(*cycle.iter().find(wants_table).unwrap_or(&session)),
+                }
+            }
+        }
+    }
+
+    /// The sessions through which `start` waits for itself, including it.
+    fn find_cycle(
+        &self,
+        start: Session,
+        others: &BTreeMap<Session, BTreeSet<Session>>,
+    ) -> Option<Vec<Session>> {
+        let (mut next, mut awaited_by) = (vec![start], BTreeMap::new());
         while let Some(waiter) = next.pop() {
             let lock = self.awaited(&waiter).map(|lock| &self.locks[&lock.object]);
             let holders = lock
@@ -218,21 +278,43 @@ impl LockTable {
                 .chain(others.get(&waiter));
             for holder in holders.flatten().filter(|holder| **holder != waiter) {
                 if *holder == start {
-                    return true;
+                    return Some(
+                        successors(Some(waiter), |s| awaited_by.get(s).copied()).collect(),
+                    );
                 }
-                if seen.insert(*holder) {
+                awaited_by.entry(*holder).or_insert_with(|| {
                     next.push(*holder);
-                }
+                    waiter
+                });
             }
         }
-        false
+        None
+    }
+
+    fn preempt(&mut self, session: Session) {
+        let owner = self.owner(session);
+        let objects = owner
+            .held
+            .split_off(owner.held.len() - owner.provisional.len());
+        owner.missing.extend(owner.provisional.drain(..));
+        owner.is_preempted = true;
+        self.give_back(session, objects);
+    }
+
+    fn refuse(&mut self, session: Session) {
+        let owner = &self.owners[&session];
+        let refusal = LockAnswer::Deadlock(owner.missing[0].object);
+        self.answers.push((session, owner.request, refusal));
+        self.withdraw(session);
     }
 
     fn withdraw(&mut self, session: Session) {
         let Some(WriteLock { object, .. }) = self.awaited(&session) else {
             return;
         };
-        self.missing(session).clear();
+        let owner = self.owner(session);
+        owner.missing.clear();
+        owner.provisional.clear();
         let lock = self.locks.get_mut(&object).expect("it has a queue");
         lock.queue.retain(|waiter| *waiter != session);
         self.grant(object);
@@ -254,20 +336,18 @@ impl LockTable {
 
     /// Gives a lock to the first in its queue, as far as its holders admit them.
     fn grant(&mut self, object: LockObject) {
-        while let Some(lock) = self.locks.get_mut(&object)
-            && let Some(&first) = lock.queue.front()
-        {
-            let owner = self.owners.get_mut(&first).expect("it waits");
-            let (wanted, request) = (owner.missing[0], owner.request);
-            if !lock.admits(&first, wanted.mode) {
+        while let Some(lock) = self.locks.get_mut(&object) {
+            let Some(&first) = lock.queue.front() else {
+                if lock.holders.is_empty() {
+                    self.locks.remove(&object);
+                }
+                return;
+            };
+            if !lock.admits(&first, self.owners[&first].missing[0].mode) {
                 return;
             }
             lock.queue.pop_front();
-            owner.missing.pop_front();
-            self.take(first, wanted);
-            if let Some(answer) = self.proceed(first) {
-                self.answers.push((first, request, answer));
-            }
+            self.proceed(first, true);
         }
     }
 }

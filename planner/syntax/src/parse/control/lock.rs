@@ -30,10 +30,11 @@ pub(crate) fn lock(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         (_, excludes_writers, purpose) = *mode.ok_or_else(|| parser.unexpected())?;
         parser.expect("MODE")?;
     }
-    parser.accept(&["NOWAIT"]);
+
     Ok(Statement::Lock(Lock {
         names,
         excludes_writers,
         purpose,
+        nowait: parser.accept(&["NOWAIT"]),
     }))
 }

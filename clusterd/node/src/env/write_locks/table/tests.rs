@@ -27,7 +27,12 @@ fn wait(table: &mut LockTable, number: u64, locks: &[WriteLock]) -> Option<LockA
         token_seq: 5,
         wanted: Acquisition::Wait(locks.to_vec()),
     };
-    table.acquire(session(number), request)
+    table.acquire(session(number), request);
+    let own = table
+        .answers
+        .iter()
+        .position(|(to, ..)| to.number == number)?;
+    Some(table.answers.remove(own).2)
 }
 
 fn answered(table: &mut LockTable) -> Vec<u64> {
@@ -91,8 +96,13 @@ fn random_requests_never_wait_for_ever_and_leave_nothing() {
         let table = &mut LockTable::default();
         for _ in 0..60 {
             let number = below(6);
-            let locks =
-                [(); 2].map(|()| row(below(5), [Share, Autocommit, Exclusive][below(3) as usize]));
+            let first = below(5);
+            let locks = [0, 1 + below(4)].map(|step| {
+                row(
+                    (first + step) % 5,
+                    [Share, Autocommit, Exclusive][below(3) as usize],
+                )
+            });
             match below(6) {
                 0 => table.release_all(session(number)),
                 1 => table.release(session(number), &[locks[0].object]),
