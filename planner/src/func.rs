@@ -256,7 +256,7 @@ fn describe(name: &str, types: &[SqlType]) -> String {
     format!("{name}({})", types.join(", "))
 }
 
-fn ambiguous(name: &str, types: &[SqlType], position: usize) -> SqlError {
+pub(crate) fn ambiguous(name: &str, types: &[SqlType], position: usize) -> SqlError {
     let message = format!("function {} is not unique", describe(name, types));
     SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message)
         .with_cause(Cause::NoUniqueFunction(name.to_owned()))

@@ -602,7 +602,7 @@ impl Hir {
         }
     }
 
-    fn parts_mut(&mut self) -> (Vec<(&mut Hir, usize)>, Vec<&mut HirScalar>) {
+    pub(crate) fn parts_mut(&mut self) -> (Vec<(&mut Hir, usize)>, Vec<&mut HirScalar>) {
         checkpoint();
         match self {
             Hir::Constant { .. } | Hir::Get { .. } | Hir::LocalGet { .. } => (vec![], vec![]),

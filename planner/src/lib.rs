@@ -27,6 +27,7 @@ pub mod plans;
 pub mod query;
 pub mod scope;
 pub mod session;
+pub mod signature;
 pub mod statement;
 pub mod types;
 

@@ -3,6 +3,7 @@
 pub(crate) mod expr;
 pub(crate) mod from;
 pub mod function;
+pub(crate) mod inline;
 pub(crate) mod mentions;
 pub(crate) mod needs;
 mod order;
@@ -71,6 +72,7 @@ pub struct QueryContext<'a> {
     root_keeps_order: Cell<bool>,
     view_orders: order::view_order::ViewOrders,
     locking: RefCell<select::locking::Locking>,
+    pub(crate) inlining: inline::Inlining,
 }
 
 /// What a VALUES list is for.
@@ -295,6 +297,7 @@ impl<'a> QueryContext<'a> {
             root_keeps_order: Cell::new(false),
             view_orders: order::view_order::ViewOrders::default(),
             locking: RefCell::default(),
+            inlining: inline::Inlining::default(),
         }
     }
 

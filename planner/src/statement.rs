@@ -42,6 +42,7 @@ pub use show::create_sql;
 use crate::params::ParamTypes;
 use crate::plans::{AdminPlan, ControlPlan, Plan, QueryPlan, WritePlan};
 use crate::query::function::lock_fn::check_locks_are_known;
+use crate::query::inline::Purpose;
 use crate::query::{QueryContext, StatementCtes};
 use crate::session::SessionView;
 use crate::statement::access::role::role_statement;
@@ -126,6 +127,7 @@ impl<'a> StatementContext<'a> {
         f: impl FnOnce(&QueryContext<'a>) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
         let mut planner = QueryContext::new(self.session, std::mem::take(params));
+        planner.inlining.purpose = Purpose::Statement;
         if let Some(ctes) = self.ctes {
             planner = planner.for_statement(ctes);
         }
@@ -178,6 +180,7 @@ fn plan_whole(
         ),
         Statement::AlterSequence(alter) => alter_sequence(scx.session, alter),
         Statement::Type(statement) => type_statement(scx, statement),
+        Statement::Function(statement) => ddl::function::function_statement(scx, statement),
         Statement::Role(statement) => role_statement(scx.session, statement),
         Statement::Ingest(statement) => ingest_statement(scx.session, statement),
         Statement::CreateSink(create) => create_sink(scx.session, create),

@@ -621,8 +621,16 @@ impl Collections for Runner {
                 database: "clusterd",
                 search_path: &self.search_path,
                 state: None,
+                lists_materialized: false,
             };
-            let rows = system_catalog::rows(id, &ctx).unwrap_or_default();
+            let rows = match planner::builtin::by_id(id) {
+                Some(relation) if relation.name == "mz_relation_sizes" => {
+                    let mut table = system_catalog::table::Table::new(relation);
+                    system_catalog::size::relation_sizes(&ctx, &Default::default(), &mut table);
+                    table.into_rows()
+                }
+                _ => system_catalog::rows(id, &ctx).unwrap_or_default(),
+            };
             return Ok(Arc::new(rows.into_iter().map(|row| (row, 1)).collect()));
         }
         let sql = self.catalog.item(id).and_then(|item| item.query_sql());

@@ -17,6 +17,7 @@ group() {
   haproxy) bash lb/haproxy.sh ;;
   psycopg2 | psycopg3 | asyncpg | sqlalchemy | django) timeout 300 "$PY" "py/$1_cases.py" ;;
   dbt) KIT_TIMEOUT=$((3 * KIT_TIMEOUT)) timeout 300 "${KIT_DBT:-$PY}" py/postgres_dbt_cases.py ;;
+  dbt-materialize) KIT_TIMEOUT=$((3 * KIT_TIMEOUT)) timeout 300 "${KIT_DBT:-$PY}" py/materialize_dbt_cases.py ;;
   jdbc) timeout 300 java -cp "${KIT_JDBC:-/usr/share/java/postgresql.jar}" java/Jdbc.java ;;
   node-pg) js pg.mjs ;;
   orms) js orms.mjs ;;

@@ -144,3 +144,17 @@ REVOKE USAGE ON SCHEMA public FROM PUBLIC;
 GRANT USAGE ON SCHEMA public TO shop_clerk, shop_owner;
 ALTER DEFAULT PRIVILEGES FOR ROLE shop_owner IN SCHEMA blog GRANT SELECT ON TABLES TO shop_clerk;
 ALTER DEFAULT PRIVILEGES FOR ROLE shop_owner REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC;
+
+-- Functions
+CREATE FUNCTION gross(net numeric, rate numeric DEFAULT 0.19) RETURNS numeric IMMUTABLE STRICT PARALLEL SAFE RETURN round(net * (1 + rate), 2);
+CREATE FUNCTION folded(text) RETURNS text LANGUAGE sql IMMUTABLE COST 5 AS $$ select lower(btrim($1)) $$;
+CREATE FUNCTION regions_of(wanted text DEFAULT 'de') RETURNS SETOF region LANGUAGE sql STABLE ROWS 20 SET search_path = public, blog AS 'select * from region where country = wanted';
+CREATE FUNCTION blog.titles(VARIADIC slugs text[]) RETURNS TABLE (slug text, title text) BEGIN ATOMIC SELECT slug, title FROM blog.post WHERE slug = ANY (slugs); END;
+CREATE FUNCTION is_open(state order_state, OUT yes boolean) RETURN state < 'shipped';
+CREATE VIEW a_title AS SELECT title, gross(1) FROM blog.titles('first');
+CREATE UNIQUE INDEX brand_folded ON brand (folded(name)) WHERE folded(name) <> '';
+ALTER TABLE category ADD CHECK (folded(name) <> ''), ALTER name SET DEFAULT folded('Other');
+COMMENT ON FUNCTION gross IS 'With tax.';
+REVOKE EXECUTE ON FUNCTION regions_of FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION regions_of TO shop_clerk;
+ALTER FUNCTION blog.titles OWNER TO shop_owner;

@@ -112,3 +112,16 @@ fn questions_of_clients_are_answered_as_postgres_does() {
         }
     });
 }
+
+/// Replicas count their memory ten times a second.
+#[test]
+fn materialized_views_and_indexes_have_sizes() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t as select md5(g::text) as v from generate_series(1, 1000) g;
+            create materialized view m as select * from t; create index on t (v)";
+        let sql = node.sql_after(setup).await;
+        let sizes = "select least(pg_table_size('m'), pg_indexes_size('t')) > 32000";
+        crate::wait::soon(&sql, sizes, "t").await;
+    });
+}

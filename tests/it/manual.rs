@@ -49,6 +49,7 @@ fn the_examples_of_the_streaming_statements_run() {
     for page in [
         "docs/reference/clusters.md",
         "docs/reference/connections.md",
+        "docs/reference/create-function.md",
         "docs/reference/explain.md",
         "docs/reference/history.md",
         "docs/reference/materialized-views.md",

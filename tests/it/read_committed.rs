@@ -143,7 +143,7 @@ fn keys_and_foreign_keys_wait_and_give_their_own_errors() {
         }
         must(&a, "begin; update t set v = 1 where k = 3").await;
         must(&b, "insert into child values (3)").await;
-        assert_eq!(state_of(&b, "begin; lock table t nowait").await, "55P03");
+        assert_eq!(b.state("begin; lock table t nowait").await, "55P03");
         must(&b, "rollback").await;
         must(&a, "commit").await;
         assert_eq!(column(&a, "table child").await, "3");

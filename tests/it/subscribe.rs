@@ -248,3 +248,26 @@ fn a_subscription_ends_when_its_plan_would_give_wrong_rows() {
         assert!(change(&mut table).ends_with("\t1\t1\t2\n"));
     });
 }
+
+#[test]
+fn a_subscription_ends_when_a_function_of_its_view_is_replaced() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (a int); insert into t values (1);
+            create function f(x int) returns int return x + 1;
+            create materialized view m as select f(a) from t";
+        let sql = node.sql_after(setup).await;
+        let mut session = subscribe(node.server.sql_addr(), "copy (subscribe m) to stdout");
+        assert!(change(&mut session).ends_with("\t1\t2\n"));
+
+        let harmless = "alter function f immutable; insert into t values (2)";
+        sql.run(harmless).await.expect(harmless);
+        assert!(change(&mut session).ends_with("\t1\t3\n"));
+
+        let replace = "create or replace function f(x int) returns int return -x";
+        sql.run(replace).await.expect(replace);
+        let message = session.read().expect("a message");
+        let text = String::from_utf8_lossy(&message.body);
+        assert!(message.tag == b'E' && text.contains("0A000"), "{text}");
+    });
+}

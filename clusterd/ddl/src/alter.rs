@@ -259,6 +259,10 @@ fn alter_ops(
             ops.extend(restart_replans(&before, &readers));
             let readers = readers.into_iter().skip(1);
             updates.extend(readers.map(|reader| (reader.id, reader)));
+        } else if !plan.added.is_empty() {
+            let readers = crate::function::with_wider_rows(&before, item, &maker)?;
+            ops.extend(restart_replans(&before, &readers));
+            updates.extend(readers.into_iter().map(|reader| (reader.id, reader)));
         }
     }
     updates.retain(|id, item| catalog.item(*id) != Some(item));

@@ -15,6 +15,7 @@ mod alter;
 mod cluster;
 mod create_as;
 mod external;
+mod function;
 mod ingest;
 mod readers;
 mod replace;
@@ -35,7 +36,7 @@ use executor::dataflows::cost_notices;
 use executor::prepare::compile::{ViewDefinitions, plan_check};
 use executor::query::check_queues;
 use executor::sequence::sequence_position;
-use executor::transaction::catalog_ops::{add_ops, check_keeps_history};
+use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other_dataflow};
 use executor::transaction::scratch;
 use executor::transaction::write_locks::exclude_writers;
 use host::BoxFuture;
@@ -92,7 +93,12 @@ pub fn run_ddl<'a>(
             DdlPlan::ReplaceMaterializedView(replace) => {
                 Box::pin(replacement::replace(session, replace, point)).await
             }
-            DdlPlan::Ingest(ingest) => Ok(Box::pin(ingest::ingest(session, ingest, point)).await?),
+            DdlPlan::Ingest(ingest) => {
+                let before = function::Baseline::of(session, point);
+                let output = Box::pin(ingest::ingest(session, ingest, point)).await?;
+                function::keep_callers(session, plan, &before, point)?;
+                Ok(output)
+            }
             plan => change_catalog(session, plan, point).await,
         }
     })
@@ -108,6 +114,17 @@ pub fn replay_ddl<'a>(
 }
 
 async fn change_catalog(
+    session: &mut Session,
+    plan: &DdlPlan,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    let before = function::Baseline::of(session, point);
+    let output = add_changes(session, plan, point).await?;
+    function::keep_callers(session, plan, &before, point)?;
+    Ok(output)
+}
+
+async fn add_changes(
     session: &mut Session,
     plan: &DdlPlan,
     point: &ReadPoint,
@@ -166,6 +183,7 @@ async fn change_catalog(
         | DdlPlan::CreateTableLike { .. }
         | DdlPlan::Drop(_)
         | DdlPlan::DiscardTemp(_)
+        | DdlPlan::Function(_)
         | DdlPlan::AlterSchema { .. } => {
             let cancel = Arc::clone(&session.cancel);
             let ops = || plan::budget::within(cancel, || catalog_ops(session, plan, &catalog));
@@ -200,6 +218,7 @@ async fn change_catalog(
     let replaces_view = matches!(plan, DdlPlan::CreateView(_));
     add_ops(session, ops, point, |item| {
         replaces_view && item.plan().is_some()
+            || matches!(plan, DdlPlan::Function(_)) && has_other_dataflow(&catalog, item)
     })?;
     Ok(Output::Complete(tag.to_owned()))
 }
@@ -302,6 +321,7 @@ fn catalog_ops(
             }));
             Ok(ops)
         }
+        DdlPlan::Function(plan) => function::function_ops(session, plan, catalog),
         DdlPlan::Role(plan) => role::role_ops(session, plan, catalog),
         DdlPlan::CreateSchema {
             name,
@@ -415,7 +435,7 @@ fn catalog_ops(
         }]),
         DdlPlan::Replan { id, kind } => want_replan(catalog, *id, *kind),
         DdlPlan::AlterSequence(alter) => Ok(alter_sequence_ops(alter)),
-        // `run_ddl` and `change_catalog` have done these.
+        // `run_ddl` and `add_changes` have done these.
         DdlPlan::CreateTableFromPrepared { .. }
         | DdlPlan::Alter(_)
         | DdlPlan::CreateRetaining { .. }
@@ -690,6 +710,11 @@ fn drop_ops(catalog: &Catalog, drop: &DropPlan, cancel: &CancelHandle) -> Result
     ops.extend(updates.map(|item| CatalogOp::UpdateItem(Arc::new(item))));
     if !drop.ids.is_empty() {
         ops.push(CatalogOp::DropItems(drop.ids.clone()));
+    }
+    if !drop.functions.is_empty() {
+        ops.push(CatalogOp::DropFunctions(
+            drop.functions.iter().copied().collect(),
+        ));
     }
     if !drop.types.is_empty() {
         ops.push(CatalogOp::DropTypes(drop.types.clone()));

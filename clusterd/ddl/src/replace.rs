@@ -31,24 +31,28 @@ pub(super) fn update_with_dependents(
     follow: impl Fn(&Catalog, &Item) -> Result<Item>,
 ) -> Result<Vec<Arc<Item>>> {
     let mut after = catalog.clone();
-    let mut waiting = dependents(catalog, item.id);
-    let mut next = Some(item);
+    after.items.put(Arc::clone(&item));
+    let mut updated = update_in_order(after, dependents(catalog, item.id), follow)?;
+    updated.insert(0, item);
+    Ok(updated)
+}
+
+/// These items as `follow` updates them, each after those that it reads.
+pub(super) fn update_in_order(
+    mut catalog: Catalog,
+    mut waiting: BTreeSet<GlobalId>,
+    follow: impl Fn(&Catalog, &Item) -> Result<Item>,
+) -> Result<Vec<Arc<Item>>> {
     let mut updated = vec![];
-    while let Some(item) = next {
-        after.items.put(Arc::clone(&item));
-        updated.push(item);
-        // The next item is one that reads no other item that still waits.
-        let ready = waiting.iter().find_map(|id| {
-            let item = after.item(*id)?;
-            item.depends_on.is_disjoint(&waiting).then_some(item)
-        });
-        next = match ready {
-            None => None,
-            Some(item) => {
-                waiting.remove(&item.id);
-                Some(Arc::new(follow(&after, item)?))
-            }
+    loop {
+        let mut items = waiting.iter().filter_map(|id| catalog.item(*id));
+        let Some(ready) = items.find(|item| item.depends_on.is_disjoint(&waiting)) else {
+            break;
         };
+        let item = Arc::new(follow(&catalog, ready)?);
+        waiting.remove(&item.id);
+        catalog.items.put(Arc::clone(&item));
+        updated.push(item);
     }
     Ok(updated)
 }

@@ -3,6 +3,7 @@
 use super::{check_level, drop_ops};
 use catalog::access::RoleDetails;
 use catalog::external::External;
+use catalog::functions::UserFunction;
 use catalog::logins::AccessToken;
 use catalog::settings::Values;
 use catalog::types::UserType;
@@ -223,6 +224,10 @@ fn given_to(catalog: &Catalog, on: &Subject, owner: RoleId) -> Option<CatalogOp>
                 ..UserType::clone(ty)
             }))
         }
+        Subject::Function(id) => CatalogOp::PutFunction(Arc::new(UserFunction {
+            owner,
+            ..UserFunction::clone(catalog.functions.get(*id)?)
+        })),
         Subject::External(id) => CatalogOp::PutExternal(Arc::new(External {
             owner,
             ..External::clone(catalog.externals.get(*id)?)

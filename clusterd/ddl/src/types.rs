@@ -12,6 +12,7 @@ use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other
 use executor::transaction::scratch;
 use host::block_in_place;
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
+use planner::statement::ddl::function::follow_renames;
 use planner::statement::{AlterTypePlan, DomainScan, TypePlan, TypeStep};
 use repr::error::Result;
 use repr::{Datum, Diff, EnumType, GlobalId, Row, RowArena, SqlError, SqlState, SqlType};
@@ -87,6 +88,7 @@ fn type_ops(
     let types: Vec<_> = types.cloned().map(Arc::new).collect();
     let mut before = catalog.clone();
     types.iter().for_each(|ty| before.change_type(ty));
+    follow_renames(catalog, &mut before);
     let mut after = before.clone();
     let mut updates: BTreeMap<_, _> = (alter.updates.iter().cloned())
         .map(|item| (item.id, Arc::new(item)))
@@ -102,6 +104,7 @@ fn type_ops(
         let mut named: BTreeSet<GlobalId> = updates.keys().copied().collect();
         let views = updates.values().filter(|item| item.query_sql().is_some());
         named.extend(views.flat_map(|view| dependents(&after, view.id)));
+        named.extend(crate::function::calling_views(&after));
         let maintained = after.items.maintained();
         let stale = maintained.filter(|item| named.contains(&item.id) || has_value(item, renamed));
         let stale: Vec<Arc<Item>> = stale.cloned().collect();

@@ -35,7 +35,9 @@ pub(crate) fn asks_leaders(id: GlobalId) -> bool {
 /// Whether the relation contains reports of the replicas' nodes, which must be requested before it
 /// is read.
 pub(crate) fn asks_replicas(id: GlobalId) -> bool {
-    builtin::by_id(id).is_some_and(|relation| relation.name == "mz_hydration_statuses")
+    builtin::by_id(id).is_some_and(|relation| {
+        matches!(relation.name, "mz_hydration_statuses" | "mz_relation_sizes")
+    })
 }
 
 /// Whether the relation contains write locks, which must be requested before it is read.
@@ -60,12 +62,14 @@ pub(crate) fn system_relation(
     let role = catalog.role_by_name(session.context.role());
     let rights = role.map(|role| catalog.rights_of(role.id));
     let reader = rights.as_ref().filter(|rights| !rights.is_superuser);
+    let application = session.context.settings.known("application_name");
     let ctx = BuiltinCtx {
         catalog,
         reader,
         database: &session.context.database,
         search_path: &search_path,
-        state: None,
+        state: Some(&view.state),
+        lists_materialized: application.starts_with("dbt-materialize"),
     };
     let counted = |rows: Vec<Row>| rows.into_iter().map(|row| (row, 1)).collect();
     if system_catalog::is_cached_per_catalog(id) {
@@ -73,15 +77,13 @@ pub(crate) fn system_relation(
             id,
             database: session.context.database.clone(),
             search_path: search_path.clone(),
+            lists_materialized: ctx.lists_materialized,
+            row_counts: system_catalog::size::row_counts(id, &ctx),
             reader: reader.map(|_| session.context.role().to_owned()),
         };
         let compute = || counted(system_catalog::rows(id, &ctx).unwrap_or_default());
         return Ok(session.adapter.system_relations.get(catalog, seen, compute));
     }
-    let ctx = BuiltinCtx {
-        state: Some(&view.state),
-        ..ctx
-    };
     let rows = match system_catalog::rows(id, &ctx) {
         Some(rows) => rows,
         None => node_rows(session, id, &ctx, view)?,
@@ -138,6 +140,10 @@ fn node_rows(
         "mz_cluster_leaders" => node::cluster_leaders(&session.adapter, &mut table),
         "mz_replica_statuses" => node::replica_statuses(&session.adapter, &view.state, &mut table),
         "mz_hydration_statuses" => node::hydration(&session.adapter, catalog, &mut table),
+        "mz_relation_sizes" => {
+            let maintained = node::maintained_bytes(&session.adapter, catalog);
+            system_catalog::size::relation_sizes(ctx, &maintained, &mut table);
+        }
         "mz_source_statuses" => sources::connector_statuses(
             &session.adapter,
             &session.context,

@@ -580,6 +580,8 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::CreateType(_)
         | CatalogOp::ChangeType(_)
         | CatalogOp::DropTypes(_)
+        | CatalogOp::PutFunction(_)
+        | CatalogOp::DropFunctions(_)
         | CatalogOp::CreateTemporarySchema { .. }
         | CatalogOp::OnCommit { .. }
         | CatalogOp::SetRole { .. }

@@ -192,6 +192,13 @@ impl Names<'_> {
                 let cluster = catalog.clusters.get(id);
                 ("cluster", cluster.map_or_else(unnamed, |c| c.name.clone()))
             }
+            Subject::Function(id) => {
+                let name = catalog
+                    .functions
+                    .get(*id)
+                    .map(|f| self.in_schema(f.schema, &f.name));
+                ("function", name.unwrap_or_default())
+            }
             Subject::Type(id) => {
                 let ty = catalog.types.get(*id);
                 let name = ty.map(|ty| self.in_schema(ty.schema, &ty.name));
@@ -315,6 +322,20 @@ impl Names<'_> {
                 one("create", "type", &self.in_schema(ty.schema, &ty.name))
             }
             CatalogOp::ChangeType(ty) => one("alter", "type", &self.in_schema(ty.schema, &ty.name)),
+            CatalogOp::PutFunction(new) => {
+                let action = self
+                    .catalog
+                    .functions
+                    .get(new.id)
+                    .map_or("create", |_| "alter");
+                one(action, "function", &self.in_schema(new.schema, &new.name))
+            }
+            CatalogOp::DropFunctions(ids) => {
+                let functions = ids.iter().map(|id| Subject::Function(*id));
+                functions
+                    .map(|on| self.about("drop", &on, none()))
+                    .collect()
+            }
             CatalogOp::DropTypes(ids) => {
                 let types = ids.iter().map(|id| Subject::Type(*id));
                 types.map(|ty| self.about("drop", &ty, none())).collect()

@@ -320,6 +320,10 @@ pub fn default_grants(catalog: &Catalog, ops: &[CatalogOp]) -> Vec<CatalogOp> {
                 item.columns().or(item.sequence().map(|_| &[][..]))?;
                 (Subject::Item(item.id), kind, Some(item.schema), item.owner)
             }
+            CatalogOp::PutFunction(new) if catalog.functions.get(new.id).is_none() => {
+                let on = Subject::Function(new.id);
+                (on, DefaultsFor::Functions, Some(new.schema), new.owner)
+            }
             CatalogOp::CreateType(ty) => {
                 let on = Subject::Type(ty.id);
                 (on, DefaultsFor::Types, Some(ty.schema), ty.owner)

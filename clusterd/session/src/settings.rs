@@ -226,6 +226,13 @@ static SETTINGS: &[SettingDef] = &[
         "Sets the application name to be reported in statistics and logs."
     ),
     setting!(
+        "auto_route_catalog_queries",
+        "on",
+        Kind::Bool,
+        false,
+        "Has no effect. Tools for Materialize set it."
+    ),
+    setting!(
         "backslash_quote",
         "safe_encoding",
         Kind::Text,
@@ -244,7 +251,7 @@ static SETTINGS: &[SettingDef] = &[
         "on",
         Kind::Bool,
         false,
-        "Accepted for compatibility."
+        "Whether CREATE FUNCTION checks a body that is a string."
     ),
     setting!(
         "client_encoding",
@@ -304,6 +311,13 @@ static SETTINGS: &[SettingDef] = &[
         kind: Kind::Memory,
         reported: false,
     },
+    setting!(
+        "current_object_missing_warnings",
+        "on",
+        Kind::Bool,
+        false,
+        "Has no effect. Tools for Materialize set it."
+    ),
     setting!(
         "datestyle",
         "ISO, MDY",
@@ -414,6 +428,13 @@ static SETTINGS: &[SettingDef] = &[
         Kind::ReadOnly,
         false,
         "Most columns that drivers expect an index to have."
+    ),
+    setting!(
+        "mz_version",
+        "v0.68.0 (clusterd)",
+        Kind::ReadOnly,
+        true,
+        "For tools for Materialize: the oldest version that dbt-materialize accepts."
     ),
     setting!(
         "role",
@@ -573,6 +594,13 @@ static SETTINGS: &[SettingDef] = &[
         Kind::Words(&[("off", "off")]),
         false,
         "Always off: expr = NULL is NULL."
+    ),
+    setting!(
+        "welcome_message",
+        "off",
+        Kind::Bool,
+        false,
+        "Has no effect. Tools for Materialize set it."
     ),
 ];
 

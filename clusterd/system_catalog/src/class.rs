@@ -2,7 +2,6 @@
 
 use super::constraint_views::rule_counts;
 use super::object::{Kind, Object};
-use super::sql_text::view_definition;
 use super::table::{Table, array, attribute_number};
 use super::type_info::{BTREE, HEAP, collation, collation_by_name, index_method};
 use super::{BuiltinCtx, acl, row_type};
@@ -13,7 +12,8 @@ use planner::builtin::types::storage;
 use planner::statement::ddl::index::index_column_names;
 use planner::statement::definition::declared::{collation_of, index_form, parameters_of};
 use planner::statement::definition::shown::shown_expr;
-use repr::{Datum, GlobalId, RowArena, SqlType};
+use planner::statement::definition::stored::origins_of_query;
+use repr::{ColumnOrigin, Datum, GlobalId, RowArena, SqlType};
 use std::collections::BTreeSet;
 
 pub(super) fn pg_class(ctx: &BuiltinCtx<'_>, table: &mut Table) {
@@ -64,8 +64,10 @@ pub(super) fn pg_class(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                     object.oid
                 }),
             ),
-            // Row counts are not kept: PostgreSQL's "never analyzed".
-            ("reltuples", Datum::Float32(-1.0)),
+            (
+                "reltuples",
+                Datum::Float32(super::size::tuples(ctx, &object)),
+            ),
             ("relhasindex", Datum::Bool(has_index(&indexed, &object))),
             (
                 "relpersistence",
@@ -266,9 +268,10 @@ pub(super) fn pg_attrdef(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 /// A view is a rule in PostgreSQL; here it has the OID of its view.
 pub(super) fn pg_rewrite(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for (object, item) in ctx.user_relations() {
-        let Some(query) = view_definition(item) else {
+        let Some(query) = item.query_sql() else {
             continue;
         };
+        let origins = origins_of_query(ctx.catalog, item.id, query).unwrap_or_default();
         table.add(&[
             ("oid", Datum::Oid(object.oid)),
             ("rulename", Datum::String("_RETURN")),
@@ -276,7 +279,19 @@ pub(super) fn pg_rewrite(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("ev_type", Datum::String("1")),
             ("ev_enabled", Datum::String("O")),
             ("is_instead", Datum::TRUE),
-            ("ev_action", Datum::String(&query)),
+            ("ev_action", Datum::String(&query_tree(&origins))),
         ]);
     }
+}
+
+/// Of PostgreSQL's tree of a query, the part from which PostgREST finds the keys of a view.
+fn query_tree(origins: &[Option<ColumnOrigin>]) -> String {
+    let entries = origins.iter().zip(1..).map(|(origin, number)| {
+        let (table, column) = origin.map_or((0, 0), |of| (of.relation.oid(), of.number));
+        format!("{{TARGETENTRY :resno {number} :resorigtbl {table} :resorigcol {column}}}")
+    });
+    format!(
+        "({{QUERY :targetList ({})}})",
+        entries.collect::<Vec<_>>().join(" ")
+    )
 }

@@ -1,5 +1,6 @@
 //! The functions that look into the catalog, over one catalog as one session sees it.
 
+mod declaration;
 mod privilege;
 
 use super::comment::descriptions;
@@ -8,6 +9,7 @@ use super::type_info::{COLLATIONS, all_types};
 use super::{BuiltinCtx, acl, operator, proc, row_type, sql_text, user_type};
 use catalog::item::keys_of;
 use catalog::{Catalog, ItemKind, Schema};
+use declaration::Declaration;
 use plan::scalar::EvalCtx;
 use plan::scalar::catalog_fns::{CatalogFns, FunctionPart, PrivilegeOf, RegKind, Visible};
 use planner::builtin::{by_id, lookup, schema_oid};
@@ -21,6 +23,10 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use syntax::ast::sql;
 use syntax::name::{invalid_name, quote, split_name};
+use syntax::parse::ddl::function::parse_function_name;
+
+/// PostgreSQL's OID of a type that nothing has here. PostgREST compares parameter types with it.
+const XML: u32 = 142;
 
 /// Cheap to make: keys are indexed when the first one is asked for.
 pub struct CatalogFunctions {
@@ -121,6 +127,7 @@ impl CatalogFunctions {
             database: &self.database,
             search_path: &self.path,
             state: None,
+            lists_materialized: false,
         }
     }
 
@@ -230,6 +237,32 @@ impl CatalogFunctions {
     /// The OID of the type that a text names, one of a user included.
     fn type_named(&self, text: &str) -> Result<u32, SqlError> {
         let data_type = type_syntax(text)?;
+        let declared = self.with_session(|session| session.declared_type(&data_type));
+        let declared = declared.map_err(|error| error.without_position())?;
+        Ok(user_type::oid_of(&declared))
+    }
+
+    /// The user's function that a text names, where `builtin` says that no built-in one is meant.
+    fn user_function(&self, text: &str, builtin: SqlError) -> Result<u32, SqlError> {
+        let is_final = matches!(
+            builtin.sqlstate,
+            SqlState::AMBIGUOUS_FUNCTION | SqlState::INVALID_TEXT_REPRESENTATION
+        );
+        match parse_function_name(text) {
+            Ok(name) if !is_final => self
+                .with_session(|session| Ok(session.function(&name)?.id.oid()))
+                .map_err(|error: SqlError| {
+                    if error.sqlstate == builtin.sqlstate {
+                        builtin
+                    } else {
+                        error.without_position()
+                    }
+                }),
+            _ => Err(builtin),
+        }
+    }
+
+    fn with_session<T>(&self, f: impl FnOnce(&SessionView<'_>) -> T) -> T {
         let eval = EvalCtx::default();
         let session = SessionView {
             catalog: &self.catalog,
@@ -245,9 +278,7 @@ impl CatalogFunctions {
             eval: &eval,
             settings: &NoSettings,
         };
-        let declared = session.declared_type(&data_type);
-        let declared = declared.map_err(|error| error.without_position())?;
-        Ok(user_type::oid_of(&declared))
+        f(&session)
     }
 
     fn role(&self, name: &str) -> Option<u32> {
@@ -310,10 +341,13 @@ impl CatalogFns for CatalogFunctions {
                     let relation = self.object(self.relation(name).ok()?)?;
                     row_type::of(&relation)
                 };
-                pseudo.or_else(of_rows).ok_or(error)
+                let xml = (name == "xml").then_some(XML);
+                pseudo.or(xml).or_else(of_rows).ok_or(error)
             }),
-            RegKind::Proc => function_named(name),
-            RegKind::Procedure => function_with_arguments(name),
+            RegKind::Proc => function_named(name).or_else(|e| self.user_function(name, e)),
+            RegKind::Procedure => {
+                function_with_arguments(name).or_else(|e| self.user_function(name, e))
+            }
             RegKind::Namespace => self
                 .namespace(&single(name)?)
                 .ok_or_else(|| missing(SqlState::INVALID_SCHEMA_NAME, "schema")),
@@ -359,6 +393,9 @@ impl CatalogFns for CatalogFunctions {
                     (None, None) => self.display(RegKind::Class, row_type::relation(id)?),
                 },
             },
+            RegKind::Proc | RegKind::Procedure if proc::by_oid(id).is_none() => {
+                Some(Declaration::of(self, id)?.reference(kind))
+            }
             RegKind::Proc => {
                 let function = proc::by_oid(id)?;
                 let unique = planner::builtin::functions::by_name(function.name).count() == 1;
@@ -391,7 +428,7 @@ impl CatalogFns for CatalogFunctions {
                 let object = self.object(id)?;
                 Some(self.is_relation_visible(id, object.schema_name, object.name))
             }
-            // Other types, functions and collations are in schemas that are always searched.
+            // Other types and collations are in schemas that are always searched.
             Visible::Type => match row_type::relation(id) {
                 Some(relation) => self.is_visible(Visible::Relation, relation),
                 None => {
@@ -402,7 +439,10 @@ impl CatalogFns for CatalogFunctions {
                     (is_known || row_type::pseudo_name(id).is_some()).then_some(true)
                 }
             },
-            Visible::Function => proc::by_oid(id).map(|_| true),
+            Visible::Function => match self.catalog.functions.get(GlobalId(id.into())) {
+                Some(function) => Some(self.ctx().is_function_visible(function)),
+                None => proc::by_oid(id).map(|_| true),
+            },
             Visible::Operator => operator::is_operator(id).then_some(true),
             Visible::Collation => COLLATIONS.iter().any(|(c, _)| *c == id).then_some(true),
         }
@@ -458,9 +498,15 @@ impl CatalogFns for CatalogFunctions {
     }
 
     fn function_part(&self, function: u32, part: FunctionPart) -> Option<String> {
+        if let Some(declaration) = Declaration::of(self, function) {
+            return declaration.part(part);
+        }
         let function = proc::by_oid(function)?;
         Some(match part {
-            FunctionPart::Arguments => function.arguments(),
+            FunctionPart::Definition | FunctionPart::SqlBody | FunctionPart::Default(_) => {
+                return None;
+            }
+            FunctionPart::Arguments | FunctionPart::IdentityArguments => function.arguments(),
             FunctionPart::Result => function.ret.base_name(),
         })
     }

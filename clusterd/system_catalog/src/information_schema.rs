@@ -163,7 +163,11 @@ fn schemata(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 
 fn columns(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     let mut known = WritableRelations::default();
-    for object in standard_relations(ctx) {
+    let materialized = ctx
+        .user_objects()
+        .into_iter()
+        .filter(|o| ctx.lists_materialized && o.relkind() == "m" && may_know(ctx, o));
+    for object in standard_relations(ctx).chain(materialized) {
         let columns = object.columns(ctx.catalog);
         let writable = is_writable(ctx, &object, &mut known);
         let columns = columns.iter().zip(1..);

@@ -24,6 +24,7 @@ mod information_schema;
 mod login;
 mod mz_catalog;
 mod mz_internal;
+mod mz_relations;
 mod object;
 mod operator;
 mod proc;
@@ -31,10 +32,12 @@ mod role;
 mod row_type;
 mod rules;
 pub mod sequence;
+pub mod size;
 mod sql_text;
 pub mod table;
 mod type_info;
 mod usage;
+mod user_function;
 mod user_type;
 
 use catalog::Catalog;
@@ -57,9 +60,12 @@ pub struct BuiltinCtx<'a> {
     /// What is not of the catalog: nodes, placements, holds. Without it, relations about these are
     /// empty.
     pub state: Option<&'a State>,
+    /// information_schema has the columns of materialized views, as in Materialize.
+    pub lists_materialized: bool,
 }
 
-/// Whether the rows follow from the catalog alone: until it changes, they are the same.
+/// Whether the rows follow from the catalog alone: until it changes, they are the same. Those of
+/// pg_class also follow from [`size::row_counts`].
 pub fn is_cached_per_catalog(id: GlobalId) -> bool {
     by_id(id).is_some_and(|relation| match relation.schema {
         PG_CATALOG => !of_session(relation.name) && !relation.name.starts_with("pg_stat"),
@@ -92,6 +98,7 @@ pub fn rows(id: GlobalId, ctx: &BuiltinCtx<'_>) -> Option<Vec<Row>> {
     match (relation.schema, relation.name) {
         (PG_CATALOG, name) if of_session(name) => return None,
         (MZ_CATALOG, "mz_frontiers") => return None,
+        (MZ_INTERNAL, "mz_comments") => mz_relations::comments(ctx, &mut table),
         (MZ_INTERNAL, name) if !mz_internal::fill(name, ctx, &mut table) => return None,
         (MZ_INTERNAL, _) => {}
         (PG_CATALOG, name) => pg_catalog(name, ctx, &mut table),
@@ -160,7 +167,11 @@ fn pg_catalog(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
         "pg_collation" => type_info::pg_collation(table),
         "pg_am" => type_info::pg_am(table),
         "pg_language" => type_info::pg_language(table),
-        "pg_proc" => proc::pg_proc(table),
+        "pg_proc" => {
+            proc::pg_proc(table);
+            user_function::pg_proc(ctx, table);
+        }
+        "pg_aggregate" => proc::pg_aggregate(table),
         "pg_namespace" => environment::pg_namespace(ctx, table),
         "pg_database" => environment::pg_database(ctx, table),
         "pg_authid" => role::pg_authid(ctx, table),

@@ -2,7 +2,7 @@
 
 use super::object::{Kind, Object, oid};
 use super::table::{Table, array};
-use super::{BuiltinCtx, acl};
+use super::{BuiltinCtx, acl, mz_relations};
 use catalog::external::External;
 use catalog::{ItemKind, Subject};
 use planner::statement::connector::external::options::system_name;
@@ -18,6 +18,13 @@ pub(super) fn fill(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
         "mz_cluster_replicas" => cluster_replicas(ctx, table),
         "mz_objects" => objects(ctx, table),
         "mz_materialized_views" => materialized_views(ctx, table),
+        "mz_databases" => mz_relations::databases(ctx, table),
+        "mz_schemas" => mz_relations::schemas(ctx, table),
+        "mz_roles" => mz_relations::roles(ctx, table),
+        "mz_relations" => mz_relations::relations(ctx, table),
+        "mz_tables" => mz_relations::tables(ctx, table),
+        "mz_views" => mz_relations::views(ctx, table),
+        "mz_columns" => mz_relations::columns(ctx, table),
         "mz_indexes" => indexes(ctx, table),
         "mz_sources" => sources(ctx, table),
         "mz_sinks" => sinks(ctx, table),
@@ -134,7 +141,7 @@ fn nodes(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     }
 }
 
-fn kind_of(kind: &Kind<'_>) -> &'static str {
+pub(super) fn kind_of(kind: &Kind<'_>) -> &'static str {
     match kind {
         Kind::Builtin(relation) if relation.kind == 'v' => "view",
         Kind::Builtin(_) => "table",

@@ -53,3 +53,23 @@ pub(super) fn pg_proc(table: &mut Table) {
         ]);
     }
 }
+
+/// Aggregates are not made of other functions here, so only their kinds are known.
+pub(super) fn pg_aggregate(table: &mut Table) {
+    for function in functions().iter().filter(|f| f.kind == "a") {
+        let (kind, direct_args) = match function.name {
+            "mode" => ("o", 0),
+            "percentile_cont" | "percentile_disc" => ("o", 1),
+            "rank" | "dense_rank" | "percent_rank" | "cume_dist" => ("h", 1),
+            _ => ("n", 0),
+        };
+        table.add(&[
+            ("aggfnoid", Datum::Oid(function.oid)),
+            ("aggkind", Datum::String(kind)),
+            ("aggnumdirectargs", Datum::Int16(direct_args)),
+            ("aggfinalmodify", Datum::String("r")),
+            ("aggmfinalmodify", Datum::String("r")),
+            ("aggtranstype", Datum::Oid(function.ret.oid())),
+        ]);
+    }
+}

@@ -11,7 +11,7 @@ use repr::{Datum, SqlType};
 
 /// The type of a relation's rows has the relation's OID and this. Defaults of columns are numbered
 /// above.
-const FIRST: u32 = 1 << 30;
+pub(super) const FIRST: u32 = 1 << 30;
 
 /// Name, OID, length, alignment.
 const PSEUDO: [(&str, u32, i16, &str); 6] = [

@@ -197,8 +197,8 @@ pub(super) fn element_types(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     }
 }
 
-/// The functions, which all are built in.
 pub(super) fn routines(ctx: &BuiltinCtx<'_>, table: &mut Table) {
+    super::user_function::routines(ctx, table);
     for function in planner::builtin::functions::functions() {
         let kind = match function.kind {
             "f" => Datum::String("FUNCTION"),
@@ -230,6 +230,7 @@ pub(super) fn routines(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 }
 
 pub(super) fn parameters(ctx: &BuiltinCtx<'_>, table: &mut Table) {
+    super::user_function::parameters(ctx, table);
     for function in planner::builtin::functions::functions() {
         let specific = function.specific_name();
         for (ty, number) in function.args.iter().zip(1..) {

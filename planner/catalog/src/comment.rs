@@ -24,6 +24,8 @@ pub enum Subject {
     /// The environment as a whole.
     System,
     External(GlobalId),
+    /// From feature level 2 on.
+    Function(GlobalId),
 }
 
 impl Catalog {
@@ -43,6 +45,7 @@ impl Catalog {
             Subject::Role(id) => self.can_own(*id),
             Subject::Cluster(id) => self.clusters.contains_key(id),
             Subject::Type(id) => self.types.get(*id).is_some(),
+            Subject::Function(id) => self.functions.get(*id).is_some(),
             Subject::System => true,
             Subject::External(id) => self.externals.get(*id).is_some(),
         }

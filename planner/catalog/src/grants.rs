@@ -112,7 +112,6 @@ pub struct Grant {
 pub enum DefaultsFor {
     Relations,
     Sequences,
-    /// There are no functions of users, so that these defaults only wait for them.
     Functions,
     Types,
     Schemas,
@@ -354,6 +353,7 @@ impl Catalog {
                 }
             }
             Subject::Type(id) => Some(self.types.get(*id)?.owner),
+            Subject::Function(id) => Some(self.functions.get(*id)?.owner),
             Subject::External(id) => Some(self.externals.get(*id)?.owner),
             Subject::Role(_) | Subject::Constraint(_) => None,
             Subject::Database(_) | Subject::Cluster(_) | Subject::System => {
@@ -379,6 +379,7 @@ impl Catalog {
             Subject::Schema(_) | Subject::Cluster(_) => Privileges::OF_SCHEMAS,
             Subject::Database(_) => Privileges::OF_DATABASES,
             Subject::Type(_) | Subject::External(_) => Privileges::USAGE,
+            Subject::Function(_) => Privileges::EXECUTE,
             Subject::System => Privileges::OF_SYSTEM,
             Subject::Column { .. } | Subject::Role(_) | Subject::Constraint(_) => Privileges::NONE,
         }
@@ -389,6 +390,7 @@ impl Catalog {
         let everybody = match on {
             Subject::Database(_) => Privileges::TEMPORARY.and(Privileges::CONNECT),
             Subject::Type(_) => Privileges::USAGE,
+            Subject::Function(_) => Privileges::EXECUTE,
             // Where nobody cares for CLUSTERs, everybody can use the first one.
             Subject::Cluster(id) if *id == DEFAULT_CLUSTER => Privileges::OF_SCHEMAS,
             Subject::Schema(id) if self.schemas.get(id).is_some_and(|s| s.name == "public") => {
@@ -486,6 +488,7 @@ impl Catalog {
             | Subject::Role(_)
             | Subject::Cluster(_)
             | Subject::Type(_)
+            | Subject::Function(_)
             | Subject::External(_)
             | Subject::System => {}
         }
@@ -517,6 +520,7 @@ impl Catalog {
             Subject::Schema(id) => *id,
             Subject::Item(id) | Subject::Column { of: id, .. } => self.item(*id)?.schema,
             Subject::Type(id) => self.types.get(*id)?.schema,
+            Subject::Function(id) => self.functions.get(*id)?.schema,
             Subject::External(id) => self.externals.get(*id)?.schema,
             Subject::Constraint(_) | Subject::Role(_) | Subject::Cluster(_) | Subject::System => {
                 return None;

@@ -16,6 +16,7 @@
 pub mod access;
 pub mod comment;
 pub mod external;
+pub mod functions;
 pub mod grants;
 pub mod item;
 mod items;
@@ -48,6 +49,7 @@ pub use source::{Origin, Source};
 
 use access::{RoleGraph, predefined_roles};
 use external::Externals;
+use functions::Functions;
 use grants::Grants;
 use imbl::OrdMap;
 use logins::Logins;
@@ -104,6 +106,9 @@ pub struct Catalog {
     /// Enums and domains. Separate parts of snapshots.
     #[serde(skip)]
     pub types: Arc<Types>,
+    /// Separate parts of snapshots.
+    #[serde(skip)]
+    pub functions: Functions,
     /// A separate part of snapshots.
     #[serde(skip)]
     pub access: Arc<RoleGraph>,

@@ -108,6 +108,11 @@ pub(super) const PG_CATALOG: &str = "
     schemaname name?, tablename name?, policyname name?, permissive text?, roles _name?, cmd text?, qual text?, with_check text?
 3256 r pg_policy
     oid oid, polname name, polrelid oid, polcmd char, polpermissive bool, polroles _oid, polqual text?, polwithcheck text?
+2600 r pg_aggregate
+    aggfnoid regproc, aggkind char, aggnumdirectargs int2, aggtransfn regproc, aggfinalfn regproc, aggcombinefn regproc,
+    aggserialfn regproc, aggdeserialfn regproc, aggmtransfn regproc, aggminvtransfn regproc, aggmfinalfn regproc,
+    aggfinalextra bool, aggmfinalextra bool, aggfinalmodify char, aggmfinalmodify char, aggsortop oid, aggtranstype oid,
+    aggtransspace int4, aggmtranstype oid, aggmtransspace int4, agginitval text?, aggminitval text?
 1255 r pg_proc
     oid oid, proname name, pronamespace oid, proowner oid, prolang oid, procost float4, prorows float4, provariadic oid,
     prosupport regproc, prokind char, prosecdef bool, proleakproof bool, proisstrict bool, proretset bool, provolatile char,
@@ -463,6 +468,20 @@ pub(super) const MZ_CATALOG: &str = "
     id int8, cluster_id int8, name text, node_id int8?
 12203 r mz_objects
     id text, oid oid, schema_id oid, name text, type text, owner_id oid, cluster_id int8?
+12212 r mz_databases
+    id oid, oid oid, name text, owner_id oid
+12213 r mz_schemas
+    id oid, oid oid, database_id oid?, name text, owner_id oid
+12214 r mz_roles
+    id oid, oid oid, name text
+12215 r mz_relations
+    id text, oid oid, schema_id oid, name text, type text, owner_id oid, cluster_id int8?
+12216 r mz_tables
+    id text, oid oid, schema_id oid, name text, owner_id oid
+12217 r mz_views
+    id text, oid oid, schema_id oid, name text, definition text?, owner_id oid
+12218 r mz_columns
+    id text, name text, position int8, nullable bool, type text, default text?, type_oid oid, type_mod int4
 12204 r mz_materialized_views
     id text, oid oid, schema_id oid, name text, cluster_id int8, definition text, owner_id oid, create_sql text
 12205 r mz_indexes
@@ -530,6 +549,10 @@ pub(super) const MZ_INTERNAL: &str = "
     object_id text, operator_id int4, parent_id int4?, operator text, warning text?
 12271 r mz_dataflow_operator_statistics
     object_id text, operator_id int4, replica_id int8, worker_id int4, rows int8?, arranged_rows int8, busy_seconds float8, bytes int8
+12295 r mz_comments
+    id text, object_type text, object_sub_id int4?, comment text
+12296 r mz_relation_sizes
+    oid oid, database_id oid?, bytes int8, index_bytes int8
 12272 r mz_object_dependencies
     object_id text, referenced_object_id text
 12273 r mz_compute_dependencies

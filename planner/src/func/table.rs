@@ -589,9 +589,13 @@ pg_get_expr(text,oid) text pg_get_expr
 pg_get_expr(text,oid,bool) text pg_get_expr_ext
 : The text of an expression in the catalog.
 pg_get_function_arguments(oid) text pg_get_function_arguments
-pg_get_function_identity_arguments(oid) text pg_get_function_arguments
+pg_get_function_identity_arguments(oid) text function_identity
 pg_get_function_result(oid) text pg_get_function_result
 : The types of a function's arguments or result.
+pg_get_functiondef(oid) text function_definition
+pg_get_function_sqlbody(oid) text function_sql_body
+pg_get_function_arg_default(oid,int4) text function_default
+: The definition of a user's function, its body if that is not a string, or the default of a parameter.
 pg_get_userbyid(oid) name pg_get_userbyid
 : The name of a role.
 obj_description(oid) text comment_on
@@ -679,16 +683,17 @@ pg_has_role(name,oid,text) bool role_membership
 pg_has_role(oid,name,text) bool role_membership
 pg_has_role(oid,oid,text) bool role_membership
 : Whether a role is a member of another.
+has_function_privilege(text,text) bool function_privilege
+has_function_privilege(oid,text) bool function_privilege
+has_function_privilege(name,text,text) bool function_privilege
+has_function_privilege(name,oid,text) bool function_privilege
+has_function_privilege(oid,text,text) bool function_privilege
+has_function_privilege(oid,oid,text) bool function_privilege
+: Whether a role may execute a function.
 acldefault(char,oid) _text acldefault
 : The privileges that an object of this kind and owner starts with.
 
 # For tools that expect them
-has_function_privilege(text,text) bool has_privilege
-has_function_privilege(oid,text) bool has_privilege
-has_function_privilege(name,text,text) bool has_privilege
-has_function_privilege(name,oid,text) bool has_privilege
-has_function_privilege(oid,text,text) bool has_privilege
-has_function_privilege(oid,oid,text) bool has_privilege
 has_tablespace_privilege(text,text) bool has_privilege
 has_tablespace_privilege(oid,text) bool has_privilege
 has_tablespace_privilege(name,text,text) bool has_privilege
@@ -714,9 +719,6 @@ has_foreign_data_wrapper_privilege(name,oid,text) bool has_privilege
 has_foreign_data_wrapper_privilege(oid,text,text) bool has_privilege
 has_foreign_data_wrapper_privilege(oid,oid,text) bool has_privilege
 : True: such objects have no privileges.
-pg_get_functiondef(oid) text no_such_object
-pg_get_function_sqlbody(oid) text no_such_object
-pg_get_function_arg_default(oid,int4) text no_such_object
 pg_get_triggerdef(oid) text no_such_object
 pg_get_triggerdef(oid,bool) text no_such_object
 pg_get_partkeydef(oid) text no_such_object
@@ -740,15 +742,6 @@ inet_client_port() int4 no_such_object
 pg_relation_is_publishable(regclass) bool never
 pg_is_in_recovery() bool never
 : False.
-pg_table_size(regclass) int8 size_on_disk
-pg_relation_size(regclass) int8 size_on_disk
-pg_relation_size(regclass,text) int8 size_on_disk
-pg_total_relation_size(regclass) int8 size_on_disk
-pg_indexes_size(regclass) int8 size_on_disk
-pg_database_size(name) int8 size_on_disk
-pg_database_size(oid) int8 size_on_disk
-pg_tablespace_size(name) int8 size_on_disk
-pg_tablespace_size(oid) int8 size_on_disk
 pg_relation_filenode(regclass) oid no_oid
 : 0: objects have no files of their own.
 pg_tablespace_location(oid) text tablespace_location
@@ -816,6 +809,18 @@ jsonb_populate_record(anyelement,jsonb) anyelement jsonb_populate_record
 : A row of the first argument's type, filled from an object.
 pg_describe_object(oid,oid,int4) text pg_describe_object
 : The kind and name of an object.
+pg_table_size(regclass) int8 pg_table_size
+pg_relation_size(regclass) int8 pg_relation_size
+pg_relation_size(regclass,text) int8 pg_relation_size
+: The bytes of a table's current rows, or the memory of a materialized view or an index on one replica.
+pg_indexes_size(regclass) int8 pg_indexes_size
+pg_total_relation_size(regclass) int8 pg_total_relation_size
+: The bytes of a relation's indexes, or of the relation with them.
+pg_database_size(name) int8 pg_database_size_name
+pg_database_size(oid) int8 pg_database_size_oid
+pg_tablespace_size(name) int8 pg_tablespace_size_name
+pg_tablespace_size(oid) int8 pg_tablespace_size_oid
+: The bytes of all relations and indexes in it.
 pg_relation_is_updatable(regclass,bool) int4 pg_relation_is_updatable
 pg_column_is_updatable(regclass,int2,bool) bool pg_column_is_updatable
 : Whether it can be written. For a relation, 28 or 0.

@@ -75,6 +75,16 @@ pub fn check_type(ty: &SqlType, level: Level) -> Result<(), SqlError> {
     }
 }
 
+/// What has the same answers while there are only built-in functions.
+fn of_builtins(func: Func) -> Option<Func> {
+    Func::by_name(match func.name() {
+        "function_identity" => "pg_get_function_arguments",
+        "function_privilege" => "has_privilege",
+        "function_definition" | "function_sql_body" | "function_default" => "no_such_object",
+        _ => return None,
+    })
+}
+
 const VERSIONS: &str = "SHOW NODES lists the version that each node runs.";
 
 /// The same for one expression.
@@ -111,7 +121,11 @@ pub fn scalar_at_level(scalar: &mut ScalarExpr, level: Level) -> Result<(), SqlE
             );
             *expr = ScalarExpr::call(Func::get("cast_from_text"), vec![text], ty.clone());
         }
-        ScalarExpr::Call { func, .. } => match func.at_level(level).or_else(|| by_text(*func)) {
+        ScalarExpr::Call { func, .. } => match func
+            .at_level(level)
+            .or_else(|| by_text(*func))
+            .or_else(|| of_builtins(*func))
+        {
             Some(older) => *func = older,
             None => missing = Some(func.name()),
         },
@@ -256,7 +270,10 @@ mod tests {
             .filter(|name| !matches!(*name, "with_operands" | "operand"))
             .filter(|name| {
                 let func = Func::get(name);
-                let older = func.at_level(Level(0)).or_else(|| by_text(func));
+                let older = func
+                    .at_level(Level(0))
+                    .or_else(|| by_text(func))
+                    .or_else(|| of_builtins(func));
                 let mut new_types = [
                     "json", "inet", "cidr", "network_", "bits_", "timetz", "citext",
                 ]

@@ -5,6 +5,7 @@ use crate::statement::SequenceCalls;
 use crate::statement::access::role::RolePlan;
 use crate::statement::connector::external::ExternalPlan;
 use crate::statement::connector::ingest::IngestPlan;
+use crate::statement::ddl::function::FunctionPlan;
 use crate::statement::ddl::rules::RowRules;
 use crate::statement::ddl::sequence::AlterSequencePlan;
 use crate::statement::ddl::temporary::TemporaryPlan;
@@ -105,6 +106,7 @@ pub enum DdlPlan {
     AlterSequence(Box<AlterSequencePlan>),
     /// CREATE, ALTER or DROP of an enum type or a domain.
     Type(Box<TypePlan>),
+    Function(Box<FunctionPlan>),
     Role(Box<RolePlan>),
     External(Box<ExternalPlan>),
     Ingest(Box<IngestPlan>),
@@ -228,6 +230,8 @@ pub struct DropPlan {
     pub updates: Vec<Item>,
     /// Those of the schemas. What uses them is among `ids`.
     pub types: Vec<GlobalId>,
+    /// With those of the schemas, and those that depend on what is dropped.
+    pub functions: BTreeSet<GlobalId>,
     /// With those of the schemas.
     pub externals: Vec<GlobalId>,
     pub roles: Vec<RoleId>,
@@ -326,6 +330,7 @@ impl DdlPlan {
             | DdlPlan::CreateSequence(_)
             | DdlPlan::AlterSequence(_)
             | DdlPlan::Type(_)
+            | DdlPlan::Function(_)
             | DdlPlan::Role(_)
             | DdlPlan::External(_)
             | DdlPlan::Ingest(_)

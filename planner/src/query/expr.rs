@@ -9,6 +9,7 @@ pub(super) mod literal;
 mod logical_time;
 pub(crate) mod operands;
 pub(super) mod record;
+mod regex_array;
 pub(super) mod special;
 pub(crate) mod subquery;
 pub(super) mod system_column;
@@ -19,6 +20,7 @@ use crate::func;
 use crate::hir::{ColumnRef, HirScalar};
 use crate::query::function;
 use crate::query::function::catalog_fn::bare_function;
+use crate::query::inline::{argument_named, argument_numbered};
 use crate::query::mentions::keep::keep_column;
 use crate::query::mentions::{mention_column, mention_field, mention_row};
 use crate::query::select::project_set::refuse_table_functions;
@@ -38,6 +40,7 @@ use special::row_fields;
 use syntax::ast::sql::{
     AccessExpr, Array, BinaryOperator, CaseWhen, CastKind, DataType, Expr, FunctionArg,
     FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, Spanned, UnaryOperator,
+    Value,
 };
 use syntax::ast::{Span, position};
 use syntax::error::unsupported_feature;
@@ -55,7 +58,14 @@ pub(super) fn plan_expr(
 fn expr_unguarded(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
     match expr {
         Expr::Nested(inner) => plan_expr(qcx, ctx, inner),
-        Expr::Value(value) => literal::value(qcx, value),
+        Expr::Value(value) => {
+            if let Value::Placeholder(name) = &value.value
+                && let Some(argument) = argument_numbered(qcx, ctx, name)
+            {
+                return Ok(argument);
+            }
+            literal::value(qcx, value)
+        }
         Expr::Identifier(ident) => identifier(qcx, ctx, ident),
         Expr::CompoundIdentifier(parts) => compound(qcx, ctx, parts),
         Expr::BinaryOp { .. } => binary_chain(qcx, ctx, expr),
@@ -151,7 +161,7 @@ fn identifier(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, ident: &Ident) -> Result<Ty
         mention_column(qcx, place.ctx.scope, column, std::slice::from_ref(ident));
         return Ok(plan_column(place.ctx, place.level, column, at));
     }
-    if let Some(value) = system_column::system_column(ctx, None, &name, at)? {
+    if let Some(value) = system_column::system_column(qcx, ctx, None, &name, at)? {
         return Ok(value);
     }
     // A column of any enclosing query comes before a row.
@@ -164,6 +174,9 @@ fn identifier(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, ident: &Ident) -> Result<Ty
             }
             None => {}
         }
+    }
+    if let Some(value) = argument_named(qcx, ctx, std::slice::from_ref(&name))? {
+        return Ok(value.at(at));
     }
     if let Some(value) = variable::variable(qcx, &name, None)? {
         return Ok(value.at(at));
@@ -307,10 +320,14 @@ fn compound(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, parts: &[Ident]) -> Result<Ty
             }
             Ok(None) => {}
             Err(error) => {
-                let system = system_column::system_column_of(place, (schema, relation), name, at)?;
+                let system =
+                    system_column::system_column_of(qcx, place, (schema, relation), name, at)?;
                 return system.ok_or_else(|| error.at(at));
             }
         }
+    }
+    if let Some(value) = argument_named(qcx, ctx, &names)? {
+        return Ok(value.at(at));
     }
     if schema.is_none()
         && let Some(value) = variable::variable(qcx, relation, Some(name.as_str()))?

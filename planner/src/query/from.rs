@@ -356,6 +356,9 @@ fn item(
     left: Option<&Scope>,
     env: Env<'_>,
 ) -> Result<Item, SqlError> {
+    if let Some(item) = super::inline::from_item(qcx, factor, left, env)? {
+        return Ok(item);
+    }
     match factor {
         TableFactor::Table {
             name,
@@ -489,11 +492,11 @@ fn item(
 }
 
 /// Plans something that may refer to the items on its left, which are then level 1.
-pub(super) fn in_lateral(
+pub(super) fn in_lateral<T>(
     left: Option<&Scope>,
     env: Env<'_>,
-    f: impl FnOnce(Env<'_>, bool) -> Result<Item, SqlError>,
-) -> Result<Item, SqlError> {
+    f: impl FnOnce(Env<'_>, bool) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
     match left {
         None => f(env.lateral(), false),
         Some(left) => f(Env::inside(&Ctx::new(left, env, "FROM")), true),
@@ -538,6 +541,8 @@ pub(super) fn named_relation(
     Ok(match relation {
         Relation::Builtin(builtin) if builtin.kind == 'r' => {
             let (hir, mut scope) = with_tableoid(found, builtin.id);
+            let relation = scope.columns.first().and_then(|c| c.relation.clone());
+            scope.tables.extend(relation.map(|name| (name, builtin.id)));
             // Clients collect several columns of a catalog in arrays, which belong together.
             let has_oid = scope.columns.first().is_some_and(|c| c.name == "oid");
             if has_oid && qcx.keeps_order.get() {

@@ -97,6 +97,9 @@ pub(super) fn function(
     ctx: &Ctx<'_>,
     function: &Function,
 ) -> Result<Typed, SqlError> {
+    if let Some(value) = super::inline::expression(qcx, ctx, function)? {
+        return Ok(value);
+    }
     let (name, at) = function_name(&function.name)?;
     super::expr::json::refuse_newer(&name).map_err(|e| e.at(at))?;
     null_treatment::check(qcx, function, &name).map_err(|e| e.at(at))?;

@@ -26,6 +26,13 @@ pub struct Mentions {
     pub types: Vec<TypeMention>,
     pub constants: Vec<EnumMention>,
     pub fields: Vec<FieldMention>,
+    pub calls: Vec<CallMention>,
+    /// The columns that the bodies of these functions have the names of.
+    pub inlined_columns: BTreeSet<(GlobalId, i16)>,
+    /// The columns that they use without their names: by a star, or in a row.
+    pub inlined_fields: BTreeSet<(GlobalId, i16)>,
+    /// The types that they name.
+    pub inlined_types: BTreeSet<GlobalId>,
     /// An alias gives names to columns of these relations by their places.
     pub counted: BTreeSet<usize>,
     joined: Vec<JoinedColumn>,
@@ -38,6 +45,16 @@ struct JoinedColumn {
     name: String,
     /// Which of the relations.
     of: usize,
+}
+
+/// The name of a user's function.
+#[derive(Clone, Debug)]
+pub struct CallMention {
+    pub id: GlobalId,
+    /// Empty for a call in the body of another function.
+    pub place: Range<usize>,
+    /// It is also the name of a FROM item.
+    pub names_item: bool,
 }
 
 /// The name of a field of a composite type.
@@ -105,6 +122,46 @@ impl Mentions {
             columns.map(|c| (c.of, c.number)).collect::<Vec<_>>()
         };
         relations(self) == relations(other) && columns(self) == columns(other)
+    }
+
+    /// Adds what the body of a called function names. That has no places in this text.
+    pub(crate) fn add_inlined(&mut self, body: Mentions) {
+        let first = self.relations.len();
+        for column in body.columns {
+            let known = match column.name {
+                Some(_) => &mut self.inlined_columns,
+                None => &mut self.inlined_fields,
+            };
+            known.insert((body.relations[column.of].id, column.number));
+            self.columns.push(ColumnMention {
+                of: first + column.of,
+                number: column.number,
+                name: None,
+                qualifier: None,
+            });
+        }
+        self.relations.extend(
+            body.relations
+                .into_iter()
+                .map(|of| RelationMention { place: 0..0, ..of }),
+        );
+        self.calls.extend(
+            body.calls
+                .into_iter()
+                .map(|of| CallMention { place: 0..0, ..of }),
+        );
+        self.inlined_columns.extend(body.inlined_columns);
+        self.inlined_fields.extend(body.inlined_fields);
+        self.inlined_types
+            .extend(body.types.iter().map(|ty| ty.id).chain(body.inlined_types));
+    }
+
+    /// The relations that the bodies of a query's functions read.
+    pub(crate) fn inlined_relations(&self) -> impl Iterator<Item = GlobalId> {
+        self.relations
+            .iter()
+            .filter(|of| of.place.is_empty())
+            .map(|of| of.id)
     }
 
     /// Whether a column of a relation is named.

@@ -41,6 +41,14 @@ pub(crate) fn note_read(qcx: &QueryContext<'_>, relation: GlobalId) {
     qcx.noted.borrow_mut().needs.read(relation);
 }
 
+pub(super) fn note_call(qcx: &QueryContext<'_>, function: GlobalId) {
+    qcx.noted.borrow_mut().needs.call(function);
+}
+
+pub(super) fn note_all(qcx: &QueryContext<'_>, needs: &Needs) {
+    qcx.noted.borrow_mut().needs.extend(needs);
+}
+
 /// From now on, naming a column of this scope needs SELECT on the table that is written.
 pub(crate) fn watch_target(
     qcx: &QueryContext<'_>,

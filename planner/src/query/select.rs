@@ -624,8 +624,7 @@ fn column_name(expr: &Expr) -> Option<ColumnName> {
         Expr::Identifier(ident) => Some(ColumnName::Own(fold(ident))),
         Expr::CompoundIdentifier(parts) => parts.last().map(|p| ColumnName::Own(fold(p))),
         Expr::Function(function) => {
-            let (name, _) = super::function::function_name(&function.name).ok()?;
-            Some(ColumnName::Own(name))
+            Some(ColumnName::Own(fold(function.name.0.last()?.as_ident()?)))
         }
         Expr::Nested(inner) => column_name(inner),
         Expr::Collate { expr, .. } => column_name(expr),

@@ -166,6 +166,14 @@ impl<'a> Authorizer<'a> {
 
     fn check_need(&self, need: &Need) -> Result<(), SqlError> {
         let catalog = self.catalog;
+        if need.enough == Privileges::EXECUTE {
+            let on = Subject::Function(need.relation);
+            return if catalog.has(&on) {
+                self.check(on, need.enough)
+            } else {
+                Ok(())
+            };
+        }
         match need.by {
             Holder::Session if self.rights.is_superuser => Ok(()),
             Holder::Session => {
@@ -225,7 +233,7 @@ impl<'a> Authorizer<'a> {
     }
 
     /// Whether the role may use those of the types that users have made.
-    fn check_uses(&self, types: impl Iterator<Item = GlobalId>) -> Result<(), SqlError> {
+    pub(super) fn check_uses(&self, types: impl Iterator<Item = GlobalId>) -> Result<(), SqlError> {
         let mut types = types.filter(|id| self.catalog.types.get(*id).is_some());
         types.try_for_each(|id| self.check(Subject::Type(id), Privileges::USAGE))
     }
@@ -467,7 +475,7 @@ impl<'a> Authorizer<'a> {
             DdlPlan::External(plan) => self.check_external(plan),
             DdlPlan::Ingest(plan) => self.check_ingest(plan),
             // These look for themselves: what they need depends on what is said.
-            DdlPlan::Role(_) | DdlPlan::Drop(_) => Ok(()),
+            DdlPlan::Role(_) | DdlPlan::Drop(_) | DdlPlan::Function(_) => Ok(()),
             // Planned again when the query is known.
             DdlPlan::CreateTableFromPrepared { .. } => Ok(()),
             // About the session itself.
@@ -752,6 +760,10 @@ pub(super) fn name_of(catalog: &Catalog, on: &Subject) -> String {
             let kind = external.map_or("object", |external| kind_of(external).name());
             named(kind, external.map(|external| external.name.as_str()))
         }
+        Subject::Function(id) => named(
+            "function",
+            catalog.functions.get(*id).map(|f| f.name.as_str()),
+        ),
         Subject::System => "the system".to_owned(),
     }
 }

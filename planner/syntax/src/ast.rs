@@ -9,6 +9,7 @@ mod block;
 pub mod clauses;
 mod connector;
 mod external;
+mod function;
 mod grant;
 mod login;
 mod role;
@@ -22,6 +23,10 @@ pub use block::{
 use catalog::Identity;
 pub use connector::*;
 pub use external::{ExternalChange, ExternalStatement};
+pub use function::{
+    CreateFunction, FunctionChange, FunctionName, FunctionOption, FunctionParameter,
+    FunctionStatement, FunctionType,
+};
 pub use grant::{GrantStatement, GrantTerms, GrantedOn};
 pub use login::{LoginStatement, ValidFor};
 use repr::Timestamp;
@@ -172,6 +177,7 @@ pub enum Statement {
         payload: String,
     },
     Type(Box<TypeStatement>),
+    Function(Box<FunctionStatement>),
     Role(Box<RoleStatement>),
     /// About secrets and connections.
     External(Box<ExternalStatement>),
@@ -607,6 +613,7 @@ pub enum CommentOn {
         table: ObjectName,
     },
     Type(TypeKeyword, ObjectName),
+    Function(FunctionName),
     DomainConstraint {
         name: Ident,
         domain: ObjectName,

@@ -28,6 +28,7 @@ use crate::parse::access::grant::{self, drop_owned, reassign_owned};
 use crate::parse::access::login::{drop_access_token, drop_login_rule};
 use crate::parse::connector::external;
 use crate::parse::control::{cursor, lock, notify, set, show, transaction};
+use crate::parse::ddl::function::{drop_function, function_keyword, statement_length};
 use crate::parse::ddl::retain::create_retaining;
 use crate::parse::ddl::sequence::take_overriding;
 use crate::parse::ddl::types::{drop_type, type_keyword};
@@ -67,7 +68,8 @@ fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
     let (source, tokens) = lex::tokenize_checked(sql)?;
     let mut parsed = vec![];
     let mut end = 0;
-    for group in tokens.split(|t| t.token == Token::SemiColon) {
+    while let Some(rest) = tokens.get(end..) {
+        let group = &rest[..statement_length(rest)];
         let semicolon = tokens.get(end + group.len());
         end += group.len() + 1;
         let significant = |t: &&TokenWithSpan| !matches!(t.token, Token::Whitespace(_));
@@ -492,6 +494,9 @@ fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     if parser.accept(&["OWNED"]) {
         return drop_owned(parser);
     }
+    if function_keyword(parser) {
+        return drop_function(parser);
+    }
     if let Some(kind) = type_keyword(parser) {
         return drop_type(parser, kind);
     }
@@ -525,16 +530,14 @@ fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 /// Migrations and dumps drop things IF EXISTS before they make them. Of some kinds there never are
 /// any.
 fn drop_other(parser: &mut StatementParser<'_>) -> Parse<Statement> {
-    const TAGS: [&str; 13] = [
+    const TAGS: [&str; 11] = [
         "DROP AGGREGATE",
         "DROP EVENT TRIGGER",
         "DROP EXTENSION",
         "DROP FOREIGN TABLE",
-        "DROP FUNCTION",
         "DROP POLICY",
         "DROP PROCEDURE",
         "DROP PUBLICATION",
-        "DROP ROUTINE",
         "DROP RULE",
         "DROP SERVER",
         "DROP STATISTICS",
@@ -710,7 +713,7 @@ fn unsupported_after(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Stat
 
 /// The same after ALTER and DROP: a syntax error also if there is no such kind of object.
 fn unsupported_kind(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Statement> {
-    const KINDS: [&str; 27] = [
+    const KINDS: [&str; 25] = [
         "ACCESS",
         "AGGREGATE",
         "CAST",
@@ -721,7 +724,6 @@ fn unsupported_kind(parser: &mut StatementParser<'_>, verb: &str) -> Parse<State
         "EVENT",
         "EXTENSION",
         "FOREIGN",
-        "FUNCTION",
         "LANGUAGE",
         "LARGE",
         "OPERATOR",
@@ -729,7 +731,6 @@ fn unsupported_kind(parser: &mut StatementParser<'_>, verb: &str) -> Parse<State
         "POLICY",
         "PROCEDURE",
         "PUBLICATION",
-        "ROUTINE",
         "RULE",
         "SERVER",
         "STATISTICS",

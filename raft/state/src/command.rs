@@ -11,6 +11,7 @@ use crate::node::{Authority, NodeStatus, Placement};
 use crate::state::ReservedNumbers;
 use catalog::access::{Membership, RoleDetails};
 use catalog::external::External;
+use catalog::functions::UserFunction;
 use catalog::grants::{DefaultsOf, Grant};
 use catalog::logins::{AccessToken, LoginRule, TokenHash};
 use catalog::predicate::Predicate;
@@ -463,6 +464,10 @@ pub enum CatalogOp {
         statement: u64,
         takes_over: bool,
     },
+    /// Creates the function, or replaces the one with the same id. What has its body inlined is
+    /// updated in the same transaction.
+    PutFunction(Arc<UserFunction>),
+    DropFunctions(Vec<GlobalId>),
 }
 
 impl CatalogOp {

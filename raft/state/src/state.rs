@@ -5,6 +5,7 @@ mod backup;
 mod ddl;
 mod digest;
 mod externals;
+mod functions;
 mod holds;
 mod init;
 mod key_uses;

@@ -6,7 +6,7 @@ use node::lead::GroupInfo;
 use node::membership::Neighbour;
 use protocol::cluster::ReplicaProgress;
 use raft::{GroupStatus, Progress};
-use repr::{Datum, NodeId, ReplicaId, RowArena};
+use repr::{Datum, GlobalId, NodeId, ReplicaId, RowArena};
 use session::adapter::Adapter;
 use state::{Leaving, NodeStatus, State};
 use std::collections::BTreeMap;
@@ -250,4 +250,14 @@ pub(super) fn maybe(n: Option<u64>) -> Datum<'static> {
 
 fn seconds(duration: Option<Duration>) -> Datum<'static> {
     duration.map_or(Datum::Null, |d| Datum::from(d.as_secs_f64()))
+}
+
+/// The memory of each view and index, on the replica where it takes most.
+pub(super) fn maintained_bytes(adapter: &Adapter, catalog: &Catalog) -> BTreeMap<GlobalId, u64> {
+    let mut sizes = BTreeMap::new();
+    for of in adapter.clusters.reported_builds() {
+        let size = sizes.entry(catalog.object_of(of.dataflow)).or_insert(0);
+        *size = of.bytes.max(*size);
+    }
+    sizes
 }

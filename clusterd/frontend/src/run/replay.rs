@@ -419,6 +419,7 @@ fn changes_catalog(compiled: &Compiled) -> bool {
         | DdlPlan::CreateSequence(_)
         | DdlPlan::AlterSequence(_)
         | DdlPlan::Type(_)
+        | DdlPlan::Function(_)
         | DdlPlan::External(_) => true,
         // The client has the token of the first run.
         DdlPlan::Role(role) => !role.shows_token(),

@@ -25,6 +25,7 @@ fn is_drop(op: &CatalogOp) -> bool {
             | CatalogOp::DropCluster(_)
             | CatalogOp::DropRole(_)
             | CatalogOp::DropTypes(_)
+            | CatalogOp::DropFunctions(_)
             | CatalogOp::DropExternals(_)
     )
 }
@@ -46,6 +47,10 @@ fn keeps_size(op: &CatalogOp, catalog: &Catalog) -> bool {
             bytes(&details.settings) <= bytes(&catalog.access.of(role.id).settings)
         }
         // OWNER TO and REASSIGN OWNED.
+        CatalogOp::PutFunction(new) => catalog
+            .functions
+            .get(new.id)
+            .is_some_and(|old| old.owner != new.owner),
         CatalogOp::UpdateItem(new) => catalog
             .item(new.id)
             .is_some_and(|old| old.owner != new.owner),

@@ -23,6 +23,10 @@ pub struct RelationKey {
     pub search_path: Vec<String>,
     /// A role that may not see everything.
     pub reader: Option<String>,
+    /// See [`system_catalog::size::row_counts`].
+    pub row_counts: Vec<u64>,
+    /// As in [`system_catalog::BuiltinCtx`].
+    pub lists_materialized: bool,
 }
 
 /// The relations of the latest catalog that a query has read.
@@ -60,6 +64,11 @@ impl ReusedRelations {
                 relations: BTreeMap::new(),
             };
         }
+        let is_outdated = |old: &RelationKey| {
+            (old.id, &old.database) == (seen.id, &seen.database)
+                && old.row_counts != seen.row_counts
+        };
+        version.relations.retain(|old, _| !is_outdated(old));
         if version.relations.len() >= KEPT_RELATIONS {
             version.relations.clear();
         }
@@ -237,6 +246,8 @@ mod tests {
         let reused = ReusedRelations::default();
         let seen = |database: &str| RelationKey {
             reader: None,
+            lists_materialized: false,
+            row_counts: vec![],
             id: GlobalId(1259),
             database: database.to_owned(),
             search_path: vec![],

@@ -139,6 +139,7 @@ impl<'a> AccessMode<'a> {
                 ..writes("ALTER SEQUENCE")
             },
             DdlPlan::Type(plan) => writes(plan.tag),
+            DdlPlan::Function(plan) => writes(plan.tag),
             DdlPlan::Role(plan) => writes(plan.tag),
             DdlPlan::External(plan) => writes(plan.tag),
             // The upstream server is asked meanwhile.
@@ -276,6 +277,7 @@ pub fn needs_read_point(statement: &Statement) -> bool {
         | Statement::CreateSequence(_)
         | Statement::AlterSequence(_)
         | Statement::Type(_)
+        | Statement::Function(_)
         | Statement::Role(_)
         | Statement::External(_)
         | Statement::Ingest(_)

@@ -44,6 +44,9 @@ pub(super) fn held(
         (PrivilegeOf::Schema, object) => {
             Subject::Schema(SchemaId(id(functions, RegKind::Namespace, object)?.into()))
         }
+        (PrivilegeOf::Function, object) => {
+            Subject::Function(GlobalId(id(functions, RegKind::Procedure, object)?.into()))
+        }
         (PrivilegeOf::Type, object) => {
             Subject::Type(GlobalId(id(functions, RegKind::Type, object)?.into()))
         }
@@ -79,6 +82,7 @@ pub(super) fn held(
         PrivilegeOf::Sequence => Privileges::OF_SEQUENCES,
         PrivilegeOf::Schema | PrivilegeOf::Cluster => Privileges::OF_SCHEMAS,
         PrivilegeOf::Type => Privileges::USAGE,
+        PrivilegeOf::Function => Privileges::EXECUTE,
         PrivilegeOf::Database => Privileges::OF_DATABASES,
         PrivilegeOf::System | PrivilegeOf::Role | PrivilegeOf::Parameter => Privileges::OF_SYSTEM,
     };
@@ -109,6 +113,7 @@ pub(super) fn held(
 fn of_system(on: &Subject) -> Option<Privileges> {
     match on {
         Subject::Item(id) => by_id(*id).map(BuiltinRelation::public_privileges),
+        Subject::Function(id) => crate::proc::by_oid(id.oid()).map(|_| Privileges::EXECUTE),
         // Schemas and types that are not in the catalog are built in.
         Subject::Schema(_) | Subject::Type(_) => Some(Privileges::USAGE),
         _ => None,

@@ -54,6 +54,7 @@ pub enum PrivilegeOf {
     Schema,
     Database,
     Type,
+    Function,
     Cluster,
     System,
     /// A role, of which others are members.
@@ -75,6 +76,14 @@ pub enum Visible {
 pub enum FunctionPart {
     Arguments,
     Result,
+    /// The arguments without their defaults.
+    IdentityArguments,
+    /// The whole CREATE FUNCTION.
+    Definition,
+    /// RETURN or BEGIN ATOMIC.
+    SqlBody,
+    /// Of the parameter with this number, from 1.
+    Default(i32),
 }
 
 /// One catalog as one session sees it.
@@ -355,6 +364,14 @@ macro_rules! text_of {
     };
 }
 
+/// A part of the declaration of a user's function.
+macro_rules! function_part {
+    ($name:literal, $part:ident) => {
+        text_of!($name, |c: &dyn CatalogFns, a: &[Datum<'_>]| c
+            .function_part(a[0].unwrap_oid(), FunctionPart::$part))
+    };
+}
+
 /// `has_..._privilege([role,] object, privileges)`.
 macro_rules! privilege_on {
     ($name:literal, $of:expr) => {
@@ -497,6 +514,17 @@ pub(super) static TABLE: &[FuncDef] = &[
         |c: &dyn CatalogFns, a: &[Datum<'_>]| c
             .function_part(a[0].unwrap_oid(), FunctionPart::Result)
     ),
+    function_part!("function_identity", IdentityArguments).since(Level(2)),
+    function_part!("function_definition", Definition).since(Level(2)),
+    function_part!("function_sql_body", SqlBody).since(Level(2)),
+    text_of!("function_default", |c: &dyn CatalogFns, a: &[Datum<'_>]| {
+        c.function_part(
+            a[0].unwrap_oid(),
+            FunctionPart::Default(a[1].unwrap_int32()),
+        )
+    })
+    .since(Level(2)),
+    privilege_on!("function_privilege", PrivilegeOf::Function).since(Level(2)),
     text_of!("pg_get_userbyid", |c: &dyn CatalogFns, a: &[Datum<'_>]| {
         let oid = a[0].unwrap_oid();
         Some(
@@ -532,7 +560,7 @@ pub(super) static TABLE: &[FuncDef] = &[
         })
     })
     .since(Level(1)),
-    // Of what everybody may use, such as built-in functions.
+    // Of what everybody may use, such as languages.
     FuncDef::strict("has_privilege", |_, _, _, _| Ok(Datum::TRUE)),
     privilege_on!("parameter_access", PrivilegeOf::Parameter).since(Level(2)),
     privilege_on!("relation_privilege", PrivilegeOf::Relation),
@@ -593,7 +621,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::strict("no_such_object", |_, _, _, _| Ok(Datum::Null)).nullable(),
     // Kinds of relations that do not exist: published ones, those of other sessions.
     FuncDef::strict("never", |_, _, _, _| Ok(Datum::FALSE)),
-    // Rows live in the log's state, not in files of their own.
+    // What releases before 0.3.0 have for the size of anything.
     FuncDef::strict("size_on_disk", |_, _, _, _| Ok(Datum::Int64(0))),
     FuncDef::strict("tablespace_location", |_, _, _, _| Ok(Datum::String(""))),
     FuncDef::null_aware("set_config_by_name", set_config)

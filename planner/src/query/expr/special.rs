@@ -613,6 +613,17 @@ fn quantified_array(
         "!~~" => "textnlike",
         "~~*" => "texticlike",
         "!~~*" => "texticnlike",
+        "~" | "!~" | "~*" | "!~*" => {
+            let results = super::regex_array::results(qcx, value, symbol, array, at)?;
+            return quantified_array(
+                qcx,
+                Typed::bool(HirScalar::bool(true)),
+                "=",
+                results,
+                any,
+                at,
+            );
+        }
         _ => {
             let place = kind.to_uppercase();
             let hint = format!("Write {symbol} {place} (SELECT unnest(array)).");

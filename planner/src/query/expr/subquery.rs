@@ -7,7 +7,9 @@ use crate::hir::{ColumnRef, Hir, HirAggregate, HirScalar};
 use crate::query::expr::plan_expr;
 use crate::query::expr::special::compare_rows;
 use crate::query::function::sequence_fn::note_subquery;
-use crate::query::{Ctx, Env, QueryContext, as_relation, concrete_outputs, plan_query};
+use crate::query::{
+    Ctx, Env, PlannedQuery, QueryContext, as_relation, concrete_outputs, plan_query,
+};
 use crate::scope::{Scope, ScopeColumn};
 use crate::types::cast;
 use crate::types::coerce::Typed;
@@ -87,7 +89,14 @@ pub(crate) fn array_subquery(
     query: &Query,
 ) -> Result<Typed, SqlError> {
     let planned = plan_query(qcx, query, Env::inside(ctx), true)?;
-    let mut planned = concrete_outputs(qcx, planned)?;
+    array_of_rows(qcx, concrete_outputs(qcx, planned)?)
+}
+
+/// The same for a subquery that is planned.
+pub(crate) fn array_of_rows(
+    qcx: &QueryContext<'_>,
+    mut planned: PlannedQuery,
+) -> Result<Typed, SqlError> {
     if planned.arity != 1 {
         return Err(SqlError::new(
             SqlState::SYNTAX_ERROR,

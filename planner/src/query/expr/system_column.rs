@@ -1,7 +1,7 @@
 //! The columns that every table has without being asked.
 
 use crate::hir::{ColumnRef, HirScalar};
-use crate::query::{Ctx, Place};
+use crate::query::{Ctx, Place, QueryContext};
 use crate::scope::{RelationName, TABLEOID, Written, ambiguous_column};
 use crate::types::coerce::Typed;
 use repr::{Datum, SqlError, SqlType};
@@ -22,6 +22,7 @@ fn is_system(name: &str) -> bool {
 
 /// The system column that a name means where no other column has it.
 pub(super) fn system_column(
+    qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,
     of: Option<(Option<&str>, &str)>,
     name: &str,
@@ -31,7 +32,7 @@ pub(super) fn system_column(
         return Ok(None);
     }
     for place in ctx.places() {
-        if let Some(value) = system_column_at(place, of, name, at)? {
+        if let Some(value) = system_column_at(qcx, place, of, name, at)? {
             return Ok(Some(value));
         }
     }
@@ -40,13 +41,14 @@ pub(super) fn system_column(
 
 /// The same of a FROM item that this place has.
 pub(super) fn system_column_of(
+    qcx: &QueryContext<'_>,
     place: Place<'_>,
     of: (Option<&str>, &str),
     name: &str,
     at: usize,
 ) -> Result<Option<Typed>, SqlError> {
     if is_system(name) {
-        system_column_at(place, Some(of), name, at)
+        system_column_at(qcx, place, Some(of), name, at)
     } else {
         Ok(None)
     }
@@ -70,6 +72,7 @@ pub(super) fn refuse_in_definition(ctx: &Ctx<'_>, name: &str) -> Result<(), SqlE
 }
 
 fn system_column_at(
+    qcx: &QueryContext<'_>,
     place: Place<'_>,
     of: Option<(Option<&str>, &str)>,
     name: &str,
@@ -93,6 +96,12 @@ fn system_column_at(
     }
     if name == XMAX {
         return Ok(Some(xmax(place, relation).at(at)));
+    }
+    if name == "xmin" && id.is_system() {
+        // Tools compare it to find out whether a definition may have changed. It wraps around.
+        let version =
+            HirScalar::literal(Datum::Oid(qcx.session.catalog.version as u32), SqlType::Xid);
+        return Ok(Some(of_row(place, relation, version, SqlType::Xid).at(at)));
     }
     if name != TABLEOID {
         let error = unsupported_feature(format!("the system column {name}"));

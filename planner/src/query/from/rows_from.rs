@@ -309,7 +309,7 @@ impl Rows {
 }
 
 /// The columns that an alias defines with their types; none if it only gives names.
-fn definitions(
+pub(crate) fn definitions(
     qcx: &QueryContext<'_>,
     alias: &TableAlias,
 ) -> Result<Option<Vec<(String, SqlType)>>, SqlError> {
@@ -333,7 +333,7 @@ fn definitions(
     Ok(Some(columns))
 }
 
-fn without_types(alias: &TableAlias) -> TableAlias {
+pub(crate) fn without_types(alias: &TableAlias) -> TableAlias {
     let mut alias = alias.clone();
     alias.columns.iter_mut().for_each(|c| c.data_type = None);
     alias

@@ -7,7 +7,7 @@ use crate::query::expr::operands::{Operands, binds_operands};
 use crate::query::expr::plan_expr;
 use crate::query::{Ctx, Env, QueryContext};
 use crate::scope::{Scope, ScopeColumn};
-use crate::types::cast::CastContext;
+use crate::types::cast::{CastContext, cast_context};
 use crate::types::coerce::Typed;
 use repr::{SqlError, SqlType};
 
@@ -21,6 +21,7 @@ struct Definition {
 }
 
 const TYPE: &[(&str, &str)] = &[("typid", "oid"), ("typmod", "int4")];
+const RELATION: &[(&str, &str)] = &[("relation", "regclass")];
 const ROWS: &[(&str, &str)] = &[("a", ""), ("t", "")];
 
 const DEFINITIONS: &[Definition] = &[
@@ -80,6 +81,61 @@ const DEFINITIONS: &[Definition] = &[
         returns: "int4",
         body: "(select (keys.k).n from (select information_schema._pg_expandarray(indkey) as k from pg_catalog.pg_index where indexrelid = index) keys
             where (keys.k).x = attribute)",
+    },
+    Definition {
+        name: "pg_relation_size",
+        args: RELATION,
+        returns: "int8",
+        body: "(select s.bytes from mz_internal.mz_relation_sizes s where s.oid = relation)",
+    },
+    Definition {
+        name: "pg_relation_size",
+        args: &[("relation", "regclass"), ("fork", "text")],
+        returns: "int8",
+        body: "pg_relation_size(relation) * (fork = 'main')::int4",
+    },
+    Definition {
+        name: "pg_table_size",
+        args: RELATION,
+        returns: "int8",
+        body: "pg_relation_size(relation)",
+    },
+    Definition {
+        name: "pg_indexes_size",
+        args: RELATION,
+        returns: "int8",
+        body: "(select s.index_bytes from mz_internal.mz_relation_sizes s where s.oid = relation)",
+    },
+    Definition {
+        name: "pg_total_relation_size",
+        args: RELATION,
+        returns: "int8",
+        body: "(select s.bytes + s.index_bytes from mz_internal.mz_relation_sizes s where s.oid = relation)",
+    },
+    Definition {
+        name: "pg_database_size",
+        args: &[("wanted", "name")],
+        returns: "int8",
+        body: "(select pg_database_size(d.oid) from pg_catalog.pg_database d where d.datname = wanted)",
+    },
+    Definition {
+        name: "pg_database_size",
+        args: &[("wanted", "oid")],
+        returns: "int8",
+        body: "(select coalesce(sum(s.bytes), 0) from pg_catalog.pg_database d
+               left join mz_internal.mz_relation_sizes s on s.database_id = d.oid where d.oid = wanted group by d.oid)",
+    },
+    Definition {
+        name: "pg_tablespace_size",
+        args: &[("wanted", "name")],
+        returns: "int8",
+        body: "(select pg_tablespace_size(t.oid) from pg_catalog.pg_tablespace t where t.spcname = wanted)",
+    },
+    Definition {
+        name: "pg_tablespace_size",
+        args: &[("wanted", "oid")],
+        returns: "int8",
+        body: "case wanted when 1663 then (select sum(s.bytes) from mz_internal.mz_relation_sizes s) when 1664 then 0 end",
     },
     // The bits of the commands: 4 for UPDATE, 8 for INSERT, 16 for DELETE.
     Definition {
@@ -179,8 +235,19 @@ pub(super) fn function_in_sql(
     name: &str,
     args: &[Typed],
 ) -> Result<Option<Typed>, SqlError> {
-    let mut all = DEFINITIONS.iter();
-    let Some(definition) = all.find(|d| d.name == name && d.args.len() == args.len()) else {
+    let named = DEFINITIONS
+        .iter()
+        .filter(|d| d.name == name && d.args.len() == args.len());
+    let misfits = |definition: &&Definition| {
+        let types = definition
+            .args
+            .iter()
+            .map(|(_, ty)| SqlType::from_typname(ty));
+        types.zip(args).any(|(ty, arg)| {
+            ty.is_some_and(|ty| cast_context(&arg.ty, &ty) != Some(CastContext::Implicit))
+        })
+    };
+    let Some(definition) = named.min_by_key(misfits) else {
         return Ok(None);
     };
     let (mut scope, mut values) = (Scope::default(), vec![]);

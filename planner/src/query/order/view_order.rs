@@ -8,6 +8,7 @@
 use crate::hir::Hir;
 use crate::query::{QueryContext, ordered_relation};
 use crate::scope::{Scope, ScopeColumn};
+use crate::statement::ddl::function::callers::may_call;
 use crate::statement::definition::stored::stored_view_session;
 use catalog::{Catalog, Item, ItemKind};
 use plan::mir::ColumnOrder;
@@ -116,14 +117,17 @@ fn query_of(item: &Item) -> Option<&str> {
     }
 }
 
-/// Whether the word ORDER or UNION is in the text of the view, or of one that it reads.
+/// Whether the word ORDER or UNION is in the text of the view, or of one that it reads. It may
+/// also be in the body of a function.
 fn may_be_sorted(catalog: &Catalog, item: &Item) -> bool {
     let (mut waiting, mut seen) = (vec![item], BTreeSet::new());
     while let Some(item) = waiting.pop() {
         let Some(sql) = query_of(item) else { continue };
         let mut words = sql.split(|c: char| !c.is_alphanumeric() && c != '_');
-        if words
-            .any(|word| word.eq_ignore_ascii_case("order") || word.eq_ignore_ascii_case("union"))
+        if may_call(catalog, sql)
+            || words.any(|word| {
+                word.eq_ignore_ascii_case("order") || word.eq_ignore_ascii_case("union")
+            })
         {
             return true;
         }

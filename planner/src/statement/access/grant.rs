@@ -178,7 +178,20 @@ fn granted_objects(session: &SessionView<'_>, on: &GrantedOn) -> Result<Vec<Subj
         }
         GrantedOn::AllRelationsIn(schemas) => in_schemas(schemas, false),
         GrantedOn::AllSequencesIn(schemas) => in_schemas(schemas, true),
+        GrantedOn::Functions(names) => names
+            .iter()
+            .map(|name| Ok(Subject::Function(session.function(name)?.id)))
+            .collect(),
         GrantedOn::AllFunctionsIn(schemas) => {
+            let mut found = vec![];
+            for schema in schemas {
+                let schema = session.schema(&fold(schema))?.id;
+                let functions = catalog.functions.iter().filter(|f| f.schema == schema);
+                found.extend(functions.map(|f| Subject::Function(f.id)));
+            }
+            Ok(found)
+        }
+        GrantedOn::AllProceduresIn(schemas) => {
             let mut schemas = schemas.iter();
             schemas.try_for_each(|schema| session.schema(&fold(schema)).map(drop))?;
             Ok(vec![])

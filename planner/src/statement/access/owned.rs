@@ -59,11 +59,16 @@ pub(super) fn reassign_owned(
     let externals = catalog.externals.iter();
     let externals = externals.filter(|e| from.contains(&e.owner) && here.contains(&e.schema));
     let shared = from.iter().flat_map(|role| catalog.grants.owned_by(*role));
+    let functions = catalog
+        .functions
+        .iter()
+        .filter(|f| from.contains(&f.owner) && here.contains(&f.schema));
     let all = items
         .map(|item| Subject::Item(item.id))
         .chain(schemas.map(|schema| Subject::Schema(schema.id)))
         .chain(types.map(|ty| Subject::Type(ty.id)))
         .chain(externals.map(|e| Subject::External(e.id)))
+        .chain(functions.map(|f| Subject::Function(f.id)))
         .chain(shared.copied());
     let mut plan = RolePlan::of_members("REASSIGN OWNED");
     plan.owners = all.map(|on| (on, to)).collect();
@@ -85,6 +90,11 @@ pub(super) fn drop_owned(
     let types = catalog.types.iter();
     let types = types.filter(|ty| by.contains(&ty.owner) && here.contains(&ty.schema));
     dropped.types = types.map(|ty| ty.id).collect();
+    let functions = catalog
+        .functions
+        .iter()
+        .filter(|f| by.contains(&f.owner) && here.contains(&f.schema));
+    dropped.functions = functions.map(|f| f.id).collect();
     let externals = catalog.externals.iter();
     let externals = externals.filter(|e| by.contains(&e.owner) && here.contains(&e.schema));
     dropped.externals = externals.map(|e| e.id).collect();
@@ -105,6 +115,7 @@ pub(super) fn drop_owned(
     let is_gone = |on: &Subject| match on {
         Subject::Item(id) => dropped.ids.contains(id),
         Subject::Schema(id) => dropped.schemas.contains(id),
+        Subject::Function(id) => dropped.functions.contains(id),
         Subject::Type(id) => dropped.types.contains(id),
         Subject::External(id) => dropped.externals.contains(id),
         _ => false,

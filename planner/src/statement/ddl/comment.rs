@@ -24,6 +24,7 @@ pub(crate) fn comment(session: &SessionView<'_>, comment: &Comment) -> Result<Pl
             // The hint is about DROP.
             object.map_err(|error| error.with_optional_hint(None))?
         }
+        CommentOn::Function(name) => Subject::Function(session.function(name)?.id),
         CommentOn::Column(name) => column_named(session, name)?,
         CommentOn::Constraint { name, table } => constraint_of(session, name, table)?,
         CommentOn::Type(kind, name) => {

@@ -1,5 +1,7 @@
 //! DROP, REPLAN, TRUNCATE.
 
+use super::function::callers::object_name;
+use super::function::cascade::Cascade;
 use super::temporary::check_permanent;
 use crate::names::Relation;
 use crate::plans::{DdlPlan, DropPlan, Plan};
@@ -37,6 +39,7 @@ impl DropPlan {
             notices: vec![],
             updates: vec![],
             types: vec![],
+            functions: BTreeSet::new(),
             externals: vec![],
             roles: vec![],
         }
@@ -151,7 +154,8 @@ pub(crate) fn drop_all(
     plan.databases.dedup();
     plan.roles.sort_unstable();
     plan.roles.dedup();
-    check_schemas(session, drop, &plan.schemas, &wanted)?;
+    let named: Vec<GlobalId> = wanted.iter().chain(&plan.functions).copied().collect();
+    check_schemas(session, drop, &plan.schemas, &named)?;
     check_databases(session, drop, &plan.databases)?;
     let in_databases = session.catalog.schemas.values();
     let in_databases = in_databases.filter(|s| plan.databases.contains(&s.database));
@@ -173,6 +177,12 @@ pub(crate) fn drop_all(
     plan.types.extend(types);
     plan.types.sort_unstable();
     plan.types.dedup();
+    let functions = session.catalog.functions.iter();
+    plan.functions.extend(
+        functions
+            .filter(|f| plan.schemas.contains(&f.schema))
+            .map(|f| f.id),
+    );
     let externals = session.catalog.externals.iter();
     let externals = externals.filter(|external| plan.schemas.contains(&external.schema));
     plan.externals.extend(externals.map(|external| external.id));
@@ -187,7 +197,8 @@ pub(crate) fn drop_all(
     )?;
     close_under_dependents(session, drop, &wanted, keys, cascaded, &mut plan)?;
     // Types are dropped with their schema only, so what uses them elsewhere is in the way.
-    check_types_unused(session, &plan.types, &plan.ids, true)?;
+    let dropped: Vec<GlobalId> = plan.ids.iter().chain(&plan.functions).copied().collect();
+    check_types_unused(session, &plan.types, &dropped, true)?;
     Ok(plan)
 }
 
@@ -300,7 +311,10 @@ fn check_role_droppable(session: &SessionView<'_>, role: &Role) -> Result<(), Sq
     let externals = catalog.externals.iter().filter(|e| e.owner == role.id);
     let externals = externals.map(|e| Subject::External(e.id));
     let owned = schemas.chain(items).chain(types).chain(externals);
-    let owned = owned.chain(shared);
+    let functions = catalog.functions.iter().filter(|f| f.owner == role.id);
+    let owned = owned
+        .chain(functions.map(|f| Subject::Function(f.id)))
+        .chain(shared);
     let owned: BTreeSet<Subject> = owned.collect();
     let mut needed: Vec<String> = owned
         .iter()
@@ -377,8 +391,13 @@ fn contents_of(session: &SessionView<'_>, schema: SchemaId, dropped: &[GlobalId]
     let catalog = session.catalog;
     let externals = catalog.externals.iter();
     let externals = externals.filter(|external| external.schema == schema);
+    let functions = catalog
+        .functions
+        .iter()
+        .filter(|f| f.schema == schema && !dropped.contains(&f.id));
     items
         .chain(types.map(|ty| format!("type {}", ty.name)))
+        .chain(functions.map(|f| object_name(catalog, f.id)))
         .chain(externals.map(|external| name_of(catalog, &Subject::External(external.id))))
         .collect()
 }
@@ -418,6 +437,10 @@ fn close_under_dependents(
     let mut found: Vec<GlobalId> = wanted.to_vec();
     found.dedup();
     let mut blocked = vec![];
+    let (callers, mut keys) = (Cascade::of(session.catalog, wanted, plan), keys.to_vec());
+    callers.add_ids(&mut found, &mut keys);
+    callers.describe(session.catalog, &mut blocked, &mut cascaded);
+    let keys = &keys[..];
     let mut next = 0;
     while next < found.len() {
         let id = found[next];
@@ -457,7 +480,10 @@ fn close_under_dependents(
     let foreign: Vec<GlobalId> = referring.iter().map(|(_, key)| key.id).collect();
     plan.losses = dependents::losses(session, keys, &foreign);
     if !blocked.is_empty() && !drop.cascade {
-        let target = target_name(session, wanted, keys, !wanted.is_empty());
+        let target = match plan.functions.first() {
+            Some(function) => object_name(session.catalog, *function),
+            None => target_name(session, wanted, keys, !wanted.is_empty()),
+        };
         return Err(SqlError::new(
             SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
             format!("cannot drop {target} because other objects depend on it"),
@@ -465,6 +491,7 @@ fn close_under_dependents(
         .with_detail(blocked.join("\n"))
         .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
     }
+    callers.complete(session.catalog, plan)?;
     if let [only] = cascaded.as_slice() {
         plan.notices
             .push(Notice::plain(format!("drop cascades to {only}")));
@@ -568,20 +595,7 @@ pub(super) fn drop_cascade(
         cascade: true,
         force: false,
     };
-    let mut plan = DropPlan {
-        kind: drop.kind,
-        ids: vec![],
-        schemas: vec![],
-        databases: vec![],
-        force: false,
-        clusters: vec![],
-        losses: vec![],
-        notices: vec![],
-        updates: vec![],
-        types: vec![],
-        externals: vec![],
-        roles: vec![],
-    };
+    let mut plan = DropPlan::new(drop.kind);
     close_under_dependents(session, &drop, ids, &[], names, &mut plan)?;
     Ok(plan)
 }

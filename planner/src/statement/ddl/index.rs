@@ -201,7 +201,7 @@ fn index_keys(
         return Ok((columns.into_iter().map(column_key).collect(), exprs));
     };
     let scope = desc_scope(desc, None, &on.name);
-    let planner = QueryContext::new(session, ParamTypes::forbidden());
+    let planner = QueryContext::new(session, ParamTypes::forbidden()).with_mentions();
     let (mut keys, mut exprs) = (vec![], vec![]);
     for expr in syntax {
         let typed = query::scalar(&planner, expr, &scope, "index expressions")?;
@@ -220,8 +220,10 @@ fn index_keys(
             let message = "functions in index expression must be marked IMMUTABLE";
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message).at(at));
         }
+        // A function that returns its argument may be replaced.
+        let has_call = !planner.take_mentions().calls.is_empty();
         keys.push(match &lowered {
-            ScalarExpr::Column(c) => column_key(*c),
+            ScalarExpr::Column(c) if !has_call => column_key(*c),
             _ => IndexKey {
                 sql: independent_expr(session, canonical(expr), |planner, expr| {
                     let typed = query::scalar(planner, expr, &scope, "index expressions")?;

@@ -247,7 +247,7 @@ fn alter_type(
     }))))
 }
 
-fn target_schema(session: &SessionView<'_>, to: &Ident) -> Result<SchemaId, SqlError> {
+pub(super) fn target_schema(session: &SessionView<'_>, to: &Ident) -> Result<SchemaId, SqlError> {
     let name = fold(to);
     if is_system_schema(&name) {
         let message = format!("permission denied for schema {name}");

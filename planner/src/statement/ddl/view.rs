@@ -199,7 +199,7 @@ fn create_view_of_temporary(
 }
 
 /// Whether one of the items depends on `id`, transitively.
-fn reaches(session: &SessionView<'_>, from: &BTreeSet<GlobalId>, id: GlobalId) -> bool {
+pub(super) fn reaches(session: &SessionView<'_>, from: &BTreeSet<GlobalId>, id: GlobalId) -> bool {
     let mut seen: BTreeSet<GlobalId> = from.clone();
     let mut queue: Vec<GlobalId> = from.iter().copied().collect();
     while let Some(next) = queue.pop() {

@@ -18,7 +18,7 @@ use crate::types::coerce::Typed;
 use catalog::{Catalog, ItemKind};
 use plan::scalar::EvalCtx;
 use plan::{Mir, ScalarExpr};
-use repr::{ColumnType, GlobalId, Level, RelationDesc, SchemaId, SqlError, SqlType};
+use repr::{ColumnOrigin, ColumnType, GlobalId, Level, RelationDesc, SchemaId, SqlError, SqlType};
 
 /// The database of an item; none if there is no such item.
 pub(super) fn database_of(catalog: &Catalog, id: GlobalId) -> &str {
@@ -118,6 +118,22 @@ pub fn stable_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<String
         let planner = QueryContext::of_stored_definition(session);
         root_relation(&planner, &query)?;
         crate::statement::ddl::view::independent_text(sql, 1, &planner)
+    })
+}
+
+/// For each column of a stored query, the column of a relation that it shows unchanged.
+pub fn origins_of_query(
+    catalog: &Catalog,
+    id: GlobalId,
+    sql: &str,
+) -> Result<Vec<Option<ColumnOrigin>>, SqlError> {
+    let query = syntax::parse::parse_query(sql)?;
+    stored_planner(catalog, id, |planner| {
+        let planned = query::root(planner, &query)?;
+        Ok(planned.scope.columns[..planned.arity]
+            .iter()
+            .map(|column| column.origin)
+            .collect())
     })
 }
 

@@ -20,6 +20,7 @@ use crate::plans::{
     ControlPlan, CopyToSource, DdlPlan, DeclareSource, MergeKind, Plan, QueryPlan, SelectPlan,
     WritePlan,
 };
+use crate::statement::ddl::function::callers::view_mentions;
 use crate::statement::{is_session_relation, plan_ordered_query};
 use catalog::grants::Privileges;
 use catalog::{Catalog, Item, ItemKind};
@@ -36,6 +37,7 @@ pub struct Needs(BTreeSet<Need>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Need {
     pub by: Holder,
+    /// For EXECUTE, a function.
     pub relation: GlobalId,
     /// One of these is enough.
     pub enough: Privileges,
@@ -117,6 +119,15 @@ impl Needs {
             Holder::Session,
             relation,
             Privileges::SELECT,
+            AccessKind::Read,
+        );
+    }
+
+    pub(crate) fn call(&mut self, function: GlobalId) {
+        self.add(
+            Holder::Session,
+            function,
+            Privileges::EXECUTE,
             AccessKind::Read,
         );
     }
@@ -286,6 +297,7 @@ impl Needs {
             | DdlPlan::CreateSequence(_)
             | DdlPlan::AlterSequence(_)
             | DdlPlan::Type(_)
+            | DdlPlan::Function(_)
             | DdlPlan::Role(_)
             | DdlPlan::External(_)
             | DdlPlan::Ingest(_)
@@ -337,6 +349,14 @@ impl Needs {
             let by = Holder::owner_of(view, is_maintained);
             if !seen.insert((by, need.enough, need.usage)) {
                 continue;
+            }
+            // As in PostgreSQL, the functions of a view run with the privileges of its reader.
+            if !is_maintained && need.usage == AccessKind::Read {
+                let (mentions, mut own) = (view_mentions(catalog, view)?, Needs::default());
+                mentions.calls.iter().for_each(|call| own.call(call.id));
+                mentions.inlined_relations().for_each(|id| own.read(id));
+                waiting.extend(own.iter());
+                self.extend(&own);
             }
             for relation in inputs_of(view, catalog)? {
                 let kind = catalog.item(relation).map(|input| &input.kind);

@@ -1,5 +1,6 @@
 //! GRANT and REVOKE of privileges, and what else is said about all objects of a role.
 
+use super::FunctionName;
 use catalog::grants::DefaultsFor;
 use sqlparser::ast::{Ident, ObjectName};
 
@@ -49,8 +50,10 @@ pub enum GrantedOn {
     Sequences(Vec<ObjectName>),
     AllRelationsIn(Vec<Ident>),
     AllSequencesIn(Vec<Ident>),
-    /// There are none of users.
+    Functions(Vec<FunctionName>),
     AllFunctionsIn(Vec<Ident>),
+    /// There are none.
+    AllProceduresIn(Vec<Ident>),
     Schemas(Vec<Ident>),
     Databases(Vec<Ident>),
     Clusters(Vec<Ident>),

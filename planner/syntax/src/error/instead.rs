@@ -20,7 +20,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "CREATE FUNCTION",
-        "Write the expression in the query or a view, or a DO block for statements.",
+        "Write it in LANGUAGE sql if it is one query, or a DO block for statements.",
     ),
     (
         "CREATE PROCEDURE",

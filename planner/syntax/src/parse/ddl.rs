@@ -4,6 +4,7 @@ pub(super) mod alter;
 pub(super) mod comment;
 pub(super) mod create;
 pub(super) mod create_as;
+pub mod function;
 mod like;
 pub(super) mod retain;
 pub mod sequence;

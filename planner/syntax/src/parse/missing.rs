@@ -100,7 +100,7 @@ fn has_element_target(words: &[String]) -> bool {
 }
 
 /// Whether a statement that is not supported goes on after its semicolon: the body of a rule or a
-/// function has some.
+/// procedure has some.
 pub(super) fn continues(statement: &[TokenWithSpan]) -> bool {
     let count = |wanted: Token| statement.iter().filter(|t| t.token == wanted).count();
     count(Token::LParen) > count(Token::RParen)

@@ -119,6 +119,7 @@ impl State {
                 let has_secrets = self.catalog.externals.iter().any(|s| s.schema == *id);
                 if has_types
                     || has_secrets
+                    || self.catalog.functions.iter().any(|f| f.schema == *id)
                     || self.catalog.items.values().any(|item| item.schema == *id)
                 {
                     return Err(invalid(format!("{id} is not empty")));
@@ -194,11 +195,14 @@ impl State {
             CatalogOp::CreateType(ty) => self.create_type(ty, ids),
             CatalogOp::ChangeType(ty) => self.change_type(ty, ids),
             CatalogOp::DropTypes(list) => self.drop_types(list),
+            CatalogOp::PutFunction(function) => self.put_function(function, ids),
+            CatalogOp::DropFunctions(list) => self.drop_functions(list),
             CatalogOp::PutExternal(external) => self.put_external(external, ids),
             CatalogOp::DropExternals(list) => self.drop_externals(list),
             CatalogOp::DropRole(id) => {
                 let owns = self.catalog.items.values().any(|item| item.owner == *id)
                     || self.catalog.types.iter().any(|ty| ty.owner == *id)
+                    || self.catalog.functions.iter().any(|f| f.owner == *id)
                     || self.catalog.externals.iter().any(|s| s.owner == *id);
                 if self.catalog.grants.names(*id) {
                     return Err(invalid(format!("{id} has privileges")));

@@ -20,6 +20,7 @@ use crate::node::Authority;
 use crate::shard::{Layout, Shard};
 use catalog::access::RoleGraph;
 use catalog::external::External;
+use catalog::functions::UserFunction;
 use catalog::grants::Grants;
 use catalog::logins::Logins;
 use catalog::replacement::Replacements;
@@ -159,6 +160,8 @@ enum Part {
     EarlyUpdates(Vec<(Timestamp, Diff)>),
     /// [`Catalog::replacements`], if not empty. From feature level 2 on.
     Replacements(Arc<Replacements>),
+    /// One of [`Catalog::functions`]. From feature level 2 on.
+    Function(Arc<UserFunction>),
 }
 
 /// How many events one frame has.
@@ -236,6 +239,9 @@ impl State {
         }
         self.write_key_uses(&mut frames)?;
         self.write_types(&mut frames)?;
+        for function in self.catalog.functions.iter() {
+            frames.put(&Part::Function(Arc::clone(function)))?;
+        }
         if !self.catalog.temporary.is_empty() {
             frames.put(&Part::Temporary(self.catalog.temporary.clone()))?;
         }

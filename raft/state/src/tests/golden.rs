@@ -1515,3 +1515,50 @@ fn composite_types_keep_their_bytes() {
         assert_eq!(outcomes, [Outcome::CatalogMoved]);
     }
 }
+
+#[test]
+fn functions_keep_their_bytes() {
+    use catalog::functions::{Body, BodyForm, Mode, Options, Parameter, TypeRef, UserFunction};
+    let mut state = with_tables();
+    let table = state.catalog().item(GlobalId(16384)).unwrap().clone();
+    let function = UserFunction {
+        id: GlobalId(20_000),
+        schema: table.schema,
+        name: "f".into(),
+        owner: table.owner,
+        parameters: vec![Parameter {
+            name: "x".into(),
+            mode: Mode::In,
+            ty: TypeRef::Record,
+            default: Some("1".into()),
+        }],
+        returns: TypeRef::Row(table.id),
+        returns_set: true,
+        body: Body {
+            form: BodyForm::Atomic,
+            sql: "q".into(),
+        },
+        options: Options::default(),
+    };
+    let bytes = repr::codec::encode(
+        1,
+        &(
+            &function.parameters,
+            function.returns_set,
+            &function.body,
+            &function.options,
+        ),
+    );
+    assert!(
+        bytes.ends_with(b"\x01\x01x\x00\x03\x01\x011\x01\x02\x01q\x00\x00\x02\x02\x00\x00\x00")
+    );
+    let mut change = txn(token(1, 2, 2));
+    change.catalog_ops = vec![CatalogOp::PutFunction(Arc::new(function))];
+    let outcomes = state.apply(3, &batch(3000, vec![change])).outcomes;
+    assert_eq!(outcomes, [Outcome::Committed { ts: 3000 }]);
+    let mut bytes = vec![];
+    state.write_snapshot(&mut bytes).unwrap();
+    let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
+    assert_eq!(restored.catalog(), state.catalog());
+    assert_eq!(restored.catalog().functions.named("f").count(), 1);
+}

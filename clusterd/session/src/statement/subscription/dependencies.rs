@@ -3,6 +3,7 @@
 
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint, Table};
 use plan::{Dataflow, Mir};
+use planner::statement::ddl::function::callers::{calls_replaced, may_call};
 use planner::statement::stable_query;
 use repr::error::Result;
 use repr::{EnumType, GlobalId, SqlError, SqlState, SqlType, Timestamp};
@@ -108,7 +109,13 @@ impl SubscriptionDependencies {
                 }
                 weaker = weaker.or(self.loses_facts(old.id, before, now).then_some(old));
             }
+            if calls_replaced(&self.compared, catalog, old.id) {
+                return Err(definition_changed(old));
+            }
             redefined = redefined.or((old.query_sql() != new.query_sql()).then_some(old));
+            // The bodies of its functions may see other columns or labels now.
+            let has_calls = old.query_sql().is_some_and(|sql| may_call(catalog, sql));
+            redefined = redefined.or(has_calls.then_some(old));
             is_replaced |= old.plan().map(|plan| plan.hash) != new.plan().map(|plan| plan.hash);
         }
         let has_switch = self.next_switch(catalog).is_some();

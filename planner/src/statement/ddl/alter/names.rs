@@ -10,6 +10,7 @@ use crate::query::mentions::{
     ColumnMention, EnumMention, FieldMention, Mentions, OutputMention, RelationMention,
 };
 use crate::statement::create_sql;
+use crate::statement::ddl::function::rename::{follow_renames, renamed_call};
 use crate::statement::ddl::sequence::text::sequence_of;
 use crate::statement::ddl::types::domain::value_scope;
 use crate::statement::ddl::types::usage::{text_of_rule, texts_of, texts_of_type};
@@ -38,7 +39,7 @@ pub(super) struct Renaming<'a> {
 }
 
 /// Changes to places of a text.
-type Changes = Vec<(Range<usize>, String)>;
+pub(crate) type Changes = Vec<(Range<usize>, String)>;
 
 /// All items whose texts are others after a change to some of them. `after` has the changed ones.
 pub(super) fn with_new_texts(
@@ -46,6 +47,7 @@ pub(super) fn with_new_texts(
     after: &Catalog,
     changed: &BTreeSet<GlobalId>,
 ) -> Result<Vec<Item>, SqlError> {
+    let after = &with_functions_renamed(before, after);
     let renaming = Renaming { before, after };
     let mut updates = vec![];
     for item in after.items.values() {
@@ -60,6 +62,23 @@ pub(super) fn with_new_texts(
     Ok(updates)
 }
 
+/// Texts are planned with the bodies that their functions will have.
+fn with_functions_renamed(before: &Catalog, after: &Catalog) -> Catalog {
+    let mut after = after.clone();
+    follow_renames(before, &mut after);
+    after
+}
+
+/// A text with these mentions, in the names of the second catalog.
+pub(crate) fn with_new_names(
+    before: &Catalog,
+    after: &Catalog,
+    sql: &str,
+    mentions: &Mentions,
+) -> String {
+    written(sql, Renaming { before, after }.new_names(sql, mentions))
+}
+
 /// Items, and the rules of tables.
 type Retold = (Vec<Item>, Vec<(GlobalId, Vec<Rule>)>);
 
@@ -70,6 +89,7 @@ pub(crate) fn after_type_change(
     after: &Catalog,
     word: &str,
 ) -> Result<Retold, SqlError> {
+    let after = &with_functions_renamed(before, after);
     let renaming = Renaming { before, after };
     let (mut updates, mut rules) = (vec![], vec![]);
     for item in after.items.values() {
@@ -204,11 +224,12 @@ impl<'a> Renaming<'a> {
         Ok(text)
     }
 
-    /// The text of a default. Only types have names in it.
+    /// The text of a default. Only types and functions have names in it.
     fn default(self, table: GlobalId, column: usize, sql: &str) -> Result<String, SqlError> {
         let types = |catalog: &Catalog| Arc::as_ptr(&catalog.types);
-        let stays =
-            types(self.before) == types(self.after) && self.before.schemas == self.after.schemas;
+        let stays = types(self.before) == types(self.after)
+            && self.before.schemas == self.after.schemas
+            && self.before.functions == self.after.functions;
         let ty = |catalog: &'a Catalog| {
             let columns = catalog.items.get(&table)?.columns()?;
             columns.get(column).map(|column| &column.ty)
@@ -316,6 +337,11 @@ impl<'a> Renaming<'a> {
         }
         let types = mentions.types.iter();
         changes.extend(types.filter_map(|ty| Some((ty.place.clone(), self.type_name(ty.id)?))));
+        let calls = mentions
+            .calls
+            .iter()
+            .filter_map(|call| renamed_call(self.before, self.after, sql, call));
+        changes.extend(calls.flatten());
         let fields = mentions.fields.iter();
         changes.extend(fields.filter_map(|field| self.field(sql, field)));
         let constants = mentions.constants.iter();

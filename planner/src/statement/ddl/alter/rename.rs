@@ -249,13 +249,15 @@ fn rename_schema(session: &SessionView<'_>, name: &Name, to: &Ident) -> Result<P
     }))
 }
 
-/// The items that name types of a schema.
+/// The items that name types or functions of a schema.
 fn users_of_types_in(
     session: &SessionView<'_>,
     schema: &Schema,
 ) -> Result<Vec<GlobalId>, SqlError> {
     let catalog = session.catalog;
-    if catalog.types.iter().all(|ty| ty.schema != schema.id) {
+    if catalog.types.iter().all(|ty| ty.schema != schema.id)
+        && catalog.functions.iter().all(|f| f.schema != schema.id)
+    {
         return Ok(vec![]);
     }
     let prefix = format!("{}.", quote(&schema.name));
@@ -263,7 +265,8 @@ fn users_of_types_in(
     let rules = catalog.rules.iter().flat_map(|(_, rules)| rules);
     let types = catalog.types.iter().flat_map(|ty| texts_of_type(ty));
     if rules.filter_map(text_of_rule).chain(types).any(has_it) {
-        let what = "RENAME of a schema while a constraint or a domain names a type in it";
+        let what =
+            "RENAME of a schema while a constraint or a domain names a type or function in it";
         return Err(unsupported_feature(what));
     }
     let items = catalog.items.values();

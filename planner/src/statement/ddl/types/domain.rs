@@ -327,10 +327,10 @@ fn domain_check(
     };
     let scope = value_scope(&domain.base);
     let planner = QueryContext::new(session, ParamTypes::forbidden());
-    boolean(&planner, expr, &scope)?;
+    let condition = boolean(&planner, expr, &scope)?;
     let text = without_parentheses(expr).to_string();
     let at = position(expr.span());
-    if has_subquery(&text)? {
+    if has_subquery(&text)? || condition.has_subquery() {
         let message = "cannot use subquery in check constraint";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
     }

@@ -1,6 +1,7 @@
 //! What uses a type, so that it cannot be dropped.
 
 use crate::session::SessionView;
+use crate::statement::ddl::function::callers::callers;
 use crate::statement::query::item_kind;
 use crate::types::declared::full_name;
 use catalog::rules::{CheckRule, GeneratedColumn, Rule};
@@ -107,6 +108,10 @@ pub(super) fn users(catalog: &Catalog, ty: &UserType) -> Vec<(GlobalId, String)>
             found.push((item.id, what));
         }
     }
+    let callers = callers(catalog)
+        .into_iter()
+        .filter(|(_, of)| of.objects.contains(&ty.id));
+    found.extend(callers.map(|(caller, _)| (caller.object(), caller.name(catalog))));
     let others = catalog.types.iter().filter(|other| other.id != ty.id);
     for other in others.filter(|other| is_near(other.schema)) {
         if other.is_made_of(ty.id)

@@ -3,6 +3,7 @@
 use crate::ast::{GrantStatement, GrantTerms, GrantedOn, RoleStatement, Statement};
 use crate::parse;
 use crate::parse::access::role::role_names;
+use crate::parse::ddl::function::{function_keyword, function_names};
 use crate::parse::{Parse, StatementParser, unsupported_after, unsupported_with};
 use catalog::grants::DefaultsFor;
 use sqlparser::ast::Ident;
@@ -128,9 +129,12 @@ fn granted_on(parser: &mut StatementParser<'_>) -> Parse<Option<GrantedOn>> {
         GrantedOn::AllSequencesIn(role_names(parser)?)
     } else if parser.accept(&["ALL", "FUNCTIONS", "IN", "SCHEMA"])
         || parser.accept(&["ALL", "ROUTINES", "IN", "SCHEMA"])
-        || parser.accept(&["ALL", "PROCEDURES", "IN", "SCHEMA"])
     {
         GrantedOn::AllFunctionsIn(role_names(parser)?)
+    } else if parser.accept(&["ALL", "PROCEDURES", "IN", "SCHEMA"]) {
+        GrantedOn::AllProceduresIn(role_names(parser)?)
+    } else if !is_name_alone(parser) && function_keyword(parser) {
+        GrantedOn::Functions(function_names(parser)?)
     } else if parser.accept(&["SCHEMA"]) {
         GrantedOn::Schemas(role_names(parser)?)
     } else if parser.accept(&["DATABASE"]) {

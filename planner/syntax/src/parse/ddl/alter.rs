@@ -12,6 +12,7 @@ use crate::parse::access::role::{alter_role, session_setting};
 use crate::parse::admin::alter_node;
 use crate::parse::connector::external::alter_external;
 use crate::parse::connector::ingest::refresh_source;
+use crate::parse::ddl::function::{alter_function, function_keyword};
 use crate::parse::ddl::retain::{alter_retain, peek_retain};
 use crate::parse::ddl::sequence::alter_sequence;
 use crate::parse::ddl::types::{alter_type, type_keyword};
@@ -30,6 +31,9 @@ const HINT: &str = "It can be renamed, moved to another schema and given to anot
 
 pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("ALTER")?;
+    if function_keyword(parser) {
+        return alter_function(parser);
+    }
     if parser.accept(&["NODE"]) {
         return alter_node(parser);
     }

@@ -3,6 +3,7 @@
 use crate::ast::{Comment, CommentOn, NoOp, Statement, TypeKeyword};
 use crate::extension::is_built_in;
 use crate::parse;
+use crate::parse::ddl::function::{function_keyword, function_name};
 use crate::parse::{Parse, StatementParser, fold, object_kind, unsupported_after};
 
 pub(crate) fn comment(parser: &mut StatementParser<'_>) -> Parse<Statement> {
@@ -24,6 +25,8 @@ pub(crate) fn comment(parser: &mut StatementParser<'_>) -> Parse<Statement> {
                 table: parser.object_name()?,
             }
         }
+    } else if function_keyword(parser) {
+        CommentOn::Function(function_name(parser)?)
     } else if parser.accept(&["TYPE"]) {
         CommentOn::Type(TypeKeyword::Type, parser.object_name()?)
     } else if parser.accept(&["DOMAIN"]) {

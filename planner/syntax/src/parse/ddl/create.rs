@@ -16,6 +16,7 @@ use crate::parse::connector::ingest::{
 use crate::parse::connector::sink::create_sink;
 use crate::parse::control::set::setting_value;
 use crate::parse::ddl::create_as::{create_table_as, peek_create_table_as};
+use crate::parse::ddl::function::create_function;
 use crate::parse::ddl::like::create_table_like;
 use crate::parse::ddl::sequence::create_sequence;
 use crate::parse::ddl::types::{create_domain, create_type};
@@ -93,9 +94,10 @@ pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
             Err(parser.unexpected())
         }
         "EXTENSION" => create_extension(parser),
-        "FUNCTION" | "PROCEDURE" | "TRIGGER" | "AGGREGATE" | "OPERATOR" | "RULE" | "POLICY"
-        | "PUBLICATION" | "SUBSCRIPTION" | "STATISTICS" | "COLLATION" | "CAST" | "CONVERSION"
-        | "LANGUAGE" | "TABLESPACE" | "SERVER" | "FOREIGN" | "EVENT" | "TEXT" | "ACCESS" => {
+        "FUNCTION" => create_function(parser),
+        "PROCEDURE" | "TRIGGER" | "AGGREGATE" | "OPERATOR" | "RULE" | "POLICY" | "PUBLICATION"
+        | "SUBSCRIPTION" | "STATISTICS" | "COLLATION" | "CAST" | "CONVERSION" | "LANGUAGE"
+        | "TABLESPACE" | "SERVER" | "FOREIGN" | "EVENT" | "TEXT" | "ACCESS" => {
             Ok(parse::unsupported(parser, &format!("CREATE {kind}")))
         }
         _ => {

@@ -90,6 +90,7 @@ impl State {
                 Part::Access(access) => loader.catalog.access = access,
                 Part::Settings(settings) => loader.catalog.settings = settings,
                 Part::External(secret) => Arc::make_mut(&mut loader.catalog.externals).put(secret),
+                Part::Function(function) => loader.catalog.functions.put(function),
                 Part::Logins(logins) => loader.catalog.logins = logins,
                 Part::Grants(grants) => loader.catalog.grants = grants,
                 Part::Audit(events) => loader.audit.restore(events),

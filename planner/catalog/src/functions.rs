@@ -1,0 +1,203 @@
+//! Functions that users have written in SQL.
+//!
+//! They are not items: several can have one name, and no plan refers to one, because the planner
+//! puts the body in place of each call. They exist from feature level 2 on.
+
+use imbl::{OrdMap, OrdSet};
+use repr::{GlobalId, RoleId, SchemaId, SqlType};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// A function in a schema. Its id is its OID.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct UserFunction {
+    pub id: GlobalId,
+    pub schema: SchemaId,
+    pub name: String,
+    pub owner: RoleId,
+    pub parameters: Vec<Parameter>,
+    pub returns: TypeRef,
+    pub returns_set: bool,
+    pub body: Body,
+    pub options: Options,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Parameter {
+    /// Empty if it has none.
+    pub name: String,
+    pub mode: Mode,
+    pub ty: TypeRef,
+    /// Canonical SQL.
+    pub default: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Mode {
+    In,
+    Out,
+    InOut,
+    Variadic,
+    /// A column of RETURNS TABLE.
+    Table,
+}
+
+/// A type in a signature. What users can alter is named by its id, so signatures never change.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum TypeRef {
+    Builtin(SqlType),
+    User {
+        id: GlobalId,
+        is_array: bool,
+    },
+    /// The rows of a relation.
+    Row(GlobalId),
+    /// A row of the output parameters. Without any, of the body's columns.
+    Record,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Body {
+    pub form: BodyForm,
+    /// A query: as it was written in a string, otherwise canonical.
+    pub sql: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BodyForm {
+    /// `AS '...'`. Its names are looked up for each call.
+    String,
+    /// `RETURN expression`. The query is [`RETURN_PREFIX`] and the expression.
+    Return,
+    /// `BEGIN ATOMIC ... END`
+    Atomic,
+}
+
+/// Makes a query of the expression of RETURN.
+pub const RETURN_PREFIX: &str = "SELECT ";
+
+/// Only `is_strict` and `search_path` change what a call means. The others are kept for dumps.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Options {
+    pub is_strict: bool,
+    pub search_path: Option<Vec<String>>,
+    pub volatility: Volatility,
+    pub parallel: Parallel,
+    pub is_leakproof: bool,
+    pub cost: Option<f32>,
+    pub rows: Option<f32>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Volatility {
+    Immutable,
+    Stable,
+    #[default]
+    Volatile,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Parallel {
+    Safe,
+    Restricted,
+    #[default]
+    Unsafe,
+}
+
+impl Mode {
+    pub fn is_input(self) -> bool {
+        matches!(self, Mode::In | Mode::InOut | Mode::Variadic)
+    }
+
+    pub fn is_output(self) -> bool {
+        matches!(self, Mode::Out | Mode::InOut | Mode::Table)
+    }
+}
+
+impl TypeRef {
+    /// The type or relation of a user that it names.
+    pub fn object(&self) -> Option<GlobalId> {
+        match self {
+            TypeRef::User { id, .. } | TypeRef::Row(id) => Some(*id),
+            TypeRef::Builtin(_) | TypeRef::Record => None,
+        }
+    }
+
+    pub fn is_polymorphic(&self) -> bool {
+        matches!(
+            self,
+            TypeRef::Builtin(SqlType::AnyElement | SqlType::AnyArray)
+        )
+    }
+}
+
+impl UserFunction {
+    pub fn inputs(&self) -> impl Iterator<Item = &Parameter> {
+        self.parameters.iter().filter(|p| p.mode.is_input())
+    }
+
+    pub fn outputs(&self) -> impl Iterator<Item = &Parameter> {
+        self.parameters.iter().filter(|p| p.mode.is_output())
+    }
+
+    /// What tells it from other functions of its name.
+    pub fn input_types(&self) -> impl Iterator<Item = &TypeRef> {
+        self.inputs().map(|p| &p.ty)
+    }
+
+    /// The types of all parameters and of the result.
+    pub fn types(&self) -> impl Iterator<Item = &TypeRef> {
+        self.parameters.iter().map(|p| &p.ty).chain([&self.returns])
+    }
+}
+
+/// All functions by id and by name.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Functions {
+    functions: OrdMap<GlobalId, Arc<UserFunction>>,
+    /// Follows from `functions`.
+    names: OrdSet<(String, GlobalId)>,
+}
+
+impl Functions {
+    pub fn is_empty(&self) -> bool {
+        self.functions.is_empty()
+    }
+
+    pub fn get(&self, id: GlobalId) -> Option<&Arc<UserFunction>> {
+        self.functions.get(&id)
+    }
+
+    /// In the order of their ids.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<UserFunction>> {
+        self.functions.values()
+    }
+
+    /// Those of all schemas that have this name.
+    pub fn named<'a>(
+        &'a self,
+        name: &str,
+    ) -> impl Iterator<Item = &'a Arc<UserFunction>> + use<'a> {
+        let range = (name.to_owned(), GlobalId(0))..=(name.to_owned(), GlobalId(u64::MAX));
+        self.names.range(range).filter_map(|(_, id)| self.get(*id))
+    }
+
+    /// The function with the schema, name and input types of this one.
+    pub fn with_signature_of(&self, other: &UserFunction) -> Option<&Arc<UserFunction>> {
+        let mut named = self.named(&other.name);
+        named.find(|f| f.schema == other.schema && f.input_types().eq(other.input_types()))
+    }
+
+    /// Adds a function, or replaces the one with its id.
+    pub fn put(&mut self, function: Arc<UserFunction>) {
+        self.remove(function.id);
+        self.names.insert((function.name.clone(), function.id));
+        self.functions.insert(function.id, function);
+    }
+
+    pub fn remove(&mut self, id: GlobalId) -> Option<Arc<UserFunction>> {
+        let old = self.functions.remove(&id)?;
+        self.names.remove(&(old.name.clone(), id));
+        Some(old)
+    }
+}

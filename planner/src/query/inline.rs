@@ -1,0 +1,389 @@
+//! Calls of users' functions. The body takes the place of each call, so that later stages, and
+//! dataflows, never see one.
+//!
+//! ```text
+//! f(x) = SELECT x + 1                      f(a)        a + 1
+//! g(x) = SELECT v FROM t WHERE k = x       g(a)        (SELECT v FROM t WHERE k = a LIMIT 1)
+//! h(x) = the same, RETURNS SETOF           FROM h(a)   LATERAL (SELECT v FROM t WHERE k = a)
+//! ```
+//!
+//! [`overload`] chooses the function, [`body`] plans its query, [`result`] casts the columns to
+//! what it returns, and [`arguments`] puts the arguments in. A function that calls itself has no
+//! finite expansion, and fails with 54001.
+
+mod arguments;
+pub(crate) mod body;
+mod overload;
+mod result;
+
+pub(super) use arguments::{by_name as argument_named, by_number as argument_numbered};
+
+use super::expr::subquery::array_of_rows;
+use super::expr::{self, record};
+use super::from::{Item, alias_scope, in_lateral, rows_from};
+use super::function::table_function::table_call;
+use super::order::input::{as_source, number_rows};
+use super::select::project_set::no_table_function;
+use super::{Ctx, Env, PlannedQuery, QueryContext, as_relation, desc_scope};
+use crate::hir::{ColumnRef, Hir, HirScalar};
+use crate::scope::{Scope, ScopeColumn, ascending};
+use crate::types::coerce::Typed;
+use catalog::functions::{TypeRef, UserFunction};
+use overload::Call;
+use plan::mir::ColumnOrder;
+use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
+use std::sync::Arc;
+use syntax::ast::clauses::{is_no_alias, is_rows_from};
+use syntax::ast::sql::{
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, TableAlias,
+    TableFactor,
+};
+use syntax::error::unsupported_feature;
+use syntax::parse::fold;
+
+/// What a planner knows about functions.
+#[derive(Default)]
+pub(crate) struct Inlining {
+    pub purpose: Purpose,
+    /// The functions that are being expanded, the outermost first.
+    stack: Vec<GlobalId>,
+    /// The function whose body is planned, with what stands for each of its arguments.
+    frame: Option<(Arc<UserFunction>, Vec<Typed>)>,
+}
+
+/// What a text is planned for.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// It has to mean the same in every session.
+    #[default]
+    Definition,
+    /// It runs now: bodies in strings go by the session's search path.
+    Statement,
+    /// It is only checked. The functions that it calls need not work yet.
+    Validation,
+}
+
+/// The rows of a body, and what the function returns for each.
+struct Rows {
+    hir: Hir,
+    order: Vec<(ColumnOrder, SqlType)>,
+    value: Typed,
+}
+
+/// The value of a call, if it is one of a user's function.
+pub(super) fn expression(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    written: &Function,
+) -> Result<Option<Typed>, SqlError> {
+    let FunctionArguments::List(list) = &written.args else {
+        return Ok(None);
+    };
+    let Some(call) = overload::resolve(qcx, ctx, &written.name, &list.args, false)? else {
+        return Ok(None);
+    };
+    let (name, at) = (&call.function.name, call.at);
+    if written.over.is_some()
+        || written.filter.is_some()
+        || !written.within_group.is_empty()
+        || list.duplicate_treatment.is_some()
+        || !list.clauses.is_empty()
+    {
+        let message = format!("{name} is not a window function nor an aggregate function");
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
+    }
+    if !call.function.returns_set {
+        return Ok(Some(scalar(qcx, ctx, &call)?.at(at)));
+    }
+    qcx.last_table_function.set(at);
+    if !ctx.table_functions {
+        return Err(no_table_function(ctx, at));
+    }
+    let rows = body::plan(qcx, &call, true)?;
+    check_subquery(qcx, ctx, &call)?;
+    let array = collected(qcx, arguments::into_rows(rows, &call))?;
+    let names = array.names.clone();
+    let element = table_call(qcx, "unnest", vec![array], at)?.into_value();
+    Ok(Some(record::numbered(&element.named(names), 0)?.at(at)))
+}
+
+/// The value for the first row of the body; NULL if it has none.
+fn scalar(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<Typed, SqlError> {
+    let rows = body::plan(qcx, call, true)?;
+    let typed = rows.value.clone();
+    let expr = match arguments::into_expression(&rows, call) {
+        Some(expr) => {
+            if rows.value.expr.has_subquery() {
+                check_subquery(qcx, ctx, call)?;
+            }
+            expr
+        }
+        None => {
+            check_subquery(qcx, ctx, call)?;
+            let Rows { hir, order, value } = arguments::into_rows(rows, call);
+            let mut query = selected(hir, order, vec![value]);
+            if !query.hir.at_most_one_row() {
+                query.limit = Some(HirScalar::literal(Datum::Int64(1), SqlType::Int64));
+            }
+            HirScalar::Subquery(Box::new(as_relation(query)?.0), typed.ty.clone())
+        }
+    };
+    Ok(Typed {
+        expr,
+        position: 0,
+        ..typed
+    })
+}
+
+/// Refuses a call that becomes a subquery where that cannot be evaluated, or means something else.
+fn check_subquery(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<(), SqlError> {
+    let (name, clause) = (&call.function.name, ctx.clause);
+    if ["check", "column", "index", "DEFAULT"]
+        .iter()
+        .any(|word| clause.starts_with(word))
+    {
+        return Err(
+            unsupported_feature(format!("the query of function {name} in {clause}"))
+                .with_hint("Here a function has to be one expression, without FROM and subqueries.")
+                .at(call.at),
+        );
+    }
+    // A subquery is evaluated once for all rows that give it the same values.
+    let has_rows = ctx
+        .places()
+        .any(|place| !place.ctx.scope.columns.is_empty());
+    if has_rows
+        && qcx.random_calls.get() > call.draws_before
+        && qcx.inlining.purpose != Purpose::Validation
+    {
+        return Err(unsupported_feature(format!(
+            "a random value for each row in the query of function {name}"
+        ))
+        .with_hint("Draw the value in a subquery in FROM, and pass its column.")
+        .at(call.at));
+    }
+    Ok(())
+}
+
+/// The query of these values over sorted rows.
+fn selected(hir: Hir, order: Vec<(ColumnOrder, SqlType)>, values: Vec<Typed>) -> PlannedQuery {
+    let (width, arity) = (hir.arity(), values.len());
+    let types = values
+        .iter()
+        .map(|value| &value.ty)
+        .chain(order.iter().map(|(_, ty)| ty));
+    let scope = Scope {
+        columns: types
+            .map(|ty| ScopeColumn::nameless(ty.clone().nullable(true)))
+            .collect(),
+        field_names: values
+            .iter()
+            .map(|value| value.names.clone())
+            .enumerate()
+            .collect(),
+        ..Scope::default()
+    };
+    let outputs = (width..width + arity).chain(order.iter().map(|(key, _)| key.column));
+    let hir = hir
+        .map(values.into_iter().map(|value| value.expr).collect())
+        .project(outputs.collect());
+    let keys = order
+        .into_iter()
+        .zip(arity..)
+        .map(|((key, _), column)| ColumnOrder { column, ..key });
+    PlannedQuery::sorted(hir, scope, arity, keys.collect())
+}
+
+/// The values as an array, in their order. Each is in a record, because it may be an array itself.
+fn collected(qcx: &QueryContext<'_>, rows: Rows) -> Result<Typed, SqlError> {
+    let element = expr::record(vec![rows.value])?;
+    array_of_rows(qcx, selected(rows.hir, rows.order, vec![element]))
+}
+
+/// The FROM item, if it is a call of a user's function.
+pub(super) fn from_item(
+    qcx: &QueryContext<'_>,
+    factor: &TableFactor,
+    left: Option<&Scope>,
+    env: Env<'_>,
+) -> Result<Option<Item>, SqlError> {
+    let (name, args, alias, with_ordinality) = match factor {
+        TableFactor::Table {
+            name,
+            args: Some(args),
+            alias,
+            with_ordinality,
+            ..
+        } => (name, &args.args, alias, *with_ordinality),
+        TableFactor::Function {
+            name,
+            args,
+            alias,
+            with_ordinality,
+            ..
+        } => (name, args, alias, *with_ordinality),
+        _ => return Ok(None),
+    };
+    refuse_rows_from(qcx, name, args)?;
+    in_lateral(left, env, |env, lateral| {
+        let scope = Scope::default();
+        let ctx = Ctx::new(&scope, env, "FROM");
+        let Some(call) = overload::resolve(qcx, &ctx, name, args, alias.is_none())? else {
+            return Ok(None);
+        };
+        let rows = if !call.function.returns_set {
+            let value = scalar(qcx, &ctx, &call)?;
+            Rows {
+                hir: Hir::unit().map(vec![value.expr]),
+                order: vec![],
+                value: Typed {
+                    expr: HirScalar::column(0),
+                    ..value
+                },
+            }
+        } else {
+            let rows = body::plan(qcx, &call, with_ordinality || qcx.keeps_order.get())?;
+            let mut rows = arguments::into_rows(rows, &call);
+            if with_ordinality {
+                numbered(qcx, rows)?
+            } else {
+                // It is no subquery of `ctx`, which has no columns, but takes its place.
+                rows.hir.map_outer_columns(&mut |c| ColumnRef {
+                    level: c.level - 1,
+                    ..c
+                });
+                rows
+            }
+        };
+        let (hir, scope) = with_columns(qcx, &call, rows, alias.as_ref(), with_ordinality)?;
+        Ok(Some(Item {
+            hir,
+            scope,
+            lateral,
+        }))
+    })
+}
+
+fn refuse_rows_from(
+    qcx: &QueryContext<'_>,
+    name: &ObjectName,
+    args: &[FunctionArg],
+) -> Result<(), SqlError> {
+    let has_calls = name
+        .0
+        .iter()
+        .filter_map(|part| part.as_ident())
+        .any(is_rows_from);
+    for arg in args.iter().filter(|_| has_calls) {
+        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Function(call))) = arg
+            && overload::candidates(qcx, &call.name)?.is_some()
+        {
+            return Err(
+                unsupported_feature(format!("function {} in ROWS FROM", call.name)).with_hint(
+                    "Call it WITH ORDINALITY in a FROM item of its own, and join by the number.",
+                ),
+            );
+        }
+    }
+    Ok(())
+}
+
+/// The same rows, sorted by their number.
+fn numbered(qcx: &QueryContext<'_>, rows: Rows) -> Result<Rows, SqlError> {
+    let element = Typed {
+        expr: HirScalar::column(0),
+        ..expr::record(vec![rows.value.clone()])?
+    };
+    let unnest = table_call(qcx, "unnest", vec![collected(qcx, rows)?], 0)?;
+    let types = vec![element.ty.clone().nullable(true)];
+    let mut hir = Hir::FlatMap {
+        input: Box::new(Hir::unit()),
+        func: unnest.func,
+        args: unnest.args,
+        types,
+    };
+    number_rows(qcx.session, &mut hir);
+    Ok(Rows {
+        hir,
+        order: vec![(ascending(1), SqlType::Int64)],
+        value: record::numbered(&element, 0)?,
+    })
+}
+
+/// The relation that FROM sees: a column for the value, or one for each of its fields.
+fn with_columns(
+    qcx: &QueryContext<'_>,
+    call: &Call,
+    rows: Rows,
+    alias: Option<&TableAlias>,
+    with_ordinality: bool,
+) -> Result<(Hir, Scope), SqlError> {
+    let Rows { hir, order, value } = rows;
+    let function = &call.function;
+    let own_name = alias.filter(|alias| !is_no_alias(&alias.name));
+    let relation = own_name.map_or_else(|| function.name.clone(), |alias| fold(&alias.name));
+    let defined = alias.map_or(Ok(None), |alias| rows_from::definitions(qcx, alias))?;
+    let is_anonymous = function.returns == TypeRef::Record && function.outputs().next().is_none();
+    if is_anonymous != defined.is_some() {
+        let need = if is_anonymous {
+            "required"
+        } else {
+            "only allowed"
+        };
+        let message =
+            format!("a column definition list is {need} for functions returning \"record\"");
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(call.at));
+    }
+    let is_value = value.ty.fields().is_none();
+    let (mut names, mut values): (Vec<String>, _) = if let Some(defined) = defined {
+        let (names, types): (_, Vec<_>) = defined
+            .into_iter()
+            .map(|(name, ty)| (name, ty.into()))
+            .unzip();
+        (
+            names,
+            result::cast_all(qcx, result::fields(&value)?, &types)?,
+        )
+    } else if is_value {
+        let output = function.outputs().find(|p| !p.name.is_empty());
+        (
+            vec![output.map_or(&relation, |p| &p.name).clone()],
+            vec![value],
+        )
+    } else {
+        (
+            value
+                .names
+                .fields()
+                .iter()
+                .map(|f| f.name.clone())
+                .collect(),
+            result::fields(&value)?,
+        )
+    };
+    if with_ordinality {
+        let one = HirScalar::literal(Datum::Int64(1), SqlType::Int64);
+        let number = order
+            .first()
+            .map_or(one, |(key, _)| HirScalar::column(key.column));
+        names.push("ordinality".to_owned());
+        values.push(Typed::new(number, SqlType::Int64));
+    }
+    let types = values.iter().map(|value| value.ty.clone().nullable(true));
+    let named = desc_scope(
+        &RelationDesc::from_columns(names.into_iter().zip(types)),
+        None,
+        &relation,
+    );
+    let (hir, mut scope) = as_source(selected(hir, order, values))?;
+    for (column, named) in scope.columns.iter_mut().zip(named.columns) {
+        *column = ScopeColumn {
+            is_function_result: is_value && !with_ordinality,
+            ..named
+        };
+    }
+    match own_name {
+        Some(alias) => Ok((hir, alias_scope(scope, &rows_from::without_types(alias))?)),
+        None => Ok((hir, scope)),
+    }
+}

@@ -1,0 +1,221 @@
+//! Plans the texts of a function: its body, and the defaults of its parameters.
+
+use super::overload::Call;
+use super::{Inlining, Purpose, Rows, arguments, result};
+use crate::hir::{Hir, HirScalar};
+use crate::params::ParamTypes;
+use crate::query::order::input::as_source;
+use crate::query::{Ctx, Env, QueryContext, needs, plan_query, retype, scalar_for};
+use crate::scope::{Scope, ScopeColumn};
+use crate::session::SessionView;
+use crate::types::DeclaredType;
+use crate::types::coerce::Typed;
+use catalog::functions::{BodyForm, TypeRef, UserFunction};
+use plan::scalar::EvalCtx;
+use repr::{SqlError, SqlState, SqlType};
+use std::sync::Arc;
+use syntax::ast::sql::Query;
+use syntax::ast::{QueryStatement, Statement};
+use syntax::error::unsupported_feature;
+use syntax::parse::ddl::function::invalid;
+
+/// The query that a body is.
+pub(crate) fn parse(sql: &str) -> Result<Box<Query>, SqlError> {
+    let statements = syntax::parse::parse(sql)?;
+    match statements.first().map(|first| &*first.statement) {
+        None => Err(invalid("the body of the function is empty")),
+        Some(Statement::Query(QueryStatement { query, as_of: None })) if statements.len() == 1 => {
+            Ok(query.clone())
+        }
+        Some(_) => Err(
+            unsupported_feature("a function that is not one query without writes")
+                .with_hint("Send the statements from the program, or as a DO block."),
+        ),
+    }
+}
+
+/// Plans a body for no call in particular. The planner then knows what the text names.
+pub(crate) fn validate(
+    qcx: &mut QueryContext<'_>,
+    function: &Arc<UserFunction>,
+) -> Result<(), SqlError> {
+    let element = SqlType::Text;
+    let args = function.input_types().map(|declared| {
+        let ty = result::concrete(qcx, declared, &element).ty;
+        result::with_field_names(qcx, Typed::new(HirScalar::null(ty.clone()), ty), declared)
+    });
+    let call = Call {
+        function: Arc::clone(function),
+        args: args.collect(),
+        element,
+        draws_before: 0,
+        at: 0,
+    };
+    qcx.inlining.purpose = Purpose::Validation;
+    rows(qcx, &call, false).map(drop)
+}
+
+/// The rows of the body, with [placeholders](arguments) for the arguments.
+pub(super) fn plan(qcx: &QueryContext<'_>, call: &Call, in_order: bool) -> Result<Rows, SqlError> {
+    let function = &call.function;
+    let types = result::column_types(qcx, call);
+    if qcx.inlining.purpose == Purpose::Validation
+        && (function.returns != TypeRef::Record || !types.is_empty())
+    {
+        let columns = types
+            .iter()
+            .enumerate()
+            .map(|(i, to)| Typed::new(HirScalar::column(i), to.ty.clone()));
+        let value = result::value(qcx, call, columns.collect())?;
+        // Not a literal, which a cast to a domain would check.
+        let null = HirScalar::null(value.ty.clone());
+        let expr = result::null_if(HirScalar::bool(true), null, &value.ty);
+        return Ok(Rows {
+            hir: Hir::unit(),
+            order: vec![],
+            value: Typed { expr, ..value },
+        });
+    }
+    let is_canonical = function.body.form != BodyForm::String;
+    inside(qcx, function, is_canonical, |inner| {
+        rows(inner, call, in_order)
+    })
+    .map_err(|e| e.at(call.at))
+}
+
+pub(super) fn default(
+    qcx: &QueryContext<'_>,
+    function: &UserFunction,
+    sql: &str,
+    to: &DeclaredType,
+) -> Result<Typed, SqlError> {
+    inside(qcx, function, true, |inner| plan_default(inner, sql, to))
+}
+
+pub(crate) fn plan_default(
+    qcx: &QueryContext<'_>,
+    sql: &str,
+    to: &DeclaredType,
+) -> Result<Typed, SqlError> {
+    let expr = syntax::parse::parse_expr(sql)?;
+    let value = scalar_for(qcx, &expr, &Scope::default(), "DEFAULT expressions", &to.ty)?;
+    result::cast(qcx, value, to)
+}
+
+/// Runs `f` with a planner for a text of the function, and passes on what that has noted.
+fn inside<T>(
+    qcx: &QueryContext<'_>,
+    function: &UserFunction,
+    is_canonical: bool,
+    f: impl FnOnce(&mut QueryContext<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    let Inlining { purpose, stack, .. } = &qcx.inlining;
+    if stack.contains(&function.id) {
+        return Err(SqlError::new(
+            SqlState::STATEMENT_TOO_COMPLEX,
+            "stack depth limit exceeded",
+        )
+        .with_detail(format!("Function {} calls itself.", function.name))
+        .with_hint("Functions are inlined. Write the recursion as WITH RECURSIVE."));
+    }
+    let (mut session, eval) = (*qcx.session, EvalCtx::default());
+    let schema = session.catalog.schemas.get(&function.schema);
+    let own_path = [schema.map_or("", |s| &s.name), "public"].map(str::to_owned);
+    let is_definition = *purpose == Purpose::Definition;
+    if is_definition {
+        session = SessionView {
+            search_path: &own_path,
+            temporary: None,
+            ..session.for_stored_text()
+        };
+    }
+    if is_definition || is_canonical {
+        session.eval = &eval;
+    }
+    if let Some(path) = &function.options.search_path {
+        session.search_path = path;
+    }
+    let mut inner = QueryContext::new(&session, ParamTypes::forbidden());
+    inner.stored = is_canonical;
+    inner.inlining = Inlining {
+        purpose: *purpose,
+        stack: [&stack[..], &[function.id]].concat(),
+        frame: None,
+    };
+    inner.mentions = qcx.mentions.as_ref().map(|_| Default::default());
+    inner.view_orders = qcx.view_orders.clone();
+    inner.depth.set(qcx.depth.get());
+    inner.next_cte.set(qcx.next_cte.get());
+    inner.any_time.set(qcx.any_time.get());
+    inner.count_calls_from(qcx);
+    let planned = f(&mut inner).map_err(|error| {
+        let mut error = error.without_position();
+        error
+            .detail
+            .get_or_insert_with(|| format!("In SQL function \"{}\".", function.name));
+        error
+    })?;
+    qcx.count_calls_from(&inner);
+    qcx.next_cte.set(inner.next_cte.get());
+    needs::note_all(qcx, &inner.take_needs());
+    if let Some(mentions) = &qcx.mentions {
+        mentions.borrow_mut().add_inlined(inner.take_mentions());
+    }
+    Ok(planned)
+}
+
+fn rows(qcx: &mut QueryContext<'_>, call: &Call, in_order: bool) -> Result<Rows, SqlError> {
+    qcx.inlining.frame = Some((Arc::clone(&call.function), arguments::placeholders(call)));
+    let columns = call
+        .args
+        .iter()
+        .map(|arg| ScopeColumn::nameless(arg.ty.clone().nullable(true)));
+    let row = Scope {
+        columns: columns.collect(),
+        ..Scope::default()
+    };
+    let around = Ctx::new(&row, Env::root(), "SELECT");
+    let query = parse(&call.function.body.sql)?;
+    let mut planned = plan_query(qcx, &query, Env::inside(&around), in_order)?;
+    let (arity, types) = (planned.arity, result::column_types(qcx, call));
+    for (at, column) in planned.scope.columns[..arity].iter_mut().enumerate() {
+        if column.ty.ty == SqlType::Unknown {
+            column.ty.ty = types.get(at).map_or(SqlType::Text, |to| to.ty.clone());
+            planned.hir = retype(qcx, planned.hir, &[at], &column.ty.ty)?;
+        }
+    }
+    let (hir, scope) = as_source(planned)?;
+    let (hir, exprs) = match select_list(&hir) {
+        Some(exprs) => (Hir::unit(), exprs),
+        None => (hir, (0..arity).map(HirScalar::column).collect()),
+    };
+    let type_of = |column: usize| scope.columns[column].ty.ty.clone();
+    let columns = exprs
+        .into_iter()
+        .enumerate()
+        .map(|(at, expr)| Typed::new(expr, type_of(at)).named(scope.names_of(at)));
+    let value = result::value(qcx, call, columns.collect())?;
+    let order = scope
+        .order
+        .iter()
+        .map(|key| (*key, type_of(key.column)))
+        .collect();
+    Ok(Rows { hir, order, value })
+}
+
+/// The expressions of a query that has no other clause.
+fn select_list(hir: &Hir) -> Option<Vec<HirScalar>> {
+    match hir {
+        Hir::Map { input, scalars } if input.is_unit() => Some(scalars.clone()),
+        Hir::Project { input, outputs } => {
+            let exprs = select_list(input)?;
+            Some(
+                outputs
+                    .iter()
+                    .map(|column| exprs[*column].clone())
+                    .collect(),
+            )
+        }
+        _ => None,
+    }
+}

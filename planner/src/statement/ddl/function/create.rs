@@ -1,0 +1,239 @@
+//! CREATE FUNCTION: checks the signature and the body.
+
+use super::{FunctionPlan, duplicate, replace, set_options, with_function};
+use crate::params::ParamTypes;
+use crate::query::QueryContext;
+use crate::query::function::sequence_fn::sequence_use;
+use crate::query::inline::{Purpose, body};
+use crate::session::{NoSettings, SessionView};
+use crate::signature::current_type;
+use crate::statement::StatementContext;
+use crate::statement::ddl::temporary::are_temporary;
+use crate::statement::ddl::view::independent_text;
+use catalog::Subject;
+use catalog::functions::{BodyForm, Mode, Options, Parameter, TypeRef, UserFunction};
+use repr::{GlobalId, Level, SqlError, SqlState, SqlType};
+use std::sync::Arc;
+use syntax::ast::{CreateFunction, FunctionParameter};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::ddl::function::invalid;
+use syntax::parse::fold;
+use syntax::parse::stored::has_subquery;
+
+/// As in PostgreSQL.
+const INPUTS_MAX: usize = 100;
+
+pub(super) fn create(
+    scx: &StatementContext<'_>,
+    create: &CreateFunction,
+) -> Result<FunctionPlan, SqlError> {
+    let (session, catalog) = (scx.session, scx.session.catalog);
+    if catalog.level < Level(2) {
+        return Err(SqlError::needs_upgrade("CREATE FUNCTION"));
+    }
+    let (name, guard) = (Name::new(&create.name)?, session.guard()?);
+    if session.creates_temporary(&name) {
+        return Err(unsupported_feature("a temporary function")
+            .with_hint("Create it in another schema, and drop it afterwards."));
+    }
+    let schema = session.schema_for(&name)?.id;
+    guard.check_creates_in(schema)?;
+    let mut parameters = vec![];
+    for written in &create.parameters {
+        plan::budget::checkpoint();
+        parameters.push(parameter(session, written, &parameters)?);
+    }
+    let mut function = UserFunction {
+        id: GlobalId(catalog.next_id),
+        schema,
+        name: name.name,
+        owner: session.role()?.id,
+        returns: result_type(session, create, &parameters)?,
+        parameters,
+        returns_set: create.returns_set,
+        body: create.body.clone(),
+        options: Options::default(),
+    };
+    set_options(session, &mut function, &create.options)?;
+    if function.inputs().count() > INPUTS_MAX {
+        let message = format!("functions cannot have more than {INPUTS_MAX} arguments");
+        return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message));
+    }
+    guard.check_uses(function.types().filter_map(TypeRef::object))?;
+    check_not_temporary(session, function.types().filter_map(TypeRef::object))?;
+    let old = catalog.functions.with_signature_of(&function);
+    if let Some(old) = old {
+        if !create.or_replace {
+            return Err(duplicate(catalog, &function));
+        }
+        guard.check_owner(Subject::Function(old.id))?;
+        replace::check_signature(catalog, old, &function)?;
+        (function.id, function.owner) = (old.id, old.owner);
+    }
+    // Positions would count from the beginning of the body.
+    function.body.sql = checked_body(session, &function).map_err(SqlError::without_position)?;
+    match old {
+        Some(old) => replace::replace(scx, old, function),
+        None => Ok(FunctionPlan::put(function)),
+    }
+}
+
+fn parameter(
+    session: &SessionView<'_>,
+    written: &FunctionParameter,
+    before: &[Parameter],
+) -> Result<Parameter, SqlError> {
+    let (mode, ty) = (written.mode, session.type_ref(&written.ty)?);
+    let name = written.name.as_ref().map(fold).unwrap_or_default();
+    let meets =
+        |other: Mode| other.is_input() && mode.is_input() || other.is_output() && mode.is_output();
+    if !name.is_empty() && before.iter().any(|p| p.name == name && meets(p.mode)) {
+        return Err(invalid(format!(
+            "parameter name \"{name}\" used more than once"
+        )));
+    }
+    let last = before
+        .iter()
+        .rfind(|p| p.mode.is_input() && mode.is_input());
+    let is_array = matches!(
+        current_type(session.catalog, &ty).ty,
+        SqlType::Array(_) | SqlType::AnyArray
+    );
+    let has_default = written.default.is_some();
+    let problem = if matches!(ty, TypeRef::Record | TypeRef::Builtin(SqlType::Void)) {
+        "SQL functions cannot have arguments of type record or void"
+    } else if last.is_some_and(|last| last.mode == Mode::Variadic) {
+        "VARIADIC parameter must be the last input parameter"
+    } else if mode == Mode::Variadic && !is_array {
+        "VARIADIC parameter must be an array"
+    } else if has_default && !mode.is_input() {
+        "only input parameters can have default values"
+    } else if !has_default && last.is_some_and(|last| last.default.is_some()) {
+        "input parameters after one with a default value must also have defaults"
+    } else {
+        let default = written
+            .default
+            .as_ref()
+            .map(|sql| checked_default(session, sql, &ty));
+        let default = default.transpose().map_err(SqlError::without_position)?;
+        return Ok(Parameter {
+            name,
+            mode,
+            ty,
+            default,
+        });
+    };
+    Err(invalid(problem))
+}
+
+fn checked_default(session: &SessionView<'_>, sql: &str, ty: &TypeRef) -> Result<String, SqlError> {
+    if has_subquery(sql)? {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot use subquery in DEFAULT expression",
+        ));
+    }
+    let mut planner = QueryContext::of_definition(session);
+    planner.inlining.purpose = Purpose::Validation;
+    body::plan_default(&planner, sql, &current_type(session.catalog, ty))?;
+    canonical(sql, &planner)
+}
+
+fn result_type(
+    session: &SessionView<'_>,
+    create: &CreateFunction,
+    parameters: &[Parameter],
+) -> Result<TypeRef, SqlError> {
+    let mut outputs = parameters.iter().filter(|p| p.mode.is_output());
+    let first = outputs.next().map(|p| p.ty.clone());
+    let implied = outputs.next().map(|_| TypeRef::Record).or(first);
+    let declared = create
+        .returns
+        .as_ref()
+        .map(|ty| session.type_ref(ty))
+        .transpose()?;
+    match (declared, implied) {
+        (Some(declared), Some(implied)) if declared != implied => Err(invalid(
+            "function result type does not match its OUT parameters",
+        )),
+        (Some(ty), _) | (None, Some(ty)) => Ok(ty),
+        (None, None) => Err(invalid("function result type must be specified")),
+    }
+}
+
+/// The text of the body as it is stored.
+fn checked_body(session: &SessionView<'_>, function: &UserFunction) -> Result<String, SqlError> {
+    let (sql, shared) = (&function.body.sql, Arc::new(function.clone()));
+    let is_polymorphic = function.input_types().any(TypeRef::is_polymorphic);
+    if !is_polymorphic && function.types().any(TypeRef::is_polymorphic) {
+        return Err(invalid("cannot determine result data type"));
+    }
+    let is_checked = session
+        .settings
+        .get("check_function_bodies")
+        .is_none_or(|value| value != "off");
+    // The settings that it reads need not exist yet.
+    let session = SessionView {
+        settings: &NoSettings,
+        ..*session
+    };
+    if function.body.form != BodyForm::String {
+        if is_polymorphic {
+            return Err(invalid(
+                "SQL function with unquoted function body cannot have polymorphic arguments",
+            ));
+        }
+        let mut planner = QueryContext::of_definition(&session).with_mentions();
+        body::validate(&mut planner, &shared)?;
+        check_not_temporary(
+            &session,
+            planner.take_mentions().relations.iter().map(|of| of.id),
+        )?;
+        return canonical(sql, &planner);
+    }
+    if is_checked && !is_polymorphic {
+        let catalog = &with_function(session.catalog, function);
+        let search_path = function
+            .options
+            .search_path
+            .as_deref()
+            .unwrap_or(session.search_path);
+        let session = SessionView {
+            catalog,
+            search_path,
+            ..session
+        };
+        body::validate(
+            &mut QueryContext::new(&session, ParamTypes::forbidden()),
+            &shared,
+        )?;
+    } else if let Err(error) = body::parse(sql)
+        && (is_checked || error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED)
+    {
+        return Err(error);
+    }
+    Ok(sql.clone())
+}
+
+fn canonical(sql: &str, planner: &QueryContext<'_>) -> Result<String, SqlError> {
+    // The text would have the sequence's OID, which a dump cannot keep.
+    if sequence_use(planner).calls > 0 {
+        return Err(unsupported_feature("a sequence in this part of a function")
+            .with_hint("Use it in a body that is a string."));
+    }
+    independent_text(sql, 1, planner)
+}
+
+fn check_not_temporary(
+    session: &SessionView<'_>,
+    used: impl Iterator<Item = GlobalId>,
+) -> Result<(), SqlError> {
+    if are_temporary(session, &used.collect::<Vec<_>>()) {
+        return Err(
+            unsupported_feature("a function that depends on a temporary relation")
+                .with_hint("Name the relation only in a body that is a string."),
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,76 @@
+//! CREATE, ALTER and DROP FUNCTION.
+
+use catalog::functions::{Body, Mode, Parallel, Volatility};
+use sqlparser::ast::{DataType, Ident, ObjectName};
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum FunctionStatement {
+    Create(Box<CreateFunction>),
+    Alter {
+        function: FunctionName,
+        change: FunctionChange,
+    },
+    Drop {
+        if_exists: bool,
+        functions: Vec<FunctionName>,
+        cascade: bool,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateFunction {
+    pub or_replace: bool,
+    pub name: ObjectName,
+    /// With the columns of RETURNS TABLE.
+    pub parameters: Vec<FunctionParameter>,
+    pub returns: Option<FunctionType>,
+    pub returns_set: bool,
+    pub options: Vec<FunctionOption>,
+    pub body: Body,
+}
+
+/// A function that exists. Its parameters may be left out if no other one has its name.
+#[derive(Clone, Debug, PartialEq)]
+pub struct FunctionName {
+    pub name: ObjectName,
+    pub parameters: Option<Vec<FunctionParameter>>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct FunctionParameter {
+    pub name: Option<Ident>,
+    pub mode: Mode,
+    pub ty: FunctionType,
+    /// As written.
+    pub default: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum FunctionType {
+    Named(DataType),
+    /// `relation.column%TYPE`
+    OfColumn(ObjectName, Ident),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum FunctionChange {
+    Rename(Ident),
+    Owner(Ident),
+    SetSchema(Ident),
+    Options(Vec<FunctionOption>),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum FunctionOption {
+    Strict(bool),
+    Volatility(Volatility),
+    Parallel(Parallel),
+    Leakproof(bool),
+    Cost(f32),
+    Rows(f32),
+    SecurityInvoker,
+    /// `None`: RESET.
+    SearchPath(Option<Vec<String>>),
+    /// `SET search_path FROM CURRENT`
+    CurrentSearchPath,
+}

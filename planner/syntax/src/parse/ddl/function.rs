@@ -1,0 +1,376 @@
+//! CREATE, ALTER and DROP FUNCTION.
+
+use crate::ast::clauses::is_variadic;
+use crate::ast::{
+    CreateFunction, FunctionChange, FunctionName, FunctionOption, FunctionParameter,
+    FunctionStatement, FunctionType, SetValue, Statement,
+};
+use crate::error::unsupported_feature;
+use crate::parse::control::set::{set_assignment, setting_value};
+use crate::parse::{self, Parse, StatementParser, is_word, lex, unsupported};
+use catalog::functions::{Body, BodyForm, Mode, Parallel, RETURN_PREFIX, Volatility};
+use repr::{SqlError, SqlState};
+use sqlparser::ast::{DataType, ObjectNamePart};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+use std::mem::discriminant;
+
+fn statement(statement: FunctionStatement) -> Statement {
+    Statement::Function(Box::new(statement))
+}
+
+/// Consumes FUNCTION or ROUTINE, if it comes next.
+pub(crate) fn function_keyword(parser: &mut StatementParser<'_>) -> bool {
+    parser.accept(&["FUNCTION"]) || parser.accept(&["ROUTINE"])
+}
+
+/// The number of tokens of the first statement. Semicolons in BEGIN ATOMIC do not end it.
+pub(crate) fn statement_length(tokens: &[TokenWithSpan]) -> usize {
+    let mut words = tokens.iter().filter(lex::is_significant).take(4);
+    let is_function =
+        words.next().is_some_and(|t| is_word(t, "create")) && words.any(|t| is_word(t, "function"));
+    let (mut last, mut in_body, mut begins) = (None, false, false);
+    for (at, token) in tokens.iter().enumerate() {
+        let is_semicolon = token.token == Token::SemiColon;
+        if is_semicolon && !in_body {
+            return at;
+        }
+        if is_function && lex::is_significant(&token) {
+            let opens = is_word(token, "atomic") && last.is_some_and(|t| is_word(t, "begin"));
+            // The END of a CASE never stands where a statement begins.
+            let closes = begins && is_word(token, "end");
+            in_body = (in_body || opens) && !closes;
+            (last, begins) = (Some(token), opens || is_semicolon);
+        }
+    }
+    tokens.len()
+}
+
+pub(super) fn create_function(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CREATE")?;
+    let or_replace = parser.accept(&["OR", "REPLACE"]);
+    parser.expect("FUNCTION")?;
+    let name = parser.object_name()?;
+    let mut parameters = parameter_list(parser)?;
+    let (mut returns, mut returns_set) = (None, false);
+    if parser.accept(&["RETURNS", "TABLE"]) {
+        if parameters.iter().any(|p| p.mode.is_output()) {
+            let message = "OUT and INOUT arguments aren't allowed in TABLE functions";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        let mode = Mode::Table;
+        let columns = parameter_list(parser)?.into_iter();
+        parameters.extend(columns.map(|column| FunctionParameter { mode, ..column }));
+        returns_set = true;
+    } else if !parser.peek_words(&["RETURNS", "NULL"]) && parser.accept(&["RETURNS"]) {
+        returns_set = parser.accept(&["SETOF"]);
+        returns = Some(function_type(parser)?);
+    }
+    let (mut options, mut is_sql, mut body) = (vec![], false, None);
+    while !parser.at_end() {
+        if parser.accept(&["LANGUAGE"]) {
+            let language = setting_value(parser)?.to_lowercase();
+            if language != "sql" {
+                return Ok(unsupported(
+                    parser,
+                    &format!("CREATE FUNCTION in language {language}"),
+                ));
+            }
+            is_sql = true;
+        } else if let Some(found) = function_body(parser)? {
+            is_sql |= found.form != BodyForm::String;
+            if body.replace(found).is_some() {
+                return Err(invalid("duplicate function body specified"));
+            }
+        } else {
+            add_option(parser, &mut options)?;
+        }
+    }
+    if !is_sql {
+        return Err(invalid("no language specified"));
+    }
+    let body = body.ok_or_else(|| invalid("no function body specified"))?;
+    let create = CreateFunction {
+        or_replace,
+        name,
+        parameters,
+        returns,
+        returns_set,
+        options,
+        body,
+    };
+    Ok(statement(FunctionStatement::Create(Box::new(create))))
+}
+
+/// 42P13.
+pub fn invalid(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, message.into())
+}
+
+fn function_body(parser: &mut StatementParser<'_>) -> Parse<Option<Body>> {
+    let (form, sql) = if parser.accept(&["AS"]) {
+        let sql = parser.string()?;
+        if parser.peek_is(&Token::Comma) {
+            return Err(unsupported_feature("CREATE FUNCTION with an object file"));
+        }
+        (BodyForm::String, sql)
+    } else if parser.peek_words(&["RETURN"]) {
+        (BodyForm::Return, body_statement(parser)?)
+    } else if parser.accept(&["BEGIN", "ATOMIC"]) {
+        let mut statements = vec![];
+        while !parser.accept(&["END"]) {
+            if !parser.peek_is(&Token::SemiColon) {
+                statements.push(body_statement(parser)?);
+            }
+            parser.expect_token(&Token::SemiColon)?;
+        }
+        (BodyForm::Atomic, statements.join("; "))
+    } else {
+        return Ok(None);
+    };
+    Ok(Some(Body { form, sql }))
+}
+
+/// The text of a statement, with a query in place of RETURN.
+fn body_statement(parser: &mut StatementParser<'_>) -> Parse<String> {
+    if parser.accept(&["RETURN"]) {
+        return Ok(format!("{RETURN_PREFIX}{}", expr_text(parser)?));
+    }
+    let start = parser.sqlparser.index();
+    while !parser.at_end() && !parser.peek_is(&Token::SemiColon) {
+        parser.sqlparser.advance_token();
+    }
+    Ok(text_since(parser, start))
+}
+
+fn expr_text(parser: &mut StatementParser<'_>) -> Parse<String> {
+    let start = parser.sqlparser.index();
+    parser.expr()?;
+    Ok(text_since(parser, start))
+}
+
+/// What was consumed from this token on, as written. Rewrites may have reordered the tokens.
+fn text_since(parser: &StatementParser<'_>, start: usize) -> String {
+    let tokens = parser
+        .tokens
+        .iter()
+        .take(parser.sqlparser.index())
+        .skip(start);
+    let ranges = tokens
+        .filter(lex::is_significant)
+        .map(|t| parser.source.byte_range(t));
+    let whole = ranges
+        .filter(|range| !range.is_empty())
+        .reduce(|a, b| a.start.min(b.start)..a.end.max(b.end));
+    parser.source.text()[whole.unwrap_or_default()].to_owned()
+}
+
+fn parameter_list(parser: &mut StatementParser<'_>) -> Parse<Vec<FunctionParameter>> {
+    parser.expect_token(&Token::LParen)?;
+    let mut parameters = vec![];
+    while !parser.accept_token(&Token::RParen) {
+        if !parameters.is_empty() {
+            parser.expect_token(&Token::Comma)?;
+        }
+        parameters.push(parameter(parser)?);
+    }
+    Ok(parameters)
+}
+
+fn parameter(parser: &mut StatementParser<'_>) -> Parse<FunctionParameter> {
+    let mut mode = parameter_mode(parser);
+    // `double precision` is a type, `date date` a name and a type.
+    let start = parser.sqlparser.index();
+    let alone = function_type(parser).ok().filter(|_| {
+        let ends = [Token::Comma, Token::RParen, Token::Eq];
+        ends.iter().any(|end| parser.peek_is(end)) || parser.peek_words(&["DEFAULT"])
+    });
+    let (name, ty) = match alone {
+        Some(ty) => (None, ty),
+        None => {
+            parser.restart_at(start);
+            let name = parser.ident()?;
+            mode = mode.or_else(|| parameter_mode(parser));
+            (Some(name), function_type(parser)?)
+        }
+    };
+    let has_default = parser.accept(&["DEFAULT"]) || parser.accept_token(&Token::Eq);
+    let default = has_default.then(|| expr_text(parser)).transpose()?;
+    Ok(FunctionParameter {
+        name,
+        mode: mode.unwrap_or(Mode::In),
+        ty,
+        default,
+    })
+}
+
+fn parameter_mode(parser: &mut StatementParser<'_>) -> Option<Mode> {
+    // After a comma or a parenthesis, VARIADIC was rewritten as for a call.
+    let next = parser.sqlparser.peek_token_ref();
+    if matches!(&next.token, Token::Word(word) if is_variadic(&word.to_ident(next.span))) {
+        parser.sqlparser.advance_token();
+        parser.accept_token(&Token::RArrow);
+        return Some(Mode::Variadic);
+    }
+    let modes: [(&[&str], Mode); 5] = [
+        (&["IN", "OUT"], Mode::InOut),
+        (&["INOUT"], Mode::InOut),
+        (&["IN"], Mode::In),
+        (&["OUT"], Mode::Out),
+        (&["VARIADIC"], Mode::Variadic),
+    ];
+    modes
+        .into_iter()
+        .find_map(|(words, mode)| parser.accept(words).then_some(mode))
+}
+
+fn function_type(parser: &mut StatementParser<'_>) -> Parse<FunctionType> {
+    match parser.sql(|p| p.parse_data_type())? {
+        DataType::Custom(mut name, _) if parser.accept_token(&Token::Mod) => {
+            parser.expect("TYPE")?;
+            match name.0.pop() {
+                Some(ObjectNamePart::Identifier(column)) => {
+                    Ok(FunctionType::OfColumn(name, column))
+                }
+                _ => Err(parser.unexpected()),
+            }
+        }
+        ty => Ok(FunctionType::Named(ty)),
+    }
+}
+
+fn add_option(parser: &mut StatementParser<'_>, options: &mut Vec<FunctionOption>) -> Parse<()> {
+    let new = option(parser)?;
+    if options
+        .iter()
+        .any(|old| discriminant(old) == discriminant(&new))
+    {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "conflicting or redundant options",
+        ));
+    }
+    options.push(new);
+    Ok(())
+}
+
+fn option(parser: &mut StatementParser<'_>) -> Parse<FunctionOption> {
+    parser.accept(&["EXTERNAL"]);
+    for (words, option) in [
+        ("STRICT", FunctionOption::Strict(true)),
+        ("RETURNS NULL ON NULL INPUT", FunctionOption::Strict(true)),
+        ("CALLED ON NULL INPUT", FunctionOption::Strict(false)),
+        (
+            "IMMUTABLE",
+            FunctionOption::Volatility(Volatility::Immutable),
+        ),
+        ("STABLE", FunctionOption::Volatility(Volatility::Stable)),
+        ("VOLATILE", FunctionOption::Volatility(Volatility::Volatile)),
+        ("PARALLEL SAFE", FunctionOption::Parallel(Parallel::Safe)),
+        (
+            "PARALLEL RESTRICTED",
+            FunctionOption::Parallel(Parallel::Restricted),
+        ),
+        (
+            "PARALLEL UNSAFE",
+            FunctionOption::Parallel(Parallel::Unsafe),
+        ),
+        ("LEAKPROOF", FunctionOption::Leakproof(true)),
+        ("NOT LEAKPROOF", FunctionOption::Leakproof(false)),
+        ("SECURITY INVOKER", FunctionOption::SecurityInvoker),
+        ("RESET ALL", FunctionOption::SearchPath(None)),
+        ("RESET SEARCH_PATH", FunctionOption::SearchPath(None)),
+        (
+            "SET SEARCH_PATH FROM CURRENT",
+            FunctionOption::CurrentSearchPath,
+        ),
+    ] {
+        if parser.accept(&words.split(' ').collect::<Vec<_>>()) {
+            return Ok(option);
+        }
+    }
+    match parser.word(0).as_deref() {
+        Some("COST") => estimate(parser, "COST").map(FunctionOption::Cost),
+        Some("ROWS") => estimate(parser, "ROWS").map(FunctionOption::Rows),
+        Some("SET") => {
+            parser.expect("SET")?;
+            match set_assignment(parser)? {
+                (name, _) if name != "search_path" => Err(unsupported_feature(format!(
+                    "a function that sets {name}"
+                ))
+                .with_hint("A function can set only search_path. Set others in the session.")),
+                (_, SetValue::Default) => Ok(FunctionOption::SearchPath(None)),
+                (_, SetValue::Values(path)) => Ok(FunctionOption::SearchPath(Some(path))),
+            }
+        }
+        Some("SECURITY") => Err(unsupported_feature("SECURITY DEFINER")
+            .with_hint("Let the function read a view: that has the privileges of its owner.")),
+        Some(word @ ("WINDOW" | "SUPPORT" | "TRANSFORM" | "DEPENDS" | "RESET")) => {
+            Err(unsupported_feature(format!("{word} of a function")).with_hint("Leave it out."))
+        }
+        _ => Err(parser.unexpected()),
+    }
+}
+
+fn estimate(parser: &mut StatementParser<'_>, word: &str) -> Parse<f32> {
+    parser.expect(word)?;
+    let number = setting_value(parser)?.parse::<f32>().ok();
+    number.filter(|n| n.is_finite() && *n > 0.0).ok_or_else(|| {
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("{word} must be positive"),
+        )
+    })
+}
+
+/// Parses the text of a `regproc` or a `regprocedure`.
+pub fn parse_function_name(text: &str) -> Result<FunctionName, SqlError> {
+    let (source, tokens) = lex::tokenize(text)?;
+    lex::depth::check(&tokens)?;
+    let mut parser = StatementParser::new(&source, tokens);
+    let name = function_name(&mut parser)?;
+    parser.expect_end()?;
+    Ok(name)
+}
+
+pub(crate) fn function_name(parser: &mut StatementParser<'_>) -> Parse<FunctionName> {
+    let name = parser.object_name()?;
+    let parameters = parser
+        .peek_is(&Token::LParen)
+        .then(|| parameter_list(parser))
+        .transpose()?;
+    Ok(FunctionName { name, parameters })
+}
+
+pub(crate) fn function_names(parser: &mut StatementParser<'_>) -> Parse<Vec<FunctionName>> {
+    let mut names = vec![function_name(parser)?];
+    while parser.accept_token(&Token::Comma) {
+        names.push(function_name(parser)?);
+    }
+    Ok(names)
+}
+
+pub(super) fn alter_function(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    let function = function_name(parser)?;
+    let change = if parser.accept(&["RENAME", "TO"]) {
+        FunctionChange::Rename(parser.ident()?)
+    } else if parser.accept(&["OWNER", "TO"]) {
+        FunctionChange::Owner(parser.ident()?)
+    } else if parser.accept(&["SET", "SCHEMA"]) {
+        FunctionChange::SetSchema(parser.ident()?)
+    } else {
+        let mut options = vec![option(parser)?];
+        while !parser.at_end() && !parser.accept(&["RESTRICT"]) {
+            add_option(parser, &mut options)?;
+        }
+        FunctionChange::Options(options)
+    };
+    Ok(statement(FunctionStatement::Alter { function, change }))
+}
+
+pub(crate) fn drop_function(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    Ok(statement(FunctionStatement::Drop {
+        if_exists: parser.accept(&["IF", "EXISTS"]),
+        functions: function_names(parser)?,
+        cascade: parse::cascade(parser),
+    }))
+}
