@@ -11,12 +11,10 @@
 //! no terms, and two leaders of one term, which exist when votes were set back, cannot be told
 //! apart by it.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::future::{self, Either};
 use openraft::raft::AppendEntriesRequest;
 
 use crate::machine::Shared;
@@ -29,6 +27,8 @@ use crate::{GroupClass, GroupId};
 /// was committed for this long. Without the delay, a client that writes a few times a second would
 /// cause a second sync for each write.
 const QUIET: Duration = Duration::from_millis(250);
+/// Polling is cheaper than being woken by every commit.
+const QUIET_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Keeps ENV's committed position on disk, for the next start. A CLUSTER's group does not need it:
 /// it can be replaced.
@@ -36,12 +36,13 @@ pub(crate) async fn persist_committed(shared: Arc<Shared>, wal: Arc<Wal>) {
     let group = shared.config.group;
     let mut applied = shared.applied.subscribe();
     while shared.config.class == GroupClass::Env && applied.changed().await.is_ok() {
-        loop {
-            let quiet = shared.host.clock.sleep(QUIET);
-            let more = pin!(applied.changed());
-            if let Either::Right(_) = future::select(more, quiet).await {
-                break;
+        let mut quiet = QUIET_CHECK_INTERVAL;
+        while quiet < QUIET {
+            shared.host.clock.sleep(QUIET_CHECK_INTERVAL).await;
+            if applied.borrow_and_update().has_changed() {
+                quiet = Duration::ZERO;
             }
+            quiet += QUIET_CHECK_INTERVAL;
         }
         // In a group of one there is no other leader to guard against. If the log has failed, the
         // process ends anyway.

@@ -38,6 +38,8 @@ const REPEAT_ROOM: usize = 512 << 10;
 /// reserved makes a sync change the file system's metadata. That takes longer than the batch
 /// itself, and holds up everything that syncs on that file system.
 const ZEROS_AHEAD: usize = 256 << 10;
+/// Linux caches a large write in one large folio, all of which every later sync has to examine.
+const ZEROS_PER_WRITE: usize = 16 << 10;
 /// Larger batches write no zeros: they change so many blocks that writing them twice would cost
 /// more.
 const ZEROED_BATCH_MAX: usize = 64 << 10;
@@ -386,8 +388,13 @@ impl Writer {
         metrics.batch_records.observe(records as f64);
         metrics.batch_bytes.observe(batch_bytes as f64);
         metrics.written_bytes.inc_by(batch_bytes as u64);
-        let wrote = self.segment.file.write_at(file_at as u64, &self.framed);
-        wrote.map_err(|e| WalError::io("write", path(), e))?;
+        let (batch, zeros) = self.framed.split_at(batch_bytes);
+        let mut at = file_at;
+        for piece in std::iter::once(batch).chain(zeros.chunks(ZEROS_PER_WRITE)) {
+            let wrote = self.segment.file.write_at(at as u64, piece);
+            wrote.map_err(|e| WalError::io("write", path(), e))?;
+            at += piece.len();
+        }
         guard.take();
         let before = self.shared.clock.now();
         if !planted::is("h19") {
