@@ -330,3 +330,24 @@ fn a_query_is_analyzed_with_its_parameters_and_a_view_after_a_replan() {
         assert_eq!(figure(&plan, "ArrangeBy", "arranged="), 3.0);
     });
 }
+
+#[test]
+fn parameters_of_a_wider_integer_type_use_an_index() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after(
+                "create table t (k int primary key); insert into t select generate_series(1, 5000)",
+            )
+            .await;
+        let query = "select k from t where k between $1::int8 and $2::int8";
+        for (to, count) in [(4993_i64, 3), (1 << 40, 10)] {
+            let rows = sql.client().query(query, &[&4991_i64, &to]).await;
+            assert_eq!(rows.expect("rows").len(), count);
+            let explain = format!("explain analyze {query}");
+            let plan = sql.client().query(&explain, &[&4991_i64, &to]).await;
+            let plan: Vec<String> = plan.expect("a plan").iter().map(|row| row.get(0)).collect();
+            assert_eq!(figure(&plan, "Get", "rows=") as usize, count, "{plan:#?}");
+        }
+    });
+}

@@ -146,9 +146,10 @@ fn listed(predicate: &ScalarExpr) -> Option<(usize, Vec<Datum<'_>>)> {
         values.retain(|value| !value.is_null());
         return Some((column?, values));
     }
-    let [ScalarExpr::Column(column), list] = &args[..] else {
+    let [column, list] = &args[..] else {
         return None;
     };
+    let (column, narrow) = searched_column(column)?;
     let ScalarExpr::Literal(Ok(_), ty) = list else {
         return None;
     };
@@ -157,8 +158,11 @@ fn listed(predicate: &ScalarExpr) -> Option<(usize, Vec<Datum<'_>>)> {
             if func.is("any_eq") && exact(element) =>
         {
             Some((
-                *column,
-                list.iter().filter(|value| !value.is_null()).collect(),
+                column,
+                list.iter()
+                    .filter(|value| !value.is_null())
+                    .filter_map(narrow)
+                    .collect(),
             ))
         }
         _ => None,
@@ -171,10 +175,39 @@ fn exact(ty: &SqlType) -> bool {
 }
 
 fn pair<'a>(column: &ScalarExpr, value: &'a ScalarExpr) -> Option<(usize, Datum<'a>, &'a SqlType)> {
-    match (column, value) {
-        (ScalarExpr::Column(column), ScalarExpr::Literal(Ok(_), ty)) => {
-            Some((*column, value.as_literal()?, &ty.ty))
-        }
+    let ScalarExpr::Literal(Ok(_), ty) = value else {
+        return None;
+    };
+    let (column, narrow) = searched_column(column)?;
+    Some((column, narrow(value.as_literal()?)?, &ty.ty))
+}
+
+/// Converts a value to the type of a column, if it fits.
+type Narrow = fn(Datum<'_>) -> Option<Datum<'_>>;
+
+/// The column that an expression is. Drivers often send integers in a wider type than the column's,
+/// and the plan, which cannot know that they fit, widens the column.
+fn searched_column(e: &ScalarExpr) -> Option<(usize, Narrow)> {
+    let (column, narrow): (_, Narrow) = match e {
+        ScalarExpr::Call { func, args, .. } => match func.name() {
+            "cast_int2_to_int4" | "cast_int2_to_int8" => {
+                (&args[0], |value| integer(value).map(Datum::Int16))
+            }
+            "cast_int4_to_int8" => (&args[0], |value| integer(value).map(Datum::Int32)),
+            _ => return None,
+        },
+        _ => (e, |value| Some(value)),
+    };
+    match column {
+        ScalarExpr::Column(column) => Some((*column, narrow)),
+        _ => None,
+    }
+}
+
+fn integer<T: TryFrom<i64>>(value: Datum<'_>) -> Option<T> {
+    match value {
+        Datum::Int32(value) => i64::from(value).try_into().ok(),
+        Datum::Int64(value) => value.try_into().ok(),
         _ => None,
     }
 }
