@@ -9,9 +9,14 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::{Coercer, Typed};
 use repr::{Datum, SqlError, SqlType};
 
-/// The operator for text that `op` means after an operand of this type.
-pub(crate) fn operator<'a>(op: &'a str, left: &SqlType) -> &'a str {
-    match (left, op) {
+/// The operator for text that `op` means between operands of these types.
+pub(crate) fn operator<'a>(op: &'a str, left: &SqlType, right: &SqlType) -> &'a str {
+    let known = if *left == SqlType::Unknown {
+        right
+    } else {
+        left
+    };
+    match (known, op) {
         (SqlType::Citext, "~") => "~*",
         (SqlType::Citext, "!~") => "!~*",
         (SqlType::Citext, "~~") => "~~*",

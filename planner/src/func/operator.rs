@@ -228,7 +228,7 @@ pub fn binary(
         "||" => concatenation(coercer, left, right, position),
         _ => general(
             coercer,
-            citext::operator(op, &left.ty),
+            citext::operator(op, &left.ty, &right.ty),
             left,
             right,
             position,

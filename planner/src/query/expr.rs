@@ -8,7 +8,7 @@ pub(crate) mod json;
 pub(super) mod literal;
 mod logical_time;
 pub(crate) mod operands;
-pub(super) mod record;
+pub(crate) mod record;
 mod regex_array;
 pub(super) mod special;
 pub(crate) mod subquery;

@@ -243,6 +243,7 @@ pub(super) fn from_item(
             }
         } else {
             let rows = body::plan(qcx, &call, with_ordinality || qcx.keeps_order.get())?;
+            check_subquery(qcx, &ctx, &call)?;
             let mut rows = arguments::into_rows(rows, &call);
             if with_ordinality {
                 numbered(qcx, rows)?

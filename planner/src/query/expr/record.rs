@@ -69,7 +69,7 @@ pub fn numbered(value: &Typed, i: usize) -> Result<Typed, SqlError> {
 }
 
 /// What stands before `.*` if the expression ends in it.
-fn before_star(expr: &Expr) -> Option<Expr> {
+pub(crate) fn before_star(expr: &Expr) -> Option<Expr> {
     let expr = super::unnested(expr);
     if let Expr::QualifiedWildcard(..) = expr {
         return Some(expr.clone());

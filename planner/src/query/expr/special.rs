@@ -602,7 +602,11 @@ fn quantified_array(
     at: usize,
 ) -> Result<Typed, SqlError> {
     let kind = if any { "any" } else { "all" };
-    let name = match func::citext::operator(symbol, &value.ty) {
+    let element = match &array.ty {
+        SqlType::Array(element) => element,
+        other => other,
+    };
+    let name = match func::citext::operator(symbol, &value.ty, element) {
         "=" => "eq",
         "<>" => "ne",
         "<" => "lt",

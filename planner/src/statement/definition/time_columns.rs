@@ -6,6 +6,7 @@
 //! is right because the query only passes the value on, and has the same one in all rows.
 
 use crate::hir::{Hir, HirScalar};
+use crate::query::expr::record::before_star;
 use crate::query::select::output_name;
 use catalog::{Item, ItemKind};
 use plan::scalar::Unmaterializable;
@@ -79,7 +80,7 @@ fn select_lists(query: &mut Query) -> Vec<&mut Vec<SelectItem>> {
         }
     }
     let mut items = lists.iter().flat_map(|list| list.iter());
-    if items.all(|item| expression(item).is_some()) {
+    if items.all(|item| expression(item).is_some_and(|expr| before_star(expr).is_none())) {
         lists
     } else {
         vec![]

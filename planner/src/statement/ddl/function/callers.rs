@@ -270,6 +270,16 @@ fn mentions_in(
 }
 
 impl Bindings {
+    /// The functions that are called more often than in `old`.
+    pub(super) fn added_calls(&self, old: &Bindings) -> impl Iterator<Item = GlobalId> {
+        let count =
+            |of: &Bindings, id: &GlobalId| of.calls.iter().filter(|call| *call == id).count();
+        self.objects
+            .iter()
+            .copied()
+            .filter(move |id| count(self, id) > count(old, id))
+    }
+
     fn has_renamed_field(&self, before: &Catalog, after: &Catalog) -> bool {
         let functions = self.calls.iter().filter_map(|id| before.functions.get(*id));
         let declared: BTreeSet<GlobalId> = functions

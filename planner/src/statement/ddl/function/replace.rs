@@ -12,12 +12,13 @@ use crate::signature::described;
 use crate::statement::ddl::rules::is_immutable;
 use crate::statement::ddl::temporary::are_temporary;
 use crate::statement::ddl::view::{check_materializable, reaches};
+use crate::statement::definition::declared::index_form;
 use crate::statement::{StatementContext, plan_stored_expr, plan_stored_query};
 use catalog::functions::{TypeRef, UserFunction};
 use catalog::{Catalog, Item, ItemKind};
 use plan::ScalarExpr;
 use plan::scalar::Unmaterializable;
-use repr::{SqlError, SqlState};
+use repr::{GlobalId, SqlError, SqlState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use syntax::error::unsupported_feature;
@@ -73,6 +74,7 @@ pub(super) fn replace(
     let before = scx.session.catalog;
     let mut after = with_function(before, &new);
     check_bindings(before, &after, Some(old.id))?;
+    require_execute(scx, &after, old.id);
     let (mut plan, mut updates) = (FunctionPlan::put(new), BTreeMap::new());
     for (caller, _) in callers(before)
         .into_iter()
@@ -123,6 +125,20 @@ pub(super) fn replace(
     }
     plan.updates = updates.into_values().collect();
     Ok(plan)
+}
+
+/// Stored callers run the new body unchecked, so its author must be allowed the calls that it adds.
+fn require_execute(scx: &StatementContext<'_>, after: &Catalog, function: GlobalId) {
+    let before = callers(scx.session.catalog);
+    for (caller, new) in callers(after) {
+        if let Some(old) = before
+            .get(&caller)
+            .filter(|old| old.objects.contains(&function))
+        {
+            let added = new.added_calls(old);
+            added.for_each(|id| scx.needs.borrow_mut().call(id));
+        }
+    }
 }
 
 fn because_of(catalog: &Catalog, caller: Caller, error: SqlError) -> SqlError {
@@ -177,11 +193,15 @@ fn check_expressions(
         on = indexed;
         all.extend(texts(before, on));
     }
+    let is_unique = match caller {
+        Caller::Index(id) => index_form(before.rules.of(on.id), id).is_unique,
+        _ => matches!(caller, Caller::Key { .. }),
+    };
     let types = item_desc(on).unwrap_or_default().types;
     for (_, sql) in all.into_iter().filter(|(of, _)| *of == caller) {
         let new = plan_stored_expr(after, on.id, sql)?;
         match caller {
-            Caller::Key { .. } if new != plan_stored_expr(before, on.id, sql)? => {
+            _ if is_unique && new != plan_stored_expr(before, on.id, sql)? => {
                 let message = "cannot change a function that a unique index depends on";
                 return Err(
                     SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
