@@ -93,6 +93,8 @@ fn types_and_functions_wait_for_all_nodes_to_know_them() {
             "create table u (a bit(8))",
             "create table u as select current_time",
             "create domain d as citext",
+            "create function f() returns int return 1",
+            "create unique index on t (a) nulls not distinct where a > ''",
             "create type c as (a timetz[])",
             "create view v as values (B'1')",
             "create materialized view m as select unaccent(a) from t",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::mesh::{form, sessions};
 use crate::node::run;
+use crate::write_locks::must;
 
 /// The names in backquotes.
 fn quoted(text: &str) -> impl Iterator<Item = &str> {
@@ -39,6 +40,16 @@ fn metrics_are_those_of_the_documentation() {
                 .await,
             "42601"
         );
+        // Counters by table appear with their first event.
+        let both = sessions(&mesh).await;
+        let (a, b) = (&both[0], &both[1]);
+        must(a, "begin; delete from t0").await;
+        must(b, "begin; delete from t1").await;
+        tokio::join!(a.state("delete from t1"), b.state("delete from t0"));
+        must(b, "rollback").await;
+        must(a, "rollback; begin; table t0; insert into t1 values (2)").await;
+        must(b, "delete from t0").await;
+        assert_eq!(a.state("commit").await, "40001");
         let mut found = BTreeSet::new();
         let mut tasks = BTreeSet::new();
         for place in 0..3 {

@@ -64,6 +64,8 @@ impl ReadPoints {
     pub async fn join(&self) -> Result<ReadPoint> {
         // A lone voter has nobody to ask, so a round would only add two changes of task.
         if self.env.group().is_readable_alone() {
+            self.batch_size.observe(1.0);
+            self.round_seconds.observe(0.0);
             let state = self.env.storage().view();
             return Ok(ReadPoint {
                 ts: state.last_ts(),

@@ -479,6 +479,10 @@ fn keys_keep_their_bytes() {
     let bytes = command.encode();
     assert_eq!(Command::decode(&bytes).unwrap(), command);
     assert_eq!((bytes.len(), xxh3_64(&bytes)), (117, 10894298766430620733));
+    assert_eq!(
+        repr::codec::encode(1, &KeyConstraintKind::PartialIndexNulls),
+        [1, 5]
+    );
 }
 
 #[test]
