@@ -122,7 +122,7 @@ pub(crate) async fn attempt(
     check_locks(session, &point.state)?;
     let current = current_plan(session, prepared, &point)?;
     if !only_inserts(&current) {
-        apply_inserts(&session.context, &mut session.txn, &point)?;
+        apply_inserts(session, &point)?;
     }
     session.txn.reads.catalog |= current.reads_catalog;
     session.txn.history.complete &= params.names.is_empty();

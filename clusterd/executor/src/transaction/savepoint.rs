@@ -19,7 +19,7 @@ pub fn set_savepoint(session: &mut Session, name: &str) -> Result<Output> {
 /// Sets a savepoint in any kind of block.
 pub fn begin_subtransaction(session: &mut Session, name: &str) -> Result<()> {
     if let Some(point) = session.txn.read_point.clone() {
-        apply_inserts(&session.context, &mut session.txn, &point)?;
+        apply_inserts(session, &point)?;
     }
     let settings = session.context.settings.save();
     let bytes =

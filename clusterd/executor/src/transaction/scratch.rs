@@ -127,7 +127,7 @@ fn add_writes(
         if kind == WriteKind::Insert && unapplied::surely_fit(txn, point, &updates, write_bytes) {
             is_unapplied = unapplied::may_wait(txn, point, item, shard);
         } else {
-            unapplied::apply_inserts(context, txn, point)?;
+            unapplied::apply_inserts(session, point)?;
         }
     }
     if is_unapplied {

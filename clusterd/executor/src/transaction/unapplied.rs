@@ -15,8 +15,8 @@ use planner::Plan;
 use planner::plans::WritePlan;
 use repr::error::Result;
 use repr::{Diff, Row, ShardId};
+use session::Session;
 use session::adapter::read_point::ReadPoint;
-use session::context::Context;
 use session::statement::compiled::{Compiled, DmlKind};
 use session::statement::prepared::Prepared;
 use session::transaction::{Block, ROW_BYTES, ShardWrites, Transaction, sort_by_row};
@@ -64,7 +64,13 @@ pub(super) fn may_wait(txn: &Transaction, point: &ReadPoint, item: &Item, shard:
 }
 
 /// Applies the inserts that the scratch state lacks.
-pub fn apply_inserts(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> Result<()> {
+pub fn apply_inserts(session: &mut Session, point: &ReadPoint) -> Result<()> {
+    let Session {
+        context,
+        txn,
+        cancel,
+        ..
+    } = session;
     let waiting = txn.writes.iter().filter(|(_, writes)| writes.unapplied > 0);
     let waiting: Vec<_> = waiting
         .map(|(id, writes)| (*id, writes.unapplied))
@@ -82,6 +88,9 @@ pub fn apply_inserts(context: &Context, txn: &mut Transaction, point: &ReadPoint
                     ..empty_txn(context)
                 };
                 apply_to_scratch(context, txn, point, step)?;
+                if cancel.is_running() {
+                    cancel.check()?;
+                }
             }
             Ok(())
         };
