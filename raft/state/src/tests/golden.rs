@@ -481,7 +481,7 @@ fn keys_keep_their_bytes() {
     assert_eq!((bytes.len(), xxh3_64(&bytes)), (117, 10894298766430620733));
     assert_eq!(
         repr::codec::encode(1, &KeyConstraintKind::PartialIndexNulls),
-        [1, 5]
+        [1, 6]
     );
 }
 

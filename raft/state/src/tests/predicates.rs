@@ -71,5 +71,11 @@ fn checks_keep_their_bytes() {
         },
         Check::WriteLocks(vec![WriteLock::intent(BAG)]),
     ];
-    assert_eq!(repr::codec::encode(1, &checks), [0u8]);
+    assert_eq!(
+        repr::codec::encode(1, &checks),
+        [
+            1, 3, 8, 251, 16, 64, 1, 1, 1, 1, 2, 2, 7, 7, 9, 9, 251, 16, 64, 1, 2, 7, 7, 10, 1, 2,
+            251, 16, 64, 0
+        ]
+    );
 }
