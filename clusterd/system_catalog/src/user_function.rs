@@ -211,7 +211,7 @@ pub(super) fn dependencies(
             .objects
             .into_iter()
             .filter_map(locate)
-            .filter(|on| on.0 != "pg_class" || dependent.0 == "pg_proc");
+            .filter(|on| on.0 != "pg_class" || matches!(dependent.0, "pg_proc" | "pg_attrdef"));
         found.extend(used.map(|on| (dependent, on, "n")));
     }
     found

@@ -26,13 +26,15 @@ pub struct Mentions {
     pub types: Vec<TypeMention>,
     pub constants: Vec<EnumMention>,
     pub fields: Vec<FieldMention>,
+    /// The constant arguments of `nextval` and its like.
+    pub sequences: Vec<GlobalId>,
     pub calls: Vec<CallMention>,
     /// The columns that the bodies of these functions have the names of.
     pub inlined_columns: BTreeSet<(GlobalId, i16)>,
     /// The columns that they use without their names: by a star, or in a row.
     pub inlined_fields: BTreeSet<(GlobalId, i16)>,
-    /// The types that they name.
-    pub inlined_types: BTreeSet<GlobalId>,
+    /// The types and sequences that they name.
+    pub inlined_objects: BTreeSet<GlobalId>,
     /// An alias gives names to columns of these relations by their places.
     pub counted: BTreeSet<usize>,
     joined: Vec<JoinedColumn>,
@@ -152,8 +154,13 @@ impl Mentions {
         );
         self.inlined_columns.extend(body.inlined_columns);
         self.inlined_fields.extend(body.inlined_fields);
-        self.inlined_types
-            .extend(body.types.iter().map(|ty| ty.id).chain(body.inlined_types));
+        self.inlined_objects.extend(
+            body.types
+                .iter()
+                .map(|ty| ty.id)
+                .chain(body.sequences)
+                .chain(body.inlined_objects),
+        );
     }
 
     /// The relations that the bodies of a query's functions read.

@@ -117,7 +117,11 @@ fn sequence_argument(qcx: &QueryContext<'_>, arg: Typed) -> Result<HirScalar, Sq
         }
     };
     if let Some(Datum::Oid(oid)) = sequence.as_literal() {
-        check_is_sequence(qcx.session, GlobalId(u64::from(oid)))?;
+        let id = GlobalId(u64::from(oid));
+        check_is_sequence(qcx.session, id)?;
+        if let Some(mentions) = &qcx.mentions {
+            mentions.borrow_mut().sequences.push(id);
+        }
     }
     Ok(sequence)
 }

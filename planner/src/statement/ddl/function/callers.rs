@@ -306,7 +306,7 @@ impl Bindings {
             Ok(mentions) => {
                 self.calls.extend(mentions.calls.iter().map(|call| call.id));
                 self.objects
-                    .extend(self.calls.iter().chain(&mentions.inlined_types));
+                    .extend(self.calls.iter().chain(&mentions.inlined_objects));
                 self.objects.extend(mentions.inlined_relations());
                 self.fields.extend(mentions.inlined_fields);
                 self.columns.extend(mentions.inlined_columns);
