@@ -149,3 +149,30 @@ fn keys_and_foreign_keys_wait_and_give_their_own_errors() {
         assert_eq!(column(&a, "table child").await, "3");
     });
 }
+
+#[test]
+fn truncate_keeps_the_rows_of_later_writers() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = two_sessions(&node).await;
+        must(&a, "begin; truncate t").await;
+        assert_eq!(
+            after_wait(&b, "insert into t values (9, 9)", &a, "commit").await,
+            OK
+        );
+        assert_eq!(column(&a, VALUES).await, "9");
+    });
+}
+
+#[test]
+fn for_update_locks_in_a_do_block() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = two_sessions(&node).await;
+        must(&a, "begin; update t set v = 10 where k = 1").await;
+        let increment = "do $$ declare x int; begin
+    select v into x from t where k = 1 for update; update t set v = x + 1 where k = 1; end $$";
+        assert_eq!(after_wait(&b, increment, &a, "commit").await, OK);
+        assert_eq!(column(&a, "select v from t where k = 1").await, "11");
+    });
+}

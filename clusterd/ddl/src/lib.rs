@@ -48,7 +48,9 @@ use plan::{Dataflow, Mir, ScalarExpr};
 use planner::plans::{CreateItemPlan, DdlPlan, DropPlan};
 use planner::statement::{AlterSequencePlan, TypeStep, check_restart};
 use repr::error::Result;
-use repr::{ClusterId, ColumnType, DatabaseId, GlobalId, Level, Row, SchemaId, SqlError, SqlState};
+use repr::{
+    ClusterId, ColumnType, DatabaseId, GlobalId, Level, Row, SchemaId, ShardId, SqlError, SqlState,
+};
 use retain::retain_created;
 use session::Session;
 use session::adapter::Adapter;
@@ -136,6 +138,10 @@ async fn add_changes(
             notices,
             restart,
         } => {
+            if session.txn.read_committed {
+                // No check would notice the rows that others commit before this block does.
+                exclude_writers(session, point, &shards_of(&catalog, tables), false).await?;
+            }
             session.messages.planner_notices(notices);
             let output = truncate(session, tables, point, &catalog)?;
             for id in restart {
@@ -522,16 +528,20 @@ async fn lock(
     }
     if excludes_writers {
         let catalog = session.txn.view(point).0.catalog();
-        let tables: Vec<_> = tables
-            .iter()
-            .filter_map(|id| catalog.item(*id)?.shard())
-            .collect();
+        let tables = shards_of(catalog, tables);
         if session.txn.read_committed {
             exclude_writers(session, point, &tables, nowait).await?;
         }
         session.txn.reads.shards.extend(tables);
     }
     Ok(Output::Complete("LOCK TABLE".to_owned()))
+}
+
+fn shards_of(catalog: &Catalog, tables: &[GlobalId]) -> Vec<ShardId> {
+    tables
+        .iter()
+        .filter_map(|id| catalog.item(*id)?.shard())
+        .collect()
 }
 
 fn truncate(

@@ -125,7 +125,7 @@ pub(crate) async fn lock_table(
     Ok(())
 }
 
-/// LOCK TABLE under `read committed`: waits for the tables' writers, and excludes new ones.
+/// Waits for the tables' writers, and excludes new ones.
 pub async fn exclude_writers(
     session: &mut Session,
     point: &ReadPoint,

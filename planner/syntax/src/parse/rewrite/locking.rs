@@ -63,10 +63,15 @@ pub(crate) fn plain_locks(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     }
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len() + 8);
     // Clauses that wait for the end of their query, with its depth.
-    let mut late: Vec<(usize, Vec<Token>)> = vec![];
+    let mut late: Vec<(usize, Vec<TokenWithSpan>)> = vec![];
     let (mut depth, mut at) = (0usize, 0);
     while let Some(token) = tokens.get(at) {
         if let Some((clause, end)) = clause_at(&tokens, at) {
+            let span = tokens[end - 1].span;
+            let clause = clause
+                .into_iter()
+                .map(|token| TokenWithSpan { token, span })
+                .collect();
             let next = tokens[end..].iter().find(is_significant).and_then(keyword);
             let is_early = matches!(
                 next,
@@ -97,24 +102,26 @@ pub(crate) fn plain_locks(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     out
 }
 
-fn put_late(out: &mut Vec<TokenWithSpan>, late: &mut Vec<(usize, Vec<Token>)>, depth: usize) {
+fn put_late(
+    out: &mut Vec<TokenWithSpan>,
+    late: &mut Vec<(usize, Vec<TokenWithSpan>)>,
+    depth: usize,
+) {
     let first = late.iter().position(|(of, _)| *of >= depth);
     let clauses = first.map_or_else(Vec::new, |first| late.split_off(first));
     clauses.into_iter().for_each(|(_, clause)| put(out, clause));
 }
 
-/// Adds tokens where the last one stands, so that the places of a statement's first and last token
-/// stay true.
-fn put(out: &mut Vec<TokenWithSpan>, clause: Vec<Token>) {
-    let last = out.iter().rfind(is_significant);
-    let Some(span) = last.map(|token| token.span) else {
+/// Adds a clause, at the place of the last token if that is later: the text of a statement ends
+/// with its last token.
+fn put(out: &mut Vec<TokenWithSpan>, mut clause: Vec<TokenWithSpan>) {
+    let Some(last) = out.iter().rfind(is_significant) else {
         return;
     };
-    out.extend(
-        clause
-            .into_iter()
-            .map(|token| TokenWithSpan { token, span }),
-    );
+    for token in &mut clause {
+        token.span = token.span.max(last.span);
+    }
+    out.extend(clause);
 }
 
 /// The kind of the clause that begins here, and the number of the token after its words.
