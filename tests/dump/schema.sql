@@ -75,8 +75,8 @@ CREATE INDEX ON visit USING gin (facts jsonb_path_ops, pages);
 CREATE INDEX ON visit USING gist (net inet_ops);
 CREATE INDEX ON visit USING brin (day) WITH (pages_per_range = 16);
 INSERT INTO visit (address, net) VALUES ('10.1.2.3', '10.1.2.3/32'), ('fd00::1/64', 'fd00::/8');
-CREATE TABLE opening (days bit(7) DEFAULT '1111100' CHECK (days <> '0000000'), weeks bit varying(53) DEFAULT B'1', opens time(0) with time zone);
-INSERT INTO opening (opens) VALUES ('09:00+01');
+CREATE TABLE hotline (days bit(7) DEFAULT '1111100' CHECK (days <> '0000000'), weeks bit varying(53) DEFAULT B'1', opens time(0) with time zone);
+INSERT INTO hotline (opens) VALUES ('09:00+01');
 
 -- The blog
 CREATE TABLE blog.author (id serial PRIMARY KEY, employee_id integer UNIQUE REFERENCES staff.employee, pen_name text NOT NULL);
