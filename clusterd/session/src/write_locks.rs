@@ -24,7 +24,7 @@ pub struct OwnWriteLocks {
     pub unanswered: Option<Vec<LockObject>>,
     /// The statement has got locks after its read point was chosen.
     pub are_newer: bool,
-    /// The statement is LOCK TABLE.
+    /// The statement cannot do without its lock on a whole table.
     pub needs_table: bool,
     /// The statement has been attempted before.
     pub is_rerun: bool,

@@ -175,7 +175,7 @@ pub trait OpenIndex: Sync {
     /// As for [`Relations`], here as below.
     fn find(&self, key: RowRef<'_>, sink: RowSink<'_>) -> Result<Next, SqlError>;
 
-    /// How many rows there are, at most.
+    /// About how many rows there are.
     ///
     /// # Errors
     /// As above.

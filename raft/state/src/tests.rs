@@ -7,6 +7,7 @@ mod build;
 mod connectors;
 mod golden;
 mod model;
+mod order;
 mod predicates;
 mod private;
 mod replacements;

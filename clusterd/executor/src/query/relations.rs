@@ -354,7 +354,7 @@ impl OpenIndex for TableIndex<'_> {
 
     fn count(&self, between: &KeyRange) -> std::result::Result<u64, SqlError> {
         let (from, to) = (unpacked(&between.from), unpacked(&between.to));
-        Ok(self.ordered()?.count(&(slice(&from), slice(&to))) as u64)
+        Ok(self.ordered()?.estimate(&(slice(&from), slice(&to))) as u64)
     }
 
     fn scan(

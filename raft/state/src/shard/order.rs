@@ -323,10 +323,23 @@ impl Shard {
     }
 }
 
+/// Rows of a batch that an estimate looks at.
+const SAMPLED_ROWS: usize = 64;
+
 impl Ordered {
-    /// The maximum number of rows between two keys.
-    pub fn count(&self, range: &Range<'_>) -> usize {
-        self.runs.iter().map(|run| run.between(range).len()).sum()
+    /// About how many rows lie between two keys; 0 only if there is none. It leaves out old versions,
+    /// of which a range that is often updated has many.
+    pub fn estimate(&self, range: &Range<'_>) -> usize {
+        let of_run = |run: &Run| {
+            let places = run.between(range);
+            if places.len() <= 2 * SAMPLED_ROWS {
+                return places.len();
+            }
+            let sample = places.clone().step_by(places.len() / SAMPLED_ROWS);
+            let visible = sample.clone().filter(|at| self.visible(run, *at).is_some());
+            places.len() * (visible.count() + 1) / (sample.len() + 1)
+        };
+        self.runs.iter().map(of_run).sum()
     }
 
     /// Calls `see` with the rows that have these values in the first columns, until it returns
@@ -370,10 +383,6 @@ impl Ordered {
         go_on: KeepRunning<'_>,
         mut see: impl FnMut(RowRef<'_>, Diff) -> bool,
     ) {
-        let places = self.runs.iter().map(|run| (run, run.between(range)));
-        let mut left: Vec<(&Run, std::ops::Range<usize>)> = places
-            .filter(|(_, places)| places.start < places.end)
-            .collect();
         let next = |places: &std::ops::Range<usize>| {
             if backwards {
                 places.end - 1
@@ -388,6 +397,23 @@ impl Ordered {
                 places.start += 1
             }
         };
+        // Old versions are passed without comparing them with the other runs.
+        let pass_invisible = |run: &Run, places: &mut std::ops::Range<usize>| {
+            while places.start < places.end
+                && run.batch.count_at(run.row(next(places)), self.ts) == 0
+            {
+                pass(places);
+            }
+        };
+        let mut left: Vec<_> = self
+            .runs
+            .iter()
+            .map(|run| (run, run.between(range)))
+            .collect();
+        left.retain_mut(|(run, places)| {
+            pass_invisible(run, places);
+            places.start < places.end
+        });
         let (mut passed, mut buffer) = (0usize, RowPacker::new());
         while !left.is_empty() {
             passed += 1;
@@ -414,6 +440,7 @@ impl Ordered {
                     let here = other.row(next(places));
                     count = count.wrapping_add(other.batch.count_at(here, self.ts));
                     pass(places);
+                    pass_invisible(other, places);
                 }
             }
             left.retain(|(_, places)| places.start < places.end);
