@@ -42,7 +42,7 @@ pub use show::create_sql;
 use crate::params::ParamTypes;
 use crate::plans::{AdminPlan, ControlPlan, Plan, QueryPlan, WritePlan};
 use crate::query::function::lock_fn::check_locks_are_known;
-use crate::query::inline::Purpose;
+use crate::query::inline::InlineMode;
 use crate::query::{QueryContext, StatementCtes};
 use crate::session::SessionView;
 use crate::statement::access::role::role_statement;
@@ -127,7 +127,7 @@ impl<'a> StatementContext<'a> {
         f: impl FnOnce(&QueryContext<'a>) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
         let mut planner = QueryContext::new(self.session, std::mem::take(params));
-        planner.inlining.purpose = Purpose::Statement;
+        planner.inlining.mode = InlineMode::Statement;
         if let Some(ctes) = self.ctes {
             planner = planner.for_statement(ctes);
         }

@@ -124,14 +124,14 @@ pub(super) fn with_wider_rows(
 }
 
 /// A transaction before one of its statements.
-pub(super) struct Baseline {
+pub(super) struct StatementStart {
     catalog: Arc<Catalog>,
     ops: usize,
 }
 
-impl Baseline {
-    pub fn of(session: &Session, point: &ReadPoint) -> Baseline {
-        Baseline {
+impl StatementStart {
+    pub fn of(session: &Session, point: &ReadPoint) -> StatementStart {
+        StatementStart {
             catalog: Arc::clone(session.txn.view(point).0.catalog()),
             ops: session.txn.catalog_ops.len(),
         }
@@ -143,10 +143,10 @@ impl Baseline {
 pub(super) fn keep_callers(
     session: &mut Session,
     plan: &DdlPlan,
-    baseline: &Baseline,
+    start: &StatementStart,
     point: &ReadPoint,
 ) -> Result<()> {
-    let (before, first) = (&*baseline.catalog, baseline.ops);
+    let (before, first) = (&*start.catalog, start.ops);
     let ops = session.txn.catalog_ops.get(first..).unwrap_or_default();
     let keeps_names = matches!(plan, DdlPlan::Comment { .. } | DdlPlan::Role(_));
     if before.functions.is_empty() || keeps_names || ops.is_empty() {

@@ -96,7 +96,7 @@ pub fn run_ddl<'a>(
                 Box::pin(replacement::replace(session, replace, point)).await
             }
             DdlPlan::Ingest(ingest) => {
-                let before = function::Baseline::of(session, point);
+                let before = function::StatementStart::of(session, point);
                 let output = Box::pin(ingest::ingest(session, ingest, point)).await?;
                 function::keep_callers(session, plan, &before, point)?;
                 Ok(output)
@@ -120,7 +120,7 @@ async fn change_catalog(
     plan: &DdlPlan,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    let before = function::Baseline::of(session, point);
+    let before = function::StatementStart::of(session, point);
     let output = add_changes(session, plan, point).await?;
     function::keep_callers(session, plan, &before, point)?;
     Ok(output)

@@ -44,7 +44,7 @@ use syntax::parse::fold;
 /// What a planner knows about functions.
 #[derive(Default)]
 pub(crate) struct Inlining {
-    pub purpose: Purpose,
+    pub mode: InlineMode,
     /// The functions that are being expanded, the outermost first.
     stack: Vec<GlobalId>,
     /// The function whose body is planned, with what stands for each of its arguments.
@@ -53,7 +53,7 @@ pub(crate) struct Inlining {
 
 /// What a text is planned for.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum InlineMode {
     /// It has to mean the same in every session.
     #[default]
     Definition,
@@ -64,7 +64,7 @@ pub(crate) enum Purpose {
 }
 
 /// The rows of a body, and what the function returns for each.
-struct Rows {
+struct BodyPlan {
     hir: Hir,
     order: Vec<(ColumnOrder, SqlType)>,
     value: Typed,
@@ -120,7 +120,7 @@ fn scalar(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<Typed, S
         }
         None => {
             check_subquery(qcx, ctx, call)?;
-            let Rows { hir, order, value } = arguments::into_rows(rows, call);
+            let BodyPlan { hir, order, value } = arguments::into_rows(rows, call);
             let mut query = selected(hir, order, vec![value]);
             if !query.hir.at_most_one_row() {
                 query.limit = Some(HirScalar::literal(Datum::Int64(1), SqlType::Int64));
@@ -154,7 +154,7 @@ fn check_subquery(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<
         .any(|place| !place.ctx.scope.columns.is_empty());
     if has_rows
         && qcx.random_calls.get() > call.draws_before
-        && qcx.inlining.purpose != Purpose::Validation
+        && qcx.inlining.mode != InlineMode::Validation
     {
         return Err(unsupported_feature(format!(
             "a random value for each row in the query of function {name}"
@@ -195,7 +195,7 @@ fn selected(hir: Hir, order: Vec<(ColumnOrder, SqlType)>, values: Vec<Typed>) ->
 }
 
 /// The values as an array, in their order. Each is in a record, because it may be an array itself.
-fn collected(qcx: &QueryContext<'_>, rows: Rows) -> Result<Typed, SqlError> {
+fn collected(qcx: &QueryContext<'_>, rows: BodyPlan) -> Result<Typed, SqlError> {
     let element = expr::record(vec![rows.value])?;
     array_of_rows(qcx, selected(rows.hir, rows.order, vec![element]))
 }
@@ -233,7 +233,7 @@ pub(super) fn from_item(
         };
         let rows = if !call.function.returns_set {
             let value = scalar(qcx, &ctx, &call)?;
-            Rows {
+            BodyPlan {
                 hir: Hir::unit().map(vec![value.expr]),
                 order: vec![],
                 value: Typed {
@@ -290,7 +290,7 @@ fn refuse_rows_from(
 }
 
 /// The same rows, sorted by their number.
-fn numbered(qcx: &QueryContext<'_>, rows: Rows) -> Result<Rows, SqlError> {
+fn numbered(qcx: &QueryContext<'_>, rows: BodyPlan) -> Result<BodyPlan, SqlError> {
     let element = Typed {
         expr: HirScalar::column(0),
         ..expr::record(vec![rows.value.clone()])?
@@ -304,7 +304,7 @@ fn numbered(qcx: &QueryContext<'_>, rows: Rows) -> Result<Rows, SqlError> {
         types,
     };
     number_rows(qcx.session, &mut hir);
-    Ok(Rows {
+    Ok(BodyPlan {
         hir,
         order: vec![(ascending(1), SqlType::Int64)],
         value: record::numbered(&element, 0)?,
@@ -315,11 +315,11 @@ fn numbered(qcx: &QueryContext<'_>, rows: Rows) -> Result<Rows, SqlError> {
 fn with_columns(
     qcx: &QueryContext<'_>,
     call: &Call,
-    rows: Rows,
+    rows: BodyPlan,
     alias: Option<&TableAlias>,
     with_ordinality: bool,
 ) -> Result<(Hir, Scope), SqlError> {
-    let Rows { hir, order, value } = rows;
+    let BodyPlan { hir, order, value } = rows;
     let function = &call.function;
     let own_name = alias.filter(|alias| !is_no_alias(&alias.name));
     let relation = own_name.map_or_else(|| function.name.clone(), |alias| fold(&alias.name));

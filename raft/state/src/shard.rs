@@ -54,7 +54,7 @@ pub struct Shard {
     /// Sum of the hashes of those rows.
     pub(crate) content: u64,
     /// Only in a private copy to which its transaction has written.
-    pub(crate) underlay: Option<overlay::Underlay>,
+    pub(crate) base: Option<overlay::CommittedBase>,
 }
 
 impl Shard {
@@ -70,7 +70,7 @@ impl Shard {
             rows: 0,
             bytes: 0,
             content: 0,
-            underlay: None,
+            base: None,
         }
     }
 

@@ -19,7 +19,7 @@ use executor::transaction::savepoint::{
 };
 use planner::plans::DdlPlan;
 use planner::{Plan, Variable};
-use plans::Plans;
+use plans::StatementCache;
 use repr::error::Result;
 use repr::{Datum, Row, SqlError, SqlState, SqlType};
 use session::statement::output::{Output, RowSet};
@@ -41,7 +41,7 @@ type Running<'s, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 's>>;
 /// What a running DO statement knows.
 struct Frame {
     variables: Variables,
-    plans: Plans,
+    plans: StatementCache,
     /// How often loops have run their statements.
     iterations: u64,
     /// How many rows the last statement has returned or changed.
@@ -69,7 +69,7 @@ pub(crate) fn run_do<'s>(session: &'s mut Session, block: &'s Block) -> Running<
         let mut frame = Frame {
             variables: Variables::default(),
             row_count: 0,
-            plans: Plans::default(),
+            plans: StatementCache::default(),
             iterations: 0,
             caught: vec![],
         };
@@ -274,7 +274,7 @@ async fn run_statement_with(
     parsed: &Parsed,
     variables: Arc<[Variable]>,
     values: Vec<(Row, SqlType)>,
-    plans: &mut Plans,
+    plans: &mut StatementCache,
 ) -> Result<Output> {
     if is_refused(&parsed.statement) {
         return Err(SqlError::unsupported(
@@ -346,7 +346,7 @@ async fn run_command(
     let (statements, _memory) = parse_held(session, &text)?;
     for parsed in statements {
         // The next execution has another syntax tree, so the plan is not kept.
-        let plans = &mut Plans::default();
+        let plans = &mut StatementCache::default();
         output =
             run_statement_with(session, &parsed, Arc::default(), values.clone(), plans).await?;
     }

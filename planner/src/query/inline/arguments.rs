@@ -7,7 +7,7 @@
 //! Columns and constants are then copied to where they are read. Other arguments are evaluated
 //! once: as operands of an expression, or on the left side of a lateral join.
 
-use super::Rows;
+use super::BodyPlan;
 use super::overload::Call;
 use super::result::{is_null, null_if};
 use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
@@ -86,7 +86,7 @@ fn argument(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, index: usize) -> Option<Typed
 }
 
 /// The call as an expression of the caller, if the body is only a select list.
-pub(super) fn into_expression(rows: &Rows, call: &Call) -> Option<HirScalar> {
+pub(super) fn into_expression(rows: &BodyPlan, call: &Call) -> Option<HirScalar> {
     let Typed { mut expr, ty, .. } = rows.hir.is_unit().then(|| rows.value.clone())?;
     let has_subquery = expr.has_subquery();
     if has_subquery && !can_copy(call, &Hir::unit().map(vec![expr.clone()])) {
@@ -112,8 +112,8 @@ pub(super) fn into_expression(rows: &Rows, call: &Call) -> Option<HirScalar> {
 }
 
 /// The rows of the call, as a subquery of the caller. Their value reads only their own columns.
-pub(super) fn into_rows(rows: Rows, call: &Call) -> Rows {
-    let Rows {
+pub(super) fn into_rows(rows: BodyPlan, call: &Call) -> BodyPlan {
+    let BodyPlan {
         mut hir,
         order,
         mut value,
@@ -157,7 +157,7 @@ pub(super) fn into_rows(rows: Rows, call: &Call) -> Rows {
         };
         hir = joined.project(outputs);
     }
-    Rows { hir, order, value }
+    BodyPlan { hir, order, value }
 }
 
 /// The condition under which a STRICT function is not called, as a part of its body.

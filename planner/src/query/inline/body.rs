@@ -1,7 +1,7 @@
 //! Plans the texts of a function: its body, and the defaults of its parameters.
 
 use super::overload::Call;
-use super::{Inlining, Purpose, Rows, arguments, result};
+use super::{BodyPlan, InlineMode, Inlining, arguments, result};
 use crate::hir::{Hir, HirScalar};
 use crate::params::ParamTypes;
 use crate::query::order::input::as_source;
@@ -51,15 +51,19 @@ pub(crate) fn validate(
         draws_before: 0,
         at: 0,
     };
-    qcx.inlining.purpose = Purpose::Validation;
+    qcx.inlining.mode = InlineMode::Validation;
     rows(qcx, &call, false).map(drop)
 }
 
 /// The rows of the body, with [placeholders](arguments) for the arguments.
-pub(super) fn plan(qcx: &QueryContext<'_>, call: &Call, in_order: bool) -> Result<Rows, SqlError> {
+pub(super) fn plan(
+    qcx: &QueryContext<'_>,
+    call: &Call,
+    in_order: bool,
+) -> Result<BodyPlan, SqlError> {
     let function = &call.function;
     let types = result::column_types(qcx, call);
-    if qcx.inlining.purpose == Purpose::Validation
+    if qcx.inlining.mode == InlineMode::Validation
         && (function.returns != TypeRef::Record || !types.is_empty())
     {
         let columns = types
@@ -70,7 +74,7 @@ pub(super) fn plan(qcx: &QueryContext<'_>, call: &Call, in_order: bool) -> Resul
         // Not a literal, which a cast to a domain would check.
         let null = HirScalar::null(value.ty.clone());
         let expr = result::null_if(HirScalar::bool(true), null, &value.ty);
-        return Ok(Rows {
+        return Ok(BodyPlan {
             hir: Hir::unit(),
             order: vec![],
             value: Typed { expr, ..value },
@@ -109,7 +113,7 @@ fn inside<T>(
     is_canonical: bool,
     f: impl FnOnce(&mut QueryContext<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
-    let Inlining { purpose, stack, .. } = &qcx.inlining;
+    let Inlining { mode, stack, .. } = &qcx.inlining;
     if stack.contains(&function.id) {
         return Err(SqlError::new(
             SqlState::STATEMENT_TOO_COMPLEX,
@@ -121,7 +125,7 @@ fn inside<T>(
     let (mut session, eval) = (*qcx.session, EvalCtx::default());
     let schema = session.catalog.schemas.get(&function.schema);
     let own_path = [schema.map_or("", |s| &s.name), "public"].map(str::to_owned);
-    let is_definition = *purpose == Purpose::Definition;
+    let is_definition = *mode == InlineMode::Definition;
     if is_definition {
         session = SessionView {
             search_path: &own_path,
@@ -138,7 +142,7 @@ fn inside<T>(
     let mut inner = QueryContext::new(&session, ParamTypes::forbidden());
     inner.stored = is_canonical;
     inner.inlining = Inlining {
-        purpose: *purpose,
+        mode: *mode,
         stack: [&stack[..], &[function.id]].concat(),
         frame: None,
     };
@@ -164,7 +168,7 @@ fn inside<T>(
     Ok(planned)
 }
 
-fn rows(qcx: &mut QueryContext<'_>, call: &Call, in_order: bool) -> Result<Rows, SqlError> {
+fn rows(qcx: &mut QueryContext<'_>, call: &Call, in_order: bool) -> Result<BodyPlan, SqlError> {
     qcx.inlining.frame = Some((Arc::clone(&call.function), arguments::placeholders(call)));
     let columns = call
         .args
@@ -200,7 +204,7 @@ fn rows(qcx: &mut QueryContext<'_>, call: &Call, in_order: bool) -> Result<Rows,
         .iter()
         .map(|key| (*key, type_of(key.column)))
         .collect();
-    Ok(Rows { hir, order, value })
+    Ok(BodyPlan { hir, order, value })
 }
 
 /// The expressions of a query that has no other clause.

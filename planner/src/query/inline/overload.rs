@@ -1,6 +1,6 @@
 //! Which function a call means, and the value of each of its parameters.
 
-use super::{Purpose, body, result};
+use super::{InlineMode, body, result};
 use crate::builtin::functions::by_name;
 use crate::func::{self, Choice, Signature};
 use crate::query::expr::{plan_expr, row_of};
@@ -332,7 +332,7 @@ fn note_call(
     }
     needs::note_call(qcx, id);
     // Nobody collects the needs of defaults, constraints and indexes.
-    let is_evaluated = qcx.inlining.purpose == Purpose::Definition && qcx.rewritten.is_none();
+    let is_evaluated = qcx.inlining.mode == InlineMode::Definition && qcx.rewritten.is_none();
     match qcx.session.guard() {
         Ok(guard) if is_evaluated => guard.check(Subject::Function(id), Privileges::EXECUTE),
         _ => Ok(()),

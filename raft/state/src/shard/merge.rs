@@ -169,7 +169,7 @@ impl Shard {
         }
         let (mut total, mut bytes) = (last.updates(), last.row_bytes());
         let mut first = self.batches.len() - 1;
-        let floor = ended.max(self.underlay.map_or(0, |underlay| underlay.batches));
+        let floor = ended.max(self.base.map_or(0, |base| base.batches));
         while first > floor && total < SETTLED_UPDATES && bytes < SETTLED_BYTES {
             let before = &self.batches[first - 1];
             if is_settled(before) || before.updates() > 2 * total {

@@ -9,7 +9,7 @@ use super::Shard;
 
 /// The committed shard below a transaction's writes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Underlay {
+pub(crate) struct CommittedBase {
     /// So many batches are its own.
     pub(super) batches: usize,
     last_write: Timestamp,
@@ -23,7 +23,7 @@ pub(crate) struct Underlay {
 impl Shard {
     /// Called before each write to a private copy.
     pub(crate) fn begin_overlay(&mut self, truncates: bool) {
-        let underlay = self.underlay.get_or_insert(Underlay {
+        let base = self.base.get_or_insert(CommittedBase {
             batches: self.batches.len(),
             last_write: self.last_write,
             rows: self.rows,
@@ -31,7 +31,7 @@ impl Shard {
             content: self.content,
             is_hidden: false,
         });
-        underlay.is_hidden |= truncates;
+        base.is_hidden |= truncates;
     }
 
     /// Whether both have the same columns and keys, and store rows alike.
@@ -41,7 +41,7 @@ impl Shard {
 
     /// The last commit that this private copy contains.
     fn last_commit(&self) -> Timestamp {
-        self.underlay.map_or(self.last_write, |u| u.last_write)
+        self.base.map_or(self.last_write, |base| base.last_write)
     }
 
     /// This private copy with the commits of `newer`. Its own writes count as made at `ts`.
@@ -60,7 +60,7 @@ impl Shard {
         if !self.is_defined_like(newer) {
             return None;
         }
-        let Some(old) = self.underlay else {
+        let Some(old) = self.base else {
             return Some(newer.clone());
         };
         if old.is_hidden {

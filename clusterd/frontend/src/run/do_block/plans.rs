@@ -18,7 +18,7 @@ use syntax::parse::Parsed;
 const PLANS_MAX: usize = 256;
 
 #[derive(Default)]
-pub(super) struct Plans {
+pub(super) struct StatementCache {
     /// By the address of the syntax tree, which the plan keeps alive.
     by_statement: HashMap<usize, CachedPlan>,
     /// By the OID of the value's type and the name of the wanted one.
@@ -32,7 +32,7 @@ pub(super) struct CachedPlan {
     pub expression: Option<ValuesRow>,
 }
 
-impl Plans {
+impl StatementCache {
     /// The plan of a statement that has run with the same catalog and the same kinds of variables.
     pub fn get(
         &mut self,

@@ -1,7 +1,7 @@
 //! Variables of PL/pgSQL: what they are, and how they get values.
 
 use super::Frame;
-use super::plans::Plans;
+use super::plans::StatementCache;
 use crate::run::do_block::{run_statement, run_statement_with, value_of};
 use executor::transaction::snapshot::known_point;
 use planner::Variable;
@@ -323,7 +323,7 @@ async fn converted(
     value: Row,
     from: &SqlType,
     to: &Kind,
-    plans: &mut Plans,
+    plans: &mut StatementCache,
 ) -> Result<Row> {
     if to.is_domain {
         return cast(session, value, from, &to.name, plans).await;
@@ -350,7 +350,7 @@ pub(super) async fn cast(
     value: Row,
     from: &SqlType,
     to: &str,
-    plans: &mut Plans,
+    plans: &mut StatementCache,
 ) -> Result<Row> {
     let parsed = plans.cast(session, from, to)?;
     let values = vec![(value, from.clone())];

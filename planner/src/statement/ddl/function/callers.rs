@@ -7,7 +7,7 @@
 //! they would mean something else: a better overload, a table earlier in the path, a column that
 //! hides a parameter.
 
-use crate::query::inline::{Purpose, body};
+use crate::query::inline::{InlineMode, body};
 use crate::query::mentions::Mentions;
 use crate::query::{self, QueryContext};
 use crate::signature::{current_type, described};
@@ -243,7 +243,7 @@ pub(super) fn function_mentions(
         .filter_map(|p| p.default.as_ref().zip(Some(&p.ty)));
     let defaults = defaults.map(|(sql, ty)| {
         mentions_in(catalog, function.schema, |planner| {
-            planner.inlining.purpose = Purpose::Validation;
+            planner.inlining.mode = InlineMode::Validation;
             body::plan_default(planner, sql, &current_type(catalog, ty)).map(drop)
         })
     });

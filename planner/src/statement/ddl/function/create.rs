@@ -4,7 +4,7 @@ use super::{FunctionPlan, duplicate, replace, set_options, with_function};
 use crate::params::ParamTypes;
 use crate::query::QueryContext;
 use crate::query::function::sequence_fn::sequence_use;
-use crate::query::inline::{Purpose, body};
+use crate::query::inline::{InlineMode, body};
 use crate::session::{NoSettings, SessionView};
 use crate::signature::current_type;
 use crate::statement::StatementContext;
@@ -135,7 +135,7 @@ fn checked_default(session: &SessionView<'_>, sql: &str, ty: &TypeRef) -> Result
         ));
     }
     let mut planner = QueryContext::of_definition(session);
-    planner.inlining.purpose = Purpose::Validation;
+    planner.inlining.mode = InlineMode::Validation;
     body::plan_default(&planner, sql, &current_type(session.catalog, ty))?;
     canonical(sql, &planner)
 }
