@@ -4,6 +4,7 @@ use super::pipeline::{Pipeline, Source};
 use super::{Index, KeyRange, Query};
 use plan::mfp::Mfp;
 use plan::scalar::ScalarExpr;
+use plan::scalar::widening::Widening;
 use repr::{Datum, GlobalId, Row, SqlError, SqlType};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -183,17 +184,15 @@ fn pair<'a>(column: &ScalarExpr, value: &'a ScalarExpr) -> Option<(usize, Datum<
 }
 
 /// Converts a value to the type of a column, if it fits.
-type Narrow = fn(Datum<'_>) -> Option<Datum<'_>>;
+type ColumnCast = fn(Datum<'_>) -> Option<Datum<'_>>;
 
 /// The column that an expression is. Drivers often send integers in a wider type than the column's,
 /// and the plan, which cannot know that they fit, widens the column.
-fn searched_column(e: &ScalarExpr) -> Option<(usize, Narrow)> {
-    let (column, narrow): (_, Narrow) = match e {
-        ScalarExpr::Call { func, args, .. } => match func.name() {
-            "cast_int2_to_int4" | "cast_int2_to_int8" => {
-                (&args[0], |value| integer(value).map(Datum::Int16))
-            }
-            "cast_int4_to_int8" => (&args[0], |value| integer(value).map(Datum::Int32)),
+fn searched_column(e: &ScalarExpr) -> Option<(usize, ColumnCast)> {
+    let (column, narrow): (_, ColumnCast) = match e {
+        ScalarExpr::Call { func, args, .. } => match Widening::of_integers(*func)?.from {
+            SqlType::Int16 => (&args[0], |value| integer(value).map(Datum::Int16)),
+            SqlType::Int32 => (&args[0], |value| integer(value).map(Datum::Int32)),
             _ => return None,
         },
         _ => (e, |value| Some(value)),

@@ -10,6 +10,7 @@ pub mod func;
 pub mod operands;
 pub mod pretty;
 pub mod sequence_calls;
+pub mod widening;
 
 use crate::budget::checkpoint;
 use repr::{ColumnType, Datum, Row, SqlError, SqlType, Timestamp};

@@ -3,7 +3,8 @@
 use crate::access::lookup::{KEYS_MAX, KeyColumn, KeyExpr, LookupKeys};
 use crate::block::Block;
 use plan::scalar::EvalCtx;
-use plan::{Func, ScalarExpr};
+use plan::scalar::widening::Widening;
+use plan::ScalarExpr;
 use planner::mir::expr;
 use repr::{ColumnType, Datum, SqlType};
 use std::collections::BTreeSet;
@@ -246,13 +247,12 @@ fn narrowed(side: &ScalarExpr, part: &ScalarExpr, value: &ScalarExpr) -> Option<
     let [inner] = args.as_slice() else {
         return None;
     };
-    let (narrow, ty) = match func.name() {
-        "cast_int2_to_int4" => ("cast_int4_to_int2", SqlType::Int16),
-        "cast_int2_to_int8" => ("cast_int8_to_int2", SqlType::Int16),
-        "cast_int4_to_int8" => ("cast_int8_to_int4", SqlType::Int32),
-        _ => return None,
-    };
-    let narrowed = ScalarExpr::call(Func::get(narrow), vec![value.clone()], ty);
+    let widening = Widening::of_integers(*func)?;
+    let narrowed = ScalarExpr::call(
+        widening.inverse(),
+        vec![value.clone()],
+        widening.from.clone(),
+    );
     (peeled(inner) == peeled(part)).then(|| KeyExpr {
         expr: folded(narrowed),
         narrowed: true,

@@ -16,6 +16,7 @@
 //! literal, which raises its error only if it is evaluated.
 
 use plan::ScalarExpr;
+use plan::scalar::widening::Widening;
 use plan::scalar::{EvalCtx, Func};
 use planner::mir::expr;
 use repr::{ColumnType, Datum, Row, RowArena, SqlType};
@@ -125,38 +126,6 @@ fn literal_first(func: Func, args: &[ScalarExpr]) -> Option<Func> {
         .flatten()
 }
 
-/// Conversions that keep order and equality, with the way back.
-const WIDENINGS: &[(&str, &str, SqlType)] = &[
-    ("cast_int2_to_int4", "cast_int4_to_int2", SqlType::Int16),
-    ("cast_int2_to_int8", "cast_int8_to_int2", SqlType::Int16),
-    ("cast_int4_to_int8", "cast_int8_to_int4", SqlType::Int32),
-    (
-        "cast_int2_to_numeric",
-        "cast_numeric_to_int2",
-        SqlType::Int16,
-    ),
-    (
-        "cast_int4_to_numeric",
-        "cast_numeric_to_int4",
-        SqlType::Int32,
-    ),
-    (
-        "cast_int8_to_numeric",
-        "cast_numeric_to_int8",
-        SqlType::Int64,
-    ),
-    (
-        "cast_date_to_timestamp",
-        "cast_timestamp_to_date",
-        SqlType::Date,
-    ),
-    (
-        "date_among_timestamps",
-        "cast_timestamp_to_date",
-        SqlType::Date,
-    ),
-];
-
 /// `widen(x) < constant` becomes `x < narrow(constant)` where the constant survives the way there
 /// and back: the row's value then need not be converted.
 fn without_widening(func: Func, args: &[ScalarExpr]) -> Option<ScalarExpr> {
@@ -172,16 +141,14 @@ fn without_widening(func: Func, args: &[ScalarExpr]) -> Option<ScalarExpr> {
     else {
         return None;
     };
-    let (_, narrow, ty) = WIDENINGS
-        .iter()
-        .find(|(name, _, _)| comparison && widen.is(name))?;
-    let folded = |name: &str, arg: ScalarExpr, ty: SqlType| {
-        let mut e = ScalarExpr::call(Func::get(name), vec![arg], ty);
+    let widening = Widening::of(*widen).filter(|_| comparison)?;
+    let folded = |cast: Func, arg: ScalarExpr, ty: SqlType| {
+        let mut e = ScalarExpr::call(cast, vec![arg], ty);
         e.fold(&EvalCtx::default());
         e.as_literal().is_some_and(|d| !d.is_null()).then_some(e)
     };
-    let narrowed = folded(narrow, constant.clone(), ty.clone())?;
-    let back = folded(widen.name(), narrowed.clone(), wide.clone())?;
+    let narrowed = folded(widening.inverse(), constant.clone(), widening.from.clone())?;
+    let back = folded(*widen, narrowed.clone(), wide.clone())?;
     (back.as_literal() == constant.as_literal())
         .then(|| ScalarExpr::call(func, vec![inner[0].clone(), narrowed], SqlType::Bool))
 }

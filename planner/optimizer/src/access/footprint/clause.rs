@@ -4,6 +4,7 @@ use crate::access::Params;
 use catalog::predicate::{Comparison, Operator};
 use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
+use plan::scalar::widening::Widening;
 use planner::mir::expr;
 use repr::{ColumnType, Datum, Row, RowArena, SqlType};
 use std::sync::Arc;
@@ -163,15 +164,13 @@ fn is_value(e: &ScalarExpr) -> bool {
 
 /// The column that an expression is, apart from casts that do not affect a [`Comparison`].
 pub(super) fn as_column(e: &ScalarExpr) -> Option<usize> {
-    const CASTS: [&str; 4] = [
-        "relabel",
-        "cast_int2_to_int4",
-        "cast_int2_to_int8",
-        "cast_int4_to_int8",
-    ];
     match e {
         ScalarExpr::Column(column) => Some(*column),
-        ScalarExpr::Call { func, args, .. } if CASTS.contains(&func.name()) => as_column(&args[0]),
+        ScalarExpr::Call { func, args, .. }
+            if func.is("relabel") || Widening::of_integers(*func).is_some() =>
+        {
+            as_column(&args[0])
+        }
         _ => None,
     }
 }
