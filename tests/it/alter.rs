@@ -208,3 +208,22 @@ fn names_change_in_everything_that_uses_them() {
         assert_eq!(column(&sql, databases).await, "e");
     });
 }
+
+#[test]
+fn a_new_dataflow_reads_no_values_of_an_earlier_type() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        crate::savepoints::play(
+            &sql,
+            "create table y (x int)
+             insert into y values (3)
+             alter table y alter x type bigint
+             create materialized view m as select x + 1, x / 2 as half from y
+             select * from m -- 4|1",
+        )
+        .await;
+        let metrics = node.server.metrics().expect("metrics");
+        assert_eq!(metrics["clusterd_caught_panics_total"], 0.0);
+    });
+}

@@ -59,7 +59,10 @@ impl History {
     pub fn scan(&self, arity: usize) -> HistoryScan {
         let updates = self.updates();
         let rows = usize::try_from(self.shard.rows()).unwrap_or(usize::MAX);
-        let pass = if updates >= SUMMED_MIN && updates / SUPERSEDED > rows {
+        // Deleted rows may have the types from before ALTER COLUMN TYPE, which the dataflow's
+        // expressions cannot read.
+        let may_mix_types = self.shard.layout().filled() > 0;
+        let pass = if may_mix_types || updates >= SUMMED_MIN && updates / SUPERSEDED > rows {
             Pass::Summed {
                 cursor: self.shard.history(self.as_of),
                 as_of: self.as_of,
