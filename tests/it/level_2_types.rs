@@ -98,9 +98,22 @@ fn types_and_functions_wait_for_all_nodes_to_know_them() {
             "create type c as (a timetz[])",
             "create view v as values (B'1')",
             "create materialized view m as select unaccent(a) from t",
+            "create view v as select unaccent(a) from t",
+            "alter table t add check (unaccent(a) = a)",
+            "alter table t add check (a::citext = 'a')",
+            "alter table t alter a set default gen_salt('bf')",
+            "alter table t alter a set default unaccent('é')",
+            "create table u (a text, b text generated always as (unaccent(a)) stored)",
+            "create unique index on t (unaccent(a))",
+            "create index on t (a) where unaccent(a) = a",
+            "create domain d as text check (unaccent(value) = value)",
+            "create domain d as text default gen_salt('bf')",
         ] {
             assert_eq!(sql.state(statement).await, "0A000", "{statement}");
         }
+        let older = "create sequence s; create table u (a int default nextval('s') + 1,
+            b float default nullif(random(), 0) check (b + a between 0 and 9))";
+        sql.run(older).await.expect("expressions of level 1");
         assert_eq!(column(&sql, "select 'x1f'::bit(8)::int").await, "31");
     });
 }

@@ -2,9 +2,9 @@
 
 use crate::access::lookup::{KEYS_MAX, KeyColumn, KeyExpr, LookupKeys};
 use crate::block::Block;
+use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
 use plan::scalar::widening::Widening;
-use plan::ScalarExpr;
 use planner::mir::expr;
 use repr::{ColumnType, Datum, SqlType};
 use std::collections::BTreeSet;

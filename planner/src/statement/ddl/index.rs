@@ -225,9 +225,9 @@ fn index_keys(
         keys.push(match &lowered {
             ScalarExpr::Column(c) if !has_call => column_key(*c),
             _ => IndexKey {
-                sql: independent_expr(session, canonical(expr), |planner, expr| {
+                sql: independent_expr(session, canonical(expr), &desc.types, |planner, expr| {
                     let typed = query::scalar(planner, expr, &scope, "index expressions")?;
-                    planner.coercer().concrete(typed).map(|_| ())
+                    planner.coercer().concrete(typed).map(|typed| typed.expr)
                 })?,
                 column: None,
             },

@@ -248,7 +248,7 @@ pub(crate) fn check(
         id,
         name: names.of_check(draft.name.map(fold), about)?,
         sql: stored_text(session, &text, subject, |planner, expr| {
-            boolean(planner, expr, &subject.scope).map(drop)
+            boolean(planner, expr, &subject.scope)
         })?,
         columns,
         no_inherit: draft.no_inherit,
@@ -261,10 +261,10 @@ fn stored_text(
     session: &SessionView<'_>,
     text: &str,
     subject: &Subject,
-    plan: impl FnOnce(&QueryContext<'_>, &Expr) -> Result<(), SqlError>,
+    plan: impl FnOnce(&QueryContext<'_>, &Expr) -> Result<crate::hir::HirScalar, SqlError>,
 ) -> Result<String, SqlError> {
     let text = without_table(text, &subject.name)?;
-    independent_expr(session, text, plan)
+    independent_expr(session, text, &subject.desc.types, plan)
 }
 
 /// The SQL of the WHERE clause of an index.
@@ -293,7 +293,7 @@ pub(super) fn index_predicate(
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message).at(at));
     }
     stored_text(session, &text, &subject, |planner, expr| {
-        predicate(planner, expr, &subject.scope).map(drop)
+        predicate(planner, expr, &subject.scope)
     })
 }
 
@@ -348,7 +348,7 @@ fn plan_generated(
     let sql = stored_text(session, &text, subject, |planner, expr| {
         let typed = generation(planner, expr, &subject.scope)?;
         let context = CastContext::Assignment;
-        planner.coercer().coerce(typed, ty, context).map(drop)
+        planner.coercer().coerce(typed, ty, context)
     })?;
     Ok(GeneratedColumn { column, sql })
 }

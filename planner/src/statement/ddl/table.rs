@@ -400,7 +400,7 @@ pub(super) fn check_default(
     if is_null {
         return Ok(domain.map(|_| null_default(session.catalog, &column.ty)));
     }
-    let sql = independent_expr(session, expr.to_string(), |planner, expr| {
+    let sql = independent_expr(session, expr.to_string(), &[], |planner, expr| {
         let typed = scalar_for(
             planner,
             expr,
@@ -409,8 +409,7 @@ pub(super) fn check_default(
             &column.ty,
         )?;
         let context = CastContext::Assignment;
-        planner.coercer().coerce(typed, &column.ty, context)?;
-        Ok(())
+        planner.coercer().coerce(typed, &column.ty, context)
     });
     let mut sql = with_types(&sql?);
     // PostgreSQL shows the type of a constant, and clients look for it.

@@ -3,6 +3,7 @@
 use super::time_columns::store_constants;
 use crate::hir::{Hir, HirScalar};
 use crate::lower::{lower, lower_scalar};
+use crate::mir::level::scalar_at_level;
 use crate::names::{Relation, item_desc};
 use crate::query::from::any_time::read_at_any_time;
 use crate::query::mentions::{Mentions, mention_scope};
@@ -332,15 +333,19 @@ pub fn plan_stored_expr(
 }
 
 /// The text of an expression that a definition keeps, as it means the same to every session. `plan`
-/// plans it as it is used.
+/// plans it as it is used, over columns of these `types`. Every node must be able to evaluate it.
 pub(crate) fn independent_expr<'a>(
     session: &'a SessionView<'a>,
     sql: String,
-    plan: impl FnOnce(&QueryContext<'a>, &syntax::ast::sql::Expr) -> Result<(), SqlError>,
+    types: &[ColumnType],
+    plan: impl FnOnce(&QueryContext<'a>, &syntax::ast::sql::Expr) -> Result<HirScalar, SqlError>,
 ) -> Result<String, SqlError> {
     let planner = QueryContext::of_definition(session);
     // Places are those in this text, not in the statement.
-    plan(&planner, &syntax::parse::parse_expr(&sql)?)?;
+    let value = plan(&planner, &syntax::parse::parse_expr(&sql)?)?;
+    if session.catalog.level < Level::NEWEST {
+        scalar_at_level(&mut lower_scalar(value, types)?, session.catalog.level)?;
+    }
     crate::statement::ddl::view::independent_text(&sql, 1, &planner)
 }
 

@@ -14,6 +14,7 @@ use crate::query::{self, QueryContext, scalar_for, stored_hir};
 use crate::scope::Scope;
 use crate::session::SessionView;
 use crate::statement::ddl::alter::identity::own_identity;
+use crate::statement::ddl::function::callers::{function_using_column, object_name};
 use crate::statement::ddl::rules::generation_of;
 use crate::statement::ddl::sequence::options::Options;
 use crate::statement::ddl::sequence::text::sequence_of;
@@ -106,13 +107,22 @@ fn check_generation(
         .with_hint("Drop the generated column, and add it again."))
 }
 
-/// Views have columns of the type that they were made with.
+/// Views, and bodies of functions that are not strings, keep the types that they were made with.
 fn check_type_is_free(
     session: &SessionView<'_>,
     draft: &Draft,
     column: usize,
 ) -> Result<(), SqlError> {
     let catalog = session.catalog;
+    if let Some(function) = function_using_column(catalog, draft.item.id, column) {
+        let message = "cannot alter type of a column used by a function or procedure";
+        let (function, column) = (
+            object_name(catalog, function),
+            &draft.table.columns[column].name,
+        );
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_detail(format!("{function} depends on column \"{column}\"")));
+    }
     let mut dependents = catalog.dependents_of(draft.item.id);
     let user = dependents.find(|item| {
         !matches!(item.kind, ItemKind::Index(_))
@@ -209,12 +219,9 @@ fn retype_default(
         _ => format!("({})", default.sql),
     };
     let sql = format!("{sql}::{}", type_sql(scx.session.catalog, &old.ty));
-    default.sql = independent_expr(scx.session, sql, |planner, expr| {
+    default.sql = independent_expr(scx.session, sql, &[], |planner, expr| {
         let typed = query::scalar(planner, expr, &Scope::default(), "DEFAULT expressions")?;
-        planner
-            .coercer()
-            .coerce(typed, ty, CastContext::Assignment)?;
-        Ok(())
+        planner.coercer().coerce(typed, ty, CastContext::Assignment)
     })?;
     Ok(())
 }

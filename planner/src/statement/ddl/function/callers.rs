@@ -68,6 +68,8 @@ pub struct Bindings {
     error: Option<SqlError>,
 }
 
+pub type Callers = BTreeMap<Caller, Bindings>;
+
 /// Whether a stored text may call a function: it has one's name after a period.
 pub fn may_call(catalog: &Catalog, sql: &str) -> bool {
     let is_name = |rest: &str| {
@@ -112,8 +114,8 @@ pub fn calls_replaced(before: &Catalog, after: &Catalog, view: GlobalId) -> bool
 }
 
 /// All callers, in all databases.
-pub fn callers(catalog: &Catalog) -> BTreeMap<Caller, Bindings> {
-    let mut all: BTreeMap<Caller, Bindings> = BTreeMap::new();
+pub fn callers(catalog: &Catalog) -> Callers {
+    let mut all = Callers::new();
     if catalog.functions.is_empty() {
         return all;
     }
@@ -257,6 +259,21 @@ pub(super) fn function_mentions(
         .collect()
 }
 
+/// A function whose body is not a string, and uses the column.
+pub(crate) fn function_using_column(
+    catalog: &Catalog,
+    table: GlobalId,
+    column: usize,
+) -> Option<GlobalId> {
+    let number = i16::try_from(column + 1).ok()?;
+    catalog.functions.iter().find_map(|function| {
+        let mut texts = function_mentions(catalog, function).into_iter().flatten();
+        texts
+            .any(|mentions| mentions.use_column(table, number))
+            .then_some(function.id)
+    })
+}
+
 fn mentions_in(
     catalog: &Catalog,
     schema: SchemaId,
@@ -379,9 +396,21 @@ pub fn check_bindings(
     after: &Catalog,
     redefined: Option<GlobalId>,
 ) -> Result<(), SqlError> {
-    let now = callers(after);
-    for (caller, old) in callers(before) {
-        let Some(new) = now.get(&caller).filter(|_| old.error.is_none()) else {
+    compare_bindings(
+        (before, &callers(before)),
+        (after, &callers(after)),
+        redefined,
+    )
+}
+
+/// [`check_bindings`] for catalogs whose callers are known.
+pub(super) fn compare_bindings(
+    (before, old_callers): (&Catalog, &Callers),
+    (after, new_callers): (&Catalog, &Callers),
+    redefined: Option<GlobalId>,
+) -> Result<(), SqlError> {
+    for (caller, old) in old_callers {
+        let Some(new) = new_callers.get(caller).filter(|_| old.error.is_none()) else {
             continue;
         };
         let is_redefined =

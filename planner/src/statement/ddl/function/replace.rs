@@ -4,7 +4,7 @@
 //! columns apply the new body to later writes, as in PostgreSQL. A UNIQUE index has stored values
 //! of the old body, and stops the statement.
 
-use super::callers::{Caller, callers, check_bindings, texts, view_mentions};
+use super::callers::{Caller, Callers, callers, compare_bindings, texts, view_mentions};
 use super::{FunctionPlan, with_function};
 use crate::names::item_desc;
 use crate::session::SessionView;
@@ -73,10 +73,11 @@ pub(super) fn replace(
     }
     let before = scx.session.catalog;
     let mut after = with_function(before, &new);
-    check_bindings(before, &after, Some(old.id))?;
-    require_execute(scx, &after, old.id);
+    let (old_callers, new_callers) = (callers(before), callers(&after));
+    compare_bindings((before, &old_callers), (&after, &new_callers), Some(old.id))?;
+    require_execute(scx, &old_callers, &new_callers, old.id);
     let (mut plan, mut updates) = (FunctionPlan::put(new), BTreeMap::new());
-    for (caller, _) in callers(before)
+    for (caller, _) in old_callers
         .into_iter()
         .filter(|(_, of)| of.objects.contains(&old.id))
     {
@@ -128,11 +129,15 @@ pub(super) fn replace(
 }
 
 /// Stored callers run the new body unchecked, so its author must be allowed the calls that it adds.
-fn require_execute(scx: &StatementContext<'_>, after: &Catalog, function: GlobalId) {
-    let before = callers(scx.session.catalog);
-    for (caller, new) in callers(after) {
+fn require_execute(
+    scx: &StatementContext<'_>,
+    before: &Callers,
+    after: &Callers,
+    function: GlobalId,
+) {
+    for (caller, new) in after {
         if let Some(old) = before
-            .get(&caller)
+            .get(caller)
             .filter(|old| old.objects.contains(&function))
         {
             let added = new.added_calls(old);

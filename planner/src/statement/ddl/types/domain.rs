@@ -338,8 +338,8 @@ fn domain_check(
         let message = "cannot use random() in a check constraint";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
     }
-    let sql = independent_expr(session, text, |planner, expr| {
-        boolean(planner, expr, &scope).map(drop)
+    let sql = independent_expr(session, text, &scope.types(), |planner, expr| {
+        boolean(planner, expr, &scope)
     })?;
     Ok(DomainCheck {
         id,
