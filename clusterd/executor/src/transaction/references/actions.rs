@@ -69,8 +69,10 @@ pub(super) fn run_action(
                 Side::Removed,
             ));
         }
-        if action == Action::SetDefault {
-            // The default may be the key that is gone.
+        if action == Action::SetDefault
+            || action == Action::Cascade && new.is_some() && link.may_round()
+        {
+            // The default or the rounded value may be the key that is gone.
             left.push(key);
         }
         affected.push(ReferencingRows { rows, action, new });

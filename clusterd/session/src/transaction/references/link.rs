@@ -7,6 +7,7 @@ use catalog::rules::ForeignKey;
 use catalog::{Catalog, Item, ItemKind, Table};
 use optimizer::optimize::key_datum;
 use repr::error::{ConstraintNames, Result};
+use repr::numeric::fit_typmod;
 use repr::{
     Datum, Diff, GlobalId, Numeric, Row, RowArena, RowRef, ShardId, SqlError, SqlState, SqlType,
     Timestamp,
@@ -158,6 +159,7 @@ impl<'c> Link<'c> {
         if from == to || matches!((from, to), (SqlType::Numeric(_), SqlType::Numeric(None))) {
             return Ok(value);
         }
+        let value = rounded(value, to, arena)?;
         converted(value, from, to, arena).ok_or_else(|| match value {
             Datum::String(_) => SqlError::new(
                 SqlState::STRING_DATA_RIGHT_TRUNCATION,
@@ -168,6 +170,12 @@ impl<'c> Link<'c> {
                 format!("{} out of range", to.base_name()),
             ),
         })
+    }
+
+    /// Whether [`Link::own_value`] may differ from the referenced value.
+    pub fn may_round(&self) -> bool {
+        self.columns(Side::Referenced)
+            .any(|(_, ty)| matches!(ty, SqlType::Numeric(_)))
     }
 
     /// Whether the referenced table has the key.
@@ -298,6 +306,22 @@ impl<'c> Link<'c> {
             ..violated(self.catalog, self.child)
         }
     }
+}
+
+/// A numeric with the digits that an assignment to type `to` keeps. Other values stay.
+fn rounded<'a>(value: Datum<'a>, to: &SqlType, arena: &'a RowArena) -> Result<Datum<'a>> {
+    let number = match value {
+        Datum::Numeric(number) => number,
+        Datum::Decimal(_) => value.to_decimal().to_whole(),
+        _ => return Ok(value),
+    };
+    Ok(match to {
+        SqlType::Int16 => Datum::Int16(number.to_i16()?),
+        SqlType::Int32 => Datum::Int32(number.to_i32()?),
+        SqlType::Int64 => Datum::Int64(number.to_i64()?),
+        SqlType::Numeric(Some(typmod)) => fit_typmod(value, *typmod, arena)?,
+        _ => value,
+    })
 }
 
 /// The value of type `to` that is equal to a value of type `from`, in the form that keys have.
