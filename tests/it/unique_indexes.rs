@@ -220,3 +220,24 @@ fn a_unique_index_can_have_expressions_and_a_condition() {
         }
     });
 }
+
+#[test]
+fn a_duplicate_in_a_view_names_its_index() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        crate::savepoints::play(
+            &sql,
+            "create table t (a int, b int)
+             create materialized view m as select * from t
+             create unique index on m (a)
+             create unique index on m (b)
+             alter index m_b_idx rename to renamed
+             insert into t values (1, 1), (2, 1)",
+        )
+        .await;
+        let error = sql.run("select * from m").await.expect_err("a duplicate");
+        let message = error.as_db_error().expect("the server's error").message();
+        assert!(message.ends_with("index \"renamed\""), "{message}");
+    });
+}

@@ -31,7 +31,7 @@ pub(super) fn checked_query(
     dropped: &BTreeSet<GlobalId>,
 ) -> Result<Option<Mir>> {
     let mut inputs = vec![];
-    for (_, keys) in checked_indexes(catalog, view).filter(|(id, _)| !dropped.contains(id)) {
+    for (index, keys) in checked_indexes(catalog, view).filter(|(id, _)| !dropped.contains(id)) {
         // While it is planned again, a view has the name of its dataflow.
         let mut view = view.clone();
         if let Some(known) = catalog.item(view.id) {
@@ -39,7 +39,7 @@ pub(super) fn checked_query(
         }
         let mut after = catalog.clone();
         after.items.put(Arc::new(view.clone()));
-        inputs.push(duplicate_check(&after, &view, query, keys)?);
+        inputs.push(duplicate_check(&after, &view, query, index, keys)?);
     }
     if inputs.is_empty() {
         return Ok(None);
@@ -101,7 +101,7 @@ pub(super) async fn check_rows(
     // The view itself may not be built yet.
     let query = plan_stored_query(catalog, view.id, view.query_sql().unwrap_or_default())?;
     let select = SelectPlan {
-        mir: duplicate_check(catalog, view, &query, keys)?,
+        mir: duplicate_check(catalog, view, &query, create.item.id, keys)?,
         finishing: Finishing::trivial(0),
         limit: None,
         offset: None,

@@ -29,6 +29,7 @@ use executor::transaction::unapplied::{apply_inserts, only_inserts};
 use executor::transaction::write_locks;
 use planner::Plan;
 use planner::plans::{CopyToSource, DeclareSource, QueryPlan, WritePlan};
+use planner::statement::definition::unique::with_index_name;
 use replay::remember_step;
 use repr::SqlError;
 use repr::error::Result;
@@ -88,7 +89,10 @@ pub(crate) async fn run(
     let Adapter { host, metrics, .. } = &*session.adapter;
     let took = host.clock.now().since(began);
     metrics.statement_seconds.observe(took.as_secs_f64());
-    let result = result.map_err(|error| without_hidden_values(session, error));
+    let result = result.map_err(|error| {
+        let named = with_index_name(session.adapter.env.storage().view().catalog(), &error);
+        without_hidden_values(session, named.unwrap_or(error))
+    });
     if result.is_err() {
         fail_transaction(session);
     }

@@ -10,8 +10,12 @@ use crate::mir::visit_scalars_mut;
 use catalog::{Catalog, IndexKey, Item, ItemKind};
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
-use repr::{Datum, SqlError, SqlState, SqlType};
+use repr::{Datum, GlobalId, SqlError, SqlState, SqlType};
 use syntax::name::quote;
+
+/// The error in a plan has the index's OID after this text: the plan stays when names change.
+const DUPLICATE: &str =
+    "duplicate key value in a materialized view violates the unique index with OID ";
 
 /// Whether a materialized view cannot have duplicates of these keys.
 pub fn follows_from_query(view: &Item, keys: &[IndexKey]) -> bool {
@@ -29,6 +33,7 @@ pub fn duplicate_check(
     catalog: &Catalog,
     view: &Item,
     rows: &Mir,
+    index: GlobalId,
     keys: &[IndexKey],
 ) -> Result<Mir, SqlError> {
     let mut groups = groups(catalog, view, keys)?;
@@ -39,8 +44,7 @@ pub fn duplicate_check(
             node.clone_from(rows);
         }
     });
-    // The error names nothing: the plan stays when names change.
-    let message = "duplicate key value violates a unique index of a materialized view";
+    let message = format!("{DUPLICATE}{}", index.oid());
     let error = SqlError::new(SqlState::UNIQUE_VIOLATION, message);
     let failing = Mir::Filter {
         input: Box::new(groups),
@@ -64,6 +68,20 @@ pub fn duplicate_check(
         }),
         outputs: (1..=rows.arity()).collect(),
     })
+}
+
+/// The error of a [`duplicate_check`] with the present name of its index. `None` for other errors.
+pub fn with_index_name(catalog: &Catalog, error: &SqlError) -> Option<SqlError> {
+    let oid: u32 = error.message.strip_prefix(DUPLICATE)?.parse().ok()?;
+    let index = catalog
+        .items
+        .maintained()
+        .find(|item| item.id.oid() == oid)?;
+    let message = format!(
+        "duplicate key value in a materialized view violates unique index \"{}\"",
+        index.name
+    );
+    Some(SqlError::new(error.sqlstate, message))
 }
 
 /// For each key of the view without a NULL, whether several rows have it.
