@@ -326,3 +326,51 @@ fn a_waiter_does_not_keep_the_holder_from_further_rows() {
         assert_eq!(column(&a, "select sum(v) from u").await, "19");
     });
 }
+
+#[test]
+fn an_error_releases_the_rows_written_since_the_last_savepoint() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        // Otherwise COMMIT checks what the undone statement has read.
+        must(&a, "set clusterd.isolation = 'read committed'").await;
+        must(
+            &a,
+            &format!("begin; savepoint r; {}; savepoint s; {}", add(1), add(2)),
+        )
+        .await;
+        assert_eq!(a.state("select 1 / 0").await, "22012");
+        must(&b, "begin; set local lock_timeout = '10s'").await;
+        must(&b, &add(2)).await;
+        let free = "select k from t order by k for update skip locked";
+        assert_eq!(column(&b, free).await, "2 3");
+        must(&b, "commit").await;
+        must(&a, "rollback to s; commit").await;
+        assert_eq!(column(&a, "select v from t order by k").await, "1 1 0");
+    });
+}
+
+#[test]
+fn a_single_do_runs_again_unless_it_has_changed_the_session() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        for (first, state, value) in [
+            ("null", OK, "11"),
+            ("perform pg_advisory_lock(1)", "40001", "12"),
+            ("execute 'prepare p as select'", "40001", "13"),
+        ] {
+            must(&a, &format!("begin; {}", add(1))).await;
+            let block = format!(
+                "do $$ declare n int; begin {first}; select v into n from t where k = 1;
+                 update t set v = n + 10 where k = 1; end $$"
+            );
+            assert_eq!(after_wait(&b, &block, &a, "commit").await, state);
+            assert_eq!(column(&a, "select v from t where k = 1").await, value);
+        }
+        must(&a, "create sequence runs").await;
+        let raises = "do $$ begin perform nextval('runs'); raise sqlstate '40001'; end $$";
+        assert_eq!(a.state(raises).await, "40001");
+        assert_eq!(column(&a, "select nextval('runs')").await, "2");
+    });
+}

@@ -359,6 +359,11 @@ pub(super) fn roll_back(session: &mut Session, savepoint: u64) {
 pub fn settle(session: &mut Session) {
     if session.txn.has_ended() {
         session.release_write_locks();
+    } else if session.txn.failed
+        && let Some(savepoint) = session.txn.savepoints.newest()
+    {
+        // Whatever comes next undoes at least this much.
+        roll_back(session, savepoint);
     } else {
         release_unused(session);
     }

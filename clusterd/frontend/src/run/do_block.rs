@@ -7,16 +7,17 @@
 mod loops;
 mod plans;
 mod raise;
+mod retry;
 mod variables;
 
 use crate::run;
-use crate::run::commit::finish_pipeline;
 use executor::prepare::{parse_held, prepare_statement};
-use executor::transaction::block::{begin_pipeline, fail_transaction};
+use executor::transaction::block::fail_transaction;
 use executor::transaction::rejection::text_of;
 use executor::transaction::savepoint::{
     begin_subtransaction, end_subtransaction, undo_subtransaction,
 };
+use host::Instant;
 use planner::plans::DdlPlan;
 use planner::{Plan, Variable};
 use plans::StatementCache;
@@ -39,6 +40,7 @@ const SAVEPOINT: &str = " DO";
 type Running<'s, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 's>>;
 
 /// What a running DO statement knows.
+#[derive(Default)]
 struct Frame {
     variables: Variables,
     plans: StatementCache,
@@ -48,6 +50,8 @@ struct Frame {
     row_count: i64,
     /// The errors whose handlers are running.
     caught: Vec<SqlError>,
+    /// It has raised an error itself, or done something that a rollback may not undo.
+    forbids_retry: bool,
 }
 
 /// What comes after a statement.
@@ -63,33 +67,28 @@ enum Flow {
 
 pub(crate) fn run_do<'s>(session: &'s mut Session, block: &'s Block) -> Running<'s, Output> {
     Box::pin(async move {
-        let is_alone = session.txn.block == Transaction::Auto;
-        begin_pipeline(session);
         let limit = session.context.settings.statement_timeout();
-        let mut frame = Frame {
-            variables: Variables::default(),
-            row_count: 0,
-            plans: StatementCache::default(),
-            iterations: 0,
-            caught: vec![],
-        };
-        let running = session.cancel.running(limit);
-        let done = match run_block(session, block, &mut frame).await {
-            Ok(Flow::Leave { .. }) => Err(no_loop()),
-            done => done.map(drop),
-        };
-        drop(running);
-        if is_alone {
-            if done.is_err() {
-                fail_transaction(session);
-            }
-            let ended = finish_pipeline(session).await;
-            done.and(ended)?;
+        let deadline = limit.map(|limit| session.adapter.host.clock.now() + limit);
+        if session.txn.block == Transaction::Auto {
+            retry::run_alone(session, block, deadline).await?;
         } else {
-            done?;
+            run_outermost(session, block, &mut Frame::default(), deadline).await?;
         }
         Ok(Output::Complete("DO".to_owned()))
     })
+}
+
+async fn run_outermost(
+    session: &mut Session,
+    block: &Block,
+    frame: &mut Frame,
+    deadline: Option<Instant>,
+) -> Result<()> {
+    let _running = session.cancel.running_until(deadline);
+    match run_block(session, block, frame).await? {
+        Flow::Leave { .. } => Err(no_loop()),
+        Flow::Next | Flow::Return => Ok(()),
+    }
 }
 
 fn run_block<'s>(
@@ -240,7 +239,10 @@ fn run_one<'s>(
                 let count = Row::pack_slice(&[Datum::Int64(frame.row_count)]);
                 variables::assign(session, target, count, &SqlType::Int64, frame).await?;
             }
-            BlockStatement::Raise(raise) => raise::raise(session, raise, frame).await?,
+            BlockStatement::Raise(raise) => {
+                let raised = raise::raise(session, raise, frame).await;
+                raised.inspect_err(|_| frame.forbids_retry = true)?;
+            }
             BlockStatement::RaiseAgain => {
                 let caught = frame.caught.last().cloned();
                 return Err(caught.unwrap_or_else(|| {
@@ -264,6 +266,7 @@ async fn run_statement(
     parsed: &Parsed,
     frame: &mut Frame,
 ) -> Result<Output> {
+    frame.forbids_retry |= !retry::is_repeatable(&parsed.statement);
     let (names, values) = frame.variables.as_parameters();
     run_statement_with(session, parsed, names, values, &mut frame.plans).await
 }
@@ -345,6 +348,7 @@ async fn run_command(
     let mut output = Output::Empty;
     let (statements, _memory) = parse_held(session, &text)?;
     for parsed in statements {
+        frame.forbids_retry |= !retry::is_repeatable(&parsed.statement);
         // The next execution has another syntax tree, so the plan is not kept.
         let plans = &mut StatementCache::default();
         output =

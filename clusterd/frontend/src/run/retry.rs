@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// How often a statement that was rejected without any effect is retried at a new read point before
 /// the client gets the error.
-const RETRIES_MAX: u32 = 10;
+pub(super) const RETRIES_MAX: u32 = 10;
 
 /// The same for a statement that has waited in a queue. It can conflict only with transaction
 /// blocks and with statements of other nodes.
