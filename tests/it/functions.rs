@@ -49,3 +49,17 @@ fn listed_signatures_can_be_called() {
         assert_eq!(column(&sql, of_locks).await, "2");
     });
 }
+
+#[test]
+fn information_schema_shows_functions_by_privilege() {
+    run(async {
+        let node = Node::start();
+        crate::savepoints::play(&node.sql().await, "create function open(n int default 1) returns int language sql as 'select n'
+             create function closed(n int) returns int return n
+             revoke execute on function closed from public
+             create role reader
+             set role reader
+             select routine_name, routine_definition is null from information_schema.routines where routine_schema = 'public' -- open|t
+             select count(*), count(parameter_default) from information_schema.parameters where specific_schema = 'public' -- 1|0").await;
+    });
+}

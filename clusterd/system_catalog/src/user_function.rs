@@ -7,7 +7,7 @@ use super::object::oid;
 use super::table::{Table, array, attribute_number, vector, yes_or_no};
 use super::{BuiltinCtx, acl, row_type};
 use catalog::functions::{
-    BodyForm, Mode, Parallel, RETURN_PREFIX, TypeRef, UserFunction, Volatility,
+    BodyForm, Mode, Parallel, Parameter, RETURN_PREFIX, TypeRef, UserFunction, Volatility,
 };
 use catalog::{Catalog, Schema, Subject};
 use planner::builtin::functions::by_name;
@@ -221,12 +221,67 @@ fn specific_name(function: &UserFunction) -> String {
     format!("{}_{}", function.name, function.id.oid())
 }
 
+/// The functions on which the reader has a privilege: the standard hides the others.
+fn known_functions<'a>(
+    ctx: &BuiltinCtx<'a>,
+) -> impl Iterator<Item = (&'a Schema, &'a UserFunction)> {
+    ctx.functions()
+        .filter(|(_, f)| ctx.has_any_privilege(&Subject::Function(f.id)))
+}
+
+fn is_owner(ctx: &BuiltinCtx<'_>, function: &UserFunction) -> bool {
+    let owns = |rights| ctx.catalog.owns(rights, &Subject::Function(function.id));
+    ctx.reader.is_none_or(owns)
+}
+
+pub(super) fn shown_default(ctx: &BuiltinCtx<'_>, parameter: &Parameter) -> Option<String> {
+    let sql = parameter.default.as_ref()?;
+    if parameter.ty.is_polymorphic() {
+        return Some(sql.clone());
+    }
+    let ty = current_type(ctx.catalog, &parameter.ty).ty;
+    Some(ctx.shown_default(sql, &ty).into_owned())
+}
+
+/// A type in a signature, as information_schema shows it.
+struct TypeNames<'a> {
+    data_type: String,
+    schema: &'a str,
+    name: String,
+}
+
+impl<'a> TypeNames<'a> {
+    fn of(ctx: &BuiltinCtx<'a>, ty: &TypeRef) -> TypeNames<'a> {
+        let catalog = ctx.catalog;
+        let declared = match ty {
+            TypeRef::User {
+                id,
+                is_array: false,
+            } => catalog.types.get(*id).map(|ty| (ty.schema, &ty.name)),
+            TypeRef::Row(id) => catalog.item(*id).map(|item| (item.schema, &item.name)),
+            TypeRef::User { .. } | TypeRef::Builtin(_) | TypeRef::Record => None,
+        };
+        if let Some((schema, name)) = declared
+            && let Some(schema) = catalog.schemas.get(&schema)
+        {
+            return TypeNames {
+                data_type: "USER-DEFINED".to_owned(),
+                schema: &schema.name,
+                name: name.clone(),
+            };
+        }
+        let ty = current_type(catalog, ty).ty;
+        TypeNames {
+            data_type: data_type(&ty),
+            schema: ctx.schema_of_type(&ty),
+            name: ty.typname(),
+        }
+    }
+}
+
 pub(super) fn routines(ctx: &BuiltinCtx<'_>, table: &mut Table) {
-    for (schema, function) in ctx.functions() {
-        let (ty, options) = (
-            current_type(ctx.catalog, &function.returns).ty,
-            &function.options,
-        );
+    for (schema, function) in known_functions(ctx) {
+        let (ty, options) = (TypeNames::of(ctx, &function.returns), &function.options);
         table.add(&[
             ("specific_catalog", Datum::String(ctx.database)),
             ("specific_schema", Datum::String(&schema.name)),
@@ -235,12 +290,19 @@ pub(super) fn routines(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("routine_schema", Datum::String(&schema.name)),
             ("routine_name", Datum::String(&function.name)),
             ("routine_type", Datum::String("FUNCTION")),
-            ("data_type", Datum::String(&data_type(&ty))),
+            ("data_type", Datum::String(&ty.data_type)),
             ("type_udt_catalog", Datum::String(ctx.database)),
-            ("type_udt_schema", Datum::String(ctx.schema_of_type(&ty))),
-            ("type_udt_name", Datum::String(&ty.typname())),
+            ("type_udt_schema", Datum::String(ty.schema)),
+            ("type_udt_name", Datum::String(&ty.name)),
             ("routine_body", Datum::String("SQL")),
-            ("routine_definition", Datum::String(source(function))),
+            (
+                "routine_definition",
+                if is_owner(ctx, function) {
+                    Datum::String(source(function))
+                } else {
+                    Datum::Null
+                },
+            ),
             ("external_language", Datum::String("SQL")),
             (
                 "is_deterministic",
@@ -253,14 +315,15 @@ pub(super) fn routines(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 }
 
 pub(super) fn parameters(ctx: &BuiltinCtx<'_>, table: &mut Table) {
-    for (schema, function) in ctx.functions() {
+    for (schema, function) in known_functions(ctx) {
         for (parameter, number) in function.parameters.iter().zip(1..) {
-            let ty = current_type(ctx.catalog, &parameter.ty).ty;
+            let ty = TypeNames::of(ctx, &parameter.ty);
             let mode = match parameter.mode {
                 Mode::In | Mode::Variadic => "IN",
                 Mode::Out | Mode::Table => "OUT",
                 Mode::InOut => "INOUT",
             };
+            let default = shown_default(ctx, parameter).filter(|_| is_owner(ctx, function));
             let name = Some(parameter.name.as_str()).filter(|name| !name.is_empty());
             table.add(&[
                 ("specific_catalog", Datum::String(ctx.database)),
@@ -271,15 +334,12 @@ pub(super) fn parameters(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 ("parameter_name", name.map_or(Datum::Null, Datum::String)),
                 (
                     "parameter_default",
-                    parameter
-                        .default
-                        .as_deref()
-                        .map_or(Datum::Null, Datum::String),
+                    default.as_deref().map_or(Datum::Null, Datum::String),
                 ),
-                ("data_type", Datum::String(&data_type(&ty))),
+                ("data_type", Datum::String(&ty.data_type)),
                 ("udt_catalog", Datum::String(ctx.database)),
-                ("udt_schema", Datum::String(ctx.schema_of_type(&ty))),
-                ("udt_name", Datum::String(&ty.typname())),
+                ("udt_schema", Datum::String(ty.schema)),
+                ("udt_name", Datum::String(&ty.name)),
             ]);
         }
     }

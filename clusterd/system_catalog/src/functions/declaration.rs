@@ -1,11 +1,12 @@
 //! A user's function as SQL: `pg_get_functiondef` and its parts.
 
 use super::CatalogFunctions;
-use crate::user_function::{sql_body, type_oid};
+use crate::user_function::{shown_default, sql_body, type_oid};
 use catalog::functions::{Mode, Options, Parallel, Parameter, TypeRef, UserFunction, Volatility};
 use plan::scalar::catalog_fns::{FunctionPart, RegKind, display};
 use plan::scalar::func::quote_literal;
-use planner::signature::{current_type, full_name};
+use planner::builtin::functions::by_name;
+use planner::signature::full_name;
 use repr::GlobalId;
 use syntax::name::quote;
 
@@ -25,7 +26,8 @@ impl<'a> Declaration<'a> {
         let Declaration { names, function } = self;
         let mut named = names.catalog.functions.named(&function.name);
         let is_unclear = kind == RegKind::Proc
-            && named.any(|f| f.id != function.id && names.ctx().is_function_visible(f));
+            && (by_name(&function.name).next().is_some()
+                || named.any(|f| f.id != function.id && names.ctx().is_function_visible(f)));
         let name = if names.ctx().is_function_visible(function) && !is_unclear {
             quote(&function.name)
         } else {
@@ -61,12 +63,7 @@ impl<'a> Declaration<'a> {
     }
 
     fn default(&self, parameter: &Parameter) -> Option<String> {
-        let sql = parameter.default.as_ref()?;
-        if parameter.ty.is_polymorphic() {
-            return Some(sql.clone());
-        }
-        let ty = current_type(&self.names.catalog, &parameter.ty).ty;
-        Some(self.names.ctx().shown_default(sql, &ty).into_owned())
+        shown_default(&self.names.ctx(), parameter)
     }
 
     fn parameter(&self, parameter: &Parameter, with_default: bool) -> String {
