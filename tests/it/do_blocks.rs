@@ -116,3 +116,29 @@ fn variables_and_loops_follow_postgres() {
         .await;
     });
 }
+
+#[test]
+fn more_iterations_of_a_loop_need_no_more_plans() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after("create table t (k int primary key, v int)")
+            .await;
+        let planned =
+            || node.server.metrics().expect("metrics")["clusterd_statements_planned_total"];
+        let mut plans = vec![];
+        for iterations in [5, 100] {
+            let before = planned();
+            let block = format!(
+                "do $$ declare n smallint := 0; begin for i in 1..{iterations} loop
+                   n := n + 1;
+                   insert into t values (i, n) on conflict (k) do update set v = t.v + 1;
+                   if n > 0 then perform v from t where k = i; end if;
+                 end loop; end $$"
+            );
+            sql.run(&block).await.expect("a loop");
+            plans.push(planned() - before);
+        }
+        assert!(0.0 < plans[1] && plans[1] <= plans[0], "{plans:?}");
+    });
+}

@@ -679,3 +679,22 @@ fn two_phase_commit_is_refused_with_a_hint() {
         assert_eq!(column(&sql, "select count(*) from t").await, "0");
     });
 }
+
+/// SAVEPOINT applies the block's inserts, and does nothing else that would notice a timeout.
+#[test]
+fn a_timeout_ends_the_applying_of_earlier_inserts() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql_after("create table t (n int)").await;
+        play(
+            &sql,
+            "begin
+             insert into t select generate_series(1, 300000)
+             set local statement_timeout = 2
+             savepoint s -- 57014
+             rollback
+             select count(*) from t -- 0",
+        )
+        .await;
+    });
+}

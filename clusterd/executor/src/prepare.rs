@@ -74,6 +74,7 @@ impl Preparer<'_> {
         if needs_read_point(&source.statement) {
             self.session.context.check_role(catalog)?;
         }
+        self.session.adapter.metrics.plans.inc();
         let long = source.text.len() > INLINE_TEXT_BYTES;
         // Read before planning: if the set of usable indexes changes meanwhile, the statement is
         // planned again.

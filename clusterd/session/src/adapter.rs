@@ -112,6 +112,7 @@ impl SessionStart {
 }
 
 pub struct Metrics {
+    pub plans: IntCounter,
     pub retries: IntCounter,
     pub statements: IntCounter,
     pub statement_seconds: Histogram,
@@ -245,6 +246,7 @@ impl Adapter {
             notification_hub,
             backups: Backups::default(),
             metrics: Metrics {
+                plans: counter("clusterd_statements_planned_total", "Statements planned."),
                 retries: counter(
                     "clusterd_statement_retries_total",
                     "Statements run again after a definite rejection.",
