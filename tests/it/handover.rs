@@ -144,7 +144,7 @@ fn the_only_replica_leaves_a_drained_node_when_another_has_taken_over() {
         let host = column(&sql, &host_of("one")).await;
         assert_eq!(
             column(&sql, shown).await,
-            format!("one|r1|1 workers|{host}|t|t")
+            format!("one|r1|1 workers|{host}|t|t|1|{{{host}}}|NULL")
         );
         let drained: u64 = host.parse().expect("a node");
         let place = mesh.place(drained).expect("a node of the three");
@@ -245,7 +245,7 @@ fn a_cluster_gets_other_workers_while_its_views_are_read() {
         let readers = [(); 2].map(|()| Reader::start(node.server.target()));
         must(&sql, "alter cluster one set (workers 2)").await;
         let shown = "show cluster replicas where cluster = 'one'";
-        soon(&sql, shown, "one|r1|2 workers|1|t|t").await;
+        soon(&sql, shown, "one|r1|2 workers|1|t|t|1|{1}|NULL").await;
         for reader in readers {
             reader.end().await;
         }

@@ -41,7 +41,7 @@ fn one_node_is_an_environment() {
         soon(
             &sql,
             "show cluster replicas",
-            "quickstart|r1|1 workers|1|t|t",
+            "quickstart|r1|1 workers|1|t|t|1|{1}|NULL",
         )
         .await;
         let leaders = "select c.name, l.node_id, l.incarnation, l.term > 0 \

@@ -76,6 +76,14 @@ async fn restore(args: &RestoreArgs) -> Result<()> {
             "The PLACEMENT of cluster \"{name}\" named nodes of the old environment: it may now run on any node."
         );
     }
+    for cluster in state.catalog().clusters.values() {
+        if let Some(processes) = state.catalog().processes.get(&cluster.id) {
+            println!(
+                "Cluster \"{}\" waits until there are {processes} nodes, or until it has fewer PROCESSES.",
+                cluster.name
+            );
+        }
+    }
     println!("To start it: clusterd --data-dir {}", data_dir.display());
     Ok(())
 }

@@ -7,6 +7,9 @@
 //! A replica that is only to be replaced keeps serving until its successor can take over, see
 //! `leaving`.
 //!
+//! A replica of several processes gets a node for each at once, or waits. It never moves: where a
+//! replica of one process would, it gets a successor.
+//!
 //! A CLUSTER gets its first placement when there is a node to place it on. Its group must not be
 //! started before that, because the first placement also determines its first voters.
 
@@ -46,7 +49,7 @@ pub struct Liveness {
     /// Replicas that can serve everything that any other replica of their CLUSTER can, see
     /// [`Handovers`].
     pub level: BTreeSet<ReplicaId>,
-    /// How long each leaving replica has been waiting to be dismissed, see [`Handovers`].
+    /// How long each leaving replica has waited without progress of the others, see [`Handovers`].
     pub waited: BTreeMap<ReplicaId, Duration>,
 }
 
@@ -96,7 +99,7 @@ fn place(state: &State, cluster: &Cluster, headless: bool, nodes: &mut Nodes) ->
         },
     };
     let mut new = old.clone();
-    replicas::place_waiting(&mut new, cluster, nodes);
+    let processes = replicas::place_waiting(&mut new, cluster, nodes);
     if new.voters.is_empty() {
         new.voters = voters::choose(&new, nodes);
     } else if let Some(voters) = voters::of_new_group(&new, headless, nodes) {
@@ -107,8 +110,14 @@ fn place(state: &State, cluster: &Cluster, headless: bool, nodes: &mut Nodes) ->
     }
     nodes.count_voters(&old, &new);
     let changed = new != old && !new.voters.is_empty();
-    changed.then_some(Command::Place {
-        cluster: cluster.id,
-        placement: new,
+    let (cluster, placement) = (cluster.id, new);
+    changed.then_some(if processes.is_empty() {
+        Command::Place { cluster, placement }
+    } else {
+        Command::PlaceProcesses {
+            cluster,
+            placement,
+            processes,
+        }
     })
 }

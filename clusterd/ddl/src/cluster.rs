@@ -31,7 +31,19 @@ pub(super) fn create_cluster(
         memory_limit_bytes: create.memory_limit_bytes,
         replicas: (id + 1..=id + replicas).map(ReplicaId).collect(),
     };
-    note_waiting_replicas(&mut session.messages, &cluster, &state, &create.placement);
+    let processes = create.processes.unwrap_or(1);
+    let shape = (cluster.replicas.len(), processes);
+    note_waiting_replicas(
+        &mut session.messages,
+        &cluster.name,
+        shape,
+        &state,
+        &create.placement,
+    );
+    let spread = (processes > 1).then_some(CatalogOp::SetProcesses {
+        cluster: cluster.id,
+        processes,
+    });
     let allow = (!create.placement.is_empty()).then(|| CatalogOp::AllowNodes {
         cluster: cluster.id,
         nodes: create.placement.clone(),
@@ -44,7 +56,11 @@ pub(super) fn create_cluster(
         owner: owner.id,
     });
     let create = CatalogOp::CreateCluster(cluster);
-    Ok(std::iter::once(create).chain(allow).chain(give).collect())
+    Ok(std::iter::once(create)
+        .chain(spread)
+        .chain(allow)
+        .chain(give)
+        .collect())
 }
 
 pub(super) fn alter_cluster(
@@ -55,6 +71,7 @@ pub(super) fn alter_cluster(
 ) -> Result<Vec<CatalogOp>> {
     let AlterClusterPlan {
         id,
+        processes,
         workers,
         memory_limit_bytes,
         replication_factor,
@@ -84,13 +101,32 @@ pub(super) fn alter_cluster(
     }
     let is_resized = altered.replicas.len() != known.replicas.len();
     let is_sized_by_nodes = replication_factor.is_none() && state.is_sized_by_nodes(*id);
-    if is_resized || placement.is_some() && !is_sized_by_nodes {
-        note_waiting_replicas(messages, &altered, &state, &named);
+    let processes = processes.unwrap_or(catalog.processes_of(*id));
+    let spread = (processes != catalog.processes_of(*id)).then_some(CatalogOp::SetProcesses {
+        cluster: *id,
+        processes,
+    });
+    if is_resized
+        || spread.is_some()
+        || placement.is_some() && (!is_sized_by_nodes || processes > 1)
+    {
+        let replicas = if is_sized_by_nodes {
+            1
+        } else {
+            altered.replicas.len()
+        };
+        note_waiting_replicas(
+            messages,
+            &altered.name,
+            (replicas, processes),
+            &state,
+            &named,
+        );
     }
-    if let Some(workers) = workers.filter(|workers| *workers != altered.workers) {
-        // The number of workers of a replica is fixed, so all replicas are replaced. The old
+    altered.workers = workers.unwrap_or(known.workers);
+    if altered.workers != known.workers || spread.is_some() {
+        // The processes and workers of a replica are fixed, so all replicas are replaced. The old
         // ones serve until the new ones can.
-        altered.workers = workers;
         let count = altered.replicas.len();
         altered.replicas = next.take(count).collect();
     }
@@ -103,19 +139,25 @@ pub(super) fn alter_cluster(
         cluster: *id,
         nodes,
     });
-    Ok(update.into_iter().chain(keep).chain(allow).collect())
+    Ok(update
+        .into_iter()
+        .chain(spread)
+        .chain(keep)
+        .chain(allow)
+        .collect())
 }
 
-/// Sends a notice if a CLUSTER gets more replicas than there are nodes to run them.
+/// Sends a notice if a CLUSTER gets more processes than there are nodes to run them.
 fn note_waiting_replicas(
     messages: &mut Messages,
-    cluster: &Cluster,
+    name: &str,
+    (wanted, processes): (usize, u32),
     state: &State,
     placement: &BTreeSet<NodeId>,
 ) {
     let nodes = active_nodes(state, placement);
-    let wanted = cluster.replicas.len();
-    if wanted <= nodes {
+    let processes = processes as usize;
+    if wanted * processes <= nodes {
         return;
     }
     let are = if nodes == 1 { "is" } else { "are" };
@@ -125,10 +167,22 @@ fn note_waiting_replicas(
     } else {
         " in its PLACEMENT"
     };
+    let (has, waits) = if processes == 1 {
+        (format!("{wanted} replicas"), "the others wait")
+    } else if processes <= nodes {
+        (
+            format!("{wanted} replicas of {processes} processes"),
+            "some replicas wait",
+        )
+    } else {
+        (
+            format!("{processes} processes per replica"),
+            "its new replicas wait",
+        )
+    };
     messages.notice(Notice::plain(format!(
-            "cluster \"{}\" has {wanted} replicas, but there {are} {nodes} active node{s}{named}: the others wait for more nodes",
-            cluster.name
-        )));
+        "cluster \"{name}\" has {has}, but there {are} {nodes} active node{s}{named}: {waits} for more nodes"
+    )));
 }
 
 fn check_nodes(state: &State, placement: &BTreeSet<NodeId>) -> Result<()> {
@@ -151,10 +205,10 @@ fn keep_best(
     count: usize,
     placement: &BTreeSet<NodeId>,
 ) {
-    let placed = state.placements().get(&id);
     let stays = |node: &NodeId| allows(placement, *node);
     let goes = |replica: &ReplicaId| {
-        placed.is_some_and(|placed| !placed.replicas.get(replica).is_some_and(stays))
+        let hosts = state.replica_nodes(id, *replica);
+        hosts.is_empty() || !hosts.iter().all(stays)
     };
     replicas.sort_by_key(|replica| (goes(replica), *replica));
     replicas.truncate(count);

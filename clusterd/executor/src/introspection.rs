@@ -40,6 +40,12 @@ pub(crate) fn asks_replicas(id: GlobalId) -> bool {
     })
 }
 
+/// Whether the relation contains the state of replicas' processes, which must be requested before it
+/// is read.
+pub(crate) fn asks_processes(id: GlobalId) -> bool {
+    builtin::by_id(id).is_some_and(|relation| relation.name == "mz_cluster_replica_processes")
+}
+
 /// Whether the relation contains write locks, which must be requested before it is read.
 pub(crate) fn asks_lock_manager(id: GlobalId) -> bool {
     builtin::by_id(id).is_some_and(|relation| matches!(relation.name, "pg_locks" | "mz_lock_waits"))
@@ -139,6 +145,7 @@ fn node_rows(
         "mz_groups" => node::groups(&session.adapter, catalog, &mut table),
         "mz_cluster_leaders" => node::cluster_leaders(&session.adapter, &mut table),
         "mz_replica_statuses" => node::replica_statuses(&session.adapter, &view.state, &mut table),
+        "mz_cluster_replica_processes" => node::processes(&session.adapter, catalog, &mut table),
         "mz_hydration_statuses" => node::hydration(&session.adapter, catalog, &mut table),
         "mz_relation_sizes" => {
             let maintained = node::maintained_bytes(&session.adapter, catalog);

@@ -613,6 +613,10 @@ async fn rows_within(
                 session.adapter.clusters.refresh_build_reports().await;
             }
             let mut read = exec.depends_on.iter();
+            if read.any(|id| introspection::asks_processes(*id)) {
+                Box::pin(session.adapter.clusters.refresh_process_reports()).await;
+            }
+            let mut read = exec.depends_on.iter();
             if read.any(|id| introspection::asks_workers(*id)) {
                 Box::pin(session.adapter.clusters.refresh_operator_reports()).await;
             }

@@ -492,6 +492,7 @@ fn grows(command: &Command, catalog: &Catalog) -> bool {
         | Command::Authority(_)
         | Command::Node(_)
         | Command::Place { .. }
+        | Command::PlaceProcesses { .. }
         | Command::Dismiss { .. }
         | Command::StageDeletes { .. }
         | Command::Level(_)

@@ -43,6 +43,8 @@ mod member;
 mod memory_monitor;
 mod operators;
 mod orders;
+mod process_metrics;
+mod process_reports;
 mod queue;
 mod remote_read;
 mod serve;
@@ -67,6 +69,7 @@ use mesh::Transport;
 pub use operators::ReplicaReport;
 use parking_lot::{Mutex, RwLock};
 use plan::{Dataflow, Mfp};
+pub use process_reports::{ProcessReport, ProcessState};
 use protocol::PeekId;
 use protocol::cluster::{BuildProgress, LedCluster};
 use raft::{Election, Wal};
@@ -135,6 +138,8 @@ pub struct Clusters {
     progress: Mutex<BTreeMap<ClusterId, LedCluster>>,
     /// The nodes' latest reports about their replicas' dataflows.
     builds: Mutex<Vec<BuildProgress>>,
+    /// The nodes' latest reports about their processes.
+    processes: Mutex<Vec<ProcessReport>>,
     /// The replicas' latest reports about their operators.
     operators: Mutex<Arc<Vec<ReplicaReport>>>,
     /// See [`Clusters::built_indexes`].
@@ -252,6 +257,7 @@ impl Clusters {
             forming: Mutex::new(Some(shared.host.clock.now())),
             progress: Mutex::default(),
             builds: Mutex::default(),
+            processes: Mutex::default(),
             operators: Mutex::default(),
             built: ArcSwap::default(),
             published: watch::Sender::new(0),

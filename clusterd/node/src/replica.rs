@@ -15,6 +15,7 @@ use host::{Clock, Host, TaskHandle};
 use memory::{NodeMemory, Running, Standings};
 use parking_lot::Mutex;
 use protocol::Epoch;
+use protocol::cluster::ProcessStatus;
 use repr::{ClusterId, GlobalId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -137,6 +138,14 @@ impl HostedReplica {
             limit_bytes: self.standings.limit_bytes(),
             uses: self.handle.dataflows(),
             given_up: self.handle.take_given_up(),
+        }
+    }
+
+    /// The state of this process, for system relations and metrics.
+    pub fn status(&self) -> ProcessStatus {
+        ProcessStatus {
+            arrangement_bytes: self.handle.arrangement_bytes(),
+            ..ProcessStatus::default()
         }
     }
 

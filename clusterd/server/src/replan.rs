@@ -569,6 +569,7 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::DropDatabase(_)
         | CatalogOp::KeepReplicas(_)
         | CatalogOp::AllowNodes { .. }
+        | CatalogOp::SetProcesses { .. }
         | CatalogOp::ChangeTable { .. }
         | CatalogOp::UpdateSchema(_)
         | CatalogOp::UpdateDatabase(_)

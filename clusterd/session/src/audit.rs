@@ -439,6 +439,7 @@ impl Names<'_> {
             }
             // Done by the system, or for one session.
             CatalogOp::KeepReplicas(_)
+            | CatalogOp::SetProcesses { .. }
             | CatalogOp::WantReplans { .. }
             | CatalogOp::BeginReplan { .. }
             | CatalogOp::EndReplan { .. }

@@ -45,6 +45,7 @@ pub(super) fn number(n: u64) -> Datum<'static> {
 fn clusters(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     let arena = RowArena::new();
     for cluster in ctx.catalog.clusters.values() {
+        let processes = ctx.catalog.processes_of(cluster.id);
         let placement = ctx.catalog.allowed_nodes.get(&cluster.id);
         let placement = placement.map(|nodes| nodes.iter().map(|node| number(node.0)));
         table.add(&[
@@ -61,6 +62,10 @@ fn clusters(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             (
                 "placement",
                 placement.map_or(Datum::Null, |nodes| array(nodes, &arena)),
+            ),
+            (
+                "processes",
+                Datum::Int32(i32::try_from(processes).unwrap_or(i32::MAX)),
             ),
         ]);
     }

@@ -285,6 +285,30 @@ pub struct BuildProgress {
     pub bytes: u64,
 }
 
+/// The answer to a call of [`Kind::PROCESSES`](crate::Kind::PROCESSES), whose body is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeProcesses {
+    /// Resident memory of the whole node, if its system reports that.
+    pub resident_bytes: Option<u64>,
+    pub processes: Vec<(ReplicaId, ProcessStatus)>,
+}
+
+/// The state of one process of a replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProcessStatus {
+    /// Why it does not run, or what it lags behind: a phrase that names the node.
+    pub waiting: Option<String>,
+    pub arrangement_bytes: u64,
+    /// Time that its workers have spent on dataflows.
+    pub busy_ns: u64,
+    /// To the other processes of its replica.
+    pub sent_bytes: u64,
+    /// From the other processes of its replica.
+    pub received_bytes: u64,
+    /// How often it has halted and built its dataflows again.
+    pub restarts: u64,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -362,6 +386,21 @@ mod tests {
                 }],
             },
             "01010708090032fb2c01",
+        );
+        let status = ProcessStatus {
+            waiting: Some("a".into()),
+            arrangement_bytes: 1,
+            busy_ns: 2,
+            sent_bytes: 3,
+            received_bytes: 4,
+            restarts: 5,
+        };
+        check(
+            &NodeProcesses {
+                resident_bytes: Some(9),
+                processes: vec![(replica, status)],
+            },
+            "01010901080101610102030405",
         );
         check(&PeekAnswer::Kept { ticket: 300 }, "0101fb2c01");
         check(&PeekAnswer::Refused(Refusal::HoldLost), "010303");

@@ -146,6 +146,9 @@ impl Kind {
     /// To ENV's leader, on [`Lane::Control`]: who holds write locks, and who waits. The answer is a
     /// [`LockReport`](crate::write_locks::LockReport). Sent from feature level 2 on.
     pub const LOCK_REPORT: Kind = Kind(33);
+    /// To any node, on [`Lane::Control`]: the state of its processes of replicas. The answer is a
+    /// [`NodeProcesses`](crate::cluster::NodeProcesses). Sent from feature level 2 on.
+    pub const PROCESSES: Kind = Kind(36);
 }
 
 impl fmt::Display for Kind {

@@ -86,6 +86,9 @@ pub struct Catalog {
     /// logs contain that type's encoding. A separate part of snapshots.
     #[serde(skip)]
     pub allowed_nodes: BTreeMap<ClusterId, BTreeSet<NodeId>>,
+    /// The PROCESSES of each CLUSTER that has more than one. A separate part of snapshots.
+    #[serde(skip)]
+    pub processes: BTreeMap<ClusterId, u32>,
     /// The feature level in use, which every member supports: see [`Level`]. A separate part of
     /// snapshots.
     #[serde(skip)]
@@ -172,12 +175,15 @@ pub struct Cluster {
     /// Raised when the CLUSTER's Raft group is created again. Commands of an older incarnation are
     /// refused.
     pub incarnation: u64,
-    /// Timely workers per replica.
+    /// Timely workers per process of a replica.
     pub workers: u32,
-    /// Limit of arrangement bytes per replica.
+    /// Limit of arrangement bytes per process of a replica.
     pub memory_limit_bytes: Option<u64>,
     pub replicas: Vec<ReplicaId>,
 }
+
+/// Maximum number of processes of a replica. Progress messages grow with its square.
+pub const PROCESSES_MAX: u32 = 16;
 
 /// First id of user objects. Smaller ids belong to built-in objects and are fixed in code.
 pub const FIRST_USER_ID: u64 = 16384;
@@ -205,6 +211,11 @@ impl Catalog {
 
     pub fn cluster_by_name(&self, name: &str) -> Option<&Arc<Cluster>> {
         self.clusters.values().find(|c| c.name == name)
+    }
+
+    /// The number of processes, and so of nodes, that each replica of the CLUSTER has.
+    pub fn processes_of(&self, cluster: ClusterId) -> u32 {
+        self.processes.get(&cluster).copied().unwrap_or(1)
     }
 
     /// Whether the CLUSTER's replicas may be placed on the node.

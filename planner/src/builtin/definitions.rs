@@ -463,7 +463,7 @@ pub(super) const INFORMATION_SCHEMA: &str = "
 
 pub(super) const MZ_CATALOG: &str = "
 12201 r mz_clusters
-    id int8, name text, workers int4, memory_limit_bytes int8?, placement _int8?
+    id int8, name text, workers int4, memory_limit_bytes int8?, placement _int8?, processes int4
 12202 r mz_cluster_replicas
     id int8, cluster_id int8, name text, node_id int8?
 12203 r mz_objects
@@ -529,6 +529,8 @@ pub(super) const MZ_INTERNAL: &str = "
     replica_id int8, cluster_id int8, node_id int8, ready bool, hydrated bool?, dataflows int8?, hydrated_dataflows int8?, workers int8?, leaves bool
 12260 r mz_hydration_statuses
     object_id text, cluster_id int8, replica_id int8, hydrated bool, read_percent int4, bytes int8
+12267 r mz_cluster_replica_processes
+    cluster text, replica text, process int8, node int8?, status text, reason text?, arrangement_bytes int8?, resident_bytes int8?, busy_ns int8?, sent_bytes int8?, received_bytes int8?, restarts int8?, replica_id int8
 12280 r mz_source_statuses
     id text, name text, type text, source_id text, status text, error text?, hint text?, node_id int8?, slot text?, position text?
 12281 r mz_source_statistics

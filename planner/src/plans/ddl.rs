@@ -192,6 +192,7 @@ pub struct CreateIndexPlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateClusterPlan {
     pub name: String,
+    pub processes: Option<u32>,
     pub workers: Option<u32>,
     pub memory_limit_bytes: Option<u64>,
     pub replication_factor: Option<u32>,
@@ -203,6 +204,7 @@ pub struct CreateClusterPlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterClusterPlan {
     pub id: ClusterId,
+    pub processes: Option<u32>,
     pub workers: Option<u32>,
     /// `Some(None)`: from now on there is no limit.
     pub memory_limit_bytes: Option<Option<u64>>,

@@ -106,11 +106,11 @@ fn show_create(
         }
         ObjectKind::Cluster => {
             let cluster = session.cluster(Some(&name.name))?;
-            let mut sql = format!(
-                "CREATE CLUSTER {} (WORKERS {}",
-                quote(&cluster.name),
-                cluster.workers
-            );
+            let mut sql = format!("CREATE CLUSTER {} (", quote(&cluster.name));
+            if let Some(processes) = session.catalog.processes.get(&cluster.id) {
+                sql.push_str(&format!("PROCESSES {processes}, "));
+            }
+            sql.push_str(&format!("WORKERS {}", cluster.workers));
             if let Some(limit) = cluster.memory_limit_bytes {
                 sql.push_str(&format!(", MEMORY LIMIT '{limit}B'"));
             }
@@ -240,8 +240,12 @@ fn list_objects(session: &SessionView<'_>, show: &ShowObjects) -> Result<List, S
                 .clusters
                 .values()
                 .map(|c| {
+                    let size = match catalog.processes_of(c.id) {
+                        1 => format!("{} workers", c.workers),
+                        processes => format!("{processes} processes of {} workers", c.workers),
+                    };
                     let replicas: Vec<String> = (1..=c.replicas.len())
-                        .map(|n| format!("r{n} ({} workers)", c.workers))
+                        .map(|n| format!("r{n} ({size})"))
                         .collect();
                     vec![Cell::Text(c.name.clone()), Cell::Text(replicas.join(", "))]
                 })

@@ -7,7 +7,7 @@ pub use codec::{COMMAND_BYTES_MAX, COMMAND_VERSION};
 use crate::audit::AuditEvent;
 use crate::keys::KeyOp;
 use crate::lock::{LockRequest, NotLocked, Notification, Unlock, WriteLock};
-use crate::node::{Authority, NodeStatus, Placement};
+use crate::node::{Authority, NodeStatus, Placement, ProcessNodes};
 use crate::state::ReservedNumbers;
 use catalog::access::{Membership, RoleDetails};
 use catalog::external::External;
@@ -132,6 +132,15 @@ pub enum Command {
     ServerAuthority(Authority),
     /// Changes the environment's keys. The outcome is `Committed` or `Invalid`.
     Keys(KeyOp),
+    /// Like [`Command::Place`], if replicas of several processes get their nodes. Changes nothing
+    /// unless each gets as many different nodes as its CLUSTER has processes. Proposed from feature
+    /// level 2 on.
+    PlaceProcesses {
+        cluster: ClusterId,
+        placement: Placement,
+        /// Only the replicas that had no nodes before.
+        processes: ProcessNodes,
+    },
 }
 
 /// A change to the members of the environment.
@@ -468,6 +477,12 @@ pub enum CatalogOp {
     /// updated in the same transaction.
     PutFunction(Arc<UserFunction>),
     DropFunctions(Vec<GlobalId>),
+    /// Sets the number of processes of the CLUSTER's replicas. None of them may be placed, so
+    /// [`CatalogOp::UpdateCluster`] replaces them first.
+    SetProcesses {
+        cluster: ClusterId,
+        processes: u32,
+    },
 }
 
 impl CatalogOp {

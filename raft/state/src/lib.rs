@@ -39,6 +39,6 @@ pub mod state;
 mod tests;
 
 pub use command::{Batch, Command, NodeOp, Outcome, Txn};
-pub use node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement};
+pub use node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement, ProcessNodes};
 pub use shard::Shard;
 pub use state::{Applied, Changes, ReadError, Signal, State};

@@ -51,14 +51,18 @@ pub struct Placement {
     /// Incarnation of the group. Raised when the group is created again because its majority was
     /// lost.
     pub incarnation: u64,
-    /// Replicas without an entry are waiting for a node.
+    /// The node of each replica's process 0. Replicas without an entry are waiting for nodes.
     pub replicas: BTreeMap<ReplicaId, NodeId>,
     pub voters: BTreeSet<NodeId>,
 }
 
+/// The nodes of replicas that have several processes, in the order of the process numbers.
+pub type ProcessNodes = BTreeMap<ReplicaId, Vec<NodeId>>;
+
 /// A replica that is no longer in the catalog. It serves until the replicas in the catalog can.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leaving {
+    /// The node of its process 0.
     pub node: NodeId,
     /// Number of workers that it was built with. The CLUSTER's setting may have changed since.
     pub workers: u32,

@@ -14,6 +14,7 @@ mod locks;
 mod logins;
 mod members;
 mod private;
+mod processes;
 mod replacement;
 mod replan;
 mod retention;

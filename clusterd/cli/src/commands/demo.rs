@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use tokio_postgres::Client;
+use tokio_postgres::error::SqlState;
 
 /// Maximum number of nodes; more would not show anything new.
 const NODES_MAX: u32 = 9;
@@ -36,6 +37,9 @@ pub struct DemoArgs {
     /// How many nodes to start.
     #[arg(long, default_value_t = 3)]
     pub nodes: u32,
+    /// Over how many of them each replica is spread. A new demo has 1 by default.
+    #[arg(long)]
+    pub processes: Option<u32>,
     /// Where to keep their data. By default, a temporary directory that is removed at the end.
     #[arg(long)]
     pub data_dir: Option<PathBuf>,
@@ -110,6 +114,11 @@ pub async fn run(args: DemoArgs) -> Result<()> {
         (1..=NODES_MAX).contains(&args.nodes),
         "--nodes must be between 1 and {NODES_MAX}"
     );
+    ensure!(
+        args.processes.is_none_or(|n| (1..=args.nodes).contains(&n)),
+        "--processes must be between 1 and the number of nodes, {}",
+        args.nodes
+    );
     let (dir, temporary) = match &args.data_dir {
         // The commands that are printed work in any directory.
         Some(dir) => (std::path::absolute(dir)?, false),
@@ -152,8 +161,11 @@ async fn demonstrate(dir: &Path, args: &DemoArgs) -> Result<()> {
     let mut nodes = places.iter().map(start).collect::<Result<Vec<Node>>>()?;
     let shown = async {
         let client = ready(&mut nodes).await?;
+        if let Some(processes) = args.processes {
+            spread(&client, processes).await?;
+        }
         fill(&client).await?;
-        print_hints(&nodes);
+        print_hints(&nodes, args.processes.unwrap_or(1) as usize);
         attend(&mut nodes).await
     };
     let shown = tokio::select! {
@@ -316,6 +328,22 @@ fn check_alive(node: &mut Node) -> Result<()> {
     Ok(())
 }
 
+/// Sets the processes of the default CLUSTER. A new environment refuses that until it has raised its
+/// feature level.
+async fn spread(client: &Client, processes: u32) -> Result<()> {
+    let sql = format!("ALTER CLUSTER quickstart SET (PROCESSES {processes})");
+    let until = tokio::time::Instant::now() + FORM_WITHIN;
+    while let Err(error) = client.batch_execute(&sql).await {
+        if error.code() != Some(&SqlState::FEATURE_NOT_SUPPORTED)
+            || tokio::time::Instant::now() >= until
+        {
+            return Err(error).context(sql);
+        }
+        tokio::time::sleep(LOOK_AGAIN).await;
+    }
+    Ok(())
+}
+
 async fn fill(client: &Client) -> Result<()> {
     for sql in SHOWN {
         client::query(client, sql)
@@ -325,7 +353,7 @@ async fn fill(client: &Client) -> Result<()> {
     Ok(())
 }
 
-fn print_hints(nodes: &[Node]) {
+fn print_hints(nodes: &[Node], processes: usize) {
     for Node { place, process } in nodes {
         let pid = process.id();
         println!(
@@ -345,7 +373,14 @@ fn print_hints(nodes: &[Node]) {
     println!(
         "  psql -h {ip} -p {port} -U clusterd clusterd -c 'COPY (SUBSCRIBE ticks_by_digit) TO STDOUT'"
     );
-    if nodes.len() > 2 {
+    if processes > 1 {
+        println!("Each replica is spread over {processes} nodes. To see its processes:");
+        println!(
+            "  psql -h {ip} -p {port} -U clusterd clusterd -c 'SELECT * FROM mz_internal.mz_cluster_replica_processes'"
+        );
+    }
+    // That takes a majority, and a second replica.
+    if nodes.len() > 2 && nodes.len() >= 2 * processes {
         println!("To see that the others continue without it, kill a node:");
         println!("  kill -9 {}", last.process.id());
         println!("and restart it in another terminal:");

@@ -1,11 +1,12 @@
 //! Replicas that are being replaced: those on a draining node or on one that PLACEMENT does not
-//! allow, those with another number of workers, and surplus ones.
+//! allow, those with another number of processes or workers, surplus ones, and those of several
+//! processes that have lost a node.
 //!
 //! The successor is built before the old replica goes. A leaving replica is no longer in the
 //! catalog, but it runs and answers until every replica that stays is *level*: able to serve
 //! everything that any replica can, as reported by the CLUSTER's leader. Only then is it dismissed.
-//! The wait is limited: after [`PATIENCE`] it is dismissed anyway, unless no other replica is
-//! available.
+//! The wait is limited: after [`PATIENCE`] without progress it is dismissed anyway, unless no other
+//! replica is available.
 //!
 //! A leader's report names replicas by id, which is never reused, with the node where they are
 //! placed, and the group's incarnation; of several leaders, the one with the highest term counts.
@@ -15,15 +16,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use catalog::Cluster;
+use protocol::cluster::BuildProgress;
 use protocol::compute::Epoch;
-use repr::{ClusterId, NodeId, ReplicaId};
+use repr::{ClusterId, GlobalId, NodeId, ReplicaId};
 use state::{Command, Leaving, Placement, State};
 
 use super::Liveness;
 use super::nodes::{Availability, Nodes};
 use super::size::update;
 
-/// How long leaving replicas continue to serve while the replicas that stay are not level.
+/// How long leaving replicas continue to serve while the replicas that stay are not level and make
+/// no progress.
 pub const PATIENCE: Duration = Duration::from_secs(600);
 /// Maximum time counted between two reports, because the process may have been suspended in
 /// between.
@@ -45,6 +48,8 @@ pub struct ReplicaReport {
 pub struct Handovers {
     level: BTreeSet<ReplicaId>,
     waited: BTreeMap<ReplicaId, Duration>,
+    /// The most that each build has ever read (in percent) and arranged (in bytes).
+    furthest: BTreeMap<(ReplicaId, GlobalId), (u8, u64)>,
     /// Time of the last reports.
     last: Option<Duration>,
 }
@@ -84,12 +89,34 @@ impl Handovers {
         }
     }
 
+    /// Restarts the wait of leaving replicas if a build on a replica that stays has come further
+    /// than ever before. A build that fails and starts again and again is thus no progress.
+    pub fn note_builds(&mut self, state: &State, builds: &[BuildProgress]) {
+        for build in builds.iter().filter(|build| !build.hydrated) {
+            let placement = state.placements().get(&build.cluster);
+            if !placement.is_some_and(|of| of.replicas.contains_key(&build.replica)) {
+                continue;
+            }
+            let (percent, bytes) = self
+                .furthest
+                .entry((build.replica, build.dataflow))
+                .or_default();
+            if build.read_percent > *percent || build.bytes > *bytes {
+                *percent = build.read_percent.max(*percent);
+                *bytes = build.bytes.max(*bytes);
+                let leaving = state.leaving(build.cluster);
+                self.waited
+                    .extend(leaving.map(|(replica, _)| (replica, Duration::ZERO)));
+            }
+        }
+    }
+
     /// The level replicas.
     pub fn level(&self) -> &BTreeSet<ReplicaId> {
         &self.level
     }
 
-    /// How long each leaving replica has been waiting.
+    /// How long each leaving replica has been waiting since the others last made progress.
     pub fn waited(&self) -> &BTreeMap<ReplicaId, Duration> {
         &self.waited
     }
@@ -98,14 +125,30 @@ impl Handovers {
 /// The catalog with a new replica in place of one that has to go: one on a draining node, if
 /// another node is free; one on a node that PLACEMENT does not allow, in any case. The new replica
 /// may then have to wait for a node; the old one serves until another replica can take over.
+///
+/// A replica of several processes cannot move, so a lost node counts like a draining one for it, and
+/// a removed node like one that is not allowed. Its successor may use its other nodes.
 pub(super) fn replace(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option<Command> {
     let placement = state.placements().get(&cluster.id)?;
-    let is_free = nodes.for_replica(cluster.id, placement).is_some();
+    let is_spread = nodes.is_spread(cluster.id);
+    let some_wait = placement.replicas.len() < cluster.replicas.len();
+    if is_spread && some_wait && nodes.for_replica(cluster.id, placement).is_some() {
+        // Those are placed first, or two successors would count on the same free nodes.
+        return None;
+    }
+    let has_room = |replica: &ReplicaId| {
+        let mut others = Placement::clone(placement);
+        others.replicas.remove(replica);
+        nodes.for_replica(cluster.id, &others).is_some()
+    };
     let goes = |replica: &ReplicaId| {
-        let node = placement.replicas.get(replica);
-        node.is_some_and(|node| {
-            let drains = nodes.availability(*node) == Availability::Draining;
-            drains && is_free || !nodes.allows(cluster.id, *node)
+        let mut hosts = state.replica_nodes(cluster.id, *replica).iter();
+        hosts.any(|node| match nodes.availability(*node) {
+            _ if !nodes.allows(cluster.id, *node) => true,
+            Availability::Ready | Availability::Silent => false,
+            Availability::Draining => has_room(replica),
+            Availability::Lost => is_spread && has_room(replica),
+            Availability::Gone => is_spread,
         })
     };
     let mut replicas = cluster.replicas.clone();
@@ -127,15 +170,18 @@ pub(super) fn dismiss(
     liveness: &Liveness,
     nodes: &Nodes,
 ) -> Option<Command> {
-    let placement = state.placements().get(&cluster.id)?;
-    let there = successors(placement, nodes);
+    let there = successors(state, cluster, nodes);
+    let is_gone = |node: &NodeId| nodes.availability(*node) == Availability::Gone;
     let all_level = there.iter().all(|replica| liveness.level.contains(replica));
-    let is_over = |(replica, leaving): &(ReplicaId, Leaving)| {
+    let is_over = |(replica, _): &(ReplicaId, Leaving)| {
         let waited = liveness.waited.get(replica).copied().unwrap_or_default();
         let served = !there.is_empty() && (all_level || waited >= PATIENCE);
         served
             || cluster.replicas.is_empty()
-            || nodes.availability(leaving.node) == Availability::Gone
+            || state
+                .replica_nodes(cluster.id, *replica)
+                .iter()
+                .any(is_gone)
     };
     let over = state.leaving(cluster.id).filter(is_over);
     let replicas: Vec<ReplicaId> = over.map(|(replica, _)| replica).collect();
@@ -146,11 +192,14 @@ pub(super) fn dismiss(
 }
 
 /// The replicas that take over. Those on lost nodes are not waited for.
-fn successors(placement: &Placement, nodes: &Nodes) -> Vec<ReplicaId> {
-    let there = placement.replicas.iter();
-    let there = there.filter(|(_, node)| match nodes.availability(**node) {
+fn successors(state: &State, cluster: &Cluster, nodes: &Nodes) -> Vec<ReplicaId> {
+    let is_there = |node: &NodeId| match nodes.availability(*node) {
         Availability::Ready | Availability::Silent | Availability::Draining => true,
         Availability::Lost | Availability::Gone => false,
+    };
+    let there = cluster.replicas.iter().filter(|replica| {
+        let hosts = state.replica_nodes(cluster.id, **replica);
+        !hosts.is_empty() && hosts.iter().all(is_there)
     });
-    there.map(|(replica, _)| *replica).collect()
+    there.copied().collect()
 }

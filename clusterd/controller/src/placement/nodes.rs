@@ -1,11 +1,11 @@
 //! Availability and load of the nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use catalog::Catalog;
-use repr::{ClusterId, NodeId};
-use state::{NodeStatus, Placement, State};
+use repr::{ClusterId, NodeId, ReplicaId};
+use state::{NodeStatus, Placement, ProcessNodes, State};
 
 use super::{GRACE, Liveness};
 
@@ -28,6 +28,8 @@ pub(super) enum Availability {
 pub(super) struct Nodes {
     catalog: Arc<Catalog>,
     availability: BTreeMap<NodeId, Availability>,
+    /// Includes the replicas that are being placed.
+    processes: ProcessNodes,
     replicas: BTreeMap<NodeId, usize>,
     votes: BTreeMap<NodeId, usize>,
 }
@@ -48,17 +50,16 @@ impl Nodes {
         let mut nodes = Nodes {
             catalog: Arc::clone(state.catalog()),
             availability: availability.collect(),
+            processes: state.process_nodes().clone(),
             replicas: BTreeMap::new(),
             votes: BTreeMap::new(),
         };
-        for placement in state.placements().values() {
-            let hosts = placement.replicas.values();
+        for (cluster, placement) in state.placements() {
+            let leaving = state.leaving(*cluster).map(|(replica, _)| replica);
+            let replicas = placement.replicas.keys().copied().chain(leaving);
+            let hosts = replicas.flat_map(|replica| state.replica_nodes(*cluster, replica));
             hosts.for_each(|node| nodes.count_replica(*node));
             nodes.count_voters(&Placement::default(), placement);
-        }
-        for cluster in state.placements().keys() {
-            let leaving = state.leaving(*cluster);
-            leaving.for_each(|(_, leaving)| nodes.count_replica(leaving.node));
         }
         nodes
     }
@@ -85,28 +86,61 @@ impl Nodes {
         self.catalog.allows(cluster, node)
     }
 
-    /// The node for a new replica of this CLUSTER: of the ready and allowed nodes without one, the
-    /// one with the fewest replicas.
-    pub(super) fn for_replica(&self, cluster: ClusterId, placement: &Placement) -> Option<NodeId> {
-        let taken: BTreeSet<NodeId> = placement.replicas.values().copied().collect();
-        let takes = |node: &NodeId| !taken.contains(node) && self.allows(cluster, *node);
-        let free = self.ready().filter(takes);
-        free.min_by_key(|node| (self.replicas.get(node).copied().unwrap_or(0), *node))
+    /// Whether the CLUSTER's replicas have several processes.
+    pub(super) fn is_spread(&self, cluster: ClusterId) -> bool {
+        self.catalog.processes_of(cluster) > 1
     }
 
-    /// Ready nodes that are not voters of this group yet, best first: those with a replica of the
-    /// CLUSTER, then those with the fewest votes in other groups.
+    /// The nodes that run processes of these replicas, each with the number of its process.
+    fn hosts(&self, placement: &Placement) -> BTreeMap<NodeId, usize> {
+        let hosts = placement.replicas.iter().flat_map(|(replica, first)| {
+            let all = self.processes.get(replica);
+            let all = all.map_or(std::slice::from_ref(first), Vec::as_slice);
+            all.iter().copied().zip(0..)
+        });
+        hosts.collect()
+    }
+
+    /// A node for each process of a new replica of this CLUSTER: of the ready and allowed nodes
+    /// without one, those with the fewest replicas.
+    pub(super) fn for_replica(
+        &self,
+        cluster: ClusterId,
+        placement: &Placement,
+    ) -> Option<Vec<NodeId>> {
+        let taken = self.hosts(placement);
+        let takes = |node: &NodeId| !taken.contains_key(node) && self.allows(cluster, *node);
+        let mut free: Vec<NodeId> = self.ready().filter(takes).collect();
+        free.sort_by_key(|node| (self.replicas.get(node).copied().unwrap_or(0), *node));
+        let processes = self.catalog.processes_of(cluster) as usize;
+        free.get(..processes).map(<[NodeId]>::to_vec)
+    }
+
+    /// Ready nodes that are not voters of this group yet, best first: those with process 0 of a
+    /// replica of the CLUSTER, then those with the fewest votes in other groups. Further processes
+    /// come last, one of each replica in turn, so that the nodes of one replica have no majority if
+    /// that can be avoided.
     pub(super) fn for_votes(&self, placement: &Placement) -> Vec<NodeId> {
+        let hosts = self.hosts(placement);
         let free = self.ready().filter(|node| !placement.voters.contains(node));
         let mut free: Vec<NodeId> = free.collect();
         free.sort_by_key(|node| {
-            let elsewhere = !placement.replicas.values().any(|host| host == node);
-            (elsewhere, self.votes.get(node).copied().unwrap_or(0), *node)
+            let process = hosts.get(node).copied();
+            let votes = self.votes.get(node).copied().unwrap_or(0);
+            (process != Some(0), process, votes, *node)
         });
         free
     }
 
-    pub(super) fn count_replica(&mut self, node: NodeId) {
+    /// Notes the nodes of a replica that is being placed.
+    pub(super) fn assign(&mut self, replica: ReplicaId, hosts: &[NodeId]) {
+        hosts.iter().for_each(|node| self.count_replica(*node));
+        if hosts.len() > 1 {
+            self.processes.insert(replica, hosts.to_vec());
+        }
+    }
+
+    fn count_replica(&mut self, node: NodeId) {
         *self.replicas.entry(node).or_default() += 1;
     }
 

@@ -1,29 +1,42 @@
-//! Assigns a node to each replica of a CLUSTER. No node runs two replicas of one CLUSTER, because
+//! Assigns nodes to each replica of a CLUSTER. No node runs two replicas of one CLUSTER, because
 //! both would be lost with it.
 
 use catalog::Cluster;
 use repr::{ClusterId, ReplicaId};
-use state::Placement;
+use state::{Placement, ProcessNodes};
 
 use super::nodes::{Availability, Nodes};
 
 /// Assigns nodes to replicas without one, as far as there are enough nodes; the others wait.
-pub(super) fn place_waiting(placement: &mut Placement, cluster: &Cluster, nodes: &mut Nodes) {
+/// Returns the nodes of those with several processes.
+pub(super) fn place_waiting(
+    placement: &mut Placement,
+    cluster: &Cluster,
+    nodes: &mut Nodes,
+) -> ProcessNodes {
+    let mut processes = ProcessNodes::new();
     for replica in &cluster.replicas {
         if placement.replicas.contains_key(replica) {
             continue;
         }
-        let Some(node) = nodes.for_replica(cluster.id, placement) else {
-            return;
+        let Some(hosts) = nodes.for_replica(cluster.id, placement) else {
+            break;
         };
-        placement.replicas.insert(*replica, node);
-        nodes.count_replica(node);
+        placement.replicas.insert(*replica, hosts[0]);
+        nodes.assign(*replica, &hosts);
+        if hosts.len() > 1 {
+            processes.insert(*replica, hosts);
+        }
     }
+    processes
 }
 
 /// Moves one replica from a removed or lost node to another node. If no node is free, a replica of
-/// a removed node is left without one, and waits.
+/// a removed node is left without one, and waits. Replicas of several processes never move.
 pub(super) fn move_one(placement: &mut Placement, cluster: ClusterId, nodes: &mut Nodes) -> bool {
+    if nodes.is_spread(cluster) {
+        return false;
+    }
     let need = |availability| match availability {
         // Replicas on a draining node serve until their successor has been built.
         Availability::Ready | Availability::Silent | Availability::Draining => None,
@@ -42,8 +55,8 @@ pub(super) fn move_one(placement: &mut Placement, cluster: ClusterId, nodes: &mu
     match nodes.for_replica(cluster, placement) {
         Some(to) => {
             nodes.uncount_replica(from);
-            nodes.count_replica(to);
-            placement.replicas.insert(replica, to);
+            nodes.assign(replica, &to);
+            placement.replicas.insert(replica, to[0]);
             true
         }
         None => availability == Availability::Gone && forget(placement, replica),

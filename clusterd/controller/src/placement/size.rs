@@ -1,5 +1,5 @@
-//! The number of replicas of a new environment's CLUSTER: one per allowed node, at most three,
-//! until a user chooses another number.
+//! The number of replicas of a new environment's CLUSTER: as many as the allowed nodes can run, at
+//! most three, until a user chooses another number.
 
 use catalog::Cluster;
 use catalog::session::{Gateway, Session};
@@ -23,7 +23,8 @@ pub(super) fn adjust(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option<
             && node.incarnation > 0
             && nodes.allows(cluster.id, node.id)
     });
-    let wanted = active.count().clamp(1, REPLICAS_MAX);
+    let processes = state.catalog().processes_of(cluster.id) as usize;
+    let wanted = (active.count() / processes).clamp(1, REPLICAS_MAX);
     let mut replicas = cluster.replicas.clone();
     if replicas.len() == wanted {
         return None;
@@ -48,17 +49,15 @@ pub(super) fn adjust(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option<
 }
 
 fn how_dispensable(state: &State, cluster: &Cluster, nodes: &Nodes, replica: ReplicaId) -> u8 {
-    let placement = state.placements().get(&cluster.id);
-    match placement.and_then(|placement| placement.replicas.get(&replica)) {
-        None => 4,
-        Some(node) if !nodes.allows(cluster.id, *node) => 2,
-        Some(node) => match nodes.availability(*node) {
-            Availability::Ready => 0,
-            Availability::Silent => 1,
-            Availability::Draining => 2,
-            Availability::Lost | Availability::Gone => 3,
-        },
-    }
+    let hosts = state.replica_nodes(cluster.id, replica).iter();
+    let ranks = hosts.map(|node| match nodes.availability(*node) {
+        _ if !nodes.allows(cluster.id, *node) => 2,
+        Availability::Ready => 0,
+        Availability::Silent => 1,
+        Availability::Draining => 2,
+        Availability::Lost | Availability::Gone => 3,
+    });
+    ranks.max().unwrap_or(4)
 }
 
 /// Changes the CLUSTER in an ordinary transaction, so that it is ordered with those of users and

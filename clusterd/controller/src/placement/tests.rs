@@ -1,12 +1,13 @@
 //! Scripts in `tests/placement`, one per property: events, and the steps that are proposed until
 //! nothing changes any more.
 
-use super::{GRACE, Liveness, decide, voters_among};
+use super::{GRACE, Handovers, Liveness, decide, voters_among};
 use catalog::session::{Gateway, Session};
 use catalog::{Cluster, DEFAULT_CLUSTER};
 use goldenscript::Context;
 use proptest::prelude::*;
-use repr::{ClusterId, NodeId, ReplicaId};
+use protocol::cluster::BuildProgress;
+use repr::{ClusterId, GlobalId, NodeId, ReplicaId};
 use state::command::{CatalogOp, Token, Txn};
 use state::{Batch, Command, NodeOp, NodeStatus, Outcome, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -148,6 +149,21 @@ impl World {
         Ok(())
     }
 
+    /// Sets PROCESSES, which replaces all replicas.
+    fn spread(&mut self, id: ClusterId, processes: u32) {
+        let catalog = self.state.catalog();
+        let mut cluster = Cluster::clone(&catalog.clusters[&id]);
+        let ids = (catalog.next_id..).map(ReplicaId);
+        cluster.replicas = ids.take(cluster.replicas.len()).collect();
+        self.catalog(vec![
+            CatalogOp::UpdateCluster(cluster),
+            CatalogOp::SetProcesses {
+                cluster: id,
+                processes,
+            },
+        ]);
+    }
+
     fn allow(&mut self, cluster: ClusterId, nodes: BTreeSet<NodeId>) {
         self.catalog(vec![CatalogOp::AllowNodes { cluster, nodes }]);
     }
@@ -157,7 +173,14 @@ impl World {
         let commands = decide(&self.state, &self.liveness);
         let placed = |command: &Command| {
             let shown = self.show(command);
+            let before = self.state.process_nodes().clone();
             self.apply(command);
+            for (replica, nodes) in self.state.process_nodes() {
+                assert!(
+                    before.get(replica).is_none_or(|old| old == nodes),
+                    "{replica} has moved"
+                );
+            }
             shown
         };
         commands.iter().map(placed).collect()
@@ -165,19 +188,32 @@ impl World {
 
     /// All replicas on reachable nodes have built their dataflows.
     fn hydrate(&mut self) {
-        let placements = self.state.placements().values();
-        let hosts = placements.flat_map(|placement| &placement.replicas);
-        let silent = &self.liveness.unreachable;
-        let there = hosts.filter(|(_, node)| !silent.contains_key(node));
-        self.liveness.level = there.map(|(replica, _)| *replica).collect();
+        self.liveness.level.clear();
+        for (cluster, placement) in self.state.placements() {
+            let there = placement.replicas.keys().filter(|replica| {
+                let mut hosts = self.state.replica_nodes(*cluster, **replica).iter();
+                !hosts.any(|node| self.liveness.unreachable.contains_key(node))
+            });
+            self.liveness.level.extend(there);
+        }
     }
 
     fn show(&self, command: &Command) -> String {
         match command {
-            Command::Place { cluster, placement } => {
+            Command::Place { cluster, placement }
+            | Command::PlaceProcesses {
+                cluster, placement, ..
+            } => {
                 let name = &self.state.catalog().clusters[cluster].name;
-                let hosts = placement.replicas.values();
-                let hosts: Vec<String> = hosts.map(NodeId::to_string).collect();
+                let mut spread = self.state.process_nodes().clone();
+                if let Command::PlaceProcesses { processes, .. } = command {
+                    spread.extend(processes.clone());
+                }
+                let hosts = placement.replicas.iter().map(|(replica, first)| {
+                    let nodes = spread.remove(replica).unwrap_or(vec![*first]);
+                    Vec::from_iter(nodes.iter().map(NodeId::to_string)).join("+")
+                });
+                let hosts: Vec<String> = hosts.collect();
                 let voters: Vec<String> = placement.voters.iter().map(NodeId::to_string).collect();
                 format!(
                     "{name}#{} on [{}] voters [{}]",
@@ -240,19 +276,24 @@ impl World {
                 assert!(ready.is_empty(), "{} is not placed", cluster.name);
                 continue;
             };
-            let hosts: Vec<NodeId> = placement.replicas.values().copied().collect();
+            let processes = catalog.processes_of(cluster.id) as usize;
+            let replicas = placement.replicas.keys();
+            let replicas: Vec<&[NodeId]> = replicas
+                .map(|id| state.replica_nodes(cluster.id, *id))
+                .collect();
+            let hosts = replicas.concat();
             let allowed = |node: &NodeId| catalog.allows(cluster.id, *node);
-            let mut takers = ready.iter().filter(|node| allowed(node));
-            let free = takers.any(|node| !hosts.contains(node));
+            let takers = ready.iter().filter(|node| allowed(node));
+            let free = takers.filter(|node| !hosts.contains(node)).count();
             let mut distinct = hosts.clone();
             distinct.sort();
             distinct.dedup();
             assert_eq!(distinct.len(), hosts.len(), "two replicas on one node");
-            assert!(hosts.len() == cluster.replicas.len() || !free);
+            assert!(replicas.len() == cluster.replicas.len() || free < processes);
             for host in hosts {
                 let removed = state.nodes()[&host].status == NodeStatus::Removed;
                 assert!(allowed(&host), "{host} is not named");
-                assert!(!removed && (active.contains(&host) || !free));
+                assert!(!removed);
             }
             let lost = |node: &NodeId| {
                 let silent = self.liveness.unreachable.get(node);
@@ -260,7 +301,18 @@ impl World {
                     || state.nodes()[node].status == NodeStatus::Removed
             };
             let leaving: Vec<_> = state.leaving(cluster.id).collect();
-            let any_there = placement.replicas.values().any(|node| !lost(node));
+            let any_there = replicas.iter().any(|nodes| !nodes.iter().any(lost));
+            for nodes in &replicas {
+                assert_eq!(nodes.len(), processes);
+                let own = nodes.iter().filter(|node| ready.contains(node)).count();
+                let is_well = nodes
+                    .iter()
+                    .all(|node| active.contains(node) && !lost(node));
+                assert!(
+                    is_well || free + own < processes,
+                    "{nodes:?} could have a successor"
+                );
+            }
             assert!(leaving.is_empty() || !any_there, "{leaving:?}");
             let voters = &placement.voters;
             assert!(voters.len() % 2 == 1 && voters.len() <= 5, "{voters:?}");
@@ -352,6 +404,17 @@ impl goldenscript::Runner for World {
                 let workers = args.next_pos().ok_or("workers")?.parse()?;
                 self.rebuild(name, workers)?;
             }
+            // processes CLUSTER N: replaces all its replicas.
+            "processes" => {
+                let name = args.next_pos().ok_or("a cluster")?;
+                let cluster = self
+                    .state
+                    .catalog()
+                    .cluster_by_name(name)
+                    .ok_or("a cluster")?
+                    .id;
+                self.spread(cluster, args.next_pos().ok_or("processes")?.parse()?);
+            }
             // allow CLUSTER NODE...: sets its PLACEMENT; without nodes it has none.
             "allow" => {
                 let name = args.next_pos().ok_or("a cluster")?;
@@ -392,6 +455,43 @@ fn scripts() -> std::io::Result<()> {
         .try_for_each(|path| goldenscript::run(&mut World::new(), path))
 }
 
+#[test]
+fn only_time_without_progress_counts() {
+    let mut world = World::new();
+    let node = world.admit();
+    world.start(node);
+    world.settle().unwrap();
+    world.rebuild("quickstart", 2).unwrap();
+    world.step();
+    let state = &world.state;
+    let (old, _) = state.leaving(DEFAULT_CLUSTER).next().unwrap();
+    let new = state.catalog().clusters[&DEFAULT_CLUSTER].replicas[0];
+    let mut handovers = Handovers::default();
+    let reports = [
+        (new, 10, 100, 0),
+        (new, 10, 100, 1),
+        (new, 20, 100, 0),
+        (new, 20, 200, 0),
+        // The build has failed, and starts again.
+        (new, 5, 50, 1),
+        (new, 20, 200, 2),
+        (old, 90, 900, 3),
+    ];
+    for ((replica, read_percent, bytes, waited), now) in reports.into_iter().zip(0..) {
+        handovers.heard(state, &BTreeMap::new(), 0, Duration::from_secs(now));
+        let build = BuildProgress {
+            cluster: DEFAULT_CLUSTER,
+            replica,
+            dataflow: GlobalId(1),
+            hydrated: false,
+            read_percent,
+            bytes,
+        };
+        handovers.note_builds(state, &[build]);
+        assert_eq!(handovers.waited()[&old].as_secs(), waited, "at {now}");
+    }
+}
+
 #[derive(Clone, Debug)]
 enum Event {
     Join,
@@ -405,6 +505,7 @@ enum Event {
     Create(u64),
     Resize(u64),
     Rebuild(u32),
+    Spread(usize, u32),
     Allow(usize, BTreeSet<u64>),
     Settle,
 }
@@ -425,6 +526,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => (1..5u32).prop_map(Event::Rebuild),
         2 => (0..3usize, proptest::collection::btree_set(1..7u64, 0..4))
             .prop_map(|(cluster, nodes)| Event::Allow(cluster, nodes)),
+        3 => (0..2usize, 1..4u32).prop_map(|(cluster, n)| Event::Spread(cluster, n)),
         2 => Just(Event::Settle),
     ]
 }
@@ -454,6 +556,12 @@ proptest! {
                 Event::Create(replicas) => world.create(replicas),
                 Event::Resize(replicas) => world.resize(DEFAULT_CLUSTER, replicas),
                 Event::Rebuild(workers) => world.rebuild("quickstart", workers).unwrap(),
+                Event::Spread(place, processes) => {
+                    let cluster = world.state.catalog().clusters.keys().nth(place).copied();
+                    if let Some(cluster) = cluster {
+                        world.spread(cluster, processes);
+                    }
+                }
                 Event::Allow(place, nodes) => {
                     let cluster = world.state.catalog().clusters.keys().nth(place).copied();
                     if let Some(cluster) = cluster {

@@ -112,7 +112,7 @@ fn note_what_stays(session: &mut Session, state: &State, id: NodeId) {
     }
 }
 
-/// Refuses to remove the node that this session is connected to, or the last node of a CLUSTER.
+/// Refuses to remove the node that this session is connected to, or one that a CLUSTER needs.
 fn check_removable(
     adapter: &Adapter,
     messages: &mut Messages,
@@ -128,6 +128,7 @@ fn check_removable(
         );
     }
     check_not_alone(state, node.id)?;
+    check_enough_remain(state, node.id)?;
     if node.status == NodeStatus::Active && node.incarnation > 0 {
         messages.notice(Notice::plain(format!(
             "node {id} was not drained: its replicas have to be rebuilt on other nodes"
@@ -296,6 +297,35 @@ fn check_not_alone(state: &State, id: NodeId) -> Result<()> {
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
             .with_hint("ALTER CLUSTER can SET another PLACEMENT, or RESET it."),
     )
+}
+
+/// Refuses to remove a node of a replica if too few would remain for any replica of its CLUSTER.
+fn check_enough_remain(state: &State, id: NodeId) -> Result<()> {
+    let catalog = state.catalog();
+    for cluster in catalog.clusters.values() {
+        let processes = catalog.processes_of(cluster.id) as usize;
+        let leaving = state.leaving(cluster.id).map(|(replica, _)| replica);
+        let mut replicas = cluster.replicas.iter().copied().chain(leaving);
+        let is_host =
+            replicas.any(|replica| state.replica_nodes(cluster.id, replica).contains(&id));
+        let others = state.nodes().values().filter(|node| {
+            node.id != id
+                && node.status != NodeStatus::Removed
+                && catalog.allows(cluster.id, node.id)
+        });
+        if processes > 1 && is_host && others.count() < processes {
+            let message = format!(
+                "without node {}, cluster \"{}\" has too few nodes for {processes} processes",
+                id.0, cluster.name
+            );
+            return Err(
+                SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(
+                    "Give it another node first, or fewer PROCESSES with ALTER CLUSTER.",
+                ),
+            );
+        }
+    }
+    Ok(())
 }
 
 /// A CLUSTER whose PLACEMENT contains this node and no other present one.

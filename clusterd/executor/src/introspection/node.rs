@@ -2,7 +2,7 @@
 //! CLUSTERs and network links.
 
 use catalog::Catalog;
-use node::lead::GroupInfo;
+use node::lead::{GroupInfo, ProcessState};
 use node::membership::Neighbour;
 use protocol::cluster::ReplicaProgress;
 use raft::{GroupStatus, Progress};
@@ -134,6 +134,49 @@ pub(super) fn replica_statuses(adapter: &Adapter, state: &State, table: &mut Tab
                 ("leaves", Datum::Bool(leaves.is_some())),
             ]);
         }
+    }
+}
+
+/// The processes of each replica, according to their nodes.
+pub(super) fn processes(adapter: &Adapter, catalog: &Catalog, table: &mut Table) {
+    for of in adapter.clusters.reported_processes() {
+        let Some(cluster) = catalog.clusters.get(&of.cluster) else {
+            continue;
+        };
+        let replica = match cluster.replicas.iter().position(|id| *id == of.replica) {
+            Some(place) => format!("r{}", place + 1),
+            // It was created after the reader's catalog.
+            None if of.replica.0 >= catalog.next_id => continue,
+            None => "leaving".to_owned(),
+        };
+        let reason = of.state.reason();
+        let mut row = vec![
+            ("cluster", Datum::String(&cluster.name)),
+            ("replica", Datum::String(&replica)),
+            ("process", number(of.process)),
+            ("node", maybe(of.node.map(|node| node.0))),
+            ("status", Datum::String(of.state.name())),
+            (
+                "reason",
+                reason.as_deref().map_or(Datum::Null, Datum::String),
+            ),
+            ("replica_id", number(of.replica.0)),
+        ];
+        if let ProcessState::Started {
+            status,
+            resident_bytes,
+        } = &of.state
+        {
+            row.extend([
+                ("arrangement_bytes", number(status.arrangement_bytes)),
+                ("resident_bytes", maybe(*resident_bytes)),
+                ("busy_ns", number(status.busy_ns)),
+                ("sent_bytes", number(status.sent_bytes)),
+                ("received_bytes", number(status.received_bytes)),
+                ("restarts", number(status.restarts)),
+            ]);
+        }
+        table.add(&row);
     }
 }
 

@@ -9,7 +9,8 @@
 use super::Clusters;
 use catalog::{Catalog, ItemKind};
 use protocol::cluster::ClusterInfo;
-use repr::{ClusterId, GlobalId, Timestamp};
+use repr::{ClusterId, GlobalId, NodeId, Timestamp};
+use state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,7 +91,14 @@ impl Clusters {
         let me = self.shared.node;
         let mut missing: BTreeSet<(ClusterId, GlobalId)> = BTreeSet::new();
         for site in self.all_sites() {
-            let is_here = site.wanted().borrow().replicas.values().any(|at| *at == me);
+            let wanted = site.wanted().borrow().clone();
+            let is_here = wanted.replicas.iter().any(|(replica, first)| {
+                match wanted.processes.get(replica) {
+                    // A rolling upgrade must not wait for a replica that needs its next node upgraded.
+                    Some(nodes) => nodes.contains(&me) && have_one_release(&state, nodes),
+                    None => *first == me,
+                }
+            });
             let dataflows = state.catalog().dataflows();
             let of_cluster = dataflows.filter(|(_, plan)| is_here && plan.cluster == site.cluster);
             missing.extend(of_cluster.map(|(id, _)| (site.cluster, id)));
@@ -173,6 +181,12 @@ impl Clusters {
             .store(Arc::new(BuiltIndexes { version, indexes }));
         self.published.send_replace(version);
     }
+}
+
+fn have_one_release(state: &State, nodes: &[NodeId]) -> bool {
+    // A version may end with `+` and the level at which the node is held.
+    let release = |node| state.nodes().get(node)?.version.split('+').next();
+    nodes.iter().map(release).collect::<BTreeSet<_>>().len() == 1
 }
 
 /// For each CLUSTER: its indexes, each with the export of the dataflow that maintains it.

@@ -250,7 +250,10 @@ impl Site {
         };
         tokio::select! {
             biased;
-            answer = answer => answer,
+            answer = answer => match answer {
+                Err(error) => Err(Box::pin(self.with_reasons(error)).await),
+                Ok(answer) => Ok(answer),
+            },
             error = cut_off => Err(error),
         }
     }

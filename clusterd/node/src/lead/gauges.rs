@@ -1,5 +1,6 @@
 //! The metrics of a CLUSTER, labelled with its name.
 
+use super::process_metrics::ProcessMetrics;
 use super::site::Site;
 use host::metrics::{GaugeVec, IntGaugeVec, gauge_f64_vec, gauge_vec};
 use parking_lot::Mutex;
@@ -20,6 +21,7 @@ pub(super) struct Gauges {
     hydrated_replicas: IntGaugeVec,
     hydrating_dataflows: IntGaugeVec,
     lag: GaugeVec,
+    processes: ProcessMetrics,
 }
 
 impl Default for Gauges {
@@ -27,6 +29,7 @@ impl Default for Gauges {
         let labels = &["cluster"];
         Gauges {
             name: Mutex::default(),
+            processes: ProcessMetrics::default(),
             pending_peeks: gauge_vec(
                 "clusterd_pending_peeks",
                 "Reads of arrangements that replicas of this node have not answered.",
@@ -101,7 +104,9 @@ impl Gauges {
             hydrated_replicas,
             hydrating_dataflows,
             lag,
+            processes,
         } = self;
+        processes.set(site);
         let current = site.name.to_string();
         let before = std::mem::replace(&mut *name.lock(), current.clone());
         if before != current {

@@ -1,5 +1,6 @@
 //! State of the CLUSTERs according to their leaders, for EXPLAIN and system relations.
 
+use super::process_reports::combine_builds;
 use super::site::Site;
 use super::{Clusters, Shared};
 use crate::named;
@@ -54,7 +55,7 @@ impl Clusters {
         let me = self.shared.node;
         let mut nodes: BTreeSet<NodeId> = BTreeSet::new();
         for site in self.all_sites() {
-            nodes.extend(site.wanted().borrow().replicas.values());
+            nodes.extend(site.wanted().borrow().hosts());
         }
         nodes.remove(&me);
         // Nodes of release 0.1 do not support this request.
@@ -62,10 +63,11 @@ impl Clusters {
         let answers = futures::future::join_all(nodes.into_iter().map(request)).await;
         let mut all = self.builds_here().builds;
         all.extend(answers.into_iter().flatten().flat_map(|said| said.builds));
-        *self.builds.lock() = all;
+        let state = self.shared.env.storage().view();
+        *self.builds.lock() = combine_builds(all, state.process_nodes());
     }
 
-    /// The progress of dataflows according to the nodes' latest reports.
+    /// The progress of dataflows on each replica, according to the nodes' latest reports.
     pub fn reported_builds(&self) -> Vec<BuildProgress> {
         self.builds.lock().clone()
     }
@@ -257,7 +259,7 @@ impl Site {
 impl Shared {
     /// Requests information from another node. `None`: it does not answer in time, or this node
     /// cannot decode the answer.
-    async fn request<T: DeserializeOwned>(
+    pub(super) async fn request<T: DeserializeOwned>(
         &self,
         node: NodeId,
         kind: Kind,

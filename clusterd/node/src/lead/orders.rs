@@ -64,8 +64,14 @@ impl Clusters {
 }
 
 impl Site {
+    /// Whether process 0 of a replica runs here. Connectors run only beside that one.
     fn has_replica(&self) -> bool {
-        !self.hosted.read().is_empty()
+        let hosted = self.hosted_by_id();
+        let wanted = self.wanted();
+        let wanted = wanted.borrow();
+        hosted
+            .iter()
+            .any(|(id, _)| wanted.replicas.get(id) == Some(&self.shared.node))
     }
 
     fn obey(&self, orders: Option<Orders>) -> OrdersAnswer {

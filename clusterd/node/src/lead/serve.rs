@@ -59,6 +59,11 @@ pub(super) fn serve(clusters: &Arc<Clusters>) {
     );
     transport.serve_calls(
         Lane::Control,
+        Kind::PROCESSES,
+        call(clusters, Clusters::answer_processes),
+    );
+    transport.serve_calls(
+        Lane::Control,
         Kind::SEES_ENV,
         call(clusters, Clusters::answer_env_contact),
     );
@@ -335,6 +340,10 @@ impl Clusters {
 
     async fn answer_builds(self: Arc<Self>, _: Bytes) -> Result<Bytes, Refused> {
         Ok(cluster::encode(&self.builds_here()).into())
+    }
+
+    async fn answer_processes(self: Arc<Self>, _: Bytes) -> Result<Bytes, Refused> {
+        Ok(cluster::encode(&self.processes_here()).into())
     }
 
     async fn answer_led_clusters(self: Arc<Self>, _: Bytes) -> Result<Bytes, Refused> {

@@ -33,6 +33,9 @@ pub struct Wanted {
     pub size: Size,
     /// The nodes of all replicas, including leaving ones.
     pub replicas: BTreeMap<ReplicaId, NodeId>,
+    /// All nodes of those with several processes, in the order of the process numbers. The first is
+    /// the one in `replicas`.
+    pub processes: BTreeMap<ReplicaId, Vec<NodeId>>,
     /// The numbers of workers of leaving replicas, which keep the ones that they were built with.
     pub leaving: BTreeMap<ReplicaId, u32>,
     pub group: Option<WantedGroup>,
@@ -69,12 +72,17 @@ impl Wanted {
                 voters: placement.voters.clone(),
             };
             let leaving = || state.leaving(cluster.id);
+            let all = cluster.replicas.iter().copied();
             return Wanted {
                 size,
                 replicas: replicas
                     .filter(|(id, _)| in_catalog(id))
                     .map(|(id, node)| (*id, *node))
                     .chain(leaving().map(|(id, leaving)| (id, leaving.node)))
+                    .collect(),
+                processes: all
+                    .chain(leaving().map(|(id, _)| id))
+                    .filter_map(|id| Some((id, state.process_nodes().get(&id)?.clone())))
                     .collect(),
                 leaving: leaving()
                     .map(|(id, leaving)| (id, leaving.workers))
@@ -92,9 +100,12 @@ impl Wanted {
                 .iter()
                 // A node runs only one replica of a CLUSTER: the others have to wait for their
                 // placement.
-                .take(usize::from(alone))
+                .take(usize::from(
+                    alone && state.catalog().processes_of(cluster.id) == 1,
+                ))
                 .map(here)
                 .collect(),
+            processes: BTreeMap::new(),
             leaving: BTreeMap::new(),
             group: alone.then(|| WantedGroup {
                 incarnation: in_incarnation(cluster.incarnation),

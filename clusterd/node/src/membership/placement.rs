@@ -20,6 +20,8 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Interval between requests that ask the nodes which CLUSTERs they lead.
 const ASK_EVERY: Duration = Duration::from_secs(2);
+/// How long a leaving replica waits before the nodes are asked about their builds.
+const ASK_BUILDS_AFTER: Duration = Duration::from_secs(10);
 /// Interval between log messages about replicas that wait for others to take over.
 const TELL_EVERY: Duration = Duration::from_secs(60);
 
@@ -82,6 +84,7 @@ impl Observations {
         if self.asked.is_none_or(|at| now.since(at) >= ASK_EVERY) {
             self.asked = Some(now);
             self.ask(&unreachable).await;
+            self.follow_builds().await;
         }
         self.follow_handovers(&unreachable).await;
         let liveness = Liveness {
@@ -131,6 +134,21 @@ impl Observations {
                 ?level,
                 "leaving replicas are still waiting for others to take over"
             );
+        }
+    }
+
+    /// While a handover takes long, asks the nodes whether their builds make progress.
+    async fn follow_builds(&mut self) {
+        if self
+            .handovers
+            .waited()
+            .values()
+            .any(|waited| *waited >= ASK_BUILDS_AFTER)
+        {
+            self.clusters.refresh_build_reports().await;
+            let builds = self.clusters.reported_builds();
+            self.handovers
+                .note_builds(&self.env.storage().view(), &builds);
         }
     }
 
@@ -184,6 +202,21 @@ fn log_command(command: &Command, state: &State, liveness: &Liveness) {
             let replicas: Vec<String> = replicas.iter().map(place).collect();
             let (cluster, replicas) = (named::cluster(catalog, *cluster), replicas.join(", "));
             tracing::info!(cluster, incarnation, replicas, ?voters, "placing a cluster");
+        }
+        Command::PlaceProcesses {
+            cluster,
+            placement,
+            processes,
+        } => {
+            let cluster = named::cluster(catalog, *cluster);
+            let (incarnation, voters) = (placement.incarnation, &placement.voters);
+            tracing::info!(
+                cluster,
+                incarnation,
+                ?processes,
+                ?voters,
+                "placing a cluster"
+            );
         }
         Command::Dismiss { cluster, replicas } => {
             let waited = |replica| liveness.waited.get(replica).copied().unwrap_or_default();

@@ -2,10 +2,11 @@
 
 use super::create::{count, taken};
 use super::drop::skipping;
+use crate::mir::level::not_yet;
 use crate::plans::{AlterClusterPlan, CreateClusterPlan, DdlPlan, Plan};
 use crate::session::SessionView;
-use catalog::{Cluster, Item};
-use repr::{NodeId, SqlError, SqlState};
+use catalog::{Cluster, Item, PROCESSES_MAX};
+use repr::{Level, NodeId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::ast::sql::Ident;
@@ -27,6 +28,7 @@ const MEMORY_LIMIT_BYTES_MIN: u64 = 1 << 20;
 /// What was said about a CLUSTER.
 #[derive(Default)]
 struct Options {
+    processes: Option<u32>,
     workers: Option<u32>,
     memory_limit_bytes: Option<u64>,
     replication_factor: Option<u32>,
@@ -49,13 +51,15 @@ pub(crate) fn create_cluster(
         );
     }
     let Options {
+        processes,
         workers,
         memory_limit_bytes,
         replication_factor,
         placement,
-    } = options(&create.name, &create.options)?;
+    } = options(session, &create.name, &create.options)?;
     Ok(Plan::Ddl(DdlPlan::CreateCluster(CreateClusterPlan {
         name,
+        processes,
         workers,
         memory_limit_bytes,
         replication_factor,
@@ -63,8 +67,8 @@ pub(crate) fn create_cluster(
     })))
 }
 
-/// The number of replicas and what each may hold change in place; with other WORKERS all replicas
-/// are made anew, with another PLACEMENT those that it does not allow.
+/// The number of replicas and what each may hold change in place; with other PROCESSES or WORKERS
+/// all replicas are made anew, with another PLACEMENT those that it does not allow.
 pub(crate) fn alter_cluster(
     session: &SessionView<'_>,
     name: &Ident,
@@ -82,13 +86,15 @@ pub(crate) fn alter_cluster(
     let plan = match change {
         ClusterChange::Set(given) => {
             let Options {
+                processes,
                 workers,
                 memory_limit_bytes,
                 replication_factor,
                 placement,
-            } = options(name, given)?;
+            } = options(session, name, given)?;
             AlterClusterPlan {
                 id,
+                processes,
                 workers,
                 memory_limit_bytes: memory_limit_bytes.map(Some),
                 replication_factor,
@@ -100,6 +106,7 @@ pub(crate) fn alter_cluster(
             let has = |name| given.iter().any(|option| option.name == name);
             AlterClusterPlan {
                 id,
+                processes: has("processes").then_some(1),
                 workers: None,
                 memory_limit_bytes: has("memory limit").then_some(None),
                 replication_factor: None,
@@ -146,11 +153,11 @@ pub(super) fn rename_cluster(
     }))
 }
 
-/// Only a MEMORY LIMIT and a PLACEMENT have something to go back to: none.
+/// Only PROCESSES, MEMORY LIMIT and PLACEMENT have a fixed default to go back to.
 fn check_reset(name: &Ident, given: &[WithOption]) -> Result<(), SqlError> {
     for option in given {
         let what = option.name.to_uppercase();
-        if !["memory limit", "placement"].contains(&option.name.as_str()) {
+        if !["processes", "memory limit", "placement"].contains(&option.name.as_str()) {
             let error = unsupported_feature(format!("RESET of the option {what} of a CLUSTER"));
             return Err(error
                 .at(position(name.span))
@@ -164,7 +171,11 @@ fn check_reset(name: &Ident, given: &[WithOption]) -> Result<(), SqlError> {
     Ok(())
 }
 
-fn options(name: &Ident, given: &[WithOption]) -> Result<Options, SqlError> {
+fn options(
+    session: &SessionView<'_>,
+    name: &Ident,
+    given: &[WithOption],
+) -> Result<Options, SqlError> {
     let mut options = Options::default();
     for (place, option) in given.iter().enumerate() {
         if given[..place]
@@ -179,6 +190,7 @@ fn options(name: &Ident, given: &[WithOption]) -> Result<Options, SqlError> {
             );
         }
         match option.name.as_str() {
+            "processes" => options.processes = Some(processes(option, session.catalog.level)?),
             "workers" => options.workers = Some(workers(option)?),
             "replication factor" => options.replication_factor = Some(replicas(option)?),
             "memory limit" => options.memory_limit_bytes = Some(bytes(option)?),
@@ -189,11 +201,11 @@ fn options(name: &Ident, given: &[WithOption]) -> Result<Options, SqlError> {
                 return Err(error
                     .at(position(name.span))
                     .with_detail(
-                        "The options are WORKERS, MEMORY LIMIT, REPLICATION FACTOR and PLACEMENT.",
+                        "The options are PROCESSES, WORKERS, MEMORY LIMIT, REPLICATION FACTOR and PLACEMENT.",
                     )
                     .with_hint(match other.as_str() {
                         // Sizes of other systems name machines.
-                        "SIZE" => "A replica has WORKERS and a MEMORY LIMIT instead.",
+                        "SIZE" => "A replica has PROCESSES, WORKERS and a MEMORY LIMIT instead.",
                         _ => "Leave the option out.",
                     }));
             }
@@ -208,6 +220,17 @@ fn replicas(option: &WithOption) -> Result<u32, SqlError> {
         _ => Err(SqlError::new(
             SqlState::INVALID_PARAMETER_VALUE,
             format!("REPLICATION FACTOR must be between 1 and {REPLICATION_FACTOR_MAX}"),
+        )),
+    }
+}
+
+fn processes(option: &WithOption, level: Level) -> Result<u32, SqlError> {
+    match count(option)? {
+        2..=PROCESSES_MAX if level < Level(2) => Err(not_yet("PROCESSES")),
+        n @ 1..=PROCESSES_MAX => Ok(n),
+        _ => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("PROCESSES must be between 1 and {PROCESSES_MAX}"),
         )),
     }
 }

@@ -20,13 +20,17 @@ pub(super) struct Listing {
 pub(super) fn listing_of(kind: ShowKind) -> Option<Listing> {
     match kind {
         ShowKind::ClusterReplicas => Some(Listing {
-            query: "SELECT cluster, replica, size, node, ready, hydrated FROM (\
-               SELECT c.name, r.name, c.workers::text || ' workers', r.node_id, s.ready, s.hydrated \
+            query: "SELECT cluster, replica, size, node, ready, hydrated, processes, nodes, reason FROM (\
+               SELECT r.id, c.name, r.name, c.workers::text || ' workers', r.node_id, s.ready, s.hydrated \
                FROM mz_catalog.mz_cluster_replicas r JOIN mz_catalog.mz_clusters c ON r.cluster_id = c.id \
                LEFT JOIN mz_internal.mz_replica_statuses s ON s.replica_id = r.id \
-               UNION ALL SELECT c.name, 'leaving', s.workers::text || ' workers', s.node_id, s.ready, s.hydrated \
+               UNION ALL SELECT s.replica_id, c.name, 'leaving', s.workers::text || ' workers', s.node_id, s.ready, s.hydrated \
                FROM mz_internal.mz_replica_statuses s JOIN mz_catalog.mz_clusters c ON s.cluster_id = c.id WHERE s.leaves\
-             ) AS all_replicas (cluster, replica, size, node, ready, hydrated)",
+             ) AS all_replicas (id, cluster, replica, size, node, ready, hydrated) LEFT JOIN (\
+               SELECT replica_id, count(*), array_agg(node ORDER BY process) FILTER (WHERE node IS NOT NULL), \
+               string_agg(DISTINCT reason, '; ' ORDER BY reason) \
+               FROM mz_internal.mz_cluster_replica_processes GROUP BY replica_id\
+             ) AS all_processes (id, processes, nodes, reason) USING (id)",
             like: "cluster",
         }),
         ShowKind::Nodes => Some(Listing {

@@ -8,6 +8,7 @@ use repr::{ShardId, Timestamp};
 use super::stage::Deleted;
 use super::{Applied, Changes, Signal, State};
 use crate::command::{Batch, Command, Outcome};
+use crate::node::ProcessNodes;
 use crate::shard::{Batch as Updates, Layout};
 use catalog::session::{Gateway, Session};
 
@@ -152,7 +153,14 @@ impl State {
             Command::ServerAuthority(authority) => self.set_server_authority(authority),
             Command::Node(op) => return vec![self.node_op(op)],
             Command::Keys(op) => return vec![self.key_op(op)],
-            Command::Place { cluster, placement } => self.place(*cluster, placement),
+            Command::Place { cluster, placement } => {
+                self.place(*cluster, placement, &ProcessNodes::new())
+            }
+            Command::PlaceProcesses {
+                cluster,
+                placement,
+                processes,
+            } => self.place(*cluster, placement, processes),
             Command::Dismiss { cluster, replicas } => self.dismiss(*cluster, replicas),
             Command::Level(level) if *level > self.level_of_members() => {
                 return refused(command, "a node runs an older release");
@@ -260,6 +268,7 @@ fn refused(command: &Command, reason: &str) -> Vec<Outcome> {
         | Command::Authority(_)
         | Command::Node(_)
         | Command::Place { .. }
+        | Command::PlaceProcesses { .. }
         | Command::Dismiss { .. }
         | Command::Level(_)
         | Command::ReserveNumbers { .. }

@@ -146,6 +146,7 @@ impl State {
                 let gone = catalog.clusters.remove(id);
                 gone.ok_or(Outcome::CatalogMoved)?;
                 catalog.allowed_nodes.remove(id);
+                catalog.processes.remove(id);
                 self.forget_cluster(*id);
                 Ok(())
             }
@@ -188,6 +189,9 @@ impl State {
                 self.create_temporary_schema(schema, *session, ids)
             }
             CatalogOp::OnCommit { table, action } => self.set_on_commit(*table, *action),
+            CatalogOp::SetProcesses { cluster, processes } => {
+                self.set_processes(*cluster, *processes)
+            }
             CatalogOp::AllowNodes { cluster, nodes } => self.allow_nodes(*cluster, nodes),
             CatalogOp::SetSequence { sequence, to } => self.set_sequence(*sequence, *to),
             // The transaction does these when the catalog is as it wants.

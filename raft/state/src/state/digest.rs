@@ -67,6 +67,7 @@ impl State {
             | Command::Authority(_)
             | Command::Node(_)
             | Command::Place { .. }
+            | Command::PlaceProcesses { .. }
             | Command::Dismiss { .. }
             | Command::Level(_)
             | Command::ReserveNumbers { .. }

@@ -3,7 +3,7 @@
 use super::State;
 use crate::command::{NodeOp, Outcome};
 use crate::keys::Keys;
-use crate::node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement};
+use crate::node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement, ProcessNodes};
 use catalog::logins::TokenHash;
 use catalog::session::Gateway;
 use catalog::{Cluster, DEFAULT_CLUSTER};
@@ -42,6 +42,9 @@ pub(super) struct Members {
     /// Replicas that are no longer in the catalog and still run. A separate part of snapshots.
     #[serde(skip)]
     pub(super) leaving: LeavingReplicas,
+    /// Of placed and of leaving replicas. A separate part of snapshots.
+    #[serde(skip)]
+    pub(super) processes: ProcessNodes,
     /// A separate part of snapshots.
     #[serde(skip)]
     pub(super) server_authority: Option<Authority>,
@@ -373,7 +376,7 @@ impl State {
 
     /// Applies a placement. Ignores it if it does not match the catalog, has an older incarnation,
     /// or names nodes that do not exist.
-    pub(super) fn place(&mut self, id: ClusterId, placement: &Placement) {
+    pub(super) fn place(&mut self, id: ClusterId, placement: &Placement, processes: &ProcessNodes) {
         let Some(cluster) = self.catalog.clusters.get(&id) else {
             return;
         };
@@ -383,6 +386,7 @@ impl State {
             || old == Some(placement)
             || placement.voters.is_empty()
             || !self.fits(cluster, old, placement)
+            || !self.processes_fit(id, placement, processes)
         {
             return;
         }
@@ -402,6 +406,7 @@ impl State {
             members.founders.insert(id, placement.voters.clone());
         }
         members.placements.insert(id, Arc::new(placement));
+        members.processes.extend(processes.clone());
         if let Some(hold) = Arc::make_mut(&mut self.holds).get_mut(&id) {
             hold.incarnation = incarnation;
         }
@@ -433,6 +438,7 @@ impl State {
             members.founders.remove(&id);
             members.sized_by_user.remove(&id);
             members.leaving.remove(&id);
+            members.forget_ended_processes();
         }
     }
 
@@ -478,6 +484,7 @@ impl State {
             leaving.retain(|replica, _| !replicas.contains(replica));
         }
         all.retain(|_, leaving| !leaving.is_empty());
+        self.members_mut().forget_ended_processes();
     }
 
     pub(super) fn keep_replicas(&mut self, id: ClusterId) -> Result<(), Outcome> {

@@ -16,7 +16,7 @@ use super::{SequenceValue, State};
 use crate::audit::AuditEvent;
 use crate::command::{Outcome, Write as RowWrite};
 use crate::keys::Keys;
-use crate::node::Authority;
+use crate::node::{Authority, ProcessNodes};
 use crate::shard::{Layout, Shard};
 use catalog::access::RoleGraph;
 use catalog::external::External;
@@ -162,6 +162,10 @@ enum Part {
     Replacements(Arc<Replacements>),
     /// One of [`Catalog::functions`]. From feature level 2 on.
     Function(Arc<UserFunction>),
+    /// [`Catalog::processes`], if there are any. From feature level 2 on.
+    Processes(BTreeMap<ClusterId, u32>),
+    /// [`State::process_nodes`], if there are any. Comes after [`Part::Members`].
+    ProcessNodes(ProcessNodes),
 }
 
 /// How many events one frame has.
@@ -271,6 +275,12 @@ impl State {
         }
         if !self.members.leaving.is_empty() {
             frames.put(&Part::Leaving(self.members.leaving.clone()))?;
+        }
+        if !self.catalog.processes.is_empty() {
+            frames.put(&Part::Processes(self.catalog.processes.clone()))?;
+        }
+        if !self.members.processes.is_empty() {
+            frames.put(&Part::ProcessNodes(self.members.processes.clone()))?;
         }
         if let Some(authority) = self.server_authority() {
             frames.put(&Part::ServerAuthority(authority.clone()))?;

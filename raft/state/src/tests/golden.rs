@@ -417,6 +417,47 @@ fn allowed_nodes_keep_their_bytes() {
     assert_eq!(restored.catalog(), state.catalog());
 }
 
+#[test]
+fn processes_keep_their_bytes() {
+    let (cluster, replica) = (DEFAULT_CLUSTER, crate::state::DEFAULT_REPLICA);
+    let mut set = txn(token(1, 1, 1));
+    set.catalog_ops = vec![CatalogOp::SetProcesses {
+        cluster,
+        processes: 2,
+    }];
+    let processes = BTreeMap::from([(replica, vec![NodeId(2), NodeId(1)])]);
+    let place = Command::PlaceProcesses {
+        cluster,
+        placement: Placement {
+            incarnation: 1,
+            replicas: BTreeMap::from([(replica, NodeId(2))]),
+            voters: BTreeSet::from([NodeId(1)]),
+        },
+        processes: processes.clone(),
+    };
+    let commands = [
+        init(),
+        admit(NodeId(1), "a", None, 5),
+        admit(NodeId(2), "b", None, 5),
+        batch(2000, vec![set]),
+        place,
+    ];
+    let mut state = State::new();
+    for (command, index) in commands.iter().zip(1..) {
+        state.apply(index, command);
+    }
+    let mut bytes = vec![];
+    state.write_snapshot(&mut bytes).unwrap();
+    let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
+    assert_eq!(restored.process_nodes(), &processes);
+    let elsewhere = restored.for_new_environment(2, 1, 3000);
+    assert_eq!(elsewhere.catalog().processes_of(cluster), 2);
+    assert!(elsewhere.process_nodes().is_empty());
+    let log = commands[3..].iter().flat_map(Command::encode);
+    let log: String = log.map(|b| format!("{b:02x}")).collect();
+    assert_eq!((log.as_str(), xxh3_64(&bytes)), ("GOLD", 0));
+}
+
 fn every_kind_of_rule() -> Vec<Rule> {
     let key = ForeignKey {
         id: GlobalId(16411),

@@ -278,6 +278,10 @@ impl Runner {
                 let id = ClusterId(parse(words.next())?);
                 txn.catalog_ops.push(CatalogOp::KeepReplicas(id));
             }
+            "processes" => txn.catalog_ops.push(CatalogOp::SetProcesses {
+                cluster: ClusterId(parse(words.next())?),
+                processes: parse(words.next())?,
+            }),
             // allow CLUSTER NODE...
             "allow" => {
                 let cluster = ClusterId(parse(words.next())?);
@@ -534,6 +538,12 @@ impl Runner {
                 lines.push(format!("{replica} leaves {node} workers={workers}"));
             }
         }
+        for (cluster, processes) in &state.catalog().processes {
+            lines.push(format!("{cluster} has {processes} processes"));
+        }
+        for (replica, nodes) in state.process_nodes() {
+            lines.push(format!("{replica} runs on {nodes:?}"));
+        }
         for (cluster, nodes) in &state.catalog().allowed_nodes {
             lines.push(format!("{cluster} allows {nodes:?}"));
         }
@@ -772,7 +782,7 @@ impl goldenscript::Runner for Runner {
                     key_pem,
                 }))
             }
-            // place CLUSTER incarnation=N voters=NODE-NODE [REPLICA=NODE]...
+            // place CLUSTER incarnation=N voters=NODE-NODE [REPLICA=NODE[-NODE]...]...
             "place" => {
                 let incarnation = parse(args.take_key("incarnation"))?;
                 let voters = args.take_key("voters").unwrap_or_default().split('-');
@@ -781,15 +791,30 @@ impl goldenscript::Runner for Runner {
                 let voters = voters.collect::<Result<_>>()?;
                 let cluster = ClusterId(parse(args.next_pos())?);
                 let mut replicas = BTreeMap::new();
-                while let Some((replica, node)) = args.next_key() {
-                    replicas.insert(ReplicaId(replica.parse()?), NodeId(node.parse()?));
+                let mut processes = BTreeMap::new();
+                while let Some((replica, nodes)) = args.next_key() {
+                    let replica = ReplicaId(replica.parse()?);
+                    let nodes = nodes.split('-').map(|node| Ok(NodeId(node.parse()?)));
+                    let nodes: Vec<NodeId> = nodes.collect::<Result<_>>()?;
+                    replicas.insert(replica, nodes[0]);
+                    if nodes.len() > 1 {
+                        processes.insert(replica, nodes);
+                    }
                 }
                 let placement = Placement {
                     incarnation,
                     replicas,
                     voters,
                 };
-                self.apply(&Command::Place { cluster, placement })
+                if processes.is_empty() {
+                    self.apply(&Command::Place { cluster, placement })
+                } else {
+                    self.apply(&Command::PlaceProcesses {
+                        cluster,
+                        placement,
+                        processes,
+                    })
+                }
             }
             // dismiss CLUSTER REPLICA...
             "dismiss" => {

@@ -8,10 +8,10 @@ use controller::placement::PATIENCE;
 use host::Instant;
 use protocol::cluster::LedCluster;
 use repr::error::Result;
-use repr::{ClusterId, NodeId, SqlError, SqlState};
+use repr::{ClusterId, NodeId, ReplicaId, SqlError, SqlState};
 use session::adapter::Adapter;
 use session::registry::CancelHandle;
-use state::{NodeStatus, Placement, State};
+use state::{NodeStatus, State};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Time limit for the groups to remove the node. It is long enough for a lost group to be replaced.
 const GROUPS_WITHIN: Duration = Duration::from_secs(300);
 /// Time limit for other replicas to take over. It is longer than [`PATIENCE`], after which the
-/// leaving replicas are dismissed anyway.
+/// leaving replicas are dismissed if the others make no progress.
 const HANDOVER_WITHIN: Duration = PATIENCE.saturating_add(Duration::from_secs(120));
 
 /// Waits for other nodes on behalf of a statement.
@@ -63,25 +63,28 @@ impl Departure<'_> {
         // If the user has not set the number of replicas, it follows the number of nodes, with a
         // minimum of one. So the replica can go without a successor.
         let fits = |cluster: &Cluster| {
-            state.is_sized_by_nodes(cluster.id) && takers(state, cluster).any(|node| node != id)
+            let others = takers(state, cluster).filter(|node| *node != id);
+            state.is_sized_by_nodes(cluster.id) && others.count() >= processes(state, cluster)
         };
         let clusters = state.catalog().clusters.values();
         let stay = clusters.filter(|cluster| {
-            let placement = state.placements().get(&cluster.id);
-            let hosts = placement.is_some_and(|placement| is_host(placement, id));
+            let hosts = replica_on(state, cluster, id).is_some();
             hosts && !fits(cluster) && !self.has_successor(state, cluster, id)
         });
         stay.map(|cluster| quoted(cluster)).collect()
     }
 
-    /// Whether another node can take over the CLUSTER's replica from node `id`: it accepts
-    /// replicas, answers, and has none of this CLUSTER.
+    /// Whether enough other nodes can take over the CLUSTER's replica from node `id`: they accept
+    /// replicas, answer, and have no other replica of this CLUSTER.
     fn has_successor(&self, state: &State, cluster: &Cluster, id: NodeId) -> bool {
-        let Some(placement) = state.placements().get(&cluster.id) else {
+        let Some(replica) = replica_on(state, cluster, id) else {
             return false;
         };
-        let is_free = |node| self.answers(node) && !is_host(placement, node);
-        is_host(placement, id) && takers(state, cluster).any(is_free)
+        let free = takers(state, cluster).filter(|node| {
+            let is_free = replica_on(state, cluster, *node).is_none_or(|other| other == replica);
+            *node != id && is_free && self.answers(*node)
+        });
+        free.count() >= processes(state, cluster)
     }
 
     fn answers(&self, id: NodeId) -> bool {
@@ -101,7 +104,8 @@ impl Departure<'_> {
         let clusters = state.catalog().clusters.values();
         let waits = clusters.filter(|cluster| {
             let mut leaving = state.leaving(cluster.id);
-            leaving.any(|(_, leaving)| leaving.node == id) || self.has_successor(state, cluster, id)
+            leaving.any(|(replica, _)| state.replica_nodes(cluster.id, replica).contains(&id))
+                || self.has_successor(state, cluster, id)
         });
         waits.map(|cluster| quoted(cluster)).collect()
     }
@@ -182,8 +186,14 @@ fn takers<'a>(state: &'a State, cluster: &'a Cluster) -> impl Iterator<Item = No
     nodes.map(|node| node.id)
 }
 
-fn is_host(placement: &Placement, id: NodeId) -> bool {
-    placement.replicas.values().any(|host| *host == id)
+/// The replica that has a process on the node, and is not leaving.
+fn replica_on(state: &State, cluster: &Cluster, id: NodeId) -> Option<ReplicaId> {
+    let mut replicas = cluster.replicas.iter().copied();
+    replicas.find(|replica| state.replica_nodes(cluster.id, *replica).contains(&id))
+}
+
+fn processes(state: &State, cluster: &Cluster) -> usize {
+    state.catalog().processes_of(cluster.id) as usize
 }
 
 /// Describes the CLUSTER's group if the node may be a member of it.

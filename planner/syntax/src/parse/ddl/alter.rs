@@ -24,7 +24,7 @@ use repr::{SqlError, SqlState};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;
 
-const CLUSTER_HINT: &str = "ALTER CLUSTER can SET (WORKERS n, REPLICATION FACTOR n, MEMORY LIMIT 'size', PLACEMENT (node, ...)), RESET (MEMORY LIMIT, PLACEMENT) and RENAME TO.";
+const CLUSTER_HINT: &str = "ALTER CLUSTER can SET (PROCESSES n, WORKERS n, REPLICATION FACTOR n, MEMORY LIMIT 'size', PLACEMENT (node, ...)), RESET (PROCESSES, MEMORY LIMIT, PLACEMENT) and RENAME TO.";
 const DATABASE_HINT: &str = "ALTER DATABASE can RENAME TO, OWNER TO, SET, RESET and ALLOW_CONNECTIONS. REVOKE CONNECT keeps roles out, and DROP DATABASE ... WITH (FORCE) ends their sessions.";
 const SOURCE_HINT: &str = "ALTER SOURCE can REFRESH, RENAME TO, SET SCHEMA and OWNER TO. CREATE TABLE ... FROM SOURCE adds a table, DROP TABLE removes one.";
 const HINT: &str = "It can be renamed, moved to another schema and given to another owner; materialized views and indexes can REPLAN.";

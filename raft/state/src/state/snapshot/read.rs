@@ -78,6 +78,8 @@ impl State {
                 }
                 Part::Keys(keys) => loader.members.keys = *keys,
                 Part::AllowedNodes(allowed) => loader.catalog.allowed_nodes = allowed,
+                Part::Processes(processes) => loader.catalog.processes = processes,
+                Part::ProcessNodes(nodes) => loader.members.processes = nodes,
                 Part::Level(level) => loader.catalog.level = level,
                 Part::Replans(replans) => loader.catalog.replans = replans,
                 Part::Replacements(replacements) => loader.catalog.replacements = replacements,
