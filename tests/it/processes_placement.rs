@@ -4,7 +4,7 @@ use harness::Sql;
 use harness::sql::error_text;
 
 use crate::mesh::form;
-use crate::node::{column, run};
+use crate::node::{Node, column, run};
 use crate::wait::soon;
 
 const PROCESSES: &str = "select replica, process, node, status \
@@ -35,6 +35,9 @@ fn a_replica_gets_all_its_nodes_or_says_why_it_waits() {
         )
         .await;
         soon(&sql, PROCESSES, "r1|0|1|running").await;
+        // Other nodes are asked from the feature level on that PROCESSES needs.
+        let running = "select count(*) from mz_internal.mz_cluster_replica_processes where status = 'running'";
+        soon(&sql, running, "4").await;
 
         // The old replica serves while its successor has no nodes.
         must(&sql, "alter cluster big set (processes 2)").await;
@@ -55,6 +58,13 @@ fn a_replica_gets_all_its_nodes_or_says_why_it_waits() {
         must(&sql, "alter node 2 drain").await;
         soon(&sql, &hosts, "r1|{1,3}").await;
         assert_eq!(column(&sql, "table m").await, "3");
+        let series = |id| {
+            let (_, metrics) = mesh.node(place(id)).http("/metrics").expect("metrics");
+            metrics
+                .matches("clusterd_replica_process_waiting{cluster=\"big\"")
+                .count()
+        };
+        assert!(series(1) + series(3) > 0);
         must(&sql, "alter node 2 undrain").await;
         let voters =
             "select count(*) from mz_internal.mz_node_liveness where role in ('leader', 'voter')";
@@ -65,5 +75,20 @@ fn a_replica_gets_all_its_nodes_or_says_why_it_waits() {
             from mz_internal.mz_cluster_replica_processes where cluster = 'big' and node = 3";
         soon(&sql, third, "unreachable|node 3 does not answer|NULL").await;
         mesh.resume(place(3));
+    });
+}
+
+#[test]
+fn several_processes_need_feature_level_2() {
+    run(async {
+        let node = Node::start_with(|launch| launch.args(&["--hold-level", "1"]));
+        let sql = node.sql().await;
+        assert_eq!(sql.state("create cluster big (processes 2)").await, "0A000");
+        must(&sql, "create cluster big (processes 1)").await;
+        assert_eq!(
+            sql.state("alter cluster big set (processes 2)").await,
+            "0A000"
+        );
+        soon(&sql, PROCESSES, "r1|0|1|running").await;
     });
 }

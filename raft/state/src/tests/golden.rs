@@ -455,7 +455,13 @@ fn processes_keep_their_bytes() {
     assert!(elsewhere.process_nodes().is_empty());
     let log = commands[3..].iter().flat_map(Command::encode);
     let log: String = log.map(|b| format!("{b:02x}")).collect();
-    assert_eq!((log.as_str(), xxh3_64(&bytes)), ("GOLD", 0));
+    assert_eq!(
+        (log.as_str(), xxh3_64(&bytes)),
+        (
+            "0101fbd00701010101010100013201020000000115010101010201010101020201",
+            10289299993762582977
+        )
+    );
 }
 
 fn every_kind_of_rule() -> Vec<Rule> {
