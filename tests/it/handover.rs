@@ -257,7 +257,8 @@ fn a_cluster_gets_other_workers_while_its_views_are_read() {
             "alter cluster one set (workers 1, replication factor 2)",
         )
         .await;
-        let all = "one|r1|1 workers|1|t|t one|r2|1 workers|NULL|NULL|NULL";
+        let all = "one|r1|1 workers|1|t|t|1|{1}|NULL \
+             one|r2|1 workers|NULL|NULL|NULL|1|NULL|waiting for nodes: 1 needed, 0 free";
         soon(&sql, shown, all).await;
         // What leaves does so after a restart, too.
         must(&sql, "alter cluster one set (workers 3)").await;

@@ -437,7 +437,7 @@ impl Names<'_> {
                 let details = format!("owner {}", quote(&self.role(*owner)));
                 vec![self.about("alter", on, details)]
             }
-            // Done by the system, or for one session.
+            // Done by the system, for one session, or beside an operation that is recorded.
             CatalogOp::KeepReplicas(_)
             | CatalogOp::SetProcesses { .. }
             | CatalogOp::WantReplans { .. }
