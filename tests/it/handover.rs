@@ -264,7 +264,8 @@ fn a_cluster_gets_other_workers_while_its_views_are_read() {
         must(&sql, "alter cluster one set (workers 3)").await;
         node.crash();
         let sql = node.sql().await;
-        let all = "one|r1|3 workers|1|t|t one|r2|3 workers|NULL|NULL|NULL";
+        let all = "one|r1|3 workers|1|t|t|1|{1}|NULL \
+             one|r2|3 workers|NULL|NULL|NULL|1|NULL|waiting for nodes: 1 needed, 0 free";
         soon(&sql, shown, all).await;
         assert_eq!(column(&sql, READ).await, read_gives());
     });
