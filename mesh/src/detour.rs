@@ -10,7 +10,7 @@
 //! ([`Router::probe`]): it pings it directly on each lane, and where that fails, through all other
 //! nodes at once. The first node through which an answer comes relays what is sent on that lane,
 //! until the peer answers directly again. A node that receives a relayed message probes its sender,
-//! too.
+//! too. The exchange lane is not probed: it takes the route of the bulk lane.
 //!
 //! What this is not: it sends nothing twice, and does not reroute what is in flight: a call over a
 //! link that breaks fails as it would without detours. There is at most one relay between two
@@ -48,7 +48,7 @@ const OPEN_WITHIN: Duration = Duration::from_secs(2);
 pub struct DetourTransport(Arc<Router>);
 
 /// The relay for messages to a peer, for each lane; `None`: they are sent directly.
-type Vias = [Option<NodeId>; Lane::ALL.len()];
+type Vias = [Option<NodeId>; Lane::PERMANENT.len()];
 
 struct Router {
     inner: Arc<dyn Transport>,
@@ -126,7 +126,12 @@ impl Router {
             return None;
         }
         let watched = self.watched.read().unwrap_or_else(PoisonError::into_inner);
-        watched.get(&peer)?.vias[usize::from(lane.code())]
+        let probed = match lane {
+            Lane::Raft | Lane::Control | Lane::Peek | Lane::Bulk => lane,
+            // A probe would connect it.
+            Lane::Exchange => Lane::Bulk,
+        };
+        watched.get(&peer)?.vias[usize::from(probed.code())]
     }
 
     fn change_watched<T>(&self, change: impl FnOnce(&mut HashMap<NodeId, Watched>) -> T) -> T {
@@ -164,7 +169,7 @@ impl Router {
         let is_member = || self.peers().contains(&peer);
         while is_member() {
             self.change_watched(|watched| watched.entry(peer).or_default().again = false);
-            let ways = join_all(Lane::ALL.map(|lane| self.way(peer, lane))).await;
+            let ways = join_all(Lane::PERMANENT.map(|lane| self.way(peer, lane))).await;
             let vias = std::array::from_fn(|lane| match ways[lane] {
                 Route::Via(node) => Some(node),
                 Route::Direct | Route::Nowhere => None,

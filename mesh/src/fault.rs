@@ -24,8 +24,8 @@ use protocol::{Kind, Lane};
 use repr::NodeId;
 
 use crate::{
-    CallError, CallHandler, Caller, LinkStats, Message, Refusal, Request, Stream, StreamHandler,
-    Transport,
+    CallError, CallHandler, Caller, EXCHANGE_IDLE_TIMEOUT, LinkStats, Message, Refusal, Request,
+    Stream, StreamHandler, Transport,
 };
 
 use rules::FaultEffect;
@@ -111,13 +111,17 @@ impl Seam {
 
     /// Resolves once the link to the peer was cut for so long that a connection would time out.
     async fn cut_for_long(&self, peer: NodeId, lane: Lane) {
+        let idle_timeout = match lane {
+            Lane::Raft | Lane::Control | Lane::Peek | Lane::Bulk => SILENCE,
+            Lane::Exchange => EXCHANGE_IDLE_TIMEOUT,
+        };
         let mut changed = self.faults.watch();
         loop {
             if peer != self.me && self.faults.is_cut(peer, lane) {
                 tokio::select! {
                     biased;
                     () = self.healed(&mut changed, peer, lane) => {}
-                    () = self.host.clock.sleep(SILENCE) => return,
+                    () = self.host.clock.sleep(idle_timeout) => return,
                 }
             } else {
                 // Cannot fail: the sender is part of `self`.

@@ -59,5 +59,7 @@ pub use stats::LinkStats;
 pub use stream::{
     STREAM_FRAME_BYTES_MAX, STREAM_WINDOW_BYTES, Stream, StreamReceiver, StreamSender,
 };
-pub use transport::{CallHandler, Caller, Message, Request, StreamHandler, Transport, ping};
+pub use transport::{
+    CallHandler, Caller, EXCHANGE_IDLE_TIMEOUT, Message, Request, StreamHandler, Transport, ping,
+};
 pub use version::{PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST, Versions};

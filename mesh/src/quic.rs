@@ -1,7 +1,7 @@
 //! The transport over QUIC.
 //!
 //! Each node has one UDP socket. A lane to a peer is one QUIC connection, made by the side that
-//! sends the requests (`link`) and accepted by the side that answers them (`serve`). So the four
+//! sends the requests (`link`) and accepted by the side that answers them (`serve`). So the
 //! lanes share no congestion window, no flow control and no buffer, and the two directions fail
 //! independently. On a connection, small messages are frames on one long-lived stream (`frame`,
 //! `queue`), and all that are queued are written at once. Large messages, and streams of the
@@ -11,6 +11,7 @@
 //! exchange and check their identities (`hello`).
 
 mod config;
+mod exchange;
 mod frame;
 mod hello;
 mod link;
@@ -32,10 +33,12 @@ use bytes::Bytes;
 use host::{BoxFuture, Host};
 use protocol::{Kind, Lane};
 use quinn::{
-    ClientConfig, ConnectionId, ConnectionIdGenerator, Endpoint, EndpointConfig, ServerConfig,
+    ClientConfig, Connecting, ConnectionError, ConnectionId, ConnectionIdGenerator, Endpoint,
+    EndpointConfig, Incoming, ServerConfig,
 };
 use repr::{Level, NodeId};
 use ring::hmac;
+use socket2::SockRef;
 use tokio::sync::watch;
 
 use crate::ca::Credentials;
@@ -57,6 +60,10 @@ pub use tls::TlsError;
 
 /// How long closing waits until the peers are told.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Receive buffer of the socket, if the system allows that much. All lanes share it, and one burst
+/// of a full lane overflows the usual 208 KiB, which drops Raft's packets as well.
+const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 
 /// Why a transport cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -81,7 +88,7 @@ struct Shared {
     config: QuicConfig,
     endpoint: Endpoint,
     /// For new connections.
-    client: Mutex<ClientConfig>,
+    configs: Mutex<(ServerConfig, ClientConfig)>,
     bound: SocketAddr,
     families: Families,
     registry: SharedRegistry,
@@ -139,11 +146,14 @@ impl QuicTransport {
         };
         let bound = socket.local_addr().map_err(bind)?;
         let families = Families::of(&socket).map_err(bind)?;
+        if let Err(error) = SockRef::from(&socket).set_recv_buffer_size(SOCKET_BUFFER_BYTES) {
+            tracing::debug!(%error, "cannot enlarge the receive buffer of the mesh socket");
+        }
         let versions = config.versions.clone();
         let runtime = Arc::new(runtime::HostRuntime(host.spawn.clone()));
         let endpoint = Endpoint::new(
             endpoint_config(&config, &host),
-            Some(server),
+            Some(server.clone()),
             socket,
             runtime,
         );
@@ -151,7 +161,7 @@ impl QuicTransport {
             endpoint: endpoint.map_err(bind)?,
             host,
             config,
-            client: Mutex::new(client),
+            configs: Mutex::new((server, client)),
             bound,
             families,
             registry: Arc::new(Registry::default()),
@@ -185,8 +195,8 @@ impl QuicTransport {
     pub fn use_credentials(&self, credentials: &Credentials) -> Result<(), StartError> {
         let shared = &*self.shared;
         let (server, client) = configs(&shared.config, credentials, &shared.peers)?;
-        shared.endpoint.set_server_config(Some(server));
-        *shared.client.lock().unwrap_or_else(PoisonError::into_inner) = client;
+        shared.endpoint.set_server_config(Some(server.clone()));
+        *shared.configs() = (server, client);
         Ok(())
     }
 
@@ -284,9 +294,28 @@ async fn accept(shared: Arc<Shared>) {
 }
 
 impl Shared {
-    fn client(&self) -> ClientConfig {
-        let client = self.client.lock();
-        client.unwrap_or_else(PoisonError::into_inner).clone()
+    fn configs(&self) -> std::sync::MutexGuard<'_, (ServerConfig, ClientConfig)> {
+        self.configs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn client(&self, lane: Lane) -> ClientConfig {
+        let mut client = self.configs().1.clone();
+        if lane == Lane::Exchange {
+            let rng = self.host.rng.clone();
+            client
+                .transport_config(Arc::new(self.config.quic_for_exchange(true)))
+                .initial_dst_cid_provider(Arc::new(move || exchange::marked_id(&*rng)));
+        }
+        client
+    }
+
+    fn accept(&self, incoming: Incoming) -> Result<Connecting, ConnectionError> {
+        if !exchange::is_marked(&incoming) {
+            return incoming.accept();
+        }
+        let mut server = self.configs().0.clone();
+        server.transport_config(Arc::new(self.config.quic_for_exchange(false)));
+        incoming.accept_with(Arc::new(server))
     }
 
     /// Notes that a peer refused this node because it was removed.
@@ -306,7 +335,9 @@ impl Shared {
     /// The link to a peer's lane, which is created on first use.
     fn link(self: &Arc<Shared>, to: NodeId, lane: Lane) -> Result<Arc<Link>, CallError> {
         let mut links = self.links();
-        if let Some(link) = links.links.get(&(to, lane)) {
+        if let Some(link) = links.links.get(&(to, lane))
+            && !link.needs_replacing()
+        {
             return Ok(link.clone());
         }
         if links.closed {

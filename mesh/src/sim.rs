@@ -24,10 +24,11 @@ use crate::registry::Registry;
 use crate::stats::Counters;
 use crate::stream::pipe;
 use crate::{
-    CallError, CallHandler, Caller, LinkStats, Message, Request, Stream, StreamError,
-    StreamHandler, StreamReceiver, StreamSender, Transport,
+    CallError, CallHandler, Caller, EXCHANGE_IDLE_TIMEOUT, LinkStats, Message, Request, Stream,
+    StreamError, StreamHandler, StreamReceiver, StreamSender, Transport,
 };
 
+const CRASHED: &str = "it crashed";
 const REMOVED: &str = "a node was removed from the environment";
 
 /// A network in memory. Clones share it.
@@ -39,6 +40,8 @@ pub struct SimNet {
 struct Net {
     host: Host,
     state: Mutex<State>,
+    /// Changes when a node starts.
+    started: watch::Sender<()>,
 }
 
 struct State {
@@ -68,6 +71,7 @@ impl SimNet {
         let inner = Net {
             host,
             state: Mutex::new(state),
+            started: watch::Sender::default(),
         };
         SimNet {
             inner: Arc::new(inner),
@@ -85,6 +89,7 @@ impl SimNet {
             removed: watch::Sender::default(),
         });
         self.inner.lock().nodes.insert(node, life.clone());
+        self.inner.started.send_replace(());
         SimTransport {
             net: self.inner.clone(),
             node: life,
@@ -95,7 +100,7 @@ impl SimNet {
     /// has to stop the tasks of the node itself.
     pub fn crash(&self, node: NodeId) {
         if let Some(life) = self.inner.lock().nodes.remove(&node) {
-            life.end("it crashed");
+            life.end(CRASHED);
         }
     }
 }
@@ -157,14 +162,21 @@ impl Net {
         Err(CallError::Lost { to, reason })
     }
 
-    fn carry(self: &Arc<Net>, ends: [Arc<SimNode>; 2], from: StreamReceiver, to: StreamSender) {
+    fn carry(
+        self: &Arc<Net>,
+        lane: Lane,
+        ends: [Arc<SimNode>; 2],
+        from: StreamReceiver,
+        to: StreamSender,
+    ) {
         let net = self.clone();
-        let work = net.clone().carried(ends, from, to);
+        let work = net.clone().carried(lane, ends, from, to);
         net.host.spawn.spawn("mesh-sim-stream", Box::pin(work));
     }
 
     async fn carried(
         self: Arc<Net>,
+        lane: Lane,
         ends: [Arc<SimNode>; 2],
         mut from: StreamReceiver,
         mut to: StreamSender,
@@ -173,8 +185,8 @@ impl Net {
         loop {
             let item = tokio::select! {
                 biased;
-                reason = left.ended() => return self.broken(to, reason).await,
-                reason = right.ended() => return self.broken(to, reason).await,
+                reason = left.ended() => return self.broken(lane, left, to, reason).await,
+                reason = right.ended() => return self.broken(lane, right, to, reason).await,
                 () = left.removal_of(right.me.node) => return to.fail(removed()),
                 () = right.removal_of(left.me.node) => return to.fail(removed()),
                 () = to.gone() => return,
@@ -192,9 +204,19 @@ impl Net {
         }
     }
 
-    async fn broken(&self, to: StreamSender, reason: String) {
-        let idle_timeout = self.lock().idle_timeout;
-        self.host.clock.sleep(idle_timeout).await;
+    /// Fails a stream when the end of `ended` is noticed.
+    async fn broken(&self, lane: Lane, ended: &SimNode, to: StreamSender, reason: String) {
+        if lane == Lane::Exchange && reason == CRASHED {
+            let mut started = self.started.subscribe();
+            tokio::select! {
+                biased;
+                _ = started.wait_for(|()| self.lock().nodes.contains_key(&ended.me.node)) => {}
+                () = self.host.clock.sleep(EXCHANGE_IDLE_TIMEOUT) => {}
+            }
+        } else {
+            let idle_timeout = self.lock().idle_timeout;
+            self.host.clock.sleep(idle_timeout).await;
+        }
         to.fail(StreamError::Lost(reason));
     }
 }
@@ -354,8 +376,8 @@ impl Transport for SimTransport {
             let (inward, receiver) = pipe();
             let (carried, theirs) = Stream::pair();
             let ends = [from.clone(), peer.clone()];
-            net.carry(ends.clone(), outward, carried.sender);
-            net.carry(ends, carried.receiver, inward);
+            net.carry(message.lane, ends.clone(), outward, carried.sender);
+            net.carry(message.lane, ends, carried.receiver, inward);
             let request = peer.request(from.me, message);
             if let Some(handler) = peer.registry.open(request, theirs) {
                 let work = async move {
@@ -522,6 +544,33 @@ pub(crate) mod tests {
             matches!(refused, Err(CallError::Refused { .. })),
             "{refused:?}"
         );
+    }
+
+    #[tokio::test]
+    async fn an_exchange_stream_to_a_crashed_node_ends_at_its_restart_or_the_idle_timeout() {
+        for (restart_s, lost_s) in [(5, 5), (40, 30)] {
+            let net = SimNet::new(host(1));
+            let (one, two) = (net.start(NodeId(1), 1), net.start(NodeId(2), 1));
+            let hold = |_: Request, stream: Stream| -> BoxFuture<'static, ()> {
+                Box::pin(async move { stream.sender.gone().await })
+            };
+            two.serve_streams(Lane::Exchange, Kind(2), Arc::new(hold));
+            let opening = Message::new(Lane::Exchange, Kind(2), "");
+            let opened = one.open(NodeId(2), opening, Duration::from_secs(1));
+            let mut stream = opened.await.unwrap();
+            let clock = &net.inner.host.clock;
+            let crashed = clock.now();
+            net.crash(NodeId(2));
+            let restart = async {
+                clock.sleep(Duration::from_secs(restart_s)).await;
+                net.start(NodeId(2), 2)
+            };
+            let lost = async {
+                assert!(matches!(stream.receiver.next().await, Some(Err(_))));
+                assert_eq!(clock.now().since(crashed).as_secs(), lost_s);
+            };
+            tokio::join!(restart, lost);
+        }
     }
 
     #[tokio::test]

@@ -10,6 +10,9 @@ use repr::NodeId;
 
 use crate::{CallError, LinkStats, Refusal, Stream};
 
+/// How long the streams of [`Lane::Exchange`] outlast a silent peer.
+pub const EXCHANGE_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// An outgoing message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {

@@ -17,11 +17,24 @@ pub enum Lane {
     Peek,
     /// Large or long transfers: snapshots, subscriptions.
     Bulk,
+    /// Streams between the processes of a replica. Losing one costs a rebuild, so they outlast
+    /// pauses that end those of other lanes. It connects only on demand, and must not be used below
+    /// feature level 2: older releases refuse it.
+    Exchange,
 }
 
 impl Lane {
     /// All lanes, the most urgent first.
-    pub const ALL: [Lane; 4] = [Lane::Raft, Lane::Control, Lane::Peek, Lane::Bulk];
+    pub const ALL: [Lane; 5] = [
+        Lane::Raft,
+        Lane::Control,
+        Lane::Peek,
+        Lane::Bulk,
+        Lane::Exchange,
+    ];
+
+    /// The lanes that all nodes keep connected, and may ping.
+    pub const PERMANENT: [Lane; 4] = [Lane::Raft, Lane::Control, Lane::Peek, Lane::Bulk];
 
     /// Its number on the wire, which never changes. Also its place in [`Lane::ALL`].
     pub fn code(self) -> u8 {
@@ -30,6 +43,7 @@ impl Lane {
             Lane::Control => 1,
             Lane::Peek => 2,
             Lane::Bulk => 3,
+            Lane::Exchange => 4,
         }
     }
 
@@ -45,6 +59,7 @@ impl Lane {
             Lane::Control => "control",
             Lane::Peek => "peek",
             Lane::Bulk => "bulk",
+            Lane::Exchange => "exchange",
         }
     }
 
@@ -165,11 +180,20 @@ mod tests {
     #[test]
     fn codes_and_names_stay() {
         let all: Vec<_> = Lane::ALL.iter().map(|l| (l.code(), l.name())).collect();
-        assert_eq!(all, [(0, "raft"), (1, "control"), (2, "peek"), (3, "bulk")]);
+        assert_eq!(
+            all,
+            [
+                (0, "raft"),
+                (1, "control"),
+                (2, "peek"),
+                (3, "bulk"),
+                (4, "exchange")
+            ]
+        );
         for lane in Lane::ALL {
             assert_eq!(Lane::from_code(lane.code()), Some(lane));
             assert_eq!(Lane::from_name(lane.name()), Some(lane));
         }
-        assert_eq!((Lane::from_code(4), Lane::from_name("x")), (None, None));
+        assert_eq!((Lane::from_code(5), Lane::from_name("x")), (None, None));
     }
 }

@@ -60,7 +60,7 @@ impl Node {
 
     /// The relay for messages to `peer`, for each lane.
     fn vias(&self, peer: u64) -> [Option<u64>; 4] {
-        Lane::ALL.map(|lane| self.transport.0.via(NodeId(peer), lane).map(|node| node.0))
+        Lane::PERMANENT.map(|lane| self.transport.0.via(NodeId(peer), lane).map(|node| node.0))
     }
 }
 
@@ -98,6 +98,8 @@ async fn only_lanes_without_answers_are_relayed() {
     assert!(one.ask(2, Lane::Bulk).await.is_err());
     host.clock.sleep(2 * PATIENCE).await;
     assert_eq!(one.vias(2), [None, None, None, Some(3)]);
+    let links = one.transport.stats();
+    assert!(links.iter().all(|link| link.lane != Lane::Exchange));
 }
 
 #[tokio::test]

@@ -89,7 +89,7 @@ pub struct Faults {
 /// A line that is not a command of the fault injector.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0}: expected `detours off`, `detours on`, or `cut`, `set`, `clear` or `show` and words out of direction=in|out, peer=<node>, lane=raft|control|peek|bulk, lost=<share>, twice=<share>, delay_ms=<min>..<max>"
+    "{0}: expected `detours off`, `detours on`, or `cut`, `set`, `clear` or `show` and words out of direction=in|out, peer=<node>, lane=raft|control|peek|bulk|exchange, lost=<share>, twice=<share>, delay_ms=<min>..<max>"
 )]
 pub struct FaultCommandError(String);
 

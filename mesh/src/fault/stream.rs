@@ -8,6 +8,9 @@ use super::rules::Direction;
 use crate::stream::Item;
 use crate::{Stream, StreamError, StreamReceiver, StreamSender};
 
+/// Limit on the frames that share one delay.
+const BATCH_FRAMES_MAX: usize = 1024;
+
 /// Wraps a stream, so that the faults of `seam` apply to it.
 pub(super) fn faulty(stream: Stream, seam: Seam, peer: NodeId, lane: Lane) -> Stream {
     let (user, own) = Stream::pair();
@@ -36,26 +39,33 @@ struct StreamDirection {
 impl StreamDirection {
     async fn carry(self, mut from: StreamReceiver, mut to: StreamSender) {
         loop {
-            let item = tokio::select! {
+            let items = tokio::select! {
                 biased;
                 () = self.seam.cut_for_long(self.peer, self.lane) => {
                     let reason = "idle timeout".to_owned();
                     return to.fail(StreamError::Lost(reason));
                 }
                 () = to.gone() => return,
-                item = self.next(&mut from) => item,
+                items = self.next(&mut from) => items,
             };
-            match to.pass_on(item).await {
-                Some(open) => to = open,
-                None => return,
+            for item in items {
+                match to.pass_on(item).await {
+                    Some(open) => to = open,
+                    None => return,
+                }
             }
         }
     }
 
-    /// The next item, once it has arrived.
-    async fn next(&self, from: &mut StreamReceiver) -> Option<Item> {
-        let item = from.next_item().await;
+    /// The next items, once they have arrived.
+    async fn next(&self, from: &mut StreamReceiver) -> Vec<Option<Item>> {
+        let mut items = vec![from.next_item().await];
+        if self.lane == Lane::Exchange {
+            // It carries thousands of frames a second, whose delays must not add up.
+            let ready = std::iter::from_fn(|| from.ready_item());
+            items.extend(ready.take(BATCH_FRAMES_MAX).map(Some));
+        }
         self.seam.pass(self.direction, self.peer, self.lane).await;
-        item
+        items
     }
 }

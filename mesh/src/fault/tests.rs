@@ -41,6 +41,7 @@ fn world() -> World {
             })
         };
         faulty.serve_streams(Lane::Bulk, Kind(2), Arc::new(mirror));
+        faulty.serve_streams(Lane::Exchange, Kind(2), Arc::new(mirror));
         Arc::new(faulty)
     };
     let (one, two) = (node(1), node(2));
@@ -188,4 +189,28 @@ async fn a_stream_survives_loss_and_breaks_when_cut_for_long() {
         "{after:?}"
     );
     stream.sender.gone().await;
+}
+
+#[tokio::test]
+async fn an_exchange_stream_outlasts_a_cut_until_its_own_idle_timeout() {
+    let World { host, one, .. } = world();
+    let opening = Message::new(Lane::Exchange, Kind(2), Bytes::new());
+    let mut stream = one.open(NodeId(2), opening, SECOND).await.unwrap();
+    one.faults().execute("set delay_ms=20").unwrap();
+    one.faults().cut(NodeId(2), None);
+    for n in 0..200u8 {
+        stream.sender.send(vec![n].into()).await.unwrap();
+    }
+    host.clock.sleep(5 * SECOND).await;
+    one.faults().clear(Some(NodeId(2)));
+    let healed = host.clock.now();
+    for n in 0..200u8 {
+        assert_eq!(stream.receiver.next().await, Some(Ok(vec![n].into())));
+    }
+    let cut = host.clock.now();
+    assert!(cut.since(healed) < SECOND);
+    one.faults().cut(NodeId(2), None);
+    let read = stream.receiver.next().await;
+    assert!(matches!(read, Some(Err(StreamError::Lost(_)))), "{read:?}");
+    assert_eq!(host.clock.now().since(cut).as_secs(), 30);
 }

@@ -1,13 +1,15 @@
 //! Settings of a QUIC transport.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quinn::{Connection, IdleTimeout, TransportConfig, VarInt};
 
+use super::exchange::ProbingConfig;
 use crate::ca::Credentials;
 use crate::join::{JOIN_BYTES_MAX, REQUESTS_MAX};
-use crate::{AdmittedKeys, Identity, Versions};
+use crate::{AdmittedKeys, EXCHANGE_IDLE_TIMEOUT, Identity, Versions};
 
 /// Receive window of a connection. It is never reached, because the streams have limits of their
 /// own ([`STREAM_WINDOW_BYTES`], [`Limits::streams_max`]). All streams would share a smaller one,
@@ -42,6 +44,7 @@ pub struct Timing {
     /// Keep-alive interval of idle connections, on the side that made them.
     pub keep_alive: Duration,
     /// Idle timeout of a connection. After it, everything that waits on the connection fails.
+    /// The exchange lane has [`EXCHANGE_IDLE_TIMEOUT`] instead.
     pub idle_timeout: Duration,
     /// Timeout of one attempt to connect.
     pub connect_timeout: Duration,
@@ -175,6 +178,18 @@ impl QuicConfig {
         } else {
             limit_pre_auth(&mut config)
         };
+        config
+    }
+
+    /// As [`QuicConfig::quic`], for the exchange lane. Both sides send keep-alives, because either
+    /// may have lost data in a partition.
+    pub(super) fn quic_for_exchange(&self, dialing: bool) -> TransportConfig {
+        let keep_alive = self.timing.keep_alive;
+        let mut config = self.quic(dialing);
+        config
+            .max_idle_timeout(IdleTimeout::try_from(EXCHANGE_IDLE_TIMEOUT).ok())
+            .keep_alive_interval(Some(keep_alive))
+            .congestion_controller_factory(Arc::new(ProbingConfig { keep_alive }));
         config
     }
 }

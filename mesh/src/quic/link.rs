@@ -4,6 +4,9 @@
 //! connects, carries frames both ways until the connection ends, fails the calls that wait for
 //! answers, and connects again. After a failed attempt to connect, requests fail at once until
 //! another one succeeds.
+//!
+//! A link of the exchange lane makes one attempt, and ends with its connection. The next request
+//! starts a new link.
 
 mod dial;
 
@@ -186,6 +189,16 @@ impl Link {
         }
     }
 
+    /// Whether it has lost its connection and will not make another.
+    pub(super) fn needs_replacing(&self) -> bool {
+        self.lane == Lane::Exchange
+            && match &self.lock().phase {
+                Phase::Connecting => false,
+                Phase::Up(connection) => connection.close_reason().is_some(),
+                Phase::Down(_) | Phase::Over(_) => true,
+            }
+    }
+
     /// Connects now, if the link waits for its next attempt.
     pub(super) fn kick(&self) {
         self.kick.notify_one();
@@ -304,6 +317,14 @@ impl Link {
     // What the supervisor does.
 
     async fn supervise(self: Arc<Link>) {
+        if self.lane == Lane::Exchange {
+            let error = match self.dial().await {
+                Ok((connection, send, recv)) => self.carry(connection, send, recv).await,
+                Err(error) => error,
+            };
+            self.enter(Phase::Over(error.clone()), Some(&error));
+            return;
+        }
         let mut backoff = self.shared.config.timing.backoff_min;
         loop {
             match self.dial().await {

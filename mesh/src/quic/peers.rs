@@ -87,6 +87,9 @@ struct Peer {
     /// One of them was reset since the last handshake: the process has ended, or had dropped the
     /// connection.
     was_reset: bool,
+    /// Connections of the exchange lane, which are not among the others: they stay open long after
+    /// a process has ended, so they do not show that it runs.
+    exchanges: Vec<Connection>,
     /// It was logged that the node cannot be reached.
     is_missed: bool,
 }
@@ -119,7 +122,11 @@ impl Peers {
             inner.peers.remove(&node)
         };
         let reason = Rejection::Removed(node).to_string();
-        for connection in peer.into_iter().flat_map(|p| p.connections) {
+        for connection in peer
+            .into_iter()
+            .flat_map(|p| [p.connections, p.exchanges])
+            .flatten()
+        {
             connection.close(CLOSED_REMOVED, reason.as_bytes());
         }
     }
@@ -167,11 +174,12 @@ impl Peers {
         &self,
         clock: &dyn Clock,
         them: &Identity,
+        lane: Lane,
         connection: &Connection,
     ) -> Result<(), ReadHelloError> {
         let node = them.name.node;
         loop {
-            let admitted = self.admit(them, connection);
+            let admitted = self.admit(them, lane, connection);
             let admitted = admitted.map_err(ReadHelloError::Rejected)?;
             let Some((rivals, was_reset)) = admitted else {
                 return Ok(());
@@ -186,9 +194,7 @@ impl Peers {
                     }
                 }
             }
-            for old in rivals {
-                old.close(CLOSED_REPLACED, b"a later start of this node has connected");
-            }
+            rivals.iter().for_each(close_replaced);
         }
     }
 
@@ -197,6 +203,7 @@ impl Peers {
     fn admit(
         &self,
         them: &Identity,
+        lane: Lane,
         connection: &Connection,
     ) -> Result<Option<(Vec<Connection>, bool)>, Rejection> {
         let node = them.name.node;
@@ -209,13 +216,21 @@ impl Peers {
         let peer = inner.peers.entry(node).or_default();
         peer.was_reset |= peer.connections.iter().any(is_reset);
         peer.connections.retain(|c| c.close_reason().is_none());
-        if peer.is_later(node, start)? && !peer.connections.is_empty() {
-            return Ok(Some((peer.connections.clone(), peer.was_reset)));
+        if peer.is_later(node, start)? {
+            if !peer.connections.is_empty() {
+                return Ok(Some((peer.connections.clone(), peer.was_reset)));
+            }
+            peer.exchanges.iter().for_each(close_replaced);
         }
+        peer.exchanges.retain(|c| c.close_reason().is_none());
         peer.start = Some(start);
         peer.met_at = Some(canonical(connection.remote_address()));
         peer.was_reset = false;
-        peer.connections.push(connection.clone());
+        if lane == Lane::Exchange {
+            peer.exchanges.push(connection.clone());
+        } else {
+            peer.connections.push(connection.clone());
+        }
         Ok(None)
     }
 
@@ -277,6 +292,10 @@ impl Peer {
             Some(_) | None => Ok(true),
         }
     }
+}
+
+fn close_replaced(connection: &Connection) {
+    connection.close(CLOSED_REPLACED, b"a later start of this node has connected");
 }
 
 fn is_reset(connection: &Connection) -> bool {

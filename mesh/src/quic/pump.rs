@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use quinn::{ReadError, RecvStream, SendStream, VarInt};
 
 use super::frame::{Decoder, Frame, FrameError};
+use super::link::Reason;
 use crate::stats::Counters;
 use crate::stream::Item;
 use crate::{StreamError, StreamReceiver, StreamSender};
@@ -20,6 +21,10 @@ const BATCH_BYTES: usize = 256 << 10;
 
 /// Limit on the bytes that are read at once.
 pub(super) const READ_BYTES: usize = 256 << 10;
+
+/// Limit on the chunks that a stream reads at once. A chunk is at most a packet, and each read
+/// locks the connection.
+const READ_CHUNKS: usize = 32;
 
 /// Sends one direction to the peer, until it ends or nobody reads it.
 pub(super) async fn outward(mut from: StreamReceiver, mut to: SendStream, counters: Arc<Counters>) {
@@ -112,6 +117,8 @@ pub(super) async fn inward(
     to: StreamSender,
     counters: Arc<Counters>,
 ) -> Result<(), FrameError> {
+    let mut chunks = [const { Bytes::new() }; READ_CHUNKS];
+    let mut unread = 0..0;
     loop {
         while let Some(frame) = decoder.next()? {
             match frame {
@@ -136,19 +143,28 @@ pub(super) async fn inward(
                 | Frame::Open { .. }) => return Err(FrameError::Unexpected(other.name())),
             }
         }
-        let chunk = tokio::select! {
+        if let Some(next) = unread.next() {
+            let chunk = std::mem::take(&mut chunks[next]);
+            Counters::add(&counters.bytes_received, chunk.len());
+            decoder.feed(chunk);
+            continue;
+        }
+        let read = tokio::select! {
             biased;
-            chunk = from.read_chunk(READ_BYTES, true) => chunk,
+            read = from.read_chunks(&mut chunks) => read,
             () = to.gone() => return stop(from),
         };
-        match chunk {
-            Ok(Some(chunk)) => {
-                Counters::add(&counters.bytes_received, chunk.bytes.len());
-                decoder.feed(chunk.bytes);
-            }
+        match read {
+            Ok(Some(count)) => unread = 0..count,
             Ok(None) => return Err(FrameError::Truncated),
             Err(ReadError::Reset(_)) => {
                 to.fail(StreamError::Lost("its sender was dropped".to_owned()));
+                return Ok(());
+            }
+            Err(ReadError::ConnectionLost(error)) => {
+                let (Reason::Rejected(why) | Reason::Removed(why) | Reason::Ended(why)) =
+                    error.into();
+                to.fail(StreamError::Lost(format!("connection lost: {why}")));
                 return Ok(());
             }
             Err(error) => {

@@ -66,7 +66,7 @@ enum AcceptedClient {
 }
 
 async fn meet(shared: &Arc<Shared>, incoming: Incoming) -> Result<AcceptedClient, Reason> {
-    let connection = incoming.accept()?.await?;
+    let connection = shared.accept(incoming)?.await?;
     if tls::wants_to_join(&connection) {
         return Ok(AcceptedClient::Joiner(connection));
     }
@@ -100,7 +100,9 @@ async fn greet(
     let checked = checked.and_then(|()| shared.peers.check_key(&proven));
     checked.map_err(ReadHelloError::Rejected)?;
     let clock = &*shared.host.clock;
-    let met = shared.peers.meet(clock, &theirs.identity, connection);
+    let met = shared
+        .peers
+        .meet(clock, &theirs.identity, theirs.lane, connection);
     met.await?;
     shared.config.trust(connection);
     hello::write(&mut send, &mine).await?;

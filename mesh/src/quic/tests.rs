@@ -5,6 +5,7 @@
     reason = "these run on the real network and the real clock"
 )]
 
+mod exchange;
 mod failures;
 mod handshake;
 mod hostile;

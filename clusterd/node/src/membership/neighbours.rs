@@ -147,7 +147,7 @@ impl Neighbours {
             let asks = others.iter().map(|node| self.ask(*node));
             futures::future::join_all(asks).await;
             if round.is_multiple_of(PING_ROUNDS) {
-                let lanes = |node: NodeId| Lane::ALL.map(|lane| self.ping(node, lane));
+                let lanes = |node: NodeId| Lane::PERMANENT.map(|lane| self.ping(node, lane));
                 futures::future::join_all(others.into_iter().flat_map(lanes)).await;
             }
             self.host.clock.sleep(ASK_EVERY).await;

@@ -236,6 +236,7 @@ pub(in crate::quic) struct EstablishedConnection {
     pub connection: Connection,
     /// The identity of the other side, as its hello and its certificate state it.
     pub them: Identity,
+    lane: Lane,
     send: SendStream,
     recv: RecvStream,
 }
@@ -247,7 +248,10 @@ impl EstablishedConnection {
         shared: &Shared,
     ) -> Result<EstablishedConnection, Reason> {
         let clock = &*shared.host.clock;
-        let met = shared.peers.meet(clock, &self.them, &self.connection).await;
+        let met = shared
+            .peers
+            .meet(clock, &self.them, self.lane, &self.connection)
+            .await;
         match met {
             Ok(()) => Ok(self),
             Err(error) => Err(refused(&self.connection, error).await),
@@ -261,7 +265,7 @@ pub(in crate::quic) async fn greet(
     at: SocketAddr,
     lane: Lane,
 ) -> Result<EstablishedConnection, Reason> {
-    let client = shared.client();
+    let client = shared.client(lane);
     let connecting = shared.endpoint.connect_with(client, at, SERVER_NAME);
     let connecting = connecting.map_err(|error| error.to_string())?.await;
     let connection = connecting.map_err(|error| match error {
@@ -272,6 +276,7 @@ pub(in crate::quic) async fn greet(
         Ok((them, send, recv)) => Ok(EstablishedConnection {
             connection,
             them,
+            lane,
             send,
             recv,
         }),
