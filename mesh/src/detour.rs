@@ -10,7 +10,8 @@
 //! ([`Router::probe`]): it pings it directly on each lane, and where that fails, through all other
 //! nodes at once. The first node through which an answer comes relays what is sent on that lane,
 //! until the peer answers directly again. A node that receives a relayed message probes its sender,
-//! too. The exchange lane is not probed: it takes the route of the bulk lane.
+//! too. The exchange lane is not probed: it takes the relay of the bulk lane, and a stream
+//! does so only if a direct ping fails as well.
 //!
 //! What this is not: it sends nothing twice, and does not reroute what is in flight: a call over a
 //! link that breaks fails as it would without detours. There is at most one relay between two
@@ -281,6 +282,30 @@ impl Router {
         Box::pin(async move { call.await.map_err(|error| direct_error(error, to)) })
     }
 
+    /// Opens a stream, with `via` as the relay if there is one.
+    fn open(
+        self: Arc<Self>,
+        via: Option<NodeId>,
+        to: NodeId,
+        message: Message,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Result<Stream, CallError>> {
+        let opening = match via {
+            None => self.inner.open(to, message, timeout),
+            Some(via) => self.inner.open(via, wrapped(to, None, message), timeout),
+        };
+        Box::pin(async move {
+            let opened = opening.await;
+            if opened.as_ref().is_err_and(is_unanswered) {
+                self.probe(to);
+            }
+            match via {
+                None => opened,
+                Some(_) => opened.map_err(|error| direct_error(error, to)),
+            }
+        })
+    }
+
     /// Handles a call that was relayed to this node, or that this node is to relay.
     async fn call_passed(self: Arc<Self>, request: Request) -> Result<Bytes, Refusal> {
         let deadline = request.deadline;
@@ -496,19 +521,16 @@ impl Transport for DetourTransport {
     ) -> BoxFuture<'static, Result<Stream, CallError>> {
         let ways = self.0.clone();
         let via = ways.via(to, message.lane);
-        let opening = match via {
-            None => ways.inner.open(to, message, timeout),
-            Some(via) => ways.inner.open(via, wrapped(to, None, message), timeout),
-        };
+        if via.is_none() || message.lane != Lane::Exchange {
+            return ways.open(via, to, message, timeout);
+        }
+        // A peer that has just restarted is often relayed to for a moment. Its replica starts then,
+        // and would depend on the relay for as long as it runs.
         Box::pin(async move {
-            let opened = opening.await;
-            if opened.as_ref().is_err_and(is_unanswered) {
-                ways.probe(to);
-            }
-            match via {
-                None => opened,
-                Some(_) => opened.map_err(|error| direct_error(error, to)),
-            }
+            let within = OPEN_WITHIN.min(timeout / 2);
+            let direct = ping(&*ways.inner, &*ways.host.clock, to, message.lane, within).await;
+            let via = via.filter(|_| direct.is_err());
+            ways.open(via, to, message, timeout - within).await
         })
     }
 

@@ -47,6 +47,7 @@ fn three_nodes() -> (Host, [Node; 3]) {
             transport.serve_calls(lane, WHO, Arc::new(tell));
         }
         transport.serve_streams(Lane::Bulk, ECHO, Arc::new(echo));
+        transport.serve_streams(Lane::Exchange, ECHO, Arc::new(echo));
         Node { transport, faults }
     };
     (host.clone(), [node(1), node(2), node(3)])
@@ -100,6 +101,27 @@ async fn only_lanes_without_answers_are_relayed() {
     assert_eq!(one.vias(2), [None, None, None, Some(3)]);
     let links = one.transport.stats();
     assert!(links.iter().all(|link| link.lane != Lane::Exchange));
+}
+
+#[tokio::test]
+async fn an_exchange_stream_is_relayed_only_if_its_own_link_is_down() {
+    for (cut, is_relayed) in [("cut peer=2 lane=bulk", false), ("cut peer=2", true)] {
+        let (host, [one, _two, three]) = three_nodes();
+        one.faults.execute(cut).unwrap();
+        assert!(one.ask(2, Lane::Bulk).await.is_err());
+        host.clock.sleep(2 * PATIENCE).await;
+        let opening = Message::new(Lane::Exchange, ECHO, Bytes::new());
+        let opened = one.transport.open(NodeId(2), opening, SECOND).await;
+        assert_eq!(
+            opened.unwrap().receiver.next().await,
+            Some(Ok("n1 11".into()))
+        );
+        let links = three.transport.stats();
+        assert_eq!(
+            links.iter().any(|link| link.lane == Lane::Exchange),
+            is_relayed
+        );
+    }
 }
 
 #[tokio::test]
