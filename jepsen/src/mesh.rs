@@ -19,6 +19,7 @@ mod orders;
 mod ranges;
 mod register;
 mod rights;
+mod views;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,10 +35,12 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use client::Shared;
-use nemesis::{Field, Nemesis};
+use nemesis::{Field, Nemesis, processes};
 
 /// Pause between two faults.
 const SETTLE: Duration = Duration::from_millis(700);
+/// An upgrade takes as long as five other faults, so by default only one of so many turns has one.
+const TURNS_PER_UPGRADE: usize = 5;
 /// How long what ended statements have left behind may stay.
 const QUIET_WITHIN: Duration = Duration::from_secs(20);
 /// What must be zero on every node when no statement runs.
@@ -47,12 +50,25 @@ const LEFT_BEHIND: [&str; 2] = ["clusterd_read_holds", "clusterd_pending_peeks"]
 pub struct Options {
     #[arg(long)]
     binary: PathBuf,
-    #[arg(long, default_value_t = 3)]
-    nodes: usize,
+    /// 3 if not given; with --processes, enough for replicas of one process more.
+    #[arg(long)]
+    nodes: Option<usize>,
+    /// The views have two replicas of so many processes.
+    #[arg(long)]
+    processes: Option<usize>,
+    /// The build that `upgrade` changes to, and from; a changed copy of the binary if not given.
+    #[arg(long, requires = "processes")]
+    other_binary: Option<PathBuf>,
     /// Faults follow each other for at least so long.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Kinds of faults, separated by commas; all of them if not given.
+    /// So many faults, however long they take.
+    #[arg(long, conflicts_with_all = ["seconds", "peace"])]
+    faults: Option<usize>,
+    /// Pauses, partitions and the time between faults are a quarter as long.
+    #[arg(long)]
+    brief: bool,
+    /// Kinds of faults, separated by commas; all that suit the replicas if not given.
     #[arg(long, value_delimiter = ',')]
     nemesis: Vec<Nemesis>,
     /// Where the nodes run, and so what cuts them off from each other.
@@ -76,10 +92,25 @@ pub struct Options {
 }
 
 impl Options {
+    fn nodes(&self) -> usize {
+        let enough = self
+            .processes
+            .map_or(3, |count| processes::REPLICAS * (count + 1));
+        self.nodes.unwrap_or(enough)
+    }
+
+    fn kinds(&self) -> Vec<Nemesis> {
+        if !self.nemesis.is_empty() {
+            return self.nemesis.clone();
+        }
+        let all = Nemesis::value_variants().iter().copied();
+        all.filter(|kind| kind.is_default(self.processes.is_some()))
+            .collect()
+    }
+
     /// Whether disks are set back, and so all of them at the end.
     fn sets_back(&self) -> bool {
-        let wanted = self.nemesis.is_empty() || self.nemesis.contains(&Nemesis::SetBack);
-        wanted && !self.peace
+        self.kinds().contains(&Nemesis::SetBack) && !self.peace
     }
 }
 
@@ -109,13 +140,17 @@ struct Workloads {
 
 pub async fn run(options: &Options) -> Result<()> {
     ensure!(
-        options.nodes >= 3,
+        options.nodes() >= 3,
         "fewer than three nodes survive no fault"
+    );
+    ensure!(
+        options.nodes() >= processes::REPLICAS * options.processes.unwrap_or(1),
+        "too few nodes for two replicas"
     );
     let seed = options.seed.unwrap_or_else(rand::random);
     println!(
         "jepsen mesh: {} nodes, seed {seed} (replay with --seed {seed}; the faults follow it, the interleaving does not)",
-        options.nodes
+        options.nodes()
     );
     let temporary = tempfile::tempdir()?;
     let dir = options
@@ -136,11 +171,11 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 async fn form(options: &Options, dir: &Path) -> Result<Mesh, MeshError> {
-    let Options { binary, nodes, .. } = options;
+    let (binary, nodes) = (&options.binary, options.nodes());
     let formed = match options.network {
-        Network::Loopback => return Mesh::form(binary, dir, *nodes).await,
+        Network::Loopback => return Mesh::form(binary, dir, nodes).await,
         Network::Namespaces | Network::TryNamespaces => {
-            Mesh::form_in_namespaces(binary, dir, *nodes).await
+            Mesh::form_in_namespaces(binary, dir, nodes).await
         }
     };
     match formed {
@@ -149,7 +184,7 @@ async fn form(options: &Options, dir: &Path) -> Result<Mesh, MeshError> {
             println!(
                 "{line}\nNOT RUN IN NETWORK NAMESPACES, NO PACKET IS DROPPED BY THE KERNEL: {why}\nThe nodes run on loopback, and the fault wrapper cuts.\n{line}"
             );
-            Mesh::form(binary, dir, *nodes).await
+            Mesh::form(binary, dir, nodes).await
         }
         formed => formed,
     }
@@ -162,17 +197,24 @@ async fn clients_and_faults(
     dir: &Path,
 ) -> Result<()> {
     let mut rng = StdRng::seed_from_u64(seed);
+    if let Some(count) = options.processes {
+        processes::set_up(mesh, count).await?;
+    }
     set_up(mesh).await?;
     let shared = Shared::new(mesh.targets());
     let workloads = Workloads::default();
-    let clients = start(&shared, &workloads, options.clients, &mut rng);
-    let faults = faults(options, mesh, &shared, &mut rng).await;
+    let mut clients = start(&shared, &workloads, options.clients, &mut rng);
+    if options.processes.is_some() {
+        clients.push(tokio::spawn(views::run(Arc::clone(&shared))));
+    }
+    let faults = faults(options, mesh, &shared, dir, &mut rng).await;
     shared.stop();
     for client in clients {
         client.await.context("a client task")?;
     }
     println!("operations: {}", shared.show_counts());
     let faults = faults?;
+    nemesis::check_alive(mesh)?;
     judge(mesh, &shared, &workloads, dir).await?;
     let conflicts = contended::OPERATIONS.map(|what| shared.counted(what, "40001"));
     ensure!(
@@ -193,7 +235,7 @@ async fn clients_and_faults(
     Ok(())
 }
 
-async fn set_up(mesh: &Mesh) -> Result<()> {
+fn setup_statements() -> impl Iterator<Item = &'static str> {
     let setups = [
         "create table pulse (n bigint)",
         append::SETUP,
@@ -207,8 +249,11 @@ async fn set_up(mesh: &Mesh) -> Result<()> {
         ranges::SETUP,
         rights::SETUP,
     ];
-    let statements = setups.iter().flat_map(|setup| setup.split(';'));
-    for (number, statement) in statements.enumerate() {
+    setups.into_iter().flat_map(|setup| setup.split(';'))
+}
+
+async fn set_up(mesh: &Mesh) -> Result<()> {
+    for (number, statement) in setup_statements().enumerate() {
         let sql = mesh.sql(number % mesh.count()).await?;
         let done = sql.run(statement).await;
         done.map_err(|error| anyhow::anyhow!("{statement}: {}", error_text(&error)))?;
@@ -280,6 +325,7 @@ async fn faults(
     options: &Options,
     mesh: &mut Mesh,
     shared: &Arc<Shared>,
+    dir: &Path,
     rng: &mut StdRng,
 ) -> Result<usize> {
     let time = Duration::from_secs(options.seconds);
@@ -288,28 +334,39 @@ async fn faults(
         tokio::time::sleep(time).await;
         return Ok(0);
     }
-    let all: Vec<Nemesis> = if options.nemesis.is_empty() {
-        <Nemesis as clap::ValueEnum>::value_variants().to_vec()
-    } else {
-        options.nemesis.clone()
-    };
+    let all = options.kinds();
+    let mut other_build = options.other_binary.clone();
+    if other_build.is_none() && all.contains(&Nemesis::Upgrade) {
+        other_build = Some(processes::other_build(&options.binary, dir)?);
+    }
     let mut field = Field {
         mesh,
         shared: Arc::clone(shared),
         rng: StdRng::seed_from_u64(rng.random()),
         recover_max: Duration::from_millis(options.recover_ms_max),
         pulses: 0,
+        time_divisor: if options.brief { 4 } else { 1 },
+        processes: options.processes,
+        other_build,
+        views_may_stall: false,
     };
-    let (mut faults, mut turn) = (0, Vec::new());
-    while begun.elapsed() < time {
+    let (mut faults, mut turns, mut turn) = (0, 0_usize, Vec::new());
+    while options
+        .faults
+        .map_or(begun.elapsed() < time, |wanted| faults < wanted)
+    {
         if turn.is_empty() {
             turn = all.clone();
+            if options.nemesis.is_empty() && !turns.is_multiple_of(TURNS_PER_UPGRADE) {
+                turn.retain(|kind| *kind != Nemesis::Upgrade);
+            }
+            turns += 1;
             turn.shuffle(rng);
         }
         let Some(nemesis) = turn.pop() else {
             bail!("no kind of fault is wanted")
         };
-        tokio::time::sleep(SETTLE).await;
+        tokio::time::sleep(SETTLE / field.time_divisor).await;
         let done = field
             .strike(nemesis)
             .await
@@ -317,6 +374,7 @@ async fn faults(
         println!("{:4} s: {done}", begun.elapsed().as_secs());
         faults += 1;
     }
+    field.wait_recovered().await?;
     Ok(faults)
 }
 
@@ -343,6 +401,8 @@ async fn judge(mesh: &mut Mesh, shared: &Shared, workloads: &Workloads, dir: &Pa
         counter.with_context(|| format!("place {place}"))?;
         let ranges = ranges::check(&sql).await;
         ranges.with_context(|| format!("place {place}"))?;
+        let views = views::check(shared, &sql).await;
+        views.with_context(|| format!("place {place}"))?;
         println!("place {place} holds: {held}; {orders}");
     }
     let lists = workloads

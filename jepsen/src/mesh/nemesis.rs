@@ -2,9 +2,11 @@
 //! holds: the nodes that can go on must, soon; those that cannot must say so.
 
 mod clocks;
+pub mod processes;
 pub mod set_back;
 mod wipe;
 
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -75,6 +77,48 @@ pub enum Nemesis {
     ClockCluster,
     /// That of any node.
     ClockAny,
+    /// With --processes: to another number of processes and back, sometimes with a SIGKILL.
+    Resize,
+    /// With --processes: all nodes change to another build, replica by replica.
+    Upgrade,
+}
+
+impl Nemesis {
+    /// Whether it is among the faults of a run that names none.
+    pub fn is_default(self, has_processes: bool) -> bool {
+        match self {
+            Nemesis::KillEnv
+            | Nemesis::KillCluster
+            | Nemesis::KillAny
+            | Nemesis::KillAll
+            | Nemesis::PauseEnv
+            | Nemesis::PauseCluster
+            | Nemesis::PauseAny
+            | Nemesis::Minority
+            | Nemesis::OneWay
+            | Nemesis::Bridge
+            | Nemesis::ClusterFromEnv
+            | Nemesis::Noise => true,
+            Nemesis::Rolling
+            | Nemesis::Wipe
+            | Nemesis::SetBack
+            | Nemesis::ClockEnv
+            | Nemesis::ClockCluster
+            | Nemesis::ClockAny => !has_processes,
+            Nemesis::Resize | Nemesis::Upgrade => has_processes,
+        }
+    }
+}
+
+/// Between faults every node runs.
+pub fn check_alive(mesh: &mut Mesh) -> Result<()> {
+    for place in 0..mesh.count() {
+        ensure!(
+            mesh.node_mut(place).is_alive(),
+            "the node at place {place} has ended by itself"
+        );
+    }
+    Ok(())
 }
 
 /// What a fault needs to know.
@@ -85,6 +129,14 @@ pub struct Field<'a> {
     /// Within this time nodes with a majority must answer again.
     pub recover_max: Duration,
     pub pulses: u64,
+    /// Shortens pauses and partitions.
+    pub time_divisor: u32,
+    /// Of each replica, if the run sets them.
+    pub processes: Option<usize>,
+    /// The build that the nodes do not run at present.
+    pub other_build: Option<PathBuf>,
+    /// The present fault may stall both replicas, so only tables have to answer.
+    pub views_may_stall: bool,
 }
 
 impl Field<'_> {
@@ -94,7 +146,7 @@ impl Field<'_> {
     /// If a node does not start again or does not end as it should, or no leader is found: the run
     /// cannot go on.
     pub async fn strike(&mut self, nemesis: Nemesis) -> Result<String> {
-        self.mesh.wait_whole(READY_WITHIN).await?;
+        self.wait_recovered().await?;
         let (env, cluster) = self.leaders().await?;
         let any = self.rng.random_range(0..self.mesh.count());
         match nemesis {
@@ -119,6 +171,26 @@ impl Field<'_> {
             Nemesis::ClockEnv => self.wrong_clock(env).await,
             Nemesis::ClockCluster => self.wrong_clock(cluster).await,
             Nemesis::ClockAny => self.wrong_clock(any).await,
+            Nemesis::Resize => self.resize(any).await,
+            Nemesis::Upgrade => self.upgrade().await,
+        }
+    }
+
+    /// Waits until the loss of any node is survived again.
+    pub async fn wait_recovered(&mut self) -> Result<()> {
+        check_alive(self.mesh)?;
+        if let Some(count) = self.processes {
+            processes::wait_hydrated(self.mesh, count).await?;
+        }
+        self.views_may_stall = false;
+        Ok(self.mesh.wait_whole(READY_WITHIN).await?)
+    }
+
+    /// How many nodes may fail together. Two could have a process of each replica.
+    fn minority_size(&self) -> usize {
+        match self.processes {
+            Some(_) => 1,
+            None => (self.mesh.count() - 1) / 2,
         }
     }
 
@@ -159,6 +231,7 @@ impl Field<'_> {
     }
 
     async fn kill(&mut self, places: &[usize]) -> Result<String> {
+        check_alive(self.mesh)?;
         for place in places {
             tokio::task::block_in_place(|| self.mesh.node_mut(*place).kill9());
         }
@@ -178,7 +251,7 @@ impl Field<'_> {
     }
 
     async fn pause(&mut self, place: usize) -> Result<String> {
-        let time = Duration::from_millis(self.rng.random_range(500..5000));
+        let time = Duration::from_millis(self.rng.random_range(500..5000)) / self.time_divisor;
         self.mesh.pause(place);
         let paused = Instant::now();
         let others = self.others(&[place]);
@@ -196,7 +269,7 @@ impl Field<'_> {
     }
 
     async fn minority(&mut self, env: usize) -> Result<String> {
-        let size = (self.mesh.count() - 1) / 2;
+        let size = self.minority_size();
         let with_leader = self.rng.random_bool(0.5);
         let mut side = self.others(&[env]);
         side.shuffle(&mut self.rng);
@@ -316,6 +389,8 @@ impl Field<'_> {
                 self.mesh.cut(*one, *other)?;
             }
         }
+        // Streams between processes do not move to a relay: they wait for their link.
+        self.views_may_stall = self.processes.is_some();
         let went_on = self.torn(&[between]).await?;
         Ok(format!(
             "{} and {} see only {}; {went_on}",
@@ -336,7 +411,7 @@ impl Field<'_> {
             );
             self.kill(&[cluster]).await?;
             killed += 1;
-            self.mesh.wait_whole(READY_WITHIN).await?;
+            self.wait_recovered().await?;
             (env, cluster) = self.leaders().await?;
         }
         self.mesh.cut(env, cluster)?;
@@ -360,10 +435,10 @@ impl Field<'_> {
             for place in self.all() {
                 self.mesh.order(place, "detours off")?;
             }
+            self.views_may_stall = self.processes.is_some();
             let went_on = self.go_on(whole, cut).await?;
-            for place in self.others(whole) {
-                self.answers_or_says_so(place).await;
-            }
+            let others = self.others(whole).into_iter();
+            futures::future::join_all(others.map(|place| self.answers_or_says_so(place))).await;
             let whole = self.names(whole);
             format!("without detours {whole} went on after {went_on}")
         };
@@ -389,14 +464,7 @@ impl Field<'_> {
     async fn rolling(&mut self) -> Result<String> {
         let begun = Instant::now();
         for place in self.all() {
-            let node = self.mesh.node_mut(place);
-            let status = tokio::task::block_in_place(|| node.terminate());
-            let status = status.context("SIGTERM did not end the node within its time")?;
-            ensure!(
-                status.success(),
-                "after SIGTERM the node at place {place} ended with {status}:\n{}",
-                self.mesh.node(place).output_end()
-            );
+            self.terminate(place)?;
             self.mesh.spawn(place)?;
             self.wait_ready()?;
         }
@@ -406,6 +474,19 @@ impl Field<'_> {
         ))
     }
 
+    fn terminate(&mut self, place: usize) -> Result<()> {
+        check_alive(self.mesh)?;
+        let node = self.mesh.node_mut(place);
+        let status = tokio::task::block_in_place(|| node.terminate());
+        let status = status.context("SIGTERM did not end the node within its time")?;
+        ensure!(
+            status.success(),
+            "after SIGTERM the node at place {place} ended with {status}:\n{}",
+            self.mesh.node(place).output_end()
+        );
+        Ok(())
+    }
+
     fn wait_ready(&mut self) -> Result<()> {
         tokio::task::block_in_place(|| self.mesh.wait_ready(READY_WITHIN))?;
         Ok(())
@@ -413,7 +494,7 @@ impl Field<'_> {
 
     /// Lets a fault that began then hold for some seconds.
     async fn hold(&mut self, since: Instant) {
-        let time = Duration::from_millis(self.rng.random_range(2000..6000));
+        let time = Duration::from_millis(self.rng.random_range(2000..6000)) / self.time_divisor;
         tokio::time::sleep(time.saturating_sub(since.elapsed())).await;
     }
 
@@ -425,6 +506,7 @@ impl Field<'_> {
             self.shared.add("packets dropped by the kernel", dropped);
         }
         tokio::task::block_in_place(|| self.mesh.heal())?;
+        self.views_may_stall = false;
         let healed = Instant::now();
         self.go_on(&self.all(), healed).await
     }
@@ -439,7 +521,7 @@ impl Field<'_> {
             let (target, number) = (self.shared.targets[*place].clone(), self.pulses);
             tokio::spawn(tokio::time::timeout(
                 limit,
-                pulse_until_done(target, number, since),
+                pulse_until_done(target, number, !self.views_may_stall, since),
             ))
         });
         for (place, pulse) in places.iter().zip(pulses.collect::<Vec<_>>()) {
@@ -475,12 +557,13 @@ fn shown(time: Duration) -> String {
 async fn pulse_until_done(
     target: Target,
     number: u64,
+    reads_view: bool,
     since: Instant,
 ) -> (Duration, Option<String>) {
     let mut last = None;
     loop {
         let step = Mutex::new("connect");
-        match tokio::time::timeout(TRY_WITHIN, pulse(&target, number, &step)).await {
+        match tokio::time::timeout(TRY_WITHIN, pulse(&target, number, reads_view, &step)).await {
             Ok(Ok(())) => return (since.elapsed(), last),
             Ok(Err(state)) => last = Some(state),
             Err(_) => {
@@ -493,7 +576,12 @@ async fn pulse_until_done(
 }
 
 /// A write, a query, and the read of a view. `step`: the one that was begun last.
-async fn pulse(target: &Target, number: u64, step: &Mutex<&'static str>) -> Result<(), String> {
+async fn pulse(
+    target: &Target,
+    number: u64,
+    reads_view: bool,
+    step: &Mutex<&'static str>,
+) -> Result<(), String> {
     let text = |error: tokio_postgres::Error| harness::sql::error_text(&error);
     let begin = |name| *step.lock().expect("nobody panics with it") = name;
     let sql = target.connect().await.map_err(text)?;
@@ -503,6 +591,9 @@ async fn pulse(target: &Target, number: u64, step: &Mutex<&'static str>) -> Resu
         .map_err(text)?;
     begin("query");
     sql.rows("select count(*) from pulse").await.map_err(text)?;
+    if !reads_view {
+        return Ok(());
+    }
     begin("view");
     sql.rows("select total from account_total")
         .await

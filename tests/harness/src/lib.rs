@@ -22,6 +22,7 @@ pub mod mesh;
 pub mod postgres;
 pub mod privileges;
 pub mod registry;
+pub mod replicas;
 pub mod s3;
 pub mod server;
 pub mod sql;

@@ -366,6 +366,14 @@ impl Mesh {
         Ok(())
     }
 
+    /// Uses another binary for commands and for nodes that join anew. Returns the former one.
+    pub fn replace_binary(&mut self, binary: &Path) -> PathBuf {
+        for recipe in &mut self.recipes {
+            *recipe = recipe.clone().binary(binary);
+        }
+        std::mem::replace(&mut self.binary, binary.to_owned())
+    }
+
     /// Orders one fault at a node, such as `cut peer=2 direction=in` (ids, not places).
     ///
     /// # Errors

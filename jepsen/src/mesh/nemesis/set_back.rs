@@ -26,7 +26,7 @@ impl Field<'_> {
     pub(super) async fn set_back(&mut self) -> Result<String> {
         let mut places = self.all();
         places.shuffle(&mut self.rng);
-        places.truncate((self.mesh.count() - 1) / 2);
+        places.truncate(self.minority_size());
         for place in &places {
             copy(self.mesh, *place)?;
         }
