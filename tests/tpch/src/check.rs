@@ -1,21 +1,19 @@
 //! The comparison: load, maintain, change, compare.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use bytes::{Bytes, BytesMut};
 use clap::{Args, ValueEnum};
-use futures::SinkExt;
 use harness::Answer;
+use harness::replicas::wait_hydrated;
 use harness::{Sql, Target, sql::error_text};
+use tpch::data::{self, SCHEMA, copy};
+use tpch::queries::{ALL, MAINTAINED};
 
 use crate::change::Changes;
-use crate::data;
-use crate::queries::MAINTAINED;
 
-const SCHEMA: &str = include_str!("../schema.sql");
-/// How many bytes of CSV go into one CopyData message.
-const COPY_CHUNK_BYTES: usize = 64 << 10;
+/// How long the processes of a new CLUSTER may take to start.
+const READY_WITHIN: Duration = Duration::from_secs(60);
 
 /// Cheap summaries of the tables themselves: they tell a wrong view from a wrong table.
 const TABLE_SUMS: &str = "select count(*), sum(l_quantity), sum(l_extendedprice) from lineitem;
@@ -56,6 +54,18 @@ pub struct Options {
     /// Keep the tables that are there (a restarted server) and compare only, changing nothing.
     #[arg(long)]
     compare_only: bool,
+    /// All 22 queries instead of eight.
+    #[arg(long)]
+    all: bool,
+    /// Keep the views in a CLUSTER `tpch` of so many processes, which replaces one of that name.
+    #[arg(long, conflicts_with = "compare_only")]
+    processes: Option<usize>,
+}
+
+impl Options {
+    fn queries(&self) -> &'static [(&'static str, &'static str)] {
+        if self.all { &ALL } else { &MAINTAINED }
+    }
 }
 
 pub async fn run(options: &Options) -> Result<()> {
@@ -63,8 +73,11 @@ pub async fn run(options: &Options) -> Result<()> {
     let subject = connect(&options.subject).await?;
     let reference = connect(&options.reference).await?;
     if options.compare_only {
-        let waited = compare(&subject, &reference, options.views).await?;
-        println!("all {} answers equal in {waited:.3} s", MAINTAINED.len());
+        let waited = compare(&subject, &reference, options).await?;
+        println!(
+            "all {} answers equal in {waited:.3} s",
+            options.queries().len()
+        );
         return Ok(());
     }
     println!(
@@ -80,7 +93,7 @@ pub async fn run(options: &Options) -> Result<()> {
         apply(&reference, "the reference", &text, &statements).await?;
         let now = Instant::now();
         apply(&subject, "the subject", &text, &statements).await?;
-        let waited = compare(&subject, &reference, options.views)
+        let waited = compare(&subject, &reference, options)
             .await
             .with_context(|| format!("after batch {batch}, seed {seed}"))?;
         longest = longest.max(now.elapsed().as_secs_f64());
@@ -88,7 +101,7 @@ pub async fn run(options: &Options) -> Result<()> {
         println!(
             "batch {batch}: {} statements, all {} answers equal (read in {waited:.3} s)",
             statements.len(),
-            MAINTAINED.len()
+            options.queries().len()
         );
     }
     println!(
@@ -110,19 +123,29 @@ pub async fn connect(text: &str) -> Result<Sql> {
 
 async fn load(subject: &Sql, reference: &Sql, options: &Options, seed: u64) -> Result<Changes> {
     create_tables(subject, reference).await?;
+    if let Some(processes) = options.processes {
+        must(subject, "drop cluster if exists tpch cascade").await?;
+        must(
+            subject,
+            &format!("create cluster tpch (processes {processes})"),
+        )
+        .await?;
+        must(subject, "set cluster = tpch").await?;
+        wait_hydrated(subject, "tpch", 1, processes, READY_WITHIN).await?;
+    }
     if options.views == Views::Before {
-        create_views(subject).await?;
+        create_views(subject, options).await?;
     }
     fill_tables(subject, reference, options.scale).await?;
     if options.views == Views::After {
-        create_views(subject).await?;
+        create_views(subject, options).await?;
     }
-    let waited = compare(subject, reference, options.views)
+    let waited = compare(subject, reference, options)
         .await
         .context("after the load")?;
     println!(
         "loaded: all {} answers equal (read in {waited:.3} s)",
-        MAINTAINED.len()
+        options.queries().len()
     );
     let key = |line: &str, field: usize| {
         line.split(',')
@@ -158,7 +181,7 @@ pub async fn load_tables(subject: &Sql, reference: &Sql, scale: f64) -> Result<(
 
 async fn create_tables(subject: &Sql, reference: &Sql) -> Result<()> {
     for sql in [subject, reference] {
-        for (name, _) in MAINTAINED {
+        for (name, _) in ALL {
             must(sql, &format!("drop materialized view if exists {name}")).await?;
         }
         for table in data::TABLES.iter().rev() {
@@ -185,8 +208,8 @@ async fn fill_tables(subject: &Sql, reference: &Sql, scale: f64) -> Result<()> {
     must(reference, "analyze").await
 }
 
-async fn create_views(subject: &Sql) -> Result<()> {
-    for (name, query) in MAINTAINED {
+async fn create_views(subject: &Sql, options: &Options) -> Result<()> {
+    for (name, query) in options.queries() {
         let started = Instant::now();
         must(
             subject,
@@ -199,29 +222,6 @@ async fn create_views(subject: &Sql) -> Result<()> {
         );
     }
     Ok(())
-}
-
-async fn copy(sql: &Sql, table: &str, scale: f64) -> Result<u64> {
-    let sink = sql
-        .client()
-        .copy_in(&format!("copy {table} from stdin with (format csv)"))
-        .await
-        .map_err(|e| anyhow::anyhow!("{table}: {}", error_text(&e)))?;
-    futures::pin_mut!(sink);
-    let mut chunk = BytesMut::new();
-    for line in data::csv(table, scale) {
-        chunk.extend_from_slice(line.as_bytes());
-        chunk.extend_from_slice(b"\n");
-        if chunk.len() >= COPY_CHUNK_BYTES {
-            sink.send(chunk.split().freeze())
-                .await
-                .map_err(|e| anyhow::anyhow!("{table}: {}", error_text(&e)))?;
-        }
-    }
-    sink.send(Bytes::from(chunk)).await?;
-    sink.finish()
-        .await
-        .map_err(|e| anyhow::anyhow!("{table}: {}", error_text(&e)))
 }
 
 pub async fn read(sql: &Sql, query: &str) -> Result<Answer> {
@@ -248,10 +248,10 @@ async fn apply(sql: &Sql, who: &str, text: &str, statements: &[String]) -> Resul
 }
 
 /// Compares every answer; the seconds the subject took for its part.
-async fn compare(subject: &Sql, reference: &Sql, views: Views) -> Result<f64> {
+async fn compare(subject: &Sql, reference: &Sql, options: &Options) -> Result<f64> {
     let mut waited = 0.0;
-    for (name, query) in [("tables", TABLE_SUMS)].into_iter().chain(MAINTAINED) {
-        let asked = if views == Views::None || name == "tables" {
+    for &(name, query) in [("tables", TABLE_SUMS)].iter().chain(options.queries()) {
+        let asked = if options.views == Views::None || name == "tables" {
             query.to_owned()
         } else {
             format!("select * from {name}")
@@ -264,8 +264,9 @@ async fn compare(subject: &Sql, reference: &Sql, views: Views) -> Result<f64> {
         let right = read(reference, query)
             .await
             .with_context(|| format!("{name} on the reference"))?;
+        // Others have so few rows at a small scale that a change can remove the last.
         ensure!(
-            !right.is_empty(),
+            !right.is_empty() || !MAINTAINED.contains(&(name, query)),
             "{name} has no rows at all: nothing would be compared"
         );
         if let Some(difference) = found.difference(&right) {

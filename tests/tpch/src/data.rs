@@ -4,6 +4,9 @@ use std::io::Write;
 use std::path::Path;
 
 use anyhow::Result;
+use bytes::{Bytes, BytesMut};
+use futures::SinkExt;
+use harness::{Sql, sql::error_text};
 use tpchgen::csv::{
     CustomerCsv, LineItemCsv, NationCsv, OrderCsv, PartCsv, PartSuppCsv, RegionCsv, SupplierCsv,
 };
@@ -12,10 +15,39 @@ use tpchgen::generators::{
     PartSuppGenerator, RegionGenerator, SupplierGenerator,
 };
 
+/// Creates the tables.
+pub const SCHEMA: &str = include_str!("../schema.sql");
+/// How many bytes of CSV go into one CopyData message.
+const COPY_CHUNK_BYTES: usize = 64 << 10;
+
 /// The tables in an order in which they can be loaded.
 pub const TABLES: [&str; 8] = [
     "region", "nation", "part", "supplier", "partsupp", "customer", "orders", "lineitem",
 ];
+
+/// Loads one table, and returns the number of its rows.
+pub async fn copy(sql: &Sql, table: &str, scale: f64) -> Result<u64> {
+    let sink = sql
+        .client()
+        .copy_in(&format!("copy {table} from stdin with (format csv)"))
+        .await
+        .map_err(|e| anyhow::anyhow!("{table}: {}", error_text(&e)))?;
+    futures::pin_mut!(sink);
+    let mut chunk = BytesMut::new();
+    for line in csv(table, scale) {
+        chunk.extend_from_slice(line.as_bytes());
+        chunk.extend_from_slice(b"\n");
+        if chunk.len() >= COPY_CHUNK_BYTES {
+            sink.send(chunk.split().freeze())
+                .await
+                .map_err(|e| anyhow::anyhow!("{table}: {}", error_text(&e)))?;
+        }
+    }
+    sink.send(Bytes::from(chunk)).await?;
+    sink.finish()
+        .await
+        .map_err(|e| anyhow::anyhow!("{table}: {}", error_text(&e)))
+}
 
 /// The rows of one table as CSV lines without line ends.
 pub fn csv(table: &str, scale: f64) -> Box<dyn Iterator<Item = String> + Send> {

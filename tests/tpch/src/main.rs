@@ -13,15 +13,14 @@
 
 mod change;
 mod check;
-mod data;
 mod once;
-mod queries;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use tpch::data;
 
 #[derive(Parser)]
 struct Arguments {

@@ -6,9 +6,9 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use harness::Answer;
 use harness::Sql;
+use tpch::queries::ALL;
 
 use crate::check::{connect, load_tables, must, read};
-use crate::queries::ALL;
 
 /// Foreign keys, which an application has indexes on.
 const INDEXES: [&str; 6] = [

@@ -1,6 +1,6 @@
 //! The queries of TPC-H with the parameters of its validation.
 
-/// Those that the check maintains as views.
+/// Those that the check maintains as views by default. None of them is ever empty.
 pub const MAINTAINED: [(&str, &str); 8] = [
     ("q1", include_str!("../queries/q1.sql")),
     ("q3", include_str!("../queries/q3.sql")),
