@@ -20,6 +20,15 @@ impl Goals {
         self.judge(what, figure, figure <= goal, wanted, unit)
     }
 
+    /// A goal that is no figure. Returns what a table says about it.
+    pub fn holds(&mut self, wanted: &str, met: bool) -> String {
+        if met {
+            return wanted.to_owned();
+        }
+        self.missed.push(format!("wanted {wanted}"));
+        format!("{wanted} MISSED")
+    }
+
     // What is not a number is no figure, and misses every goal.
     fn judge(&mut self, what: &str, figure: f64, met: bool, wanted: String, unit: &str) -> String {
         if met {

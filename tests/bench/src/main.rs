@@ -24,6 +24,7 @@ mod one_shot;
 mod postgres;
 mod processor;
 mod recovery;
+mod scale;
 mod side_by_side;
 mod steady;
 mod views;
@@ -78,6 +79,9 @@ enum Command {
     Views(views::Options),
     /// Events per processor second of the Nexmark queries, beside Feldera's engine.
     Nexmark(nexmark::Options),
+    /// One replica on several nodes: capacity, speed, the division of work, latency, isolation and
+    /// resizing; a mesh of 16 nodes.
+    Scale(scale::Options),
 }
 
 #[tokio::main]
@@ -108,6 +112,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Steady(options) => steady::run(&options).await,
         Command::Mesh(options) => mesh::run(&options).await,
         Command::Views(options) => views::run(&options).await,
+        Command::Scale(options) => scale::run(&options).await,
         Command::Nexmark(options) => nexmark::run(&options).await,
     }
 }

@@ -8,7 +8,7 @@
 
 mod events;
 mod feldera;
-mod queries;
+pub mod queries;
 mod server;
 
 use std::path::PathBuf;
@@ -22,6 +22,7 @@ use crate::measure::load_average;
 use events::{Commit, EVENTS_MAX, EVENTS_PER_SECOND};
 use feldera::Feldera;
 use queries::Query;
+pub use server::load;
 
 /// Between two live commits.
 const TICK: Duration = Duration::from_millis(10);

@@ -37,7 +37,7 @@ pub struct Options {
 }
 
 /// The transactions of one run.
-struct Counts {
+struct TransactionTotals {
     per_second: f64,
     committed: f64,
     failed: f64,
@@ -108,7 +108,7 @@ async fn compare_sysbench(
         let (failed, percent) = compare(pair, options, &what, |target| {
             let text = sysbench(target, table, &["--threads=16", &time, "run"])?;
             let committed = figure(&text, "transactions:")?;
-            Ok(Counts {
+            Ok(TransactionTotals {
                 per_second: committed / figure(&text, "total time:")?,
                 committed,
                 failed: figure(&text, "ignored errors:")?,
@@ -130,7 +130,7 @@ fn compare(
     pair: &mut Pair,
     options: &Options,
     what: &str,
-    run: impl Fn(&Target) -> Result<Counts>,
+    run: impl Fn(&Target) -> Result<TransactionTotals>,
 ) -> Result<(f64, f64)> {
     let mut runs = [vec![], vec![]];
     for _ in 0..options.rounds {
@@ -138,7 +138,7 @@ fn compare(
             runs.push(run(target)?);
         }
     }
-    let [theirs, ours] = runs.map(|runs| Counts {
+    let [theirs, ours] = runs.map(|runs| TransactionTotals {
         per_second: median(&mut runs.iter().map(|run| run.per_second).collect::<Vec<_>>()),
         committed: runs.iter().map(|run| run.committed).sum(),
         failed: runs.iter().map(|run| run.failed).sum(),
@@ -155,7 +155,7 @@ fn compare(
     Ok((ours.failed, ours.failed_percent()))
 }
 
-impl Counts {
+impl TransactionTotals {
     fn failed_percent(&self) -> f64 {
         100.0 * self.failed / (self.committed + self.failed)
     }
@@ -208,13 +208,13 @@ fn run_pgbench(
     target: &Target,
     clients: &str,
     options: &Options,
-) -> Result<Counts> {
+) -> Result<TransactionTotals> {
     let text = pgbench(
         program,
         target,
         &["-c", clients, "-j", "2", "-T", &options.seconds.to_string()],
     )?;
-    Ok(Counts {
+    Ok(TransactionTotals {
         per_second: figure(&text, "tps =")?,
         committed: figure(&text, "number of transactions actually processed:")?,
         failed: figure(&text, "number of failed transactions:")?,

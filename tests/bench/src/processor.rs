@@ -1,5 +1,7 @@
-//! The processor time of a server, in nanoseconds.
+//! The processor time of a server, in nanoseconds, and the cores that it runs on.
 
+use std::ops::Range;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -50,6 +52,31 @@ pub async fn wait_until_idle(pid: u32) -> Result<()> {
             break;
         }
     }
+    Ok(())
+}
+
+/// Confines all threads of a process, also later ones, to some of the cores that this program may
+/// use. Those are counted from 0.
+pub fn pin(pid: u32, cores: Range<usize>) -> Result<()> {
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let list = status
+        .lines()
+        .find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
+    let mut allowed = Vec::new();
+    for range in list.context("no list of cores")?.trim().split(',') {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        allowed.extend((first.parse::<u32>()?..=last.parse()?).map(|core| core.to_string()));
+    }
+    let cores = allowed.get(cores).context("too few cores")?.join(",");
+    let output = Command::new("taskset")
+        .args(["-acp", &cores, &pid.to_string()])
+        .output()
+        .context("running taskset")?;
+    ensure!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(())
 }
 

@@ -10,12 +10,13 @@ use harness::{Launch, Sql, TextRow, sql::error_text};
 use tokio::time::Instant;
 use tokio_postgres::Statement;
 
-use super::events::{Commit, TABLES};
+use super::events::{Commit, EVENTS_PER_SECOND, TABLES, commits};
 use super::queries::{Digest, Query};
 use super::{Options, Phases, TICK};
 use crate::measure::must;
 use crate::processor::{compute_time, process_time, wait_until_idle};
 
+const SCHEMA: &str = include_str!("tables.sql");
 /// Of a CopyData message.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
@@ -44,13 +45,13 @@ pub async fn run(
     }
     let server = launch.alone().args(&["--workers", "1"]).start()?;
     let sql = server.target().connect().await?;
-    must(&sql, include_str!("tables.sql")).await?;
+    must(&sql, SCHEMA).await?;
     if let Some(query) = query {
         must(&sql, query.create).await?;
     }
-    let writer = Writer::new(&sql, query, server.pid()).await?;
+    let writer = Writer::new(&sql, query).await?;
     let limit = Duration::from_secs(options.timeout);
-    let measured = tokio::time::timeout(limit, writer.measure(commits)).await;
+    let measured = tokio::time::timeout(limit, writer.measure(commits, server.pid())).await;
     let (process, compute) = measured.map_err(|_| anyhow!("not done after {limit:?}"))??;
     let mut outcome = Outcome {
         process,
@@ -69,50 +70,55 @@ pub async fn run(
     Ok(outcome)
 }
 
+/// Creates the tables, and fills them with so many events.
+pub async fn load(sql: &Sql, events: u64) -> Result<()> {
+    must(sql, SCHEMA).await?;
+    let writer = Writer::new(sql, None).await?;
+    for commit in commits(1, 0..events, EVENTS_PER_SECOND) {
+        writer.write(&commit).await?;
+    }
+    Ok(())
+}
+
 struct Writer<'a> {
     sql: &'a Sql,
     /// For each of [`TABLES`].
     copies: Vec<Statement>,
     /// Is answered when the view has all commits.
     read: Option<String>,
-    pid: u32,
 }
 
 impl<'a> Writer<'a> {
-    async fn new(sql: &'a Sql, query: Option<&Query>, pid: u32) -> Result<Writer<'a>> {
+    async fn new(sql: &'a Sql, query: Option<&Query>) -> Result<Writer<'a>> {
         let mut copies = Vec::new();
         for table in TABLES {
             let copy = format!("copy {table} from stdin");
             copies.push(sql.client().prepare(&copy).await.map_err(described)?);
         }
         let read = query.map(|query| format!("select 1 from {} limit 1", query.name));
-        Ok(Writer {
-            sql,
-            copies,
-            read,
-            pid,
-        })
+        Ok(Writer { sql, copies, read })
     }
 
     /// The processor time of all threads, and that of the compute threads.
     async fn measure(
         &self,
         commits: &Phases<Vec<Commit>>,
+        pid: u32,
     ) -> Result<(Phases<Duration>, Phases<Duration>)> {
-        let start = self.times_when_done().await?;
+        let start = self.times_when_done(pid).await?;
         for commit in &commits.batches {
             self.write(commit).await?;
             // Otherwise a view that is behind could take several batches as one.
             self.wait_for_view().await?;
         }
-        let middle = self.times_when_done().await?;
+        let middle = self.times_when_done(pid).await?;
         let mut due = Instant::now();
         for commit in &commits.live {
             tokio::time::sleep_until(due).await;
             due += TICK;
             self.write(commit).await?;
         }
-        let end = self.times_when_done().await?;
+        let end = self.times_when_done(pid).await?;
         let [process, compute] = [0, 1].map(|n| Phases {
             batches: middle[n] - start[n],
             live: end[n] - middle[n],
@@ -143,10 +149,10 @@ impl<'a> Writer<'a> {
         }
     }
 
-    async fn times_when_done(&self) -> Result<[Duration; 2]> {
+    async fn times_when_done(&self, pid: u32) -> Result<[Duration; 2]> {
         self.wait_for_view().await?;
-        wait_until_idle(self.pid).await?;
-        Ok([process_time(self.pid)?, compute_time(self.pid)?])
+        wait_until_idle(pid).await?;
+        Ok([process_time(pid)?, compute_time(pid)?])
     }
 }
 
