@@ -177,6 +177,11 @@ scripts! {
     h40_no_leader_replaces_what_is_committed,
     h40_set_back_disks_never_answer_differently,
     h44_names_never_change_their_meaning_when_temporary_tables_end,
+    h56_a_process_that_halts_completes_no_time,
+    h57_a_drop_meets_a_peek_on_another_process,
+    h58_all_processes_build_the_same_dataflows,
+    a_link_between_processes_pauses,
+    processes_start_again_after_a_crash,
     states_that_differ_are_noticed_at_rest,
     a_broken_link_is_gone_round,
     a_leader_that_hears_nobody_gives_way,
@@ -216,6 +221,16 @@ fn same_seed_same_run() {
     let one = trace(seed);
     assert_eq!(one, trace(seed), "two runs of seed {seed} differ");
     assert_ne!(one, trace(seed + 1), "the seed decides nothing");
+    let trace = || {
+        run("processes_start_again_after_a_crash", seed, None)
+            .expect("it runs")
+            .1
+    };
+    assert_eq!(
+        trace(),
+        trace(),
+        "runs of seed {seed} with processes differ"
+    );
 }
 
 /// Each planted bug makes the script of its row fail, which passes without it: see `scripts`.
@@ -241,6 +256,9 @@ fn planted_bugs_are_caught() {
         ("h32", "h32"),
         ("h33", "h33"),
         ("h40", "h40_no_leader"),
+        ("h56", "h56"),
+        ("h57", "h57"),
+        ("h58", "h58"),
     ];
     let mut passed = std::collections::BTreeSet::new();
     for (bug, row) in bugs {

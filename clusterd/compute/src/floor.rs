@@ -14,15 +14,35 @@
 //! that anyone may still read: see `worker::catch_up`. Workers exchange updates, so it is the least
 //! of the times that they allow. It never decreases. An operator that reads it after its input
 //! frontier knows that all earlier moves ended at or before it, and so never emits for a mixture.
+//! For that, a worker announces each floor before it uses it: another process may not have heard from
+//! all workers yet.
 
+use crate::broadcast::Broadcast;
 use crate::types::T;
+use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::rc::{Rc, Weak};
+use timely::worker::Worker;
 
-/// The floor of one dataflow, shared by all workers. The default stays at zero.
+/// The floor of one dataflow, as one worker knows it. The default stays at zero.
 #[derive(Clone, Default)]
-pub struct Floor(Arc<[AtomicU64]>);
+pub struct Floor(Rc<RefCell<Inner>>);
+
+#[derive(Default)]
+struct Inner {
+    floor: T,
+    worker: usize,
+    /// By worker.
+    allowed: Vec<T>,
+    /// None: there is no other worker.
+    channel: Option<Broadcast<Announcement>>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Announcement {
+    Allowed { worker: usize, time: T },
+    Floor(T),
+}
 
 thread_local! {
     /// The floor of the dataflow that this worker is building.
@@ -30,22 +50,39 @@ thread_local! {
 }
 
 impl Floor {
-    pub fn new(workers: usize) -> Floor {
-        Floor((0..workers).map(|_| AtomicU64::new(0)).collect())
+    /// For the dataflow that all workers build next.
+    pub fn new(worker: &Worker) -> Floor {
+        Floor(Rc::new(RefCell::new(Inner {
+            floor: 0,
+            worker: worker.index(),
+            allowed: vec![0; worker.peers()],
+            channel: (worker.peers() > 1).then(|| Broadcast::new(worker)),
+        })))
     }
 
     pub fn get(&self) -> T {
-        let allowed = self.0.iter().map(|time| time.load(Ordering::Acquire));
-        allowed.min().unwrap_or(0)
+        let mut inner = self.0.borrow_mut();
+        inner.receive();
+        inner.floor
     }
 
-    /// The time that one worker allows.
-    pub fn allowed_by(&self, worker: usize) -> T {
-        self.0[worker].load(Ordering::Acquire)
+    /// The time that this worker allows.
+    pub fn allowed(&self) -> T {
+        let inner = self.0.borrow();
+        inner.allowed[inner.worker]
     }
 
-    pub fn allow(&self, worker: usize, time: T) {
-        self.0[worker].fetch_max(time, Ordering::Release);
+    pub fn allow(&self, time: T) {
+        let inner = &mut *self.0.borrow_mut();
+        let worker = inner.worker;
+        if time > inner.allowed[worker] {
+            inner.allowed[worker] = time;
+            match &mut inner.channel {
+                Some(channel) => channel.send(Announcement::Allowed { worker, time }),
+                None => inner.floor = time,
+            }
+            inner.receive();
+        }
     }
 
     /// Runs `build`, in which operators can get this floor from [`Floor::building`]. Operators
@@ -62,20 +99,44 @@ impl Floor {
     }
 }
 
-/// The floors of the dataflows that import one dataflow, as long as they run on any worker.
+impl Inner {
+    fn receive(&mut self) {
+        let Some(channel) = &mut self.channel else {
+            return;
+        };
+        let before = self.floor;
+        while let Some(announcement) = channel.recv() {
+            let floor = match announcement {
+                Announcement::Floor(floor) => floor,
+                Announcement::Allowed { worker, time } => {
+                    self.allowed[worker] = time;
+                    self.allowed.iter().copied().min().unwrap_or(0)
+                }
+            };
+            self.floor = self.floor.max(floor);
+        }
+        if self.floor > before {
+            channel.send(Announcement::Floor(self.floor));
+        }
+    }
+}
+
+/// The floors of the dataflows that import one dataflow, as long as they run on this worker.
 #[derive(Default)]
-pub struct ImporterFloors(Vec<Weak<[AtomicU64]>>);
+pub struct ImporterFloors(Vec<Weak<RefCell<Inner>>>);
 
 impl ImporterFloors {
     pub fn insert(&mut self, importer: &Floor) {
         self.0.retain(|floor| floor.strong_count() > 0);
-        self.0.push(Arc::downgrade(&importer.0));
+        self.0.push(Rc::downgrade(&importer.0));
     }
 
-    /// The least time that a worker allows for any of them.
-    pub fn allowed_by(&self, worker: usize) -> T {
+    /// The least time that this worker allows for any of them.
+    pub fn allowed(&self) -> T {
         let running = self.0.iter().filter_map(Weak::upgrade);
-        let allowed = running.map(|floor| Floor(floor).allowed_by(worker));
-        allowed.min().unwrap_or(T::MAX)
+        running
+            .map(|floor| Floor(floor).allowed())
+            .min()
+            .unwrap_or(T::MAX)
     }
 }

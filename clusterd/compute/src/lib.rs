@@ -28,6 +28,10 @@
 //! from then on, but continues its part of the dataflow until all workers have processed the drop:
 //! otherwise another worker's frontier could pass times for which this part is missing.
 //!
+//! A replica may have several processes, which form one timely cluster: see `network.rs` for their
+//! bytes, `worker/peers.rs` for what they agree on, and `worker/routine.rs` for how one halts. A
+//! [`ReplicaHandle`] then stands for one process, and answers peeks only with the rows that it owns.
+//!
 //! Caveats:
 //! * Reductions, top-k, distinct and threshold rely on the total order of time. A recursion has
 //!   simpler operators of its own, see `render/recursion.rs`.
@@ -40,6 +44,7 @@ mod account;
 mod activity;
 mod batch;
 mod batcher;
+mod broadcast;
 mod chunked_vec;
 pub mod cost;
 mod diff;
@@ -53,6 +58,7 @@ mod inbox;
 mod mailbox;
 mod measure;
 mod meters;
+mod network;
 mod pace;
 mod packed;
 mod peek;
@@ -62,6 +68,7 @@ mod random;
 mod render;
 mod replica;
 mod rows;
+mod shape;
 mod sorted_rows;
 mod spine;
 mod tables;
@@ -74,6 +81,9 @@ pub use exert::Exertion;
 pub use feed::{
     FeedError, TableChanges, TableFeed, TableScan, TableSnapshot, TableUpdates, TableWrite,
 };
-pub use peek::Reply;
-pub use replica::{BuildPolicy, Replica, ReplicaConfig, ReplicaHandle, ResponseSink};
+pub use network::{Halt, Incoming, Link, MalformedMessage, Outgoing};
+pub use peek::{PartialAnswer, Reply};
+pub use protocol::instance::BuildPolicy;
+pub use replica::{ProcessConfig, Replica, ReplicaConfig, ReplicaHandle, ResponseSink};
+pub use shape::Shape;
 pub use worker::is_temporary;

@@ -1,7 +1,8 @@
 //! The queues of one worker: commands and table changes in order, and peeks separately.
 
 use crate::feed::{TableChanges, TableSnapshot};
-use crate::floor::Floor;
+use protocol::instance::{BuildPolicy, DataflowFailure};
+
 use crate::measure::Measurement;
 use crate::peek::PeekTask;
 use crate::published::PublishedTraces;
@@ -23,6 +24,10 @@ pub enum Order {
         id: GlobalId,
         why: Shortage,
     },
+    /// See [`DataflowFailure`].
+    Fail(Arc<DataflowFailure>),
+    /// The preceding table changes stand for many commits, which other processes may take one by one.
+    Jumped,
     /// The peek has been cancelled.
     Forget(PeekId),
     /// Asks for the figures of a dataflow's operators.
@@ -44,17 +49,16 @@ pub struct Shortage {
 /// same data.
 pub struct RoutedCommand {
     pub numbered: Numbered,
+    /// An error: this process cannot run the dataflow.
     pub snapshots: Result<Snapshots, SqlError>,
     /// Position among all commands of the process.
     pub number: u64,
-    /// The dataflow that it creates is built after all others.
-    pub is_last: bool,
+    pub policy: BuildPolicy,
     /// For the dataflow that the command creates, if any.
     pub wanted: DataflowLiveness,
-    pub floor: Floor,
 }
 
-/// Counts the workers on which a dataflow has not been dropped, and records its memory on each.
+/// Counts the local workers on which a dataflow has not been dropped, and records its memory on each.
 ///
 /// Workers process the drop at different moments. Until the last one has, it may still answer reads
 /// based on the frontier alone, so every worker continues its part.
@@ -215,9 +219,14 @@ impl Mailbox {
 
     /// Wakes the worker if it sleeps.
     pub fn wake(&self) {
-        if self.parked.swap(false, Ordering::SeqCst)
-            && let Some(waker) = self.waker.get()
-        {
+        if self.parked.swap(false, Ordering::SeqCst) {
+            self.unpark();
+        }
+    }
+
+    /// Ends the worker's current or next sleep, for news that is not in this mailbox.
+    pub fn unpark(&self) {
+        if let Some(waker) = self.waker.get() {
             waker.wake_by_ref();
         }
     }

@@ -94,6 +94,8 @@ struct Inner {
     garbage: RefCell<VecDeque<Garbage>>,
     /// Until then memory is freed immediately.
     hurry_until: Cell<Instant>,
+    /// Backlogs get no turns.
+    is_paused: Cell<bool>,
 }
 
 /// Values to drop: each call of `next` drops one.
@@ -155,6 +157,7 @@ impl Pace {
             deferred: RefCell::default(),
             garbage: RefCell::default(),
             hurry_until: Cell::default(),
+            is_paused: Cell::default(),
         }))
     }
 
@@ -172,6 +175,11 @@ impl Pace {
         self.0.round_ends.set(self.0.clock.now() + ROUND);
         // The previous value must not be dropped while `CURRENT` is borrowed.
         drop(CURRENT.replace(Some(self.clone())));
+    }
+
+    /// While paused, only small work is done and memory is freed.
+    pub fn set_paused(&self, is_paused: bool) {
+        self.0.is_paused.set(is_paused);
     }
 
     /// Called when reads have arrived.
@@ -206,6 +214,10 @@ impl Pace {
         let lined_up = SUCCESSORS_MIN + 2 * self.0.passed.take();
         let mut successors = self.0.successors.borrow_mut();
         successors.clear();
+        if self.0.is_paused.get() {
+            // `turn` stays, so that the round-robin continues after the pause.
+            return self.has_garbage().then_some(StepOwner::Cleaning);
+        }
         let backlogs = self.0.backlogs.borrow();
         let last = self.0.turn.get().unwrap_or_default().dataflow;
         let next = next_backlog(&backlogs, last.saturating_add(1));
@@ -228,9 +240,9 @@ impl Pace {
         matches!(first, Some((_, Backlog::Inputs))).then_some(StepOwner::Inputs)
     }
 
-    /// Whether any operator or input needs more turns.
+    /// Whether any operator or input needs more turns, and can have them.
     pub fn has_backlog(&self) -> bool {
-        !self.0.backlogs.borrow().is_empty()
+        !self.0.is_paused.get() && !self.0.backlogs.borrow().is_empty()
     }
 
     /// Whether there is memory to be freed.
@@ -314,7 +326,7 @@ impl Inner {
     /// its time, and some is left.
     fn takes_turn(&self, place: Place) -> bool {
         if self.turn.get() == Some(place) {
-            return true;
+            return !self.is_paused.get();
         }
         let mut successors = self.successors.borrow_mut();
         let has_time = |least: Instant| {

@@ -3,6 +3,7 @@
 use crate::mailbox::lock;
 use crate::render::arrange::compile;
 use crate::render::row_mfp::RowMfp;
+use crate::shape::Shares;
 use crate::traces::TraceEntry;
 use crate::types::*;
 use differential_dataflow::trace::cursor::CursorList;
@@ -32,24 +33,24 @@ pub struct PeekTask {
 enum ReplyTo {
     /// The peek has only this share.
     Whole(Reply, Counted),
-    Share(Arc<Gather>),
+    Share(Arc<Mutex<Gather>>),
 }
 
 /// Combines the workers' answers.
 struct Gather {
-    limit: Option<u64>,
-    bytes_max: u64,
-    state: Mutex<PartialResult>,
+    left: usize,
+    answer: PartialAnswer,
+    reply: Option<(Reply, Counted)>,
 }
 
-struct PartialResult {
-    left: usize,
+/// The answers to the shares of a peek so far: of workers, or of processes.
+pub struct PartialAnswer {
+    limit: Option<u64>,
+    bytes_max: u64,
     rows: Vec<(Row, Diff)>,
     bytes: u64,
     error: Option<SqlError>,
     refusal: Option<Refusal>,
-    reply: Option<Reply>,
-    counted: Option<Counted>,
 }
 
 /// Counts peeks that have not been answered.
@@ -89,23 +90,15 @@ impl PeekTask {
     /// Splits a peek into shares, given the index and keys of each worker.
     pub fn split(
         peek: Arc<Peek>,
-        shares: Vec<(usize, Option<Vec<Row>>)>,
+        shares: Shares,
         reply: Reply,
         pending: &PendingPeeks,
     ) -> Vec<(usize, PeekTask)> {
-        let gather = Arc::new(Gather {
-            limit: peek.limit,
-            bytes_max: peek.bytes_max,
-            state: Mutex::new(PartialResult {
-                left: shares.len(),
-                rows: vec![],
-                bytes: 0,
-                error: None,
-                refusal: None,
-                reply: Some(reply),
-                counted: Some(pending.add()),
-            }),
-        });
+        let gather = Arc::new(Mutex::new(Gather {
+            left: shares.len(),
+            answer: PartialAnswer::new(&peek),
+            reply: Some((reply, pending.add())),
+        }));
         let task = |keys| PeekTask {
             peek: Arc::clone(&peek),
             keys,
@@ -124,7 +117,7 @@ impl PeekTask {
     fn give(&mut self, answer: PeekResponse) {
         match self.to.take() {
             None => {}
-            Some(ReplyTo::Share(gather)) => gather.add(answer),
+            Some(ReplyTo::Share(gather)) => Gather::add(&gather, answer),
             Some(ReplyTo::Whole(reply, counted)) => {
                 drop(counted);
                 reply(match (answer, self.peek.limit) {
@@ -150,43 +143,69 @@ impl Drop for PeekTask {
 }
 
 impl Gather {
-    fn add(&self, answer: PeekResponse) {
-        let mut state = lock(&self.state);
-        match answer {
+    fn add(gather: &Mutex<Gather>, answer: PeekResponse) {
+        let mut gather = lock(gather);
+        gather.answer.add(answer);
+        gather.left -= 1;
+        if gather.left == 0
+            && let Some((reply, counted)) = gather.reply.take()
+        {
+            let response = gather.answer.finish();
+            drop((gather, counted));
+            reply(response);
+        }
+    }
+}
+
+impl PartialAnswer {
+    pub fn new(peek: &Peek) -> PartialAnswer {
+        PartialAnswer {
+            limit: peek.limit,
+            bytes_max: peek.bytes_max,
+            rows: vec![],
+            bytes: 0,
+            error: None,
+            refusal: None,
+        }
+    }
+
+    pub fn add(&mut self, share: PeekResponse) {
+        match share {
             PeekResponse::Rows(mut part) => {
-                state.bytes += part.rows.iter().map(|(row, _)| row_bytes(row)).sum::<u64>();
-                state.rows.append(&mut part.rows);
-            }
-            PeekResponse::Error(error) => {
-                if state.error.as_ref().is_none_or(|e| error < *e) {
-                    state.error = Some(error);
+                self.bytes += part.rows.iter().map(|(row, _)| row_bytes(row)).sum::<u64>();
+                if self.bytes <= self.bytes_max {
+                    self.rows.append(&mut part.rows);
                 }
             }
-            PeekResponse::Refused(refusal) => state.refusal = Some(refusal),
+            PeekResponse::Error(error) => {
+                if self.error.as_ref().is_none_or(|e| error < *e) {
+                    self.error = Some(error);
+                }
+            }
+            PeekResponse::Refused(refusal) => self.refusal = Some(refusal),
         }
-        state.left -= 1;
-        if state.left > 0 {
-            return;
-        }
-        let response = match (state.refusal.take(), state.error.take()) {
+    }
+
+    /// One refusal refuses the peek, whatever the other shares say.
+    pub fn is_refused(&self) -> bool {
+        self.refusal.is_some()
+    }
+
+    /// Takes the answer to the whole peek.
+    pub fn finish(&mut self) -> PeekResponse {
+        match (self.refusal, self.error.take()) {
             (Some(refusal), _) => PeekResponse::Refused(refusal),
             (None, Some(error)) => PeekResponse::Error(error),
-            (None, None) if state.bytes > self.bytes_max => {
+            (None, None) if self.bytes > self.bytes_max => {
                 PeekResponse::Error(too_large(self.bytes_max))
             }
             (None, None) => {
-                let mut rows = std::mem::take(&mut state.rows);
+                let mut rows = std::mem::take(&mut self.rows);
                 if let Some(limit) = self.limit {
                     cut(&mut rows, limit);
                 }
                 PeekResponse::Rows(PeekRows { rows })
             }
-        };
-        let reply = state.reply.take();
-        state.counted = None;
-        drop(state);
-        if let Some(reply) = reply {
-            reply(response);
         }
     }
 }

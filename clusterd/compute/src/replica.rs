@@ -3,24 +3,27 @@
 use crate::account::DataflowUse;
 use crate::exert::{Exertion, worker_config};
 use crate::feed::{FeedError, TableChanges, TableFeed};
-use crate::floor::Floor;
 use crate::mailbox::{
     DataflowLiveness, Mailboxes, Order, RoutedCommand, Shortage, Snapshots, lock,
 };
 use crate::measure::{self, Measurement};
+use crate::network::allocator::AllocatorBuilder;
+use crate::network::{Halt, Link, Network};
 use crate::peek::{PeekTask, PendingPeeks, Reply};
 use crate::published::lookup_key;
-use crate::render::arrange::key_hash;
-use crate::worker::{ComputeWorker, WorkerShared};
+use crate::shape::{SHAPE, Shape};
+use crate::worker::{ComputeWorker, WorkerRoutine, WorkerShared};
 use host::{Clock, Routine, Spawn, ThreadHandle};
-use protocol::compute::{Command, Numbered, Peek, PeekId, PeekResponse, PeekRows, Response};
-use repr::{GlobalId, Row, RowRef, ShardId, SqlError, SqlState};
+use protocol::compute::{
+    Command, Numbered, Peek, PeekId, PeekResponse, PeekRows, Refusal, Response,
+};
+use protocol::instance::{BuildPolicy, ProcessOrder};
+use repr::{GlobalId, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use timely::CommunicationConfig;
-use timely::communication::{Allocator, AllocatorBuilder};
+use std::time::Duration;
 
 /// How a replica runs.
 #[derive(Clone, Debug)]
@@ -46,16 +49,29 @@ impl Default for ReplicaConfig {
     }
 }
 
-/// Whether and when a dataflow is built.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum BuildPolicy {
-    /// Concurrently with all others.
-    Free,
-    /// When all others are complete, one at a time: it ran out of memory before, or was being built
-    /// when the process ended.
-    Last,
-    /// Not at all.
-    Refused(SqlError),
+/// One process's place among those of its replica.
+pub struct ProcessConfig {
+    pub index: usize,
+    pub processes: usize,
+    /// Names its node in errors.
+    pub name: String,
+    /// Least time between two advances of the inputs. Each costs messages between all processes.
+    pub advance_every: Duration,
+    /// On process 0: passes an order to [`ReplicaHandle::obey`] of all others. It must not block.
+    pub forward: Box<dyn Fn(&ProcessOrder) + Send + Sync>,
+}
+
+/// The only process.
+impl Default for ProcessConfig {
+    fn default() -> Self {
+        ProcessConfig {
+            index: 0,
+            processes: 1,
+            name: String::new(),
+            advance_every: Duration::ZERO,
+            forward: Box::new(|_| {}),
+        }
+    }
 }
 
 /// Receives responses on a worker's thread, so it must not block.
@@ -68,67 +84,64 @@ static COMMANDS: AtomicU64 = AtomicU64::new(0);
 pub struct Replica;
 
 impl Replica {
-    /// Starts the worker threads.
+    /// Starts the worker threads of one process. The caller carries the links to the others.
     ///
     /// # Errors
     /// If the system cannot create another thread.
     pub fn spawn(
         config: ReplicaConfig,
+        process: ProcessConfig,
         feed: Arc<dyn TableFeed>,
         responses: ResponseSink,
         clock: Arc<dyn Clock>,
         spawner: &dyn Spawn,
-    ) -> io::Result<ReplicaHandle> {
+    ) -> io::Result<(ReplicaHandle, Vec<Link>)> {
         let workers = config.workers.max(1);
-        let (builders, _no_network) = CommunicationConfig::Process(workers)
-            .try_build()
-            .map_err(io::Error::other)?;
+        let shape = Shape {
+            processes: process.processes,
+            workers,
+        };
         let mailboxes = Arc::new(Mailboxes::new(workers));
-        let timely_config = worker_config(config.exertion);
-        let bytes: Arc<[AtomicU64]> = (0..workers).map(|_| AtomicU64::new(0)).collect();
-        let bytes_max = Arc::new(AtomicU64::new(as_limit(config.memory_bytes_max)));
-        let uses: Arc<[Mutex<Vec<DataflowUse>>]> = (0..workers).map(|_| Mutex::default()).collect();
-        let given_up = Arc::default();
+        let (network, links) = Network::new(shape, process.index, Arc::clone(&mailboxes));
+        let builders = AllocatorBuilder::for_workers(&network)?;
+        let mut timely_config = worker_config(config.exertion);
+        timely_config.set(SHAPE.to_owned(), shape);
+        let shared = Arc::new(WorkerShared {
+            bytes: (0..workers).map(|_| AtomicU64::new(0)).collect(),
+            bytes_max: AtomicU64::new(as_limit(config.memory_bytes_max)),
+            uses: (0..workers).map(|_| Mutex::default()).collect(),
+            given_up: Mutex::default(),
+            busy_ns: AtomicU64::new(0),
+            config,
+            process,
+            network,
+            mailboxes,
+            responses,
+            clock,
+        });
         let mut threads = vec![];
         for (index, builder) in builders.into_iter().enumerate() {
-            let shared = WorkerShared {
-                config: config.clone(),
-                mailboxes: Arc::clone(&mailboxes),
-                responses: Arc::clone(&responses),
-                clock: Arc::clone(&clock),
-                bytes: Arc::clone(&bytes),
-                bytes_max: Arc::clone(&bytes_max),
-                uses: Arc::clone(&uses),
-                given_up: Arc::clone(&given_up),
-            };
-            let timely_config = timely_config.clone();
+            let (shared, timely_config) = (Arc::clone(&shared), timely_config.clone());
             // Timely uses this timer to decide how long it may sleep; without it, it never sleeps.
             let timer = std::time::Instant::now();
             let begin = move |waker| -> Box<dyn Routine> {
-                let worker = timely::worker::Worker::new(
-                    timely_config,
-                    allocator(builder, workers),
-                    Some(timer),
-                );
-                Box::new(ComputeWorker::new(worker, index, shared, waker))
+                let (allocator, idle_threads) = builder.build(index);
+                let timely = timely::worker::Worker::new(timely_config, allocator, Some(timer));
+                let worker = ComputeWorker::new(timely, index, shared, waker);
+                Box::new(WorkerRoutine::new(worker, idle_threads))
             };
             let name = format!("compute-{index}");
             threads.push(spawner.spawn_routine(&name, Box::new(begin))?);
         }
-        let inner = Inner {
-            mailboxes,
-            bytes,
-            bytes_max,
-            uses,
-            given_up,
+        let inner = Arc::new(Inner {
+            shared,
+            shape,
             pending: PendingPeeks::default(),
             feed,
             threads: Mutex::new(threads),
             shards: Mutex::default(),
-        };
-        Ok(ReplicaHandle {
-            inner: Arc::new(inner),
-        })
+        });
+        Ok((ReplicaHandle { inner }, links))
     }
 }
 
@@ -137,32 +150,15 @@ fn as_limit(bytes_max: Option<u64>) -> u64 {
     bytes_max.unwrap_or(u64::MAX)
 }
 
-/// A single worker needs no channels between threads.
-fn allocator(builder: AllocatorBuilder, workers: usize) -> Allocator {
-    match builder {
-        AllocatorBuilder::Process(builder) if workers > 1 => Allocator::Process(builder.build()),
-        AllocatorBuilder::Process(_) | AllocatorBuilder::Thread(_) | AllocatorBuilder::Tcp(_) => {
-            Allocator::Thread(Default::default())
-        }
-    }
-}
-
-/// A handle to a replica. Clones share it; the replica stops when the last one is dropped.
+/// A handle to a process of a replica. Clones share it; it stops when the last one is dropped.
 #[derive(Clone)]
 pub struct ReplicaHandle {
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    mailboxes: Arc<Mailboxes>,
-    /// Bytes of arrangements, per worker.
-    bytes: Arc<[AtomicU64]>,
-    /// Limit for the sum of `bytes`.
-    bytes_max: Arc<AtomicU64>,
-    /// Memory of each dataflow, per worker.
-    uses: Arc<[Mutex<Vec<DataflowUse>>]>,
-    /// See [`ReplicaHandle::take_given_up`].
-    given_up: Arc<Mutex<Vec<(DataflowUse, String)>>>,
+    shared: Arc<WorkerShared>,
+    shape: Shape,
     pending: PendingPeeks,
     feed: Arc<dyn TableFeed>,
     threads: Mutex<Vec<ThreadHandle>>,
@@ -175,7 +171,7 @@ impl ReplicaHandle {
     /// old limit are not restarted automatically.
     pub fn set_memory_bytes_max(&self, bytes_max: Option<u64>) {
         let limit = as_limit(bytes_max);
-        self.inner.bytes_max.store(limit, Ordering::Relaxed);
+        self.inner.shared.bytes_max.store(limit, Ordering::Relaxed);
     }
 
     /// Sends a command to all workers. Commands must be sent in the order of their numbers.
@@ -183,30 +179,33 @@ impl ReplicaHandle {
         self.send_as(numbered, BuildPolicy::Free);
     }
 
-    /// Like [`ReplicaHandle::send`]; `standing` says whether and when a dataflow is built.
-    pub fn send_as(&self, numbered: Numbered, standing: BuildPolicy) {
-        let turn = self.inner.mailboxes.turn();
-        let is_last = standing == BuildPolicy::Last;
-        let snapshots = match (&numbered.command, standing) {
-            (Command::CreateDataflow { .. }, BuildPolicy::Refused(error)) => Err(error),
-            (Command::CreateDataflow { dataflow, .. }, BuildPolicy::Free | BuildPolicy::Last) => {
-                self.snapshots(dataflow)
-            }
-            (
-                Command::Hello
-                | Command::AllowCompaction { .. }
-                | Command::CancelPeek { .. }
-                | Command::InitializationComplete,
-                _,
-            ) => Ok(Snapshots::new()),
+    /// Like [`ReplicaHandle::send`]; `policy` says whether and when a dataflow is built.
+    pub fn send_as(&self, numbered: Numbered, policy: BuildPolicy) {
+        self.obey(ProcessOrder::Command { numbered, policy }, None);
+    }
+
+    /// Carries out an order of process 0. `veto`: why this process must not compute the dataflow
+    /// that the order creates.
+    pub fn obey(&self, order: ProcessOrder, veto: Option<SqlError>) {
+        let turn = self.inner.shared.mailboxes.turn();
+        (self.inner.shared.process.forward)(&order);
+        let (numbered, policy) = match order {
+            ProcessOrder::Command { numbered, policy } => (numbered, policy),
+            ProcessOrder::Fail(failure) => return turn.order(&Order::Fail(Arc::new(failure))),
+        };
+        let snapshots = if let Command::CreateDataflow { dataflow, .. } = &numbered.command
+            && !matches!(policy, BuildPolicy::Refused(_))
+        {
+            veto.map_or_else(|| self.snapshots(dataflow), Err)
+        } else {
+            Ok(Snapshots::new())
         };
         turn.order(&Order::Command(Arc::new(RoutedCommand {
             numbered,
             snapshots,
             number: COMMANDS.fetch_add(1, Ordering::Relaxed),
-            is_last,
-            wanted: DataflowLiveness::by(self.inner.mailboxes.len()),
-            floor: Floor::new(self.inner.mailboxes.len()),
+            policy,
+            wanted: DataflowLiveness::by(self.inner.shape.workers),
         })));
     }
 
@@ -240,7 +239,7 @@ impl ReplicaHandle {
     /// A commit that writes to no table read by a dataflow only advances time. Workers may then
     /// stay asleep for a while, unless a read waits for that time.
     pub fn commit(&self, changes: TableChanges) {
-        let turn = self.inner.mailboxes.turn();
+        let turn = self.inner.shared.mailboxes.turn();
         let TableChanges { upper, mut writes } = changes;
         let read = lock(&self.inner.shards);
         // A dataflow created later starts from a snapshot that contains the other writes.
@@ -256,37 +255,51 @@ impl ReplicaHandle {
         // asks, and their progress wakes the others. The counter needs no stronger memory ordering:
         // a worker that has taken a peek checks its orders once more before it sleeps. If it did
         // not see this order, we locked its mailbox after it did, and so we see the peek.
-        if self.inner.pending.count() > 0 {
-            for mailbox in self.inner.mailboxes.iter() {
+        // A peek may also wait in another process.
+        if self.inner.pending.count() > 0 || self.inner.shape.processes > 1 {
+            for mailbox in self.inner.shared.mailboxes.iter() {
                 mailbox.wake();
             }
         }
     }
 
+    /// Must follow a [`ReplicaHandle::commit`] that combines several commits.
+    pub fn jumped(&self) {
+        self.inner.shared.mailboxes.turn().order(&Order::Jumped);
+    }
+
     /// Reads an arrangement. `reply` is called exactly once, on a worker's thread or this one, and
     /// must not block.
     pub fn peek(&self, peek: Peek, reply: Reply) {
-        let mailboxes = &self.inner.mailboxes;
-        if let Some(key) = lookup_key(&peek, peek.target.keys.as_deref())
-            && let Some(rows) = mailboxes[owner_of(key, mailboxes.len())]
+        let mailboxes = &self.inner.shared.mailboxes;
+        let (shape, keys) = (self.inner.shape, peek.target.keys.as_deref());
+        let mut owners = keys
+            .into_iter()
+            .flatten()
+            .map(|key| shape.process_of(key.as_ref()));
+        if shape.processes > 1 && owners.any(|owner| owner != self.inner.shared.process.index) {
+            return reply(PeekResponse::Refused(Refusal::UnknownId));
+        }
+        if let Some(key) = lookup_key(&peek, keys)
+            && let Some(rows) = mailboxes[shape.local_worker_of(key)]
                 .published
                 .look_up(&peek, key)
         {
             return reply(PeekResponse::Rows(PeekRows { rows }));
         }
-        if let [mailbox] = &**self.inner.mailboxes {
+        if let [mailbox] = &**self.inner.shared.mailboxes {
             // The only worker; the peek wakes it and so makes it process all orders.
             return mailbox.push_peek(PeekTask::whole(peek, reply, &self.inner.pending));
         }
-        let shares = shares(&peek, self.inner.mailboxes.len());
+        let shares = shape.worker_shares(keys);
         for (worker, task) in PeekTask::split(Arc::new(peek), shares, reply, &self.inner.pending) {
-            self.inner.mailboxes[worker].push_peek(task);
+            self.inner.shared.mailboxes[worker].push_peek(task);
         }
     }
 
     /// Cancels a peek that was passed to [`ReplicaHandle::peek`]; it may be answered all the same.
     pub fn forget_peek(&self, id: PeekId) {
-        self.inner.mailboxes.turn().order(&Order::Forget(id));
+        self.inner.shared.mailboxes.turn().order(&Order::Forget(id));
     }
 
     /// Number of peeks that have not been answered, whether waiting or in progress.
@@ -296,20 +309,25 @@ impl ReplicaHandle {
 
     /// Commands and commits that the slowest worker has not processed.
     pub fn worker_queue_length(&self) -> usize {
-        let mailboxes = self.inner.mailboxes.iter();
+        let mailboxes = self.inner.shared.mailboxes.iter();
         mailboxes.map(|mailbox| mailbox.orders()).max().unwrap_or(0)
     }
 
     /// Bytes of all arrangements, as last measured.
     pub fn arrangement_bytes(&self) -> u64 {
-        let bytes = self.inner.bytes.iter();
+        let bytes = self.inner.shared.bytes.iter();
         bytes.map(|bytes| bytes.load(Ordering::Relaxed)).sum()
+    }
+
+    /// How long the workers have worked, together.
+    pub fn busy_ns(&self) -> u64 {
+        self.inner.shared.busy_ns.load(Ordering::Relaxed)
     }
 
     /// The running dataflows, as last measured. One that was built just now may be missing.
     pub fn dataflows(&self) -> Vec<DataflowUse> {
-        let mut all = lock(&self.inner.uses[0]).clone();
-        for others in &self.inner.uses[1..] {
+        let mut all = lock(&self.inner.shared.uses[0]).clone();
+        for others in &self.inner.shared.uses[1..] {
             for other in &*lock(others) {
                 if let Some(of) = all.iter_mut().find(|of| of.number == other.number) {
                     of.bytes += other.bytes;
@@ -322,7 +340,7 @@ impl ReplicaHandle {
     /// Asks the workers what the operators of these dataflows have done. Those that do not run here
     /// are left out. Each dataflow is an order of its own, so that other work goes on in between.
     pub fn measure(&self, dataflows: &[GlobalId], reply: measure::Reply) {
-        let mailboxes = &self.inner.mailboxes;
+        let mailboxes = &self.inner.shared.mailboxes;
         let measurement = Arc::new(Measurement::new(mailboxes.len(), reply));
         for id in dataflows {
             let order = Order::Measure(*id, Arc::clone(&measurement));
@@ -337,12 +355,17 @@ impl ReplicaHandle {
             hint,
             is_urgent: true,
         };
-        self.inner.mailboxes.give_up(id, why);
+        self.inner.shared.mailboxes.give_up(id, why);
     }
 
     /// The dataflows given up for lack of memory since the last call, each with the reason.
     pub fn take_given_up(&self) -> Vec<(DataflowUse, String)> {
-        std::mem::take(&mut *lock(&self.inner.given_up))
+        std::mem::take(&mut *lock(&self.inner.shared.given_up))
+    }
+
+    /// Has the workers stop, and cuts the links.
+    pub fn halt(&self) {
+        self.inner.stop();
     }
 
     /// Stops the workers and waits for them. Waiting peeks are refused.
@@ -356,7 +379,7 @@ impl ReplicaHandle {
 
 impl Inner {
     fn stop(&self) {
-        self.mailboxes.turn().order(&Order::Shutdown);
+        self.shared.network.halt(Halt::Stopped);
     }
 }
 
@@ -374,33 +397,6 @@ fn not_readable(error: &FeedError) -> SqlError {
         FeedError::Forgotten { .. } => SqlError::compacted(message),
         FeedError::UnknownShard(_) | FeedError::NotReadable { .. } => {
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-        }
-    }
-}
-
-fn owner_of(key: RowRef<'_>, workers: usize) -> usize {
-    (key_hash(key) % workers as u64) as usize
-}
-
-/// The workers that answer a peek: all, or the owners of its keys.
-fn shares(peek: &Peek, workers: usize) -> Vec<(usize, Option<Vec<Row>>)> {
-    match &peek.target.keys {
-        None => (0..workers).map(|worker| (worker, None)).collect(),
-        Some(keys) => {
-            let mut by_worker: Vec<Vec<Row>> = vec![vec![]; workers];
-            for key in keys {
-                by_worker[owner_of(key.as_ref(), workers)].push(key.clone());
-            }
-            let mut shares: Vec<_> = by_worker
-                .into_iter()
-                .enumerate()
-                .filter(|(_, keys)| !keys.is_empty())
-                .map(|(w, keys)| (w, Some(keys)))
-                .collect();
-            if shares.is_empty() {
-                shares.push((0, Some(vec![])));
-            }
-            shares
         }
     }
 }

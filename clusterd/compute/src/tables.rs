@@ -146,6 +146,7 @@ impl ReplicaHandle {
                     upper: jump.to.upper(),
                     writes: writes.collect(),
                 });
+                self.jumped();
             }
         }
     }

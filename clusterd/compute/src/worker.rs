@@ -30,7 +30,9 @@ mod catch_up;
 mod commands;
 mod last;
 mod peeks;
+mod peers;
 mod report;
+mod routine;
 mod tables;
 
 use crate::account::DataflowUse;
@@ -40,16 +42,18 @@ use crate::floor::{Floor, ImporterFloors};
 use crate::footprint::Footprint;
 use crate::mailbox::{DataflowLiveness, Mailbox, Mailboxes, Order};
 use crate::meters::Meters;
+use crate::network::{Halt, Network};
 use crate::pace::{Pace, SchedulerHandle, StepOwner};
 use crate::published::Publisher;
 use crate::render::DataflowToken;
 use crate::render::import::{Gate, ImportPort};
+use crate::render::source::SourcePort;
 use crate::render::subscribe::SubscribeSink;
-use crate::replica::{ReplicaConfig, ResponseSink};
+use crate::replica::{ProcessConfig, ReplicaConfig, ResponseSink};
 use crate::traces::TraceManager;
 use crate::types::T;
-use host::metrics::{BusyMeter, IntCounter, counter};
-use host::{Clock, Instant, Next, Routine};
+use host::metrics::{IntCounter, counter};
+use host::{Clock, Instant, Next};
 use plan::Dataflow;
 use protocol::compute::{Epoch, Response};
 use repr::GlobalId;
@@ -62,21 +66,25 @@ use std::time::Duration;
 use timely::worker::Worker;
 
 pub use last::is_temporary;
+pub use routine::WorkerRoutine;
 
-/// What a worker shares with the handle and the other workers.
+/// What a worker shares with the handle and the other workers of its process.
 pub struct WorkerShared {
     pub config: ReplicaConfig,
+    pub process: ProcessConfig,
+    pub network: Arc<Network>,
     pub mailboxes: Arc<Mailboxes>,
     pub responses: ResponseSink,
     pub clock: Arc<dyn Clock>,
     /// Bytes of arrangements, per worker.
-    pub bytes: Arc<[AtomicU64]>,
+    pub bytes: Vec<AtomicU64>,
     /// Limit for the sum of `bytes`.
-    pub bytes_max: Arc<AtomicU64>,
+    pub bytes_max: AtomicU64,
     /// Memory of each dataflow, per worker.
-    pub uses: Arc<[Mutex<Vec<DataflowUse>>]>,
+    pub uses: Vec<Mutex<Vec<DataflowUse>>>,
     /// The dataflows given up for lack of memory, until they are reported.
-    pub given_up: Arc<Mutex<Vec<(DataflowUse, String)>>>,
+    pub given_up: Mutex<Vec<(DataflowUse, String)>>,
+    pub busy_ns: AtomicU64,
 }
 
 /// Maximum number of orders taken per round, so that timely steps and peeks get their turn.
@@ -87,8 +95,11 @@ const PARK_MAX: Duration = Duration::from_millis(100);
 pub struct ComputeWorker {
     event_log: EventLog,
     timely: Worker,
-    index: usize,
-    shared: WorkerShared,
+    /// Among the workers of this process; timely has the index among all.
+    local_index: usize,
+    shared: Arc<WorkerShared>,
+    /// None: this is the only process.
+    peers: Option<peers::Peers>,
     mailbox: Arc<Mailbox>,
     traces: TraceManager,
     dataflows: BTreeMap<GlobalId, Running>,
@@ -107,9 +118,10 @@ pub struct ComputeWorker {
     publisher: Publisher,
     report: report::Report,
     negative_groups: IntCounter,
-    meter: BusyMeter,
     pace: Pace,
-    stopping: bool,
+    /// Whether inputs may have changes to feed, or a later time.
+    needs_feed: bool,
+    is_halted: bool,
 }
 
 /// A dataflow on this worker.
@@ -129,6 +141,8 @@ struct Running {
     as_of: T,
     plan: Arc<Dataflow>,
     sources: Vec<tables::Source>,
+    /// Inputs that this process cannot read. They stay at `as_of` until the dataflow has failed.
+    _unreadable: Vec<SourcePort>,
     imports: Vec<ImportPort>,
     dependencies: active::Dependencies,
     activity: Activity,
@@ -144,14 +158,20 @@ struct Running {
 }
 
 impl ComputeWorker {
-    pub fn new(timely: Worker, index: usize, shared: WorkerShared, waker: Waker) -> Self {
-        let mailbox = Arc::clone(&shared.mailboxes[index]);
+    pub fn new(
+        timely: Worker,
+        local_index: usize,
+        shared: Arc<WorkerShared>,
+        waker: Waker,
+    ) -> Self {
+        let mailbox = Arc::clone(&shared.mailboxes[local_index]);
         mailbox.attach(waker);
         let pace = Pace::new(Arc::clone(&shared.clock), Arc::clone(&mailbox));
         ComputeWorker {
             event_log: EventLog::new(&timely),
+            peers: (shared.process.processes > 1).then(|| peers::Peers::new(&timely)),
             timely,
-            index,
+            local_index,
             peeks: peeks::Peeks::new(shared.config.peeks_max),
             publisher: Publisher::new(Arc::clone(&mailbox.published)),
             mailbox,
@@ -169,16 +189,21 @@ impl ComputeWorker {
                 "clusterd_negative_groups_total",
                 "Groups with a negative number of rows in a running dataflow: a bug.",
             ),
-            meter: BusyMeter::named("compute"),
             pace,
-            stopping: false,
+            needs_feed: false,
+            is_halted: false,
         }
     }
 
     /// One round: takes orders and peeks, answers what it can, steps timely, and answers again.
     fn work(&mut self) -> Next {
+        self.mailbox.unparked();
+        self.pace.begin_round();
         let before = self.upper.get();
         let has_orders = self.take_orders();
+        if self.is_halted {
+            return Next::End;
+        }
         self.peeks.collect(&self.mailbox);
         if !self.peeks.nothing_new() {
             // Answer peeks first: most can be answered at once.
@@ -189,14 +214,18 @@ impl ComputeWorker {
             // Before the commits are fed that came with a grant.
             self.compact();
         }
-        let turn = self.pace.begin_step();
-        if has_orders || turn == Some(StepOwner::Inputs) {
+        self.needs_feed |= has_orders;
+        let feed_delay = self.feed_delay();
+        let turn = self.begin_step();
+        if self.needs_feed && feed_delay.is_none() || turn == Some(StepOwner::Inputs) {
+            self.needs_feed = false;
             self.feed();
         }
         if turn == Some(StepOwner::Cleaning) {
             self.pace.clean();
         }
         self.timely.step();
+        peers::exchange_notices(self);
         self.log_negative_groups();
         self.upkeep(self.upper.get() != before);
         self.report_feed_lag();
@@ -204,12 +233,9 @@ impl ComputeWorker {
         self.peeks.collect(&self.mailbox);
         self.answer_peeks();
         self.send_subscribed();
-        if self.stopping {
-            // The order to stop was taken in this round, so nothing would wake the worker again.
-            self.stop();
-            return Next::Turn;
-        }
-        let is_behind = self.pace.has_backlog() || self.peeks.is_scanning();
+        let is_behind = self.needs_feed && feed_delay.is_none()
+            || self.pace.has_backlog()
+            || self.peeks.is_scanning();
         if is_behind || !self.peeks.nothing_new() || !self.mailbox.prepare_to_park() {
             self.report_frontiers(false);
             return Next::Turn;
@@ -218,8 +244,38 @@ impl ComputeWorker {
         if self.pace.has_garbage() {
             Next::Turn
         } else {
-            Next::Wait(self.park_max())
+            Next::Wait(feed_delay.or(self.park_max()))
         }
+    }
+
+    /// Steps timely or sleeps; returns whether operators had work.
+    fn step_or_park(&mut self, at_most: Option<Duration>) -> bool {
+        self.pace.begin_round();
+        let at_most = match self.begin_step() {
+            None => at_most,
+            // The turn is not an operator's, but other operators may need the next one.
+            Some(_) => Some(Duration::ZERO),
+        };
+        self.timely.step_or_park(at_most);
+        // Operators that were activated stay listed until the next step.
+        self.timely.activations().borrow().empty_for() == Some(Duration::ZERO)
+    }
+
+    fn begin_step(&self) -> Option<StepOwner> {
+        if let Some(peers) = &self.peers {
+            self.pace
+                .set_paused(self.shared.network.is_congested() || peers.awaits_failure());
+        }
+        self.pace.begin_step()
+    }
+
+    /// See [`ProcessConfig::advance_every`].
+    fn feed_delay(&mut self) -> Option<Duration> {
+        let peers = self.peers.as_mut()?;
+        if !self.needs_feed || self.active.is_empty() && self.retired.is_empty() {
+            return None;
+        }
+        peers.delay_advance(self.shared.clock.now(), self.shared.process.advance_every)
     }
 
     /// Without dataflows there is nothing to maintain: only an order, a peek or a commit wakes the
@@ -234,7 +290,7 @@ impl ComputeWorker {
         let pace = self.pace.clone();
         let mut slice = pace.small_work_slice();
         let mut orders = 0;
-        while orders < ORDERS_PER_ROUND && slice.may_continue() {
+        while orders < ORDERS_PER_ROUND && !self.is_halted && slice.may_continue() {
             let order = self.mailbox.next_order();
             if order.is_some() {
                 self.publisher.withdraw_all();
@@ -249,11 +305,9 @@ impl ComputeWorker {
                 Some(Order::GiveUp { id, why }) => self.give_up(id, why),
                 Some(Order::Forget(id)) => self.peeks.cancel(id, &self.mailbox),
                 Some(Order::Measure(id, measurement)) => self.measure(id, &measurement),
-                Some(Order::Shutdown) => {
-                    // Later orders might reach only some of the workers.
-                    self.stopping = true;
-                    break;
-                }
+                Some(Order::Fail(failure)) => self.fail_as_ordered(&failure),
+                Some(Order::Jumped) => self.jumped(),
+                Some(Order::Shutdown) => self.halt(Halt::Stopped),
             }
             orders += 1;
         }
@@ -302,59 +356,20 @@ impl ComputeWorker {
         (self.shared.responses)(response);
     }
 
-    /// Drops all dataflows; timely still has to run until their operators have ended.
-    fn stop(&mut self) {
-        self.mailbox.close();
-        self.peeks.refuse_all(protocol::compute::Refusal::Stopping);
-        let ids: Vec<GlobalId> = self.dataflows.keys().copied().collect();
-        for id in ids {
-            self.drop_dataflow(id);
-        }
-        // Their inputs get no more data.
-        for running in &self.retired {
-            running.inputs.end(false);
-        }
+    /// Whether this worker speaks for the replica to the CLUSTER's leader.
+    fn is_reporter(&self) -> bool {
+        self.timely.index() == 0
     }
 
-    fn finish_shutdown(&mut self) -> Next {
-        self.end_retired();
-        if self.timely.has_dataflows() {
-            Next::Wait(Some(PARK_MAX))
-        } else {
-            self.pace.leave();
-            Next::End
+    /// Ends this worker before its next step, and the others of its process: see `routine`.
+    fn halt(&mut self, reason: Halt) {
+        if planted::is("h56") && reason == Halt::LostHistory {
+            return self
+                .dataflows
+                .values_mut()
+                .for_each(|running| running.sources.clear());
         }
-    }
-}
-
-impl Routine for ComputeWorker {
-    fn turn(&mut self) -> Next {
-        let meter = self.meter.clone();
-        let _busy = meter.start();
-        self.mailbox.unparked();
-        self.pace.begin_round();
-        if self.stopping {
-            self.finish_shutdown()
-        } else {
-            self.work()
-        }
-    }
-
-    /// Steps timely or sleeps; returns whether operators had work.
-    fn wait(&mut self, at_most: Option<Duration>) -> bool {
-        let step = self.meter.start();
-        self.pace.begin_round();
-        let at_most = match self.pace.begin_step() {
-            None => at_most,
-            // The turn is not an operator's, but other operators may need the next one.
-            Some(_) => Some(Duration::ZERO),
-        };
-        self.timely.step_or_park(at_most);
-        // Operators that were activated stay listed until the next step.
-        let worked = self.timely.activations().borrow().empty_for() == Some(Duration::ZERO);
-        if !worked {
-            step.ignore();
-        }
-        worked
+        self.is_halted = true;
+        self.shared.network.halt(reason);
     }
 }

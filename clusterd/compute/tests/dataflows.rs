@@ -9,6 +9,8 @@ mod engine;
 mod lir;
 #[path = "support/multiplicities.rs"]
 mod multiplicities;
+#[path = "support/processes.rs"]
+mod processes;
 #[path = "support/range_joins.rs"]
 mod range_joins;
 #[path = "support/windows.rs"]
@@ -587,9 +589,9 @@ fn peeked(engine: &mut Engine, arity: usize, ts: u64) -> Result<Vec<(Row, Diff)>
     }
 }
 
-fn check(name: &str, dataflow: &Dataflow, workers: usize, seed: u64) {
+fn check(name: &str, dataflow: &Dataflow, seed: u64) {
     let mut random = Random(seed);
-    let mut engine = replica(workers);
+    let mut engine = replica_for(seed);
     let mut tables: Tables = (1..=3).map(|shard| (shard, vec![])).collect();
     let mut history: BTreeMap<u64, Tables> = BTreeMap::new();
     let as_of = 1 + random.below(10);
@@ -610,7 +612,7 @@ fn check(name: &str, dataflow: &Dataflow, workers: usize, seed: u64) {
         assert_eq!(
             peeked(&mut engine, arity, *ts),
             expected,
-            "{name}, seed {seed}, {workers} workers, at {ts}"
+            "{name}, seed {seed}, at {ts}"
         );
     }
     engine.replica.shutdown();
@@ -620,7 +622,7 @@ fn check(name: &str, dataflow: &Dataflow, workers: usize, seed: u64) {
 fn dataflows_mean_what_their_plans_mean() {
     for (name, dataflow) in plans() {
         for seed in 1..=4 {
-            check(name, &dataflow, 1 + (seed % 2) as usize, seed);
+            check(name, &dataflow, seed);
         }
     }
 }
@@ -632,7 +634,7 @@ fn windows_follow_few_changes_of_large_partitions() {
         let sources = vec![(1, source(1, Mfp::identity(ARITY)))];
         let dataflow = dataflow(100, sources, node, arity, &[0]);
         let mut random = Random(seed);
-        let mut engine = replica(1 + (seed % 2) as usize);
+        let mut engine = replica_for(seed);
         let rows: Vec<_> = (0..130)
             .map(|_| (row_among(&mut random, SPREAD), 1))
             .collect();
@@ -665,7 +667,7 @@ fn windows_follow_few_changes_of_large_partitions() {
 fn dataflows_that_skip_times_are_right_at_the_others() {
     for (seed, (name, dataflow)) in (1..).zip(plans()) {
         let mut random = Random(seed);
-        let mut engine = replica(1 + (seed % 2) as usize);
+        let mut engine = replica_for(seed);
         let mut tables: Tables = (1..=3).map(|shard| (shard, vec![])).collect();
         let ExportKind::Index { types, .. } = &dataflow.exports[0].kind else {
             panic!("an index")
@@ -692,12 +694,21 @@ fn dataflows_that_skip_times_are_right_at_the_others() {
     }
 }
 
-/// A replica with empty tables.
+/// Processes and workers.
+fn shape_for(seed: u64) -> (usize, usize) {
+    [(1, 1), (1, 2), (2, 2), (3, 1)][seed as usize % 4]
+}
+
+fn replica_for(seed: u64) -> Engine {
+    let (processes, workers) = shape_for(seed);
+    with_empty_tables(Engine::spread(processes, workers))
+}
+
 fn replica(workers: usize) -> Engine {
-    let engine = Engine::new(ReplicaConfig {
-        workers,
-        ..ReplicaConfig::default()
-    });
+    with_empty_tables(Engine::spread(1, workers))
+}
+
+fn with_empty_tables(engine: Engine) -> Engine {
     (1..=3).for_each(|shard| engine.create_table(shard, vec![]));
     engine
 }
@@ -750,8 +761,14 @@ fn replicas_agree_at_every_time() {
 #[cfg(debug_assertions)]
 #[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
 #[test]
-fn a_planted_bug_of_agreement_is_caught() {
-    engine::check_planted_bugs(&[("h25", replicas_agree_at_every_time)]);
+fn planted_bugs_are_caught() {
+    engine::check_planted_bugs(&[
+        ("h25", replicas_agree_at_every_time),
+        (
+            "h59",
+            processes::a_later_snapshot_or_a_jump_does_not_wait_for_idle_processes,
+        ),
+    ]);
 }
 
 /// A clock that advances by up to three milliseconds whenever it is read: mostly there is no time
@@ -788,11 +805,12 @@ fn results_do_not_depend_on_the_size_of_pieces() {
             clock: host::RealClock::new(),
             nanos: AtomicU64::new(seed),
         });
+        let (processes, workers) = shape_for(seed);
         let config = ReplicaConfig {
-            workers: 1 + n % 2,
+            workers,
             ..ReplicaConfig::default()
         };
-        let mut hasty = Engine::on(clock, config, |spawner| Box::new(spawner));
+        let mut hasty = Engine::start(processes, clock, config, |spawner| Box::new(spawner));
         let mut patient = replica(1);
         (1..=3).for_each(|shard| hasty.create_table(shard, vec![]));
         let mut tables: Tables = (1..=3).map(|shard| (shard, vec![])).collect();
@@ -828,12 +846,9 @@ fn results_do_not_depend_on_the_size_of_pieces() {
 #[test]
 fn dataflows_read_indexes_of_others() {
     for seed in 1..=6 {
-        let workers = 1 + (seed % 2) as usize;
+        let (processes, workers) = shape_for(seed);
         let mut random = Random(seed);
-        let mut engine = Engine::new(ReplicaConfig {
-            workers,
-            ..ReplicaConfig::default()
-        });
+        let mut engine = Engine::spread(processes, workers);
         let mut tables: Tables = (1..=3).map(|shard| (shard, vec![])).collect();
         for shard in 1..=3 {
             engine.create_table(shard, vec![]);
@@ -931,11 +946,8 @@ fn dataflows_read_indexes_of_others() {
 
 #[test]
 fn lookups_find_what_scans_find() {
-    for workers in [1, 2] {
-        let mut engine = Engine::new(ReplicaConfig {
-            workers,
-            ..ReplicaConfig::default()
-        });
+    for (processes, workers) in (0..4).map(shape_for) {
+        let mut engine = Engine::spread(processes, workers);
         let mut random = Random(3);
         let rows: Vec<Row> = (0..200).map(|_| random_row(&mut random)).collect();
         engine.create_table(1, rows.clone());

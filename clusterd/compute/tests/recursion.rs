@@ -233,8 +233,16 @@ fn peeked(engine: &mut Engine, id: u64, ts: u64) -> Result<Rows, SqlError> {
 fn loops_mean_what_their_plans_mean() {
     let mut errors = BTreeMap::new();
     for (n, (name, dataflow)) in (1..).zip(plans()) {
-        for (seed, workers) in [(n, 1), (100 + n, 2 + n as usize % 2)] {
-            let (mut graph, mut engine) = (Graph::new(seed, 7), replica(workers));
+        let several = 2 + n as usize % 2;
+        let spread = Engine::spread(several, 1);
+        spread.create_table(STARTS, vec![]);
+        spread.create_table(EDGES, vec![]);
+        for (seed, mut engine) in [
+            (n, replica(1)),
+            (100 + n, replica(several)),
+            (200 + n, spread),
+        ] {
+            let mut graph = Graph::new(seed, 7);
             let mut expected = vec![];
             for n in 0..20 {
                 let ts = engine.commit(graph.change());

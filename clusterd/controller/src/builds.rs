@@ -95,6 +95,15 @@ pub struct Builds {
 }
 
 impl Builds {
+    /// The dataflows of a CLUSTER that are built last, or not at all.
+    pub fn suspects(&self, cluster: ClusterId) -> Vec<GlobalId> {
+        let builds = self.records.iter().map(|record| record.build);
+        builds
+            .filter(|build| build.cluster == cluster)
+            .map(|build| build.dataflow)
+            .collect()
+    }
+
     /// Evaluates the records that the previous process left.
     pub fn after_start(mut self) -> Builds {
         for record in &mut self.records {

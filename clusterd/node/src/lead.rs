@@ -48,14 +48,14 @@ mod process_reports;
 mod queue;
 mod remote_read;
 mod serve;
+mod shares;
 mod site;
 mod subscription;
-mod wire;
 
 use crate::env::Env;
 use crate::raft_peers::{Groups, MeshPeers};
-use crate::replica::HostedReplica;
 use crate::replica::memory::NodeMemory;
+use crate::replica::process::Process;
 use arc_swap::ArcSwap;
 pub use built::BuiltIndexes;
 use catalog::Catalog;
@@ -396,9 +396,9 @@ impl Clusters {
     }
 
     /// The replicas on this node.
-    fn hosted(&self) -> Vec<Arc<HostedReplica>> {
+    fn running_processes(&self) -> Vec<Arc<Process>> {
         let sites = self.all_sites();
-        sites.iter().flat_map(|site| site.all_hosted()).collect()
+        sites.iter().flat_map(|site| site.processes()).collect()
     }
 
     /// Whether all groups in which this node votes have had their intended number of voters since

@@ -21,5 +21,6 @@ pub mod named;
 pub mod outcome;
 pub mod raft_peers;
 pub mod replica;
+mod wire;
 
 pub use compute::cost;

@@ -1,51 +1,78 @@
-//! The replicas placed on this node: their worker threads, the commits that they receive, and the
-//! leader that they follow ([`connection`]).
+//! The replicas that have a process on this node. The only process of a replica runs as long as it
+//! is placed here; one of several runs while it is connected to the others ([`instance`]).
 
 pub mod connection;
 pub mod feed;
+mod health;
+pub mod instance;
 pub mod memory;
+pub mod process;
 
-use anyhow::{Context, Result};
+use crate::env::Env;
+use arc_swap::ArcSwapOption;
 use catalog::Cluster;
-use compute::{Replica, ReplicaConfig, ReplicaHandle};
-use connection::{NotAttached, Responses, Session, Sessions};
-use feed::Batches;
-use host::metrics::BusyMeter;
-use host::{Clock, Host, TaskHandle};
-use memory::{NodeMemory, Running, Standings};
-use parking_lot::Mutex;
-use protocol::Epoch;
+use compute::{ProcessConfig, Shape};
+use health::Health;
+use host::Host;
+use instance::Supervisor;
+use memory::{NodeMemory, Standings};
+use mesh::Transport;
+use process::Process;
 use protocol::cluster::ProcessStatus;
-use repr::{ClusterId, GlobalId};
-use std::collections::BTreeMap;
+use repr::{ClusterId, NodeId, ReplicaId};
+use std::io;
 use std::sync::Arc;
-use std::time::Duration;
-use storage::{Listener, Storage};
-use tokio::sync::oneshot;
+use storage::Storage;
 
-/// Maximum number of orders waiting for a worker before further commits are held back.
-const ORDERS_MAX: usize = 10_000;
-/// Interval for checking whether the workers have caught up.
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
-
-/// A replica on this node. It keeps running when the CLUSTER's leader changes.
+/// This node's part of a replica.
 pub struct HostedReplica {
-    pub handle: ReplicaHandle,
-    sessions: Arc<Sessions>,
-    /// The task that passes every commit to it. It runs until it is aborted.
-    feed: TaskHandle,
-    /// Changes of subscriptions by session, until the leader opens the stream for them.
-    unfetched: Mutex<BTreeMap<u64, Batches>>,
-    size: Mutex<Size>,
-    cluster: ClusterId,
-    standings: Standings,
+    context: Arc<ReplicaContext>,
+    /// None: the replica has one process.
+    pub supervisor: Option<Supervisor>,
 }
 
-/// The size of a replica. The number of workers cannot be changed while it runs.
+/// Where the processes of a replica run.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Topology {
+    pub cluster: ClusterId,
+    pub replica: ReplicaId,
+    /// By process number.
+    pub nodes: Vec<NodeId>,
+    /// Per process.
+    pub workers: u32,
+}
+
+impl Topology {
+    pub fn shape(&self) -> Shape {
+        Shape {
+            processes: self.nodes.len(),
+            workers: self.workers as usize,
+        }
+    }
+
+    pub fn process_on(&self, node: NodeId) -> Option<usize> {
+        self.nodes.iter().position(|of| *of == node)
+    }
+}
+
+/// What outlasts the restarts of a process.
+struct ReplicaContext {
+    topology: Arc<Topology>,
+    /// The number of this node's process.
+    index: usize,
+    storage: Storage,
+    host: Host,
+    transport: Arc<dyn Transport>,
+    standings: Standings,
+    process: ArcSwapOption<Process>,
+    health: Health,
+}
+
+/// The size of a process. The number of workers cannot be changed while it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size {
-    workers: u32,
-    memory_bytes_max: Option<u64>,
+    pub workers: u32,
+    pub memory_bytes_max: Option<u64>,
 }
 
 impl Size {
@@ -74,134 +101,76 @@ impl Size {
 }
 
 impl HostedReplica {
-    /// Starts a replica and the task that passes every commit to it.
+    /// Starts this node's process, or begins to connect it to the others.
     ///
     /// # Errors
     /// If the system cannot create the threads.
     pub fn start(
-        storage: &Storage,
+        env: &Env,
         host: &Host,
-        cluster: ClusterId,
-        size: Size,
+        topology: Topology,
+        memory_bytes_max: Option<u64>,
         memory: Option<Arc<NodeMemory>>,
-    ) -> Result<HostedReplica> {
-        let config = ReplicaConfig {
-            workers: size.workers as usize,
-            memory_bytes_max: size.memory_bytes_max,
-            ..ReplicaConfig::default()
+    ) -> io::Result<HostedReplica> {
+        let storage = env.storage().clone();
+        let context = Arc::new(ReplicaContext {
+            index: topology.process_on(env.node()).expect("it is placed here"),
+            standings: Standings::new(memory, storage.clone(), topology.cluster, memory_bytes_max),
+            topology: Arc::new(topology),
+            storage,
+            host: host.clone(),
+            transport: Arc::clone(env.transport()),
+            process: ArcSwapOption::empty(),
+            health: Health::default(),
+        });
+        let supervisor = if context.topology.nodes.len() > 1 {
+            Some(Supervisor::start(&context))
+        } else {
+            let (process, _) = Process::start(&context, ProcessConfig::default())?;
+            context.process.store(Some(process));
+            None
         };
-        let (state, listener) = storage.listen();
-        let standings = Standings::new(memory, storage.clone(), cluster, size.memory_bytes_max);
-        let sessions = Sessions::new(standings.clone());
-        let responses = Arc::clone(&sessions);
-        let handle = Replica::spawn(
-            config,
-            Arc::new(storage.clone()),
-            Arc::new(move |response| responses.respond(response)),
-            Arc::clone(&host.clock),
-            &*host.spawn,
-        )
-        .context("starting the threads of a replica")?;
-        handle.tables_are_at(state.upper());
-        let follow = follow(listener, handle.clone(), Arc::clone(&host.clock));
-        let follow = BusyMeter::named("replica-feed").meter(follow);
-        let feed = host.spawn.spawn("replica-feed", Box::pin(follow));
         Ok(HostedReplica {
-            handle,
-            sessions,
-            feed,
-            unfetched: Mutex::default(),
-            size: Mutex::new(size),
-            cluster,
-            standings,
+            context,
+            supervisor,
         })
     }
 
-    /// Changes the size if that is possible without a restart; otherwise returns false.
-    pub fn resize(&self, wanted: Size) -> bool {
-        let mut size = self.size.lock();
-        if size.workers != wanted.workers {
-            return false;
-        }
-        if size.memory_bytes_max != wanted.memory_bytes_max {
-            self.handle.set_memory_bytes_max(wanted.memory_bytes_max);
-            self.standings.set_limit(wanted.memory_bytes_max);
-        }
-        *size = wanted;
-        true
+    pub fn topology(&self) -> &Topology {
+        &self.context.topology
     }
 
-    /// The running dataflows, and those given up since the last call.
-    pub fn running(&self) -> Running {
-        Running {
-            cluster: self.cluster,
-            limit_bytes: self.standings.limit_bytes(),
-            uses: self.handle.dataflows(),
-            given_up: self.handle.take_given_up(),
+    /// `None` while it waits for the other processes.
+    pub fn process(&self) -> Option<Arc<Process>> {
+        self.context.process.load_full()
+    }
+
+    pub fn set_memory_bytes_max(&self, bytes_max: Option<u64>) {
+        self.context.standings.set_limit(bytes_max);
+        if let Some(process) = self.process() {
+            process.handle.set_memory_bytes_max(bytes_max);
         }
     }
 
     /// The state of this process, for system relations and metrics.
     pub fn status(&self) -> ProcessStatus {
-        ProcessStatus {
-            arrangement_bytes: self.handle.arrangement_bytes(),
-            ..ProcessStatus::default()
+        let mut status = self.context.health.status(self.context.host.clock.now());
+        if let Some(process) = self.process() {
+            status.arrangement_bytes = process.handle.arrangement_bytes();
+            status.busy_ns += process.handle.busy_ns();
         }
-    }
-
-    /// See [`Sessions::attach`].
-    pub fn attach(
-        &self,
-        epoch: Epoch,
-        responses: Responses,
-    ) -> Result<(Session, oneshot::Receiver<()>), NotAttached> {
-        self.sessions.attach(&self.handle, epoch, responses)
-    }
-
-    /// Keeps the subscriptions' changes for a session's leader while the returned guard lives.
-    pub fn keep_feed(&self, session: u64, batches: Batches) -> FeedGuard<'_> {
-        self.unfetched.lock().insert(session, batches);
-        FeedGuard(self, session)
-    }
-
-    /// Takes the changes kept for a session's leader. Works only once.
-    pub fn take_feed(&self, session: u64) -> Option<Batches> {
-        self.unfetched.lock().remove(&session)
-    }
-
-    /// See [`Sessions::route`].
-    pub fn route(&self, dataflow: GlobalId, hash: u64) -> Option<(Epoch, u64)> {
-        self.sessions.route(dataflow, hash)
+        status
     }
 
     /// Stops the workers between two of their steps. It blocks, so it must not be called on a
     /// thread of the runtime.
     pub fn stop(&self) {
-        self.feed.abort();
-        self.sessions.end();
-        self.handle.shutdown();
-    }
-}
-
-/// Keeps the changes of subscriptions for a session's leader until it is dropped.
-pub struct FeedGuard<'a>(&'a HostedReplica, u64);
-
-impl Drop for FeedGuard<'_> {
-    fn drop(&mut self) {
-        drop(self.0.take_feed(self.1));
-    }
-}
-
-/// Passes on commits in log order. While the workers are far behind, commits wait in the listener's
-/// queue, where many are combined into one.
-async fn follow(mut listener: Listener, replica: ReplicaHandle, clock: Arc<dyn Clock>) {
-    loop {
-        listener.wait().await;
-        while replica.worker_queue_length() > ORDERS_MAX {
-            clock.sleep(LOOK_AGAIN).await;
+        if let Some(supervisor) = &self.supervisor {
+            supervisor.stop();
         }
-        for event in listener.drain() {
-            replica.follow(&event);
+        if let Some(process) = self.process() {
+            process.halt();
+            process.handle.shutdown();
         }
     }
 }

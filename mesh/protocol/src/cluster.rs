@@ -80,6 +80,16 @@ pub enum PeekCall {
         plan_hash: u64,
         read: Read,
     },
+    /// To one of several processes of a replica: only the rows that it owns. It refuses keys of other
+    /// processes. Sent from feature level 2 on.
+    Share {
+        cluster: ClusterId,
+        replica: ReplicaId,
+        id: PeekId,
+        epoch: Epoch,
+        after: u64,
+        read: Read,
+    },
 }
 
 /// One read of one arrangement.

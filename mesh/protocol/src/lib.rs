@@ -30,6 +30,7 @@ pub mod cluster;
 pub mod compute;
 pub mod detour;
 pub mod env;
+pub mod instance;
 pub mod mesh;
 pub mod node;
 pub mod operators;

@@ -153,6 +153,12 @@ impl Kind {
     /// To a CLUSTER's leader, on [`Lane::Peek`], an [`AnalyzeCall`](crate::operators::AnalyzeCall):
     /// a query whose operators are measured. Sent from feature level 2 on.
     pub const ANALYZE: Kind = Kind(31);
+    /// From process 0 of a replica to each other one, a stream that is opened with an
+    /// [`Invitation`](crate::instance::Invitation).
+    pub const INSTANCE: Kind = Kind(34);
+    /// Between two processes of a replica, a stream that is opened with an
+    /// [`ExchangeCall`](crate::instance::ExchangeCall).
+    pub const EXCHANGE: Kind = Kind(35);
     /// From a gateway to ENV's leader, on [`Lane::Control`], a stream: frames of
     /// [`LockCommands`](crate::write_locks::LockCommands) one way and of
     /// [`LockReplies`](crate::write_locks::LockReplies) the other. The locks end with the stream.

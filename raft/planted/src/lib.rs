@@ -105,6 +105,19 @@ pub const BUGS: &[(&str, &str)] = &[
     ),
     ("h31r", "a range check misses a phantom"),
     ("h55", "a waiter keeps its old snapshot"),
+    (
+        "h56",
+        "a process that has to halt closes its inputs instead",
+    ),
+    (
+        "h57",
+        "a process closes the inputs of a dropped dataflow without waiting for the others",
+    ),
+    ("h58", "a process that cannot read an input skips the build"),
+    (
+        "h59",
+        "a process does not tell the others how far it needs their inputs",
+    ),
     ("h31v", "the tables read through a view are not checked"),
     (
         "h32",

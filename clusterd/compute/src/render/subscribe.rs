@@ -5,6 +5,7 @@ use crate::error_row;
 use crate::footprint::Footprint;
 use crate::inbox::Inbox;
 use crate::pace::{SchedulerHandle, Slice};
+use crate::shape::{SHAPE, Shape};
 use crate::types::*;
 use differential_dataflow::consolidation::consolidate_updates;
 use differential_dataflow::trace::{BatchReader, Cursor, Navigable};
@@ -210,8 +211,10 @@ pub fn sink<'s>(
         batches: Rc::clone(&batches),
     };
     let scope = rows.scope();
-    let owner = id.0;
-    let collects = owner % scope.peers() as u64 == scope.index() as u64;
+    // Only process 0 is connected to the CLUSTER's leader.
+    let shape = scope.worker().config().get::<Shape>(SHAPE);
+    let owner = id.0 % shape.map_or(1, |shape| shape.workers) as u64;
+    let collects = owner == scope.index() as u64;
     let footprint = Footprint::building();
     let dropped = footprint.dropped();
     let mut builder = OperatorBuilder::new(name.to_owned(), scope);

@@ -10,7 +10,8 @@
 //! the same order: it knows all writes before its own upper of the tables, and a frontier covers
 //! the work of all workers. No worker waits for an idle one, because the frontier that made that
 //! one idle is all that the others need, too. An active dataflow does not wait for an idle one that
-//! it imports either: the import advances without it (see `render::import`).
+//! it imports either: the import advances without it (see `render::import`). Workers of several
+//! processes have to agree on the last write first: see `peers`.
 //!
 //! Some dataflows are never idle:
 //! * those with a temporal filter, and their importers, because they change without a write;
@@ -86,12 +87,20 @@ impl ActiveSet {
         let of_shard = (shard, GlobalId(0))..=(shard, GlobalId(u64::MAX));
         for (_, id) in self.readers.range(of_shard) {
             let running = dataflows.get_mut(id).expect("a reader is running");
-            running.activity.set_active();
-            let changed_before = &mut running.dependencies.changed_before;
-            *changed_before = upper.max(*changed_before);
+            running.set_active(upper);
             self.active.insert(running.dataflow, *id);
             visit(running);
         }
+    }
+
+    /// Makes a dataflow active until its frontier has reached `upper`.
+    pub fn activate(&mut self, running: &mut Running, upper: T) {
+        running.set_active(upper);
+        self.active.insert(running.dataflow, running.id);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.active.is_empty()
     }
 
     /// The active dataflows.
@@ -119,6 +128,12 @@ impl ActiveSet {
 }
 
 impl Running {
+    fn set_active(&mut self, upper: T) {
+        self.activity.set_active();
+        let changed_before = &mut self.dependencies.changed_before;
+        *changed_before = upper.max(*changed_before);
+    }
+
     /// Whether the dataflow will not change before the next write to one of its tables.
     fn has_finished(&self, traces: &mut TraceManager) -> bool {
         let has_passed = |export: &GlobalId| {
@@ -145,7 +160,7 @@ impl ComputeWorker {
             }
             running.activity.set_idle();
             self.traces.allow_merging(&running.exports);
-            self.report.became_idle(&running.exports);
+            self.report.include(&running.exports);
             false
         });
         if self.active.active.len() < before {

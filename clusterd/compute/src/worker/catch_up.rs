@@ -34,13 +34,13 @@ impl ComputeWorker {
             let since = running.exports.iter().map(since).min().unwrap_or(0);
             let since = if planted::is("h7f") { T::MAX } else { since };
             let time = since.min(changed_before.saturating_sub(1));
-            if time > running.floor.allowed_by(self.index)
+            if time > running.floor.allowed()
                 && running.subscribes.is_empty()
                 && !running.is_recursive
                 && is_complete(running, &mut self.traces)
             {
-                let imported = running.importers.allowed_by(self.index);
-                running.floor.allow(self.index, time.min(imported));
+                let imported = running.importers.allowed();
+                running.floor.allow(time.min(imported));
             }
         }
     }

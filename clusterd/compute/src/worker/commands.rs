@@ -1,15 +1,17 @@
 //! Commands from the CLUSTER's leader.
 
 use super::active::Dependencies;
+use super::peers::on_this_node;
 use super::tables::{Share, Source};
 use super::{ComputeWorker, Running};
 use crate::activity::Activity;
-use crate::floor::ImporterFloors;
-use crate::mailbox::RoutedCommand;
+use crate::floor::{Floor, ImporterFloors};
+use crate::mailbox::{RoutedCommand, Snapshots};
 use crate::render::import::Gate;
 use crate::render::{self, BuiltExport, RenderError};
 use plan::Dataflow;
 use protocol::compute::{Command, InventoryEntry, Response};
+use protocol::instance::{BuildPolicy, DataflowFailure};
 use repr::{GlobalId, SqlError, SqlState};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -56,7 +58,7 @@ impl ComputeWorker {
         self.peeks.refuse_unfollowed(seq);
         self.named.clear();
         self.report.forget();
-        if self.index != 0 {
+        if !self.is_reporter() {
             return;
         }
         let mut dataflows = vec![];
@@ -100,7 +102,7 @@ impl ComputeWorker {
         self.drop_dataflow(id);
         if let Err(error) = self.build(id, hash, dataflow, routed) {
             self.named.remove(&id);
-            if self.index == 0 {
+            if self.is_reporter() {
                 // The CLUSTER's leader logs it with the names of its objects.
                 tracing::debug!(%id, %error, "dataflow could not be built");
                 self.respond(Response::DataflowFailed {
@@ -119,9 +121,23 @@ impl ComputeWorker {
         dataflow: &Arc<Dataflow>,
         routed: &RoutedCommand,
     ) -> Result<(), SqlError> {
-        let snapshots = routed.snapshots.as_ref().map_err(Clone::clone)?;
+        let is_last = match &routed.policy {
+            BuildPolicy::Free => false,
+            BuildPolicy::Last => true,
+            BuildPolicy::Refused(error) => return Err(error.clone()),
+        };
+        let (snapshots, mut failure) = match &routed.snapshots {
+            Ok(snapshots) => (snapshots, None),
+            // The other processes may build it, and timely's channels must have the same numbers.
+            Err(error) if self.peers.is_some() && !planted::is("h58") => (
+                &Snapshots::new(),
+                Some(on_this_node(error.clone(), &self.shared)),
+            ),
+            Err(error) => return Err(error.clone()),
+        };
+        let floor = Floor::new(&self.timely);
         let as_of = dataflow.as_of.unwrap_or_default();
-        let gate = if routed.is_last {
+        let gate = if is_last {
             Gate::closed()
         } else {
             Gate::default()
@@ -129,7 +145,7 @@ impl ComputeWorker {
         let activity = Activity::new(&self.upper);
         let (timely, traces, log) = (&mut self.timely, &mut self.traces, &self.event_log);
         let build = || render::build(timely, traces, dataflow, as_of, &gate, &activity, log);
-        let built = routed.floor.build(build).map_err(|error| {
+        let built = floor.build(build).map_err(|error| {
             let message = format!("dataflow {} cannot be built: {error}", dataflow.name);
             // The same SQLSTATEs as in `replica::not_readable`.
             match error {
@@ -143,7 +159,7 @@ impl ComputeWorker {
             }
         })?;
         let share = Share {
-            index: self.index,
+            index: self.timely.index(),
             peers: self.timely.peers(),
         };
         let mut dependencies = Dependencies {
@@ -157,14 +173,17 @@ impl ComputeWorker {
             let imported = self.dataflows.get_mut(&imported.dataflow);
             let imported = imported.expect("the dataflow of an export is running");
             dependencies.include(&imported.dependencies);
-            imported.importers.insert(&routed.floor);
+            imported.importers.insert(&floor);
+            failure = failure.or_else(|| self.peers.as_ref()?.failure_of(imported.id).cloned());
         }
-        let mut sources = vec![];
+        let (mut sources, mut unreadable) = (vec![], vec![]);
         for port in built.sources {
-            let snapshot = snapshots
-                .get(&port.shard)
-                .expect("a snapshot was taken of each source");
-            sources.push(Source::new(port, as_of, Arc::clone(snapshot), share));
+            match snapshots.get(&port.shard) {
+                Some(snapshot) => {
+                    sources.push(Source::new(port, as_of, Arc::clone(snapshot), share))
+                }
+                None => unreadable.push(port),
+            }
         }
         let (mut exports, mut subscribes) = (vec![], vec![]);
         for (export, built_export) in built.exports {
@@ -178,7 +197,7 @@ impl ComputeWorker {
             }
         }
         let inputs = self.pace.of_inputs(built.index);
-        inputs.end(sources.iter().any(|source: &Source| source.is_behind()) && !routed.is_last);
+        inputs.end(sources.iter().any(|source: &Source| source.is_behind()) && !is_last);
         let running = Running {
             id,
             dataflow: built.index,
@@ -186,16 +205,17 @@ impl ComputeWorker {
             keeps_up: false,
             hash,
             number: routed.number,
-            is_last: routed.is_last,
+            is_last,
             gate,
             as_of,
             plan: Arc::clone(dataflow),
             sources,
+            _unreadable: unreadable,
             imports: built.imports,
             dependencies,
             activity,
             is_recursive: built.is_recursive,
-            floor: routed.floor.clone(),
+            floor,
             importers: ImporterFloors::default(),
             exports,
             subscribes,
@@ -204,6 +224,12 @@ impl ComputeWorker {
             meters: built.meters,
             wanted: routed.wanted.clone(),
         };
+        if let Some(peers) = &mut self.peers {
+            peers.built(&running);
+            if let Some(error) = failure {
+                peers.request_failure(&running, error);
+            }
+        }
         self.active.insert(&running);
         self.dataflows.insert(id, running);
         Ok(())
@@ -215,6 +241,9 @@ impl ComputeWorker {
             return;
         };
         self.active.remove(&running);
+        if let Some(peers) = &mut self.peers {
+            peers.dropped(id);
+        }
         self.publisher.withdraw_all();
         for export in std::mem::take(&mut running.exports) {
             self.traces.remove(export);
@@ -228,10 +257,18 @@ impl ComputeWorker {
         self.end_retired();
     }
 
-    /// Shuts down dropped dataflows that no other dataflow reads and no worker answers from.
+    /// Shuts down dropped dataflows that no other dataflow reads and no local worker answers from.
     pub(super) fn end_retired(&mut self) {
-        self.retired
-            .retain(|running| Rc::strong_count(&running.token) > 1 || !running.wanted.by_nobody());
+        let is_unused = |running: &mut Running| {
+            Rc::strong_count(&running.token) == 1 && running.wanted.by_nobody()
+        };
+        for running in self.retired.extract_if(.., is_unused) {
+            // Another process may still answer from it, and must not see these inputs close. This
+            // sends no progress, so the frontiers there just stop.
+            if self.peers.is_some() && !planted::is("h57") {
+                self.timely.drop_dataflow(running.dataflow);
+            }
+        }
     }
 
     fn drop_unnamed(&mut self) {
@@ -246,12 +283,19 @@ impl ComputeWorker {
         }
     }
 
+    pub(super) fn fail_as_ordered(&mut self, failure: &DataflowFailure) {
+        let running = self.dataflows.get(&failure.id);
+        if running.is_some_and(|running| running.dataflow as u64 == failure.dataflow) {
+            self.fail_with_readers(failure.id, &failure.error);
+        }
+    }
+
     /// Drops a dataflow that cannot continue, and reports the error.
     pub(super) fn fail(&mut self, id: GlobalId, error: SqlError) {
         if self.dataflows.contains_key(&id) {
             self.drop_dataflow(id);
             self.named.remove(&id);
-            if self.index == 0 {
+            if self.is_reporter() {
                 self.respond(Response::DataflowFailed {
                     epoch: self.epoch,
                     id,

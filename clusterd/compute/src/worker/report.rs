@@ -1,6 +1,7 @@
 //! Reports to the CLUSTER's leader (frontiers, subscriptions) and memory accounting.
 
 use super::last::{is_complete, is_temporary};
+use super::peers::on_this_node;
 use super::{ComputeWorker, Running};
 use crate::account::{DataflowUse, to_give_up};
 use crate::footprint::Footprint;
@@ -30,8 +31,8 @@ const QUERY_BYTES_MAX: u64 = 2 << 30;
 pub struct Report {
     /// The since and upper last reported for each export.
     frontiers: BTreeMap<GlobalId, (T, Option<T>)>,
-    /// Exports whose dataflows have become idle since the last report.
-    newly_idle: BTreeSet<GlobalId>,
+    /// See [`Report::include`].
+    included: BTreeSet<GlobalId>,
     bytes: u64,
     last_frontiers: Instant,
     /// When the frontiers of all exports were last reported to this leader.
@@ -64,13 +65,14 @@ impl Report {
         self.last_of_all = None;
     }
 
-    pub fn became_idle(&mut self, exports: &[GlobalId]) {
-        self.newly_idle.extend(exports);
+    /// Has these exports reported next, even if their dataflow is idle.
+    pub fn include(&mut self, exports: &[GlobalId]) {
+        self.included.extend(exports);
     }
 
     pub fn dropped(&mut self, id: GlobalId) {
         self.frontiers.remove(&id);
-        self.newly_idle.remove(&id);
+        self.included.remove(&id);
     }
 }
 
@@ -86,7 +88,7 @@ impl ComputeWorker {
     /// Reports frontiers that have changed: immediately before sleeping, otherwise at intervals.
     /// Those of idle dataflows move with every commit, so they are reported less often.
     pub(super) fn report_frontiers(&mut self, idle: bool) {
-        if self.index != 0 {
+        if !self.is_reporter() {
             return;
         }
         let now = self.now();
@@ -94,7 +96,7 @@ impl ComputeWorker {
             return;
         }
         self.report.last_frontiers = now;
-        let mut exports = std::mem::take(&mut self.report.newly_idle);
+        let mut exports = std::mem::take(&mut self.report.included);
         let last_of_all = self.report.last_of_all;
         if last_of_all.is_none_or(|last| now.since(last) >= IDLE_FRONTIERS_EVERY) {
             self.report.last_of_all = Some(now);
@@ -108,7 +110,13 @@ impl ComputeWorker {
             let Some(managed) = self.traces.get_mut(id) else {
                 continue;
             };
-            let current = (managed.since, managed.trace.upper());
+            let mut current = (managed.since, managed.trace.upper());
+            if let Some(peers) = &self.peers {
+                if !peers.is_built_by_all(managed.dataflow) {
+                    continue;
+                }
+                current.1 = peers.upper_while_hydrating(managed.dataflow).or(current.1);
+            }
             if self.report.frontiers.insert(id, current) != Some(current) {
                 frontiers.push((id, current.0, current.1));
             }
@@ -145,14 +153,14 @@ impl ComputeWorker {
         for of in &uses {
             let running = &self.dataflows[&of.id];
             if running.footprint.is_of_query()
-                && running.wanted.keeps(self.index, of.bytes) > query_max
+                && running.wanted.keeps(self.local_index, of.bytes) > query_max
             {
                 self.stop_query(of.id, query_max);
             }
         }
-        self.shared.bytes[self.index].store(here, Ordering::Relaxed);
-        *lock(&self.shared.uses[self.index]) = uses;
-        if self.index != 0 {
+        self.shared.bytes[self.local_index].store(here, Ordering::Relaxed);
+        *lock(&self.shared.uses[self.local_index]) = uses;
+        if self.local_index != 0 {
             return;
         }
         let all_know = self
@@ -204,6 +212,13 @@ impl ComputeWorker {
         let Some(running) = self.dataflows.get(&id) else {
             return;
         };
+        if self
+            .peers
+            .as_ref()
+            .is_some_and(|peers| peers.failure_of(id).is_some())
+        {
+            return;
+        }
         let Shortage {
             detail,
             hint,
@@ -215,7 +230,7 @@ impl ComputeWorker {
             let name = &running.plan.name;
             format!("out of memory: dataflow {name} was stopped")
         };
-        if self.index == 0 {
+        if self.local_index == 0 {
             let of = self.use_of(id);
             lock(&self.shared.given_up).extend(of.map(|of| (of, detail.clone())));
         }
@@ -225,6 +240,15 @@ impl ComputeWorker {
         if is_urgent {
             self.pace.hurry();
         }
+        match &mut self.peers {
+            Some(peers) => {
+                peers.request_failure(&self.dataflows[&id], on_this_node(error, &self.shared))
+            }
+            None => self.fail_with_readers(id, &error),
+        }
+    }
+
+    pub(super) fn fail_with_readers(&mut self, id: GlobalId, error: &SqlError) {
         for id in self.with_readers(id) {
             self.fail(id, error.clone());
         }
@@ -262,7 +286,7 @@ impl ComputeWorker {
     /// Subtracts a dropped dataflow from the memory accounting before the first worker sees that
     /// all workers have dropped it: otherwise another dataflow would be ended for these bytes.
     pub(super) fn write_off(&self, footprint: &Footprint) {
-        let here = &self.shared.bytes[self.index];
+        let here = &self.shared.bytes[self.local_index];
         let left = here
             .load(Ordering::Relaxed)
             .saturating_sub(footprint.bytes());
@@ -279,7 +303,7 @@ impl ComputeWorker {
             Some(source.rows_read())
         });
         let hydrated = is_complete(running, &mut self.traces);
-        measurement.add(self.index, id, running.hash, hydrated, figures);
+        measurement.add(self.local_index, id, running.hash, hydrated, figures);
     }
 
     pub(super) fn send_subscribed(&mut self) {

@@ -3,6 +3,7 @@
 use super::last::{is_complete, is_temporary};
 use super::{ComputeWorker, Running};
 use crate::feed::{TableChanges, TableScan, TableSnapshot, TableUpdates};
+use crate::network::Halt;
 use crate::render::import::ImportPort;
 use crate::render::source::SourcePort;
 use crate::types::T;
@@ -258,9 +259,29 @@ impl ComputeWorker {
         self.mailbox.set_unfed(most);
     }
 
+    /// Other processes may know that the last write was earlier than this one has to assume.
+    pub(super) fn jumped(&mut self) {
+        if let Some(peers) = &mut self.peers {
+            for running in self.dataflows.values() {
+                peers.needs(running, self.upper.get());
+            }
+        }
+    }
+
     /// Refuses all reads before `frontier` that depend on the shard: its history there is
     /// incomplete.
     fn lose_history(&mut self, shard: ShardId, frontier: T) {
+        if self.peers.is_some() {
+            // The other processes would answer for those times without this one's changes.
+            let all = self.dataflows.values().chain(&self.retired);
+            if all
+                .flat_map(|running| &running.sources)
+                .any(|source| source.shard() == shard && source.resume <= frontier)
+            {
+                self.halt(Halt::LostHistory);
+            }
+            return;
+        }
         let mut lost: BTreeSet<GlobalId> = BTreeSet::new();
         let depends = |running: &Running, lost: &BTreeSet<GlobalId>| {
             running.sources.iter().any(|s| s.shard() == shard)

@@ -1,6 +1,9 @@
 //! A replica with tables in memory, driven step by step.
 #![allow(dead_code)]
 
+#[path = "others.rs"]
+pub mod others;
+
 use compute::*;
 use plan::{Dataflow, Mfp};
 use protocol::compute::*;
@@ -20,7 +23,12 @@ pub struct Answer(mpsc::Receiver<PeekResponse>);
 
 impl Answer {
     pub fn recv(&self) -> Result<PeekResponse, mpsc::RecvTimeoutError> {
-        self.0.recv_timeout(ANSWERS_WITHIN)
+        // This bug is a read that waits for ever.
+        self.0.recv_timeout(if planted::is("h59") {
+            Duration::from_secs(3)
+        } else {
+            ANSWERS_WITHIN
+        })
     }
 }
 
@@ -33,7 +41,7 @@ pub type Pace = Arc<dyn Fn(ShardId) -> bool + Send + Sync>;
 pub struct MemTables {
     /// Shared with snapshots, so that dropping a snapshot does not free its rows.
     shards: Mutex<HashMap<ShardId, Arc<Vec<TableUpdate>>>>,
-    upper: Mutex<Timestamp>,
+    pub upper: Mutex<Timestamp>,
     /// Applies to snapshots taken from now on.
     pub pace: Mutex<Option<Pace>>,
 }
@@ -167,7 +175,10 @@ pub struct ReplicaReports {
 }
 
 pub struct Engine {
+    /// Process 0.
     pub replica: ReplicaHandle,
+    pub others: others::Others,
+    pub shape: Shape,
     pub tables: Arc<MemTables>,
     pub heard: Arc<(Mutex<ReplicaReports>, Condvar)>,
     pub epoch: Epoch,
@@ -185,6 +196,29 @@ impl Engine {
 
     /// With a given clock; `wrap` can replace the spawner that starts the worker threads.
     pub fn on(
+        clock: Arc<dyn host::Clock>,
+        config: ReplicaConfig,
+        wrap: impl FnOnce(host::TokioSpawn) -> Box<dyn host::Spawn>,
+    ) -> Self {
+        Engine::start(1, clock, config, wrap)
+    }
+
+    /// A replica of several processes.
+    pub fn spread(processes: usize, workers: usize) -> Self {
+        let config = ReplicaConfig {
+            workers,
+            ..ReplicaConfig::default()
+        };
+        Engine::start(
+            processes,
+            Arc::new(host::RealClock::new()),
+            config,
+            |spawner| Box::new(spawner),
+        )
+    }
+
+    pub fn start(
+        processes: usize,
         clock: Arc<dyn host::Clock>,
         config: ReplicaConfig,
         wrap: impl FnOnce(host::TokioSpawn) -> Box<dyn host::Spawn>,
@@ -222,14 +256,32 @@ impl Engine {
             news.notify_all();
         });
         let spawner = wrap(host::TokioSpawn::on(runtime.handle().clone()));
-        let replica =
-            Replica::spawn(config, Arc::clone(&tables) as _, sink, clock, &*spawner).unwrap();
+        let (replica, others) = others::Others::start(processes, &runtime, |process| {
+            let sink = match process.index {
+                0 => Arc::clone(&sink),
+                _ => Arc::new(|response| panic!("only process 0 responds: {response:?}")),
+            };
+            Replica::spawn(
+                config.clone(),
+                process,
+                Arc::clone(&tables) as _,
+                sink,
+                Arc::clone(&clock),
+                &*spawner,
+            )
+            .unwrap()
+        });
         let epoch = Epoch {
             incarnation: 1,
             term: 1,
         };
         let mut engine = Engine {
             replica,
+            others,
+            shape: Shape {
+                processes,
+                workers: config.workers,
+            },
             tables,
             heard,
             epoch,
@@ -240,6 +292,20 @@ impl Engine {
         };
         engine.command(Command::Hello);
         engine
+    }
+
+    pub fn processes(&self) -> Vec<&ReplicaHandle> {
+        [&self.replica]
+            .into_iter()
+            .chain(&self.others.handles)
+            .collect()
+    }
+
+    fn publish(&self, changes: TableChanges) {
+        for other in &self.others.handles {
+            other.commit(changes.clone());
+        }
+        self.replica.commit(changes);
     }
 
     pub fn command(&mut self, command: Command) -> u64 {
@@ -310,7 +376,7 @@ impl Engine {
             })
             .collect();
         *self.tables.upper.lock().unwrap() = ts + 1;
-        self.replica.commit(TableChanges {
+        self.publish(TableChanges {
             upper: ts + 1,
             writes,
         });
@@ -327,7 +393,7 @@ impl Engine {
             lost_before: None,
             updates: Arc::new(updates),
         };
-        self.replica.commit(TableChanges {
+        self.publish(TableChanges {
             upper: ts + 1,
             writes: vec![write],
         });
@@ -337,7 +403,7 @@ impl Engine {
     /// Advances time to `upper` without a write.
     pub fn close(&self, upper: Timestamp) {
         *self.tables.upper.lock().unwrap() = upper;
-        self.replica.commit(TableChanges {
+        self.publish(TableChanges {
             upper,
             writes: vec![],
         });
@@ -388,8 +454,11 @@ impl Engine {
         };
         change(&mut peek);
         let (send, receive) = mpsc::channel();
-        self.replica
-            .peek(peek, Box::new(move |response| drop(send.send(response))));
+        let reply = Box::new(move |response| drop(send.send(response)));
+        match self.shape.processes {
+            1 => self.replica.peek(peek, reply),
+            _ => others::peek(&self.processes(), self.shape, peek, reply),
+        }
         Answer(receive)
     }
 

@@ -113,10 +113,10 @@ impl Gauges {
             self.remove(&before);
         }
         let (mut peeks, mut queue, mut bytes) = (0, 0, 0);
-        for hosted in site.all_hosted() {
-            peeks += hosted.handle.pending_peeks();
-            queue += hosted.handle.worker_queue_length();
-            bytes += hosted.handle.arrangement_bytes();
+        for process in site.processes() {
+            peeks += process.handle.pending_peeks();
+            queue += process.handle.worker_queue_length();
+            bytes += process.handle.arrangement_bytes();
         }
         let lead = site.leading();
         let holds = lead.as_ref().map_or(0, |lead| lead.holds.outstanding());

@@ -76,8 +76,9 @@ impl Clusters {
     pub(super) fn builds_here(&self) -> Builds {
         let mut builds = vec![];
         for site in self.all_sites() {
-            for (replica, hosted) in site.hosted_by_id() {
-                let uses = hosted.handle.dataflows().into_iter();
+            for process in site.processes() {
+                let replica = process.topology.replica;
+                let uses = process.handle.dataflows().into_iter();
                 builds.extend(uses.filter(|of| !of.is_temporary).map(|of| BuildProgress {
                     cluster: site.cluster,
                     replica,

@@ -4,8 +4,9 @@
 use super::Shared;
 use super::driver::{LeadEvent, LeadEvents};
 use super::site::Site;
-use super::wire::{MessageReceiver, MessageSender};
+use crate::replica::Topology;
 use crate::replica::connection::{NotAttached, Session};
+use crate::wire::{MessageReceiver, MessageSender};
 use compute::ReplicaHandle;
 use host::TaskHandle;
 use mesh::{Message, Stream};
@@ -39,6 +40,8 @@ pub enum Commands {
 pub enum Target {
     Local(ReplicaHandle),
     Remote(NodeId),
+    /// Several processes, with the one on this node, if any.
+    Processes(Arc<Topology>, Option<ReplicaHandle>),
 }
 
 impl Commands {
@@ -56,6 +59,7 @@ impl Target {
         match self {
             Target::Local(_) => shared.node,
             Target::Remote(node) => *node,
+            Target::Processes(topology, _) => topology.nodes[0],
         }
     }
 }
@@ -149,7 +153,7 @@ impl LinkTask {
 
     /// Connects to a local replica. Its workers pass responses directly to the driver.
     async fn here(&self, connection: u64) -> End {
-        let Some(hosted) = self.site.hosted(self.replica) else {
+        let Some(process) = self.site.process(self.replica) else {
             return End::Refused;
         };
         let (events, replica) = (self.events.clone(), self.replica);
@@ -160,16 +164,36 @@ impl LinkTask {
                 response,
             });
         };
-        match hosted.attach(self.epoch, Arc::new(respond)) {
+        match process.attach(self.epoch, Arc::new(respond)) {
             Err(NotAttached::Stale(later)) => End::Superseded(later),
             Err(NotAttached::Ended) => End::Refused,
             Ok((session, replaced)) => {
-                let target = Target::Local(hosted.handle.clone());
+                let target = match (process.topology.nodes.len(), process.handle.clone()) {
+                    (1, handle) => Target::Local(handle),
+                    (_, handle) => Target::Processes(Arc::clone(&process.topology), Some(handle)),
+                };
                 self.report_connected(connection, Commands::Local(session), target);
                 // Resolves when the replica drops the session.
                 let _ = replaced.await;
                 End::Lost
             }
+        }
+    }
+
+    /// A local process lasts as long as the session with process 0: both end with their instance.
+    fn remote_target(&self) -> Target {
+        let topology = self
+            .site
+            .wanted()
+            .borrow()
+            .topology(self.site.cluster, self.replica);
+        let local = self
+            .site
+            .process(self.replica)
+            .map(|process| process.handle.clone());
+        match topology.filter(|topology| topology.nodes.len() > 1) {
+            Some(topology) => Target::Processes(Arc::new(topology), local),
+            None => Target::Remote(self.node),
         }
     }
 
@@ -228,7 +252,7 @@ impl LinkTask {
         let _hold = feed.sender;
         let mut batches = MessageReceiver::new(feed.receiver);
         let (orders, mut waiting) = mpsc::unbounded_channel();
-        let target = Target::Remote(self.node);
+        let target = self.remote_target();
         self.report_connected(connection, Commands::Remote(orders), target);
         loop {
             tokio::select! {

@@ -1,8 +1,10 @@
 //! Peeks at replicas on this node.
 
+use super::shares::peek_processes;
 use super::site::Site;
-use super::{PeekRequest, Rows};
+use super::{PeekRequest, Rows, Shared};
 use crate::replica::HostedReplica;
+use crate::replica::process::Process;
 use compute::ReplicaHandle;
 use protocol::{Epoch, Peek, PeekId, PeekResponse, PeekTarget, Refusal};
 use repr::error::Result;
@@ -17,16 +19,38 @@ impl Site {
     /// runs the plan for which the read was made.
     pub async fn peek_local_replica(&self, request: &PeekRequest) -> Option<Result<Rows>> {
         let knows = |hosted: &Arc<HostedReplica>| {
-            let (epoch, after) = hosted.route(request.export, request.plan_hash)?;
-            Some((hosted.handle.clone(), epoch, after))
+            let process = hosted.process()?;
+            let (epoch, after) = process.route(request.export, request.plan_hash)?;
+            Some((process, epoch, after))
         };
-        let (handle, epoch, after) = self.hosted.read().values().find_map(knows)?;
+        let (process, epoch, after) = self.hosted.read().values().find_map(knows)?;
         let id = self.shared.peek_id();
-        match peek_without_hold(&handle, peek_for_replica(id, epoch, after, request)).await {
+        match peek_replica_of(
+            &self.shared,
+            &process,
+            peek_for_replica(id, epoch, after, request),
+        )
+        .await
+        {
             PeekResponse::Rows(rows) => Some(Ok(rows.rows)),
             PeekResponse::Error(error) => Some(Err(error)),
             PeekResponse::Refused(_) => None,
         }
+    }
+}
+
+/// Reads from the whole replica that a process of this node belongs to.
+pub(super) async fn peek_replica_of(
+    shared: &Shared,
+    process: &Process,
+    peek: Peek,
+) -> PeekResponse {
+    let Process {
+        topology, handle, ..
+    } = process;
+    match topology.nodes.len() {
+        1 => peek_without_hold(handle, peek).await,
+        _ => Box::pin(peek_processes(shared, topology, Some(handle), peek)).await,
     }
 }
 

@@ -5,8 +5,8 @@
 //! memory, too: several nodes on one machine do not know of each other.
 
 use super::Clusters;
-use crate::replica::HostedReplica;
 use crate::replica::memory::{NodeMemory, Running, release_free_memory};
+use crate::replica::process::Process;
 use compute::{DataflowUse, to_give_up};
 use host::Instant;
 use host::metrics::{IntCounter, IntGauge, counter, gauge};
@@ -111,8 +111,8 @@ impl MemoryMonitor {
         let own = limit_bytes.saturating_sub(resident);
         let available = machine.available_bytes().unwrap_or(u64::MAX);
         let left = own.min(available.saturating_sub(self.reserve()));
-        let replicas = self.clusters.hosted();
-        let mut running: Vec<Running> = replicas.iter().map(|hosted| hosted.running()).collect();
+        let replicas = self.clusters.running_processes();
+        let mut running: Vec<Running> = replicas.iter().map(|process| process.running()).collect();
         for replica in &mut running {
             replica
                 .given_up
@@ -184,7 +184,7 @@ impl MemoryMonitor {
     /// Returns false if there is none to give up.
     fn relieve(
         &mut self,
-        replicas: &[Arc<HostedReplica>],
+        replicas: &[Arc<Process>],
         running: &[Running],
         resident: u64,
         available: u64,
@@ -216,7 +216,7 @@ impl MemoryMonitor {
             seen: now,
         });
         let owner = running.iter().position(|r| r.uses.contains(of));
-        let Some(hosted) = owner.map(|at| &replicas[at]) else {
+        let Some(process) = owner.map(|at| &replicas[at]) else {
             return true;
         };
         self.given_up.inc();
@@ -238,7 +238,7 @@ impl MemoryMonitor {
             format!("The machine has {available} bytes left.")
         };
         let hint = "Give the node more memory (--memory-limit), or drop views and indexes.";
-        hosted.handle.give_up(of.id, detail, hint);
+        process.handle.give_up(of.id, detail, hint);
         true
     }
 }

@@ -176,14 +176,19 @@ impl Site {
         node: NodeId,
         dataflows: &[GlobalId],
     ) -> Vec<ReplicaReport> {
+        let nodes = self.wanted().borrow().processes.get(&replica).cloned();
+        let nodes = nodes.unwrap_or_else(|| vec![node]);
         let mut all = vec![];
         for dataflows in dataflows.chunks(MEASURED_DATAFLOWS_MAX) {
-            let reports = if node == self.shared.node {
-                self.measure_here(replica, dataflows).await
-            } else {
-                self.measure_at(node, replica, dataflows).await
+            let answers = join_all(
+                nodes
+                    .iter()
+                    .map(|node| self.measure_at(*node, replica, dataflows)),
+            )
+            .await;
+            let Some(reports) = combine(answers) else {
+                break;
             };
-            let Some(reports) = reports else { break };
             all.extend(reports.into_iter().map(|report| (replica, report)));
         }
         all
@@ -197,7 +202,7 @@ impl Site {
     ) -> Option<Vec<DataflowReport>> {
         let (sender, receiver) = oneshot::channel();
         let reply = Box::new(move |reports| drop(sender.send(reports)));
-        self.hosted(replica)?.handle.measure(dataflows, reply);
+        self.process(replica)?.handle.measure(dataflows, reply);
         tokio::select! {
             biased;
             reports = receiver => reports.ok(),
@@ -211,6 +216,9 @@ impl Site {
         replica: ReplicaId,
         dataflows: &[GlobalId],
     ) -> Option<Vec<DataflowReport>> {
+        if node == self.shared.node {
+            return self.measure_here(replica, dataflows).await;
+        }
         if !self.may_ask_others() {
             return None;
         }
@@ -227,4 +235,23 @@ impl Site {
     fn may_ask_others(&self) -> bool {
         self.shared.env.storage().view().catalog().level >= Level(2)
     }
+}
+
+/// Joins the reports of a replica's processes, for the dataflows that all of them run.
+fn combine(by_process: Vec<Option<Vec<DataflowReport>>>) -> Option<Vec<DataflowReport>> {
+    let mut by_process = by_process.into_iter();
+    let mut all = by_process.next()??;
+    for reports in by_process {
+        let mut reports = reports?;
+        all.retain_mut(|report| {
+            let same = reports
+                .iter_mut()
+                .find(|of| (of.dataflow, of.plan_hash) == (report.dataflow, report.plan_hash));
+            let Some(same) = same else { return false };
+            report.hydrated &= same.hydrated;
+            report.workers.append(&mut same.workers);
+            true
+        });
+    }
+    Some(all)
 }

@@ -2,8 +2,8 @@
 //! `serve` is the other side.
 
 use super::error::{LeaderError, LeaderResult, from_failure};
-use super::wire::MessageReceiver;
 use super::{PeekRequest, Rows, Shared, TransientQuery};
+use crate::wire::MessageReceiver;
 use mesh::{CallError, Message, Refusal as Refused};
 use parking_lot::Mutex;
 use plan::Mfp;

@@ -3,19 +3,21 @@
 
 use super::error::{LeaderError, LeaderResult, to_failure};
 use super::leadership::Lead;
-use super::local_replica::{peek_for_replica, peek_without_hold};
+use super::local_replica::{peek_for_replica, peek_replica_of, peek_without_hold};
 use super::site::Site;
-use super::wire::{MessageReceiver, MessageSender};
 use super::{Clusters, PeekRequest, Rows, TransientQuery};
 use crate::replica::connection::NotAttached;
 use crate::replica::feed::{FEED_BYTES_MAX, Feed};
+use crate::replica::instance;
+use crate::wire::{MessageReceiver, MessageSender};
 use bytes::Bytes;
 use host::BoxFuture;
-use mesh::{CallHandler, Refusal as Refused, Request, Stream, StreamHandler};
+use mesh::{CallHandler, Caller, Refusal as Refused, Request, Stream, StreamHandler};
 use protocol::cluster::{
     self, CALL_BYTES_MAX, ClusterInfoCall, ClustersLed, ComputeCall, FeedCall, PeekAnswer,
     PeekCall, ReplicaMessage, RowsCall, SubscribeCall, SubscribeMessage,
 };
+use protocol::instance::{ExchangeCall, Invitation};
 use protocol::operators::{AnalyzeAnswer, AnalyzeCall, MeasureCall};
 use protocol::{Command, Kind, Lane, Numbered, PeekResponse, PeekRows, Refusal, Response};
 use repr::codec::CodecError;
@@ -102,6 +104,37 @@ pub(super) fn serve(clusters: &Arc<Clusters>) {
         Kind::COMPUTE,
         stream(clusters, Clusters::send_subscriptions_to_leader),
     );
+    transport.serve_streams(
+        Lane::Exchange,
+        Kind::INSTANCE,
+        stream_from(clusters, serve_invitation),
+    );
+    transport.serve_streams(
+        Lane::Exchange,
+        Kind::EXCHANGE,
+        stream_from(clusters, serve_exchange),
+    );
+}
+
+async fn serve_invitation(clusters: Arc<Clusters>, from: Caller, call: Invitation, stream: Stream) {
+    let site = clusters.known_site(call.instance.cluster);
+    let hosted = site.and_then(|site| site.hosted(call.instance.replica));
+    match hosted
+        .as_ref()
+        .and_then(|hosted| hosted.supervisor.as_ref())
+    {
+        Some(supervisor) => supervisor.invited(from, call, stream).await,
+        None => instance::decline(stream, "its copy of the log does not have the replica").await,
+    }
+}
+
+async fn serve_exchange(clusters: Arc<Clusters>, from: Caller, call: ExchangeCall, stream: Stream) {
+    if let Some(site) = clusters.known_site(call.instance.cluster)
+        && let Some(hosted) = site.hosted(call.instance.replica)
+        && let Some(supervisor) = &hosted.supervisor
+    {
+        supervisor.connected(from, call, stream);
+    }
 }
 
 fn call<F>(
@@ -132,13 +165,27 @@ where
     C: DeserializeOwned,
     F: Future<Output = ()> + Send + 'static,
 {
+    stream_from(clusters, move |clusters, _, call, stream| {
+        serve(clusters, call, stream)
+    })
+}
+
+/// The same, for a handler that needs the caller.
+fn stream_from<C, F>(
+    clusters: &Arc<Clusters>,
+    serve: impl Fn(Arc<Clusters>, Caller, C, Stream) -> F + Send + Sync + 'static,
+) -> Arc<dyn StreamHandler>
+where
+    C: DeserializeOwned,
+    F: Future<Output = ()> + Send + 'static,
+{
     let clusters = Arc::downgrade(clusters);
     let handler = move |request: Request, stream: Stream| -> BoxFuture<'static, ()> {
         let clusters = clusters.upgrade();
         let refusal = match clusters.filter(|clusters| !clusters.shared.is_stopping()) {
             None => Refused::Stopping,
             Some(clusters) => match cluster::decode(CALL_BYTES_MAX, &request.body) {
-                Ok(call) => return Box::pin(serve(clusters, call, stream)),
+                Ok(call) => return Box::pin(serve(clusters, request.from, call, stream)),
                 Err(error) => malformed(error),
             },
         };
@@ -173,7 +220,9 @@ fn malformed(error: CodecError) -> Refused {
 impl Clusters {
     /// Answers a read as the leader, or as the host of a replica.
     async fn answer_read(self: Arc<Self>, body: Bytes) -> Result<Bytes, Refused> {
-        let answer = match cluster::decode(CALL_BYTES_MAX, &body).map_err(malformed)? {
+        let call = cluster::decode(CALL_BYTES_MAX, &body).map_err(malformed)?;
+        let is_share = matches!(call, PeekCall::Share { .. });
+        let answer = match call {
             PeekCall::Export {
                 cluster,
                 read,
@@ -213,14 +262,26 @@ impl Clusters {
                 epoch,
                 after,
                 read,
+            }
+            | PeekCall::Share {
+                cluster,
+                replica,
+                id,
+                epoch,
+                after,
+                read,
             } => {
                 let site = self.known_site(cluster);
-                match site.and_then(|site| Some((site.hosted(replica)?, site))) {
+                match site.and_then(|site| Some((site.process(replica)?, site))) {
                     None => PeekAnswer::Refused(Refusal::Stopping),
-                    Some((hosted, site)) => {
+                    Some((process, site)) => {
                         let request = site.mfps.request(read).map_err(malformed)?;
                         let peek = peek_for_replica(id, epoch, after, &request);
-                        let response = peek_without_hold(&hosted.handle, peek).await;
+                        let response = if is_share {
+                            peek_without_hold(&process.handle, peek).await
+                        } else {
+                            peek_replica_of(&self.shared, &process, peek).await
+                        };
                         self.answer_of_replica(cluster, response)
                     }
                 }
@@ -433,7 +494,7 @@ impl Clusters {
         let Stream { sender, receiver } = stream;
         let sender = MessageSender::new(sender);
         let site = self.known_site(cluster);
-        let Some(hosted) = site.and_then(|site| site.hosted(replica)) else {
+        let Some(process) = site.and_then(|site| site.process(replica)) else {
             let _ = sender.send(&ReplicaMessage::Unknown).await;
             return sender.finish();
         };
@@ -459,7 +520,7 @@ impl Clusters {
             | Response::Frontiers { .. }
             | Response::DataflowFailed { .. } => respond(response),
         };
-        let (session, replaced) = match hosted.attach(epoch, Arc::new(respond)) {
+        let (session, replaced) = match process.attach(epoch, Arc::new(respond)) {
             Ok(attached) => attached,
             Err(NotAttached::Stale(epoch)) => {
                 let _ = sender.send(&ReplicaMessage::Stale { epoch }).await;
@@ -471,7 +532,7 @@ impl Clusters {
             }
         };
         let number = session.number();
-        let _kept = hosted.keep_feed(number, batches);
+        let _kept = process.keep_feed(number, batches);
         let mut orders = MessageReceiver::new(receiver);
         let read = async {
             while let Some(Ok(numbered)) = orders.next::<Numbered>().await {
@@ -497,9 +558,9 @@ impl Clusters {
         } = stream;
         let sender = MessageSender::new(sender);
         let site = self.known_site(call.cluster);
-        let hosted = site.and_then(|site| site.hosted(call.replica));
+        let process = site.and_then(|site| site.process(call.replica));
         let feed = async {
-            let mut batches = hosted?.take_feed(call.session)?;
+            let mut batches = process?.take_feed(call.session)?;
             while let Some(batch) = batches.next().await {
                 sender.send(&ReplicaMessage::Response(batch)).await.ok()?;
             }

@@ -7,7 +7,8 @@ use super::leadership::Lead;
 use super::member::{self, Member};
 use super::remote_read::MfpCache;
 use crate::named;
-use crate::replica::{HostedReplica, Size};
+use crate::replica::process::Process;
+use crate::replica::{HostedReplica, Size, Topology};
 use catalog::Cluster;
 use parking_lot::{Mutex, RwLock};
 use protocol::cluster::ClusterInfo;
@@ -50,6 +51,22 @@ pub struct WantedGroup {
 }
 
 impl Wanted {
+    /// `None`: the replica is not placed.
+    pub fn topology(&self, cluster: ClusterId, replica: ReplicaId) -> Option<Topology> {
+        let first = *self.replicas.get(&replica)?;
+        let nodes = self
+            .processes
+            .get(&replica)
+            .cloned()
+            .unwrap_or_else(|| vec![first]);
+        Some(Topology {
+            cluster,
+            replica,
+            nodes,
+            workers: self.size_of(replica).workers,
+        })
+    }
+
     fn size_of(&self, replica: ReplicaId) -> Size {
         let workers = self.leaving.get(&replica);
         workers.map_or(self.size, |workers| self.size.with_workers(*workers))
@@ -272,7 +289,20 @@ impl Site {
         self.hosted.read().get(&replica).map(Arc::clone)
     }
 
-    pub fn all_hosted(&self) -> Vec<Arc<HostedReplica>> {
+    /// The process that runs on this node for a replica.
+    pub fn process(&self, replica: ReplicaId) -> Option<Arc<Process>> {
+        self.hosted.read().get(&replica)?.process()
+    }
+
+    pub fn processes(&self) -> Vec<Arc<Process>> {
+        self.hosted
+            .read()
+            .values()
+            .filter_map(|hosted| hosted.process())
+            .collect()
+    }
+
+    fn all_hosted(&self) -> Vec<Arc<HostedReplica>> {
         self.hosted.read().values().map(Arc::clone).collect()
     }
 
@@ -342,7 +372,7 @@ impl Site {
     async fn host_replicas(&self, wanted: &Wanted) -> bool {
         let me = self.shared.node;
         let belongs = |id: &ReplicaId, hosted: &HostedReplica| {
-            wanted.replicas.get(id) == Some(&me) && hosted.resize(self.size_of(wanted, *id))
+            wanted.topology(self.cluster, *id).as_ref() == Some(hosted.topology())
         };
         let gone: Vec<_> = self
             .hosted
@@ -355,8 +385,12 @@ impl Site {
             self.stop_hosted(hosted).await;
         }
         let mut all = true;
-        for (replica, _) in wanted.replicas.iter().filter(|(_, node)| **node == me) {
-            all &= self.host_replica(*replica, self.size_of(wanted, *replica));
+        for replica in wanted.replicas.keys() {
+            if let Some(topology) = wanted.topology(self.cluster, *replica)
+                && topology.nodes.contains(&me)
+            {
+                all &= self.host_replica(topology, self.size_of(wanted, *replica).memory_bytes_max);
+            }
         }
         // Connectors run only beside a replica.
         self.shared.ordered.send_replace(());
@@ -371,21 +405,23 @@ impl Site {
             .or_limit(memory.map(|memory| memory.cluster_limit()))
     }
 
-    fn host_replica(&self, replica: ReplicaId, size: Size) -> bool {
-        if self.hosted(replica).is_some() {
+    fn host_replica(&self, topology: Topology, memory_bytes_max: Option<u64>) -> bool {
+        let replica = topology.replica;
+        if let Some(hosted) = self.hosted(replica) {
+            hosted.set_memory_bytes_max(memory_bytes_max);
             return true;
         }
         let Shared {
             env, host, memory, ..
         } = &*self.shared;
-        match HostedReplica::start(env.storage(), host, self.cluster, size, memory.clone()) {
+        match HostedReplica::start(env, host, topology, memory_bytes_max, memory.clone()) {
             Ok(hosted) => {
                 self.hosted.write().insert(replica, Arc::new(hosted));
                 true
             }
             Err(error) => {
                 let replica = self.name_of(replica);
-                tracing::error!(cluster = %self, replica, error = format!("{error:#}"), "starting a replica failed");
+                tracing::error!(cluster = %self, replica, %error, "starting a replica failed");
                 false
             }
         }

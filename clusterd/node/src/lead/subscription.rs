@@ -6,7 +6,7 @@ use super::leader_search::{Leader, LeaderSearch};
 use super::leadership::Transient;
 use super::queue::Receiver;
 use super::site::Site;
-use super::wire::MessageReceiver;
+use crate::wire::MessageReceiver;
 use controller::Resume;
 use host::TaskHandle;
 use mesh::Message;

@@ -9,6 +9,7 @@
 use super::memory::Standings;
 use compute::{BuildPolicy, ReplicaHandle};
 use parking_lot::Mutex;
+use protocol::instance::ProcessOrder;
 use protocol::{Command, Epoch, Numbered, Response};
 use repr::GlobalId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,6 +110,20 @@ impl Sessions {
         Ok((session, replaced))
     }
 
+    /// Passes on an order of process 0, which has the session with the leader.
+    pub fn obey(&self, handle: &ReplicaHandle, order: ProcessOrder) {
+        let mut current = self.current.lock();
+        let mut veto = None;
+        if let ProcessOrder::Command { numbered, .. } = &order {
+            current.epoch = numbered.epoch;
+            current.note(numbered);
+            if let BuildPolicy::Refused(error) = self.standings.of(&numbered.command) {
+                veto = Some(error);
+            }
+        }
+        handle.obey(order, veto);
+    }
+
     /// Ends the active session because the replica stops.
     pub fn end(&self) {
         let mut current = self.current.lock();
@@ -165,15 +180,7 @@ impl Session {
         let counts = current.number == self.number && current.epoch == numbered.epoch;
         if counts {
             current.note(&numbered);
-            let standing = match &numbered.command {
-                Command::CreateDataflow { id, hash, dataflow } => {
-                    self.sessions.standings.of(*id, *hash, dataflow)
-                }
-                Command::Hello
-                | Command::AllowCompaction { .. }
-                | Command::CancelPeek { .. }
-                | Command::InitializationComplete => BuildPolicy::Free,
-            };
+            let standing = self.sessions.standings.of(&numbered.command);
             // Under the lock, so that workers never see commands of two sessions interleaved.
             self.handle.send_as(numbered, standing);
         }
@@ -202,8 +209,9 @@ mod tests {
     async fn no_leader_attaches_to_a_stopped_replica() {
         let host = Host::real();
         let storage = Storage::new(Arc::new(state::State::new()));
-        let handle = Replica::spawn(
+        let (handle, _) = Replica::spawn(
             ReplicaConfig::default(),
+            compute::ProcessConfig::default(),
             Arc::new(storage.clone()),
             Arc::new(|_| {}),
             Arc::clone(&host.clock),

@@ -5,6 +5,7 @@ use controller::builds::{Build, BuildOrder, BuildStatus, Builds, Room};
 use host::{Host, Instant, Memory, OpenMode};
 use parking_lot::Mutex;
 use plan::Dataflow;
+use protocol::Command;
 use repr::{ClusterId, GlobalId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -255,6 +256,8 @@ pub struct Standings {
     storage: Storage,
     cluster: ClusterId,
     limit_bytes: Arc<Mutex<Option<u64>>>,
+    /// On process 0: the suspects of the replica's other processes.
+    suspected_elsewhere: Arc<Mutex<BTreeSet<GlobalId>>>,
 }
 
 impl Standings {
@@ -269,6 +272,7 @@ impl Standings {
             storage,
             cluster,
             limit_bytes: Arc::new(Mutex::new(limit_bytes)),
+            suspected_elsewhere: Arc::default(),
         }
     }
 
@@ -280,7 +284,41 @@ impl Standings {
         *self.limit_bytes.lock() = limit_bytes;
     }
 
-    pub fn of(&self, id: GlobalId, hash: u64, dataflow: &Dataflow) -> BuildPolicy {
+    /// The dataflows that ran out of memory on this node, or were being built when it ended.
+    pub fn suspects(&self) -> Vec<GlobalId> {
+        let memory = self.memory.as_ref();
+        memory.map_or(vec![], |memory| {
+            memory.kept.lock().builds.suspects(self.cluster)
+        })
+    }
+
+    /// Has a dataflow built last the next time, because of another process.
+    pub fn suspect(&self, id: GlobalId) {
+        // Ids of temporary dataflows do not come again.
+        if self
+            .storage
+            .view()
+            .catalog()
+            .dataflows()
+            .any(|(of, _)| of == id)
+        {
+            self.suspected_elsewhere.lock().insert(id);
+        }
+    }
+
+    /// For the dataflow that a command creates, if any.
+    pub fn of(&self, command: &Command) -> BuildPolicy {
+        let Command::CreateDataflow { id, hash, dataflow } = command else {
+            return BuildPolicy::Free;
+        };
+        let is_suspected = self.suspected_elsewhere.lock().remove(id);
+        match self.by_own_record(*id, *hash, dataflow) {
+            BuildPolicy::Free if is_suspected => BuildPolicy::Last,
+            policy => policy,
+        }
+    }
+
+    fn by_own_record(&self, id: GlobalId, hash: u64, dataflow: &Dataflow) -> BuildPolicy {
         let memory = self.memory.as_ref();
         let Some(memory) = memory.filter(|_| !is_temporary(dataflow)) else {
             return BuildPolicy::Free;

@@ -134,6 +134,11 @@ pub struct BusyGuard<'a> {
 }
 
 impl BusyGuard<'_> {
+    /// The length of the step so far.
+    pub fn elapsed(&self) -> Duration {
+        self.start.elapsed()
+    }
+
     /// Discards the step because the task only waited.
     pub fn ignore(self) {
         std::mem::forget(self);

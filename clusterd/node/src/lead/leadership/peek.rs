@@ -6,7 +6,8 @@ use crate::lead::error::{LeaderError, LeaderResult};
 use crate::lead::link::Target;
 use crate::lead::local_replica::{peek_for_replica, send_peek};
 use crate::lead::remote_read::{read_of, send_read};
-use crate::lead::{PeekRequest, Rows};
+use crate::lead::shares::peek_processes;
+use crate::lead::{PLACED_WITHIN, PeekRequest, Rows};
 use compute::ReplicaHandle;
 use controller::{HoldError, Next, PeekAttempt, ReadHold, Route};
 use futures::StreamExt;
@@ -88,10 +89,26 @@ impl Lead {
         };
         let now = self.shared.host.clock.now();
         let known = self.failures.lock().contains_key(&request.export);
-        if known || now.since(*since.get_or_insert(now)) >= RETRY_FOR {
+        // A replica that has lost a process stays connected for a while, so the read has not waited for a
+        // ready one.
+        let may_lack_process = refusal != Refusal::UnknownId && self.has_several_processes();
+        let patience = if may_lack_process {
+            PLACED_WITHIN
+        } else {
+            RETRY_FOR
+        };
+        if known || now.since(*since.get_or_insert(now)) >= patience {
             return Err(error.into());
         }
         Ok(())
+    }
+
+    fn has_several_processes(&self) -> bool {
+        let state = self.shared.env.storage().view();
+        self.placed
+            .lock()
+            .keys()
+            .any(|replica| state.replica_nodes(self.cluster, *replica).len() > 1)
     }
 
     /// Sends the peek to one replica, and to the others if it is slow or refuses. The first rows or
@@ -123,7 +140,7 @@ impl Lead {
         let route = self.routes.only()?;
         match self.targets.read().get(&route.replica)? {
             Target::Local(handle) => Some((route, handle.clone())),
-            Target::Remote(_) => None,
+            Target::Remote(_) | Target::Processes(..) => None,
         }
     }
 
@@ -175,7 +192,10 @@ impl Lead {
         routes.sort_by_key(|route| {
             let lags = hydration.get(&route.replica);
             let lags = lags.is_none_or(|of| !of.is_complete());
-            let is_here = matches!(targets.get(&route.replica), Some(Target::Local(_)));
+            let is_here = matches!(
+                targets.get(&route.replica),
+                Some(Target::Local(_) | Target::Processes(_, Some(_)))
+            );
             (lags, !is_here)
         });
         routes
@@ -212,6 +232,17 @@ impl Lead {
                     let answer = send_read(&shared, node, &call).await;
                     answer.into_replica_response()
                 })
+            }
+            Some(Target::Processes(topology, local)) => {
+                let peek = peek_for_replica(id, epoch, after, request);
+                let (shared, topology, local) = (
+                    Arc::clone(&self.shared),
+                    Arc::clone(topology),
+                    local.clone(),
+                );
+                Box::pin(
+                    async move { peek_processes(&shared, &topology, local.as_ref(), peek).await },
+                )
             }
             // The replica has been disconnected meanwhile.
             None => Box::pin(std::future::ready(PeekResponse::Refused(Refusal::Stopping))),

@@ -1,0 +1,126 @@
+//! The processes of a replica beside the first, with links in memory.
+
+use compute::{Incoming, Link, PartialAnswer, ProcessConfig, ReplicaHandle, Reply, Shape};
+use protocol::compute::Peek;
+use protocol::instance::ProcessOrder;
+use repr::SqlError;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use tokio::sync::watch;
+
+/// What the links do with frames.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Wire {
+    #[default]
+    Open,
+    Paused,
+    /// Overwrites the body of a message to process 0.
+    Damaging,
+}
+
+#[derive(Default)]
+pub struct Others {
+    pub handles: Vec<ReplicaHandle>,
+    pub wire: watch::Sender<Wire>,
+    /// By process.
+    pub halts: Arc<Mutex<BTreeMap<usize, compute::Halt>>>,
+    held_orders: Arc<Mutex<Option<Vec<ProcessOrder>>>>,
+}
+
+impl Others {
+    /// Starts all processes, and returns the first separately.
+    pub fn start(
+        processes: usize,
+        runtime: &tokio::runtime::Runtime,
+        spawn: impl Fn(ProcessConfig) -> (ReplicaHandle, Vec<Link>),
+    ) -> (ReplicaHandle, Others) {
+        let config = |index| ProcessConfig {
+            index,
+            processes,
+            name: format!("node {index}"),
+            ..ProcessConfig::default()
+        };
+        let (handles, links): (Vec<_>, Vec<_>) = (1..processes).map(config).map(&spawn).unzip();
+        let others = Others {
+            handles: handles.clone(),
+            ..Others::default()
+        };
+        let held = Arc::clone(&others.held_orders);
+        let forward = Box::new(
+            move |order: &ProcessOrder| match &mut *held.lock().unwrap() {
+                Some(held) => held.push(order.clone()),
+                None => handles
+                    .iter()
+                    .for_each(|other| other.obey(order.clone(), None)),
+            },
+        );
+        let (first, of_first) = spawn(ProcessConfig {
+            forward,
+            ..config(0)
+        });
+        let (mut senders, mut receivers) = (vec![], BTreeMap::<_, Incoming>::new());
+        for (own, links) in [of_first].into_iter().chain(links).enumerate() {
+            for link in links {
+                senders.push((own, link.process, link.outgoing));
+                receivers.insert((link.process, own), link.incoming);
+            }
+        }
+        for (from, to, mut outgoing) in senders {
+            let mut incoming = receivers.remove(&(from, to)).unwrap();
+            let (mut wire, halts) = (others.wire.subscribe(), Arc::clone(&others.halts));
+            runtime.spawn(async move {
+                loop {
+                    let mut frame = match outgoing.next().await {
+                        Ok(frame) => frame,
+                        Err(halt) => return halts.lock().unwrap().insert(from, halt),
+                    };
+                    let wire = *wire.wait_for(|wire| *wire != Wire::Paused).await.ok()?;
+                    if wire == Wire::Damaging && to == 0 {
+                        let length = u64::from_be_bytes(frame[32..40].try_into().unwrap());
+                        frame[48..][..length as usize].fill(0xff);
+                    }
+                    incoming.receive(&frame).unwrap();
+                }
+            });
+        }
+        (first, others)
+    }
+
+    /// Orders reach only process 0 until they are released.
+    pub fn hold_orders(&self) {
+        *self.held_orders.lock().unwrap() = Some(vec![]);
+    }
+
+    /// `veto` applies to the first of them.
+    pub fn release_orders(&self, mut veto: Option<SqlError>) {
+        let mut held = self.held_orders.lock().unwrap();
+        for order in held.take().unwrap() {
+            for other in &self.handles {
+                other.obey(order.clone(), veto.take());
+            }
+        }
+    }
+}
+
+/// Asks the processes that own the rows.
+pub fn peek(processes: &[&ReplicaHandle], shape: Shape, peek: Peek, reply: Reply) {
+    let shares = shape.process_shares(peek.target.keys.as_deref());
+    let gathered = Arc::new(Mutex::new((
+        PartialAnswer::new(&peek),
+        shares.len(),
+        Some(reply),
+    )));
+    for (process, keys) in shares {
+        let (mut share, gathered) = (peek.clone(), Arc::clone(&gathered));
+        share.target.keys = keys;
+        let add = move |share| {
+            let (answer, left, reply) = &mut *gathered.lock().unwrap();
+            answer.add(share);
+            *left -= 1;
+            if let Some(reply) = reply.take_if(|_| *left == 0 || answer.is_refused()) {
+                reply(answer.finish());
+            }
+        };
+        processes[process].peek(share, Box::new(add));
+    }
+}

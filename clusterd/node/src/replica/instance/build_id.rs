@@ -1,0 +1,36 @@
+//! Identifies this build. Timely's bytes have no version, and all workers must render a plan to the
+//! same operators, so a version number would not do.
+
+use host::Host;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader};
+use std::sync::OnceLock;
+use tokio::sync::oneshot;
+use xxhash_rust::xxh3::Xxh3;
+
+/// The hash of the executable, which is read at the first call.
+pub async fn get(host: &Host) -> io::Result<u64> {
+    static BUILD_ID: OnceLock<u64> = OnceLock::new();
+    if let Some(id) = BUILD_ID.get() {
+        return Ok(*id);
+    }
+    let (sender, hashed) = oneshot::channel();
+    drop(host.spawn.spawn_blocking(
+        "build-id",
+        Box::new(|| drop(sender.send(hash_executable()))),
+    ));
+    let id = hashed.await.map_err(io::Error::other)?;
+    let id = id.map_err(|error| io::Error::other(format!("reading the executable: {error}")))?;
+    Ok(*BUILD_ID.get_or_init(|| id))
+}
+
+fn hash_executable() -> io::Result<u64> {
+    // This is the running file even after an upgrade has replaced it.
+    let file = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
+    let (mut file, mut hash) = (BufReader::with_capacity(1 << 18, file), Xxh3::new());
+    while !file.fill_buf()?.is_empty() {
+        hash.update(file.buffer());
+        file.consume(file.buffer().len());
+    }
+    Ok(hash.digest())
+}

@@ -1,0 +1,128 @@
+//! The streams that carry timely's bytes: one for each pair of processes.
+
+use super::{InstanceError, Result, in_time, link_error, open};
+use crate::replica::ReplicaContext;
+use crate::replica::health::HEARTBEAT_EVERY;
+use compute::{Incoming, Link, Outgoing};
+use futures::StreamExt;
+use futures::future::try_join_all;
+use futures::stream::FuturesUnordered;
+use host::BoxFuture;
+use mesh::{Stream, StreamReceiver, StreamSender};
+use protocol::Kind;
+use protocol::instance::{ExchangeCall, InstanceId};
+use repr::NodeId;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use tokio::sync::mpsc;
+
+/// A stream that another process has opened.
+pub struct Arrival {
+    pub node: NodeId,
+    pub instance: InstanceId,
+    pub stream: Stream,
+}
+
+pub type Arrivals = mpsc::Receiver<Arrival>;
+
+/// Opens streams to the processes with lower numbers, and waits for those of the higher ones.
+pub async fn connect(
+    context: &ReplicaContext,
+    instance: InstanceId,
+    arrivals: &mut Arrivals,
+) -> Result<BTreeMap<NodeId, Stream>> {
+    let nodes = &context.topology.nodes;
+    let (lower, higher) = (&nodes[..context.index], &nodes[context.index + 1..]);
+    let call = ExchangeCall { instance };
+    let opened = try_join_all(
+        lower
+            .iter()
+            .map(|node| open(context, *node, Kind::EXCHANGE, &call)),
+    )
+    .await?;
+    let mut streams: BTreeMap<_, _> = lower.iter().copied().zip(opened).collect();
+    while let Some(&missing) = higher.iter().find(|node| !streams.contains_key(node)) {
+        let next = async {
+            arrivals
+                .recv()
+                .await
+                .ok_or_else(|| link_error(missing, "closed"))
+        };
+        let arrival = in_time(context, missing, next).await?;
+        if arrival.instance == instance && higher.contains(&arrival.node) {
+            streams.entry(arrival.node).or_insert(arrival.stream);
+        }
+    }
+    Ok(streams)
+}
+
+/// Moves frames until a stream is lost or this process halts.
+pub async fn carry(
+    context: &ReplicaContext,
+    links: Vec<Link>,
+    mut streams: BTreeMap<NodeId, Stream>,
+) -> Result<Infallible> {
+    let mut directions = FuturesUnordered::<BoxFuture<'_, _>>::new();
+    for link in links {
+        let node = context.topology.nodes[link.process];
+        let stream = streams.remove(&node).expect("all processes are connected");
+        directions.push(Box::pin(send(context, node, link.outgoing, stream.sender)));
+        directions.push(Box::pin(receive(
+            context,
+            node,
+            link.incoming,
+            stream.receiver,
+        )));
+    }
+    directions.next().await.expect("there is another process")
+}
+
+async fn send(
+    context: &ReplicaContext,
+    node: NodeId,
+    mut outgoing: Outgoing,
+    sender: StreamSender,
+) -> Result<Infallible> {
+    let halted = |source| InstanceError::Halted {
+        node: context.transport.node(),
+        source,
+    };
+    let mut heartbeat = context.host.clock.sleep(HEARTBEAT_EVERY);
+    loop {
+        let frame = tokio::select! {
+            biased;
+            frame = outgoing.next() => frame.map_err(halted)?,
+            () = &mut heartbeat => {
+                heartbeat = context.host.clock.sleep(HEARTBEAT_EVERY);
+                vec![]
+            }
+        };
+        context.health.sent(frame.len());
+        sender
+            .send(frame.into())
+            .await
+            .map_err(|error| link_error(node, error))?;
+    }
+}
+
+async fn receive(
+    context: &ReplicaContext,
+    node: NodeId,
+    mut incoming: Incoming,
+    mut receiver: StreamReceiver,
+) -> Result<Infallible> {
+    let received = |bytes| {
+        context
+            .health
+            .received(node, bytes, context.host.clock.now())
+    };
+    received(0);
+    while let Some(frame) = receiver.next().await {
+        let frame = frame.map_err(|error| link_error(node, error))?;
+        incoming
+            .receive(&frame)
+            .map_err(|source| InstanceError::Malformed { node, source })?;
+        received(frame.len());
+    }
+    Err(link_error(node, "closed"))
+}

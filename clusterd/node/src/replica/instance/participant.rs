@@ -1,0 +1,104 @@
+//! Any process but the first: joins the instances that it is invited to, and obeys their orders.
+
+use super::exchange::{self, Arrivals};
+use super::{InstanceError, OrderStream, Result, clean_up, in_time, start_process};
+use crate::replica::ReplicaContext;
+use crate::replica::health::HEARTBEAT_EVERY;
+use crate::replica::process::Process;
+use mesh::Stream;
+use protocol::Command;
+use protocol::instance::{FromProcess, InstanceId, ProcessOrder, ToProcess};
+use std::convert::Infallible;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+pub async fn run(
+    context: Arc<ReplicaContext>,
+    mut invitations: mpsc::Receiver<(InstanceId, Stream)>,
+    mut arrivals: Arrivals,
+) {
+    let node = context.topology.nodes[0];
+    let mut next = invitations.recv().await;
+    while let Some((instance, stream)) = next.take() {
+        let error = tokio::select! {
+            biased;
+            later = invitations.recv() => {
+                next = later;
+                InstanceError::Superseded { node }
+            }
+            Err(error) = run_instance(&context, instance, stream, &mut arrivals) => error,
+        };
+        clean_up(&context, &error).await;
+        if next.is_none() {
+            next = invitations.recv().await;
+        }
+    }
+}
+
+async fn run_instance(
+    context: &ReplicaContext,
+    instance: InstanceId,
+    stream: Stream,
+    arrivals: &mut Arrivals,
+) -> Result<Infallible> {
+    let mut first = OrderStream::new(context.topology.nodes[0], stream);
+    first
+        .send(&FromProcess::Accepted {
+            suspects: context.standings.suspects(),
+        })
+        .await?;
+    let ToProcess::Connect = in_time(context, first.node, first.recv()).await? else {
+        return Err(first.out_of_order());
+    };
+    let streams = exchange::connect(context, instance, arrivals).await?;
+    let (process, links) = start_process(context, |_| {})?;
+    first.send(&FromProcess::Connected).await?;
+    tokio::select! {
+        biased;
+        ended = obey(context, &mut first, &process.0) => ended,
+        ended = exchange::carry(context, links, streams) => ended,
+    }
+}
+
+async fn obey(
+    context: &ReplicaContext,
+    first: &mut OrderStream,
+    process: &Process,
+) -> Result<Infallible> {
+    let mut at_last_heartbeat = 0;
+    loop {
+        match first.recv().await? {
+            ToProcess::Order { order, applied } => {
+                if let ProcessOrder::Command { numbered, .. } = &order
+                    && matches!(numbered.command, Command::CreateDataflow { .. })
+                {
+                    catch_up(context, applied).await;
+                }
+                process.obey(order);
+            }
+            ToProcess::Heartbeat { applied } => {
+                report_lag(context, std::mem::replace(&mut at_last_heartbeat, applied))
+            }
+            ToProcess::Connect => return Err(first.out_of_order()),
+        }
+    }
+}
+
+async fn catch_up(context: &ReplicaContext, index: u64) {
+    loop {
+        tokio::select! {
+            biased;
+            _ = context.storage.wait_applied(index) => return,
+            () = context.host.clock.sleep(HEARTBEAT_EVERY) => report_lag(context, index),
+        }
+    }
+}
+
+/// `index`: what process 0's node had applied a heartbeat ago, or earlier.
+fn report_lag(context: &ReplicaContext, index: u64) {
+    let lags = context.storage.view().applied() < index;
+    let node = context.transport.node().0;
+    context
+        .health
+        .set_waiting(lags.then(|| format!("node {node} is behind the log")));
+}

@@ -1,0 +1,152 @@
+//! A running process of a replica: its worker threads, the commits that they receive, and the
+//! leader's sessions.
+
+use super::connection::{NotAttached, Responses, Session, Sessions};
+use super::feed::Batches;
+use super::memory::{Running, Standings};
+use super::{ReplicaContext, Topology};
+use compute::{Link, ProcessConfig, Replica, ReplicaConfig, ReplicaHandle};
+use host::metrics::BusyMeter;
+use host::{Clock, TaskHandle};
+use parking_lot::Mutex;
+use protocol::Epoch;
+use protocol::instance::ProcessOrder;
+use repr::GlobalId;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::Listener;
+use tokio::sync::oneshot;
+
+/// Maximum number of orders waiting for a worker before further commits are held back.
+const ORDERS_MAX: usize = 10_000;
+/// Interval for checking whether the workers have caught up.
+const LOOK_AGAIN: Duration = Duration::from_millis(1);
+
+/// It keeps running when the CLUSTER's leader changes.
+pub struct Process {
+    pub topology: Arc<Topology>,
+    pub handle: ReplicaHandle,
+    sessions: Arc<Sessions>,
+    /// The task that passes every commit to it. It runs until it is aborted.
+    feed: TaskHandle,
+    /// Changes of subscriptions by session, until the leader opens the stream for them.
+    unfetched: Mutex<BTreeMap<u64, Batches>>,
+    standings: Standings,
+}
+
+impl Process {
+    /// Starts the workers and the task that passes every commit to them.
+    pub(super) fn start(
+        context: &ReplicaContext,
+        process: ProcessConfig,
+    ) -> io::Result<(Arc<Process>, Vec<Link>)> {
+        let ReplicaContext {
+            storage,
+            host,
+            standings,
+            topology,
+            ..
+        } = context;
+        let config = ReplicaConfig {
+            workers: topology.workers as usize,
+            memory_bytes_max: standings.limit_bytes(),
+            ..ReplicaConfig::default()
+        };
+        let (state, listener) = storage.listen();
+        let sessions = Sessions::new(standings.clone());
+        let responses = Arc::clone(&sessions);
+        let (handle, links) = Replica::spawn(
+            config,
+            process,
+            Arc::new(storage.clone()),
+            Arc::new(move |response| responses.respond(response)),
+            Arc::clone(&host.clock),
+            &*host.spawn,
+        )?;
+        handle.tables_are_at(state.upper());
+        let follow = follow(listener, handle.clone(), Arc::clone(&host.clock));
+        let follow = BusyMeter::named("replica-feed").meter(follow);
+        let feed = host.spawn.spawn("replica-feed", Box::pin(follow));
+        let process = Process {
+            topology: Arc::clone(topology),
+            handle,
+            sessions,
+            feed,
+            unfetched: Mutex::default(),
+            standings: standings.clone(),
+        };
+        Ok((Arc::new(process), links))
+    }
+
+    /// The running dataflows, and those given up since the last call.
+    pub fn running(&self) -> Running {
+        Running {
+            cluster: self.topology.cluster,
+            limit_bytes: self.standings.limit_bytes(),
+            uses: self.handle.dataflows(),
+            given_up: self.handle.take_given_up(),
+        }
+    }
+
+    /// See [`Sessions::attach`].
+    pub fn attach(
+        &self,
+        epoch: Epoch,
+        responses: Responses,
+    ) -> Result<(Session, oneshot::Receiver<()>), NotAttached> {
+        self.sessions.attach(&self.handle, epoch, responses)
+    }
+
+    /// Keeps the subscriptions' changes for a session's leader while the returned guard lives.
+    pub fn keep_feed(&self, session: u64, batches: Batches) -> FeedGuard<'_> {
+        self.unfetched.lock().insert(session, batches);
+        FeedGuard(self, session)
+    }
+
+    /// Takes the changes kept for a session's leader. Works only once.
+    pub fn take_feed(&self, session: u64) -> Option<Batches> {
+        self.unfetched.lock().remove(&session)
+    }
+
+    /// See [`Sessions::route`].
+    pub fn route(&self, dataflow: GlobalId, hash: u64) -> Option<(Epoch, u64)> {
+        self.sessions.route(dataflow, hash)
+    }
+
+    /// See [`Sessions::obey`].
+    pub(super) fn obey(&self, order: ProcessOrder) {
+        self.sessions.obey(&self.handle, order);
+    }
+
+    /// Ends the leader's session, and has the workers stop between two of their steps.
+    pub(super) fn halt(&self) {
+        self.feed.abort();
+        self.sessions.end();
+        self.handle.halt();
+    }
+}
+
+/// Keeps the changes of subscriptions for a session's leader until it is dropped.
+pub struct FeedGuard<'a>(&'a Process, u64);
+
+impl Drop for FeedGuard<'_> {
+    fn drop(&mut self) {
+        drop(self.0.take_feed(self.1));
+    }
+}
+
+/// Passes on commits in log order. While the workers are far behind, commits wait in the listener's
+/// queue, where many are combined into one.
+async fn follow(mut listener: Listener, replica: ReplicaHandle, clock: Arc<dyn Clock>) {
+    loop {
+        listener.wait().await;
+        while replica.worker_queue_length() > ORDERS_MAX {
+            clock.sleep(LOOK_AGAIN).await;
+        }
+        for event in listener.drain() {
+            replica.follow(&event);
+        }
+    }
+}
