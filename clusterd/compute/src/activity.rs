@@ -50,6 +50,10 @@ impl Activity {
         }
     }
 
+    pub fn is_same(&self, other: &Activity) -> bool {
+        Rc::ptr_eq(&self.0, &other.0)
+    }
+
     /// The traces must hold the effects of all changes that the worker has taken.
     pub fn set_idle(&self) {
         self.0.is_idle.set(true);

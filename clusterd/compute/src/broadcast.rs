@@ -14,7 +14,7 @@ pub struct Broadcast<M> {
 impl<M: ExchangeData + Clone> Broadcast<M> {
     /// All workers must call this at the same place in their sequence of dataflows.
     pub fn new(worker: &Worker) -> Self {
-        // No dataflow has this address, so a message wakes the worker and schedules nothing.
+        // No dataflow has this address, so a message schedules nothing. Its arrival unparks the worker.
         let (sender, receiver) = worker.broadcast(worker.new_identifier(), [usize::MAX].into());
         Broadcast { sender, receiver }
     }

@@ -45,8 +45,9 @@ enum Announcement {
 }
 
 thread_local! {
-    /// The floor of the dataflow that this worker is building.
-    static BUILDING: RefCell<Floor> = RefCell::default();
+    /// The floor of the dataflow that this worker is building. After a panic there, this must not
+    /// keep timely's channels open.
+    static BUILDING: RefCell<Weak<RefCell<Inner>>> = RefCell::default();
 }
 
 impl Floor {
@@ -88,14 +89,14 @@ impl Floor {
     /// Runs `build`, in which operators can get this floor from [`Floor::building`]. Operators
     /// whose times are not those of the tables must be built under the default floor.
     pub fn build<R>(&self, build: impl FnOnce() -> R) -> R {
-        let before = BUILDING.replace(self.clone());
+        let before = BUILDING.replace(Rc::downgrade(&self.0));
         let built = build();
         BUILDING.set(before);
         built
     }
 
     pub fn building() -> Floor {
-        BUILDING.with_borrow(Clone::clone)
+        Floor(BUILDING.with_borrow(Weak::upgrade).unwrap_or_default())
     }
 }
 

@@ -48,11 +48,27 @@ impl TraceEntry {
     /// The arrangement and its errors are complete before this time; `None`: they will not change
     /// any more.
     pub fn upper(&mut self) -> Option<T> {
+        self.upper_with(Activity::complete_before)
+    }
+
+    /// The same, without what follows from `own` having been idle: the inputs of all workers have really
+    /// come this far.
+    pub fn computed_upper(&mut self, own: &Activity) -> Option<T> {
+        self.upper_with(|writer| {
+            if writer.is_same(own) {
+                0
+            } else {
+                writer.complete_before()
+            }
+        })
+    }
+
+    fn upper_with(&mut self, complete_before: impl Fn(&Activity) -> T) -> Option<T> {
         let upper_of = |trace: &mut RowTrace, writer: &Activity| {
             let mut upper = Antichain::new();
             trace.read_upper(&mut upper);
             let upper = upper.first().copied();
-            upper.map(|upper| upper.max(writer.complete_before()))
+            upper.map(|upper| upper.max(complete_before(writer)))
         };
         let oks = upper_of(&mut self.oks, &self.oks_writer);
         let errs = upper_of(&mut self.errs, &self.errs_writer);

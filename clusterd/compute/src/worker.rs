@@ -136,7 +136,7 @@ struct Running {
     /// Order of creation within the process.
     number: u64,
     is_last: bool,
-    /// If the dataflow is to be built after all others: closed until they are complete.
+    /// Closed until all processes have built the dataflow and, if `is_last`, all others are complete.
     gate: Gate,
     as_of: T,
     plan: Arc<Dataflow>,

@@ -182,7 +182,10 @@ impl Builds {
             if is_recorded || is_short || seen.lasting >= LONG {
                 let record = self.record(seen.build);
                 (record.building, record.short) = (true, is_short);
-                record.room = seen.room;
+                // A dataflow that more room has enabled stays enabled when its replica starts again.
+                if is_short || record.failures < FAILURES_MAX {
+                    record.room = seen.room;
+                }
             }
         }
         let has_settled = |record: &Record| {
@@ -219,7 +222,7 @@ impl Record {
         SqlError::new(
                 SqlState::OUT_OF_MEMORY,
                 format!("out of memory: {name} is disabled after {failures} attempts to build it"),
-            ).with_detail(self.reason.clone()).with_hint("Give it more memory (MEMORY LIMIT of its cluster, --memory-limit of the node), or replace it by one that needs less.")
+            ).with_detail(self.reason.clone()).with_hint("Give it more memory (MEMORY LIMIT or PROCESSES of its cluster, --memory-limit of the node), or replace it by one that needs less.")
     }
 }
 

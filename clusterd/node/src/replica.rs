@@ -115,7 +115,13 @@ impl HostedReplica {
         let storage = env.storage().clone();
         let context = Arc::new(ReplicaContext {
             index: topology.process_on(env.node()).expect("it is placed here"),
-            standings: Standings::new(memory, storage.clone(), topology.cluster, memory_bytes_max),
+            standings: Standings::new(
+                memory,
+                storage.clone(),
+                topology.cluster,
+                topology.nodes.len(),
+                memory_bytes_max,
+            ),
             topology: Arc::new(topology),
             storage,
             host: host.clone(),

@@ -138,7 +138,7 @@ impl Running {
     fn has_finished(&self, traces: &mut TraceManager) -> bool {
         let has_passed = |export: &GlobalId| {
             let managed = traces.get_mut(*export);
-            let upper = managed.and_then(|managed| managed.trace.upper());
+            let upper = managed.and_then(|managed| managed.trace.computed_upper(&self.activity));
             upper.is_none_or(|upper| upper >= self.dependencies.changed_before)
         };
         !self.dependencies.is_temporal

@@ -137,7 +137,7 @@ impl ComputeWorker {
         };
         let floor = Floor::new(&self.timely);
         let as_of = dataflow.as_of.unwrap_or_default();
-        let gate = if is_last {
+        let gate = if is_last || self.peers.is_some() {
             Gate::closed()
         } else {
             Gate::default()
@@ -197,7 +197,7 @@ impl ComputeWorker {
             }
         }
         let inputs = self.pace.of_inputs(built.index);
-        inputs.end(sources.iter().any(|source: &Source| source.is_behind()) && !is_last);
+        inputs.end(sources.iter().any(|source: &Source| source.is_behind()) && !gate.is_closed());
         let running = Running {
             id,
             dataflow: built.index,
@@ -243,6 +243,8 @@ impl ComputeWorker {
         self.active.remove(&running);
         if let Some(peers) = &mut self.peers {
             peers.dropped(id);
+            // Its importers may still need it.
+            running.open_gate();
         }
         self.publisher.withdraw_all();
         for export in std::mem::take(&mut running.exports) {

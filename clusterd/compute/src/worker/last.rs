@@ -27,13 +27,20 @@ pub fn is_complete(running: &Running, traces: &mut TraceManager) -> bool {
     })
 }
 
+impl Running {
+    pub(super) fn open_gate(&self) {
+        self.gate.open();
+        self.inputs.end(true);
+    }
+}
+
 impl ComputeWorker {
     /// Opens the gate of the next held-back dataflow if nothing else is being built.
     ///
     /// Each worker decides this by itself. They all agree, because frontiers are the same on all of
     /// them.
     pub(super) fn admit_last(&mut self) {
-        let is_held = |running: &Running| running.gate.is_closed();
+        let is_held = |running: &Running| running.is_last && running.gate.is_closed();
         if !self.active.of(&self.dataflows).any(is_held) {
             return;
         }
@@ -51,11 +58,15 @@ impl ComputeWorker {
                 return;
             }
         }
-        if let Some(running) = next {
+        if let Some(running) = next
+            && self
+                .peers
+                .as_ref()
+                .is_none_or(|peers| peers.is_built_by_all(running.id))
+        {
             let name = &running.plan.name;
             tracing::info!(%name, "building a dataflow that ran out of memory or was interrupted before");
-            running.gate.open();
-            running.inputs.end(true);
+            running.open_gate();
         }
     }
 }

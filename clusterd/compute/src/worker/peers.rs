@@ -1,7 +1,10 @@
 //! What the workers of several processes tell each other, beside rows and progress.
 //!
 //! Processes get the same orders and the same commits, but interleaved differently, and their nodes
-//! differ in memory and in how much history they still have. That has three consequences.
+//! differ in memory and in how much history they still have. That has consequences.
+//!
+//! **Inputs wait until all have built the dataflow.** Timely would keep the rows for a process that
+//! lags, where no memory limit sees them.
 //!
 //! **A dataflow is active until the latest time that any worker needs.** A worker becomes idle when
 //! the frontier has passed its last write, and then stops advancing its inputs. But a snapshot or a
@@ -193,11 +196,14 @@ pub fn exchange_notices(worker: &mut ComputeWorker) {
         };
         match event {
             Event::Built => {
-                peers
+                let awaited = peers
                     .starting
                     .get_mut(&id)
-                    .expect("its sender has not hydrated")
-                    .built -= 1
+                    .expect("its sender has not hydrated");
+                awaited.built -= 1;
+                if awaited.built == 0 && !running.is_last {
+                    running.open_gate();
+                }
             }
             Event::Hydrated => {
                 let awaited = peers

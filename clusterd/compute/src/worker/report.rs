@@ -189,7 +189,7 @@ impl ComputeWorker {
         };
         let why = Shortage {
             detail: format!("Arrangements occupy {bytes} bytes, the limit is {limit}."),
-            hint: "Raise the cluster's memory limit, or drop views and indexes.",
+            hint: "Raise the cluster's memory limit or PROCESSES, or drop views and indexes.",
             is_urgent: false,
         };
         self.shared.mailboxes.give_up(of.id, why);

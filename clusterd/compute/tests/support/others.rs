@@ -13,7 +13,8 @@ use tokio::sync::watch;
 pub enum Wire {
     #[default]
     Open,
-    Paused,
+    /// Stops at the first large frame.
+    Congested,
     /// Overwrites the body of a message to process 0.
     Damaging,
 }
@@ -74,7 +75,10 @@ impl Others {
                         Ok(frame) => frame,
                         Err(halt) => return halts.lock().unwrap().insert(from, halt),
                     };
-                    let wire = *wire.wait_for(|wire| *wire != Wire::Paused).await.ok()?;
+                    let wire = *wire
+                        .wait_for(|wire| *wire != Wire::Congested || frame.len() < 64 << 10)
+                        .await
+                        .ok()?;
                     if wire == Wire::Damaging && to == 0 {
                         let length = u64::from_be_bytes(frame[32..40].try_into().unwrap());
                         frame[48..][..length as usize].fill(0xff);

@@ -116,6 +116,18 @@ pub fn a_later_snapshot_or_a_jump_does_not_wait_for_idle_processes() {
     engine.wait_for(100, 9);
     engine.close(20);
     assert_eq!(engine.rows(100, 2, 19).len(), 9);
+
+    // A jump without a write, of which the other process hears before it has that time.
+    let other = engine.others.handles[0].clone();
+    other.commit(TableChanges {
+        upper: 30,
+        writes: vec![],
+    });
+    other.jumped();
+    engine.create(copy(101), 19);
+    engine.wait_for(101, 19);
+    engine.close(30);
+    assert_eq!(engine.rows(100, 2, 29).len(), 9);
 }
 
 #[test]
@@ -173,7 +185,7 @@ fn inputs_wait_while_a_link_is_congested() {
             .collect(),
     );
     engine.commit(vec![]);
-    engine.others.wire.send_replace(Wire::Paused);
+    engine.others.wire.send_replace(Wire::Congested);
     engine.create(copy(100), 1);
     // Each refusal takes a round of the workers; so many would read the whole table.
     for _ in 0..ROWS / 32 {

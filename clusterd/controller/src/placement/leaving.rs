@@ -40,6 +40,8 @@ pub struct ReplicaReport {
     pub catalog_version: u64,
     /// Level replicas, and the nodes on which they run.
     pub level: BTreeMap<ReplicaId, NodeId>,
+    /// Replicas that have received all commands.
+    pub ready: BTreeSet<ReplicaId>,
 }
 
 /// How long replicas have been leaving, and which replicas are level, according to the leaders'
@@ -77,11 +79,27 @@ impl Handovers {
             let waited = self.waited.entry(replica).or_default();
             *waited += passed.min(STEP_MAX);
         }
+        self.furthest.retain(|(replica, _), _| {
+            state
+                .placements()
+                .values()
+                .any(|of| of.replicas.contains_key(replica))
+        });
         self.level.clear();
         for (cluster, placement) in state.placements() {
             let said = said.get(cluster).filter(|said| {
                 said.epoch.incarnation == placement.incarnation && said.catalog_version >= seen
             });
+            let has_successor = said
+                .is_some_and(|said| placement.replicas.keys().any(|id| said.ready.contains(id)));
+            // Processes on running nodes may never connect, for example if their builds differ.
+            if state.catalog().processes_of(*cluster) > 1 && !has_successor {
+                self.waited.extend(
+                    state
+                        .leaving(*cluster)
+                        .map(|(replica, _)| (replica, Duration::ZERO)),
+                );
+            }
             let level = said.into_iter().flat_map(|said| &said.level);
             let there =
                 level.filter(|(replica, node)| placement.replicas.get(replica) == Some(node));

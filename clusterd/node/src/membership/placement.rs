@@ -184,6 +184,12 @@ fn replica_report(led: LedCluster) -> ReplicaReport {
         epoch: led.epoch,
         catalog_version: led.catalog_version,
         level: level.map(|of| (of.replica, of.node)).collect(),
+        ready: led
+            .replicas
+            .iter()
+            .filter(|of| of.ready)
+            .map(|of| of.replica)
+            .collect(),
     }
 }
 

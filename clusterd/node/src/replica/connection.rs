@@ -218,7 +218,7 @@ mod tests {
             &*host.spawn,
         )
         .expect("threads");
-        let sessions = Sessions::new(Standings::new(None, storage, repr::ClusterId(1), None));
+        let sessions = Sessions::new(Standings::new(None, storage, repr::ClusterId(1), 1, None));
         let epoch = Epoch {
             incarnation: 1,
             term: 1,

@@ -5,8 +5,9 @@ use controller::builds::{Build, BuildOrder, BuildStatus, Builds, Room};
 use host::{Host, Instant, Memory, OpenMode};
 use parking_lot::Mutex;
 use plan::Dataflow;
-use protocol::Command;
-use repr::{ClusterId, GlobalId, ShardId};
+use protocol::instance::ProcessOrder;
+use protocol::{Command, Numbered};
+use repr::{ClusterId, GlobalId, ShardId, SqlState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
@@ -38,8 +39,11 @@ struct BuildRecords {
     /// Whether each dataflow is complete, and since when it has been complete or under
     /// construction; by its number.
     lasting: BTreeMap<u64, (bool, Instant)>,
-    /// The sizes when a leader last ordered the dataflow to be built.
-    rooms: BTreeMap<(ClusterId, GlobalId), Room>,
+    /// The sizes when a leader last ordered the dataflow to be built, by the number of processes: a
+    /// node may run a replica beside its successor.
+    rooms: BTreeMap<(ClusterId, GlobalId, usize), Room>,
+    /// Dataflows that did not fit into some process of their replica, and have not been complete since.
+    failed_in_replica: BTreeSet<(ClusterId, GlobalId)>,
     /// Whether the process is stopping.
     is_over: bool,
     /// Memory used by each complete dataflow.
@@ -84,6 +88,7 @@ impl NodeMemory {
                 written,
                 lasting: BTreeMap::new(),
                 rooms: BTreeMap::new(),
+                failed_in_replica: BTreeSet::new(),
                 is_over: false,
                 complete: BTreeMap::new(),
                 settled: BTreeSet::new(),
@@ -102,6 +107,7 @@ impl NodeMemory {
         &self,
         build: Build,
         cluster_limit: Option<u64>,
+        processes: usize,
         table_bytes: u64,
         others: &[GlobalId],
         name: &str,
@@ -113,7 +119,10 @@ impl NodeMemory {
         let is_off = |id: &GlobalId| kept.builds.is_off(build.cluster, *id);
         let is_known = kept.settled.contains(&build.cluster) || others.iter().all(is_off);
         let room = Room {
-            memory_bytes: cluster_limit.unwrap_or(u64::MAX).min(self.limit_bytes),
+            memory_bytes: cluster_limit
+                .unwrap_or(u64::MAX)
+                .min(self.limit_bytes)
+                .saturating_mul(processes as u64),
             others_bytes: if is_known {
                 others_bytes
             } else {
@@ -121,7 +130,8 @@ impl NodeMemory {
             },
             table_bytes,
         };
-        kept.rooms.insert((build.cluster, build.dataflow), room);
+        kept.rooms
+            .insert((build.cluster, build.dataflow, processes), room);
         match kept.builds.turn(build, room, name) {
             BuildOrder::Any => BuildPolicy::Free,
             BuildOrder::Last => BuildPolicy::Last,
@@ -131,7 +141,9 @@ impl NodeMemory {
 
     /// Whether a dataflow is disabled because it did not fit in memory.
     pub fn is_off(&self, cluster: ClusterId, dataflow: GlobalId) -> bool {
-        self.kept.lock().builds.is_off(cluster, dataflow)
+        let kept = self.kept.lock();
+        kept.builds.is_off(cluster, dataflow)
+            || kept.failed_in_replica.contains(&(cluster, dataflow))
     }
 
     /// Updates the record from the running dataflows and those given up since the last call.
@@ -141,6 +153,7 @@ impl NodeMemory {
             builds,
             lasting,
             rooms,
+            failed_in_replica,
             complete,
             settled,
             is_over,
@@ -166,7 +179,7 @@ impl NodeMemory {
                     is_complete: of.is_complete,
                     lasting: now.since(since.1),
                     room: rooms
-                        .get(&(replica.cluster, of.id))
+                        .get(&(replica.cluster, of.id, replica.processes))
                         .copied()
                         .unwrap_or_default(),
                 }
@@ -183,6 +196,7 @@ impl NodeMemory {
             let there = uses().filter(|of| of.is_complete);
             complete.extend(there.map(|of| ((replica.cluster, of.id), of.bytes)));
         }
+        failed_in_replica.retain(|failed| !complete.contains_key(failed));
         builds.look(&seen, is_short, is_known);
         let numbers = replicas.iter().flat_map(|replica| &replica.uses);
         let numbers: Vec<u64> = numbers.map(|of| of.number).collect();
@@ -227,6 +241,7 @@ impl NodeMemory {
 /// A replica and its dataflows.
 pub struct Running {
     pub cluster: ClusterId,
+    pub processes: usize,
     pub limit_bytes: Option<u64>,
     pub uses: Vec<DataflowUse>,
     /// With the reason.
@@ -255,8 +270,9 @@ pub struct Standings {
     memory: Option<Arc<NodeMemory>>,
     storage: Storage,
     cluster: ClusterId,
+    processes: usize,
     limit_bytes: Arc<Mutex<Option<u64>>>,
-    /// On process 0: the suspects of the replica's other processes.
+    /// The suspects of the replica's other processes.
     suspected_elsewhere: Arc<Mutex<BTreeSet<GlobalId>>>,
 }
 
@@ -265,12 +281,14 @@ impl Standings {
         memory: Option<Arc<NodeMemory>>,
         storage: Storage,
         cluster: ClusterId,
+        processes: usize,
         limit_bytes: Option<u64>,
     ) -> Standings {
         Standings {
             memory,
             storage,
             cluster,
+            processes,
             limit_bytes: Arc::new(Mutex::new(limit_bytes)),
             suspected_elsewhere: Arc::default(),
         }
@@ -294,15 +312,40 @@ impl Standings {
 
     /// Has a dataflow built last the next time, because of another process.
     pub fn suspect(&self, id: GlobalId) {
+        self.suspected_elsewhere.lock().insert(id);
+    }
+
+    /// Records it if the order says that a dataflow does not fit into one of several processes.
+    pub fn note(&self, order: &ProcessOrder) {
+        let id = match order {
+            ProcessOrder::Fail(failure) if failure.error.sqlstate == SqlState::OUT_OF_MEMORY => {
+                failure.id
+            }
+            ProcessOrder::Command {
+                numbered:
+                    Numbered {
+                        command: Command::CreateDataflow { id, .. },
+                        ..
+                    },
+                policy: BuildPolicy::Refused(_),
+            } => *id,
+            ProcessOrder::Fail(_) | ProcessOrder::Command { .. } => return,
+        };
         // Ids of temporary dataflows do not come again.
-        if self
-            .storage
-            .view()
-            .catalog()
-            .dataflows()
-            .any(|(of, _)| of == id)
+        if let Some(memory) = &self.memory
+            && self
+                .storage
+                .view()
+                .catalog()
+                .dataflows()
+                .any(|(of, _)| of == id)
         {
-            self.suspected_elsewhere.lock().insert(id);
+            self.suspect(id);
+            memory
+                .kept
+                .lock()
+                .failed_in_replica
+                .insert((self.cluster, id));
         }
     }
 
@@ -344,6 +387,7 @@ impl Standings {
         memory.standing(
             build,
             self.limit_bytes(),
+            self.processes,
             table_bytes,
             &others,
             &dataflow.name,

@@ -84,6 +84,7 @@ impl Process {
     pub fn running(&self) -> Running {
         Running {
             cluster: self.topology.cluster,
+            processes: self.topology.nodes.len(),
             limit_bytes: self.standings.limit_bytes(),
             uses: self.handle.dataflows(),
             given_up: self.handle.take_given_up(),
@@ -117,6 +118,7 @@ impl Process {
 
     /// See [`Sessions::obey`].
     pub(super) fn obey(&self, order: ProcessOrder) {
+        self.standings.note(&order);
         self.sessions.obey(&self.handle, order);
     }
 

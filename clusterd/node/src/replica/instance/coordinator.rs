@@ -9,8 +9,8 @@ use crate::replica::ReplicaContext;
 use crate::replica::health::HEARTBEAT_EVERY;
 use futures::future::{select_all, try_join_all};
 use protocol::Kind;
-use protocol::instance::{FromProcess, InstanceId, Invitation, ProcessOrder, ToProcess};
-use repr::{NodeId, SqlState};
+use protocol::instance::{FromProcess, InstanceId, Invitation, ToProcess};
+use repr::NodeId;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -55,11 +55,7 @@ async fn run_instance(context: &ReplicaContext, arrivals: &mut Arrivals) -> Resu
         others.iter().map(|_| mpsc::unbounded_channel()).unzip();
     let (storage, standings) = (context.storage.clone(), context.standings.clone());
     let (_process, links) = start_process(context, move |order| {
-        if let ProcessOrder::Fail(failure) = order
-            && failure.error.sqlstate == SqlState::OUT_OF_MEMORY
-        {
-            standings.suspect(failure.id);
-        }
+        standings.note(order);
         let applied = storage.view().applied();
         for queue in &queues {
             // Without a receiver the instance has ended.

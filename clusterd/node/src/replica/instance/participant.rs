@@ -8,6 +8,7 @@ use crate::replica::process::Process;
 use mesh::Stream;
 use protocol::Command;
 use protocol::instance::{FromProcess, InstanceId, ProcessOrder, ToProcess};
+use repr::NodeId;
 use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -65,7 +66,8 @@ async fn obey(
     first: &mut OrderStream,
     process: &Process,
 ) -> Result<Infallible> {
-    let mut at_last_heartbeat = 0;
+    // The later of the two log indexes at the last heartbeat.
+    let mut due = 0;
     loop {
         match first.recv().await? {
             ToProcess::Order { order, applied } => {
@@ -77,7 +79,13 @@ async fn obey(
                 process.obey(order);
             }
             ToProcess::Heartbeat { applied } => {
-                report_lag(context, std::mem::replace(&mut at_last_heartbeat, applied))
+                let own = context.storage.view().applied();
+                let mut both = [(context.transport.node(), own), (first.node, applied)].into_iter();
+                report_lag(
+                    context,
+                    both.find_map(|(node, applied)| (applied < due).then_some(node)),
+                );
+                due = own.max(applied);
             }
             ToProcess::Connect => return Err(first.out_of_order()),
         }
@@ -89,16 +97,13 @@ async fn catch_up(context: &ReplicaContext, index: u64) {
         tokio::select! {
             biased;
             _ = context.storage.wait_applied(index) => return,
-            () = context.host.clock.sleep(HEARTBEAT_EVERY) => report_lag(context, index),
+            () = context.host.clock.sleep(HEARTBEAT_EVERY) => report_lag(context, Some(context.transport.node())),
         }
     }
 }
 
-/// `index`: what process 0's node had applied a heartbeat ago, or earlier.
-fn report_lag(context: &ReplicaContext, index: u64) {
-    let lags = context.storage.view().applied() < index;
-    let node = context.transport.node().0;
+fn report_lag(context: &ReplicaContext, lagging: Option<NodeId>) {
     context
         .health
-        .set_waiting(lags.then(|| format!("node {node} is behind the log")));
+        .set_waiting(lagging.map(|node| format!("node {} is behind the log", node.0)));
 }
