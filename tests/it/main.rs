@@ -68,6 +68,7 @@ mod numerics;
 mod overlapping_ddl;
 mod placement;
 mod ports;
+mod processes;
 mod processes_placement;
 mod proxies;
 mod queries;

@@ -326,15 +326,7 @@ impl ReplicaHandle {
 
     /// The running dataflows, as last measured. One that was built just now may be missing.
     pub fn dataflows(&self) -> Vec<DataflowUse> {
-        let mut all = lock(&self.inner.shared.uses[0]).clone();
-        for others in &self.inner.shared.uses[1..] {
-            for other in &*lock(others) {
-                if let Some(of) = all.iter_mut().find(|of| of.number == other.number) {
-                    of.bytes += other.bytes;
-                }
-            }
-        }
-        all
+        self.inner.shared.dataflows()
     }
 
     /// Asks the workers what the operators of these dataflows have done. Those that do not run here

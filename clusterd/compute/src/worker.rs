@@ -40,7 +40,7 @@ use crate::activity::{Activity, TablesUpper};
 use crate::event_log::EventLog;
 use crate::floor::{Floor, ImporterFloors};
 use crate::footprint::Footprint;
-use crate::mailbox::{DataflowLiveness, Mailbox, Mailboxes, Order};
+use crate::mailbox::{DataflowLiveness, Mailbox, Mailboxes, Order, lock};
 use crate::meters::Meters;
 use crate::network::{Halt, Network};
 use crate::pace::{Pace, SchedulerHandle, StepOwner};
@@ -85,6 +85,21 @@ pub struct WorkerShared {
     /// The dataflows given up for lack of memory, until they are reported.
     pub given_up: Mutex<Vec<(DataflowUse, String)>>,
     pub busy_ns: AtomicU64,
+}
+
+impl WorkerShared {
+    /// The running dataflows with their bytes on all of these workers, as last measured.
+    pub fn dataflows(&self) -> Vec<DataflowUse> {
+        let mut all = lock(&self.uses[0]).clone();
+        for others in &self.uses[1..] {
+            for other in &*lock(others) {
+                if let Some(of) = all.iter_mut().find(|of| of.number == other.number) {
+                    of.bytes += other.bytes;
+                }
+            }
+        }
+        all
+    }
 }
 
 /// Maximum number of orders taken per round, so that timely steps and peeks get their turn.

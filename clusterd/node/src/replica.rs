@@ -164,6 +164,7 @@ impl HostedReplica {
         if let Some(process) = self.process() {
             status.arrangement_bytes = process.handle.arrangement_bytes();
             status.busy_ns += process.handle.busy_ns();
+            status.waiting = status.waiting.or_else(|| process.out_of_memory());
         }
         status
     }

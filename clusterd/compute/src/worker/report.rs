@@ -158,8 +158,8 @@ impl ComputeWorker {
                 self.stop_query(of.id, query_max);
             }
         }
-        self.shared.bytes[self.local_index].store(here, Ordering::Relaxed);
         *lock(&self.shared.uses[self.local_index]) = uses;
+        self.shared.bytes[self.local_index].store(here, Ordering::Relaxed);
         if self.local_index != 0 {
             return;
         }
@@ -183,7 +183,7 @@ impl ComputeWorker {
     }
 
     fn give_up_one(&self, bytes: u64, limit: u64) {
-        let uses = lock(&self.shared.uses[0]).clone();
+        let uses = self.shared.dataflows();
         let Some(of) = to_give_up(&uses) else {
             return;
         };

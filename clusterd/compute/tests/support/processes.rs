@@ -205,3 +205,22 @@ fn inputs_wait_while_a_link_is_congested() {
     engine.others.wire.send_replace(Wire::Open);
     assert_eq!(engine.rows(100, 2, 1).len(), ROWS as usize);
 }
+
+#[test]
+fn the_dataflow_that_takes_the_memory_is_given_up_whichever_worker_has_its_key() {
+    for key in 0..4 {
+        let mut engine = started(1, 4, 50);
+        engine.create(copy(100), 1);
+        engine.wait_for(100, 1);
+        engine.replica.set_memory_bytes_max(Some(1 << 20));
+        let text = "x".repeat(4000);
+        let wide = |n| Row::pack_slice(&[Datum::Int64(key), Datum::String(&format!("{n}{text}"))]);
+        engine.create_table(2, (0..500).map(wide).collect());
+        engine.create(
+            dataflow(101, vec![(2, source(2, Mfp::identity(2)))], get(2), 2, &[0]),
+            1,
+        );
+        engine.wait(|heard| !heard.failed.is_empty());
+        assert_eq!(engine.heard.0.lock().unwrap().failed[0].0, GlobalId(101));
+    }
+}

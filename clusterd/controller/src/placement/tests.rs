@@ -457,14 +457,19 @@ fn scripts() -> std::io::Result<()> {
 
 #[test]
 fn time_does_not_count_before_the_processes_of_a_successor_have_connected() {
-let mut world = World::new();
-for _ in 0..2 { let node = world.admit(); world.start(node); }
-world.settle().unwrap();
-world.spread(DEFAULT_CLUSTER, 2);
-world.step();
-let mut handovers = Handovers::default();
-for now in 0..3 { handovers.heard(&world.state, &BTreeMap::new(), 0, Duration::from_secs(now)); }
-assert_eq!(handovers.waited().values().max(), Some(&Duration::ZERO));
+    let mut world = World::new();
+    for _ in 0..2 {
+        let node = world.admit();
+        world.start(node);
+    }
+    world.settle().unwrap();
+    world.spread(DEFAULT_CLUSTER, 2);
+    world.step();
+    let mut handovers = Handovers::default();
+    for now in 0..3 {
+        handovers.heard(&world.state, &BTreeMap::new(), 0, Duration::from_secs(now));
+    }
+    assert_eq!(handovers.waited().values().max(), Some(&Duration::ZERO));
 }
 
 #[test]

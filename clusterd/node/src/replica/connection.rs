@@ -11,7 +11,7 @@ use compute::{BuildPolicy, ReplicaHandle};
 use parking_lot::Mutex;
 use protocol::instance::ProcessOrder;
 use protocol::{Command, Epoch, Numbered, Response};
-use repr::GlobalId;
+use repr::{GlobalId, SqlError, SqlState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -49,6 +49,8 @@ struct Current {
     running: BTreeMap<GlobalId, u64>,
     /// Dataflows created or confirmed since the last Hello.
     named: BTreeSet<GlobalId>,
+    /// Why dataflows were last stopped or refused for lack of memory.
+    out_of_memory: BTreeMap<GlobalId, SqlError>,
     /// The replica has stopped and accepts no more sessions.
     is_over: bool,
 }
@@ -70,7 +72,14 @@ impl Sessions {
 
     /// Passes a response to the active session.
     pub fn respond(&self, response: Response) {
-        let responses = self.current.lock().responses.clone();
+        let mut current = self.current.lock();
+        if let Response::DataflowFailed { id, error, .. } = &response
+            && error.sqlstate == SqlState::OUT_OF_MEMORY
+        {
+            current.out_of_memory.insert(*id, error.clone());
+        }
+        let responses = current.responses.clone();
+        drop(current);
         if let Some(responses) = responses {
             responses(response);
         }
@@ -108,6 +117,25 @@ impl Sessions {
             number: current.number,
         };
         Ok((session, replaced))
+    }
+
+    /// The error of a dataflow that the leader wants, and that is not complete because it ran out of
+    /// memory.
+    pub fn out_of_memory(&self, handle: &ReplicaHandle) -> Option<SqlError> {
+        let Current {
+            out_of_memory,
+            running,
+            ..
+        } = &mut *self.current.lock();
+        out_of_memory.retain(|id, _| running.contains_key(id));
+        if out_of_memory.is_empty() {
+            return None;
+        }
+        let uses = handle.dataflows();
+        let is_missing = |id: GlobalId| !uses.iter().any(|of| of.id == id && of.is_complete);
+        out_of_memory
+            .iter()
+            .find_map(|(id, error)| is_missing(*id).then(|| error.clone()))
     }
 
     /// Passes on an order of process 0, which has the session with the leader.

@@ -51,6 +51,8 @@ pub struct Supervisor {
 enum InstanceError {
     #[error("no link to node {}: {reason}", node.0)]
     Link { node: NodeId, reason: String },
+    #[error("the process on node {} has halted or cannot be reached", node.0)]
+    Lost { node: NodeId },
     #[error("node {} declines: {reason}", node.0)]
     Declined { node: NodeId, reason: String },
     #[error("node {} sent {source}", node.0)]
@@ -76,6 +78,12 @@ fn link_error(node: NodeId, reason: impl Display) -> InstanceError {
         node,
         reason: reason.to_string(),
     }
+}
+
+/// The stream's own error does not say why the other side has left. That node's status does.
+fn lost(node: NodeId, error: impl Display) -> InstanceError {
+    tracing::debug!(%node, %error, "a stream between processes has ended");
+    InstanceError::Lost { node }
 }
 
 impl Supervisor {
@@ -118,7 +126,13 @@ impl Supervisor {
         }
         match build_id::get(&self.context.host).await {
             Ok(own) if own == build => {}
-            Ok(_) => return decline(stream, "it runs another build of clusterd").await,
+            Ok(own) => {
+                let reason = format!(
+                    "it runs build {own:016x} of clusterd, and node {} build {build:016x}",
+                    from.node.0
+                );
+                return decline(stream, reason).await;
+            }
             Err(error) => return decline(stream, error).await,
         }
         {
@@ -169,7 +183,7 @@ impl OrderStream {
         self.sender
             .send(message)
             .await
-            .map_err(|error| link_error(self.node, error))
+            .map_err(|error| lost(self.node, error))
     }
 
     async fn recv<T: DeserializeOwned>(&mut self) -> Result<T> {
@@ -177,8 +191,8 @@ impl OrderStream {
             .receiver
             .next()
             .await
-            .ok_or_else(|| link_error(self.node, "closed"))?;
-        message.map_err(|error| link_error(self.node, error))
+            .ok_or_else(|| lost(self.node, "closed"))?;
+        message.map_err(|error| lost(self.node, error))
     }
 
     fn out_of_order(&self) -> InstanceError {

@@ -116,6 +116,16 @@ impl Process {
         self.sessions.route(dataflow, hash)
     }
 
+    /// See [`Sessions::out_of_memory`].
+    pub(super) fn out_of_memory(&self) -> Option<String> {
+        let error = self.sessions.out_of_memory(&self.handle)?;
+        Some(format!(
+            "{}. {}",
+            error.message,
+            error.detail.as_deref().unwrap_or_default()
+        ))
+    }
+
     /// See [`Sessions::obey`].
     pub(super) fn obey(&self, order: ProcessOrder) {
         self.standings.note(&order);

@@ -1,6 +1,6 @@
 //! The streams that carry timely's bytes: one for each pair of processes.
 
-use super::{InstanceError, Result, in_time, link_error, open};
+use super::{InstanceError, Result, in_time, lost, open};
 use crate::replica::ReplicaContext;
 use crate::replica::health::HEARTBEAT_EVERY;
 use compute::{Incoming, Link, Outgoing};
@@ -42,12 +42,7 @@ pub async fn connect(
     .await?;
     let mut streams: BTreeMap<_, _> = lower.iter().copied().zip(opened).collect();
     while let Some(&missing) = higher.iter().find(|node| !streams.contains_key(node)) {
-        let next = async {
-            arrivals
-                .recv()
-                .await
-                .ok_or_else(|| link_error(missing, "closed"))
-        };
+        let next = async { arrivals.recv().await.ok_or_else(|| lost(missing, "closed")) };
         let arrival = in_time(context, missing, next).await?;
         if arrival.instance == instance && higher.contains(&arrival.node) {
             streams.entry(arrival.node).or_insert(arrival.stream);
@@ -101,7 +96,7 @@ async fn send(
         sender
             .send(frame.into())
             .await
-            .map_err(|error| link_error(node, error))?;
+            .map_err(|error| lost(node, error))?;
     }
 }
 
@@ -118,11 +113,11 @@ async fn receive(
     };
     received(0);
     while let Some(frame) = receiver.next().await {
-        let frame = frame.map_err(|error| link_error(node, error))?;
+        let frame = frame.map_err(|error| lost(node, error))?;
         incoming
             .receive(&frame)
             .map_err(|source| InstanceError::Malformed { node, source })?;
         received(frame.len());
     }
-    Err(link_error(node, "closed"))
+    Err(lost(node, "closed"))
 }
