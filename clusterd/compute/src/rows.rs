@@ -177,7 +177,34 @@ impl<'a> PrefixedRow<'a> {
     }
 }
 
+/// The least memory that is given back to the system at once.
+const RELEASE_BYTES_MIN: usize = 16 << 10;
+
 impl RowContainer {
+    /// Gives the memory of the rows before `index` back to the system. `released` counts the bytes that
+    /// calls for this container have given back.
+    ///
+    /// # Safety
+    /// Those rows must not be read again.
+    pub unsafe fn release_before(&mut self, index: usize, released: &mut usize) {
+        let end = self.ends.start(index);
+        if end < *released + RELEASE_BYTES_MIN {
+            return;
+        }
+        // SAFETY: it takes no pointers.
+        let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
+        let from = self.bytes.as_ptr().align_offset(page) + *released;
+        let len = end.saturating_sub(from) / page * page;
+        if len == 0 {
+            return;
+        }
+        let pages = &mut self.bytes[from..from + len];
+        // SAFETY: these are whole pages that we own. They stay mapped, and at worst read as zeros.
+        if unsafe { libc::madvise(pages.as_mut_ptr().cast(), len, libc::MADV_DONTNEED) } == 0 {
+            *released += len;
+        }
+    }
+
     #[inline(always)]
     pub fn prefixed(&self, index: usize) -> PrefixedRow<'_> {
         let (start, end) = self.ends.bounds(index);

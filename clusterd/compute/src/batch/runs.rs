@@ -18,6 +18,10 @@ pub fn at_once(values: usize, bytes: usize) -> usize {
     (BYTES / bytes_each).clamp(1, VALUES)
 }
 
+/// A merge of this size frees the rows of its runs as it copies them. Otherwise building a view would
+/// need twice the view's memory. Smaller ones save the system calls.
+const RELEASING_BYTES_MIN: usize = 64 << 20;
+
 /// A merge in progress of batches that cover the same interval of time.
 pub struct RunMerger {
     runs: Vec<RowBatch>,
@@ -33,6 +37,8 @@ pub struct RunMerger {
     stash: Vec<(T, WideDiff)>,
     /// Number of values merged per piece.
     piece: usize,
+    /// The freed bytes of keys and of values, by run. Empty if the merge is small.
+    released: Vec<[usize; 2]>,
 }
 
 /// The next value of a run.
@@ -107,6 +113,11 @@ impl RunMerger {
             vals_before: 0,
             stash: vec![],
             piece: at_once(extent.vals, bytes),
+            released: if bytes < RELEASING_BYTES_MIN {
+                vec![]
+            } else {
+                vec![[0; 2]; runs.len()]
+            },
             runs,
         };
         let full = (0..merger.runs.len()).filter(|run| !merger.runs[*run].is_empty());
@@ -120,6 +131,7 @@ impl RunMerger {
     pub fn heap_bytes(&self) -> usize {
         let runs = self.runs.iter().map(|run| run.heap_bytes());
         self.parts.heap_bytes() + runs.sum::<usize>()
+            - self.released.iter().flatten().sum::<usize>()
     }
 
     /// Restores the heap order for the head at this index.
@@ -153,6 +165,7 @@ impl RunMerger {
                 return true;
             };
             self.advance_to_head(head);
+            self.release_before(head);
             let batch = &self.runs[head.run];
             let (start, end) = batch.updates.bounds(head.val);
             let times = batch.updates.times[start..end].iter().copied();
@@ -165,6 +178,20 @@ impl RunMerger {
             self.sink(0);
         }
         false
+    }
+
+    #[inline]
+    fn release_before(&mut self, head: Head) {
+        if let Some([keys, vals]) = self.released.get_mut(head.run)
+            && let Some(run) = Rc::get_mut(&mut self.runs[head.run])
+        {
+            // SAFETY: only this merge has the run. Its heads move forward, and `current` is this head
+            // or one of another run.
+            unsafe {
+                run.keys.release_before(head.key, keys);
+                run.vals.release_before(head.val, vals);
+            }
+        }
     }
 
     /// Finishes the previous value and key if `head` has a different one.
@@ -204,5 +231,42 @@ impl RunMerger {
         assert!(self.heads.is_empty(), "all runs have been merged");
         pace::discard(self.runs);
         Rc::new(SortedBatch::new(self.parts, description))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::batch::buffer::UpdateBuffer;
+    use repr::{Datum, Row};
+    use timely::progress::Antichain;
+
+    #[test]
+    fn a_large_merge_frees_its_runs_and_keeps_all_rows() {
+        const ROWS: usize = 2000;
+        let all_times = || {
+            Description::new(
+                Antichain::from_elem(0),
+                Antichain::new(),
+                Antichain::from_elem(0),
+            )
+        };
+        let row = |n: usize| Row::pack_slice(&[Datum::String(&format!("{n:05}").repeat(4000))]);
+        let run = |first| {
+            let mut buffer = UpdateBuffer::default();
+            for n in (first..ROWS).step_by(160) {
+                buffer.push(row(n / 50).as_ref(), row(n).as_ref(), 0, WideDiff::ONE);
+            }
+            buffer.into_batch(all_times())
+        };
+        // Each row is in two runs.
+        let mut merger = RunMerger::new((0..160).chain(0..160).map(run).collect());
+        let before = merger.heap_bytes();
+        while !merger.work() {
+            assert!(merger.heap_bytes() < before / 10 * 11);
+        }
+        let merged = merger.done(all_times());
+        assert!((0..ROWS).all(|n| merged.vals.index(n) == row(n).as_ref()));
+        assert!((0..ROWS / 50).all(|n| merged.keys.index(n) == row(n).as_ref()));
     }
 }
