@@ -15,7 +15,7 @@ pub enum Wire {
     Open,
     /// Stops at the first large frame.
     Congested,
-    /// Overwrites the body of a message to process 0.
+    /// Overwrites the bodies of all messages to process 0: some, such as floors, are read only later.
     Damaging,
 }
 
@@ -79,9 +79,12 @@ impl Others {
                         .wait_for(|wire| *wire != Wire::Congested || frame.len() < 64 << 10)
                         .await
                         .ok()?;
-                    if wire == Wire::Damaging && to == 0 {
-                        let length = u64::from_be_bytes(frame[32..40].try_into().unwrap());
-                        frame[48..][..length as usize].fill(0xff);
+                    let mut rest = &mut frame[..];
+                    while wire == Wire::Damaging && to == 0 && !rest.is_empty() {
+                        let length = u64::from_be_bytes(rest[32..40].try_into().unwrap());
+                        let (body, next) = rest[48..].split_at_mut(length as usize);
+                        body.fill(0xff);
+                        rest = next;
                     }
                     incoming.receive(&frame).unwrap();
                 }
