@@ -16,7 +16,7 @@ fn more_processes_make_room_for_a_view_that_was_disabled() {
         for statement in [
             "create cluster big (workers 2, memory limit '10MB')",
             "set cluster = big",
-            "create table t (k int primary key)",
+            "create table t (k int primary key, unused int)",
             "insert into t select generate_series(1, 3000)",
             "create materialized view wide as select k, repeat(md5(k::text), 128) as v from t",
         ] {
