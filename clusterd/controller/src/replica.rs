@@ -222,6 +222,10 @@ impl Controller {
                 self.await_start(replica, id, frontier);
             }
             Some(entry) => {
+                // Nothing is readable yet, so the replica may not have taken all its snapshots.
+                if entry.upper.is_some_and(|upper| upper <= entry.since) {
+                    self.await_start(replica, id, entry.since);
+                }
                 // This can be beyond the grant only if the group's log was lost.
                 desired
                     .exports()

@@ -71,6 +71,13 @@ impl ComputeWorker {
                     upper = [upper, managed.trace.upper()].into_iter().flatten().min();
                 }
             }
+            if let Some(peers) = &self.peers {
+                upper = peers.upper_while_hydrating(running.id).or(upper);
+                if !peers.is_built_by_all(running.id) {
+                    // Some process still needs the inputs at this time, whatever was granted since.
+                    since = running.as_of;
+                }
+            }
             dataflows.push(InventoryEntry {
                 id: running.id,
                 hash: running.hash,

@@ -292,7 +292,7 @@ impl goldenscript::Runner for Runner {
             "disconnect" => self.step(Event::ReplicaDisconnected {
                 replica: ReplicaId(number(&mut args)?),
             }),
-            // inventory REPLICA [term=N] [ID/HASH/SINCE]...
+            // inventory REPLICA [term=N] [ID/HASH/SINCE[/UPPER]]...
             "inventory" => {
                 let (replica, epoch) = (ReplicaId(number(&mut args)?), self.epoch(&mut args)?);
                 let mut dataflows = vec![];
@@ -305,7 +305,7 @@ impl goldenscript::Runner for Runner {
                         id: GlobalId(parts[0]),
                         hash: parts[1],
                         since: parts[2],
-                        upper: Some(parts[2] + 1),
+                        upper: Some(parts.get(3).copied().unwrap_or(parts[2] + 1)),
                     });
                 }
                 self.step(Event::Response {
