@@ -40,7 +40,7 @@ impl Routine for WorkerRoutine {
     fn turn(&mut self) -> Next {
         let step = self.meter.start();
         let next = guarded(&mut self.worker, ComputeWorker::work);
-        add_busy(&self.worker, step.elapsed());
+        add_busy(&self.worker, step.finish());
         next.unwrap_or(Next::End)
     }
 
@@ -49,7 +49,7 @@ impl Routine for WorkerRoutine {
         let worked =
             guarded(&mut self.worker, |worker| worker.step_or_park(at_most)).unwrap_or(true);
         if worked {
-            add_busy(&self.worker, step.elapsed());
+            add_busy(&self.worker, step.finish());
         } else {
             step.ignore();
         }

@@ -134,9 +134,16 @@ pub struct BusyGuard<'a> {
 }
 
 impl BusyGuard<'_> {
-    /// The length of the step so far.
-    pub fn elapsed(&self) -> Duration {
-        self.start.elapsed()
+    /// Ends the step, and returns its length.
+    pub fn finish(self) -> Duration {
+        std::mem::ManuallyDrop::new(self).record()
+    }
+
+    fn record(&self) -> Duration {
+        let length = self.start.elapsed();
+        let waited = WAITED.get().saturating_sub(self.waited);
+        self.meter.add_step(length, length.saturating_sub(waited));
+        length
     }
 
     /// Discards the step because the task only waited.
@@ -147,9 +154,7 @@ impl BusyGuard<'_> {
 
 impl Drop for BusyGuard<'_> {
     fn drop(&mut self) {
-        let length = self.start.elapsed();
-        let waited = WAITED.get().saturating_sub(self.waited);
-        self.meter.add_step(length, length.saturating_sub(waited));
+        self.record();
     }
 }
 
