@@ -7,13 +7,12 @@ use crate::mailbox::{
     DataflowLiveness, Mailboxes, Order, RoutedCommand, Shortage, Snapshots, lock,
 };
 use crate::measure::{self, Measurement};
-use crate::network::allocator::AllocatorBuilder;
 use crate::network::{Halt, Link, Network};
 use crate::peek::{PeekTask, PendingPeeks, Reply};
 use crate::published::lookup_key;
 use crate::shape::{SHAPE, Shape};
-use crate::worker::{ComputeWorker, WorkerRoutine, WorkerShared};
-use host::{Clock, Routine, Spawn, ThreadHandle};
+use crate::worker::{WorkerShared, spawn_workers};
+use host::{Clock, Spawn, ThreadHandle};
 use protocol::compute::{
     Command, Numbered, Peek, PeekId, PeekResponse, PeekRows, Refusal, Response,
 };
@@ -103,7 +102,6 @@ impl Replica {
         };
         let mailboxes = Arc::new(Mailboxes::new(workers));
         let (network, links) = Network::new(shape, process.index, Arc::clone(&mailboxes));
-        let builders = AllocatorBuilder::for_workers(&network)?;
         let mut timely_config = worker_config(config.exertion);
         timely_config.set(SHAPE.to_owned(), shape);
         let shared = Arc::new(WorkerShared {
@@ -119,20 +117,7 @@ impl Replica {
             responses,
             clock,
         });
-        let mut threads = vec![];
-        for (index, builder) in builders.into_iter().enumerate() {
-            let (shared, timely_config) = (Arc::clone(&shared), timely_config.clone());
-            // Timely uses this timer to decide how long it may sleep; without it, it never sleeps.
-            let timer = std::time::Instant::now();
-            let begin = move |waker| -> Box<dyn Routine> {
-                let (allocator, idle_threads) = builder.build(index);
-                let timely = timely::worker::Worker::new(timely_config, allocator, Some(timer));
-                let worker = ComputeWorker::new(timely, index, shared, waker);
-                Box::new(WorkerRoutine::new(worker, idle_threads))
-            };
-            let name = format!("compute-{index}");
-            threads.push(spawner.spawn_routine(&name, Box::new(begin))?);
-        }
+        let threads = spawn_workers(&shared, &timely_config, spawner)?;
         let inner = Arc::new(Inner {
             shared,
             shape,
@@ -187,12 +172,13 @@ impl ReplicaHandle {
     /// Carries out an order of process 0. `veto`: why this process must not compute the dataflow
     /// that the order creates.
     pub fn obey(&self, order: ProcessOrder, veto: Option<SqlError>) {
-        let turn = self.inner.shared.mailboxes.turn();
-        (self.inner.shared.process.forward)(&order);
-        let (numbered, policy) = match order {
-            ProcessOrder::Command { numbered, policy } => (numbered, policy),
-            ProcessOrder::Fail(failure) => return turn.order(&Order::Fail(Arc::new(failure))),
+        let shared = &self.inner.shared;
+        let (numbered, policy) = match &order {
+            ProcessOrder::Command { numbered, policy } => (numbered.clone(), policy.clone()),
+            ProcessOrder::Fail(failure) => return shared.order_failure(failure.clone()),
         };
+        let turn = shared.mailboxes.turn();
+        (shared.process.forward)(&order);
         let snapshots = if let Command::CreateDataflow { dataflow, .. } = &numbered.command
             && !matches!(policy, BuildPolicy::Refused(_))
         {

@@ -33,6 +33,7 @@ mod peeks;
 mod peers;
 mod report;
 mod routine;
+mod spawn;
 mod tables;
 
 use crate::account::DataflowUse;
@@ -56,6 +57,7 @@ use host::metrics::{IntCounter, counter};
 use host::{Clock, Instant, Next};
 use plan::Dataflow;
 use protocol::compute::{Epoch, Response};
+use protocol::instance::{DataflowFailure, ProcessOrder};
 use repr::GlobalId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -66,7 +68,7 @@ use std::time::Duration;
 use timely::worker::Worker;
 
 pub use last::is_temporary;
-pub use routine::WorkerRoutine;
+pub use spawn::spawn_workers;
 
 /// What a worker shares with the handle and the other workers of its process.
 pub struct WorkerShared {
@@ -88,6 +90,13 @@ pub struct WorkerShared {
 }
 
 impl WorkerShared {
+    /// Has a dataflow fail on these workers and, from process 0, on all others.
+    pub fn order_failure(&self, failure: DataflowFailure) {
+        let turn = self.mailboxes.turn();
+        (self.process.forward)(&ProcessOrder::Fail(failure.clone()));
+        turn.order(&Order::Fail(Arc::new(failure)));
+    }
+
     /// The running dataflows with their bytes on all of these workers, as last measured.
     pub fn dataflows(&self) -> Vec<DataflowUse> {
         let mut all = lock(&self.uses[0]).clone();
@@ -240,7 +249,7 @@ impl ComputeWorker {
             self.pace.clean();
         }
         self.timely.step();
-        peers::exchange_notices(self);
+        peers::exchange_messages(self);
         self.log_negative_groups();
         self.upkeep(self.upper.get() != before);
         self.report_feed_lag();

@@ -20,29 +20,29 @@
 //!
 //! **Worker 0 reports for all.** It reports no frontier before all have taken their snapshots,
 //! because the leader then releases that history; and none beyond `as_of` before all can answer.
+//! The inventory shows such a dataflow as not readable yet, so a new leader keeps the history, too.
 
 use super::last::is_complete;
 use super::{ComputeWorker, Running, WorkerShared};
 use crate::broadcast::Broadcast;
-use crate::mailbox::Order;
 use crate::types::T;
 use host::Instant;
-use protocol::instance::{DataflowFailure, ProcessOrder};
+use protocol::instance::DataflowFailure;
 use repr::{GlobalId, SqlError};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 use timely::worker::Worker;
 
 /// A worker's view of all others, in a replica of several processes.
 pub struct Peers {
+    index: usize,
     workers: usize,
-    channel: Broadcast<Notice>,
+    channel: Broadcast<PeerMessage>,
     /// About dataflows that this worker has not built yet.
-    early: Vec<Notice>,
+    early: Vec<PeerMessage>,
     /// Dataflows that some worker has not hydrated.
-    starting: BTreeMap<GlobalId, Awaited>,
+    starting: BTreeMap<GlobalId, StartBarrier>,
     /// Those that this worker has not.
     hydrating: BTreeSet<GlobalId>,
     /// Dataflows whose failure this worker has requested.
@@ -50,15 +50,39 @@ pub struct Peers {
     next_advance: Instant,
 }
 
-/// How many workers have still to send each event.
-struct Awaited {
-    built: usize,
-    hydrated: usize,
+/// The workers that have still to send each event. These are sets, so that a repeated or damaged
+/// message does not count for another worker.
+struct StartBarrier {
+    unbuilt: BTreeSet<usize>,
+    unhydrated: BTreeSet<usize>,
     as_of: T,
 }
 
+impl StartBarrier {
+    fn new(workers: usize, as_of: T) -> Self {
+        StartBarrier {
+            unbuilt: (0..workers).collect(),
+            unhydrated: (0..workers).collect(),
+            as_of,
+        }
+    }
+
+    /// Returns whether this worker was the last.
+    fn built_by(&mut self, worker: usize) -> bool {
+        self.unbuilt.remove(&worker) && self.unbuilt.is_empty()
+    }
+
+    /// Returns whether this worker was the last.
+    fn hydrated_by(&mut self, worker: usize) -> bool {
+        !self.unbuilt.contains(&worker)
+            && self.unhydrated.remove(&worker)
+            && self.unhydrated.is_empty()
+    }
+}
+
 #[derive(Clone, Serialize, Deserialize)]
-struct Notice {
+struct PeerMessage {
+    sender: usize,
     id: GlobalId,
     /// The number in timely, because ids are used again.
     dataflow: usize,
@@ -77,6 +101,7 @@ enum Event {
 impl Peers {
     pub fn new(worker: &Worker) -> Peers {
         Peers {
+            index: worker.index(),
             workers: worker.peers(),
             channel: Broadcast::new(worker),
             early: vec![],
@@ -89,7 +114,8 @@ impl Peers {
 
     fn send(&mut self, running: &Running, event: Event) {
         let (id, dataflow) = (running.id, running.dataflow);
-        self.channel.send(Notice {
+        self.channel.send(PeerMessage {
+            sender: self.index,
             id,
             dataflow,
             event,
@@ -97,12 +123,8 @@ impl Peers {
     }
 
     pub fn built(&mut self, running: &Running) {
-        let awaited = Awaited {
-            built: self.workers,
-            hydrated: self.workers,
-            as_of: running.as_of,
-        };
-        self.starting.insert(running.id, awaited);
+        let barrier = StartBarrier::new(self.workers, running.as_of);
+        self.starting.insert(running.id, barrier);
         self.hydrating.insert(running.id);
         self.needs(running, running.dependencies.changed_before);
         self.send(running, Event::Built);
@@ -138,12 +160,12 @@ impl Peers {
     pub fn is_built_by_all(&self, id: GlobalId) -> bool {
         self.starting
             .get(&id)
-            .is_none_or(|awaited| awaited.built == 0)
+            .is_none_or(|barrier| barrier.unbuilt.is_empty())
     }
 
     /// The upper to report instead of this worker's, until all have hydrated the dataflow.
     pub fn upper_while_hydrating(&self, id: GlobalId) -> Option<T> {
-        self.starting.get(&id).map(|awaited| awaited.as_of)
+        self.starting.get(&id).map(|barrier| barrier.as_of)
     }
 
     /// How long the inputs have to wait for their next advance. `None`: it is now.
@@ -164,8 +186,8 @@ pub fn on_this_node(error: SqlError, shared: &WorkerShared) -> SqlError {
     error.with_detail(detail.trim_end())
 }
 
-/// Sends and receives notices, after a step.
-pub fn exchange_notices(worker: &mut ComputeWorker) {
+/// Sends and receives messages, after a step.
+pub fn exchange_messages(worker: &mut ComputeWorker) {
     let Some(peers) = &mut worker.peers else {
         return;
     };
@@ -181,11 +203,14 @@ pub fn exchange_notices(worker: &mut ComputeWorker) {
     peers
         .early
         .extend(std::iter::from_fn(|| peers.channel.recv()));
-    for Notice {
+    for PeerMessage {
+        sender,
         id,
         dataflow,
         event,
-    } in peers.early.extract_if(.., |notice| notice.dataflow < built)
+    } in peers
+        .early
+        .extract_if(.., |message| message.dataflow < built)
     {
         let Some(running) = worker
             .dataflows
@@ -194,24 +219,15 @@ pub fn exchange_notices(worker: &mut ComputeWorker) {
         else {
             continue;
         };
+        let barrier = peers.starting.get_mut(&id);
         match event {
             Event::Built => {
-                let awaited = peers
-                    .starting
-                    .get_mut(&id)
-                    .expect("its sender has not hydrated");
-                awaited.built -= 1;
-                if awaited.built == 0 && !running.is_last {
+                if barrier.is_some_and(|barrier| barrier.built_by(sender)) && !running.is_last {
                     running.open_gate();
                 }
             }
             Event::Hydrated => {
-                let awaited = peers
-                    .starting
-                    .get_mut(&id)
-                    .expect("each worker says it once");
-                awaited.hydrated -= 1;
-                if awaited.hydrated == 0 {
+                if barrier.is_some_and(|barrier| barrier.hydrated_by(sender)) {
                     peers.starting.remove(&id);
                     worker.report.include(&running.exports);
                 }
@@ -226,11 +242,24 @@ pub fn exchange_notices(worker: &mut ComputeWorker) {
                     dataflow: dataflow as u64,
                     error,
                 };
-                let turn = worker.shared.mailboxes.turn();
-                (worker.shared.process.forward)(&ProcessOrder::Fail(failure.clone()));
-                turn.order(&Order::Fail(Arc::new(failure)));
+                worker.shared.order_failure(failure);
             }
             Event::Needs(_) | Event::Failed(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unexpected_messages_do_not_count() {
+        let mut barrier = StartBarrier::new(2, 0);
+        assert!(!barrier.hydrated_by(1), "before it has built");
+        for event in [StartBarrier::built_by, StartBarrier::hydrated_by] {
+            let was_last = [0, 0, 7, 1, 1].map(|worker| event(&mut barrier, worker));
+            assert_eq!(was_last, [false, false, false, true, false]);
         }
     }
 }
