@@ -50,10 +50,6 @@ fn work_per_write(
     costs[costs.len() / 2]
 }
 
-fn row(a: i64, b: i64) -> Row {
-    Row::pack_slice(&[Datum::Int64(a), Datum::Int64(b)])
-}
-
 /// A view of two columns. It reads these tables, and these views by their first column.
 fn view(id: u64, tables: &[u64], views: &[u64], node: Node) -> Dataflow {
     let whole = |table: &u64| (*table, source(*table, Mfp::identity(2)));

@@ -32,10 +32,6 @@ const VIEW: u64 = 100;
 
 type Rows = Vec<(Row, Diff)>;
 
-fn row(a: i64, b: i64) -> Row {
-    Row::pack_slice(&[Datum::Int64(a), Datum::Int64(b)])
-}
-
 fn int(value: i64) -> ScalarExpr {
     lit(Datum::Int64(value), SqlType::Int64)
 }

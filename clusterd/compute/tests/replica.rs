@@ -16,20 +16,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
-fn row(a: i64, b: i64) -> Row {
-    Row::pack_slice(&[Datum::Int64(a), Datum::Int64(b)])
-}
-
-fn copy(export: u64) -> Dataflow {
-    dataflow(
-        export,
-        vec![(1, source(1, Mfp::identity(2)))],
-        get(1),
-        2,
-        &[0],
-    )
-}
-
 fn started(workers: usize) -> Engine {
     let mut engine = Engine::new(ReplicaConfig {
         workers,

@@ -12,15 +12,11 @@ use lir::*;
 use plan::lir::{DeltaPath, JoinPlan, Node};
 use plan::{Dataflow, Mfp, TableFunc};
 use protocol::compute::Command;
-use repr::{Datum, GlobalId, Row, SqlState, SqlType};
+use repr::{Datum, GlobalId, SqlState, SqlType};
 use std::time::{Duration, Instant};
 
 /// Rows of table 2: a cross join with itself takes minutes.
 const ROWS: i64 = 20_000;
-
-fn row(a: i64, b: i64) -> Row {
-    Row::pack_slice(&[Datum::Int64(a), Datum::Int64(b)])
-}
 
 fn every_pair() -> Node {
     Node::Join {

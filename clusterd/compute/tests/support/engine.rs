@@ -1,8 +1,8 @@
 //! A replica with tables in memory, driven step by step.
 #![allow(dead_code)]
 
-#[path = "others.rs"]
-pub mod others;
+#[path = "peers.rs"]
+pub mod peers;
 
 use compute::*;
 use plan::{Dataflow, Mfp};
@@ -177,7 +177,7 @@ pub struct ReplicaReports {
 pub struct Engine {
     /// Process 0.
     pub replica: ReplicaHandle,
-    pub others: others::Others,
+    pub peers: peers::PeerProcesses,
     pub shape: Shape,
     pub tables: Arc<MemTables>,
     pub heard: Arc<(Mutex<ReplicaReports>, Condvar)>,
@@ -256,7 +256,7 @@ impl Engine {
             news.notify_all();
         });
         let spawner = wrap(host::TokioSpawn::on(runtime.handle().clone()));
-        let (replica, others) = others::Others::start(processes, &runtime, |process| {
+        let (replica, peers) = peers::PeerProcesses::start(processes, &runtime, |process| {
             let sink = match process.index {
                 0 => Arc::clone(&sink),
                 _ => Arc::new(|response| panic!("only process 0 responds: {response:?}")),
@@ -277,7 +277,7 @@ impl Engine {
         };
         let mut engine = Engine {
             replica,
-            others,
+            peers,
             shape: Shape {
                 processes,
                 workers: config.workers,
@@ -297,12 +297,12 @@ impl Engine {
     pub fn processes(&self) -> Vec<&ReplicaHandle> {
         [&self.replica]
             .into_iter()
-            .chain(&self.others.handles)
+            .chain(&self.peers.handles)
             .collect()
     }
 
     fn publish(&self, changes: TableChanges) {
-        for other in &self.others.handles {
+        for other in &self.peers.handles {
             other.commit(changes.clone());
         }
         self.replica.commit(changes);
@@ -457,7 +457,7 @@ impl Engine {
         let reply = Box::new(move |response| drop(send.send(response)));
         match self.shape.processes {
             1 => self.replica.peek(peek, reply),
-            _ => others::peek(&self.processes(), self.shape, peek, reply),
+            _ => peers::peek(&self.processes(), self.shape, peek, reply),
         }
         Answer(receive)
     }

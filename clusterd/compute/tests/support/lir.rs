@@ -5,7 +5,22 @@ use plan::agg::AggregateFunc;
 use plan::lir::*;
 use plan::mir::Id;
 use plan::{AggregateExpr, Func, Mfp, ScalarExpr};
-use repr::{ColumnType, Datum, GlobalId, Numeric, ShardId, SqlType};
+use repr::{ColumnType, Datum, GlobalId, Numeric, Row, ShardId, SqlType};
+
+pub fn row(a: i64, b: i64) -> Row {
+    Row::pack_slice(&[Datum::Int64(a), Datum::Int64(b)])
+}
+
+/// Table 1, of two columns, arranged by the first.
+pub fn copy(export: u64) -> Dataflow {
+    dataflow(
+        export,
+        vec![(1, source(1, Mfp::identity(2)))],
+        get(1),
+        2,
+        &[0],
+    )
+}
 
 pub fn col(c: usize) -> ScalarExpr {
     ScalarExpr::Column(c)

@@ -1,31 +1,20 @@
 //! Replicas of several processes, when these do not see the same things at the same time.
 
 use crate::Random;
-use crate::engine::others::Wire;
+use crate::engine::peers::LinkState;
 use crate::engine::{Answer, Engine};
 use crate::lir::*;
-use compute::{Halt, TableChanges, TableWrite};
-use plan::{Dataflow, Mfp};
+use compute::{Halt, ProcessConfig, Replica, ReplicaConfig, TableChanges, TableWrite};
+use host::{BoxFuture, Spawn, TaskHandle, ThreadHandle};
+use plan::Mfp;
 use protocol::compute::*;
 use repr::{Datum, GlobalId, Row, ShardId, SqlError, SqlState};
-use std::sync::Arc;
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 const KEYS: i64 = 8;
-
-fn row(key: i64, value: i64) -> Row {
-    Row::pack_slice(&[Datum::Int64(key), Datum::Int64(value)])
-}
-
-fn copy(export: u64) -> Dataflow {
-    dataflow(
-        export,
-        vec![(1, source(1, Mfp::identity(2)))],
-        get(1),
-        2,
-        &[0],
-    )
-}
 
 /// With a table of so many rows for each key, readable at time 1.
 fn started(processes: usize, workers: usize, per_key: i64) -> Engine {
@@ -49,7 +38,7 @@ fn until(what: &str, condition: impl Fn() -> bool) {
 }
 
 fn halt_of(engine: &Engine, process: usize) -> Halt {
-    let halt = || engine.others.halts.lock().unwrap().get(&process).cloned();
+    let halt = || engine.peers.halts.lock().unwrap().get(&process).cloned();
     until("it halts", || halt().is_some());
     halt().unwrap()
 }
@@ -92,11 +81,11 @@ fn a_halt_never_makes_a_time_look_complete() {
 #[test]
 pub fn a_later_snapshot_or_a_jump_does_not_wait_for_idle_processes() {
     let mut engine = started(2, 1, 1);
-    engine.others.hold_orders();
+    engine.peers.hold_orders();
     engine.create(copy(100), 1);
     // Only the second process has applied this when it builds.
     *engine.tables.upper.lock().unwrap() = 9;
-    engine.others.release_orders(None);
+    engine.peers.release_orders(None);
     engine.wait_for(100, 1);
     engine.close(9);
     assert_eq!(engine.rows(100, 2, 8).len(), 8);
@@ -111,14 +100,14 @@ pub fn a_later_snapshot_or_a_jump_does_not_wait_for_idle_processes() {
         writes: vec![write.clone()],
     };
     engine.replica.commit(up_to(10));
-    engine.others.handles[0].commit(up_to(20));
-    engine.others.handles[0].jumped();
+    engine.peers.handles[0].commit(up_to(20));
+    engine.peers.handles[0].jumped();
     engine.wait_for(100, 9);
     engine.close(20);
     assert_eq!(engine.rows(100, 2, 19).len(), 9);
 
     // A jump without a write, of which the other process hears before it has that time.
-    let other = engine.others.handles[0].clone();
+    let other = engine.peers.handles[0].clone();
     other.commit(TableChanges {
         upper: 30,
         writes: vec![],
@@ -133,11 +122,11 @@ pub fn a_later_snapshot_or_a_jump_does_not_wait_for_idle_processes() {
 #[test]
 fn a_dataflow_that_one_process_cannot_run_fails_on_all_and_later_ones_work() {
     let mut engine = started(3, 2, 5);
-    engine.others.hold_orders();
+    engine.peers.hold_orders();
     engine.create(copy(100), 1);
     engine.create(copy(101), 1);
     engine
-        .others
+        .peers
         .release_orders(Some(SqlError::compacted("gone")));
     assert_eq!(
         engine.peek(100, 2, 1),
@@ -145,7 +134,7 @@ fn a_dataflow_that_one_process_cannot_run_fails_on_all_and_later_ones_work() {
     );
     assert_eq!(engine.rows(101, 2, 1).len(), 40);
 
-    engine.others.handles[1].set_memory_bytes_max(Some(1));
+    engine.peers.handles[1].set_memory_bytes_max(Some(1));
     engine.wait(|heard| heard.failed.len() == 2);
     let failed = engine.heard.0.lock().unwrap().failed.clone();
     assert_eq!((failed[0].0, failed[1].0), (GlobalId(100), GlobalId(101)));
@@ -153,9 +142,85 @@ fn a_dataflow_that_one_process_cannot_run_fails_on_all_and_later_ones_work() {
     for ((_, error), node) in failed.iter().zip(["node 1", "node 2"]) {
         assert!(error.detail.as_ref().unwrap().contains(node), "{error:?}");
     }
-    engine.others.handles[1].set_memory_bytes_max(None);
+    engine.peers.handles[1].set_memory_bytes_max(None);
     engine.create(copy(100), 1);
     assert_eq!(engine.rows(100, 2, 1).len(), 40);
+}
+
+#[test]
+fn the_inventory_shows_the_time_that_a_slow_process_has_still_to_read() {
+    let mut engine = started(2, 1, 1);
+    engine.close(9);
+    engine.peers.hold_orders();
+    engine.create(copy(100), 1);
+    engine.command(Command::AllowCompaction {
+        id: GlobalId(100),
+        frontier: Some(5),
+    });
+    let inventory = |engine: &mut Engine, number: usize| {
+        engine.command(Command::Hello);
+        engine.wait(|heard| heard.inventories.len() > number);
+        let entry = engine.heard.0.lock().unwrap().inventories[number][0];
+        (entry.since, entry.upper)
+    };
+    assert_eq!(inventory(&mut engine, 1), (1, Some(1)));
+    engine.peers.release_orders(None);
+    engine.wait_for(100, 8);
+    assert_eq!(inventory(&mut engine, 2), (5, Some(9)));
+}
+
+/// Starts only so many threads.
+struct LimitedSpawn {
+    limit: usize,
+    threads: Mutex<Vec<JoinHandle<()>>>,
+}
+
+impl Spawn for LimitedSpawn {
+    fn spawn(&self, _: &'static str, _: BoxFuture<'static, ()>) -> TaskHandle {
+        unreachable!("a replica has no tasks")
+    }
+
+    fn spawn_blocking(&self, _: &'static str, _: Box<dyn FnOnce() + Send>) -> TaskHandle {
+        unreachable!("a replica has no tasks")
+    }
+
+    fn spawn_thread(&self, _: &str, work: Box<dyn FnOnce() + Send>) -> io::Result<ThreadHandle> {
+        let mut threads = self.threads.lock().unwrap();
+        if threads.len() == self.limit {
+            return Err(io::Error::other("no more threads"));
+        }
+        threads.push(std::thread::spawn(work));
+        Ok(ThreadHandle::simulated())
+    }
+}
+
+#[test]
+fn a_thread_that_cannot_be_started_is_an_error_and_ends_the_others() {
+    let tables = Arc::clone(&Engine::spread(1, 1).tables);
+    for (processes, limit) in [(1, 1), (1, 2), (2, 0), (2, 1), (2, 2)] {
+        let spawner = LimitedSpawn {
+            limit,
+            threads: Mutex::default(),
+        };
+        let result = Replica::spawn(
+            ReplicaConfig {
+                workers: 3,
+                ..ReplicaConfig::default()
+            },
+            ProcessConfig {
+                processes,
+                ..ProcessConfig::default()
+            },
+            Arc::clone(&tables) as _,
+            Arc::new(|_| {}),
+            Arc::new(host::RealClock::new()),
+            &spawner,
+        );
+        assert_eq!(result.map(drop).unwrap_err().to_string(), "no more threads");
+        for thread in spawner.threads.into_inner().unwrap() {
+            thread.join().unwrap();
+        }
+    }
 }
 
 #[test]
@@ -163,7 +228,7 @@ fn a_damaged_message_halts_the_process() {
     let mut engine = started(2, 2, 5);
     engine.create(copy(100), 1);
     engine.wait_for(100, 1);
-    engine.others.wire.send_replace(Wire::Damaging);
+    engine.peers.link_state.send_replace(LinkState::Damaging);
     let ts = engine.commit(vec![(1, vec![(row(0, -1), 1)])]);
     assert!(matches!(halt_of(&engine, 0), Halt::Panicked(_)));
     engine.replica.shutdown();
@@ -185,7 +250,7 @@ fn inputs_wait_while_a_link_is_congested() {
             .collect(),
     );
     engine.commit(vec![]);
-    engine.others.wire.send_replace(Wire::Congested);
+    engine.peers.link_state.send_replace(LinkState::Congested);
     engine.create(copy(100), 1);
     // Each refusal takes a round of the workers; so many would read the whole table.
     for _ in 0..ROWS / 32 {
@@ -202,7 +267,7 @@ fn inputs_wait_while_a_link_is_congested() {
     );
     until("it is measured", || engine.replica.dataflows().len() == 2);
     assert!(engine.replica.dataflows()[0].read_percent < 60);
-    engine.others.wire.send_replace(Wire::Open);
+    engine.peers.link_state.send_replace(LinkState::Open);
     assert_eq!(engine.rows(100, 2, 1).len(), ROWS as usize);
 }
 

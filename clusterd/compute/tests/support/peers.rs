@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 /// What the links do with frames.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Wire {
+pub enum LinkState {
     #[default]
     Open,
     /// Stops at the first large frame.
@@ -20,21 +20,21 @@ pub enum Wire {
 }
 
 #[derive(Default)]
-pub struct Others {
+pub struct PeerProcesses {
     pub handles: Vec<ReplicaHandle>,
-    pub wire: watch::Sender<Wire>,
+    pub link_state: watch::Sender<LinkState>,
     /// By process.
     pub halts: Arc<Mutex<BTreeMap<usize, compute::Halt>>>,
     held_orders: Arc<Mutex<Option<Vec<ProcessOrder>>>>,
 }
 
-impl Others {
+impl PeerProcesses {
     /// Starts all processes, and returns the first separately.
     pub fn start(
         processes: usize,
         runtime: &tokio::runtime::Runtime,
         spawn: impl Fn(ProcessConfig) -> (ReplicaHandle, Vec<Link>),
-    ) -> (ReplicaHandle, Others) {
+    ) -> (ReplicaHandle, PeerProcesses) {
         let config = |index| ProcessConfig {
             index,
             processes,
@@ -42,11 +42,11 @@ impl Others {
             ..ProcessConfig::default()
         };
         let (handles, links): (Vec<_>, Vec<_>) = (1..processes).map(config).map(&spawn).unzip();
-        let others = Others {
+        let peers = PeerProcesses {
             handles: handles.clone(),
-            ..Others::default()
+            ..PeerProcesses::default()
         };
-        let held = Arc::clone(&others.held_orders);
+        let held = Arc::clone(&peers.held_orders);
         let forward = Box::new(
             move |order: &ProcessOrder| match &mut *held.lock().unwrap() {
                 Some(held) => held.push(order.clone()),
@@ -68,19 +68,21 @@ impl Others {
         }
         for (from, to, mut outgoing) in senders {
             let mut incoming = receivers.remove(&(from, to)).unwrap();
-            let (mut wire, halts) = (others.wire.subscribe(), Arc::clone(&others.halts));
+            let (mut link_state, halts) = (peers.link_state.subscribe(), Arc::clone(&peers.halts));
             runtime.spawn(async move {
                 loop {
                     let mut frame = match outgoing.next().await {
                         Ok(frame) => frame,
                         Err(halt) => return halts.lock().unwrap().insert(from, halt),
                     };
-                    let wire = *wire
-                        .wait_for(|wire| *wire != Wire::Congested || frame.len() < 64 << 10)
+                    let link_state = *link_state
+                        .wait_for(|link_state| {
+                            *link_state != LinkState::Congested || frame.len() < 64 << 10
+                        })
                         .await
                         .ok()?;
                     let mut rest = &mut frame[..];
-                    while wire == Wire::Damaging && to == 0 && !rest.is_empty() {
+                    while link_state == LinkState::Damaging && to == 0 && !rest.is_empty() {
                         let length = u64::from_be_bytes(rest[32..40].try_into().unwrap());
                         let (body, next) = rest[48..].split_at_mut(length as usize);
                         body.fill(0xff);
@@ -90,7 +92,7 @@ impl Others {
                 }
             });
         }
-        (first, others)
+        (first, peers)
     }
 
     /// Orders reach only process 0 until they are released.
