@@ -6,7 +6,7 @@
 //! catalog, but it runs and answers until every replica that stays is *level*: able to serve
 //! everything that any replica can, as reported by the CLUSTER's leader. Only then is it dismissed.
 //! The wait is limited: after [`PATIENCE`] without progress it is dismissed anyway, unless no other
-//! replica is available.
+//! replica is available. A successor that is replaced before it was level does not wait.
 //!
 //! A leader's report names replicas by id, which is never reused, with the node where they are
 //! placed, and the group's incarnation; of several leaders, the one with the highest term counts.
@@ -101,8 +101,9 @@ impl Handovers {
                 );
             }
             let level = said.into_iter().flat_map(|said| &said.level);
-            let there =
-                level.filter(|(replica, node)| placement.replicas.get(replica) == Some(node));
+            let there = level.filter(|(replica, node)| {
+                state.replica_nodes(*cluster, **replica).first() == Some(node)
+            });
             self.level.extend(there.map(|(replica, _)| *replica));
         }
     }
@@ -129,7 +130,7 @@ impl Handovers {
         }
     }
 
-    /// The level replicas.
+    /// The level replicas, including leaving ones.
     pub fn level(&self) -> &BTreeSet<ReplicaId> {
         &self.level
     }
@@ -191,10 +192,12 @@ pub(super) fn dismiss(
     let there = successors(state, cluster, nodes);
     let is_gone = |node: &NodeId| nodes.availability(*node) == Availability::Gone;
     let all_level = there.iter().all(|replica| liveness.level.contains(replica));
+    let superseded = superseded(state, cluster, liveness);
     let is_over = |(replica, _): &(ReplicaId, Leaving)| {
         let waited = liveness.waited.get(replica).copied().unwrap_or_default();
         let served = !there.is_empty() && (all_level || waited >= PATIENCE);
         served
+            || superseded.contains(replica)
             || cluster.replicas.is_empty()
             || state
                 .replica_nodes(cluster.id, *replica)
@@ -207,6 +210,25 @@ pub(super) fn dismiss(
         cluster: cluster.id,
         replicas,
     })
+}
+
+/// Leaving replicas that are still building, while another leaving one serves. The oldest are exempt,
+/// as many as the CLUSTER is to have: after a restart they are not level either, but they are its
+/// redundancy.
+fn superseded(state: &State, cluster: &Cluster, liveness: &Liveness) -> Vec<ReplicaId> {
+    let by_age: BTreeSet<ReplicaId> = state.leaving(cluster.id).map(|(id, _)| id).collect();
+    let serves = |replica: &ReplicaId| {
+        let mut hosts = state.replica_nodes(cluster.id, *replica).iter();
+        liveness.level.contains(replica)
+            && !hosts.any(|node| liveness.unreachable.contains_key(node))
+    };
+    if !by_age.iter().any(serves) {
+        return vec![];
+    }
+    let younger = by_age.into_iter().skip(cluster.replicas.len());
+    younger
+        .filter(|replica| !liveness.level.contains(replica))
+        .collect()
 }
 
 /// The replicas that take over. Those on lost nodes are not waited for.
