@@ -6,6 +6,7 @@ use super::driver::{LeadEvent, LeadEvents};
 use super::site::Site;
 use crate::replica::Topology;
 use crate::replica::connection::{NotAttached, Session};
+use crate::replica::process::Process;
 use crate::wire::{MessageReceiver, MessageSender};
 use compute::ReplicaHandle;
 use host::TaskHandle;
@@ -168,10 +169,7 @@ impl LinkTask {
             Err(NotAttached::Stale(later)) => End::Superseded(later),
             Err(NotAttached::Ended) => End::Refused,
             Ok((session, replaced)) => {
-                let target = match (process.topology.nodes.len(), process.handle.clone()) {
-                    (1, handle) => Target::Local(handle),
-                    (_, handle) => Target::Processes(Arc::clone(&process.topology), Some(handle)),
-                };
+                let target = self.target(Arc::clone(&process.topology), Some(&process));
                 self.report_connected(connection, Commands::Local(session), target);
                 // Resolves when the replica drops the session.
                 let _ = replaced.await;
@@ -181,19 +179,14 @@ impl LinkTask {
     }
 
     /// A local process lasts as long as the session with process 0: both end with their instance.
-    fn remote_target(&self) -> Target {
-        let topology = self
-            .site
-            .wanted()
-            .borrow()
-            .topology(self.site.cluster, self.replica);
-        let local = self
-            .site
-            .process(self.replica)
-            .map(|process| process.handle.clone());
-        match topology.filter(|topology| topology.nodes.len() > 1) {
-            Some(topology) => Target::Processes(Arc::new(topology), local),
-            None => Target::Remote(self.node),
+    fn target(&self, topology: Arc<Topology>, local: Option<&Process>) -> Target {
+        match (
+            topology.nodes.len(),
+            local.map(|process| process.handle.clone()),
+        ) {
+            (1, Some(handle)) if self.node == self.site.shared.node => Target::Local(handle),
+            (1, _) => Target::Remote(self.node),
+            (_, local) => Target::Processes(topology, local),
         }
     }
 
@@ -252,7 +245,13 @@ impl LinkTask {
         let _hold = feed.sender;
         let mut batches = MessageReceiver::new(feed.receiver);
         let (orders, mut waiting) = mpsc::unbounded_channel();
-        let target = self.remote_target();
+        let Some(topology) = self.site.topology(self.replica) else {
+            return End::Refused;
+        };
+        let target = self.target(
+            Arc::new(topology),
+            self.site.process(self.replica).as_deref(),
+        );
         self.report_connected(connection, Commands::Remote(orders), target);
         loop {
             tokio::select! {

@@ -25,13 +25,8 @@ impl Site {
         };
         let (process, epoch, after) = self.hosted.read().values().find_map(knows)?;
         let id = self.shared.peek_id();
-        match peek_replica_of(
-            &self.shared,
-            &process,
-            peek_for_replica(id, epoch, after, request),
-        )
-        .await
-        {
+        let peek = peek_for_replica(id, epoch, after, request);
+        match peek_replica_of(&self.shared, &process, peek, request).await {
             PeekResponse::Rows(rows) => Some(Ok(rows.rows)),
             PeekResponse::Error(error) => Some(Err(error)),
             PeekResponse::Refused(_) => None,
@@ -44,13 +39,23 @@ pub(super) async fn peek_replica_of(
     shared: &Shared,
     process: &Process,
     peek: Peek,
+    request: &PeekRequest,
 ) -> PeekResponse {
     let Process {
         topology, handle, ..
     } = process;
     match topology.nodes.len() {
         1 => peek_without_hold(handle, peek).await,
-        _ => Box::pin(peek_processes(shared, topology, Some(handle), peek)).await,
+        _ => {
+            Box::pin(peek_processes(
+                shared,
+                topology,
+                Some(handle),
+                peek,
+                request,
+            ))
+            .await
+        }
     }
 }
 

@@ -10,6 +10,7 @@ use super::leadership::Lead;
 use super::remote_read::{call_until_silent, query_call, read_answer, send_read};
 use super::site::Site;
 use super::{Clusters, PLACED_WITHIN, Rows, TransientQuery};
+use crate::replica::Topology;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -81,9 +82,9 @@ impl Clusters {
             let plans = catalog.dataflows();
             let own = plans.filter(|(_, plan)| plan.cluster == site.cluster);
             let dataflows: Arc<[GlobalId]> = own.map(|(id, _)| id).collect();
-            for (replica, node) in site.replicas() {
+            for (replica, _) in site.replicas() {
                 let (site, dataflows) = (Arc::clone(&site), Arc::clone(&dataflows));
-                asked.push(async move { site.reports(replica, node, &dataflows).await });
+                asked.push(async move { site.reports(replica, &dataflows).await });
             }
         }
         let reports = join_all(asked).await.into_iter().flatten().collect();
@@ -146,8 +147,8 @@ impl Site {
         let (ids, mut best) = ([id], None);
         for replicas in [here, others] {
             let mut asked = FuturesUnordered::new();
-            for (replica, node) in replicas {
-                asked.push(self.reports(replica, node, &ids));
+            for (replica, _) in replicas {
+                asked.push(self.reports(replica, &ids));
             }
             while let Some(reports) = asked.next().await {
                 for (replica, report) in reports {
@@ -170,14 +171,10 @@ impl Site {
     }
 
     /// What a replica reports of these dataflows, until it fails to answer.
-    async fn reports(
-        &self,
-        replica: ReplicaId,
-        node: NodeId,
-        dataflows: &[GlobalId],
-    ) -> Vec<ReplicaReport> {
-        let nodes = self.wanted().borrow().processes.get(&replica).cloned();
-        let nodes = nodes.unwrap_or_else(|| vec![node]);
+    async fn reports(&self, replica: ReplicaId, dataflows: &[GlobalId]) -> Vec<ReplicaReport> {
+        let Some(Topology { nodes, .. }) = self.topology(replica) else {
+            return vec![];
+        };
         let mut all = vec![];
         for dataflows in dataflows.chunks(MEASURED_DATAFLOWS_MAX) {
             let answers = join_all(

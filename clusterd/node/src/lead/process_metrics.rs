@@ -60,14 +60,13 @@ impl Default for ProcessMetrics {
 
 impl ProcessMetrics {
     pub fn set(&self, site: &Site) {
-        let nodes = site.wanted().borrow().processes.clone();
         let mut shown = self.shown.lock();
         let before = std::mem::take(&mut *shown);
         for (replica, status) in site.process_statuses() {
-            let mut nodes = nodes.get(&replica).into_iter().flatten();
-            let process = nodes
-                .position(|node| *node == site.shared.node)
-                .unwrap_or(0);
+            let topology = site.topology(replica);
+            let Some(process) = topology.and_then(|of| of.process_on(site.shared.node)) else {
+                continue;
+            };
             let labels = [
                 site.name.to_string(),
                 replica.0.to_string(),

@@ -28,8 +28,16 @@ const CACHED_MFPS_MAX: usize = 1024;
 
 pub(crate) fn read_of(request: &PeekRequest) -> Read {
     Read {
-        export: request.export,
         keys: request.keys.clone(),
+        ..scan_of(request)
+    }
+}
+
+/// The same without the request's keys.
+pub(super) fn scan_of(request: &PeekRequest) -> Read {
+    Read {
+        export: request.export,
+        keys: None,
         ts: request.ts,
         mfp: cluster::encode(&*request.mfp),
         limit: request.limit,

@@ -280,7 +280,7 @@ impl Clusters {
                         let response = if is_share {
                             peek_without_hold(&process.handle, peek).await
                         } else {
-                            peek_replica_of(&self.shared, &process, peek).await
+                            peek_replica_of(&self.shared, &process, peek, &request).await
                         };
                         self.answer_of_replica(cluster, response)
                     }

@@ -427,6 +427,11 @@ impl Site {
         }
     }
 
+    /// `None`: the replica is not placed.
+    pub(super) fn topology(&self, replica: ReplicaId) -> Option<Topology> {
+        self.wanted().borrow().topology(self.cluster, replica)
+    }
+
     fn name_of(&self, replica: ReplicaId) -> String {
         named::replica(self.shared.env.storage().view().catalog(), replica)
     }

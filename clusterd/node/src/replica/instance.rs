@@ -14,7 +14,7 @@ use super::ReplicaContext;
 use super::process::Process;
 use crate::wire::{MessageReceiver, MessageSender};
 use compute::{Halt, Link, MalformedMessage, ProcessConfig};
-use exchange::Arrival;
+use exchange::InboundStream;
 use host::{BoxFuture, TaskHandle};
 use mesh::{Caller, Message, Stream};
 use parking_lot::Mutex;
@@ -43,7 +43,7 @@ pub struct Supervisor {
     /// The start of process 0's node and the attempt of the newest invitation.
     newest: Mutex<(u64, u64)>,
     invitations: mpsc::Sender<(InstanceId, Stream)>,
-    arrivals: mpsc::Sender<Arrival>,
+    accept_queue: mpsc::Sender<InboundStream>,
 }
 
 /// Why an instance has ended, or has not started.
@@ -89,14 +89,14 @@ fn lost(node: NodeId, error: impl Display) -> InstanceError {
 impl Supervisor {
     pub(super) fn start(context: &Arc<ReplicaContext>) -> Supervisor {
         let (invitations, invited) = mpsc::channel(QUEUED_STREAMS_MAX);
-        let (arrivals, arrived) = mpsc::channel(QUEUED_STREAMS_MAX);
+        let (accept_queue, inbound) = mpsc::channel(QUEUED_STREAMS_MAX);
         let first = context.topology.nodes[0].0;
         context.health.set_waiting(Some(format!(
             "node {first} has not connected the processes"
         )));
         let run: BoxFuture<'static, ()> = match context.index {
-            0 => Box::pin(coordinator::run(Arc::clone(context), arrived)),
-            _ => Box::pin(participant::run(Arc::clone(context), invited, arrived)),
+            0 => Box::pin(coordinator::run(Arc::clone(context), inbound)),
+            _ => Box::pin(participant::run(Arc::clone(context), invited, inbound)),
         };
         let task = context.host.spawn.spawn("replica-instance", run);
         Supervisor {
@@ -104,7 +104,7 @@ impl Supervisor {
             task,
             newest: Mutex::default(),
             invitations,
-            arrivals,
+            accept_queue,
         }
     }
 
@@ -147,7 +147,7 @@ impl Supervisor {
 
     /// Takes a stream of [`Kind::EXCHANGE`].
     pub fn connected(&self, from: Caller, call: ExchangeCall, stream: Stream) {
-        drop(self.arrivals.try_send(Arrival {
+        drop(self.accept_queue.try_send(InboundStream {
             node: from.node,
             instance: call.instance,
             stream,

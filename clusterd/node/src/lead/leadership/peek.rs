@@ -89,26 +89,17 @@ impl Lead {
         };
         let now = self.shared.host.clock.now();
         let known = self.failures.lock().contains_key(&request.export);
-        // A replica that has lost a process stays connected for a while, so the read has not waited for a
-        // ready one.
-        let may_lack_process = refusal != Refusal::UnknownId && self.has_several_processes();
-        let patience = if may_lack_process {
-            PLACED_WITHIN
-        } else {
+        // A replica that has lost a node counts as ready until its connection ends. Reads wait as long
+        // before that as after it.
+        let patience = if refusal == Refusal::UnknownId {
             RETRY_FOR
+        } else {
+            PLACED_WITHIN
         };
         if known || now.since(*since.get_or_insert(now)) >= patience {
             return Err(error.into());
         }
         Ok(())
-    }
-
-    fn has_several_processes(&self) -> bool {
-        let state = self.shared.env.storage().view();
-        self.placed
-            .lock()
-            .keys()
-            .any(|replica| state.replica_nodes(self.cluster, *replica).len() > 1)
     }
 
     /// Sends the peek to one replica, and to the others if it is slow or refuses. The first rows or
@@ -202,12 +193,12 @@ impl Lead {
     }
 
     /// Sends the peek to one replica, which is on this node or another.
-    fn peek_replica(
+    fn peek_replica<'a>(
         &self,
         id: PeekId,
-        request: &PeekRequest,
+        request: &'a PeekRequest,
         route: Route,
-    ) -> BoxFuture<'static, PeekResponse> {
+    ) -> BoxFuture<'a, PeekResponse> {
         let Route {
             replica,
             epoch,
@@ -240,9 +231,9 @@ impl Lead {
                     Arc::clone(topology),
                     local.clone(),
                 );
-                Box::pin(
-                    async move { peek_processes(&shared, &topology, local.as_ref(), peek).await },
-                )
+                Box::pin(async move {
+                    peek_processes(&shared, &topology, local.as_ref(), peek, request).await
+                })
             }
             // The replica has been disconnected meanwhile.
             None => Box::pin(std::future::ready(PeekResponse::Refused(Refusal::Stopping))),

@@ -1,6 +1,6 @@
 //! Process 0: starts instances, and sends the orders.
 
-use super::exchange::{self, Arrivals};
+use super::exchange::{self, AcceptQueue};
 use super::{
     InstanceError, OrderStream, Result, build_id, clean_up, in_time, link_error, open,
     start_process,
@@ -28,12 +28,12 @@ const QUEUED_ORDERS_MAX: usize = 100_000;
 /// Of all replicas on this node.
 static ATTEMPTS: AtomicU64 = AtomicU64::new(1);
 
-pub async fn run(context: Arc<ReplicaContext>, mut arrivals: Arrivals) {
+pub async fn run(context: Arc<ReplicaContext>, mut accept_queue: AcceptQueue) {
     let clock = &context.host.clock;
     let mut pause = BACKOFF_MIN;
     loop {
         let began = clock.now();
-        let Err(error) = run_instance(&context, &mut arrivals).await;
+        let Err(error) = run_instance(&context, &mut accept_queue).await;
         clean_up(&context, &error).await;
         if clock.now().since(began) >= STABLE_AFTER {
             pause = BACKOFF_MIN;
@@ -43,12 +43,15 @@ pub async fn run(context: Arc<ReplicaContext>, mut arrivals: Arrivals) {
     }
 }
 
-async fn run_instance(context: &ReplicaContext, arrivals: &mut Arrivals) -> Result<Infallible> {
+async fn run_instance(
+    context: &ReplicaContext,
+    accept_queue: &mut AcceptQueue,
+) -> Result<Infallible> {
     let invitation = new_invitation(context).await?;
     let others = invitation.nodes[1..].iter();
     let mut others = try_join_all(others.map(|node| invite(context, *node, &invitation))).await?;
     let (streams, _) = futures::try_join!(
-        exchange::connect(context, invitation.instance, arrivals),
+        exchange::connect(context, invitation.instance, accept_queue),
         try_join_all(others.iter_mut().map(|other| connect(context, other))),
     )?;
     let (queues, queued): (Vec<_>, Vec<_>) =

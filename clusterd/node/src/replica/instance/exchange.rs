@@ -17,19 +17,19 @@ use std::convert::Infallible;
 use tokio::sync::mpsc;
 
 /// A stream that another process has opened.
-pub struct Arrival {
+pub struct InboundStream {
     pub node: NodeId,
     pub instance: InstanceId,
     pub stream: Stream,
 }
 
-pub type Arrivals = mpsc::Receiver<Arrival>;
+pub type AcceptQueue = mpsc::Receiver<InboundStream>;
 
 /// Opens streams to the processes with lower numbers, and waits for those of the higher ones.
 pub async fn connect(
     context: &ReplicaContext,
     instance: InstanceId,
-    arrivals: &mut Arrivals,
+    accept_queue: &mut AcceptQueue,
 ) -> Result<BTreeMap<NodeId, Stream>> {
     let nodes = &context.topology.nodes;
     let (lower, higher) = (&nodes[..context.index], &nodes[context.index + 1..]);
@@ -42,10 +42,15 @@ pub async fn connect(
     .await?;
     let mut streams: BTreeMap<_, _> = lower.iter().copied().zip(opened).collect();
     while let Some(&missing) = higher.iter().find(|node| !streams.contains_key(node)) {
-        let next = async { arrivals.recv().await.ok_or_else(|| lost(missing, "closed")) };
-        let arrival = in_time(context, missing, next).await?;
-        if arrival.instance == instance && higher.contains(&arrival.node) {
-            streams.entry(arrival.node).or_insert(arrival.stream);
+        let next = async {
+            accept_queue
+                .recv()
+                .await
+                .ok_or_else(|| lost(missing, "closed"))
+        };
+        let inbound = in_time(context, missing, next).await?;
+        if inbound.instance == instance && higher.contains(&inbound.node) {
+            streams.entry(inbound.node).or_insert(inbound.stream);
         }
     }
     Ok(streams)

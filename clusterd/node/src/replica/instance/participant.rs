@@ -1,6 +1,6 @@
 //! Any process but the first: joins the instances that it is invited to, and obeys their orders.
 
-use super::exchange::{self, Arrivals};
+use super::exchange::{self, AcceptQueue};
 use super::{InstanceError, OrderStream, Result, clean_up, in_time, start_process};
 use crate::replica::ReplicaContext;
 use crate::replica::health::HEARTBEAT_EVERY;
@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 pub async fn run(
     context: Arc<ReplicaContext>,
     mut invitations: mpsc::Receiver<(InstanceId, Stream)>,
-    mut arrivals: Arrivals,
+    mut accept_queue: AcceptQueue,
 ) {
     let node = context.topology.nodes[0];
     let mut next = invitations.recv().await;
@@ -27,7 +27,7 @@ pub async fn run(
                 next = later;
                 InstanceError::Superseded { node }
             }
-            Err(error) = run_instance(&context, instance, stream, &mut arrivals) => error,
+            Err(error) = run_instance(&context, instance, stream, &mut accept_queue) => error,
         };
         clean_up(&context, &error).await;
         if next.is_none() {
@@ -40,7 +40,7 @@ async fn run_instance(
     context: &ReplicaContext,
     instance: InstanceId,
     stream: Stream,
-    arrivals: &mut Arrivals,
+    accept_queue: &mut AcceptQueue,
 ) -> Result<Infallible> {
     let mut first = OrderStream::new(context.topology.nodes[0], stream);
     first
@@ -51,7 +51,7 @@ async fn run_instance(
     let ToProcess::Connect = in_time(context, first.node, first.recv()).await? else {
         return Err(first.out_of_order());
     };
-    let streams = exchange::connect(context, instance, arrivals).await?;
+    let streams = exchange::connect(context, instance, accept_queue).await?;
     let (process, links) = start_process(context, |_| {})?;
     first.send(&FromProcess::Connected).await?;
     tokio::select! {
