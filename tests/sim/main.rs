@@ -181,6 +181,8 @@ scripts! {
     h57_a_drop_meets_a_peek_on_another_process,
     h58_all_processes_build_the_same_dataflows,
     a_link_between_processes_pauses,
+    a_replaced_process_0_returns,
+    quick_resizes_do_not_pile_up_replicas,
     processes_start_again_after_a_crash,
     states_that_differ_are_noticed_at_rest,
     a_broken_link_is_gone_round,
