@@ -17,6 +17,8 @@ mod args;
     reason = "commands are clients of nodes, and wait for real ones"
 )]
 mod commands;
+#[cfg(target_os = "linux")]
+mod huge_pages;
 mod recover;
 mod restore;
 
@@ -90,6 +92,8 @@ fn start(args: StartArgs) -> Result<()> {
         .log_internal_errors(false)
         .init();
     host::log_caught_panics_once(plan::is_guarded);
+    #[cfg(target_os = "linux")]
+    huge_pages::configure(config.memory_limit_bytes());
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
