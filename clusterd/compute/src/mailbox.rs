@@ -1,7 +1,7 @@
 //! The queues of one worker: commands and table changes in order, and peeks separately.
 
 use crate::feed::{TableChanges, TableSnapshot};
-use protocol::instance::{BuildPolicy, DataflowFailure};
+use protocol::instance::{BuildPolicy, DataflowFailure, Splits};
 
 use crate::measure::Measurement;
 use crate::peek::PeekTask;
@@ -54,6 +54,7 @@ pub struct RoutedCommand {
     /// Position among all commands of the process.
     pub number: u64,
     pub policy: BuildPolicy,
+    pub splits: Splits,
     /// For the dataflow that the command creates, if any.
     pub wanted: DataflowLiveness,
 }

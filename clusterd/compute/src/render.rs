@@ -7,6 +7,7 @@
 pub mod accum;
 pub mod arrange;
 pub mod delay;
+pub mod exchange;
 pub mod flat_map;
 pub mod groups;
 pub mod half_join;

@@ -16,7 +16,7 @@ use host::{Clock, Spawn, ThreadHandle};
 use protocol::compute::{
     Command, Numbered, Peek, PeekId, PeekResponse, PeekRows, Refusal, Response,
 };
-use protocol::instance::{BuildPolicy, ProcessOrder};
+use protocol::instance::{BuildPolicy, ProcessOrder, Splits};
 use repr::{GlobalId, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::io;
@@ -166,19 +166,29 @@ impl ReplicaHandle {
 
     /// Like [`ReplicaHandle::send`]; `policy` says whether and when a dataflow is built.
     pub fn send_as(&self, numbered: Numbered, policy: BuildPolicy) {
-        self.obey(ProcessOrder::Command { numbered, policy }, None);
+        self.obey(
+            ProcessOrder::Command {
+                numbered,
+                policy,
+                splits: Splits::new(),
+            },
+            None,
+        );
     }
 
     /// Carries out an order of process 0. `veto`: why this process must not compute the dataflow
     /// that the order creates.
     pub fn obey(&self, order: ProcessOrder, veto: Option<SqlError>) {
         let shared = &self.inner.shared;
-        let (numbered, policy) = match &order {
-            ProcessOrder::Command { numbered, policy } => (numbered.clone(), policy.clone()),
-            ProcessOrder::Fail(failure) => return shared.order_failure(failure.clone()),
+        let (numbered, policy, mut splits) = match order {
+            ProcessOrder::Command {
+                numbered,
+                policy,
+                splits,
+            } => (numbered, policy, splits),
+            ProcessOrder::Fail(failure) => return shared.order_failure(failure),
         };
         let turn = shared.mailboxes.turn();
-        (shared.process.forward)(&order);
         let snapshots = if let Command::CreateDataflow { dataflow, .. } = &numbered.command
             && !matches!(policy, BuildPolicy::Refused(_))
         {
@@ -186,11 +196,23 @@ impl ReplicaHandle {
         } else {
             Ok(Snapshots::new())
         };
+        if shared.process.index == 0 {
+            let Shape { processes, workers } = self.inner.shape;
+            for (shard, snapshot) in snapshots.iter().flatten() {
+                splits.insert(*shard, snapshot.splits(processes * workers).into());
+            }
+        }
+        (shared.process.forward)(&ProcessOrder::Command {
+            numbered: numbered.clone(),
+            policy: policy.clone(),
+            splits: splits.clone(),
+        });
         turn.order(&Order::Command(Arc::new(RoutedCommand {
             numbered,
             snapshots,
             number: COMMANDS.fetch_add(1, Ordering::Relaxed),
             policy,
+            splits,
             wanted: DataflowLiveness::by(self.inner.shape.workers),
         })));
     }

@@ -8,7 +8,7 @@ use repr::{Diff, Row, RowPacker, RowRef, ShardId, Timestamp};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
-use storage::{Batch, Event, History, HistoryScan, Layout, ReadError, Storage};
+use storage::{Batch, Event, History, HistoryScan, Layout, ReadError, Share, Storage};
 
 impl TableFeed for Storage {
     fn snapshot(
@@ -43,8 +43,12 @@ impl TableSnapshot for History {
         History::updates(self)
     }
 
-    fn scan(self: Arc<Self>, arity: usize) -> Box<dyn TableScan> {
-        Box::new(History::scan(&self, arity))
+    fn splits(&self, peers: usize) -> Vec<Vec<u8>> {
+        History::splits(self, peers)
+    }
+
+    fn scan(self: Arc<Self>, arity: usize, share: &Share) -> Box<dyn TableScan> {
+        Box::new(History::scan(&self, arity, share))
     }
 }
 

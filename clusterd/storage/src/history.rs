@@ -1,7 +1,10 @@
 //! All updates of a shard, for dataflows that are being built.
 
+use std::collections::VecDeque;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
+use crate::share::{self, ByteRange, Share};
 use repr::{Diff, RowPacker, RowRef, ShardId, Timestamp};
 use state::shard::{Batch, Cursor, Layout, Shard};
 use state::{ReadError, State};
@@ -54,104 +57,166 @@ impl History {
         self.batches.iter().map(|batch| batch.updates()).sum()
     }
 
-    /// Starts a new pass over the updates, in no particular order. The rows have the first `arity`
-    /// columns of the table.
-    pub fn scan(&self, arity: usize) -> HistoryScan {
-        let updates = self.updates();
-        let rows = usize::try_from(self.shard.rows()).unwrap_or(usize::MAX);
-        // Deleted rows may have the types from before ALTER COLUMN TYPE, which the dataflow's
-        // expressions cannot read.
-        let may_mix_types = self.shard.layout().filled() > 0;
-        let pass = if may_mix_types || updates >= SUMMED_MIN && updates / SUPERSEDED > rows {
-            Pass::Summed {
-                cursor: self.shard.history(self.as_of),
-                as_of: self.as_of,
-                updates: vec![],
-            }
-        } else {
-            Pass::Plain {
-                batches: self.batches.clone(),
-                batch: 0,
-                row: 0,
-            }
-        };
+    /// The [`Share::splits`] for so many workers.
+    pub fn splits(&self, peers: usize) -> Vec<Vec<u8>> {
+        share::splits(&self.batches, peers)
+    }
+
+    /// Starts a new pass over a share of the updates, in no particular order. The rows have the first
+    /// `arity` columns of the table.
+    pub fn scan(&self, arity: usize, share: &Share) -> HistoryScan {
+        let mut passes = VecDeque::new();
+        let mut hashed_from = 0;
+        if !share.splits.is_empty() {
+            passes.extend(
+                share
+                    .ranges()
+                    .map(|range| self.pass(range, 0..=self.as_of, Share::all())),
+            );
+            hashed_from = self.as_of + 1;
+        }
+        passes.push_back(self.pass(
+            ByteRange::default(),
+            hashed_from..=Timestamp::MAX,
+            share.clone(),
+        ));
         HistoryScan {
-            pass,
+            passes,
             layout: self.shard.layout().clone(),
             arity,
             buffer: RowPacker::new(),
         }
     }
+
+    fn pass(&self, range: ByteRange, times: RangeInclusive<Timestamp>, share: Share) -> Pass {
+        let ByteRange { start, end } = range;
+        let batches = self
+            .batches
+            .iter()
+            .filter(|batch| batch.time_max() >= *times.start())
+            .cloned();
+        let rows = if self.needs_summing() {
+            let mut cursor = Cursor::new(batches);
+            cursor.seek(&start);
+            Rows::Summed {
+                cursor,
+                end,
+                as_of: self.as_of,
+                updates: vec![],
+            }
+        } else {
+            let within = |batch: Arc<Batch>| {
+                let end = end
+                    .as_ref()
+                    .map_or(batch.rows(), |end| batch.first_from(end));
+                (batch.first_from(&start)..end, batch)
+            };
+            Rows::Plain(batches.map(within).collect())
+        };
+        Pass { rows, times, share }
+    }
+
+    fn needs_summing(&self) -> bool {
+        let updates = self.updates();
+        let rows = usize::try_from(self.shard.rows()).unwrap_or(usize::MAX);
+        // Deleted rows may have the types from before ALTER COLUMN TYPE, which the dataflow's
+        // expressions cannot read.
+        let may_mix_types = self.shard.layout().filled() > 0;
+        may_mix_types || updates >= SUMMED_MIN && updates / SUPERSEDED > rows
+    }
 }
 
-/// A pass over a history, in pieces.
+/// A scan of a history, in pieces.
 pub struct HistoryScan {
-    pass: Pass,
+    passes: VecDeque<Pass>,
     layout: Layout,
     arity: usize,
     buffer: RowPacker,
 }
 
-enum Pass {
-    Plain {
-        batches: Arc<[Arc<Batch>]>,
-        batch: usize,
-        row: usize,
-    },
+/// The updates at `times` of those of the rows whose hash is in the share.
+struct Pass {
+    rows: Rows,
+    times: RangeInclusive<Timestamp>,
+    share: Share,
+}
+
+enum Rows {
+    Plain(VecDeque<(Range<usize>, Arc<Batch>)>),
     /// Consolidated, row by row over all batches.
     Summed {
         cursor: Cursor,
+        end: Option<Vec<u8>>,
         as_of: Timestamp,
         updates: Vec<(Timestamp, Diff)>,
     },
 }
 
 impl HistoryScan {
-    /// Visits up to `rows_max` more rows with all their updates. Returns false at the end.
+    /// Visits the updates of up to `rows_max` more rows. Returns false at the end.
     pub fn next_chunk(
         &mut self,
         rows_max: usize,
         mut visit: impl FnMut(RowRef<'_>, Timestamp, Diff),
     ) -> bool {
-        let HistoryScan {
-            pass,
-            layout,
-            arity,
-            buffer,
-        } = self;
-        match pass {
-            Pass::Plain {
-                batches,
-                batch: at,
-                row,
-            } => {
-                for _ in 0..rows_max {
-                    let Some(batch) = batches.get(*at) else {
-                        return false;
-                    };
-                    if *row < batch.rows() {
-                        let updates = batch.updates_of(*row);
-                        let whole = layout.first(batch.row(*row), *arity, buffer);
-                        updates.for_each(|(time, diff)| visit(whole, time, diff));
-                        *row += 1;
-                    } else {
-                        (*at, *row) = (*at + 1, 0);
+        let Some(pass) = self.passes.front_mut() else {
+            return false;
+        };
+        let has_more = pass.rows.next_chunk(rows_max, |row, time, diff| {
+            if pass.times.contains(&time) {
+                let row = self.layout.first(row, self.arity, &mut self.buffer);
+                if pass.share.takes(row) {
+                    visit(row, time, diff);
+                }
+            }
+        });
+        if !has_more {
+            self.passes.pop_front();
+        }
+        !self.passes.is_empty()
+    }
+}
+
+impl Rows {
+    fn next_chunk(
+        &mut self,
+        rows_max: usize,
+        mut visit: impl FnMut(RowRef<'_>, Timestamp, Diff),
+    ) -> bool {
+        match self {
+            Rows::Plain(batches) => {
+                let mut left = rows_max;
+                while left > 0
+                    && let Some((rows, batch)) = batches.front_mut()
+                {
+                    for index in rows.take(left) {
+                        let row = batch.row(index);
+                        batch
+                            .updates_of(index)
+                            .for_each(|(time, diff)| visit(row, time, diff));
+                        left -= 1;
+                    }
+                    if Range::is_empty(rows) {
+                        batches.pop_front();
                     }
                 }
-                *at < batches.len()
+                !batches.is_empty()
             }
-            Pass::Summed {
+            Rows::Summed {
                 cursor,
+                end,
                 as_of,
                 updates,
             } => {
+                let is_within =
+                    |row: &RowRef<'_>| end.as_deref().is_none_or(|end| row.as_bytes() < end);
                 for _ in 0..rows_max {
-                    let Some(row) = cursor.step_updates(*as_of, updates) else {
+                    let Some(row) = cursor.step_updates(*as_of, updates).filter(is_within) else {
                         return false;
                     };
-                    let row = layout.first(row, *arity, buffer);
-                    let updates = updates.iter();
-                    updates.for_each(|(time, diff)| visit(row, *time, *diff));
+                    updates
+                        .iter()
+                        .for_each(|(time, diff)| visit(row, *time, *diff));
                 }
                 true
             }

@@ -24,6 +24,7 @@ mod history;
 mod jump;
 mod listen;
 mod maintain;
+mod share;
 
 use std::sync::{Arc, OnceLock};
 
@@ -40,6 +41,7 @@ pub use jump::{Jump, ShardJump};
 use listen::Listeners;
 pub use listen::{Event, Interest, LISTENER_EVENTS_MAX, Listener};
 pub use maintain::{MergeRun, merge_once};
+pub use share::Share;
 
 /// Receives the entries that have signals for sessions; `None` after a [`Jump`], which may have
 /// skipped some.

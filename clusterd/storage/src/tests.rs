@@ -1,6 +1,6 @@
 //! Tests with readers and listeners concurrent to a writer.
 
-use crate::{Event, LISTENER_EVENTS_MAX, Listener, Storage, merge_once};
+use crate::{Event, LISTENER_EVENTS_MAX, Listener, Share, Storage, merge_once};
 use catalog::session::{Gateway, Session};
 use catalog::{Column, DEFAULT_ROLE, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table};
 use repr::{Datum, Diff, GlobalId, NodeId, Row, ShardId, SqlType, Timestamp};
@@ -180,7 +180,9 @@ impl Follower {
             upper: view.upper(),
             ..Follower::default()
         };
-        let mut scan = crate::history(view, SHARD, view.last_ts()).unwrap().scan(2);
+        let mut scan = crate::history(view, SHARD, view.last_ts())
+            .unwrap()
+            .scan(2, &Share::all());
         while scan.next_chunk(7, |row, time, diff| follower.add(row.to_row(), time, diff)) {}
         follower
     }
@@ -295,7 +297,9 @@ fn updates_that_cancel_out_are_not_returned() {
     driver.commit(200, all(-1).skip(10).collect(), vec![]);
     let left = driver.state.last_ts();
     for (as_of, seen) in [(left, 10), (full, 10 + 2 * 1990)] {
-        let mut scan = crate::history(&driver.state, SHARD, as_of).unwrap().scan(2);
+        let mut scan = crate::history(&driver.state, SHARD, as_of)
+            .unwrap()
+            .scan(2, &Share::all());
         let (mut updates, mut then) = (0, 0);
         while scan.next_chunk(7, |_, time, diff| {
             assert!(time >= as_of);
@@ -304,6 +308,51 @@ fn updates_that_cancel_out_are_not_returned() {
         }) {}
         assert_eq!(updates, seen);
         assert_eq!(then, if as_of == left { 10 } else { 2000 });
+    }
+}
+
+#[test]
+fn shares_read_every_update_once_however_the_batches_are_merged() {
+    const PEERS: usize = 3;
+    // With most rows deleted, the scans consolidate.
+    for deleted in [100, 7000] {
+        let mut driver = Driver::new();
+        for part in 0..3 {
+            let rows = (0..3000).map(|a| (row(a * 3 + part, 0), 1));
+            driver.commit(100 + part as u64, rows.collect(), vec![]);
+        }
+        driver.commit(200, (0..deleted).map(|a| (row(a, 0), -1)).collect(), vec![]);
+        let as_of = driver.state.last_ts();
+        (0..20).for_each(|i| driver.set(300 + i, 8990 + i as i32, 1));
+        let unmerged = crate::history(&driver.state, SHARD, as_of).unwrap();
+        driver.merge();
+        let merged = crate::history(&driver.state, SHARD, as_of).unwrap();
+        let splits: Arc<[_]> = unmerged.splits(PEERS).into();
+        assert!(!splits.is_empty());
+
+        let mut sums = BTreeMap::<_, Diff>::new();
+        let mut add = |history: &crate::History, share: Share, sign: Diff| {
+            let (mut scan, mut seen) = (history.scan(2, &share), 0);
+            while scan.next_chunk(50, |row, time, diff| {
+                *sums.entry((row.to_row(), time.max(as_of))).or_default() += sign * diff;
+                seen += 1;
+            }) {}
+            seen
+        };
+        let all = add(&merged, Share::all(), -1);
+        for (index, history) in [&unmerged, &merged, &unmerged].into_iter().enumerate() {
+            let seen = add(
+                history,
+                Share {
+                    index,
+                    peers: PEERS,
+                    splits: Arc::clone(&splits),
+                },
+                1,
+            );
+            assert!(seen < all / 2, "{seen} of {all}");
+        }
+        assert_eq!(sums.iter().find(|(_, sum)| **sum != 0), None);
     }
 }
 

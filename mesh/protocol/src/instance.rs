@@ -16,8 +16,10 @@
 //! between equal builds, and so may change freely.
 
 use crate::compute::Numbered;
-use repr::{ClusterId, GlobalId, NodeId, ReplicaId, SqlError};
+use repr::{ClusterId, GlobalId, NodeId, ReplicaId, ShardId, SqlError};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Identifies an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,9 +90,14 @@ pub enum ProcessOrder {
     Command {
         numbered: Numbered,
         policy: BuildPolicy,
+        /// Process 0 fills these in.
+        splits: Splits,
     },
     Fail(DataflowFailure),
 }
+
+/// For each table of a new dataflow, the bounds between the ranges of rows that its workers read.
+pub type Splits = BTreeMap<ShardId, Arc<[Vec<u8>]>>;
 
 /// Whether and when a dataflow is built.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -145,7 +145,7 @@ impl Shard {
     /// `first`.
     pub fn cursor_from(&self, ts: Timestamp, first: RowRef<'_>) -> SnapshotCursor {
         let mut from = self.cursor(ts);
-        from.cursor.seek(first);
+        from.cursor.seek(first.as_bytes());
         from
     }
 

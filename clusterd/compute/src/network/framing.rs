@@ -19,7 +19,7 @@ pub enum MalformedMessage {
 }
 
 /// A message with its header, and the workers that it is for.
-type Addressed = (Range<usize>, Bytes);
+type RoutedMessage = (Range<usize>, Bytes);
 
 pub struct Deframer {
     sources: Range<usize>,
@@ -38,7 +38,7 @@ impl Deframer {
     }
 
     /// Appends bytes, and returns the messages that are complete now.
-    pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<Addressed>, MalformedMessage> {
+    pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<RoutedMessage>, MalformedMessage> {
         self.buffer.extend_from_slice(bytes);
         let (mut complete, mut end) = (vec![], 0);
         while let Some(header) = self.buffer[end..].first_chunk() {

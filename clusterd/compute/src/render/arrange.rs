@@ -1,5 +1,6 @@
 //! Arrangements: rows split into key and value, sorted and shared.
 
+use super::exchange::Exchange;
 use crate::batcher::Batcher;
 use crate::exert::{EXERTION, Exertion, Urgency};
 use crate::footprint::Footprint;
@@ -19,7 +20,6 @@ use smallvec::SmallVec;
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use timely::container::CapacityContainerBuilder;
-use timely::dataflow::channels::pact::Exchange;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
 use timely::progress::Timestamp;
@@ -209,7 +209,7 @@ fn arrange_at<'s>(
     footprint: &Footprint,
     name: &str,
 ) -> RowArranged<'s> {
-    let exchange = Exchange::new(move |update: &KeyedUpdate| {
+    let exchange = Exchange(move |update: &KeyedUpdate| {
         worker.unwrap_or_else(|| key_hash(update.0.0.as_ref()))
     });
     let name = format!("Arrange {name}");

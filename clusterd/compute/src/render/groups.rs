@@ -11,6 +11,7 @@
 
 mod small;
 
+use super::exchange::{Exchange, Exchangeable};
 use crate::chunked_vec::{ChunkedVec, Items};
 use crate::floor::Floor;
 use crate::footprint::Footprint;
@@ -22,20 +23,18 @@ use crate::render::ok_err::{Changes, demux};
 use crate::types::*;
 use hashbrown::HashTable;
 use repr::{Row, RowRef};
-use serde::{Deserialize, Serialize};
 use small::{Pushed, SmallGroup, SmallGroups};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use timely::container::NoopBuilder;
 use timely::dataflow::Stream;
-use timely::dataflow::channels::pact::Exchange;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
 
 /// The state of a group and how it changes.
 pub trait GroupLogic: 'static {
     /// A change of one group at one time.
-    type Update: Serialize + for<'a> Deserialize<'a> + Send + Clone + 'static;
+    type Update: Exchangeable;
     type State: Default;
 
     fn key(update: &Self::Update) -> &Row;
@@ -456,7 +455,7 @@ pub fn maintain<'s, L: GroupLogic>(
     let dropped = footprint.dropped();
     let floor = Floor::building();
     let scope = stream.scope();
-    let exchange = Exchange::new(|update: &L::Update| key_hash(L::key(update).as_ref()));
+    let exchange = Exchange(|update: &L::Update| key_hash(L::key(update).as_ref()));
     let changes = stream.unary_frontier::<NoopBuilder<Changes>, _, _, _>(
         exchange,
         name,

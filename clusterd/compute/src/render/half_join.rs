@@ -18,6 +18,7 @@
 //! Changes that are due together are consolidated before their lookups. The stream has only the
 //! columns that the view needs, so the two halves of an update of another column cancel.
 
+use super::exchange::Exchange;
 use crate::inbox::Inbox;
 use crate::pace::{self, SchedulerHandle};
 use crate::render::arrange::{Arrangement, key_hash};
@@ -33,7 +34,7 @@ use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::rc::Rc;
 use timely::container::NoopBuilder;
-use timely::dataflow::channels::pact::{Exchange, Pipeline};
+use timely::dataflow::channels::pact::Pipeline;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
 use timely::progress::frontier::Antichain;
@@ -236,7 +237,7 @@ pub fn half_join<'s>(
         advance: lookup.advance,
         resume: None,
     };
-    let exchange = Exchange::new(|update: &KeyedUpdate| key_hash(update.0.0.as_ref()));
+    let exchange = Exchange(|update: &KeyedUpdate| key_hash(update.0.0.as_ref()));
     let scope = stream.scope();
     let changes = stream.binary_frontier::<_, NoopBuilder<Changes>, _, _, _, _>(
         lookup.arranged.stream.clone(),

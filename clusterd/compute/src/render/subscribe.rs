@@ -1,5 +1,6 @@
 //! Delivers the changes of a collection to a subscriber, in order of time.
 
+use super::exchange::Exchange;
 use crate::batcher::Batcher;
 use crate::error_row;
 use crate::footprint::Footprint;
@@ -14,7 +15,6 @@ use repr::{Diff, GlobalId, Row, SqlError};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
-use timely::dataflow::channels::pact::Exchange;
 use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
 
 /// Batches that are ready to be sent.
@@ -220,8 +220,8 @@ pub fn sink<'s>(
     let mut builder = OperatorBuilder::new(name.to_owned(), scope);
     let address = builder.operator_info().address;
     let scheduler = SchedulerHandle::new(&address, scope.activator_for(Rc::clone(&address)));
-    let mut rows = builder.new_input(rows, Exchange::new(move |_: &Update| owner));
-    let mut errs = builder.new_input(errs, Exchange::new(move |_: &Update| owner));
+    let mut rows = builder.new_input(rows, Exchange(move |_: &Update| owner));
+    let mut errs = builder.new_input(errs, Exchange(move |_: &Update| owner));
     builder.build_reschedule(move |_| {
         let mut collector = Collector {
             lower: as_of,

@@ -2,7 +2,7 @@
 
 use super::active::Dependencies;
 use super::peers::on_this_node;
-use super::tables::{Share, Source};
+use super::tables::Source;
 use super::{ComputeWorker, Running};
 use crate::activity::Activity;
 use crate::floor::{Floor, ImporterFloors};
@@ -15,6 +15,7 @@ use protocol::instance::{BuildPolicy, DataflowFailure};
 use repr::{GlobalId, SqlError, SqlState};
 use std::rc::Rc;
 use std::sync::Arc;
+use storage::Share;
 
 impl ComputeWorker {
     pub(super) fn command(&mut self, routed: &RoutedCommand) {
@@ -165,10 +166,7 @@ impl ComputeWorker {
                 }
             }
         })?;
-        let share = Share {
-            index: self.timely.index(),
-            peers: self.timely.peers(),
-        };
+
         let mut dependencies = Dependencies {
             tables: built.sources.iter().map(|port| port.shard).collect(),
             is_temporal: built.is_temporal,
@@ -187,7 +185,12 @@ impl ComputeWorker {
         for port in built.sources {
             match snapshots.get(&port.shard) {
                 Some(snapshot) => {
-                    sources.push(Source::new(port, as_of, Arc::clone(snapshot), share))
+                    let share = Share {
+                        index: self.timely.index(),
+                        peers: self.timely.peers(),
+                        splits: routed.splits.get(&port.shard).cloned().unwrap_or_default(),
+                    };
+                    sources.push(Source::new(port, as_of, Arc::clone(snapshot), share));
                 }
                 None => unreadable.push(port),
             }

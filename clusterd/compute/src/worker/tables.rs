@@ -11,6 +11,7 @@ use plan::lir::ExportKind;
 use repr::{Diff, GlobalId, RowRef, ShardId, SqlError};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use storage::Share;
 
 /// The input of one dataflow for one table, with its queue of changes.
 pub struct Source {
@@ -20,7 +21,7 @@ pub struct Source {
     resume: T,
     /// The rest of the snapshot.
     snapshot: Option<Box<dyn TableScan>>,
-    /// Number of updates in the snapshot, and how many of them have been processed.
+    /// Number of updates in the snapshot, and about how many of them all workers have processed.
     updates: usize,
     seen: usize,
     /// Changes that have not been fed yet, in order.
@@ -50,20 +51,6 @@ const BYTES_PER_PIECE: usize = 256 << 10;
 /// Bytes produced in a turn, so that downstream operators can consume them before there are more.
 const BYTES_PER_TURN: usize = 16 << 20;
 
-/// The part of the rows that this worker reads.
-#[derive(Clone, Copy)]
-pub struct Share {
-    pub index: usize,
-    pub peers: usize,
-}
-
-impl Share {
-    #[inline]
-    fn takes(self, row: RowRef<'_>) -> bool {
-        self.peers == 1 || row.hash64() % self.peers as u64 == self.index as u64
-    }
-}
-
 impl Source {
     pub fn new(port: SourcePort, as_of: T, snapshot: Arc<dyn TableSnapshot>, share: Share) -> Self {
         Source {
@@ -71,7 +58,7 @@ impl Source {
             resume: snapshot.upper(),
             updates: snapshot.updates(),
             seen: 0,
-            snapshot: Some(snapshot.scan(port.arity())),
+            snapshot: Some(snapshot.scan(port.arity(), &share)),
             port,
             commits: VecDeque::new(),
             rows_per_piece: FIRST_ROWS,
@@ -112,13 +99,11 @@ impl Source {
         } = self;
         let (rows, arity) = (*rows_per_piece, port.arity());
         let mut take = |row: RowRef<'_>, ts: T, diff: Diff| {
-            if share.takes(row) {
-                port.take(row, ts.max(*as_of).max(floor), diff);
-            }
+            port.take(row, ts.max(*as_of).max(floor), diff);
         };
         let is_over = if let Some(scan) = snapshot {
             let more = scan.next_chunk(rows, &mut |row, ts, diff| {
-                *seen += 1;
+                *seen += share.peers;
                 take(row, ts, diff);
             });
             if !more {
@@ -129,7 +114,13 @@ impl Source {
         } else if let Some(commit) = commits.front_mut() {
             let end = commit.updates.rows().min(commit.fed + rows);
             let fed = commit.fed..end;
-            commit.updates.visit(fed, *resume, arity, &mut take);
+            commit
+                .updates
+                .visit(fed, *resume, arity, &mut |row, ts, diff| {
+                    if share.takes(row) {
+                        take(row, ts, diff);
+                    }
+                });
             commit.fed = end;
             let is_over = end == commit.updates.rows();
             if is_over {
@@ -152,7 +143,7 @@ impl Source {
 
     /// Number of processed updates of the snapshot, and their total number.
     pub fn progress(&self) -> (usize, usize) {
-        (self.seen, self.updates)
+        (self.seen.min(self.updates), self.updates)
     }
 
     /// Advances the input to the time up to which everything has been fed, at most `upper`. It does

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex, mpsc};
 use std::time::Duration;
+use storage::Share;
 
 type TableUpdate = (Row, Timestamp, Diff);
 
@@ -48,6 +49,7 @@ pub struct MemTables {
 
 struct MemSnapshot {
     shard: ShardId,
+    as_of: Timestamp,
     updates: Arc<Vec<TableUpdate>>,
     upper: Timestamp,
     pace: Option<Pace>,
@@ -55,6 +57,7 @@ struct MemSnapshot {
 
 struct MemScan {
     snapshot: Arc<MemSnapshot>,
+    share: Share,
     at: usize,
 }
 
@@ -62,7 +65,7 @@ impl TableFeed for MemTables {
     fn snapshot(
         &self,
         shard: ShardId,
-        _as_of: Timestamp,
+        as_of: Timestamp,
     ) -> Result<Arc<dyn TableSnapshot>, FeedError> {
         let shards = self.shards.lock().unwrap();
         let updates = shards
@@ -71,6 +74,7 @@ impl TableFeed for MemTables {
             .clone();
         Ok(Arc::new(MemSnapshot {
             shard,
+            as_of,
             updates,
             upper: *self.upper.lock().unwrap(),
             pace: self.pace.lock().unwrap().clone(),
@@ -87,9 +91,22 @@ impl TableSnapshot for MemSnapshot {
         self.updates.len()
     }
 
-    fn scan(self: Arc<Self>, _arity: usize) -> Box<dyn TableScan> {
+    /// Also of small tables, so that a row and its deletion often go to different workers.
+    fn splits(&self, peers: usize) -> Vec<Vec<u8>> {
+        let sample = self
+            .updates
+            .iter()
+            .step_by(self.updates.len() / 64 + 1)
+            .filter(|_| peers > 1);
+        let mut splits = Vec::from_iter(sample.map(|(row, ..)| row.as_bytes().to_vec()));
+        splits.sort();
+        splits
+    }
+
+    fn scan(self: Arc<Self>, _arity: usize, share: &Share) -> Box<dyn TableScan> {
         Box::new(MemScan {
             snapshot: self,
+            share: share.clone(),
             at: 0,
         })
     }
@@ -108,7 +125,19 @@ impl TableScan for MemScan {
         }
         let end = (self.at + rows_max).min(self.snapshot.updates.len());
         for (row, ts, diff) in &self.snapshot.updates[self.at..end] {
-            visit(row.as_ref(), *ts, *diff);
+            let Share {
+                index,
+                peers,
+                splits,
+            } = &self.share;
+            let is_own = if splits.is_empty() || *ts > self.snapshot.as_of {
+                self.share.takes(row.as_ref())
+            } else {
+                splits.partition_point(|split| &split[..] <= row.as_bytes()) % peers == *index
+            };
+            if is_own {
+                visit(row.as_ref(), *ts, *diff);
+            }
         }
         self.at = end;
         end < self.snapshot.updates.len()

@@ -328,6 +328,7 @@ impl Standings {
                         ..
                     },
                 policy: BuildPolicy::Refused(_),
+                ..
             } => *id,
             ProcessOrder::Fail(_) | ProcessOrder::Command { .. } => return,
         };

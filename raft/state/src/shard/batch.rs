@@ -335,16 +335,16 @@ impl Batch {
 
     /// The number of a row.
     pub(crate) fn find_row(&self, row: RowRef<'_>) -> Option<usize> {
-        let at = self.first_from(row);
+        let at = self.first_from(row.as_bytes());
         (at < self.rows() && self.row(at) == row).then_some(at)
     }
 
     /// The number of the first row that is not less than `row`.
-    pub(crate) fn first_from(&self, row: RowRef<'_>) -> usize {
+    pub fn first_from(&self, row: &[u8]) -> usize {
         let (mut low, mut high) = (0, self.rows());
         while low < high {
             let middle = low + (high - low) / 2;
-            match self.row(middle).cmp(&row) {
+            match self.row(middle).as_bytes().cmp(row) {
                 Ordering::Less => low = middle + 1,
                 Ordering::Equal | Ordering::Greater => high = middle,
             }

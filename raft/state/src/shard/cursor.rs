@@ -43,8 +43,8 @@ impl Cursor {
         cursor
     }
 
-    /// Skips all rows less than `first`.
-    pub(crate) fn seek(&mut self, first: RowRef<'_>) {
+    /// Skips all rows whose bytes are less than `first`.
+    pub fn seek(&mut self, first: &[u8]) {
         self.start(|batch| batch.first_from(first));
     }
 
@@ -248,7 +248,7 @@ mod tests {
                 }
                 Arc::new(builder.finish(&[]))
             }));
-            cursor.seek(first.as_ref());
+            cursor.seek(first.as_bytes());
             let mut found = vec![];
             while let Some((row, diff)) = cursor.next_at(1) {
                 found.push((row.to_row(), diff));
