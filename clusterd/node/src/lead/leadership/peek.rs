@@ -89,17 +89,26 @@ impl Lead {
         };
         let now = self.shared.host.clock.now();
         let known = self.failures.lock().contains_key(&request.export);
-        // A replica that has lost a node counts as ready until its connection ends. Reads wait as long
-        // before that as after it.
-        let patience = if refusal == Refusal::UnknownId {
-            RETRY_FOR
-        } else {
+        // A replica that has lost a process stays connected for a while, so the read has not waited for a
+        // ready one. A single process that does not answer is reported soon.
+        let may_lack_process = refusal != Refusal::UnknownId && self.has_several_processes();
+        let patience = if may_lack_process {
             PLACED_WITHIN
+        } else {
+            RETRY_FOR
         };
         if known || now.since(*since.get_or_insert(now)) >= patience {
             return Err(error.into());
         }
         Ok(())
+    }
+
+    fn has_several_processes(&self) -> bool {
+        let state = self.shared.env.storage().view();
+        self.placed
+            .lock()
+            .keys()
+            .any(|replica| state.replica_nodes(self.cluster, *replica).len() > 1)
     }
 
     /// Sends the peek to one replica, and to the others if it is slow or refuses. The first rows or
