@@ -185,10 +185,15 @@ impl ComputeWorker {
         for port in built.sources {
             match snapshots.get(&port.shard) {
                 Some(snapshot) => {
+                    // A temporal filter frees a row only if its deletion comes to the same worker.
+                    let splits = routed
+                        .splits
+                        .get(&port.shard)
+                        .filter(|_| !built.is_temporal);
                     let share = Share {
                         index: self.timely.index(),
                         peers: self.timely.peers(),
-                        splits: routed.splits.get(&port.shard).cloned().unwrap_or_default(),
+                        splits: splits.cloned().unwrap_or_default(),
                     };
                     sources.push(Source::new(port, as_of, Arc::clone(snapshot), share));
                 }

@@ -161,7 +161,7 @@ pub async fn division(options: &Options, dir: &Path, goals: &mut Goals) -> Resul
     Ok(())
 }
 
-/// An index exchanges each row once. Rows enter by their own hash and leave by that of a computed
+/// An index exchanges each row once. Rows enter by range and leave by the hash of a computed
 /// key, so half of them change the process.
 pub async fn wire(options: &Options, dir: &Path, goals: &mut Goals) -> Result<()> {
     /// A bigint and 96 characters.
@@ -178,7 +178,7 @@ pub async fn wire(options: &Options, dir: &Path, goals: &mut Goals) -> Result<()
     let sent = total(&cluster.processes().await?, |p| p.sent_bytes) - before;
     let each = sent / (rows as f64 / 2.0);
     ensure!(each >= ROW_BYTES, "{sent} bytes cannot be half of the rows");
-    let goal = goals.at_most("overhead of an update", each - ROW_BYTES, 45.0, " bytes");
+    let goal = goals.at_most("overhead of an update", each - ROW_BYTES, 10.0, " bytes");
     println!("| values of a row | sent per exchanged update | overhead | goal |");
     println!("|---|---|---|---|");
     println!(
