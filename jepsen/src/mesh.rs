@@ -216,6 +216,10 @@ async fn clients_and_faults(
     let faults = faults?;
     nemesis::check_alive(mesh)?;
     judge(mesh, &shared, &workloads, dir).await?;
+    ensure!(
+        options.processes.is_none() || shared.counted("comparison of a view", "ok") > 0,
+        "no view was compared during the faults"
+    );
     let conflicts = contended::OPERATIONS.map(|what| shared.counted(what, "40001"));
     ensure!(
         !options.peace || conflicts == [0, 0],

@@ -416,6 +416,40 @@ unsafe impl GlobalAlloc for Measuring {
 }
 
 #[test]
+fn a_temporal_filter_on_several_workers_frees_deleted_rows() {
+    let mut engine = Engine::new(ReplicaConfig {
+        workers: 3,
+        ..ReplicaConfig::default()
+    });
+    let text = "x".repeat(2000);
+    let rows = (0..2000).map(|n| {
+        Row::pack_slice(&[
+            Datum::Int64(0),
+            Datum::Int64(1_000 + n),
+            Datum::String(&text),
+        ])
+    });
+    engine.create_table(1, rows.clone().collect());
+    let ts = engine.commit(vec![]);
+    let count = reduce(get(1), 3, &[0], vec![count_all()]);
+    engine.create(
+        dataflow(100, vec![(1, source(1, expiring(3)))], count, 2, &[0]),
+        ts,
+    );
+    // Memory is measured at intervals.
+    let await_bytes = |engine: &Engine, wanted: std::ops::Range<u64>| {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !wanted.contains(&engine.replica.arrangement_bytes()) {
+            assert!(Instant::now() < deadline, "the bytes are not in {wanted:?}");
+            std::thread::yield_now();
+        }
+    };
+    await_bytes(&engine, 4_000_000..u64::MAX);
+    engine.commit(vec![(1, rows.map(|row| (row, -1)).collect())]);
+    await_bytes(&engine, 0..1_000_000);
+}
+
+#[test]
 fn a_temporal_filter_reports_its_memory() {
     const ROWS: i64 = 10_000;
     let _alone = memory::measure_alone();
