@@ -61,6 +61,7 @@ mod membership;
 mod merges;
 mod mesh;
 mod metrics;
+mod monitoring;
 mod nesting;
 mod node;
 mod nodes;

@@ -1,6 +1,6 @@
 //! The subcommands. The flags of a node are in crate `config`.
 
-use crate::commands::{BackupArgs, CaCommand, DemoArgs, NodeCommand, TokenCommand};
+use crate::commands::{BackupArgs, CaCommand, DebugCommand, DemoArgs, NodeCommand, TokenCommand};
 use crate::restore::RestoreArgs;
 use clap::{Args, Parser, Subcommand};
 use config::StartArgs;
@@ -46,6 +46,11 @@ pub enum CliCommand {
     Backup(BackupArgs),
     /// Create the data directory of a new environment from a backup.
     Restore(RestoreArgs),
+    /// Collect facts for a bug report.
+    Debug {
+        #[command(subcommand)]
+        command: DebugCommand,
+    },
     /// Show the effective configuration.
     Config {
         #[command(subcommand)]

@@ -6,6 +6,7 @@
 mod backup;
 mod ca;
 mod client;
+mod debug;
 mod demo;
 mod node;
 mod password;
@@ -13,6 +14,7 @@ mod token;
 
 pub use backup::BackupArgs;
 pub use ca::CaCommand;
+pub use debug::DebugCommand;
 pub use demo::DemoArgs;
 pub use node::NodeCommand;
 pub use token::TokenCommand;
@@ -33,6 +35,10 @@ pub fn run_ca(command: CaCommand) -> Result<()> {
 
 pub fn run_backup(args: BackupArgs) -> Result<()> {
     runtime()?.block_on(backup::run(args))
+}
+
+pub fn run_debug(command: DebugCommand) -> Result<()> {
+    runtime()?.block_on(debug::run(command))
 }
 
 pub fn run_demo(args: DemoArgs) -> Result<()> {

@@ -41,6 +41,7 @@ pub fn run() -> ExitCode {
         Some(CliCommand::Token { command }) => commands::run_token(command),
         Some(CliCommand::Node { command }) => commands::run_node(command),
         Some(CliCommand::Ca { command }) => commands::run_ca(command),
+        Some(CliCommand::Debug { command }) => commands::run_debug(command),
         Some(CliCommand::Config {
             command: ConfigCommand::Show(args),
         }) => show(args),

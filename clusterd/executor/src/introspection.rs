@@ -1,61 +1,33 @@
-//! System relations, computed from the catalog and from this node's own state when they are read.
+//! System relations, computed from the catalog and from the nodes' reports when they are read.
 
+mod events;
 mod locks;
+mod metrics;
 mod node;
 mod operators;
+mod requests;
+pub(crate) mod sessions;
 pub mod sources;
+pub(crate) mod statements;
 mod time_zones;
 
 use crate::query::view::TableView;
 use crate::sequence::sequence_position;
-use catalog::access::READ_ALL_STATS;
 use catalog::{Catalog, SequencePosition};
 use plan::scalar::catalog_fns::CatalogFns;
 use planner::builtin;
 use planner::statement::rights::Authorizer;
 use repr::error::Result;
-use repr::{Datum, GlobalId, PgTimestamp, RelationDesc, Row, SqlError};
+use repr::{Datum, GlobalId, RelationDesc, Row, SqlError};
+pub(crate) use requests::request_reports;
 use session::Session;
 use session::adapter::Adapter;
 use session::adapter::system_relations::{RelationKey, SystemRelation};
 use session::context::Context;
 use session::numbers::CURRENT;
-use session::registry::SessionInfo;
 use std::sync::Arc;
 use system_catalog::BuiltinCtx;
 use system_catalog::table::Table;
-
-/// Whether the relation contains reports of CLUSTERs' leaders, which must be requested before it is
-/// read.
-pub(crate) fn asks_leaders(id: GlobalId) -> bool {
-    let from_leaders = ["mz_frontiers", "mz_cluster_leaders", "mz_replica_statuses"];
-    builtin::by_id(id).is_some_and(|relation| from_leaders.contains(&relation.name))
-}
-
-/// Whether the relation contains reports of the replicas' nodes, which must be requested before it
-/// is read.
-pub(crate) fn asks_replicas(id: GlobalId) -> bool {
-    builtin::by_id(id).is_some_and(|relation| {
-        matches!(relation.name, "mz_hydration_statuses" | "mz_relation_sizes")
-    })
-}
-
-/// Whether the relation contains the state of replicas' processes, which must be requested before it
-/// is read.
-pub(crate) fn asks_processes(id: GlobalId) -> bool {
-    builtin::by_id(id).is_some_and(|relation| relation.name == "mz_cluster_replica_processes")
-}
-
-/// Whether the relation contains write locks, which must be requested before it is read.
-pub(crate) fn asks_lock_manager(id: GlobalId) -> bool {
-    builtin::by_id(id).is_some_and(|relation| matches!(relation.name, "pg_locks" | "mz_lock_waits"))
-}
-
-/// Whether the relation contains the figures of operators, which must be requested before it is
-/// read.
-pub(crate) fn asks_workers(id: GlobalId) -> bool {
-    builtin::by_id(id).is_some_and(|relation| relation.name == "mz_dataflow_operator_statistics")
-}
 
 /// A built-in relation with its rows.
 pub(crate) fn system_relation(
@@ -110,32 +82,15 @@ fn node_rows(
     let mut table = Table::new(relation);
     match relation.name {
         "pg_settings" => setting_rows(&session.context, &mut table),
-        "pg_stat_activity" => {
-            activity_rows(&session.adapter, &session.context, catalog, &mut table)
-        }
-        "pg_stat_ssl" => {
-            for known in session.adapter.sessions.known() {
-                let mut row = vec![
-                    ("pid", Datum::Int32(known.pid)),
-                    ("ssl", Datum::Bool(known.encrypted)),
-                ];
-                if let Some(cipher) = &known.cipher {
-                    row.push(("version", Datum::String(cipher.version)));
-                    row.push(("cipher", Datum::String(&cipher.name)));
-                    row.push(("bits", Datum::Int32(cipher.bits)));
-                }
-                table.add(&row);
-            }
-        }
-        "pg_stat_gssapi" => {
-            for SessionInfo { pid, .. } in session.adapter.sessions.known() {
-                table.add(&[
-                    ("pid", Datum::Int32(pid)),
-                    ("gss_authenticated", Datum::FALSE),
-                    ("encrypted", Datum::FALSE),
-                ]);
-            }
-        }
+        "pg_stat_activity" => sessions::pg_stat_activity(session, &mut table)?,
+        "pg_stat_ssl" => sessions::pg_stat_ssl(&session.reports, &mut table),
+        "pg_stat_gssapi" => sessions::pg_stat_gssapi(&session.reports, &mut table),
+        "mz_session_activity" => sessions::session_activity(session, &mut table)?,
+        "pg_stat_statements" => statements::pg_stat_statements(session, &mut table)?,
+        "mz_events" => events::events(session, &mut table)?,
+        "mz_metrics_history" => metrics::history(&session.reports, &mut table),
+        "mz_node_round_trips" => metrics::round_trips(&session.reports, &mut table),
+        "mz_object_lag" => metrics::object_lag(session, &view.state, &mut table),
         "pg_prepared_statements" => session.statements.list(&mut table),
         "pg_cursors" => session.cursors.list(&mut table),
         "pg_timezone_names" => time_zones::names(session.adapter.now(), &mut table),
@@ -197,11 +152,11 @@ fn node_rows(
         "pg_locks" => {
             // Locks do not wait for commits: the transaction's own snapshot has old ones.
             locks::pg_locks(&session.adapter.env.storage().view(), catalog, &mut table);
-            locks::write_locks(&session.write_locks.report, catalog, &mut table);
+            locks::write_locks(&session.reports.locks, catalog, &mut table);
         }
         "mz_lock_waits" => locks::waits(
             &session.adapter.env.storage().view(),
-            &session.write_locks.report,
+            &session.reports.locks,
             &mut table,
         ),
         _ => return Err(unknown()),
@@ -249,76 +204,6 @@ fn setting_rows(context: &Context, table: &mut Table) {
     }
 }
 
-/// The sessions of this node. It does not know those of other nodes.
-fn activity_rows(adapter: &Adapter, context: &Context, catalog: &Catalog, table: &mut Table) {
-    let oid = |id: u64| u32::try_from(id).map_or(Datum::Null, Datum::Oid);
-    let time = |time: Option<PgTimestamp>| time.map_or(Datum::Null, Datum::TimestampTz);
-    let guard = Authorizer::of(catalog, context.role());
-    // What others run may contain their data.
-    let may_see = |user: &str| {
-        let guard = guard.as_ref().ok();
-        let role = catalog.role_by_name(user);
-        guard.is_some_and(|guard| guard.has(READ_ALL_STATS))
-            || guard
-                .zip(role)
-                .is_some_and(|(guard, role)| guard.has(role.id))
-    };
-    for session in adapter.sessions.known() {
-        let SessionInfo {
-            pid,
-            user,
-            database,
-            client,
-            activity,
-            ..
-        } = session;
-        let address = client.map(|client| client.ip().to_canonical().to_string());
-        let address = address.as_deref().map_or(Datum::Null, Datum::String);
-        // PostgreSQL has -1 for clients that have not come over a network.
-        let port = client.map_or(-1, |client| client.port().into());
-        let doing = activity.doing();
-        let may_see = may_see(&user);
-        let shown = |value| if may_see { value } else { Datum::Null };
-        table.add(&[
-            (
-                "datid",
-                catalog
-                    .database_by_name(&database)
-                    .map_or(Datum::Null, |d| {
-                        Datum::Oid(system_catalog::environment::database_oid(d.id))
-                    }),
-            ),
-            ("datname", Datum::String(&database)),
-            ("pid", Datum::Int32(pid)),
-            (
-                "usesysid",
-                catalog
-                    .role_by_name(&user)
-                    .map_or(Datum::Null, |r| oid(r.id.0)),
-            ),
-            ("usename", Datum::String(&user)),
-            ("client_addr", shown(address)),
-            ("client_port", shown(Datum::Int32(port))),
-            (
-                "backend_start",
-                shown(Datum::TimestampTz(activity.backend_start)),
-            ),
-            ("query_start", shown(time(doing.query_start))),
-            ("state_change", shown(time(doing.state_change))),
-            ("state", shown(Datum::String(doing.state()))),
-            (
-                "query",
-                Datum::String(if may_see {
-                    &doing.query
-                } else {
-                    "<insufficient privilege>"
-                }),
-            ),
-            ("backend_type", Datum::String("client backend")),
-        ]);
-    }
-}
-
 /// Frontiers of tables, which every node can read, and of maintained objects, according to the
 /// latest reports of their CLUSTERs' leaders.
 fn frontier_rows(adapter: &Adapter, catalog: &Catalog, view: &TableView, table: &mut Table) {
@@ -335,13 +220,11 @@ fn frontier_rows(adapter: &Adapter, catalog: &Catalog, view: &TableView, table: 
             ("write_frontier", Datum::MzTimestamp(view.state.upper())),
         ]);
     }
+    let objects = node::served_objects(catalog);
     for (cluster, id, frontier) in adapter.clusters.frontiers() {
-        let object = catalog.object_of(id);
-        // Skip temporary dataflows, which have no object, and all dataflows of an object except
-        // the one that serves reads.
-        if catalog.item(object).is_none() || catalog.dataflow_of(object) != id {
+        let Some(object) = objects.get(&id) else {
             continue;
-        }
+        };
         table.add(&[
             ("object_id", Datum::String(&object.to_string())),
             (

@@ -24,7 +24,6 @@ use catalog::{Catalog, ItemKind};
 use controller::desired::name_imports;
 use index_reads::IndexReads;
 use inline::InlineBudget;
-use node::env::write_locks;
 use node::lead::{PeekRequest, TransientQuery};
 use once;
 use optimizer::optimize::{
@@ -36,6 +35,7 @@ use plan::memory::Pool;
 use plan::mfp::MfpPlan;
 use plan::{Dataflow, Finishing, Mfp, ScalarExpr, eval};
 use planner::plans::{AsOfPlan, Effect};
+use protocol::monitoring::Wait;
 use read::RowReader;
 use relations::GatewayRelations;
 use repr::error::{ErrorKind, Result};
@@ -44,6 +44,7 @@ use session::Session;
 use session::adapter::Adapter;
 use session::adapter::read_point::{ReadPoint, latest_state};
 use session::context::Context;
+use session::monitoring::reports::Reports;
 use session::statement::compiled::{Compiled, CompiledSelect, LastBlock};
 use session::statement::cost::is_small;
 use session::statement::output::{Output, RESULT_BYTES_MAX, RowSet, gather};
@@ -485,6 +486,7 @@ async fn run_effect(
             })?;
             if seconds > 0.0 {
                 let time = Duration::from_secs_f64(seconds.min(1e9));
+                let _waiting = session.activity.waiting(Wait::Sleep);
                 session.adapter.host.clock.sleep(time).await;
             }
             Ok(())
@@ -601,32 +603,9 @@ async fn rows_within(
             )?)
         }
         BoundPath::Interpret { mir } => {
-            if exec
-                .depends_on
-                .iter()
-                .any(|id| introspection::asks_leaders(*id))
-            {
-                session.adapter.clusters.refresh_leader_reports().await;
-            }
-            let mut read = exec.depends_on.iter();
-            if read.any(|id| introspection::asks_replicas(*id)) {
-                session.adapter.clusters.refresh_build_reports().await;
-            }
-            let mut read = exec.depends_on.iter();
-            if read.any(|id| introspection::asks_processes(*id)) {
-                Box::pin(session.adapter.clusters.refresh_process_reports()).await;
-            }
-            let mut read = exec.depends_on.iter();
-            if read.any(|id| introspection::asks_workers(*id)) {
-                Box::pin(session.adapter.clusters.refresh_operator_reports()).await;
-            }
-            if exec
-                .depends_on
-                .iter()
-                .any(|id| introspection::asks_lock_manager(*id))
-            {
-                let report = Box::pin(write_locks::report(&session.adapter.env)).await;
-                session.write_locks.report = report.unwrap_or_default();
+            if exec.depends_on.iter().any(|id| id.is_system()) {
+                session.reports =
+                    introspection::request_reports(&session.adapter, &exec.depends_on).await;
             }
             let unordered = finishing.order_by.is_empty();
             // With an OFFSET, rows are read in a fixed order: clients that fetch page after
@@ -635,7 +614,9 @@ async fn rows_within(
             let wanted = finishing.wanted().or(skips).filter(|_| unordered);
             let visits = read_set::watch_indexes(&session.txn, exec, &read_before, point)
                 .filter(|_| as_of.is_none());
-            match interpret(session, &mir, &view, budget, wanted, visits.as_ref()) {
+            let rows = interpret(session, &mir, &view, budget, wanted, visits.as_ref());
+            session.reports = Reports::default();
+            match rows {
                 Err(error)
                     if error.kind() == ErrorKind::OutOfMemory
                         && budget.has_clusters
@@ -680,6 +661,7 @@ async fn rows_within(
                 relaxed: session.context.settings.relaxed_reads(),
             };
             let in_order = (!unordered && finishing.limit.is_some()).then(|| request.clone());
+            let _waiting = session.activity.waiting(Wait::Peek(export));
             let mut rows = session.adapter.clusters.peek(cluster, request).await;
             if let Err(error) = &rows
                 && error.kind() == ErrorKind::LimitExceeded
@@ -721,6 +703,10 @@ async fn rows_within(
             cluster,
             ..
         } => {
+            let imports = dataflow.indexes.keys().copied().collect();
+            let _waiting = session
+                .activity
+                .waiting(Wait::Dataflow { cluster, imports });
             let query = TransientQuery {
                 dataflow: with_current_imports(dataflow, point.state.catalog()),
                 ts: as_of.unwrap_or(point.ts),

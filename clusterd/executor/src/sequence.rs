@@ -6,6 +6,7 @@
 //! another.
 
 use crate::advisory::{advisory_lock, unlock_all};
+use crate::introspection::{sessions, statements};
 use crate::notify;
 use crate::transaction::commit::next_token;
 use crate::transaction::locks::locks_held;
@@ -19,14 +20,14 @@ use plan::scalar::sequence_calls::{SequenceAnswers, SequenceCall};
 use plan::{Finishing, ScalarExpr};
 use planner::statement::{CalledValue, SequenceCalls};
 use repr::error::Result;
-use repr::{Datum, Diff, GlobalId, Notice, Row, RowArena, SqlError, SqlState, SqlType};
+use repr::{Datum, Diff, GlobalId, Row, RowArena, SqlError, SqlState, SqlType};
 use session::Session;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::adapter::sequences::{NumbersReply, ReserveError};
 use session::context::Context;
 use session::numbers::{CURRENT, NEXT, SessionNumbers};
-use session::rights::{check_cancels, check_sequence};
+use session::rights::check_sequence;
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
 use session::transaction::{Block, Transaction};
@@ -299,7 +300,8 @@ async fn run_sequence_call(
         SequenceCall::Lock(_)
         | SequenceCall::UnlockAll
         | SequenceCall::Notify { .. }
-        | SequenceCall::Stop { .. } => None,
+        | SequenceCall::Stop { .. }
+        | SequenceCall::ResetStatements => None,
     };
     if let Some((sequence, enough, written)) = needed {
         check_sequence(session, sequence, enough, catalog, written)?;
@@ -341,19 +343,12 @@ async fn run_sequence_call(
             Ok(None)
         }
         SequenceCall::Stop { pid, terminate } => {
-            check_cancels(&session.adapter, &session.context, pid, terminate)?;
-            let found = if terminate {
-                session.adapter.sessions.end_by_pid(pid)
-            } else {
-                session.adapter.sessions.cancel_by_pid(pid)
-            };
-            if !found {
-                let message = format!("PID {pid} is not a PostgreSQL server process");
-                session
-                    .messages
-                    .notice(Notice::warning(SqlState::WARNING, message));
-            }
+            let found = Box::pin(sessions::signal(session, pid, terminate)).await?;
             Ok(Some(found.into()))
+        }
+        SequenceCall::ResetStatements => {
+            Box::pin(statements::reset(session)).await?;
+            Ok(None)
         }
     }
 }

@@ -34,10 +34,10 @@ use replay::remember_step;
 use repr::SqlError;
 use repr::error::Result;
 use retry::run_with_retries;
-use session::adapter::Adapter;
 use session::adapter::fair::Contended;
 use session::adapter::read_point::ReadPoint;
 use session::limits::start_clock;
+use session::monitoring::statements;
 use session::rights::{check_still_allowed, rights_check, without_hidden_values};
 use session::statement::access::needs_read_point;
 use session::statement::compiled::Compiled;
@@ -51,8 +51,27 @@ use std::pin::pin;
 use std::sync::Arc;
 use syntax::ast::Statement;
 
-/// Runs one statement and, in autocommit mode, commits it.
+/// Runs a client's statement and, in autocommit mode, commits it.
 pub(crate) async fn run(
+    session: &mut Session,
+    prepared: Arc<Prepared>,
+    params: &Params,
+) -> Result<Output> {
+    statements::begin(session, &prepared.source);
+    let began = session.adapter.host.clock.now();
+    let mut result = run_nested(session, Arc::clone(&prepared), params).await;
+    let took = session.adapter.host.clock.now().since(began);
+    session
+        .adapter
+        .metrics
+        .statement_seconds
+        .observe(took.as_secs_f64());
+    statements::finish(session, &prepared.source, took, result.as_mut().ok());
+    result
+}
+
+/// As [`run`], but not timed: the statements in DO are part of its time.
+async fn run_nested(
     session: &mut Session,
     prepared: Arc<Prepared>,
     params: &Params,
@@ -64,7 +83,6 @@ pub(crate) async fn run(
         return done.map_err(|error| secrecy::without_secrets(error, &prepared.source.text));
     }
     session.adapter.metrics.statements.inc();
-    let began = session.adapter.host.clock.now();
     start_clock(session);
     session.context.eval.format = prepare::preparer(session).input_format();
     let guard = limits::statement_limits(session);
@@ -86,9 +104,6 @@ pub(crate) async fn run(
         // As in PostgreSQL, a session keeps the locks that a failed statement has taken.
         result => result,
     };
-    let Adapter { host, metrics, .. } = &*session.adapter;
-    let took = host.clock.now().since(began);
-    metrics.statement_seconds.observe(took.as_secs_f64());
     let result = result.map_err(|error| {
         let named = with_index_name(session.adapter.env.storage().view().catalog(), &error);
         without_hidden_values(session, named.unwrap_or(error))

@@ -35,6 +35,7 @@ mod gauges;
 mod group;
 mod info;
 mod kept;
+mod lag;
 mod leader_search;
 mod leadership;
 mod link;

@@ -266,6 +266,10 @@ impl Server {
         spawn("leases", Box::pin(end_leases));
         spawn("placement", Box::pin(place));
         adapter.serve(&*transport);
+        spawn(
+            "monitoring",
+            Box::pin(session::monitoring::run(Arc::clone(&adapter))),
+        );
         let open = Arc::clone(&adapter);
         let keep = lease::keep(
             move |last_ts| open.leases.oldest(last_ts),

@@ -5,11 +5,14 @@ use super::secrecy;
 use host::Clock;
 use parking_lot::Mutex;
 use pgwire::messages::response::TransactionStatus;
+use protocol::monitoring::Wait;
 use repr::PgTimestamp;
 use std::sync::Arc;
 
 /// How much of a statement's text is kept, in bytes (`track_activity_query_size`).
 const QUERY_BYTES_MAX: usize = 1024;
+/// As in PostgreSQL.
+const APPLICATION_BYTES_MAX: usize = 63;
 
 /// What a session is doing at one moment.
 #[derive(Clone, Debug)]
@@ -21,6 +24,10 @@ pub struct ActivitySnapshot {
     /// Since when the session is in this state. Not recorded if it is idle outside of a
     /// transaction: that would cost every statement another read of the clock.
     pub state_change: Option<PgTimestamp>,
+    /// As in `pg_stat_statements`, once the statement is planned.
+    pub query_id: Option<i64>,
+    pub application: String,
+    pub wait: Option<Wait>,
     phase: Phase,
 }
 
@@ -57,6 +64,9 @@ impl Activity {
             query: String::new(),
             query_start: None,
             state_change: None,
+            query_id: None,
+            application: String::new(),
+            wait: Some(Wait::Client),
             phase: Phase::Idle(TransactionStatus::Idle),
         };
         Activity {
@@ -76,6 +86,7 @@ impl Activity {
         doing.query_start = Some(now);
         doing.state_change = Some(now);
         doing.phase = Phase::Active;
+        (doing.query_id, doing.wait) = (None, None);
     }
 
     /// Records that the session is waiting for its client.
@@ -87,10 +98,35 @@ impl Activity {
         let mut doing = self.doing.lock();
         doing.state_change = since;
         doing.phase = Phase::Idle(status);
+        doing.wait = Some(Wait::Client);
+    }
+
+    pub(crate) fn set_query_id(&self, id: i64) {
+        self.doing.lock().query_id = Some(id);
+    }
+
+    pub(crate) fn set_application(&self, name: &str) {
+        name[..name.floor_char_boundary(APPLICATION_BYTES_MAX)]
+            .clone_into(&mut self.doing.lock().application);
+    }
+
+    /// Shows what the statement waits for, until the guard is dropped.
+    pub fn waiting(&self, wait: Wait) -> WaitGuard<'_> {
+        self.doing.lock().wait = Some(wait);
+        WaitGuard(self)
     }
 
     pub fn doing(&self) -> ActivitySnapshot {
         self.doing.lock().clone()
+    }
+}
+
+#[must_use]
+pub struct WaitGuard<'a>(&'a Activity);
+
+impl Drop for WaitGuard<'_> {
+    fn drop(&mut self) {
+        self.0.doing.lock().wait = None;
     }
 }
 

@@ -21,6 +21,7 @@ use crate::ended::EndedSessions;
 use crate::login::failures::Failures;
 use crate::login::policy::Policy;
 use crate::login::refused::RefusedLogins;
+use crate::monitoring::{Monitor, reports};
 use crate::registry::Sessions;
 use crate::rights::RightsConfirmation;
 use crate::{activity, ended, registry, settings};
@@ -155,6 +156,7 @@ pub struct Adapter {
     pub sequences: Arc<Sequences>,
     pub backups: Backups,
     pub metrics: Metrics,
+    pub monitor: Monitor,
     /// Identifies this start of the process as a gateway.
     pub gateway: Gateway,
     /// Becomes true when the server shuts down.
@@ -245,6 +247,7 @@ impl Adapter {
             switch_turn: tokio::sync::Mutex::default(),
             notification_hub,
             backups: Backups::default(),
+            monitor: Monitor::default(),
             metrics: Metrics {
                 plans: counter("clusterd_statements_planned_total", "Statements planned."),
                 retries: counter(
@@ -328,11 +331,12 @@ impl Adapter {
         }
     }
 
-    /// Registers the handlers for requests of other gateways: forwarded cancel requests, and
-    /// statements that queue for their turn.
+    /// Registers the handlers for requests of other gateways: forwarded cancel requests,
+    /// statements that queue for their turn, and reports for system relations.
     pub fn serve(self: &Arc<Self>, transport: &dyn Transport) {
         self.serve_cancels(transport);
         self.serve_turns(transport);
+        reports::serve(self, transport);
     }
 
     fn serve_cancels(self: &Arc<Self>, transport: &dyn Transport) {

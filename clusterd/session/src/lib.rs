@@ -24,6 +24,7 @@ pub mod limits;
 pub mod locks;
 pub mod login;
 pub mod messages;
+pub mod monitoring;
 pub mod numbers;
 pub mod registry;
 pub mod rights;
@@ -44,6 +45,8 @@ use context::Context;
 use locks::OwnLocks;
 use login::Login;
 use messages::Messages;
+use monitoring::reports::Reports;
+use monitoring::statements::SessionEntries;
 use numbers::SessionNumbers;
 use pgwire::messages::response::TransactionStatus;
 use plan::memory::{Account, Pool};
@@ -72,7 +75,10 @@ pub struct Session {
     pub cancel: Arc<CancelHandle>,
     /// Deadline of the current or last statement (`statement_timeout`).
     pub(crate) ends_at: Option<host::Instant>,
-    activity: Arc<Activity>,
+    pub activity: Arc<Activity>,
+    statistics: SessionEntries,
+    /// Empty unless a query of system relations is being computed.
+    pub reports: Reports,
     pub context: Context,
     /// The client's address; empty if it is unknown.
     pub client: String,
@@ -222,7 +228,7 @@ impl Session {
             .map(|client| client.ip().to_canonical().to_string());
         let client = client.unwrap_or_default();
         let context = Context::new(session, key.pid, start.user, database, settings);
-        Ok(Session {
+        let mut session = Session {
             txn: Transaction::new(Block::Auto, false),
             memory,
             kept,
@@ -245,7 +251,11 @@ impl Session {
             write_locks: OwnWriteLocks::default(),
             inbox: None,
             messages,
-        })
+            statistics: SessionEntries::default(),
+            reports: Reports::default(),
+        };
+        monitoring::statements::follow_settings(&mut session);
+        Ok(session)
     }
 
     /// Ends the session and rolls back its open transaction.

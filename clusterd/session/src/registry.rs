@@ -585,6 +585,10 @@ impl Sessions {
         registry.by_pid.values().for_each(|e| e.handle.stop());
     }
 
+    pub fn find(&self, pid: i32) -> Option<SessionInfo> {
+        Some(self.entries.lock().by_pid.get(&pid)?.known.clone())
+    }
+
     /// All sessions, by pid.
     pub fn known(&self) -> Vec<SessionInfo> {
         let registry = self.entries.lock();

@@ -213,25 +213,21 @@ pub fn check_sequence(
     Ok(())
 }
 
-/// Whether the role may cancel what another session runs.
+/// Whether the role may cancel what a session of `user` runs.
 pub fn check_cancels(
     adapter: &Adapter,
     context: &Context,
-    pid: i32,
+    user: &str,
     terminate: bool,
 ) -> Result<()> {
     let state = adapter.env.storage().view();
     let catalog = state.catalog();
-    let sessions = adapter.sessions.known();
-    let other = sessions.iter().find(|session| session.pid == pid);
-    let Some(role) = other.and_then(|other| catalog.role_by_name(&other.user)) else {
-        return Ok(());
-    };
     let guard = Authorizer::of(catalog, context.role())?;
-    if guard.may_signal(role) {
+    let role = catalog.role_by_name(user);
+    if role.map_or(guard.is_superuser(), |role| guard.may_signal(role)) {
         return Ok(());
     }
-    let message = match (role.superuser, terminate) {
+    let message = match (role.is_some_and(|role| role.superuser), terminate) {
         (true, true) => "must be a superuser to terminate superuser process",
         (true, false) => "must be a superuser to cancel superuser query",
         (false, true) => {

@@ -1,6 +1,5 @@
 //! What a session knows of its write locks. ENV's leader has the locks themselves.
 
-use protocol::write_locks::LockReport;
 use state::lock::{LockObject, WriteLock, WriteMode};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,8 +27,6 @@ pub struct OwnWriteLocks {
     pub needs_table: bool,
     /// The statement has been attempted before.
     pub is_rerun: bool,
-    /// For a statement that reads `pg_locks`.
-    pub report: LockReport,
 }
 
 impl OwnWriteLocks {

@@ -81,6 +81,7 @@ fn of_session(name: &str) -> bool {
             | "pg_stat_ssl"
             | "pg_stat_gssapi"
             | "pg_stat_activity"
+            | "pg_stat_statements"
             | "pg_locks"
             | "pg_sequences"
             | "pg_timezone_names"

@@ -60,14 +60,13 @@ fn voters(state: &State, table: &mut Table) {
 fn input_holds(state: &State, table: &mut Table) {
     for (cluster, hold) in state.holds() {
         for (shard, frontier) in &hold.frontiers {
-            let mut items = state.catalog().items.values();
-            let Some(item) = items.find(|item| item.shard() == Some(*shard)) else {
+            let Some(id) = state.catalog().items.owner_of(*shard) else {
                 continue;
             };
             table.add(&[
                 ("cluster_id", number(cluster.0)),
                 ("incarnation", number(hold.incarnation)),
-                ("object_id", Datum::String(&item.id.to_string())),
+                ("object_id", Datum::String(&id.to_string())),
                 ("frontier", Datum::MzTimestamp(*frontier)),
             ]);
         }

@@ -1,7 +1,7 @@
 //! Rows of a built-in relation, written by column name.
 
 use planner::builtin::BuiltinRelation;
-use repr::{ArrayDim, ArrayRef, Datum, Row, RowArena, SqlType};
+use repr::{ArrayDim, ArrayRef, Datum, PgTimestamp, Row, RowArena, SqlType};
 
 /// A built-in relation being filled.
 #[derive(Debug)]
@@ -68,6 +68,7 @@ fn zero(ty: &SqlType) -> Datum<'static> {
         SqlType::Int32 => Datum::Int32(0),
         SqlType::Int64 => Datum::Int64(0),
         SqlType::MzTimestamp => Datum::MzTimestamp(0),
+        SqlType::TimestampTz(_) => Datum::TimestampTz(PgTimestamp(0)),
         SqlType::Float32 => Datum::Float32(0.0),
         SqlType::Float64 => Datum::Float64(0.0),
         SqlType::Oid | SqlType::Xid | SqlType::RegProc => Datum::Oid(0),

@@ -15,6 +15,7 @@ pub fn report(disk: &dyn Disk, data_dir: &Path) {
     version
         .with_label_values(&[env!("CARGO_PKG_VERSION")])
         .set(1);
+    host::measure_cpu_seconds();
     let set = |name, help, bytes: Option<u64>| {
         if let Some(bytes) = bytes.and_then(|bytes| i64::try_from(bytes).ok()) {
             gauge(name, help).set(bytes);

@@ -219,7 +219,7 @@ pub struct ClusterInfo {
     pub leader: NodeId,
     pub epoch: Epoch,
     pub replicas: Vec<ReplicaInfo>,
-    /// (export, since, upper); upper `None` = complete for ever.
+    /// (export, since, upper), sorted; upper `None` = complete for ever.
     pub exports: Vec<(GlobalId, Timestamp, Option<Timestamp>)>,
 }
 

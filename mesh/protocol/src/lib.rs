@@ -32,6 +32,7 @@ pub mod detour;
 pub mod env;
 pub mod instance;
 pub mod mesh;
+pub mod monitoring;
 pub mod node;
 pub mod operators;
 pub mod raft;

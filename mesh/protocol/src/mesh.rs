@@ -170,6 +170,9 @@ impl Kind {
     /// To any node, on [`Lane::Control`]: the state of its processes of replicas. The answer is a
     /// [`NodeProcesses`](crate::cluster::NodeProcesses). Sent from feature level 2 on.
     pub const PROCESSES: Kind = Kind(36);
+    /// To any node, on [`Lane::Peek`], a [`MonitorCall`](crate::monitoring::MonitorCall): its
+    /// sessions and statistics. Sent from feature level 2 on.
+    pub const MONITOR: Kind = Kind(37);
 }
 
 impl fmt::Display for Kind {

@@ -160,6 +160,15 @@ pub(super) const PG_CATALOG: &str = "
     client_addr text?, client_hostname text?, client_port int4?, backend_start timestamptz?, xact_start timestamptz?,
     query_start timestamptz?, state_change timestamptz?, wait_event_type text?, wait_event text?, state text?, backend_xid xid?,
     backend_xmin xid?, query_id int8?, query text?, backend_type text?
+12071 v pg_stat_statements
+    userid oid, dbid oid, toplevel bool, queryid int8?, query text, plans int8, total_plan_time float8, min_plan_time float8,
+    max_plan_time float8, mean_plan_time float8, stddev_plan_time float8, calls int8, total_exec_time float8, min_exec_time float8,
+    max_exec_time float8, mean_exec_time float8, stddev_exec_time float8, rows int8, shared_blks_hit int8, shared_blks_read int8,
+    shared_blks_dirtied int8, shared_blks_written int8, local_blks_hit int8, local_blks_read int8, local_blks_dirtied int8,
+    local_blks_written int8, temp_blks_read int8, temp_blks_written int8, blk_read_time float8, blk_write_time float8,
+    temp_blk_read_time float8, temp_blk_write_time float8, wal_records int8, wal_fpi int8, wal_bytes numeric?, jit_functions int8,
+    jit_generation_time float8, jit_inlining_count int8, jit_inlining_time float8, jit_optimization_count int8,
+    jit_optimization_time float8, jit_emission_count int8, jit_emission_time float8
 12010 v pg_stat_user_indexes
     relid oid?, indexrelid oid?, schemaname name?, relname name?, indexrelname name?, idx_scan int8?, idx_tup_read int8?,
     idx_tup_fetch int8?
@@ -559,4 +568,16 @@ pub(super) const MZ_INTERNAL: &str = "
     object_id text, referenced_object_id text
 12273 r mz_compute_dependencies
     object_id text, dependency_id text
+12274 r mz_metrics_history
+    node_id int8, occurred_at timestamptz, statements_per_second float8, errors_per_second float8, latency_p50_seconds float8?,
+    latency_p99_seconds float8?, lag_seconds float8?, cpu_cores float8?, cpu_seconds float8?, resident_bytes int8?,
+    memory_limit_bytes int8?, disk_free_bytes int8?
+12275 r mz_events
+    occurred_at timestamptz, node_id int8?, kind text, message text
+12276 r mz_node_round_trips
+    node_id int8, peer_id int8, round_trip_seconds float8?
+12277 r mz_session_activity
+    pid int4, node_id int8, waiting_for text?
+12278 r mz_object_lag
+    object_id text, lag_seconds float8?
 ";

@@ -789,7 +789,9 @@ pg_conf_load_time() timestamptz pg_conf_load_time
 pg_cancel_backend(int4) bool pg_cancel_backend
 pg_terminate_backend(int4) bool pg_terminate_backend
 pg_terminate_backend(int4,int8) bool pg_terminate_backend
-: Cancels the statement of a session; ends the session.
+: Cancels the statement of a session on any node; ends the session.
+pg_stat_statements_reset() void pg_stat_statements_reset
+: Empties `pg_stat_statements` on all nodes. Only for superusers.
 pg_sleep(float8) void pg_sleep
 : Waits for this many seconds.
 pg_export_snapshot() text pg_export_snapshot

@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     /// Functions that the first release did not have.
-    const ABOVE_LEVEL_0: [&str; 84] = [
+    const ABOVE_LEVEL_0: [&str; 85] = [
         "advisory_lock_int4",
         "advisory_lock_int8",
         "all_texticlike",
@@ -234,6 +234,7 @@ mod tests {
         "pg_terminate_backend",
         "pg_sequence_last_value",
         "pg_size_bytes",
+        "pg_stat_statements_reset",
         "regression",
         "salt_of_random",
         "set_config_by_name",

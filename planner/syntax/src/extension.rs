@@ -2,10 +2,16 @@
 //! nothing.
 
 /// Name, version, description, whether PostgreSQL trusts it.
-pub const AVAILABLE: [(&str, &str, &str, bool); 8] = [
+pub const AVAILABLE: [(&str, &str, &str, bool); 9] = [
     ("btree_gin", "1.3", "GIN indexes on scalar types", true),
     ("btree_gist", "1.7", "GiST indexes on scalar types", true),
     ("citext", "1.6", "case-insensitive text", true),
+    (
+        "pg_stat_statements",
+        "1.10",
+        "statistics of statements",
+        false,
+    ),
     (
         "pg_trgm",
         "1.6",
@@ -32,7 +38,14 @@ pub(crate) fn is_built_in(extension: &str) -> bool {
 pub fn has_function(name: &str) -> bool {
     matches!(
         name,
-        "digest" | "hmac" | "crypt" | "gen_salt" | "unaccent" | "gen_random_uuid" | "uuid_nil"
+        "digest"
+            | "hmac"
+            | "crypt"
+            | "gen_salt"
+            | "unaccent"
+            | "gen_random_uuid"
+            | "uuid_nil"
+            | "pg_stat_statements_reset"
     ) || name.starts_with("uuid_generate_")
         || name.starts_with("uuid_ns_")
 }

@@ -18,5 +18,6 @@ pub mod error;
 pub mod extension;
 pub mod hoist;
 pub mod name;
+pub mod normalize;
 pub mod parse;
 pub mod similar;

@@ -27,6 +27,7 @@ mod memory;
 pub mod metrics;
 mod panics;
 pub mod print;
+mod processor;
 mod rng;
 pub mod sim;
 mod skew;
@@ -37,6 +38,7 @@ pub use clock::{Clock, Instant, RealClock};
 pub use disk::{Disk, DiskFile, DiskLock, OpenMode, RealDisk};
 pub use memory::Memory;
 pub use panics::log_caught_panics_once;
+pub use processor::measure_cpu_seconds;
 pub use rng::{RealRng, Rng};
 pub use skew::{ClockOrderError, SkewedClock};
 pub use spawn::{

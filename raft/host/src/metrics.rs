@@ -13,10 +13,10 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 
 use prometheus::core::Collector;
 use prometheus::proto::MetricFamily;
+use prometheus::{Counter, HistogramOpts, Opts, Registry, TextEncoder};
 pub use prometheus::{
     Gauge, GaugeVec, Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
 };
-use prometheus::{HistogramOpts, Opts, Registry, TextEncoder};
 
 /// Buckets for durations in seconds, from 10 microseconds to 10 seconds.
 pub const SECONDS_BUCKETS: &[f64] = &[
@@ -93,6 +93,11 @@ fn add_old_names(families: &mut Vec<MetricFamily>) {
 /// A counter; `name` ends in `_total`.
 pub fn counter(name: &str, help: &str) -> IntCounter {
     known(name, || IntCounter::new(name, help))
+}
+
+/// A counter of fractions, for seconds.
+pub(crate) fn counter_f64(name: &str, help: &str) -> Counter {
+    known(name, || Counter::new(name, help))
 }
 
 /// Counters distinguished by `labels`.

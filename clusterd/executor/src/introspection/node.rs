@@ -6,7 +6,7 @@ use node::lead::{GroupInfo, ProcessState};
 use node::membership::Neighbour;
 use protocol::cluster::ReplicaProgress;
 use raft::{GroupStatus, Progress};
-use repr::{Datum, GlobalId, NodeId, ReplicaId, RowArena};
+use repr::{Datum, GlobalId, NodeId, PgTimestamp, ReplicaId, RowArena};
 use session::adapter::Adapter;
 use state::{Leaving, NodeStatus, State};
 use std::collections::BTreeMap;
@@ -190,12 +190,11 @@ pub(super) fn processes(adapter: &Adapter, catalog: &Catalog, table: &mut Table)
 
 /// The progress of each view and index on each replica, according to the replicas' nodes.
 pub(super) fn hydration(adapter: &Adapter, catalog: &Catalog, table: &mut Table) {
+    let objects = served_objects(catalog);
     for of in adapter.clusters.reported_builds() {
-        let object = catalog.object_of(of.dataflow);
-        // If an object has several dataflows, show the one that serves reads.
-        if catalog.item(object).is_none() || catalog.dataflow_of(object) != of.dataflow {
+        let Some(object) = objects.get(&of.dataflow) else {
             continue;
-        }
+        };
         table.add(&[
             ("object_id", Datum::String(&object.to_string())),
             ("cluster_id", number(of.cluster.0)),
@@ -205,6 +204,15 @@ pub(super) fn hydration(adapter: &Adapter, catalog: &Catalog, table: &mut Table)
             ("bytes", number(of.bytes)),
         ]);
     }
+}
+
+/// Views and indexes by the dataflow that serves their reads. An object may have others.
+pub(super) fn served_objects(catalog: &Catalog) -> BTreeMap<GlobalId, GlobalId> {
+    catalog
+        .items
+        .maintained()
+        .map(|item| (catalog.dataflow_of(item.id), item.id))
+        .collect()
 }
 
 /// The authority of the certificates that nodes show to clients, and whether this node has one of
@@ -299,15 +307,22 @@ pub(super) fn maybe(n: Option<u64>) -> Datum<'static> {
     n.map_or(Datum::Null, number)
 }
 
-fn seconds(duration: Option<Duration>) -> Datum<'static> {
+pub(super) fn timestamp(unix_us: u64) -> Datum<'static> {
+    Datum::TimestampTz(PgTimestamp::from_unix_micros(unix_us as i64).unwrap_or(PgTimestamp(0)))
+}
+
+pub(super) fn seconds(duration: Option<Duration>) -> Datum<'static> {
     duration.map_or(Datum::Null, |d| Datum::from(d.as_secs_f64()))
 }
 
 /// The memory of each view and index, on the replica where it takes most.
 pub(super) fn maintained_bytes(adapter: &Adapter, catalog: &Catalog) -> BTreeMap<GlobalId, u64> {
-    let mut sizes = BTreeMap::new();
+    let (objects, mut sizes) = (served_objects(catalog), BTreeMap::new());
     for of in adapter.clusters.reported_builds() {
-        let size = sizes.entry(catalog.object_of(of.dataflow)).or_insert(0);
+        let Some(object) = objects.get(&of.dataflow) else {
+            continue;
+        };
+        let size = sizes.entry(*object).or_insert(0);
         *size = of.bytes.max(*size);
     }
     sizes

@@ -97,7 +97,7 @@ pub(super) fn statistics(session: &Session, catalog: &Catalog, table: &mut Table
 }
 
 /// The materialized views and indexes of the session's database.
-fn maintained<'c>(
+pub(super) fn maintained<'c>(
     session: &Session,
     catalog: &'c Catalog,
 ) -> impl Iterator<Item = &'c Item> + use<'c> {

@@ -137,6 +137,25 @@ pub(super) fn connector_statistics(
     }
 }
 
+/// The lag of each source and sink in seconds. It is unknown for one that does not run, unless it
+/// was behind already.
+pub(super) fn connector_lags(
+    adapter: &Adapter,
+    context: &Context,
+    state: &State,
+) -> Vec<(GlobalId, Option<f64>)> {
+    let lag = |item: &Item| {
+        if !item.has_progress() {
+            return (!is_paused(adapter, item)).then_some(0.0);
+        }
+        let source = connector_state(adapter, state, item).source;
+        (source.status == "running" || source.behind_since.is_some())
+            .then(|| lag_seconds(adapter, &source))
+    };
+    let items = connectors_here(context, state, false).chain(connectors_here(context, state, true));
+    items.map(|item| (item.id, lag(item))).collect()
+}
+
 /// For EXPLAIN TIMESTAMP: how up to date a table is that a source writes.
 pub fn source_line(adapter: &Adapter, state: &State, table: &Item) -> Option<String> {
     let upstream = state.catalog().rules.upstream_of(table.id)?;

@@ -14,4 +14,5 @@ pub fn count_error(error: &SqlError) {
         )
     });
     ERRORS.with_label_values(&[error.sqlstate.as_str()]).inc();
+    session::monitoring::history::count_error();
 }

@@ -295,7 +295,8 @@ async fn run_statement_with(
             &cached.prepared.desc,
             &session.txn.read_point,
         ) else {
-            return run::run(session, Arc::clone(&cached.prepared), &Params::from(values)).await;
+            return run::run_nested(session, Arc::clone(&cached.prepared), &Params::from(values))
+                .await;
         };
         let evaluate =
             || plan::guarded(|| expression.evaluate(&values, point.ts, &session.context.eval));
@@ -318,7 +319,8 @@ async fn run_statement_with(
         .await;
     match prepared.and_then(check_can_be_undone) {
         Ok(prepared) => {
-            let output = run::run(session, Arc::clone(&prepared), &Params::from(values)).await?;
+            let output =
+                run::run_nested(session, Arc::clone(&prepared), &Params::from(values)).await?;
             plans.insert(session, prepared);
             Ok(output)
         }

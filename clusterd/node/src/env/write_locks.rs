@@ -99,8 +99,8 @@ pub async fn report(env: &Env) -> Option<LockReport> {
         return None;
     }
     let message = Message::new(Lane::Control, Kind::LOCK_REPORT, Bytes::new());
-    let answer = env.transport.call(env.leader()?, message, REPORT_WITHIN);
-    LockReport::decode(&answer.await.ok()?).ok()
+    let answer = env.request_report(env.leader()?, message, REPORT_WITHIN);
+    LockReport::decode(&answer.await?).ok()
 }
 
 pub fn metrics(env: &Env) -> &LockMetrics {

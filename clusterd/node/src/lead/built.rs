@@ -204,6 +204,8 @@ fn exports_of_indexes(catalog: &Catalog) -> BTreeMap<ClusterId, BTreeMap<GlobalI
 /// Whether some replica's export is complete beyond the time at which it began.
 fn is_built(info: &ClusterInfo, export: GlobalId) -> bool {
     let is_beyond = |since: Timestamp, upper: Option<Timestamp>| upper.is_none_or(|u| u > since);
-    let mut exports = info.exports.iter();
-    exports.any(|(id, since, upper)| *id == export && is_beyond(*since, *upper))
+    let found = info.exports.binary_search_by_key(&export, |(id, ..)| *id);
+    found
+        .map(|at| info.exports[at])
+        .is_ok_and(|(_, since, upper)| is_beyond(since, upper))
 }

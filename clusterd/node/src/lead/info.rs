@@ -34,19 +34,28 @@ impl Clusters {
     /// Requests reports from the leaders of all CLUSTERs, for [`Clusters::frontiers`],
     /// [`Clusters::leader_reports`] and [`Clusters::reported_replicas`].
     pub async fn refresh_leader_reports(&self) {
-        let sites = self.all_sites();
-        let asked = sites.into_iter().map(|site| -> BoxFuture<'static, ()> {
-            Box::pin(async move { drop(site.refresh_info().await) })
-        });
-        futures::future::join_all(asked).await;
         let me = self.shared.node;
         let leaders = self
-            .leader_reports()
+            .current_reports()
+            .await
             .into_iter()
-            .map(|(_, info)| info.leader);
+            .map(|info| info.leader);
         let others: BTreeSet<NodeId> = leaders.filter(|leader| *leader != me).collect();
         let progress = self.progress(others.into_iter().collect()).await;
         *self.progress.lock() = progress;
+    }
+
+    /// The reports of those leaders that answer now.
+    pub(super) async fn current_reports(&self) -> Vec<ClusterInfo> {
+        let sites = self.all_sites();
+        let asked = sites.into_iter().map(|site| -> BoxFuture<'static, _> {
+            Box::pin(async move { site.refresh_info().await })
+        });
+        futures::future::join_all(asked)
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// Requests the progress of dataflows from all nodes with replicas, for
@@ -267,8 +276,8 @@ impl Shared {
         body: Vec<u8>,
     ) -> Option<T> {
         let message = Message::new(Lane::Control, kind, body);
-        let answer = self.transport.call(node, message, TELL_WITHIN).await;
-        cluster::decode(CALL_BYTES_MAX, &answer.ok()?).ok()
+        let answer = self.env.request_report(node, message, TELL_WITHIN).await;
+        cluster::decode(CALL_BYTES_MAX, &answer?).ok()
     }
 }
 

@@ -225,8 +225,11 @@ impl Site {
             dataflows: dataflows.to_vec(),
         };
         let message = Message::new(Lane::Peek, Kind::MEASURE, cluster::encode(&call));
-        let answer = self.shared.transport.call(node, message, MEASURE_WITHIN);
-        cluster::decode(CALL_BYTES_MAX, &answer.await.ok()?).ok()
+        let answer = self
+            .shared
+            .env
+            .request_report(node, message, MEASURE_WITHIN);
+        cluster::decode(CALL_BYTES_MAX, &answer.await?).ok()
     }
 
     fn may_ask_others(&self) -> bool {

@@ -172,6 +172,7 @@ impl Neighbours {
             }
             self.compare(node, info);
         }
+        self.env.set_silent(node, info.is_none());
         let mut known = self.known.lock();
         let neighbour = known.entry(node).or_insert(Neighbour {
             silent_since: None,

@@ -2,6 +2,7 @@
 
 use crate::adapter::backup::Backup;
 use crate::messages::Messages;
+use crate::monitoring::statements::RowCounter;
 use crate::registry::CancelHandle;
 use crate::statement::copy::{CopyIn, CopyOut};
 use crate::statement::subscription::Subscription;
@@ -43,7 +44,10 @@ pub struct RowSet {
 enum Rows {
     Gathered(std::vec::IntoIter<Row>),
     /// Computed while they are sent.
-    Scanned(Box<dyn Iterator<Item = Result<Row>> + Send + Sync>),
+    Scanned(
+        Box<dyn Iterator<Item = Result<Row>> + Send + Sync>,
+        Option<RowCounter>,
+    ),
 }
 
 impl RowSet {
@@ -58,7 +62,7 @@ impl RowSet {
         rows: impl Iterator<Item = Result<Row>> + Send + Sync + 'static,
         tag: &'static str,
     ) -> Self {
-        RowSet::of(desc, Rows::Scanned(Box::new(rows)), tag)
+        RowSet::of(desc, Rows::Scanned(Box::new(rows), None), tag)
     }
 
     fn of(desc: Arc<RelationDesc>, rows: Rows, tag: &'static str) -> Self {
@@ -99,7 +103,13 @@ impl RowSet {
     pub fn next_row(&mut self) -> Result<Option<Row>> {
         let row = match &mut self.rows {
             Rows::Gathered(rows) => Ok(rows.next()),
-            Rows::Scanned(rows) => rows.next().transpose(),
+            Rows::Scanned(rows, counter) => {
+                let row = rows.next();
+                if let (Some(_), Some(counter)) = (&row, counter) {
+                    counter.rows += 1;
+                }
+                row.transpose()
+            }
         };
         match row.as_ref().unwrap_or(&None) {
             Some(_) => self.sent += 1,
@@ -107,6 +117,13 @@ impl RowSet {
             None => (self.rows, self.share) = (Rows::Gathered(vec![].into_iter()), None),
         }
         row
+    }
+
+    /// Has the rows counted, if they are computed while they are sent.
+    pub(crate) fn count_scanned(&mut self, new: impl FnOnce() -> RowCounter) {
+        if let Rows::Scanned(_, counter) = &mut self.rows {
+            *counter = Some(new());
+        }
     }
 
     /// The rows that are left.
@@ -160,8 +177,11 @@ impl RowSet {
     /// # Errors
     /// If the result is too large.
     pub fn gather(&mut self, cancel: &CancelHandle, pool: &Arc<Pool>) -> Result<()> {
-        if let Rows::Scanned(rows) = &mut self.rows {
+        if let Rows::Scanned(rows, counter) = &mut self.rows {
             let rows = host::block_in_place(|| gather(rows, cancel, pool))?;
+            if let Some(counter) = counter {
+                counter.rows += rows.len() as u64;
+            }
             self.rows = Rows::Gathered(rows.into_iter());
         }
         Ok(())
@@ -172,7 +192,7 @@ impl RowSet {
     pub fn remaining(&self) -> &[Row] {
         match &self.rows {
             Rows::Gathered(rows) => rows.as_slice(),
-            Rows::Scanned(_) => &[],
+            Rows::Scanned(..) => &[],
         }
     }
 }

@@ -10,7 +10,7 @@ use planner::statement::rights::Needs;
 use repr::error::Result;
 use repr::{Datum, PgTimestamp, RelationDesc, RowArena, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use syntax::ast::Statement;
 use system_catalog::table::Table;
 
@@ -23,6 +23,8 @@ pub struct Source {
     pub declared: Vec<Option<SqlType>>,
     /// The first parameters, if they are variables of a block.
     pub variables: Arc<[Variable]>,
+    /// Its id in `pg_stat_statements`, from its first execution on.
+    pub query_id: OnceLock<i64>,
 }
 
 impl Source {
@@ -32,6 +34,7 @@ impl Source {
             statement,
             declared,
             variables: Arc::default(),
+            query_id: OnceLock::new(),
         }
     }
 }

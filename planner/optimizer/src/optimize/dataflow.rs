@@ -104,11 +104,19 @@ fn plan_dataflow(
         .into_iter()
         .find(|id| catalog.is_builtin(*id))
     {
-        let message = format!(
-            "cannot maintain a query over the system relation \"{}\"",
-            catalog.name(id)
-        );
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        let name = match planner::builtin::by_id(id) {
+            Some(relation) => format!("{}.{}", relation.schema, relation.name),
+            None => catalog.name(id),
+        };
+        let action = match export {
+            ExportSpec::Subscribe { .. } => "subscribe to",
+            ExportSpec::MaterializedView { .. }
+            | ExportSpec::Index { .. }
+            | ExportSpec::Transient { .. } => "maintain a query over",
+        };
+        let message = format!("cannot {action} the system relation \"{name}\"");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_hint("Its rows are computed when it is read. Repeat a SELECT instead."));
     }
     let mut exec = build(name.to_owned(), mir, export, catalog, cluster, keys)?;
     exec.depends_on.extend(inlined);

@@ -34,6 +34,8 @@ pub enum SequenceCall {
     /// `pg_cancel_backend(pid)` or `pg_terminate_backend(pid)`; the answer is whether there was
     /// such a session.
     Stop { pid: i32, terminate: bool },
+    /// `pg_stat_statements_reset()`.
+    ResetStatements,
 }
 
 /// A call of a function of advisory locks.

@@ -52,7 +52,9 @@ pub(super) fn lock_function(
     let (function, types, ty): (_, &[SqlType], _) =
         match (name, LockFunction::by_name(name), args.len()) {
             ("pg_notify", _, 2) => ("pg_notify", &text, SqlType::Void),
-            ("pg_advisory_unlock_all", _, 0) => (name, &[], SqlType::Void),
+            ("pg_advisory_unlock_all" | "pg_stat_statements_reset", _, 0) => {
+                (name, &[], SqlType::Void)
+            }
             ("pg_cancel_backend", _, 1) => (name, &int4[..1], SqlType::Bool),
             // The second one says how long to wait, and nobody waits.
             ("pg_terminate_backend", _, 1 | 2) => (name, &int4[..1], SqlType::Bool),
@@ -80,7 +82,7 @@ pub(super) fn lock_function(
             .try_coerce(arg.clone(), ty, CastContext::Implicit);
         planned.push(arg.map_err(|_| func::no_function(name, &given, at))?);
     }
-    // These two concern only this node.
+    // These two write nothing to the log.
     if !name.ends_with("_backend") {
         check_session_has_locks(qcx.session, name)?;
     }

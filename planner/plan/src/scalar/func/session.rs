@@ -46,6 +46,16 @@ pub(super) static TABLE: &[FuncDef] = &[
     })
     .asking_session()
     .since(Level(1)),
+    FuncDef::fallible("pg_stat_statements_reset", |ctx, ty, _, _| {
+        ask(
+            ctx,
+            ty,
+            "pg_stat_statements_reset",
+            SequenceCall::ResetStatements,
+        )
+    })
+    .asking_session()
+    .since(Level(2)),
     FuncDef::null_aware("pg_notify", |ctx, ty, a, _| {
         let text = |datum: Datum<'_>| match datum {
             Datum::Null => String::new(),

@@ -1,0 +1,64 @@
+//! System relations with measurements: the history of metrics, round trips, and lag.
+
+use super::node::{maybe, number, seconds, timestamp};
+use super::operators::maintained;
+use super::sources::connector_lags;
+use repr::{Datum, GlobalId};
+use session::Session;
+use session::monitoring::reports::Reports;
+use state::State;
+use system_catalog::table::Table;
+
+pub(super) fn history(reports: &Reports, table: &mut Table) {
+    for (node, of) in &reports.samples {
+        table.add(&[
+            ("node_id", number(node.0)),
+            ("occurred_at", timestamp(of.unix_us)),
+            (
+                "statements_per_second",
+                Datum::from(of.statements_per_second),
+            ),
+            ("errors_per_second", Datum::from(of.errors_per_second)),
+            ("latency_p50_seconds", float(of.latency_p50_seconds)),
+            ("latency_p99_seconds", float(of.latency_p99_seconds)),
+            ("lag_seconds", float(of.lag_seconds)),
+            ("cpu_cores", float(of.cpu_cores)),
+            ("cpu_seconds", float(of.cpu_seconds)),
+            ("resident_bytes", maybe(of.resident_bytes)),
+            ("memory_limit_bytes", maybe(of.memory_limit_bytes)),
+            ("disk_free_bytes", maybe(of.disk_free_bytes)),
+        ]);
+    }
+}
+
+pub(super) fn round_trips(reports: &Reports, table: &mut Table) {
+    for (node, trip) in &reports.round_trips {
+        table.add(&[
+            ("node_id", number(node.0)),
+            ("peer_id", number(trip.peer.0)),
+            ("round_trip_seconds", float(trip.seconds)),
+        ]);
+    }
+}
+
+pub(super) fn object_lag(session: &Session, state: &State, table: &mut Table) {
+    let mut add = |id: GlobalId, lag: Datum<'static>| {
+        table.add(&[
+            ("object_id", Datum::String(&id.to_string())),
+            ("lag_seconds", lag),
+        ]);
+    };
+    for item in maintained(session, state.catalog()) {
+        add(
+            item.id,
+            seconds(session.reports.lags.get(&item.id).copied()),
+        );
+    }
+    for (id, lag) in connector_lags(&session.adapter, &session.context, state) {
+        add(id, float(lag));
+    }
+}
+
+fn float(value: Option<f64>) -> Datum<'static> {
+    value.map_or(Datum::Null, Datum::from)
+}

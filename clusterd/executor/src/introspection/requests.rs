@@ -1,0 +1,91 @@
+//! Which system relations need which reports. A query is computed without waiting, so they are
+//! requested before it.
+
+use host::BoxFuture;
+use node::env::write_locks;
+use planner::builtin;
+use protocol::monitoring::{MonitorCall, SessionReport, Wait};
+use repr::GlobalId;
+use session::adapter::Adapter;
+use session::monitoring::reports::{Reports, collect};
+use std::collections::BTreeSet;
+
+/// Requests what these relations show, all at once, so that waits for a dead node do not add up.
+pub(crate) fn request_reports<'a>(
+    adapter: &'a Adapter,
+    ids: &BTreeSet<GlobalId>,
+) -> BoxFuture<'a, Reports> {
+    let names = ids.iter().filter_map(|id| Some(builtin::by_id(*id)?.name));
+    Box::pin(request(adapter, names.collect()))
+}
+
+async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
+    let reads = |any: &[&str]| any.iter().any(|name| names.contains(name));
+    let clusters = &adapter.clusters;
+    let activity = reads(&["pg_stat_activity", "mz_session_activity"]);
+    let request_lags = || clusters.lags(adapter.monitor.settled());
+    let (sessions, statements, samples, events, round_trips, mut lags, locks, ..) = tokio::join!(
+        when(
+            activity || reads(&["pg_stat_ssl", "pg_stat_gssapi"]),
+            collect::<SessionReport>(adapter, MonitorCall::Sessions { pid: None })
+        ),
+        when(
+            reads(&["pg_stat_statements"]),
+            collect(adapter, MonitorCall::Statements)
+        ),
+        when(
+            reads(&["mz_metrics_history"]),
+            collect(adapter, MonitorCall::Samples)
+        ),
+        when(reads(&["mz_events"]), collect(adapter, MonitorCall::Events)),
+        when(
+            reads(&["mz_node_round_trips"]),
+            collect(adapter, MonitorCall::RoundTrips)
+        ),
+        when(reads(&["mz_object_lag"]), request_lags()),
+        when(
+            activity || reads(&["pg_locks", "mz_lock_waits"]),
+            write_locks::report(&adapter.env)
+        ),
+        when(
+            reads(&["mz_frontiers", "mz_cluster_leaders", "mz_replica_statuses"]),
+            clusters.refresh_leader_reports()
+        ),
+        when(
+            reads(&["mz_hydration_statuses", "mz_relation_sizes"]),
+            clusters.refresh_build_reports()
+        ),
+        when(
+            reads(&["mz_cluster_replica_processes"]),
+            clusters.refresh_process_reports()
+        ),
+        when(
+            reads(&["mz_dataflow_operator_statistics"]),
+            clusters.refresh_operator_reports()
+        ),
+    );
+    // These reports cover all objects, and mostly no session waits for one.
+    let awaits_objects = sessions
+        .iter()
+        .any(|(_, of)| matches!(of.wait, Some(Wait::Peek(_) | Wait::Dataflow { .. })));
+    if awaits_objects && reads(&["mz_session_activity"]) {
+        (lags, ()) = tokio::join!(request_lags(), clusters.refresh_build_reports());
+    }
+    Reports {
+        sessions,
+        statements,
+        samples,
+        events,
+        round_trips,
+        lags,
+        locks: locks.unwrap_or_default(),
+    }
+}
+
+async fn when<T: Default>(is_needed: bool, request: impl Future<Output = T>) -> T {
+    if is_needed {
+        request.await
+    } else {
+        T::default()
+    }
+}

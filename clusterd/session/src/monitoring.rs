@@ -1,0 +1,51 @@
+//! What a node records about itself for system relations: [`statements`], a [`history`] of
+//! metrics, and [`events`].
+//!
+//! All of it is bounded, lives in memory, and ends with the process. Nothing goes through the log,
+//! so it also works without a majority. A query collects it from all nodes ([`reports`]).
+
+pub mod events;
+pub mod history;
+pub mod reports;
+pub mod statements;
+
+use crate::adapter::Adapter;
+use events::{EventLog, Observer};
+use history::{History, Sampler};
+use repr::Timestamp;
+use statements::StatementTable;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+/// Longer than it takes until a leader knows the frontiers of idle dataflows.
+const OBSERVE_EVERY: Duration = Duration::from_millis(250);
+
+/// The records of one node.
+#[derive(Default)]
+pub struct Monitor {
+    statements: StatementTable,
+    history: History,
+    events: EventLog,
+    settled: AtomicU64,
+}
+
+impl Monitor {
+    /// A timestamp that every dataflow has passed unless it lags.
+    pub fn settled(&self) -> Timestamp {
+        self.settled.load(Relaxed)
+    }
+}
+
+/// Takes samples and notes events, for ever. It reads figures of the real machine, so simulated
+/// nodes do not run it.
+pub async fn run(adapter: Arc<Adapter>) {
+    let (mut observer, mut sampler) = (Observer::new(&adapter), Sampler::new(&adapter));
+    loop {
+        observer.observe(&adapter);
+        sampler.sample_if_due(&adapter);
+        let latest = adapter.env.storage().view().last_ts();
+        adapter.host.clock.sleep(OBSERVE_EVERY).await;
+        adapter.monitor.settled.store(latest, Relaxed);
+    }
+}

@@ -1,0 +1,195 @@
+//! Asks all nodes for their sessions and records, and answers them. Below feature level 2 a node
+//! asks only itself.
+
+use crate::adapter::Adapter;
+use crate::registry::{SessionInfo, slot_of_node, slot_of_pid};
+use bytes::Bytes;
+use futures::future::join_all;
+use host::BoxFuture;
+use mesh::{Message, Refusal, Request, Transport};
+use protocol::cluster::{CALL_BYTES_MAX, decode, encode};
+use protocol::monitoring::{Event, MonitorCall, RoundTrip, Sample, SessionReport, StatementReport};
+use protocol::write_locks::LockReport;
+use protocol::{Kind, Lane};
+use repr::{GlobalId, Level, NodeId};
+use serde::de::DeserializeOwned;
+use state::NodeStatus;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A node that takes longer is left out.
+const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+
+/// What was collected for the system relations of one query, by the node that reported it.
+#[derive(Default)]
+pub struct Reports {
+    pub sessions: Vec<(NodeId, SessionReport)>,
+    pub statements: Vec<(NodeId, StatementReport)>,
+    pub samples: Vec<(NodeId, Sample)>,
+    pub events: Vec<(NodeId, Event)>,
+    pub round_trips: Vec<(NodeId, RoundTrip)>,
+    pub lags: BTreeMap<GlobalId, Duration>,
+    pub locks: LockReport,
+}
+
+/// The lists with which the nodes answer.
+pub async fn collect<T: DeserializeOwned>(
+    adapter: &Adapter,
+    call: MonitorCall,
+) -> Vec<(NodeId, T)> {
+    let mut all = vec![];
+    for (node, list) in ask_each::<Vec<T>>(adapter, nodes(adapter), call).await {
+        all.extend(list.into_iter().flatten().map(|item| (node, item)));
+    }
+    all
+}
+
+/// Returns the nodes that have not confirmed it.
+pub async fn reset_statements(adapter: &Adapter) -> Vec<NodeId> {
+    let answers = ask_each::<()>(adapter, nodes(adapter), MonitorCall::ResetStatements).await;
+    answers
+        .into_iter()
+        .filter_map(|(node, done)| done.is_none().then_some(node))
+        .collect()
+}
+
+/// The session with this pid, if it exists and its node answers.
+pub async fn find_session(adapter: &Adapter, pid: i32) -> Option<(NodeId, SessionReport)> {
+    let mut nodes = nodes(adapter);
+    nodes.retain(|node| slot_of_node(*node) == slot_of_pid(pid));
+    let answers =
+        ask_each::<Vec<SessionReport>>(adapter, nodes, MonitorCall::Sessions { pid: Some(pid) })
+            .await;
+    answers
+        .into_iter()
+        .find_map(|(node, found)| Some((node, found?.pop()?)))
+}
+
+/// Cancels a session's statement, or ends the session. Returns whether its node has confirmed that.
+pub async fn signal(adapter: &Adapter, node: NodeId, pid: i32, terminate: bool) -> bool {
+    ask(adapter, node, MonitorCall::Signal { pid, terminate })
+        .await
+        .unwrap_or(false)
+}
+
+fn nodes(adapter: &Adapter) -> Vec<NodeId> {
+    let (state, own) = (adapter.env.storage().view(), adapter.gateway.node);
+    let present = state
+        .nodes()
+        .values()
+        .filter(|node| node.status != NodeStatus::Removed);
+    let others = present
+        .map(|node| node.id)
+        .filter(|node| *node != own && state.catalog().level >= Level(2));
+    let mut nodes: Vec<NodeId> = others.chain([own]).collect();
+    nodes.sort_unstable();
+    nodes
+}
+
+async fn ask_each<T: DeserializeOwned>(
+    adapter: &Adapter,
+    nodes: Vec<NodeId>,
+    call: MonitorCall,
+) -> Vec<(NodeId, Option<T>)> {
+    join_all(
+        nodes
+            .into_iter()
+            .map(|node| async move { (node, ask(adapter, node, call).await) }),
+    )
+    .await
+}
+
+async fn ask<T: DeserializeOwned>(adapter: &Adapter, node: NodeId, call: MonitorCall) -> Option<T> {
+    let bytes = if node == adapter.gateway.node {
+        answer(adapter, call)
+    } else {
+        let message = Message::new(Lane::Peek, Kind::MONITOR, encode(&call));
+        adapter
+            .env
+            .request_report(node, message, ANSWER_WITHIN)
+            .await?
+    };
+    decode(CALL_BYTES_MAX, &bytes).ok()
+}
+
+/// Registers the handler for other nodes.
+pub(crate) fn serve(adapter: &Arc<Adapter>, transport: &dyn Transport) {
+    let adapter = Arc::downgrade(adapter);
+    let handle = move |request: Request| -> BoxFuture<'static, Result<Bytes, Refusal>> {
+        let adapter = adapter.clone();
+        Box::pin(async move {
+            let call = decode(CALL_BYTES_MAX, &request.body)
+                .map_err(|error| Refusal::Malformed(error.to_string()))?;
+            let adapter = adapter.upgrade().ok_or(Refusal::Stopping)?;
+            Ok(answer(&adapter, call))
+        })
+    };
+    transport.serve_calls(Lane::Peek, Kind::MONITOR, Arc::new(handle));
+}
+
+fn answer(adapter: &Adapter, call: MonitorCall) -> Bytes {
+    let Adapter {
+        monitor, sessions, ..
+    } = adapter;
+    Bytes::from(match call {
+        MonitorCall::Sessions { pid: None } => encode(&session_reports(sessions.known())),
+        MonitorCall::Sessions { pid: Some(pid) } => {
+            encode(&session_reports(Vec::from_iter(sessions.find(pid))))
+        }
+        MonitorCall::Statements => encode(&monitor.statements.report()),
+        MonitorCall::Samples => encode(&monitor.history.report()),
+        MonitorCall::Events => encode(&monitor.events.report()),
+        MonitorCall::RoundTrips => encode(&round_trips(adapter)),
+        MonitorCall::ResetStatements => {
+            monitor.statements.reset();
+            encode(&())
+        }
+        MonitorCall::Signal { pid, terminate } if terminate => encode(&sessions.end_by_pid(pid)),
+        MonitorCall::Signal { pid, .. } => encode(&sessions.cancel_by_pid(pid)),
+    })
+}
+
+fn session_reports(sessions: Vec<SessionInfo>) -> Vec<SessionReport> {
+    let report = |session: SessionInfo| {
+        let doing = session.activity.doing();
+        SessionReport {
+            pid: session.pid,
+            user: session.user,
+            database: session.database,
+            client: session.client,
+            encrypted: session.encrypted,
+            cipher: session
+                .cipher
+                .map(|cipher| (cipher.version.to_owned(), cipher.name, cipher.bits)),
+            backend_start: session.activity.backend_start,
+            state: doing.state().to_owned(),
+            application: doing.application,
+            query_start: doing.query_start,
+            state_change: doing.state_change,
+            query: doing.query,
+            query_id: doing.query_id,
+            wait: doing.wait,
+        }
+    };
+    sessions.into_iter().map(report).collect()
+}
+
+fn round_trips(adapter: &Adapter) -> Vec<RoundTrip> {
+    let trips = adapter
+        .neighbours
+        .known()
+        .into_iter()
+        .map(|(peer, neighbour)| {
+            let time = adapter
+                .neighbours
+                .round_trip(peer, Lane::Control)
+                .or(neighbour.round_trip);
+            let time = time.filter(|_| neighbour.silent_since.is_none());
+            RoundTrip {
+                peer,
+                seconds: time.map(|time| time.as_secs_f64()),
+            }
+        });
+    trips.collect()
+}

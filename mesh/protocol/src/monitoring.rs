@@ -1,0 +1,130 @@
+//! What only one node knows: its sessions, its statistics, and what it has observed.
+
+use repr::{ClusterId, DatabaseId, GlobalId, NodeId, PgTimestamp, RoleId};
+use serde::{Deserialize, Serialize};
+use state::NodeStatus;
+use std::net::SocketAddr;
+
+/// Body of a call of [`Kind::MONITOR`](crate::Kind::MONITOR), in the encoding of
+/// [`crate::cluster`]. The sender checks privileges: the receiver does not know who asks.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum MonitorCall {
+    /// The answer is a list of [`SessionReport`]: of all sessions, or of that with this pid.
+    Sessions { pid: Option<i32> },
+    /// The answer is a list of [`StatementReport`].
+    Statements,
+    /// The answer is a list of [`Sample`].
+    Samples,
+    /// The answer is a list of [`Event`].
+    Events,
+    /// The answer is a list of [`RoundTrip`].
+    RoundTrips,
+    /// Discards the statistics of statements. The answer is `()`.
+    ResetStatements,
+    /// Cancels a session's statement, or ends the session. The answer is whether it exists. Must not
+    /// be retried: it could hit the next statement.
+    Signal { pid: i32, terminate: bool },
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SessionReport {
+    pub pid: i32,
+    pub user: String,
+    pub database: String,
+    pub application: String,
+    pub client: Option<SocketAddr>,
+    pub encrypted: bool,
+    /// Version of TLS, name and bits.
+    pub cipher: Option<(String, String, i32)>,
+    pub backend_start: PgTimestamp,
+    pub query_start: Option<PgTimestamp>,
+    pub state_change: Option<PgTimestamp>,
+    /// As in `pg_stat_activity`.
+    pub state: String,
+    pub query: String,
+    pub query_id: Option<i64>,
+    pub wait: Option<Wait>,
+}
+
+/// What a session waits for. Waits for locks are known where the locks are.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Wait {
+    Client,
+    /// `pg_sleep`.
+    Sleep,
+    /// A read of this materialized view or index.
+    Peek(GlobalId),
+    /// A temporary dataflow, which imports these materialized views and indexes.
+    Dataflow {
+        cluster: ClusterId,
+        imports: Vec<GlobalId>,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct StatementKey {
+    pub query_id: i64,
+    pub role: RoleId,
+    pub database: DatabaseId,
+}
+
+/// The successful executions of a statement on one node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StatementReport {
+    pub key: StatementKey,
+    /// Without constants.
+    pub query: String,
+    pub calls: u64,
+    pub rows: u64,
+    pub total_ns: u64,
+    pub min_ns: u64,
+    pub max_ns: u64,
+    /// The sum of the squares of the times in nanoseconds.
+    pub squares: f64,
+}
+
+/// A row of `mz_metrics_history`. Rates and latencies cover the time since the previous one.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Sample {
+    pub unix_us: u64,
+    pub statements_per_second: f64,
+    pub errors_per_second: f64,
+    pub latency_p50_seconds: Option<f64>,
+    pub latency_p99_seconds: Option<f64>,
+    pub lag_seconds: Option<f64>,
+    pub cpu_cores: Option<f64>,
+    pub cpu_seconds: Option<f64>,
+    pub resident_bytes: Option<u64>,
+    pub memory_limit_bytes: Option<u64>,
+    pub disk_free_bytes: Option<u64>,
+}
+
+/// Something that happened to `node`, with the time at which the reporting node noticed it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Event {
+    pub unix_us: u64,
+    pub node: NodeId,
+    pub change: Change,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Change {
+    /// `group`: a CLUSTER and the incarnation of its group; `None` for ENV.
+    Elected {
+        group: Option<(ClusterId, u64)>,
+        term: u64,
+    },
+    Started {
+        incarnation: u64,
+    },
+    Status(NodeStatus),
+    /// Whether it answers the reporting node.
+    Reachable(bool),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RoundTrip {
+    pub peer: NodeId,
+    /// `None`: it does not answer.
+    pub seconds: Option<f64>,
+}
