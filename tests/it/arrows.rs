@@ -34,7 +34,8 @@ const HEAVY: &[(&str, &[&str])] = &[
     ("axum", &["web"]),
     ("timely", &["compute"]),
     ("differential-dataflow", &["compute"]),
-    ("bincode", &["repr"]),
+    // Rows between the processes of a replica have no version.
+    ("bincode", &["repr", "compute"]),
     ("sqlparser", &["syntax"]),
 ];
 
