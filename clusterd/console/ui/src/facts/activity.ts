@@ -1,0 +1,69 @@
+import { maybeNumber, number, query, text, type RowOf } from "../server/query";
+
+export type Session = RowOf<typeof sessions>;
+export const sessions = query({
+  title: "Sessions",
+  everyMs: 1000,
+  sql: `
+    SELECT a.pid, s.node_id, a.usename, a.datname, a.application_name, a.client_addr,
+      a.state, a.query, s.waiting_for,
+      floor(date_part('epoch', now() - a.query_start)) AS seconds
+    FROM pg_stat_activity a LEFT JOIN mz_internal.mz_session_activity s ON s.pid = a.pid
+    WHERE a.application_name IS DISTINCT FROM 'console-watch' ORDER BY a.pid`,
+  columns: {
+    pid: text,
+    node_id: maybeNumber,
+    usename: text,
+    datname: text,
+    application_name: text,
+    client_addr: text,
+    state: text,
+    query: text,
+    waiting_for: text,
+    seconds: maybeNumber,
+  },
+});
+
+export const waitOf = (pid: number) =>
+  query({
+    title: "What the statement waits for",
+    everyMs: 500,
+    params: [String(pid)],
+    sql: "SELECT waiting_for FROM mz_internal.mz_session_activity WHERE pid = $1::int",
+    columns: { waiting_for: text },
+  });
+
+export const lockWaits = query({
+  title: "Lock waits",
+  everyMs: 1000,
+  sql: "SELECT pid, blocked_by FROM mz_internal.mz_lock_waits ORDER BY 1, 2",
+  columns: { pid: text, blocked_by: text },
+});
+
+export const statements = query({
+  title: "Statements by fingerprint",
+  everyMs: 3000,
+  sql: `
+    SELECT s.query, r.name AS role, s.calls, s.rows,
+      s.total_exec_time, s.mean_exec_time, s.max_exec_time
+    FROM pg_stat_statements s LEFT JOIN mz_roles r ON r.oid = s.userid
+    ORDER BY s.total_exec_time DESC LIMIT 500`,
+  columns: {
+    query: text,
+    role: text,
+    calls: number,
+    rows: number,
+    total_exec_time: number,
+    mean_exec_time: number,
+    max_exec_time: number,
+  },
+});
+
+export const events = query({
+  title: "Events",
+  everyMs: 2000,
+  sql: `
+    SELECT date_part('epoch', occurred_at) AS epoch, node_id, kind, message
+    FROM mz_internal.mz_events ORDER BY occurred_at DESC, node_id LIMIT 1000`,
+  columns: { epoch: number, node_id: maybeNumber, kind: text, message: text },
+});

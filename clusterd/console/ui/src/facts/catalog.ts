@@ -1,0 +1,107 @@
+import { qualified, type Name } from "../lib/sql";
+import { boolean, number, query, text, type RowOf } from "../server/query";
+
+export const TYPES = ["table", "view", "materialized view", "index", "source", "sink"];
+
+export const hasDataflow = ({ type }: CatalogObject) => type === "materialized view" || type === "index";
+
+export type CatalogObject = RowOf<typeof objects>;
+/** The keys of tables are indexes without a CLUSTER; they show in their table's SQL. */
+export const objects = query({
+  title: "Objects",
+  everyMs: 3000,
+  sql: `
+    SELECT o.id, o.oid, s.name AS schema, o.name, replace(o.type, '-', ' ') AS type,
+      r.name AS owner, c.name AS cluster
+    FROM mz_objects o JOIN mz_schemas s ON s.id = o.schema_id
+      LEFT JOIN mz_roles r ON r.id = o.owner_id
+      LEFT JOIN mz_clusters c ON c.id = o.cluster_id
+    WHERE o.id LIKE 'u%' AND s.name NOT LIKE 'pg\\_temp%'
+      AND (o.type IN ('table', 'view', 'source', 'sink') OR o.cluster_id IS NOT NULL)
+    ORDER BY s.name, o.name`,
+  columns: { id: text, oid: text, schema: text, name: text, type: text, owner: text, cluster: text },
+});
+
+export const sizes = query({
+  title: "Sizes",
+  everyMs: 10_000,
+  sql: "SELECT oid, bytes FROM mz_internal.mz_relation_sizes ORDER BY oid",
+  columns: { oid: text, bytes: number },
+});
+
+export type Dependency = RowOf<typeof dependencies>;
+export const dependencies = query({
+  title: "What feeds what",
+  everyMs: 5000,
+  sql: `
+    SELECT referenced_object_id AS input, object_id AS reader
+    FROM mz_internal.mz_object_dependencies
+    UNION
+    SELECT source_id, id FROM mz_internal.mz_source_statuses WHERE source_id <> id
+    ORDER BY 1, 2`,
+  columns: { input: text, reader: text },
+});
+
+export type ColumnName = RowOf<typeof columnNames>;
+export const columnNames = query({
+  title: "Names for completion",
+  everyMs: 5000,
+  sql: `
+    SELECT s.name AS schema, r.name AS relation, c.name, c.type
+    FROM mz_relations r JOIN mz_schemas s ON s.id = r.schema_id JOIN mz_columns c ON c.id = r.id
+    ORDER BY r.oid, c.position`,
+  columns: { schema: text, relation: text, name: text, type: text },
+});
+
+export const columnsOf = ({ id }: CatalogObject) =>
+  query({
+    title: "Columns",
+    everyMs: 5000,
+    params: [id],
+    sql: `
+      SELECT c.name, c.type, c.nullable, c."default", m.comment
+      FROM mz_columns c
+        LEFT JOIN mz_internal.mz_comments m ON m.id = c.id AND m.object_sub_id = c.position
+      WHERE c.id = $1 ORDER BY c.position`,
+    columns: { name: text, type: text, nullable: boolean, default: text, comment: text },
+  });
+
+export const commentOn = ({ id }: CatalogObject) =>
+  query({
+    title: "Comment",
+    everyMs: 10_000,
+    params: [id],
+    sql: "SELECT comment FROM mz_internal.mz_comments WHERE id = $1 AND object_sub_id IS NULL",
+    columns: { comment: text },
+  });
+
+export const privilegesOn = ({ oid }: CatalogObject) =>
+  query({
+    title: "Privileges",
+    everyMs: 5000,
+    params: [oid],
+    sql: `
+      SELECT coalesce(r.name, 'PUBLIC') AS role,
+        string_agg(DISTINCT a.privilege_type, ', ' ORDER BY a.privilege_type) AS privileges
+      FROM pg_class c CROSS JOIN aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a
+        LEFT JOIN mz_roles r ON r.oid = a.grantee
+      WHERE c.oid = $1::oid AND c.relkind <> 'i' GROUP BY 1 ORDER BY 1`,
+    columns: { role: text, privileges: text },
+  });
+
+export const definitionOf = (object: CatalogObject) =>
+  query({
+    title: "Definition",
+    everyMs: 5000,
+    sql: `SHOW CREATE ${object.type.toUpperCase()} ${qualified(object)}`,
+    columns: { create_sql: text },
+  });
+
+/** The error of a materialized view is a part of its content: only a read shows it. */
+export const probeOf = (view: Name) =>
+  query({
+    title: "Whether it can be read",
+    everyMs: 10_000,
+    sql: `SELECT 1 FROM ${qualified(view)} LIMIT 1`,
+    columns: {},
+  });

@@ -1,0 +1,86 @@
+import { boolean, maybeNumber, number, query, text, type RowOf } from "../server/query";
+
+export const databases = query({
+  title: "Databases",
+  everyMs: 10_000,
+  sql: `
+    SELECT name FROM mz_databases
+    WHERE has_database_privilege(oid, 'CONNECT') ORDER BY name`,
+  columns: { name: text },
+});
+
+export type Node = RowOf<typeof nodes>;
+export const nodes = query({
+  title: "Nodes",
+  everyMs: 500,
+  sql: `
+    SELECT n.id, n.sql_addr, n.status, n.version, l.role, l.reachable,
+      ceil(l.silent_seconds) AS silent_seconds
+    FROM mz_nodes n JOIN mz_internal.mz_node_liveness l ON l.node_id = n.id
+    ORDER BY n.id`,
+  columns: {
+    id: number,
+    sql_addr: text,
+    status: text,
+    version: text,
+    role: text,
+    reachable: boolean,
+    silent_seconds: maybeNumber,
+  },
+});
+
+export type Cluster = RowOf<typeof clusters>;
+export const clusters = query({
+  title: "CLUSTERs and their leaders",
+  everyMs: 3000,
+  sql: `
+    SELECT c.name, c.workers, l.node_id AS leader
+    FROM mz_clusters c LEFT JOIN mz_internal.mz_cluster_leaders l ON l.cluster_id = c.id
+    ORDER BY c.name`,
+  columns: { name: text, workers: number, leader: maybeNumber },
+});
+
+export type Process = RowOf<typeof processes>;
+export const processes = query({
+  title: "Replicas",
+  everyMs: 3000,
+  sql: `
+    SELECT cluster, replica, node, status, reason
+    FROM mz_internal.mz_cluster_replica_processes ORDER BY cluster, replica, process`,
+  columns: { cluster: text, replica: text, node: maybeNumber, status: text, reason: text },
+});
+
+export const roundTrips = query({
+  title: "Round trips",
+  everyMs: 10_000,
+  sql: `
+    SELECT node_id, peer_id, round_trip_seconds
+    FROM mz_internal.mz_node_round_trips ORDER BY 1, 2`,
+  columns: { node_id: number, peer_id: number, round_trip_seconds: maybeNumber },
+});
+
+export type Sample = RowOf<typeof samples>;
+export const samples = query({
+  title: "The last hour",
+  everyMs: 10_000,
+  sql: `
+    SELECT date_part('epoch', occurred_at) AS epoch, node_id,
+      statements_per_second::real AS statements, errors_per_second::real AS errors,
+      latency_p50_seconds::real AS p50, latency_p99_seconds::real AS p99,
+      lag_seconds::real AS lag, cpu_cores::real AS cores,
+      resident_bytes, memory_limit_bytes, disk_free_bytes
+    FROM mz_internal.mz_metrics_history ORDER BY 1, 2`,
+  columns: {
+    epoch: number,
+    node_id: number,
+    statements: maybeNumber,
+    errors: maybeNumber,
+    p50: maybeNumber,
+    p99: maybeNumber,
+    lag: maybeNumber,
+    cores: maybeNumber,
+    resident_bytes: maybeNumber,
+    memory_limit_bytes: maybeNumber,
+    disk_free_bytes: maybeNumber,
+  },
+});

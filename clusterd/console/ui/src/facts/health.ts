@@ -1,0 +1,51 @@
+import { boolean, maybeNumber, number, query, text, type RowOf } from "../server/query";
+
+/** From this lag on, an object counts as behind. */
+export const BEHIND_SECONDS = 2;
+export const FAR_BEHIND_SECONDS = 30;
+
+export const lags = query({
+  title: "Lag",
+  everyMs: 2000,
+  sql: `
+    SELECT object_id AS id, floor(lag_seconds) AS seconds
+    FROM mz_internal.mz_object_lag ORDER BY 1`,
+  columns: { id: text, seconds: maybeNumber },
+});
+
+export type Lagging = RowOf<typeof lagging>;
+export const lagging = query({
+  title: "Objects that are behind",
+  everyMs: 2000,
+  sql: `
+    SELECT object_id AS id, floor(lag_seconds) AS seconds
+    FROM mz_internal.mz_object_lag WHERE lag_seconds >= ${BEHIND_SECONDS} ORDER BY 2 DESC, 1`,
+  columns: { id: text, seconds: number },
+});
+
+export type Build = RowOf<typeof builds>;
+export const builds = query({
+  title: "Views and indexes that no replica has built yet",
+  everyMs: 3000,
+  sql: `
+    SELECT object_id AS id, max(read_percent) AS percent
+    FROM mz_internal.mz_hydration_statuses
+    GROUP BY 1 HAVING NOT bool_or(hydrated) ORDER BY 1`,
+  columns: { id: text, percent: number },
+});
+
+export type Connector = RowOf<typeof connectors>;
+export const connectors = query({
+  title: "Status of sources and sinks",
+  everyMs: 3000,
+  sql: `
+    SELECT id, source_id, status, error, hint,
+      status IN ('stalled', 'paused', 'failed') AS stopped
+    FROM (
+      SELECT id, nullif(source_id, id) AS source_id, status, error, hint
+      FROM mz_internal.mz_source_statuses
+      UNION ALL
+      SELECT id, NULL, status, error, hint FROM mz_internal.mz_sink_statuses
+    ) c ORDER BY id`,
+  columns: { id: text, source_id: text, status: text, error: text, hint: text, stopped: boolean },
+});

@@ -1,0 +1,31 @@
+import type { Column } from "../server/protocol";
+
+export type Sortable = string | number | null | undefined;
+
+export const isNumeric = ({ type }: Column) =>
+  /^(smallint|integer|bigint|int[248]|real|double precision|float[48]|numeric(\(.*\))?|oid)$/.test(type);
+
+const collator = new Intl.Collator("en", { numeric: true });
+
+/** Ascending order with NULL last, as in SQL. */
+export function compare(a: Sortable, b: Sortable, numeric = false): number {
+  if (a === null || a === undefined) return b === null || b === undefined ? 0 : 1;
+  if (b === null || b === undefined) return -1;
+  if (!numeric) return collator.compare(String(a), String(b));
+  const [x, y] = [Number(a), Number(b)];
+  if (Number.isNaN(x) || Number.isNaN(y)) return Number(Number.isNaN(x)) - Number(Number.isNaN(y));
+  // Large integers may differ only in digits that a double lacks.
+  return x === y ? Math.sign(x) * collator.compare(String(a), String(b)) : x - y;
+}
+
+export const sum = (values: (number | null)[]) => values.reduce<number>((total, value) => total + (value ?? 0), 0);
+
+export function groupBy<T, K>(items: Iterable<T>, keyOf: (item: T) => K): Map<K, T[]> {
+  const groups = new Map<K, T[]>();
+  for (const item of items) {
+    const group = groups.get(keyOf(item));
+    if (group) group.push(item);
+    else groups.set(keyOf(item), [item]);
+  }
+  return groups;
+}

@@ -1,0 +1,116 @@
+import { Code } from "../../components/code";
+import { ErrorMessage, Loaded } from "../../components/feedback";
+import { Card, Facts, Page, type PageProps } from "../../components/layout";
+import { Table } from "../../components/table";
+import {
+  columnsOf,
+  commentOn,
+  definitionOf,
+  hasDataflow,
+  privilegesOn,
+  probeOf,
+  TYPES,
+  type CatalogObject,
+} from "../../facts/catalog";
+import { bytes } from "../../lib/format";
+import { href, objectHref, selectedName } from "../../lib/route";
+import { displayName, qualified } from "../../lib/sql";
+import { useWatch } from "../../server/watch";
+import { Graph } from "./graph";
+import { ObjectList, useSizes } from "./list";
+import { Lookup } from "./lookup";
+import { statusBadge, useStatuses } from "./status";
+
+export function CatalogPage({ params, hello }: PageProps) {
+  const name = selectedName(params);
+  if (name) return <Lookup name={name}>{(object, all) => <Details object={object} all={all} />}</Lookup>;
+  return (
+    <Page title="Catalog" note={`The tables, views, indexes, sources and sinks of database ${hello.database}.`}>
+      <ObjectList title="Objects" page="catalog" types={TYPES} />
+    </Page>
+  );
+}
+
+function Details({ object, all }: { object: CatalogObject; all: CatalogObject[] }) {
+  const statusOf = useStatuses();
+  const status = statusOf(object);
+  const size = useSizes()(object);
+  const columns = useWatch(columnsOf(object));
+  const definition = useWatch(definitionOf(object));
+  const privileges = useWatch(privilegesOn(object));
+  const comment = useWatch(commentOn(object)).rows[0]?.comment;
+  // A read of a view that is behind would wait.
+  const probe = useWatch(object.type === "materialized view" && status?.tone === "good" ? probeOf(object) : undefined);
+
+  const actions = (
+    <>
+      {object.type !== "index" && columns.rows.length > 0 && (
+        <>
+          <a class="button primary" href={objectHref("live", object)}>
+            Watch live
+          </a>
+          <a class="button" href={href("sql", { sql: `SELECT * FROM ${qualified(object)} LIMIT 100;` })}>
+            Query
+          </a>
+        </>
+      )}
+      {hasDataflow(object) && (
+        <a class="button" href={objectHref("inside", object)}>
+          Look inside
+        </a>
+      )}
+    </>
+  );
+  return (
+    <Page title={displayName(object)} note={comment} actions={actions}>
+      <ErrorMessage error={status?.error} />
+      <ErrorMessage error={probe.error}>
+        <p>Reading this view fails with this error.</p>
+      </ErrorMessage>
+      <Facts
+        facts={{
+          Type: object.type,
+          Status: statusBadge(probe.error ? { tone: "bad", label: "unreadable" } : status),
+          Size: size !== undefined && bytes(size),
+          CLUSTER: object.cluster,
+          Schema: object.schema,
+          Owner: object.owner,
+        }}
+      />
+      <Graph centre={object.id} objects={all} statusOf={statusOf} />
+      <div class="split">
+        <Card title="Columns">
+          <Loaded watched={columns}>
+            <Table
+              rows={columns.rows}
+              empty="It has no columns of its own."
+              columns={[
+                { title: "Name", cell: ({ name }) => <strong>{name}</strong> },
+                { title: "Type", cell: ({ type, nullable }) => <code>{nullable ? type : `${type} not null`}</code> },
+                { title: "Default", cell: (column) => <code>{column.default}</code> },
+                { title: "Comment", wide: true, cell: (column) => column.comment },
+              ]}
+            />
+          </Loaded>
+        </Card>
+        <Card title="Privileges">
+          <Loaded watched={privileges}>
+            <Table
+              rows={privileges.rows}
+              empty="None are granted."
+              columns={[
+                { title: "Role", cell: ({ role }) => <strong>{role}</strong> },
+                { title: "May", wide: true, cell: (grant) => <code>{grant.privileges}</code> },
+              ]}
+            />
+          </Loaded>
+        </Card>
+      </div>
+      <Card title="Definition">
+        <Loaded watched={definition}>
+          <Code text={definition.rows[0]?.create_sql ?? ""} />
+        </Loaded>
+      </Card>
+    </Page>
+  );
+}

@@ -1,0 +1,44 @@
+import { useMemo } from "preact/hooks";
+import { Badge, type Tone } from "../../components/feedback";
+import { hasDataflow, type CatalogObject } from "../../facts/catalog";
+import { BEHIND_SECONDS, builds, connectors, FAR_BEHIND_SECONDS, lags } from "../../facts/health";
+import { duration } from "../../lib/format";
+import type { SqlError } from "../../server/protocol";
+import type { Query } from "../../server/query";
+import { useWatch } from "../../server/watch";
+
+export interface Status {
+  tone: Tone;
+  label: string;
+  error?: SqlError;
+}
+
+/** Plain tables and views have no status: they cannot be behind. */
+export type StatusOf = (object: CatalogObject) => Status | undefined;
+
+function useById<R extends { id: string }>(query: Query<R>): Map<string, R> {
+  const { rows } = useWatch(query);
+  return useMemo(() => new Map(rows.map((row) => [row.id, row])), [rows]);
+}
+
+export function useStatuses(): StatusOf {
+  const lagOf = useById(lags);
+  const buildOf = useById(builds);
+  const connectorOf = useById(connectors);
+  return (object) => {
+    const connector = connectorOf.get(object.id);
+    const build = buildOf.get(object.id);
+    const lag = lagOf.get(connector?.source_id || object.id)?.seconds ?? null;
+    const error = connector?.error ? { message: connector.error, hint: connector.hint } : undefined;
+    if (connector?.stopped) return { tone: "bad", label: connector.status, error };
+    if (build) return { tone: "warning", label: `building, ${build.percent} %` };
+    if (lag !== null && lag >= BEHIND_SECONDS) {
+      return { tone: lag >= FAR_BEHIND_SECONDS ? "bad" : "warning", label: `${duration(lag)} behind`, error };
+    }
+    if (connector) return { tone: connector.status === "running" ? "good" : "neutral", label: connector.status, error };
+    if (!hasDataflow(object)) return undefined;
+    return lag === null ? { tone: "neutral", label: "unknown" } : { tone: "good", label: "current" };
+  };
+}
+
+export const statusBadge = (status: Status | undefined) => status && <Badge tone={status.tone}>{status.label}</Badge>;

@@ -1,0 +1,137 @@
+import { useState } from "preact/hooks";
+import { Chart } from "../../components/chart";
+import { Badge, Empty, ErrorMessage } from "../../components/feedback";
+import { Card } from "../../components/layout";
+import { figure, Table, Value, type TableColumn } from "../../components/table";
+import { compact, exact, plural, shortened, time } from "../../lib/format";
+import { route, setParams } from "../../lib/route";
+import { useStore } from "../../lib/store";
+import { isNumeric, sum } from "../../lib/values";
+import type { Entry } from "./collection";
+import { useSubscription, type Snapshot } from "./subscription";
+
+const TONES = { starting: "neutral", live: "good", complete: "neutral", stopped: "bad" } as const;
+const SIGNS = { added: "+", removed: "−", changed: "~" };
+const ROW_COUNT = "*";
+
+export function LiveResult({ sql, onRetry }: { sql: string; onRetry: () => void }) {
+  const latest = useSubscription(sql);
+  const [paused, setPaused] = useState<Snapshot>();
+  const shown = paused ?? latest;
+  const { phase, entries } = shown;
+  const failure = (
+    <ErrorMessage error={latest.error}>
+      <p>
+        Watching has stopped. <button onClick={onRetry}>Try again</button>
+      </p>
+    </ErrorMessage>
+  );
+  if (phase === "stopped" && entries.length === 0) return failure;
+  const actions = (
+    <>
+      <Badge tone={paused ? "warning" : TONES[phase]}>{paused ? "paused" : phase}</Badge>
+      {phase === "live" && (
+        <button onClick={() => setPaused(paused ? undefined : latest)}>{paused ? "Resume" : "Pause"}</button>
+      )}
+    </>
+  );
+  return (
+    <>
+      {failure}
+      <div class="split">
+        <Card title="Rows" note={plural(sum(entries.map(({ copies }) => copies)), "row")} actions={actions}>
+          <Table
+            rows={entries}
+            columns={columnsOf(shown)}
+            rowKey={({ key }) => key}
+            rowClass={({ mark }) => mark?.kind}
+            empty={
+              phase === "starting"
+                ? "Waiting for the first rows. A view has none until it is built."
+                : "There are no rows now."
+            }
+          />
+        </Card>
+        <div class="stack">
+          <Trend {...shown} />
+          <Changes {...shown} />
+        </div>
+      </div>
+    </>
+  );
+}
+
+function columnsOf({ columns, entries }: Snapshot): TableColumn<Entry>[] {
+  const values = columns.map((column, index): TableColumn<Entry> => ({
+    title: column.name,
+    note: column.type,
+    numeric: isNumeric(column),
+    value: ({ row }) => row[index],
+    cell: ({ row, mark }) => {
+      const value = <Value value={row[index]} />;
+      return mark?.before && mark.before[index] !== row[index] ? <mark>{value}</mark> : value;
+    },
+  }));
+  return [
+    {
+      title: "±",
+      cell: ({ mark }) => (
+        <span class="sign" title={mark?.kind}>
+          {mark && SIGNS[mark.kind]}
+        </span>
+      ),
+    },
+    ...values,
+    ...(entries.some(({ copies }) => copies > 1) ? [figure("Copies", ({ copies }: Entry) => copies)] : []),
+  ];
+}
+
+function Trend({ columns, samples }: Snapshot) {
+  const names = columns.filter(isNumeric).map(({ name }) => name);
+  const wanted = useStore(route).params.get("line") ?? names.at(-1) ?? ROW_COUNT;
+  const chosen = names.includes(wanted) ? wanted : ROW_COUNT;
+  const index = columns.findIndex(({ name }) => name === chosen);
+  const labelOf = (name: string) => (name === ROW_COUNT ? "number of rows" : `sum of ${name}`);
+  const values = samples.map(({ rows, sums }) => (chosen === ROW_COUNT ? rows : (sums[index] ?? null)));
+  const choice = (
+    <select
+      aria-label="Column to draw"
+      value={chosen}
+      onChange={(event) => setParams({ line: event.currentTarget.value })}
+    >
+      {[...names, ROW_COUNT].map((name) => (
+        <option key={name} value={name}>
+          {labelOf(name)}
+        </option>
+      ))}
+    </select>
+  );
+  return (
+    <Card title="Over time" actions={choice}>
+      <Chart
+        times={samples.map(({ epoch }) => epoch)}
+        lines={[{ label: labelOf(chosen), values }]}
+        format={exact}
+        axisFormat={compact}
+        fitted
+      />
+    </Card>
+  );
+}
+
+function Changes({ log }: Snapshot) {
+  return (
+    <Card title="Changes" note="the latest first">
+      {log.length === 0 && <Empty>Nothing has changed yet.</Empty>}
+      <ul class="list changes">
+        {log.map(({ row, copies, atMs }, index) => (
+          <li key={index} class={copies > 0 ? "good" : "bad"}>
+            <b>{(copies > 0 ? SIGNS.added : SIGNS.removed) + String(Math.abs(copies))}</b>
+            <code class="grow">{shortened(row.map((value) => value ?? "NULL").join(", "), 200)}</code>
+            <small class="muted">{time(atMs / 1000)}</small>
+          </li>
+        ))}
+      </ul>
+    </Card>
+  );
+}

@@ -1,0 +1,112 @@
+import { useEffect, useState } from "preact/hooks";
+import { count } from "../../lib/format";
+import { compare, isNumeric, sum } from "../../lib/values";
+import { connection } from "../../server/connection";
+import { sizeError, UNAVAILABLE, type Answer, type Column, type SqlError } from "../../server/protocol";
+import { listStatement } from "../../server/watch";
+import { Collection, ROWS_MAX, type Entry } from "./collection";
+
+const REDRAW_MS = 100;
+const SAMPLE_MS = 500;
+const SAMPLES_MAX = 1200;
+/** Errors of a node rather than of the query: the next socket subscribes anew. */
+const TRANSIENT = [UNAVAILABLE, "57P01"];
+
+const TOO_LARGE = {
+  message: `The result has more than ${count(ROWS_MAX)} rows or 16 MB, which is too much to watch here.`,
+  hint: "Watch a query with WHERE, GROUP BY or LIMIT.",
+};
+
+export interface Snapshot {
+  phase: "starting" | "live" | "complete" | "stopped";
+  error?: SqlError;
+  columns: Column[];
+  entries: Entry[];
+  log: Collection["log"];
+  /** The number of rows and the sums of the numeric columns over time. */
+  samples: { epoch: number; rows: number; sums: (number | null)[] }[];
+}
+
+const STARTING: Snapshot = { phase: "starting", columns: [], entries: [], log: [], samples: [] };
+
+export function useSubscription(sql: string): Snapshot {
+  const [snapshot, setSnapshot] = useState(STARTING);
+  useEffect(() => listStatement("The rows and their changes", sql), [sql]);
+  useEffect(() => {
+    const error = sizeError(sql);
+    setSnapshot(error ? { ...STARTING, phase: "stopped", error } : STARTING);
+    return error ? undefined : subscribe(sql, setSnapshot);
+  }, [sql]);
+  return snapshot;
+}
+
+function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => void {
+  let snapshot = STARTING;
+  let collection = new Collection();
+  let redraw: number | undefined;
+  const stopStream = connection.stream({ type: "subscribe", sql }, receive);
+  const sampler = setInterval(() => {
+    if (snapshot.phase !== "live" || document.hidden || connection.status.value.phase !== "open") return;
+    update({ samples: [...snapshot.samples, sampleOf(snapshot)].slice(-SAMPLES_MAX) });
+  }, SAMPLE_MS);
+
+  function update(part: Partial<Snapshot>) {
+    snapshot = { ...snapshot, ...part };
+    redraw ??= window.setTimeout(() => {
+      redraw = undefined;
+      if (collection.ready)
+        snapshot = {
+          ...snapshot,
+          entries: sorted(collection.entries(Date.now()), snapshot.columns),
+          log: collection.log,
+        };
+      publish(snapshot);
+    }, REDRAW_MS);
+  }
+
+  function receive(answer: Answer) {
+    switch (answer.type) {
+      case "start": {
+        // After a reconnect, the old rows stay on the screen until the new ones are complete.
+        const isSame = JSON.stringify(answer.columns) === JSON.stringify(snapshot.columns);
+        collection = new Collection();
+        update({ ...(isSame ? snapshot : STARTING), phase: "starting", error: undefined, columns: answer.columns });
+        break;
+      }
+      case "changes":
+        collection.collect(answer.changes);
+        break;
+      case "progress":
+      case "end":
+        collection.apply(Date.now());
+        update({ phase: answer.type === "end" ? "complete" : "live" });
+        break;
+      case "error":
+        if (!TRANSIENT.includes(answer.error.code ?? "")) stopStream();
+        update({ phase: "stopped", error: answer.error });
+    }
+    if (collection.isTooLarge) {
+      stopStream();
+      update({ phase: "stopped", error: TOO_LARGE });
+    }
+  }
+
+  return () => {
+    stopStream();
+    clearInterval(sampler);
+    clearTimeout(redraw);
+  };
+}
+
+function sorted(entries: Entry[], [first]: Column[]): Entry[] {
+  const numeric = first && isNumeric(first);
+  return entries.sort((a, b) => compare(a.row[0], b.row[0], numeric) || compare(a.key, b.key));
+}
+
+function sampleOf({ entries, columns }: Snapshot) {
+  const sums = columns.map((column, index) => {
+    const total = isNumeric(column) ? sum(entries.map(({ row, copies }) => Number(row[index]) * copies)) : NaN;
+    return Number.isFinite(total) ? total : null;
+  });
+  return { epoch: Date.now() / 1000, rows: sum(entries.map(({ copies }) => copies)), sums };
+}

@@ -1,0 +1,122 @@
+// Turns facts into sentences about what is wrong.
+import { hasDataflow, type CatalogObject } from "../../facts/catalog";
+import type { Cause } from "../../facts/dataflows";
+import type { Cluster, Node, Process, Sample } from "../../facts/environment";
+import { FAR_BEHIND_SECONDS, type Build, type Connector, type Lagging } from "../../facts/health";
+import { bytes, duration } from "../../lib/format";
+import { displayName } from "../../lib/sql";
+
+const MEMORY_SHARE_MAX = 0.9;
+const DISK_BYTES_MIN = 2 ** 30;
+/** Less memory than this explains no lag. */
+const NOTABLE_BYTES = 10 * 2 ** 20;
+
+export interface Problem {
+  tone: "bad" | "warning";
+  text: string;
+  hint?: string;
+  object?: CatalogObject;
+}
+
+export function* nodeProblems(nodes: Node[], samples: Sample[]): Generator<Problem> {
+  const voters = nodes.filter(({ role }) => role === "leader" || role === "voter");
+  const reached = voters.filter((node) => node.reachable).length;
+  if (voters.length > 0 && reached * 2 <= voters.length) {
+    yield {
+      tone: "bad",
+      text: `this node has no majority: it reaches ${reached} of ${voters.length} voters`,
+      hint: "Statements fail here until more nodes are back.",
+    };
+  }
+  for (const { id, reachable, silent_seconds } of nodes) {
+    if (!reachable) {
+      const state = silent_seconds === null ? "has not answered yet" : `has been down for ${duration(silent_seconds)}`;
+      yield { tone: "bad", text: `node ${id} ${state}` };
+      continue;
+    }
+    const {
+      resident_bytes: used,
+      memory_limit_bytes: limit,
+      disk_free_bytes: free,
+    } = samples.findLast((sample) => sample.node_id === id) ?? {};
+    if (used && limit && used > limit * MEMORY_SHARE_MAX) {
+      yield { tone: "warning", text: `node ${id} is short of memory: it uses ${bytes(used)} of ${bytes(limit)}` };
+    }
+    if ((free ?? Infinity) < DISK_BYTES_MIN)
+      yield { tone: "warning", text: `node ${id} has only ${bytes(free)} of disk left` };
+  }
+}
+
+export function* clusterProblems(clusters: Cluster[], processes: Process[]): Generator<Problem> {
+  for (const { name, leader } of clusters) {
+    const own = processes.filter(({ cluster }) => cluster === name);
+    if (leader === null) yield { tone: "bad", text: `CLUSTER ${name} has no leader` };
+    if (own.length > 0 && own.every(({ status }) => status === "unreachable")) {
+      yield { tone: "bad", text: `no replica of CLUSTER ${name} answers` };
+    }
+    const waiting = own.filter(({ status }) => status === "waiting" || status === "unplaced");
+    for (const [replica, { status, reason }] of new Map(waiting.map((process) => [process.replica, process]))) {
+      yield { tone: "warning", text: `replica ${replica} of CLUSTER ${name} is ${status}${reason && `: ${reason}`}` };
+    }
+  }
+}
+
+interface ObjectFacts {
+  objects: CatalogObject[];
+  connectors: Connector[];
+  builds: Build[];
+  lagging: Lagging[];
+  causes: Cause[];
+}
+
+/** At most one for each object. */
+export function objectProblems({ objects, connectors, builds, lagging, causes }: ObjectFacts): Problem[] {
+  const objectsById = new Map(objects.map((object) => [object.id, object]));
+  const causesById = new Map(causes.map((cause) => [cause.id, cause]));
+  const problems = new Map<string, Problem>();
+  function add(id: string, tone: Problem["tone"], state: string, hint?: string) {
+    const object = objectsById.get(id);
+    const subject = object
+      ? `${object.type} ${displayName(object)}`
+      : `object ${id}, which this database does not list,`;
+    if (!problems.has(id)) problems.set(id, { tone, text: `${subject} ${state}`, hint, object });
+  }
+
+  const stopped = connectors.filter((connector) => connector.stopped);
+  const stoppedIds = new Set(stopped.map(({ id }) => id));
+  for (const { id, source_id, status, error, hint } of stopped) {
+    // The tables of a source stop with it.
+    if (!stoppedIds.has(source_id)) add(id, "bad", `has stopped: ${error || `it is ${status}`}`, hint);
+  }
+  for (const { id, percent } of builds) add(id, "warning", `is being built: it has read ${percent} % of its tables`);
+  for (const { id, seconds } of lagging) {
+    const cause = causesById.get(id);
+    add(
+      id,
+      seconds >= FAR_BEHIND_SECONDS ? "bad" : "warning",
+      `is ${duration(seconds)} behind${cause ? `: ${explain(cause)}` : ""}`,
+    );
+  }
+  return [...problems.values()];
+}
+
+/** The page that says most about an object's problem. */
+export const pageOf = (object: CatalogObject) => (hasDataflow(object) ? "inside" : "catalog");
+
+const OPERATOR_NOUNS = new Map([
+  ["Join", "join"],
+  ["Reduce", "aggregation"],
+  ["TopK", "top-k"],
+  ["ArrangeBy", "arrangement"],
+  ["Source", "input"],
+]);
+
+function explain(cause: Cause): string {
+  if (cause.warning) return cause.warning;
+  const [kind = ""] = cause.operator.trim().split(" ");
+  const noun = OPERATOR_NOUNS.get(kind) ?? `${kind} operator`;
+  if (cause.bytes >= NOTABLE_BYTES) return `its ${noun} holds ${bytes(cause.bytes)}`;
+  return cause.seconds >= 1
+    ? `its ${noun} has worked for ${duration(cause.seconds)}`
+    : "it may wait for an input or for other work of its CLUSTER";
+}

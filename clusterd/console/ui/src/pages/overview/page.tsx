@@ -1,0 +1,34 @@
+import { Page } from "../../components/layout";
+import { clusters, nodes, processes, samples } from "../../facts/environment";
+import { href } from "../../lib/route";
+import { useWatch } from "../../server/watch";
+import { Charts } from "./charts";
+import { Problems } from "./problems";
+import { Clusters, Nodes, RoundTrips } from "./topology";
+
+export function OverviewPage() {
+  const environment = {
+    nodes: useWatch(nodes),
+    clusters: useWatch(clusters),
+    processes: useWatch(processes),
+    samples: useWatch(samples),
+  };
+  return (
+    <Page
+      title="Overview"
+      note={
+        <>
+          The environment, now and over the last hour. New here? <a href={href("start")}>See a view change</a>.
+        </>
+      }
+    >
+      <Problems {...environment} />
+      <Nodes {...environment} />
+      <div class="split">
+        <Clusters {...environment} />
+        <RoundTrips {...environment} />
+      </div>
+      <Charts samples={environment.samples} />
+    </Page>
+  );
+}

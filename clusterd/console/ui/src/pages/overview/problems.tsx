@@ -1,0 +1,76 @@
+import { useState } from "preact/hooks";
+import { Callout, ErrorMessage } from "../../components/feedback";
+import * as catalog from "../../facts/catalog";
+import * as dataflows from "../../facts/dataflows";
+import * as health from "../../facts/health";
+import { plural, sentence } from "../../lib/format";
+import { objectHref } from "../../lib/route";
+import { useStore } from "../../lib/store";
+import { connection } from "../../server/connection";
+import { UNAVAILABLE } from "../../server/protocol";
+import { useWatch } from "../../server/watch";
+import { clusterProblems, nodeProblems, objectProblems, pageOf } from "./diagnosis";
+import type { Environment } from "./topology";
+
+const SHOWN_AT_FIRST = 5;
+
+export function Problems(environment: Environment) {
+  const { problems, error, complete } = useProblems(environment);
+  const [limit, setLimit] = useState(SHOWN_AT_FIRST);
+  const connected = useStore(connection.status).phase === "open";
+  const verdict =
+    complete && connected ? (
+      <Callout tone="good">
+        <strong>No problems.</strong> Every node answers, and nothing has stopped or is behind.
+      </Callout>
+    ) : (
+      <Callout tone="neutral">Looking for problems…</Callout>
+    );
+  return (
+    <section class="stack" aria-label="Problems">
+      {problems.slice(0, limit).map(({ tone, text, hint, object }, index) => (
+        <Callout key={index} tone={tone}>
+          <strong>{sentence(text)}</strong> {hint} {object && <a href={objectHref(pageOf(object), object)}>Details</a>}
+        </Callout>
+      ))}
+      {problems.length > limit && (
+        <button onClick={() => setLimit(limit + 50)}>{plural(problems.length - limit, "more problem")}</button>
+      )}
+      <ErrorMessage error={error}>
+        {error?.code === UNAVAILABLE && (
+          <p>A node serves only while it reaches a majority of the voters. The console keeps trying.</p>
+        )}
+      </ErrorMessage>
+      {problems.length === 0 && !error && verdict}
+    </section>
+  );
+}
+
+function useProblems({ nodes, clusters, processes, samples }: Environment) {
+  const connectors = useWatch(health.connectors);
+  const builds = useWatch(health.builds);
+  const lagging = useWatch(health.lagging);
+  // The cost of these two grows with the catalog, and a healthy environment needs neither.
+  const needsNames = lagging.rows.length + builds.rows.length > 0 || connectors.rows.some(({ stopped }) => stopped);
+  const objects = useWatch(needsNames ? catalog.objects : undefined);
+  const causes = useWatch(lagging.rows.length > 0 ? dataflows.causes : undefined);
+
+  const facts = {
+    objects: objects.rows,
+    connectors: connectors.rows,
+    builds: builds.rows,
+    lagging: lagging.rows,
+    causes: causes.rows,
+  };
+  const problems = [
+    ...nodeProblems(nodes.rows, samples.rows),
+    ...clusterProblems(clusters.rows, processes.rows),
+    ...(objects.loading ? [] : objectProblems(facts)),
+  ];
+  const needed = [nodes, clusters, processes, connectors, builds, lagging, ...(needsNames ? [objects] : [])];
+  return {
+    problems: problems.sort((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad")),
+    error: needed.find(({ error }) => error)?.error,
+    complete: needed.every(({ loading }) => !loading),
+  };
+}
