@@ -31,7 +31,7 @@ const HEAVY: &[(&str, &[&str])] = &[
     ("rcgen", &["mesh", "tls", "frontend", "clusterd", "servers"]),
     // A session has the status of its transaction.
     ("pgwire", &["frontend", "session"]),
-    ("axum", &["web"]),
+    ("axum", &["web", "console"]),
     ("timely", &["compute"]),
     ("differential-dataflow", &["compute"]),
     // Rows between the processes of a replica have no version.

@@ -20,6 +20,7 @@ mod clusters;
 mod columns;
 mod command;
 mod connections;
+mod console;
 mod constraints_in_time;
 mod copy;
 mod copy_binary;

@@ -184,6 +184,7 @@ fn print_banner(banner: &Banner) {
     println!("  data directory  {}", data_dir.display());
     println!("  SQL             postgres://{user}@{sql}/clusterd");
     println!("  HTTP            http://{http}");
+    println!("  console         http://{http}/");
     if let Some(dir) = socket_dir {
         println!("  Unix socket in  {}", dir.display());
     }

@@ -98,7 +98,7 @@ pub fn run_script<'a>(
 }
 
 /// After an error, ends the implicit transaction of a request. A block stays open, as failed.
-fn end_request<T>(session: &mut Session, done: Result<T>) -> Result<T> {
+pub fn end_request<T>(session: &mut Session, done: Result<T>) -> Result<T> {
     let done = done.map_err(|error| without_hidden_values(session, error));
     if done.is_err() {
         fail_transaction(session);
@@ -139,6 +139,23 @@ pub async fn run_with(
     end_request(session, output)
 }
 
+/// As [`run_with`], through the plan cache if possible: for a query that many sessions repeat.
+pub fn run_repeated<'a>(
+    session: &'a mut Session,
+    text: &'a str,
+    params: &'a [Option<Bytes>],
+) -> BoxFuture<'a, Result<Output>> {
+    Box::pin(async move {
+        session.set_active(text);
+        if params.is_empty()
+            && let Some(output) = run::cached::run_cached(session, text).await
+        {
+            return end_request(session, output);
+        }
+        run_with(session, text, params).await
+    })
+}
+
 async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) -> Result<Output> {
     session.set_active(text);
     executor::prepare::named::prepare(session, String::new(), text, &[]).await?;
@@ -155,7 +172,8 @@ async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) 
     Ok(output)
 }
 
-fn streams_result(statement: &Statement) -> bool {
+/// Whether the result needs more than one response.
+pub fn streams_result(statement: &Statement) -> bool {
     match statement {
         Statement::Prepare(prepare) => streams_result(&prepare.statement),
         statement => statement.streams(),

@@ -37,7 +37,7 @@ pub(super) struct Ports {
     pub sockets: Vec<Socket>,
     pub http: TcpListener,
     pub places: ConnectionLimits,
-    /// See [`web::router`].
+    /// See [`web::Site::new`].
     pub http_hosts: Vec<String>,
     /// Load balancers that tell the addresses of their clients.
     pub proxies: Arc<[Network]>,
@@ -68,7 +68,8 @@ impl Front {
             http: http.local_addr()?,
             serving: serving.clone(),
         };
-        let mut router = web::router(serving.clone(), http_hosts, places.http);
+        let site = web::Site::new(serving.clone(), http_hosts, places.http);
+        let mut router = web::router(site.clone()).merge(console::router(site));
         if let Some(faults) = faults {
             tracing::warn!(
                 "fault injection is on: anyone who can reach the HTTP port can disconnect this node and falsify its clock"

@@ -113,13 +113,7 @@ impl Session {
     /// As [`Session::start`], for a client that has already authenticated.
     pub fn enter(adapter: Arc<Adapter>, login: Login, start: SessionStart) -> Result<Session> {
         let catalog = Arc::clone(&login.catalog);
-        let Some(role) = catalog.role_by_name(&start.user) else {
-            let message = format!("role \"{}\" does not exist", start.user);
-            // The client has not logged in, so it is not told which roles there are.
-            let error = SqlError::fatal(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
-                .with_hint("Connect as another role, or create this one with CREATE ROLE.");
-            return Err(login.refusal(error));
-        };
+        let role = login.role(&start.user)?;
         let details = catalog.access.of(role.id);
         let is_client = login.proof != login::Proof::Node;
         if is_client {

@@ -14,12 +14,13 @@ pub mod refused;
 mod sasl;
 mod scram;
 mod source;
+pub mod ticket;
 pub mod token;
 
 use crate::adapter::{Adapter, SessionStart};
-use catalog::Catalog;
 use catalog::access::{RoleDetails, Verifier};
 use catalog::logins::{Method, TokenHash};
+use catalog::{Catalog, Role};
 use host::block_in_place;
 use policy::{Demand, Refusal};
 use postgres_protocol::authentication::sasl::{ChannelBinding, ScramSha256};
@@ -83,6 +84,23 @@ impl Login {
             shared_secret: state.shared_secret().to_vec(),
             doubt,
         }
+    }
+
+    /// By what this node knows, without a read point.
+    pub fn local(adapter: &Adapter) -> Login {
+        Login::at(&adapter.env.storage().view(), None)
+    }
+
+    /// The role of an authenticated client.
+    pub(crate) fn role(&self, user: &str) -> Result<&Role> {
+        let Some(role) = self.catalog.role_by_name(user) else {
+            let message = format!("role \"{user}\" does not exist");
+            // The client has not logged in, so it is not told which roles there are.
+            let error = SqlError::fatal(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
+                .with_hint("Connect as another role, or create this one with CREATE ROLE.");
+            return Err(self.refusal(error));
+        };
+        Ok(role)
     }
 
     /// Refuses the client, unless that could be wrong.
@@ -165,10 +183,8 @@ impl Adapter {
         if start.password.is_none() && start.token.is_none() {
             start.user = user.unwrap_or_else(|| "clusterd".to_owned());
         }
-        // Requests rarely name one, and the default of the Postgres protocol is the role's name.
-        let of_role = login.catalog.database_by_name(&start.user);
-        let first = login.catalog.databases.get(&DEFAULT_DATABASE);
-        start.database = database.or_else(|| Some(of_role.or(first)?.name.clone()));
+        start.database = database;
+        set_default_database(&login.catalog, start);
         self.admit_to(&mut login, start).await?;
         Ok(login)
     }
@@ -184,7 +200,7 @@ impl Adapter {
     /// Checks a client that opens no session, against what this node knows: metrics are needed most
     /// while there is no leader.
     pub async fn admit_here(&self, mut start: SessionStart) -> Result<()> {
-        let mut login = Login::at(&self.env.storage().view(), None);
+        let mut login = Login::local(self);
         if let Some(hash) = start.token {
             self.check_token(&mut login, &mut start, hash)?;
         }
@@ -334,6 +350,17 @@ impl Adapter {
             .and_then(|details| details.password.as_ref());
         let keys = verifier.and_then(|verifier| Keys::parse(&verifier.0));
         keys.unwrap_or_else(|| Keys::made_up(&login.shared_secret, user))
+    }
+}
+
+/// HTTP requests rarely name a database, and the default of the Postgres protocol is the role's name.
+fn set_default_database(catalog: &Catalog, start: &mut SessionStart) {
+    if start.database.is_none() {
+        let first = catalog.databases.get(&DEFAULT_DATABASE);
+        start.database = catalog
+            .database_by_name(&start.user)
+            .or(first)
+            .map(|database| database.name.clone());
     }
 }
 

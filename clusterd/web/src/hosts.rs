@@ -1,4 +1,4 @@
-//! Restricts the host names under which POST /sql and GET /subscribe answer.
+//! Restricts the host names under which POST /sql, GET /subscribe and the console answer.
 //!
 //! A web page can let its own host name resolve to 127.0.0.1 (DNS rebinding). The visitor's browser
 //! then treats the database on the visitor's machine as part of the page's site, and lets the page

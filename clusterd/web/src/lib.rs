@@ -11,12 +11,13 @@
 #![forbid(unsafe_code)]
 
 pub mod faults;
+pub mod feed;
 mod hosts;
 mod machine;
 pub mod serve;
 pub mod serving;
 mod subscribe;
-mod values;
+pub mod values;
 mod webhook;
 
 use crate::serving::Serving;
@@ -38,6 +39,7 @@ use frontend::script::run_request;
 use frontend::script::run_request_with;
 use hosts::Hosts;
 use repr::error::ErrorKind;
+use repr::format::FormatCtx;
 use repr::{SqlError, SqlState};
 use serde::Deserialize;
 use session::adapter::{Adapter, SessionStart};
@@ -46,7 +48,7 @@ use session::statement::output::{Output, RowSet};
 use std::sync::Arc;
 use std::time::Duration;
 use syntax::ast::Password;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum size of the body of POST /sql.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -55,20 +57,20 @@ const BODY_WITHIN: Duration = Duration::from_secs(60);
 
 /// State shared by the routes.
 #[derive(Clone)]
-struct Site {
+pub struct Site {
     serving: Serving,
     /// The host names for which POST /sql answers.
     hosts: Arc<Hosts>,
     /// One permit per running POST /sql. Fewer than connections, so that probes and metrics are
     /// always served.
     statements: Arc<Semaphore>,
-    /// One permit per GET /subscribe, which also takes one of `statements` and has to leave some.
+    /// One permit per stream, which also takes one of `statements` and has to leave some.
     subscriptions: Arc<Semaphore>,
     webhooks: Arc<webhook::Webhooks>,
 }
 
 /// Extracts the adapter for requests that need one; returns 503 while there is none.
-struct Ready(Arc<Adapter>);
+pub struct Ready(pub Arc<Adapter>);
 
 impl FromRequestParts<Site> for Ready {
     type Rejection = (StatusCode, String);
@@ -83,16 +85,50 @@ impl FromRequestParts<Site> for Ready {
     }
 }
 
-/// `hosts`: additional names under which POST /sql answers on loopback. `connections_max`:
-/// connection limit of the HTTP port.
-pub fn router(serving: Serving, hosts: Vec<String>, connections_max: usize) -> Router {
-    let site = Site {
-        serving,
-        hosts: Arc::new(Hosts::new(hosts)),
-        statements: Arc::new(Semaphore::new(connections_max - connections_max / 4)),
-        subscriptions: Arc::new(Semaphore::new(connections_max / 2)),
-        webhooks: Arc::new(webhook::Webhooks::new(connections_max / 2)),
-    };
+/// What a long response holds, so that it is counted and its connection is not taken for idle.
+pub struct StreamPermit {
+    _permits: [OwnedSemaphorePermit; 2],
+    _active: Option<Arc<serve::ActiveRequest>>,
+}
+
+impl Site {
+    /// `hosts`: additional names under which POST /sql answers on loopback. `connections_max`:
+    /// connection limit of the HTTP port.
+    pub fn new(serving: Serving, hosts: Vec<String>, connections_max: usize) -> Site {
+        Site {
+            serving,
+            hosts: Arc::new(Hosts::new(hosts)),
+            statements: Arc::new(Semaphore::new(connections_max - connections_max / 4)),
+            subscriptions: Arc::new(Semaphore::new(connections_max / 2)),
+            webhooks: Arc::new(webhook::Webhooks::new(connections_max / 2)),
+        }
+    }
+
+    /// # Errors
+    /// The reason, if the request is for a host name that may result from DNS rebinding.
+    pub fn check_host<B>(&self, request: &Request<B>) -> Result<(), String> {
+        self.hosts.check(request)
+    }
+
+    /// # Errors
+    /// If there are too many streams.
+    pub fn stream_permit<B>(&self, request: &Request<B>) -> Result<StreamPermit, SqlError> {
+        let acquire = |permits: &Arc<Semaphore>| {
+            Arc::clone(permits).try_acquire_owned().map_err(|_| {
+                SqlError::new(
+                    SqlState::TOO_MANY_CONNECTIONS,
+                    "too many subscriptions over HTTP, and consoles",
+                )
+            })
+        };
+        Ok(StreamPermit {
+            _permits: [acquire(&self.subscriptions)?, acquire(&self.statements)?],
+            _active: request.extensions().get().cloned(),
+        })
+    }
+}
+
+pub fn router(site: Site) -> Router {
     Router::new()
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
@@ -162,7 +198,7 @@ struct SqlRequest {
 /// Runs the statements of `query` in a new session. The format is described in
 /// docs/reference/http.md, "Over HTTP".
 async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) -> Response {
-    if let Err(refused) = site.hosts.check(&request) {
+    if let Err(refused) = site.check_host(&request) {
         return (StatusCode::FORBIDDEN, refused).into_response();
     }
     let Ok(_place) = site.statements.try_acquire() else {
@@ -226,13 +262,29 @@ fn refusal(error: &SqlError) -> Response {
     }
 }
 
-/// Who sends a request, and from where.
-fn session_start<B>(request: &Request<B>) -> SessionStart {
+/// From where a request comes.
+pub fn anonymous_start<B>(request: &Request<B>) -> SessionStart {
     let ends = request.extensions().get::<Endpoints>();
     SessionStart {
         client: ends.map(|ends| ends.client),
         encrypted: request.extensions().get::<serve::OverTls>().is_some(),
-        ..credentials(request.headers()).unwrap_or_default()
+        ..SessionStart::default()
+    }
+}
+
+/// Who sends a request, and from where.
+fn session_start<B>(request: &Request<B>) -> SessionStart {
+    let SessionStart {
+        user,
+        password,
+        token,
+        ..
+    } = credentials(request.headers()).unwrap_or_default();
+    SessionStart {
+        user,
+        password,
+        token,
+        ..anonymous_start(request)
     }
 }
 
@@ -286,13 +338,18 @@ fn rows_body(mut rows: RowSet) -> Result<serde_json::Value, SqlError> {
     let (desc, names) = (Arc::clone(&rows.desc), rows.names.clone());
     let mut values = vec![];
     while let Some(row) = rows.next_row()? {
-        values.push(values::cells(&row, &desc, names.as_deref()));
+        values.push(values::cells(
+            &row,
+            &desc,
+            names.as_deref(),
+            &FormatCtx::default(),
+        ));
     }
     let columns = values::columns(&desc);
     Ok(serde_json::json!({ "tag": rows.tag(), "columns": columns, "rows": values }))
 }
 
-fn error_body(error: &SqlError) -> serde_json::Value {
+pub fn error_body(error: &SqlError) -> serde_json::Value {
     serde_json::json!({ "error": {
         "code": error.sqlstate, "message": error.message, "detail": error.detail, "hint": error.hint, "position": error.position,
     } })

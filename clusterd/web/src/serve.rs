@@ -74,6 +74,8 @@ async fn open(
     tls: Arc<Tls>,
     proxies: Arc<[Network]>,
 ) -> Option<(Stream, Endpoints)> {
+    // Streams send small messages, which must not wait for the acknowledgement of the one before.
+    let _ = stream.set_nodelay(true);
     let begins = async {
         let ends = Endpoints::of(&mut stream, &proxies).await?;
         Ok::<_, std::io::Error>((ends, begins_with_handshake(&stream).await?))
@@ -129,7 +131,8 @@ async fn serve(
             .timer(TokioTimer::new())
             .header_read_timeout(HEAD_WITHIN)
             .max_buf_size(BUFFER_BYTES_MAX)
-            .serve_connection(TokioIo::new(stream), service);
+            .serve_connection(TokioIo::new(stream), service)
+            .with_upgrades();
         connection.await.ok()
     };
     tokio::select! {

@@ -366,6 +366,10 @@ fn print_hints(nodes: &[Node], processes: usize) {
     };
     let (ip, port) = (first.place.sql.ip(), first.place.sql.port());
     println!();
+    println!(
+        "The console is at http://{}/, and on every other node.",
+        first.place.http
+    );
     println!("A source writes ten rows a second, and a view counts them. Query it on any node:");
     println!(
         "  psql -h {ip} -p {port} -U clusterd clusterd -c 'SELECT * FROM ticks_by_digit ORDER BY digit'"

@@ -1,0 +1,163 @@
+//! The user's own statements. The editor's session begins with its first run, and lasts as long as
+//! the socket. As in `psql -f`, each statement outside of a block commits by itself.
+
+use crate::job::JobContext;
+use crate::protocol::{Query, Reply, RequestId};
+use crate::results::{ResultReader, shorten};
+use executor::prepare::parse_held;
+use executor::transaction::locks::settle_locks;
+use frontend::pgwire::errors::count_error;
+use frontend::script::{end_request, run_simple, run_with, streams_result};
+use repr::error::Result;
+use repr::{Notice, SqlError, SqlState};
+use session::Session;
+use session::transaction::Block;
+use syntax::ast::Statement;
+use tokio::sync::mpsc;
+
+const ROWS_MAX: usize = 10_000;
+/// Of one statement.
+const NOTICES_MAX: usize = 1000;
+
+pub struct Script {
+    pub id: RequestId,
+    pub sql: String,
+}
+
+/// Runs scripts until the session ends, and returns why it has. The socket must then close: the next
+/// statement would otherwise run outside of the transaction that the user has begun.
+pub async fn serve(job: &JobContext, mut scripts: mpsc::Receiver<Script>) -> Result<()> {
+    let Some(mut script) = scripts.recv().await else {
+        return Ok(());
+    };
+    let mut session = job.attach(job.client.session().await?);
+    loop {
+        run(job, &mut session, script).await?;
+        let next = tokio::select! {
+            biased;
+            () = session.cancel.stopped() => return Err(SqlError::shutdown()),
+            next = scripts.recv() => next,
+            error = idle_timeout(&session) => return Err(error),
+        };
+        let Some(next) = next else {
+            return Ok(());
+        };
+        script = next;
+    }
+}
+
+/// Runs a statement apart from the editor's transaction.
+pub async fn run_apart(job: JobContext, id: RequestId, query: Query) {
+    let result = async {
+        let mut session = job.attach(job.client.session().await?);
+        let output = run_with(&mut session, &query.sql, &query.params()).await?;
+        ResultReader::new(ROWS_MAX).read(&session, output)
+    };
+    job.send(result.await.map_or_else(Reply::error, Reply::Result).to(id))
+        .await;
+}
+
+async fn idle_timeout(session: &Session) -> SqlError {
+    match session.idle_limit() {
+        Some(limit) => session.adapter.host.clock.sleep(limit).await,
+        None => std::future::pending().await,
+    }
+    session.idle_too_long()
+}
+
+/// Returns only errors that end the session.
+async fn run(job: &JobContext, session: &mut Session, script: Script) -> Result<()> {
+    let id = script.id;
+    job.send(
+        Reply::Started {
+            pid: session.key.pid,
+        }
+        .to(id),
+    )
+    .await;
+    let done = run_statements(job, session, script).await;
+    if let Err(error) = end_request(session, done) {
+        count_error(&error);
+        if error.fatal {
+            return Err(error);
+        }
+        job.send(Reply::error(error).to(id)).await;
+    }
+    settle_locks(session).await?;
+    session.set_idle();
+    let transaction = match session.txn.block {
+        Block::Explicit if session.txn.failed => "failed",
+        Block::Explicit => "open",
+        Block::Auto | Block::Implicit => "idle",
+    };
+    job.send(Reply::Done { transaction }.to(id)).await;
+    Ok(())
+}
+
+async fn run_statements(
+    job: &JobContext,
+    session: &mut Session,
+    Script { id, sql }: Script,
+) -> Result<()> {
+    let (statements, _memory) = parse_held(session, &sql)?;
+    if statements.iter().any(|parsed| {
+        streams_result(&parsed.statement) || matches!(*parsed.statement, Statement::Listen { .. })
+    }) {
+        return Err(SqlError::unsupported(
+            "SUBSCRIBE, LISTEN, BACKUP, or COPY with the client in the editor",
+            "Watch a query on the page Live, or use psql.",
+        ));
+    }
+    let clock = &job.client.adapter.host.clock;
+    let mut reader = ResultReader::new(ROWS_MAX);
+    for statement in statements {
+        if job.is_cancelled() {
+            return Err(SqlError::cancelled());
+        }
+        session.set_active(&statement.text);
+        let began = clock.now();
+        let output = run_simple(session, statement).await;
+        let result = output.and_then(|output| reader.read(session, output));
+        let ms = clock.now().since(began).as_secs_f64() * 1e3;
+        for notice in take_notices(session) {
+            job.send(notice.to(id)).await;
+        }
+        let mut result = result?;
+        result.ms = Some(ms);
+        job.send(Reply::Result(result).to(id)).await;
+    }
+    Ok(())
+}
+
+fn take_notices(session: &mut Session) -> Vec<Reply> {
+    session.messages.take_parameter_changes();
+    let mut notices = session.messages.take_notices();
+    if notices.len() > NOTICES_MAX {
+        let more = notices.drain(NOTICES_MAX..).len();
+        notices.push(Notice::warning(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            format!("{more} further notices are not shown"),
+        ));
+    }
+    let reply = |Notice {
+                     severity,
+                     mut message,
+                     mut detail,
+                     mut hint,
+                     ..
+                 }| {
+        shorten(
+            [&mut message]
+                .into_iter()
+                .chain(&mut detail)
+                .chain(&mut hint),
+        );
+        Reply::Notice {
+            severity,
+            message,
+            detail,
+            hint,
+        }
+    };
+    notices.into_iter().map(reply).collect()
+}

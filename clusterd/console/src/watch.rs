@@ -1,0 +1,156 @@
+//! Queries that the page has repeated, because system relations cannot be subscribed to.
+//!
+//! Equal watches of one role share one execution, so more open consoles cost only more messages. Each
+//! watcher waits for a lock. Its holder runs the query with its own login and publishes changed
+//! results, which all forward. When the holder leaves, the next takes over.
+
+use crate::job::JobContext;
+use crate::protocol::{Query, Reply, RequestId, with_id};
+use crate::results::{ResultReader, StatementResult};
+use executor::prepare::parse;
+use frontend::script::run_repeated;
+use parking_lot::Mutex;
+use repr::error::Result;
+use repr::{RoleId, SqlError, SqlState};
+use session::Session;
+use session::login::Login;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use syntax::ast::Statement;
+use tokio::sync::watch;
+
+const ROWS_MAX: usize = 100_000;
+const INTERVAL_MIN: Duration = Duration::from_millis(500);
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// These override the role's own. Without strictness a node that has no majority can still say so.
+const SETTINGS: &[(&str, &str)] = &[
+    ("application_name", "console-watch"),
+    ("clusterd.isolation", "serializable"),
+    ("default_transaction_read_only", "on"),
+    ("statement_timeout", "10s"),
+    ("search_path", "pg_catalog"),
+    ("timezone", "UTC"),
+    ("datestyle", "ISO"),
+];
+
+/// The watches of this node.
+#[derive(Default)]
+pub struct Watches(Mutex<BTreeMap<WatchKey, Weak<SharedWatch>>>);
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct WatchKey {
+    role: RoleId,
+    database: String,
+    query: Query,
+    interval: Duration,
+}
+
+#[derive(Default)]
+struct SharedWatch {
+    poller: tokio::sync::Mutex<()>,
+    /// The last reply, encoded; empty before the first.
+    latest: watch::Sender<String>,
+}
+
+impl Watches {
+    fn join(&self, key: WatchKey) -> Arc<SharedWatch> {
+        let mut all = self.0.lock();
+        all.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
+            all.retain(|_, shared| shared.strong_count() > 0);
+            let shared = Arc::default();
+            all.insert(key, Arc::downgrade(&shared));
+            shared
+        })
+    }
+}
+
+/// Runs until the job is dropped or the client's ticket is void.
+pub async fn serve(
+    job: JobContext,
+    watches: Arc<Watches>,
+    id: RequestId,
+    query: Query,
+    interval: Duration,
+) {
+    let client = &job.client;
+    let key = WatchKey {
+        role: client.role,
+        database: client.database.clone(),
+        query,
+        interval: interval.clamp(INTERVAL_MIN, INTERVAL_MAX),
+    };
+    let shared = watches.join(key.clone());
+    let ended = tokio::select! {
+        biased;
+        ended = forward(&job, &shared, id) => ended,
+        ended = poll(&job, &shared, &key) => ended,
+    };
+    if let Err(error) = ended {
+        job.send(Reply::error(error).to(id)).await;
+    }
+}
+
+async fn forward(job: &JobContext, shared: &SharedWatch, id: RequestId) -> Result<()> {
+    let mut latest = shared.latest.subscribe();
+    if !latest.borrow().is_empty() {
+        latest.mark_changed();
+    }
+    // A slow client skips results, and no copy waits for it.
+    while latest.changed().await.is_ok()
+        && let Ok(slot) = job.outbox.reserve().await
+    {
+        job.client.local_login()?;
+        slot.send(with_id(&latest.borrow_and_update(), id));
+    }
+    Ok(())
+}
+
+/// Returns the errors that concern only this client.
+async fn poll(job: &JobContext, shared: &SharedWatch, key: &WatchKey) -> Result<()> {
+    let _poller = shared.poller.lock().await;
+    let adapter = &job.client.adapter;
+    let mut is_checked = false;
+    loop {
+        let result = execute(job, job.client.local_login()?, &key.query, &mut is_checked).await;
+        if job.is_cancelled() {
+            return Ok(());
+        }
+        let mut reply = result.map_or_else(Reply::error, Reply::Result).encode();
+        let mut memory = None;
+        if let Err(error) = adapter.memory.hold(&mut memory, reply.len()) {
+            reply = Reply::error(error).encode();
+        }
+        shared
+            .latest
+            .send_if_modified(|latest| std::mem::replace(latest, reply) != *latest);
+        adapter.host.clock.sleep(key.interval).await;
+    }
+}
+
+/// A session for each execution leaves none idle, to count against limits and to block DROP DATABASE.
+async fn execute(
+    job: &JobContext,
+    login: Login,
+    query: &Query,
+    is_checked: &mut bool,
+) -> Result<StatementResult> {
+    let mut session = job.attach(job.client.session_with(login, SETTINGS)?);
+    if !*is_checked {
+        check_is_query(&session, &query.sql)?;
+        *is_checked = true;
+    }
+    let output = run_repeated(&mut session, &query.sql, &query.params()).await?;
+    ResultReader::new(ROWS_MAX).read(&session, output)
+}
+
+fn check_is_query(session: &Session, sql: &str) -> Result<()> {
+    match &parse(session, sql)?[..] {
+        [one] if matches!(*one.statement, Statement::Query(_) | Statement::Show(_)) => Ok(()),
+        _ => Err(SqlError::new(
+            SqlState::READ_ONLY_SQL_TRANSACTION,
+            "only a single query can be repeated",
+        )),
+    }
+}
