@@ -130,13 +130,15 @@ async fn run_statements(session: &mut Session, text: &str) -> Result<Vec<Output>
 
 /// Runs one statement with parameters in text format. A statement that streams its result is
 /// refused.
-pub async fn run_with(
-    session: &mut Session,
-    text: &str,
-    params: &[Option<Bytes>],
-) -> Result<Output> {
-    let output = run_bound(session, text, params).await;
-    end_request(session, output)
+pub fn run_with<'a>(
+    session: &'a mut Session,
+    text: &'a str,
+    params: &'a [Option<Bytes>],
+) -> BoxFuture<'a, Result<Output>> {
+    Box::pin(async move {
+        let output = run_bound(session, text, params).await;
+        end_request(session, output)
+    })
 }
 
 /// As [`run_with`], through the plan cache if possible: for a query that many sessions repeat.
