@@ -121,7 +121,12 @@ async fn collect(client: &Client) -> Result<Bundle> {
 }
 
 async fn read(client: &Client, relation: &str) -> Result<Vec<Record>, tokio_postgres::Error> {
-    let query = format!("SELECT * FROM {relation}");
+    let filter = match relation {
+        // A refused client may have sent its password as the name.
+        "mz_catalog.mz_audit_events" => "event_type <> 'refuse'",
+        _ => "true",
+    };
+    let query = format!("SELECT * FROM {relation} WHERE {filter}");
     let statement = client.prepare(&query).await?;
     let columns: Vec<_> = statement
         .columns()
