@@ -326,3 +326,40 @@ fn a_watch_is_shared_only_within_a_role_and_changes_nothing() {
         assert_eq!(second.next().await["rows"], json!([["2"]]));
     });
 }
+
+#[test]
+fn a_page_is_one_connection_whose_polling_is_not_counted() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after("create role ann login connection limit 1")
+            .await;
+        let at = node.server.http_addr();
+        let cookie = sign_in(at, json!({ "user": "ann" }))
+            .await
+            .expect("trusted");
+        let mut page = Page::open(at, &cookie).await.expect("admitted");
+        assert_eq!(Page::open(at, &cookie).await.err(), Some(json!("53300")));
+        assert_eq!(
+            page.watch(1, "select 1 as polled", 500).await["type"],
+            "result"
+        );
+        assert_eq!(page.run("select 1 as typed").await[0]["type"], "result");
+        let counted = "select query from pg_stat_statements where userid = 'ann'::regrole";
+        assert_eq!(column(&sql, counted).await, "select $1 as typed");
+    });
+}
+
+#[test]
+fn a_script_goes_on_after_it_has_set_its_own_password() {
+    run(async {
+        let node = Node::start();
+        let mut page = Page::of(&node, "clusterd").await;
+        // The cookie is checked every two seconds.
+        let replies = page
+            .run("alter role clusterd password 'x'; select pg_sleep(2.2); create table t (a int)")
+            .await;
+        assert_eq!(replies[replies.len() - 2]["tag"], "CREATE TABLE");
+        assert_eq!(page.next().await["error"]["code"], "28000");
+    });
+}

@@ -64,7 +64,7 @@ async fn authenticate(
     request: Request,
 ) -> Result<(Ticket, serde_json::Value)> {
     // Slow bodies and delayed attempts must leave connections for probes.
-    let _permit = site.stream_permit(&request)?;
+    let _permit = site.request_permit()?;
     let anonymous = web::anonymous_start(&request);
     let body = tokio::select! {
         biased;

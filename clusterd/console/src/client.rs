@@ -17,21 +17,24 @@ pub struct Client {
 }
 
 impl Client {
-    /// Fails unless the client could open a session now.
+    /// Also returns the editor's session, by which the socket counts as a connection of its role.
     pub async fn admit(
         adapter: Arc<Adapter>,
         ticket: Ticket,
         mut start: SessionStart,
-    ) -> Result<Client> {
+    ) -> Result<(Client, Session)> {
+        start.settings = owned(&[("application_name", "console")]);
         let login = ticket.redeem(&adapter, adapter.login().await?, &mut start)?;
         let session = Session::enter(Arc::clone(&adapter), login, start.clone())?;
-        Ok(Client {
+        session.set_idle();
+        let client = Client {
             adapter,
             role: ticket.role(),
             database: session.context.database.clone(),
             ticket,
             start,
-        })
+        };
+        Ok((client, session))
     }
 
     pub fn user(&self) -> &str {
@@ -46,15 +49,13 @@ impl Client {
     /// A session for the user's own statements.
     pub async fn session(&self) -> Result<Session> {
         let login = self.redeem(self.adapter.login().await?)?;
-        self.session_with(login, &[("application_name", "console")])
+        Session::enter(Arc::clone(&self.adapter), login, self.start.clone())
     }
 
-    pub fn session_with(&self, login: Login, settings: &[(&str, &str)]) -> Result<Session> {
-        let settings = settings
-            .iter()
-            .map(|&(name, value)| (name.to_owned(), value.to_owned()));
+    pub fn polling_session(&self, login: Login, settings: &[(&str, &str)]) -> Result<Session> {
         let start = SessionStart {
-            settings: settings.collect(),
+            settings: owned(settings),
+            is_polling: true,
             ..self.start.clone()
         };
         Session::enter(Arc::clone(&self.adapter), login, start)
@@ -64,4 +65,11 @@ impl Client {
         self.ticket
             .redeem(&self.adapter, login, &mut self.start.clone())
     }
+}
+
+fn owned(settings: &[(&str, &str)]) -> Vec<(String, String)> {
+    settings
+        .iter()
+        .map(|&(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
 }

@@ -1,5 +1,5 @@
-//! The user's own statements. The editor's session begins with its first run, and lasts as long as
-//! the socket. As in `psql -f`, each statement outside of a block commits by itself.
+//! The user's own statements. The editor's session lasts as long as the socket. As in `psql -f`, each
+//! statement outside of a block commits by itself.
 
 use crate::job::JobContext;
 use crate::protocol::{Query, Reply, RequestId};
@@ -26,28 +26,34 @@ pub struct Script {
 
 /// Runs scripts until the session ends, and returns why it has. The socket must then close: the next
 /// statement would otherwise run outside of the transaction that the user has begun.
-pub async fn serve(job: &JobContext, mut scripts: mpsc::Receiver<Script>) -> Result<()> {
-    let Some(mut script) = scripts.recv().await else {
-        return Ok(());
-    };
-    let mut session = job.attach(job.client.session().await?);
+pub async fn serve(
+    job: &JobContext,
+    session: Session,
+    mut scripts: mpsc::Receiver<Script>,
+) -> Result<()> {
+    let mut session = job.attach(session);
+    // A page that only watches is not idle.
+    let mut is_used = false;
     loop {
-        run(job, &mut session, script).await?;
         let next = tokio::select! {
             biased;
-            () = session.cancel.stopped() => return Err(SqlError::shutdown()),
+            () = session.cancel.stopped() => return job.client.local_login().and(Err(SqlError::shutdown())),
             next = scripts.recv() => next,
-            error = idle_timeout(&session) => return Err(error),
+            error = idle_timeout(&session), if is_used => return Err(error),
         };
-        let Some(next) = next else {
+        let Some(script) = next else {
             return Ok(());
         };
-        script = next;
+        is_used = true;
+        job.client.local_login()?;
+        job.set_busy(true);
+        run(job, &mut session, script).await?;
+        job.set_busy(false);
     }
 }
 
-/// Runs a statement apart from the editor's transaction.
-pub async fn run_apart(job: JobContext, id: RequestId, query: Query) {
+/// Runs a statement outside of the editor's transaction.
+pub async fn run_autonomous(job: JobContext, id: RequestId, query: Query) {
     let result = async {
         let mut session = job.attach(job.client.session().await?);
         let output = run_with(&mut session, &query.sql, &query.params()).await?;

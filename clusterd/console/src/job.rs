@@ -25,6 +25,7 @@ pub struct JobContext {
 #[derive(Default)]
 struct JobState {
     session: Option<Arc<CancelHandle>>,
+    is_busy: bool,
     is_cancelled: bool,
     is_dropped: bool,
 }
@@ -35,17 +36,23 @@ impl Job {
         outbox: &mpsc::Sender<String>,
         work: impl FnOnce(JobContext) -> F,
     ) -> Job {
-        let (state, (alive, dropped)) = (Arc::default(), oneshot::channel());
-        let work = Box::pin(work(JobContext {
+        let (state, (alive, dropped)) = (Arc::<Mutex<JobState>>::default(), oneshot::channel());
+        let mut work = Box::pin(work(JobContext {
             client: Arc::clone(client),
             outbox: outbox.clone(),
             state: Arc::clone(&state),
         }));
+        let shared = Arc::clone(&state);
         let task = async move {
             tokio::select! {
                 biased;
                 _ = dropped => {}
-                () = work => {}
+                () = &mut work => return,
+            }
+            // A session keeps its locks until the outcome of its commit is known.
+            let session = shared.lock().session.clone();
+            if session.is_some_and(|session| session.is_committing()) {
+                work.await;
             }
         };
         drop(
@@ -56,6 +63,11 @@ impl Job {
                 .spawn("console-job", Box::pin(task)),
         );
         Job { state, alive }
+    }
+
+    /// What the task has said with [`JobContext::set_busy`].
+    pub fn is_busy(&self) -> bool {
+        self.state.lock().is_busy
     }
 
     pub fn is_running(&self) -> bool {
@@ -103,6 +115,10 @@ impl JobContext {
         }
         state.session = Some(Arc::clone(&session.cancel));
         session
+    }
+
+    pub fn set_busy(&self, is_busy: bool) {
+        self.state.lock().is_busy = is_busy;
     }
 
     pub fn is_cancelled(&self) -> bool {

@@ -17,6 +17,7 @@ use hyper_util::rt::TokioIo;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
 use serde::Deserialize;
+use session::Session;
 use session::adapter::SessionStart;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -77,8 +78,8 @@ pub async fn upgrade(
             Stream::from_raw_socket(TokioIo::new(io), Role::Server, Some(config)).await;
         let served = async {
             let _permit = permit?;
-            let client = Client::admit(Arc::clone(&adapter), ticket?, start).await?;
-            serve(&mut stream, Arc::new(client), watches).await
+            let (client, session) = Client::admit(Arc::clone(&adapter), ticket?, start).await?;
+            serve(&mut stream, Arc::new(client), session, watches).await
         };
         let served = served.await;
         let goodbye = async {
@@ -95,11 +96,16 @@ pub async fn upgrade(
 }
 
 /// `Ok`: the client has left.
-async fn serve(stream: &mut Stream, client: Arc<Client>, watches: Arc<Watches>) -> Result<()> {
+async fn serve(
+    stream: &mut Stream,
+    client: Arc<Client>,
+    session: Session,
+    watches: Arc<Watches>,
+) -> Result<()> {
     let clock = &*client.adapter.host.clock;
     let mut stopping = client.adapter.stopping.clone();
     let (outbox, mut replies) = mpsc::channel(2);
-    let (mut jobs, mut editor_ended) = Jobs::new(Arc::clone(&client), outbox, watches);
+    let (mut jobs, mut editor_ended) = Jobs::new(Arc::clone(&client), session, outbox, watches);
     let mut heartbeat = clock.sleep(HEARTBEAT_EVERY);
     let (mut ping, mut awaits_pong) = (clock.sleep(ANSWER_WITHIN), false);
     let mut next = Some(Message::from(hello(&client).encode()));
@@ -116,8 +122,13 @@ async fn serve(stream: &mut Stream, client: Arc<Client>, watches: Arc<Watches>) 
             biased;
             () = &mut heartbeat => {
                 heartbeat = clock.sleep(HEARTBEAT_EVERY);
-                client.local_login()?;
-                jobs.editor.repeat_cancel(); Some(Reply::Heartbeat.encode().into())
+                if jobs.editor.is_busy() {
+                    jobs.editor.repeat_cancel();
+                } else if replies.is_empty() {
+                    // Only between scripts: one may change the password of its own role.
+                    client.local_login()?;
+                }
+                Some(Reply::Heartbeat.encode().into())
             }
             received = stream.next() => match received.transpose().map_err(violation)? {
                 Some(Message::Text(text)) => {
@@ -192,12 +203,13 @@ impl Jobs {
     /// The receiver learns when the editor's session has ended.
     fn new(
         client: Arc<Client>,
+        session: Session,
         outbox: mpsc::Sender<String>,
         shared_watches: Arc<Watches>,
     ) -> (Jobs, oneshot::Receiver<Result<()>>) {
         let ((scripts, queued), (end, ended)) = (mpsc::channel(1), oneshot::channel());
         let editor = Job::spawn(&client, &outbox, |job| async move {
-            drop(end.send(editor::serve(&job, queued).await))
+            drop(end.send(editor::serve(&job, session, queued).await))
         });
         (
             Jobs {
@@ -216,7 +228,6 @@ impl Jobs {
     /// Returns the reply if it refuses the request.
     fn handle(&mut self, request: Request) -> Result<Option<String>> {
         let (client, outbox) = (&self.client, &self.outbox);
-        client.local_login()?;
         self.statements.retain(|_, job| job.is_running());
         let refuse = |id, limit| {
             let message = format!("a page can have at most {limit} such requests at a time");
@@ -258,7 +269,7 @@ impl Jobs {
             Request::Query { id, query } => {
                 self.statements.insert(
                     id,
-                    Job::spawn(client, outbox, |job| editor::run_apart(job, id, query)),
+                    Job::spawn(client, outbox, |job| editor::run_autonomous(job, id, query)),
                 );
             }
             Request::Stop { id } => {

@@ -129,14 +129,14 @@ async fn poll(job: &JobContext, shared: &SharedWatch, key: &WatchKey) -> Result<
     }
 }
 
-/// A session for each execution leaves none idle, to count against limits and to block DROP DATABASE.
+/// Each execution has a new session, so it needs the rights of a new connection.
 async fn execute(
     job: &JobContext,
     login: Login,
     query: &Query,
     is_checked: &mut bool,
 ) -> Result<StatementResult> {
-    let mut session = job.attach(job.client.session_with(login, SETTINGS)?);
+    let mut session = job.attach(job.client.polling_session(login, SETTINGS)?);
     if !*is_checked {
         check_is_query(&session, &query.sql)?;
         *is_checked = true;

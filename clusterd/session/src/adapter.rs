@@ -87,6 +87,9 @@ pub struct SessionStart {
     pub tcp: settings::TcpSettings,
     /// The client's connection, if statements are to end with it.
     pub socket: Option<crate::socket::ClientSocket>,
+    /// It polls for a console that has a session already. It counts neither as a connection nor in the
+    /// statistics of statements, where it would drown out what users run.
+    pub is_polling: bool,
 }
 
 /// An account of this machine.

@@ -116,7 +116,7 @@ impl Session {
         let role = login.role(&start.user)?;
         let details = catalog.access.of(role.id);
         let is_client = login.proof != login::Proof::Node;
-        if is_client {
+        if is_client && !start.is_polling {
             login::check_may_enter(&adapter, &start.user, &details)
                 .map_err(|error| login.refusal(error))?;
         }
@@ -245,7 +245,7 @@ impl Session {
             write_locks: OwnWriteLocks::default(),
             inbox: None,
             messages,
-            statistics: SessionEntries::default(),
+            statistics: SessionEntries::new(!start.is_polling),
             reports: Reports::default(),
         };
         monitoring::statements::follow_settings(&mut session);

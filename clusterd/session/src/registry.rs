@@ -370,7 +370,7 @@ pub struct SessionInfo {
     pub pid: i32,
     pub user: String,
     pub database: String,
-    /// Otherwise the node works for the role.
+    /// Otherwise the node works or polls for the role.
     pub is_client: bool,
     /// `None`: it is not known, or not a network address.
     pub client: Option<SocketAddr>,
@@ -486,7 +486,7 @@ impl Sessions {
             pid,
             user: user.to_owned(),
             database: database.to_owned(),
-            is_client: proof != Proof::Node,
+            is_client: proof != Proof::Node && !start.is_polling,
             client: *client,
             encrypted: start.encrypted,
             cipher: start.cipher.clone(),

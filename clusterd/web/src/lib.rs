@@ -111,18 +111,32 @@ impl Site {
     }
 
     /// # Errors
-    /// If there are too many streams.
-    pub fn stream_permit<B>(&self, request: &Request<B>) -> Result<StreamPermit, SqlError> {
-        let acquire = |permits: &Arc<Semaphore>| {
-            Arc::clone(permits).try_acquire_owned().map_err(|_| {
+    /// If too many requests run statements.
+    pub fn request_permit(&self) -> Result<OwnedSemaphorePermit, SqlError> {
+        Arc::clone(&self.statements)
+            .try_acquire_owned()
+            .map_err(|_| {
                 SqlError::new(
                     SqlState::TOO_MANY_CONNECTIONS,
-                    "too many subscriptions over HTTP, and consoles",
+                    "too many requests are being answered already",
                 )
             })
-        };
+    }
+
+    /// # Errors
+    /// If there are too many streams.
+    pub fn stream_permit<B>(&self, request: &Request<B>) -> Result<StreamPermit, SqlError> {
+        let stream = Arc::clone(&self.subscriptions)
+            .try_acquire_owned()
+            .map_err(|_| {
+                SqlError::new(
+                    SqlState::TOO_MANY_CONNECTIONS,
+                    "too many subscriptions over HTTP",
+                )
+                .with_detail("Each open console counts as one.")
+            })?;
         Ok(StreamPermit {
-            _permits: [acquire(&self.subscriptions)?, acquire(&self.statements)?],
+            _permits: [stream, self.request_permit()?],
             _active: request.extensions().get().cloned(),
         })
     }
@@ -201,12 +215,11 @@ async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) 
     if let Err(refused) = site.check_host(&request) {
         return (StatusCode::FORBIDDEN, refused).into_response();
     }
-    let Ok(_place) = site.statements.try_acquire() else {
-        let error = SqlError::new(
-            SqlState::TOO_MANY_CONNECTIONS,
-            "too many requests are being answered already",
-        );
-        return (StatusCode::SERVICE_UNAVAILABLE, Json(error_body(&error))).into_response();
+    let _permit = match site.request_permit() {
+        Ok(permit) => permit,
+        Err(error) => {
+            return (StatusCode::SERVICE_UNAVAILABLE, Json(error_body(&error))).into_response();
+        }
     };
     let mut start = session_start(&request);
     start.socket = request.extensions().get().copied();

@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A node that takes longer is left out.
-const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+/// A node that passes its health checks and takes longer is left out.
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 /// What was collected for the system relations of one query, by the node that reported it.
 #[derive(Default)]

@@ -18,8 +18,6 @@ use std::time::Duration;
 use syntax::ast::Statement;
 use syntax::normalize::{fingerprint, normalize};
 
-/// The `application_name` of the console's polling, which would drown out what users run.
-const UNCOUNTED_APPLICATION: &str = "console-watch";
 const SHARDS: usize = 16;
 /// With [`QUERY_BYTES_MAX`], this lets all entries of a node fit into one message.
 const SHARD_ENTRIES_MAX: usize = 128;
@@ -52,11 +50,22 @@ struct Entry {
 /// A session's way to its entries.
 #[derive(Default)]
 pub(crate) struct SessionEntries {
+    is_counted: bool,
+
     /// The generation of the settings from which `owner` follows.
     generation: Option<u64>,
     /// `None`: its statements are not counted.
     owner: Option<(RoleId, DatabaseId)>,
     entries: BTreeMap<StatementKey, Weak<Entry>>,
+}
+
+impl SessionEntries {
+    pub(crate) fn new(is_counted: bool) -> Self {
+        SessionEntries {
+            is_counted,
+            ..Self::default()
+        }
+    }
 }
 
 /// Called before a client's statement runs.
@@ -114,7 +123,7 @@ pub(crate) fn follow_settings(session: &mut Session) {
     let state = session.adapter.env.storage().view();
     let role = state.catalog().role_by_name(context.role());
     let owner = role.zip(state.catalog().database_by_name(&context.database));
-    let owner = owner.filter(|_| application != UNCOUNTED_APPLICATION);
+    let owner = owner.filter(|_| session.statistics.is_counted);
     session.statistics.owner = owner.map(|(role, database)| (role.id, database.id));
 }
 
@@ -125,7 +134,18 @@ fn query_id(source: &Source) -> i64 {
 }
 
 fn compared(source: &Source) -> &str {
-    secrecy::stored(&source.text[..source.text.floor_char_boundary(COMPARED_BYTES_MAX)])
+    let text = &source.text[..source.text.floor_char_boundary(COMPARED_BYTES_MAX)];
+    // In these, what looks like the definition of a role is inside a constant, which is removed anyway.
+    let is_dml = matches!(
+        *source.statement,
+        Statement::Query(_)
+            | Statement::Insert(_)
+            | Statement::Update(_)
+            | Statement::Delete(_)
+            | Statement::With(_)
+            | Statement::Merge(_)
+    );
+    if is_dml { text } else { secrecy::stored(text) }
 }
 
 /// The rows that are known now. Those that are computed while they are sent are added later.
