@@ -39,7 +39,7 @@ fn the_examples_of_the_readme_and_the_guides_run() {
     let names = guides.iter().filter_map(|path| path.file_name()?.to_str());
     assert_eq!(
         names.collect::<Vec<_>>(),
-        ["kafka.md", "live-results.md", "postgres.md"],
+        ["console.md", "kafka.md", "live-results.md", "postgres.md"],
         "run a new guide here, or in tests/servers/node/guides.rs if it needs another server"
     );
 }

@@ -13,17 +13,11 @@ export interface TableColumn<R> {
   /** What the column sorts by, and shows unless it has `cell`. */
   value?: (row: R) => Sortable;
   cell?: (row: R) => ComponentChildren;
+  /** Shows the value, which is a number. It implies `numeric`. */
+  format?: Format;
   numeric?: boolean;
   /** Takes the remaining width, and wraps. */
   wide?: boolean;
-}
-
-export function figure<R>(
-  title: string,
-  value: (row: R) => number | null | undefined,
-  format: Format = count,
-): TableColumn<R> {
-  return { title, value, cell: (row) => format(value(row)), numeric: true };
 }
 
 interface Order {
@@ -77,7 +71,7 @@ export function Table<R>({ columns, rows, empty = "No rows.", rowKey, rowClass, 
               <tr key={rowKey?.(row) ?? first + position} class={rowClass?.(row)}>
                 {columns.map((column, index) => (
                   <td key={index} class={classOf(column)}>
-                    {(column.cell ?? column.value)?.(row)}
+                    {cellOf(column, row)}
                   </td>
                 ))}
               </tr>
@@ -121,13 +115,19 @@ function Heading<R>({ column, order, onSort }: { column: TableColumn<R>; order?:
   );
 }
 
-function classOf<R>({ numeric, wide }: TableColumn<R>) {
-  if (numeric) return "numeric";
+function cellOf<R>({ cell, value, format }: TableColumn<R>, row: R) {
+  if (cell) return cell(row);
+  const content = value?.(row);
+  return format && typeof content !== "string" ? format(content) : content;
+}
+
+function classOf<R>({ numeric, format, wide }: TableColumn<R>) {
+  if (numeric || format) return "numeric";
   return wide ? "wide" : undefined;
 }
 
 function sort<R>(rows: R[], columns: TableColumn<R>[], order?: Order): R[] {
-  const { value, numeric } = (order && columns[order.index]) ?? {};
+  const { value, format, numeric = format !== undefined } = (order && columns[order.index]) ?? {};
   if (!value) return rows;
   // Rows without a value stay last in both directions: "largest first" should begin with the largest.
   const isKnown = (row: R) => (value(row) ?? null) !== null;

@@ -1,8 +1,8 @@
 import { Badge, Loaded, Share } from "../../components/feedback";
 import { Card, Page, Tabs, type PageProps } from "../../components/layout";
-import { figure, Table, Value } from "../../components/table";
+import { Table, Value } from "../../components/table";
 import * as activity from "../../facts/activity";
-import { dateTime, duration, sentence } from "../../lib/format";
+import { count, dateTime, duration, sentence } from "../../lib/format";
 import { href } from "../../lib/route";
 import { sum } from "../../lib/values";
 import { useWatch } from "../../server/watch";
@@ -37,10 +37,10 @@ function Statements() {
           columns={[
             { title: "Statement", wide: true, value: (row) => row.query, cell: (row) => <Value value={row.query} /> },
             { title: "Role", value: (row) => row.role },
-            figure("Calls", (row) => row.calls),
-            figure("Rows", (row) => row.rows),
-            figure("Mean", (row) => row.mean_exec_time / 1000, duration),
-            figure("Longest", (row) => row.max_exec_time / 1000, duration),
+            { title: "Calls", value: (row) => row.calls, format: count },
+            { title: "Rows", value: (row) => row.rows, format: count },
+            { title: "Mean", value: (row) => row.mean_exec_time / 1000, format: duration },
+            { title: "Longest", value: (row) => row.max_exec_time / 1000, format: duration },
             {
               title: "Total",
               numeric: true,

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { Badge, ErrorMessage, Loaded, type Tone } from "../../components/feedback";
 import { Card } from "../../components/layout";
-import { figure, Table, Value, type TableColumn } from "../../components/table";
+import { Table, Value, type TableColumn } from "../../components/table";
 import * as activity from "../../facts/activity";
 import { count, duration } from "../../lib/format";
 import { execute } from "../../server/connection";
@@ -82,7 +82,7 @@ function Running({ sessions }: { sessions: activity.Session[] }) {
               </>
             ),
           },
-          figure("Running for", ({ seconds }) => seconds, duration),
+          { title: "Running for", value: ({ seconds }) => seconds, format: duration },
           {
             title: "Action",
             cell: ({ pid }) => (

@@ -1,7 +1,7 @@
 import { useMemo } from "preact/hooks";
 import { Loaded } from "../../components/feedback";
 import { Card } from "../../components/layout";
-import { figure, Table } from "../../components/table";
+import { Table } from "../../components/table";
 import * as catalog from "../../facts/catalog";
 import { bytes, count } from "../../lib/format";
 import { href, objectHref, route, setParams } from "../../lib/route";
@@ -77,7 +77,7 @@ export function ObjectList({ title, page, types }: { title: string; page: string
             },
             { title: "CLUSTER", value: (object) => object.cluster },
             { title: "Owner", value: (object) => object.owner },
-            figure("Size", sizeOf, bytes),
+            { title: "Size", value: sizeOf, format: bytes },
           ]}
         />
       </Loaded>

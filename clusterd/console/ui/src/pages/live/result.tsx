@@ -2,8 +2,8 @@ import { useState } from "preact/hooks";
 import { Chart } from "../../components/chart";
 import { Badge, Empty, ErrorMessage } from "../../components/feedback";
 import { Card } from "../../components/layout";
-import { figure, Table, Value, type TableColumn } from "../../components/table";
-import { compact, exact, plural, shortened, time } from "../../lib/format";
+import { Table, Value, type TableColumn } from "../../components/table";
+import { compact, count, exact, plural, shortened, time } from "../../lib/format";
 import { route, setParams } from "../../lib/route";
 import { useStore } from "../../lib/store";
 import { isNumeric, sum } from "../../lib/values";
@@ -82,7 +82,9 @@ function columnsOf({ columns, entries }: Snapshot): TableColumn<Entry>[] {
       ),
     },
     ...values,
-    ...(entries.some(({ copies }) => copies > 1) ? [figure("Copies", ({ copies }: Entry) => copies)] : []),
+    ...(entries.some(({ copies }) => copies > 1)
+      ? [{ title: "Copies", value: ({ copies }: Entry) => copies, format: count }]
+      : []),
   ];
 }
 

@@ -104,7 +104,8 @@ export function objectProblems({ objects, connectors, builds, lagging, causes }:
 export const pageOf = (object: CatalogObject) => (hasDataflow(object) ? "inside" : "catalog");
 
 const OPERATOR_NOUNS = new Map([
-  ["Join", "join"],
+  ["LinearJoin", "join"],
+  ["DeltaJoin", "join"],
   ["Reduce", "aggregation"],
   ["TopK", "top-k"],
   ["ArrangeBy", "arrangement"],

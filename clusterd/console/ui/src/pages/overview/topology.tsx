@@ -1,8 +1,8 @@
 import { Badge, Empty, Loaded } from "../../components/feedback";
 import { Card } from "../../components/layout";
-import { figure, Table } from "../../components/table";
+import { Table } from "../../components/table";
 import { roundTrips, type Cluster, type Node, type Process, type Sample } from "../../facts/environment";
-import { bytes, duration, percent } from "../../lib/format";
+import { bytes, count, duration, percent } from "../../lib/format";
 import { groupBy } from "../../lib/values";
 import { useWatch, type Watched } from "../../server/watch";
 
@@ -28,9 +28,9 @@ export function Nodes({ nodes, samples }: Environment) {
             { title: "Role", value: (node) => node.role },
             { title: "SQL address", cell: (node) => <code>{node.sql_addr}</code> },
             { title: "Version", value: (node) => node.version },
-            figure("Processor", (node) => latest(node)?.cores, percent),
-            figure("Memory", (node) => latest(node)?.resident_bytes, bytes),
-            figure("Free disk", (node) => latest(node)?.disk_free_bytes, bytes),
+            { title: "Processor", value: (node) => latest(node)?.cores, format: percent },
+            { title: "Memory", value: (node) => latest(node)?.resident_bytes, format: bytes },
+            { title: "Free disk", value: (node) => latest(node)?.disk_free_bytes, format: bytes },
           ]}
         />
       </Loaded>
@@ -53,7 +53,7 @@ export function Clusters({ clusters, processes }: Environment) {
           columns={[
             { title: "Name", value: ({ name }) => name, cell: ({ name }) => <strong>{name}</strong> },
             { title: "Leader", value: ({ leader }) => (leader === null ? "none" : `node ${leader}`) },
-            figure("Workers", ({ workers }) => workers),
+            { title: "Workers", value: ({ workers }) => workers, format: count },
             {
               title: "Replicas",
               wide: true,
@@ -100,7 +100,11 @@ export function RoundTrips({ nodes }: Environment) {
             rows={nodes.rows}
             columns={[
               { title: "From", cell: ({ id }) => <strong>node {id}</strong> },
-              ...nodes.rows.map((to) => figure(`to ${to.id}`, (from: Node) => between(from, to), duration)),
+              ...nodes.rows.map((to) => ({
+                title: `to ${to.id}`,
+                value: (from: Node) => between(from, to),
+                format: duration,
+              })),
             ]}
           />
         )}

@@ -1,0 +1,6 @@
+// The scenarios share one environment. The last ones kill its nodes.
+import "./scenarios/editor";
+import "./scenarios/live";
+import "./scenarios/pages";
+import "./scenarios/access";
+import "./scenarios/failures";

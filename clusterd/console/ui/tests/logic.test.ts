@@ -1,0 +1,75 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { neighbourhood } from "../src/pages/catalog/neighbourhood";
+import { Collection, MARK_MS, ROWS_MAX } from "../src/pages/live/collection";
+import { objectProblems } from "../src/pages/overview/diagnosis";
+
+const change = (diff: number, ...row: string[]) => ({ diff, row });
+
+test("changes show together at a progress message, and their marks fade", () => {
+  const collection = new Collection();
+  const shown = (nowMs: number) =>
+    collection
+      .entries(nowMs)
+      .map(({ row, copies, mark }) => `${row.join("")}×${copies} ${mark?.kind ?? ""}`.trim())
+      .sort();
+  collection.collect([change(1, "a", "1"), change(2, "b", "1")]);
+  collection.apply(0);
+  collection.collect([change(1, "a", "2"), change(-1, "a", "1"), change(-2, "b", "1"), change(1, "c", "1")]);
+  assert.deepEqual(shown(0), ["a1×1", "b1×2"]);
+  collection.apply(0);
+  assert.deepEqual(shown(0), ["a2×1 changed", "b1×0 removed", "c1×1 added"]);
+  assert.deepEqual(shown(MARK_MS), ["a2×1", "c1×1"]);
+});
+
+test("a live result is limited in rows and bytes, but may be replaced as a whole", () => {
+  const rows = (diff: number, value: string) =>
+    Array.from({ length: ROWS_MAX }, (_, id) => change(diff, String(id), value));
+  const collection = new Collection();
+  collection.collect(rows(1, "old"));
+  collection.apply(0);
+  collection.collect([...rows(1, "new"), ...rows(-1, "old")]);
+  assert.equal(collection.isTooLarge, false);
+  collection.collect([change(1, "one more")]);
+  assert.equal(collection.isTooLarge, true);
+
+  const wide = new Collection();
+  wide.collect(rows(1, "x".repeat(2000)));
+  assert.equal(wide.isTooLarge, true);
+});
+
+test("the graph has the nearest inputs and readers, and no siblings", () => {
+  const edges = ["ab", "ax", "bc", "cd", "be"].map((pair) => ({ input: pair.charAt(0), reader: pair.charAt(1) }));
+  const { ids, omitted } = neighbourhood("b", edges, 2);
+  assert.deepEqual([ids.join(""), omitted], ["bace", 1]);
+});
+
+test("each troubled object gets one sentence with its cause", () => {
+  const object = (name: string, type: string) => ({
+    id: name,
+    oid: "",
+    schema: "public",
+    name,
+    type,
+    owner: "",
+    cluster: "",
+  });
+  const stalled = { status: "stalled", error: "connection refused", hint: "", stopped: true };
+  const problems = objectProblems({
+    objects: [object("shop", "source"), object("orders", "table"), object("revenue", "materialized view")],
+    connectors: [
+      { id: "shop", source_id: "", ...stalled },
+      { id: "orders", source_id: "shop", ...stalled },
+    ],
+    builds: [],
+    lagging: [
+      { id: "shop", seconds: 60 },
+      { id: "revenue", seconds: 4 },
+    ],
+    causes: [{ id: "revenue", operator: "LinearJoin", warning: "", seconds: 9, bytes: 2.1 * 2 ** 30 }],
+  });
+  assert.deepEqual(
+    problems.map(({ text }) => text),
+    ["source shop has stopped: connection refused", "materialized view revenue is 4 s behind: its join holds 2.1 GB"],
+  );
+});

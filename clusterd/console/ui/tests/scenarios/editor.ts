@@ -1,0 +1,110 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { environment, scenario } from "../support/scenario";
+import { until } from "../support/until";
+
+scenario("the editor completes, sorts, saves, marks errors and remembers", async (tab) => {
+  await environment.run(
+    "CREATE TABLE parts (weight int, label text)",
+    "INSERT INTO parts VALUES (10, '=1+1'), (9, NULL)",
+  );
+  await tab.open("sql");
+  await tab.run("SELECT * FROM parts ORDER BY weight DESC");
+  await tab.click(/^weight/);
+  await tab.sees("9 NULL 10 =1+1", "Results");
+  const [download] = await Promise.all([tab.page.waitForEvent("download"), tab.click("Save as CSV")]);
+  assert.equal(readFileSync(await download.path(), "utf8"), `\uFEFF"weight","label"\r\n9,\r\n10,"'=1+1"\r\n`);
+
+  await tab.run("SELECT '😀😀';\nSELECT wieght FROM parts");
+  await tab.sees("does not exist", "Results");
+  await tab.sees(/^wieght$/, tab.page.locator(".error-mark"));
+
+  for (const [sql, name] of [
+    ["SELECT * FROM par", "parts"],
+    ["SELECT * FROM parts WHERE wei", "weight"],
+  ] as const) {
+    await tab.type(sql);
+    await until(`${name} is offered`, async () => {
+      if (await tab.page.getByRole("option", { name: new RegExp(`^${name}`) }).count()) return true;
+      await tab.page.keyboard.press("Control+Space");
+      return false;
+    });
+  }
+
+  await tab.run("CREATE SECRET key AS 'hunter2'");
+  await tab.page.reload();
+  await tab.click("SELECT * FROM parts ORDER BY weight DESC");
+  await tab.sees("ORDER BY weight", tab.editor);
+  assert.doesNotMatch(await tab.page.evaluate(() => JSON.stringify(localStorage) + location.href), /hunter2/);
+});
+
+scenario("a transaction outlasts other pages and a hidden tab", async (tab) => {
+  await tab.open("sql");
+  await tab.run("CREATE TABLE notes (n int); BEGIN; INSERT INTO notes VALUES (1)");
+  await tab.open("overview");
+  await tab.sees("3 of 3 up");
+  await tab.setHidden(true);
+  const sent = (type: string) => tab.sent.filter((message) => message.includes(`"type":"${type}"`)).length;
+  await until("all watches have stopped", () => sent("stop") === sent("watch"));
+  assert.equal(await environment.node().value("SELECT count(*) FROM notes"), "0");
+  await tab.setHidden(false);
+  await tab.open("sql");
+  await tab.click("Commit");
+  await tab.finished();
+  assert.equal(await environment.node().value("SELECT count(*) FROM notes"), "1");
+});
+
+scenario("a statement says which lock it waits for, and Activity cancels it", async (tab) => {
+  await environment.run("CREATE TABLE seats (id int PRIMARY KEY, n int)", "INSERT INTO seats VALUES (1, 0)");
+  await tab.open("sql");
+  const own = await tab.nodeId();
+  const holder = await environment.node(({ id }) => id !== own).connect();
+  await holder.query("BEGIN; UPDATE seats SET n = 1");
+  await tab.submit("UPDATE seats SET n = 2");
+  await tab.sees(/Waiting for a lock that session \d+ holds/);
+  await tab.open("activity");
+  await tab.sees(/SET n = 2.*SET n = 1/, "Lock waits");
+  await tab.click(/^Cancel/, tab.region("Running statements").getByRole("row", { name: "SET n = 2" }));
+  await tab.open("sql");
+  await tab.sees("57014", "Results");
+  await holder.end();
+  await tab.open("activity", { tab: "Statements" });
+  await tab.sees("INSERT INTO seats VALUES ($1, $2)");
+  await tab.open("activity", { tab: "Events" });
+  await tab.sees("seats");
+});
+
+scenario("10 million rows, 100 MB and an endless query each get a sentence", async (tab) => {
+  await tab.open("sql");
+  await tab.run("SELECT * FROM generate_series(1, 10000000)");
+  await tab.sees("only its first 10,000 rows are shown");
+  await tab.run("SELECT repeat(repeat('x', 10000), 10000)");
+  await tab.sees("Values over 16 kB are cut short");
+  await tab.submit("SELECT pg_sleep(100000)");
+  await tab.sees("still running");
+  await tab.click("Cancel");
+  await tab.finished();
+  await tab.sees("Canceling statement");
+  await tab.run("SUBSCRIBE (SELECT 1)");
+  await tab.sees("Open it in Live");
+  await tab.run("SELECT 6 * 7");
+  await tab.sees(/^42$/, tab.page.locator("td"));
+});
+
+scenario("an address chooses the database and fills the editor, but runs nothing", async (tab) => {
+  await environment.run("CREATE DATABASE other");
+  const sql = "SELECT 'shared in ' || current_database()";
+  for (const page of ["live", "sql"]) {
+    await tab.open(page, { sql, db: "other" });
+    await tab.sees(sql, tab.editor);
+  }
+  await tab.click(/^Run/);
+  await tab.sees("shared in other");
+  assert.equal(tab.sent.filter((message) => message.includes("shared in")).length, 1);
+  await tab.page.getByLabel("Database").selectOption("clusterd");
+  await tab.page.waitForURL(/db=clusterd/);
+  await tab.click(/^Run/);
+  await tab.sees("shared in clusterd");
+  await tab.open("sql", { db: "missing" });
+  await tab.sees('Database "missing" does not exist');
+});

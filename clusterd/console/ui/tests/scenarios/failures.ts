@@ -1,0 +1,43 @@
+import assert from "node:assert/strict";
+import { environment, scenario } from "../support/scenario";
+import { until } from "../support/until";
+
+scenario("a live table goes on through another node when its own falls silent", async (tab) => {
+  await environment.run("CREATE TABLE beats (name text)", "INSERT INTO beats VALUES ('before')");
+  await tab.open("live", { name: "beats" });
+  await tab.sees("before", "Rows");
+  const own = await tab.nodeId();
+  const silent = environment.node(({ id }) => id === own);
+  silent.signal("SIGSTOP");
+  try {
+    await until("another node is connected", async () => (await tab.nodeId()) !== own);
+    await environment.node(({ id }) => id !== own).run("INSERT INTO beats VALUES ('after')");
+    await tab.sees(/2 rows.*after before/, "Rows");
+  } finally {
+    silent.signal("SIGCONT");
+  }
+});
+
+scenario("a killed node is named within 3 s through another; so is a lost majority", async (tab, context) => {
+  await tab.open("sql");
+  await tab.run("BEGIN");
+  await tab.open("overview");
+  await tab.sees("3 of 3 up");
+  const first = await tab.nodeId();
+  environment.node(({ id }) => id === first).signal("SIGKILL");
+  const ms = await tab.sees(`Node ${first} has been down for`, "Problems");
+  context.diagnostic(`the node was named after ${ms} ms`);
+  assert.ok(ms < 3000);
+
+  await tab.open("sql");
+  await tab.sees("Its transaction was rolled back");
+  await tab.run("CREATE TABLE survivors (n int)");
+  await tab.sees("CREATE TABLE", "Results");
+
+  await tab.open("overview");
+  const last = await tab.nodeId();
+  environment.node(({ id }) => id !== first && id !== last).signal("SIGKILL");
+  await tab.sees("majority", "Problems");
+  await tab.open("start");
+  await tab.sees("psql");
+});

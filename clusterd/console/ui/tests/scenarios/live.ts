@@ -1,0 +1,63 @@
+import assert from "node:assert/strict";
+import { environment, scenario } from "../support/scenario";
+import { until } from "../support/until";
+
+scenario("a view typed into the editor shows a commit through another node within 1 s", async (tab, context) => {
+  await tab.open("sql");
+  await tab.run(`CREATE TABLE orders (customer text, amount int);
+    INSERT INTO orders VALUES ('ann', 10);
+    CREATE MATERIALIZED VIEW revenue AS SELECT customer, sum(amount) AS total FROM orders GROUP BY 1`);
+  await tab.open("live");
+  await tab.page.getByRole("link", { name: "revenue" }).click();
+  await tab.sees("ann 10", "Rows");
+
+  const own = await tab.nodeId();
+  const other = environment.node(({ id }) => id !== own);
+  await other.run("INSERT INTO orders VALUES ('bob', 7)");
+  const ms = await tab.sees("bob 7", tab.page.locator("tr.added"));
+  context.diagnostic(`the commit showed after ${ms} ms`);
+  assert.ok(ms < 1000);
+  await tab.sees("sum of total 17", "Over time");
+  await other.run("DELETE FROM orders WHERE customer = 'ann'");
+  await tab.sees("ann 10", tab.page.locator("tr.removed"));
+
+  await other.run("DROP MATERIALIZED VIEW revenue");
+  await tab.sees(/dropped.*Watching has stopped/);
+  await tab.sees("bob 7", "Rows");
+});
+
+scenario("a hidden tab has no connection, and catches up when it is shown", async (tab) => {
+  await environment.run("CREATE TABLE visits (n int)", "INSERT INTO visits VALUES (100)");
+  await tab.open("live");
+  await tab.submit("SELECT sum(n) FROM visits;");
+  await tab.sees("100", "Rows");
+  await until("there is one socket", () => tab.sockets.size === 1);
+  await tab.setHidden(true);
+  await until("the socket is closed", () => tab.sockets.size === 0);
+  await environment.run("INSERT INTO visits VALUES (23)");
+  await tab.setHidden(false);
+  await tab.sees(/^1 row$/, tab.region("Rows").locator("header .muted"));
+  await tab.sees(/^ ?123$/, tab.region("Rows").locator("tbody"));
+
+  await tab.submit("SELECT * FROM visits, generate_series(1, 5001)");
+  await tab.sees("more than 10,000 rows");
+});
+
+scenario("the tutorial leads to a view that changes, and cleans up", async (tab) => {
+  await tab.open("start");
+  await tab.sees('psql "postgresql://clusterd@127.0.0.1:');
+  await tab.click("Run", tab.region("1. Make data"));
+  await tab.click("Run", tab.region("2. Create a view"));
+  await tab.page.getByRole("link", { name: "Watch live" }).click();
+  await tab.sees("+1", "Changes");
+  await tab.page.getByRole("link", { name: "In the catalog" }).click();
+  await tab.sees(/auctions.*house/, "What feeds what");
+  await tab.sees("CREATE MATERIALIZED VIEW", "Definition");
+  await tab.sees("SELECT", "Privileges");
+  await tab.open("start");
+  await tab.click("Run", tab.region("4. Clean up"));
+  await until(
+    "nothing is left",
+    async () => (await environment.run("SELECT 1 FROM mz_objects WHERE name IN ('house', 'bids')")).length === 0,
+  );
+});

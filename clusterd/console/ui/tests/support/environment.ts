@@ -1,0 +1,162 @@
+import { execFileSync, spawn, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import { connect, createServer, type Server } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { pipeline } from "node:stream";
+import pg from "pg";
+import { startProxy } from "../../tools/proxy";
+import { until } from "./until";
+
+const BINARY = process.env.CLUSTERD ?? "../../../target/debug/clusterd";
+const HOST = "127.0.0.1";
+
+/** Below the ports that the system hands out, so none is taken between the probe and its use. */
+let nextPort = Number(process.env.CONSOLE_FIRST_PORT ?? 7200);
+
+async function freePort(): Promise<number> {
+  const port = nextPort++;
+  const probe = createServer().listen(port, HOST);
+  try {
+    await once(probe, "listening");
+  } catch {
+    return freePort();
+  }
+  await once(probe.close(), "close");
+  return port;
+}
+
+export class Node {
+  id = 0;
+  private process?: ChildProcess;
+  private log = "";
+
+  constructor(
+    readonly sqlPort: number,
+    readonly httpPort: number,
+  ) {}
+
+  /** The mesh uses UDP, so it can have the number of the SQL port. */
+  get address() {
+    return `${HOST}:${this.sqlPort}`;
+  }
+
+  async start(folder: string, flags: string[]) {
+    const own = [
+      `--data-dir=${join(folder, String(this.sqlPort))}`,
+      `--sql-addr=${this.address}`,
+      `--mesh-addr=${this.address}`,
+      `--http-addr=${HOST}:${this.httpPort}`,
+      "--socket-dir=none",
+    ];
+    this.process = spawn(BINARY, [...own, ...flags], { stdio: ["ignore", "ignore", "pipe"] });
+    this.process.stderr?.on("data", (text) => (this.log += String(text)));
+    const isReady = () =>
+      fetch(`http://${HOST}:${this.httpPort}/readyz`).then(
+        ({ ok }) => ok,
+        () => false,
+      );
+    await until("the node is ready", isReady).catch(() => {
+      throw new Error(`the node does not start:\n${this.log}`);
+    });
+    this.id = Number(await this.value(`SELECT id FROM mz_nodes WHERE sql_addr = '${this.address}'`));
+  }
+
+  signal(signal: NodeJS.Signals) {
+    this.process?.kill(signal);
+  }
+
+  async connect(): Promise<pg.Client> {
+    const client = new pg.Client({ host: HOST, port: this.sqlPort, user: "clusterd", database: "clusterd" });
+    // Tests kill the nodes of idle clients.
+    client.on("error", () => undefined);
+    await client.connect();
+    return client;
+  }
+
+  /** Runs statements in a new session, and returns the rows of the last one. */
+  async run(...statements: string[]): Promise<unknown[][]> {
+    const client = await this.connect();
+    try {
+      let rows: unknown[][] = [];
+      for (const text of statements) ({ rows } = await client.query({ text, rowMode: "array" }));
+      return rows;
+    } finally {
+      await client.end();
+    }
+  }
+
+  async value(sql: string) {
+    return String((await this.run(sql))[0]?.[0]);
+  }
+}
+
+/** Nodes behind a round-robin balancer. It has no health checks, and only skips a node that refuses the connection. */
+export class Environment {
+  readonly nodes: Node[] = [];
+  url = "";
+  private readonly folder = mkdtempSync(join(tmpdir(), "clusterd-console-"));
+  private readonly servers: Server[] = [];
+  private turn = 0;
+
+  async start(size = 3) {
+    process.once("exit", () => this.stop());
+    while (this.nodes.length < size) this.nodes.push(new Node(await freePort(), await freePort()));
+    const [token = ""] = execFileSync(BINARY, ["token", "new"], { encoding: "utf8", stdio: "pipe" }).split("\n");
+    const flags = [
+      `--join=${this.nodes.map((node) => node.address).join()}`,
+      `--bootstrap-expect=${size}`,
+      `--join-token=${token}`,
+    ];
+    await Promise.all(this.nodes.map((node) => node.start(this.folder, flags)));
+
+    let port = await freePort();
+    const balancer = createServer({ noDelay: true }, (client) => {
+      client.on("error", () => client.destroy());
+      this.nextBackend(size)
+        .then((backend) => pipeline(client, backend, client, () => backend.destroy()))
+        .catch(() => client.destroy());
+    });
+    this.servers.push(balancer);
+    await once(balancer.listen(port, HOST), "listening");
+    if (process.env.CONSOLE_PROXY) {
+      const balancerPort = port;
+      port = await freePort();
+      this.servers.push(await startProxy(port, balancerPort));
+    }
+    this.url = `http://${HOST}:${port}/`;
+  }
+
+  node(test: (node: Node) => boolean = () => true): Node {
+    const found = this.nodes.find(test);
+    if (!found) throw new Error("there is no such node");
+    return found;
+  }
+
+  run(...statements: string[]) {
+    return this.node().run(...statements);
+  }
+
+  stop() {
+    for (const node of this.nodes) node.signal("SIGKILL");
+    for (const server of this.servers) server.close();
+    rmSync(this.folder, { recursive: true, force: true, maxRetries: 5 });
+  }
+
+  private async nextBackend(attempts: number): Promise<ReturnType<typeof connect>> {
+    const index = this.turn++ % this.nodes.length;
+    const backend = connect({
+      host: HOST,
+      port: this.node((node) => node === this.nodes[index]).httpPort,
+      noDelay: true,
+    });
+    try {
+      await once(backend, "connect");
+      return backend;
+    } catch (error) {
+      if (attempts === 1) throw error;
+      return this.nextBackend(attempts - 1);
+    }
+  }
+}

@@ -1,0 +1,119 @@
+import { existsSync } from "node:fs";
+import { delimiter, join } from "node:path";
+import { chromium, type Browser, type Locator, type Page, type WebSocket } from "playwright-core";
+import { DEADLINE_MS, until } from "./until";
+
+export function launch(): Promise<Browser> {
+  const executablePath = process.env.PATH?.split(delimiter)
+    .map((folder) => join(folder, "chromium"))
+    .find(existsSync);
+  if (!executablePath) throw new Error("chromium is not on PATH");
+  const args = [
+    "--disable-gpu",
+    "--disable-quic",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+  ];
+  return chromium.launch({ executablePath, args });
+}
+
+/** A console as its user sees it, and what it does behind the user's back. */
+export class Tab {
+  /** Errors in the browser's console, dialogs, and requests to other servers. */
+  readonly faults: string[] = [];
+  readonly sent: string[] = [];
+  readonly received: string[] = [];
+  readonly sockets = new Set<WebSocket>();
+
+  constructor(
+    readonly page: Page,
+    private readonly url: string,
+  ) {
+    const checkHost = (address: string) => {
+      if (new URL(address.replace(/^blob:/, "")).host !== new URL(url).host) this.faults.push(`request to ${address}`);
+    };
+    page.setDefaultTimeout(DEADLINE_MS);
+    page.on("console", (message) => message.type() === "error" && this.faults.push(message.text()));
+    page.on("pageerror", (error) => this.faults.push(error.stack ?? error.message));
+    page.on("dialog", (dialog) => {
+      this.faults.push(`dialog: ${dialog.message()}`);
+      void dialog.dismiss();
+    });
+    page.on("request", (request) => checkHost(request.url()));
+    page.on("websocket", (socket) => {
+      checkHost(socket.url());
+      this.sockets.add(socket);
+      socket.on("close", () => this.sockets.delete(socket));
+      socket.on("framesent", ({ payload }) => this.sent.push(String(payload)));
+      socket.on("framereceived", ({ payload }) => this.received.push(String(payload)));
+    });
+  }
+
+  get editor() {
+    return this.page.getByRole("textbox", { name: "SQL" });
+  }
+
+  region(name: string) {
+    return this.page.locator(`section[aria-label="${name}"]`);
+  }
+
+  async open(page: string, params: Record<string, string> = {}) {
+    await this.page.goto(`${this.url}#/${page}?${new URLSearchParams(params).toString()}`);
+  }
+
+  async click(name: string | RegExp, within: Locator | Page = this.page) {
+    await within.getByRole("button", { name, exact: true }).click();
+  }
+
+  /** Waits for a text in a region or element. Returns the milliseconds that this took. */
+  async sees(text: string | RegExp, place: string | Locator = this.page.locator("main")): Promise<number> {
+    const locator = typeof place === "string" ? this.region(place) : place;
+    try {
+      return await until(`the page shows ${String(text)}`, async () => {
+        const shown = (await locator.allInnerTexts()).join(" ").replace(/\s+/g, " ");
+        return typeof text === "string" ? shown.includes(text) : text.test(shown);
+      });
+    } catch (cause) {
+      throw new Error(`the page shows:\n${(await this.page.locator("body").innerText()).slice(0, 2000)}`, { cause });
+    }
+  }
+
+  async type(sql: string) {
+    await this.editor.press("ControlOrMeta+a");
+    await this.page.keyboard.insertText(sql);
+  }
+
+  async submit(sql: string) {
+    await this.type(sql);
+    await this.page.keyboard.press("ControlOrMeta+Enter");
+  }
+
+  async finished() {
+    await this.page.locator('[aria-label="Results"][aria-busy="false"]').waitFor();
+  }
+
+  async run(sql: string) {
+    await this.submit(sql);
+    await this.finished();
+  }
+
+  async signIn(role: string, password: string) {
+    await this.page.getByLabel("Role").fill(role);
+    await this.page.getByLabel("Password").fill(password);
+    await this.click("Sign in");
+  }
+
+  async nodeId() {
+    return Number((await this.page.getByText(/^Connected to node/).innerText()).split(" ").at(-1));
+  }
+
+  /** A headless browser never hides a tab, so this does what the browser would. */
+  async setHidden(hidden: boolean) {
+    await this.page.evaluate((value) => {
+      Object.defineProperty(document, "hidden", { value, configurable: true });
+      document.dispatchEvent(new Event("visibilitychange"));
+    }, hidden);
+  }
+}
