@@ -4,7 +4,6 @@ import { bytes, time, type Format } from "../lib/format";
 import { useStore } from "../lib/store";
 import { isDark } from "../lib/theme";
 
-const HEIGHT = 150;
 const COLOURS = 6;
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, power) => 2 ** power);
 
@@ -38,7 +37,9 @@ export function Chart(props: Props) {
     if (!element) return undefined;
     const hooks = { setCursor: [({ cursor }: uPlot) => setPointed(cursor.idx)] };
     const chart = new uPlot({ ...options(props, element), hooks }, [], element);
-    const observer = new ResizeObserver(() => chart.setSize({ width: element.clientWidth, height: HEIGHT }));
+    const observer = new ResizeObserver(() =>
+      chart.setSize({ width: element.clientWidth, height: element.clientHeight }),
+    );
     observer.observe(element);
     plot.current = chart;
     return () => {
@@ -50,7 +51,7 @@ export function Chart(props: Props) {
 
   return (
     <figure class="chart">
-      <div ref={host} style={{ height: `${HEIGHT}px` }} aria-hidden="true" />
+      <div ref={host} aria-hidden="true" />
       <figcaption>
         {lines.map(({ label, values }, index) => (
           <span key={label}>
@@ -70,19 +71,20 @@ function options({ lines, format, axisFormat = format, fitted }: Props, element:
   const axis = { stroke: colour("--muted"), font: `11px ${style.fontFamily}`, ticks: { show: false } };
   return {
     width: element.clientWidth,
-    height: HEIGHT,
-    padding: [10, 24, 0, 0],
+    height: element.clientHeight,
+    padding: [10, 28, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false } },
     scales: {
-      x: { range: (_, first, last) => [Math.min(first, last - 60), last] },
+      x: { range: (_, first, last) => [Math.min(first, last - 20), last] },
       y: fitted ? {} : { range: (_, _least, greatest) => [0, greatest * 1.15 || 1] },
     },
     axes: [
-      { ...axis, size: 26, space: 70, grid: { show: false }, values: (_, ticks) => timeLabels(ticks) },
+      { ...axis, size: 30, gap: 9, space: 80, grid: { show: false }, values: (_, ticks) => timeLabels(ticks) },
       {
         ...axis,
         size: 62,
+        space: 22,
         grid: { stroke: colour("--border"), width: 1 },
         values: (_, ticks) => ticks.map(axisFormat),
         ...(format === bytes && { incrs: POWERS_OF_TWO }),
@@ -92,7 +94,12 @@ function options({ lines, format, axisFormat = format, fitted }: Props, element:
       {},
       ...lines.map((_, index): uPlot.Series => {
         const stroke = colour(colourOf(index));
-        return { stroke, fill: `${stroke}10`, width: 1.75, points: { show: ({ data }) => data[0].length < 3 } };
+        return {
+          stroke,
+          fill: lines.length < 3 ? `${stroke}10` : undefined,
+          width: 1.75,
+          points: { show: ({ data }) => data[0].length < 3 },
+        };
       }),
     ],
   };

@@ -48,6 +48,8 @@ export function Editor(props: Props) {
       extensions: extensions(() => latest.current),
     });
     props.onChange(draftOf(view.current.state.doc.toString()));
+    // On a touch screen, the keyboard would cover the page.
+    if (!matchMedia("(pointer: coarse)").matches) view.current.focus();
     return () => view.current?.destroy();
   }, []);
 
@@ -80,6 +82,7 @@ function extensions(props: () => Props) {
     EditorView.cspNonce.of(document.querySelector<HTMLElement>("meta[name=csp-nonce]")?.nonce ?? ""),
     EditorView.contentAttributes.of({ "aria-label": "SQL" }),
     EditorView.lineWrapping,
+    EditorView.domEventHandlers({ beforeinput: typeOverSelection }),
     EditorView.updateListener.of(({ docChanged, selectionSet, state }) => {
       const { from, to } = state.selection.main;
       if (docChanged || selectionSet) props().onChange({ text: state.doc.toString(), from, to });
@@ -102,4 +105,11 @@ function extensions(props: () => Props) {
     completion.of([]),
     errorMark,
   ];
+}
+
+/** Left to itself, Chromium carries the colour of replaced text over in a style attribute, which the CSP forbids. */
+function typeOverSelection({ inputType, data }: InputEvent, view: EditorView): boolean {
+  if (inputType !== "insertText" || data === null || view.state.selection.main.empty) return false;
+  view.dispatch(view.state.replaceSelection(data), { userEvent: "input.type", scrollIntoView: true });
+  return true;
 }

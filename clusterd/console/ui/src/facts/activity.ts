@@ -1,6 +1,7 @@
 import { maybeNumber, number, query, text, type RowOf } from "../server/query";
 
 export type Session = RowOf<typeof sessions>;
+/** Leaves out the console's own polling. Its sessions are brief, so no other can hide behind its name. */
 export const sessions = query({
   title: "Sessions",
   everyMs: 1000,
@@ -9,7 +10,9 @@ export const sessions = query({
       a.state, a.query, s.waiting_for,
       floor(date_part('epoch', now() - a.query_start)) AS seconds
     FROM pg_stat_activity a LEFT JOIN mz_internal.mz_session_activity s ON s.pid = a.pid
-    WHERE a.application_name IS DISTINCT FROM 'console-watch' ORDER BY a.pid`,
+    WHERE a.application_name IS DISTINCT FROM 'console-watch'
+      OR a.backend_start < now() - interval '15 s'
+    ORDER BY a.pid`,
   columns: {
     pid: text,
     node_id: maybeNumber,
@@ -63,7 +66,7 @@ export const events = query({
   title: "Events",
   everyMs: 2000,
   sql: `
-    SELECT date_part('epoch', occurred_at) AS epoch, node_id, kind, message
+    SELECT date_part('epoch', occurred_at) AS epoch, kind, message
     FROM mz_internal.mz_events ORDER BY occurred_at DESC, node_id LIMIT 1000`,
-  columns: { epoch: number, node_id: maybeNumber, kind: text, message: text },
+  columns: { epoch: number, kind: text, message: text },
 });

@@ -22,6 +22,17 @@ export const objects = query({
   columns: { id: text, oid: text, schema: text, name: text, type: text, owner: text, cluster: text },
 });
 
+export const idOf = ({ schema, name }: Name) =>
+  query({
+    title: "Which object has this name",
+    everyMs: 1000,
+    params: [schema, name],
+    sql: `
+      SELECT r.id FROM mz_relations r JOIN mz_schemas s ON s.id = r.schema_id
+      WHERE s.name = $1 AND r.name = $2`,
+    columns: { id: text },
+  });
+
 export const sizes = query({
   title: "Sizes",
   everyMs: 10_000,
@@ -59,7 +70,7 @@ export const columnsOf = ({ id }: CatalogObject) =>
     everyMs: 5000,
     params: [id],
     sql: `
-      SELECT c.name, c.type, c.nullable, c."default", m.comment
+      SELECT c.name, format_type(c.type_oid, c.type_mod) AS type, c.nullable, c."default", m.comment
       FROM mz_columns c
         LEFT JOIN mz_internal.mz_comments m ON m.id = c.id AND m.object_sub_id = c.position
       WHERE c.id = $1 ORDER BY c.position`,

@@ -29,6 +29,15 @@ export const nodes = query({
   },
 });
 
+export const voters = query({
+  title: "Whether this node has a majority",
+  everyMs: 2000,
+  sql: `
+    SELECT count(*) AS total, count(*) FILTER (WHERE reachable) AS reached
+    FROM mz_internal.mz_node_liveness WHERE role IN ('leader', 'voter')`,
+  columns: { total: number, reached: number },
+});
+
 export type Cluster = RowOf<typeof clusters>;
 export const clusters = query({
   title: "CLUSTERs and their leaders",

@@ -23,6 +23,9 @@ export const lagging = query({
   columns: { id: text, seconds: number },
 });
 
+export const buildProgress = (percent: number) =>
+  percent < 100 ? `it has read ${percent} % of its tables` : "it has read its tables, and is computing";
+
 export type Build = RowOf<typeof builds>;
 export const builds = query({
   title: "Views and indexes that no replica has built yet",

@@ -1,5 +1,5 @@
 import { Store } from "../lib/store";
-import { NOT_SIGNED_IN, UNAVAILABLE, sizeError } from "./protocol";
+import { NOT_SIGNED_IN, sizeError } from "./protocol";
 import type { Answer, CallRequest, Hello, SqlError, StreamRequest } from "./protocol";
 import { Socket } from "./socket";
 
@@ -7,8 +7,6 @@ const SILENCE_MS_MAX = 5000;
 /** Giving up a pinned socket costs its transaction, so its node gets more time. */
 const PINNED_SILENCE_MS_MAX = 15_000;
 const RETRY_MS_MAX = 3000;
-/** How long to stay with a node that cannot serve. An election is over sooner. */
-const UNAVAILABLE_MS_MAX = 5000;
 
 export interface Status {
   phase: "connecting" | "open" | "lost" | "paused" | "unauthenticated";
@@ -23,7 +21,6 @@ interface Stream {
   request: StreamRequest;
   listener: Listener;
   id?: number;
-  unavailableSince?: number;
 }
 
 /**
@@ -43,7 +40,6 @@ class Connection {
 
   constructor() {
     document.addEventListener("visibilitychange", () => this.reconcile());
-    setInterval(() => this.leaveUnavailableNode(), 1000);
   }
 
   /** Connects to a database; null is the one of the sign-in. */
@@ -93,6 +89,17 @@ class Connection {
     this.socket?.send({ type: "cancel" });
   }
 
+  /** Does nothing if that would lose something. */
+  tryAnotherNode() {
+    if (!this.isOpen || this.isNeeded) return;
+    this.drop({ phase: "connecting" });
+    this.reconcile();
+  }
+
+  private get isNeeded() {
+    return this.pinned || this.calls.size > 0;
+  }
+
   private get isOpen() {
     return this.status.value.phase === "open";
   }
@@ -100,7 +107,7 @@ class Connection {
   private reconcile() {
     if (this.status.value.phase === "unauthenticated") return;
     if (document.hidden) {
-      if (this.pinned || this.calls.size > 0) for (const stream of this.streams) this.stop(stream);
+      if (this.isNeeded) for (const stream of this.streams) this.stop(stream);
       else this.drop({ phase: "paused" });
     } else if (this.isOpen) {
       for (const stream of this.streams) this.start(stream);
@@ -122,7 +129,7 @@ class Connection {
 
   private stop(stream: Stream) {
     if (stream.id !== undefined) this.socket?.send({ type: "stop", id: stream.id });
-    stream.id = stream.unavailableSince = undefined;
+    stream.id = undefined;
   }
 
   private opened(hello: Hello) {
@@ -133,20 +140,8 @@ class Connection {
   private answered(id: number, answer: Answer) {
     this.failures = 0;
     this.calls.get(id)?.(answer);
-    const stream = [...this.streams].find((candidate) => candidate.id === id);
-    if (stream) {
-      const unavailable = answer.type === "error" && answer.error.code === UNAVAILABLE;
-      stream.unavailableSince = unavailable ? (stream.unavailableSince ?? Date.now()) : undefined;
-      stream.listener(answer);
-    }
+    for (const stream of this.streams) if (stream.id === id) stream.listener(answer);
     if (document.hidden) this.reconcile();
-  }
-
-  private leaveUnavailableNode() {
-    const since = Math.min(...[...this.streams].map((stream) => stream.unavailableSince ?? Infinity));
-    if (Date.now() - since < UNAVAILABLE_MS_MAX || this.pinned || this.calls.size > 0) return;
-    this.drop({ phase: "connecting" });
-    this.reconcile();
   }
 
   private lost(error?: SqlError) {

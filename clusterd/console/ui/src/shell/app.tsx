@@ -5,6 +5,7 @@ import { href, route } from "../lib/route";
 import { useStore } from "../lib/store";
 import { connection, type Status } from "../server/connection";
 import { signOut } from "../server/login";
+import { MajorityWarning } from "./majority";
 import { Brand, Navigation } from "./navigation";
 import { PAGES } from "./pages";
 import { SignIn } from "./sign-in";
@@ -15,7 +16,7 @@ export function App() {
   const main = useRef<HTMLElement>(null);
   const place = JSON.stringify([page, params.get("schema"), params.get("name")]);
   useLayoutEffect(() => {
-    main.current?.focus();
+    if (!main.current?.contains(document.activeElement)) main.current?.focus();
     scrollTo(0, 0);
   }, [place]);
 
@@ -30,6 +31,7 @@ export function App() {
       <Navigation page={page} hello={hello} connected={phase === "open"} />
       <main ref={main} tabIndex={-1}>
         {phase === "lost" && <Lost {...status} />}
+        <MajorityWarning />
         <Content key={place} page={page} params={params} hello={hello} />
       </main>
     </div>

@@ -94,15 +94,21 @@ scenario("10 million rows, 100 MB and an endless query each get a sentence", asy
 scenario("an address chooses the database and fills the editor, but runs nothing", async (tab) => {
   await environment.run("CREATE DATABASE other");
   const sql = "SELECT 'shared in ' || current_database()";
-  for (const page of ["live", "sql"]) {
+  for (const [page, idle] of [
+    ["live", "This database has none yet"],
+    ["sql", "Results appear here"],
+  ] as const) {
     await tab.open(page, { sql, db: "other" });
+    await tab.sees(idle);
     await tab.sees(sql, tab.editor);
   }
   await tab.click(/^Run/);
   await tab.sees("shared in other");
   assert.equal(tab.sent.filter((message) => message.includes("shared in")).length, 1);
   await tab.page.getByLabel("Database").selectOption("clusterd");
-  await tab.page.waitForURL(/db=clusterd/);
+  await until("the other database is connected", () =>
+    tab.received.some((message) => message.includes('"database":"clusterd"')),
+  );
   await tab.click(/^Run/);
   await tab.sees("shared in clusterd");
   await tab.open("sql", { db: "missing" });

@@ -37,7 +37,10 @@ scenario("a killed node is named within 3 s through another; so is a lost majori
   await tab.open("overview");
   const last = await tab.nodeId();
   environment.node(({ id }) => id !== first && id !== last).signal("SIGKILL");
-  await tab.sees("majority", "Problems");
-  await tab.open("start");
-  await tab.sees("psql");
+  await tab.sees("This node has no majority: it reaches 1 of 3 voters");
+  const greetings = () => tab.received.filter((message) => message.includes('"type":"hello"')).length;
+  const before = greetings();
+  await until("the console has looked for a better node", () => greetings() > before);
+  await tab.open("catalog");
+  await tab.sees(/no majority.*survivors/);
 });

@@ -11,6 +11,8 @@ scenario("a view typed into the editor shows a commit through another node withi
   await tab.page.getByRole("link", { name: "revenue" }).click();
   await tab.sees("ann 10", "Rows");
 
+  await tab.sees("Nothing has changed yet", "Changes");
+
   const own = await tab.nodeId();
   const other = environment.node(({ id }) => id !== own);
   await other.run("INSERT INTO orders VALUES ('bob', 7)");

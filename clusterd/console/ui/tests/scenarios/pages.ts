@@ -21,7 +21,8 @@ scenario("each page opens by keyboard, fits 360 pixels, and shows SQL that runs"
     await tab.page.getByRole("button", { name: "Show SQL" }).press("Enter");
     const script = await tab.region("The SQL that gives the same facts").locator("pre").innerText();
     const statements = script.split("\n\n");
-    assert.ok(statements.length > 1, name);
+    // Two of them belong to the frame around every page.
+    assert.ok(statements.length > 2, name);
     await environment.run(...statements);
     assert.deepEqual(await tab.page.getByRole("alert").allInnerTexts(), []);
     assert.ok(await tab.page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), name);
@@ -41,7 +42,7 @@ scenario("the expensive operator of a view under load is marked", async (tab) =>
     await environment.run(`INSERT INTO points SELECT 1, ${batch} + 5 * g FROM generate_series(1, 50) g`);
   }
   // All rows have one key, so one of the two workers does the work.
-  await tab.sees(/much time.* (1\.[5-9]|2\.0)×/, tab.page.locator("tr.expensive", { hasText: "Join" }));
+  await tab.sees(/expensive: time.* (1\.[5-9]|2\.0)×/, tab.page.locator("tr.expensive", { hasText: "Join" }));
   await environment.run("DROP CLUSTER busy CASCADE");
 });
 
@@ -74,7 +75,7 @@ scenario("markup in names, values, comments and errors stays text", async (tab) 
   await tab.open("catalog", { name: markup });
   await seesAsText(`about ${markup}`);
   await seesAsText(`column ${markup}`, "Columns");
-  await seesAsText(view, "What feeds what");
+  await seesAsText("<img src=x", "What feeds what");
   await tab.open("catalog", { name: view });
   await seesAsText(`value ${markup}`);
   await tab.open("inside", { name: view });

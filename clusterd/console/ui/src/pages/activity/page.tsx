@@ -71,7 +71,6 @@ function Events() {
               value: ({ kind }) => kind,
               cell: ({ kind }) => <Badge tone={kind === "ddl" ? "neutral" : "warning"}>{kind}</Badge>,
             },
-            { title: "Node", value: ({ node_id }) => node_id },
             { title: "Event", wide: true, cell: ({ message }) => sentence(message) },
           ]}
         />

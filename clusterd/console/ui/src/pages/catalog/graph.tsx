@@ -15,6 +15,9 @@ const BOX = { width: 184, height: 50 };
 const NEIGHBOURS = 8;
 const NEIGHBOURS_MAX = 100;
 
+/** Long names often differ only at their ends. */
+const abridged = (name: string) => (name.length > 20 ? `${name.slice(0, 11)}…${name.slice(-8)}` : name);
+
 interface Point {
   x: number;
   y: number;
@@ -102,11 +105,8 @@ export function Graph({ centre, objects, statusOf }: { centre: string; objects: 
                   title={displayName(object)}
                   aria-current={object.id === centre}
                 >
-                  <strong>{object.name}</strong>
-                  <small>
-                    {status && status.tone !== "good" && `${status.label} · `}
-                    {object.type}
-                  </small>
+                  <strong>{abridged(object.name)}</strong>
+                  <small>{status && status.tone !== "good" ? status.label : object.type}</small>
                 </a>
               );
             })}

@@ -31,7 +31,7 @@ export function useStatuses(): StatusOf {
     const lag = lagOf.get(connector?.source_id || object.id)?.seconds ?? null;
     const error = connector?.error ? { message: connector.error, hint: connector.hint } : undefined;
     if (connector?.stopped) return { tone: "bad", label: connector.status, error };
-    if (build) return { tone: "warning", label: `building, ${build.percent} %` };
+    if (build) return { tone: "warning", label: build.percent < 100 ? `building, ${build.percent} %` : "building" };
     if (lag !== null && lag >= BEHIND_SECONDS) {
       return { tone: lag >= FAR_BEHIND_SECONDS ? "bad" : "warning", label: `${duration(lag)} behind`, error };
     }

@@ -3,6 +3,7 @@ import { Card, Facts, Page, type PageProps } from "../../components/layout";
 import { Table } from "../../components/table";
 import { hasDataflow, type CatalogObject } from "../../facts/catalog";
 import { figuresOf, operatorsOf, replicasOf } from "../../facts/dataflows";
+import { buildProgress } from "../../facts/health";
 import { bytes, count, duration, sentence } from "../../lib/format";
 import { objectHref, selectedName, setParams } from "../../lib/route";
 import { displayName } from "../../lib/sql";
@@ -64,8 +65,12 @@ function Dataflow({ object, wantedReplica }: { object: CatalogObject; wantedRepl
         .filter(({ hydrated }) => !hydrated)
         .map(({ id, name, read_percent }) => (
           <Callout key={id} tone="warning">
-            <strong>Replica {name} is building it.</strong> It has read {read_percent} % of the tables.
-            <progress aria-label={`Progress of replica ${name}`} max={100} value={read_percent} />
+            <strong>Replica {name} is building it.</strong> {sentence(buildProgress(read_percent))}
+            <progress
+              aria-label={`Progress of replica ${name}`}
+              max={100}
+              value={read_percent < 100 ? read_percent : undefined}
+            />
           </Callout>
         ))}
       <Facts
@@ -133,7 +138,7 @@ function OperatorName({ operator, depth, slow, large, warning }: ProfileLine) {
   return (
     <div class={depth > 0 ? "operator nested" : "operator"} style={{ marginLeft: `${depth * 14}px` }}>
       <strong>{kind}</strong> <code class="muted">{details.join(" ")}</code>{" "}
-      {slow && <Badge tone="warning">much time</Badge>} {large && <Badge tone="warning">much memory</Badge>}
+      {slow && <Badge tone="warning">expensive: time</Badge>} {large && <Badge tone="warning">expensive: memory</Badge>}
       {warning && <p class="warning tinted">{sentence(`Costly: ${warning}`)}</p>}
     </div>
   );

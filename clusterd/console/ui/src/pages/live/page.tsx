@@ -2,37 +2,15 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import { Editor, SUBMIT_KEYS } from "../../components/editor";
 import { Icon } from "../../components/icon";
 import { Page, type PageProps } from "../../components/layout";
-import { href, objectHref, selectedName, setParams } from "../../lib/route";
-import { displayName, mayHoldSecret, qualified, subscribeTo, type Name } from "../../lib/sql";
+import { selectedName, setParams } from "../../lib/route";
+import { mayHoldSecret, subscribeTo } from "../../lib/sql";
 import { ObjectList } from "../catalog/list";
+import { LiveRelation } from "./relation";
 import { LiveResult } from "./result";
 
 export function LivePage({ params }: PageProps) {
   const name = selectedName(params);
   return name ? <LiveRelation relation={name} /> : <LiveQuery shared={params.get("sql") ?? ""} />;
-}
-
-function LiveRelation({ relation }: { relation: Name }) {
-  const [attempt, setAttempt] = useState(0);
-  const actions = (
-    <>
-      <a class="button" href={href("live", { sql: `SELECT * FROM ${qualified(relation)}` })}>
-        Edit as a query
-      </a>
-      <a class="button" href={objectHref("catalog", relation)}>
-        In the catalog
-      </a>
-    </>
-  );
-  return (
-    <Page
-      title={displayName(relation)}
-      note="Live: every commit shows here, through whichever node it came."
-      actions={actions}
-    >
-      <LiveResult key={attempt} sql={`SUBSCRIBE ${qualified(relation)}`} onRetry={() => setAttempt(attempt + 1)} />
-    </Page>
-  );
 }
 
 /** Anyone can make up an address, so its SQL (`shared`) only fills the editor. */

@@ -7,15 +7,16 @@ import { compact, count, exact, plural, shortened, time } from "../../lib/format
 import { route, setParams } from "../../lib/route";
 import { useStore } from "../../lib/store";
 import { isNumeric, sum } from "../../lib/values";
+import type { SqlError } from "../../server/protocol";
 import type { Entry } from "./collection";
 import { useSubscription, type Snapshot } from "./subscription";
 
 const TONES = { starting: "neutral", live: "good", complete: "neutral", stopped: "bad" } as const;
-const SIGNS = { added: "+", removed: "−", changed: "~" };
+const SIGNS = { added: "+", removed: "−", changed: "•" };
 const ROW_COUNT = "*";
 
-export function LiveResult({ sql, onRetry }: { sql: string; onRetry: () => void }) {
-  const latest = useSubscription(sql);
+export function LiveResult({ sql, stopReason, onRetry }: { sql: string; stopReason?: SqlError; onRetry: () => void }) {
+  const latest = useSubscription(sql, stopReason);
   const [paused, setPaused] = useState<Snapshot>();
   const shown = paused ?? latest;
   const { phase, entries } = shown;

@@ -1,4 +1,4 @@
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { count } from "../../lib/format";
 import { compare, isNumeric, sum } from "../../lib/values";
 import { connection } from "../../server/connection";
@@ -7,9 +7,10 @@ import { listStatement } from "../../server/watch";
 import { Collection, ROWS_MAX, type Entry } from "./collection";
 
 const REDRAW_MS = 100;
+const RETRY_MS = 3000;
 const SAMPLE_MS = 500;
 const SAMPLES_MAX = 1200;
-/** Errors of a node rather than of the query: the next socket subscribes anew. */
+/** Errors of a node rather than of the query, after which it is tried again. */
 const TRANSIENT = [UNAVAILABLE, "57P01"];
 
 const TOO_LARGE = {
@@ -29,25 +30,26 @@ export interface Snapshot {
 
 const STARTING: Snapshot = { phase: "starting", columns: [], entries: [], log: [], samples: [] };
 
-export function useSubscription(sql: string): Snapshot {
+/** With a `stopReason` it ends, and keeps its last rows. */
+export function useSubscription(sql: string, stopReason?: SqlError): Snapshot {
   const [snapshot, setSnapshot] = useState(STARTING);
+  const error = useMemo(() => stopReason ?? sizeError(sql), [sql, stopReason]);
   useEffect(() => listStatement("The rows and their changes", sql), [sql]);
-  useEffect(() => {
-    const error = sizeError(sql);
-    setSnapshot(error ? { ...STARTING, phase: "stopped", error } : STARTING);
-    return error ? undefined : subscribe(sql, setSnapshot);
-  }, [sql]);
-  return snapshot;
+  useEffect(() => (error ? undefined : subscribe(sql, setSnapshot)), [sql, error]);
+  return error ? { ...snapshot, phase: "stopped", error } : snapshot;
 }
 
 function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => void {
   let snapshot = STARTING;
   let collection = new Collection();
   let redraw: number | undefined;
-  const stopStream = connection.stream({ type: "subscribe", sql }, receive);
+  let retry: number | undefined;
+  const startStream = () => connection.stream({ type: "subscribe", sql }, receive);
+  let stopStream = startStream();
   const sampler = setInterval(() => {
     if (snapshot.phase !== "live" || document.hidden || connection.status.value.phase !== "open") return;
-    update({ samples: [...snapshot.samples, sampleOf(snapshot)].slice(-SAMPLES_MAX) });
+    const sample = sampleOf(collection.entries(Date.now()), snapshot.columns);
+    update({ samples: [...snapshot.samples, sample].slice(-SAMPLES_MAX) });
   }, SAMPLE_MS);
 
   function update(part: Partial<Snapshot>) {
@@ -82,7 +84,10 @@ function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => vo
         update({ phase: answer.type === "end" ? "complete" : "live" });
         break;
       case "error":
-        if (!TRANSIENT.includes(answer.error.code ?? "")) stopStream();
+        stopStream();
+        if (TRANSIENT.includes(answer.error.code ?? "")) {
+          retry = window.setTimeout(() => (stopStream = startStream()), RETRY_MS);
+        }
         update({ phase: "stopped", error: answer.error });
     }
     if (collection.isTooLarge) {
@@ -95,6 +100,7 @@ function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => vo
     stopStream();
     clearInterval(sampler);
     clearTimeout(redraw);
+    clearTimeout(retry);
   };
 }
 
@@ -103,7 +109,7 @@ function sorted(entries: Entry[], [first]: Column[]): Entry[] {
   return entries.sort((a, b) => compare(a.row[0], b.row[0], numeric) || compare(a.key, b.key));
 }
 
-function sampleOf({ entries, columns }: Snapshot) {
+function sampleOf(entries: Entry[], columns: Column[]) {
   const sums = columns.map((column, index) => {
     const total = isNumeric(column) ? sum(entries.map(({ row, copies }) => Number(row[index]) * copies)) : NaN;
     return Number.isFinite(total) ? total : null;

@@ -2,7 +2,7 @@
 import { hasDataflow, type CatalogObject } from "../../facts/catalog";
 import type { Cause } from "../../facts/dataflows";
 import type { Cluster, Node, Process, Sample } from "../../facts/environment";
-import { FAR_BEHIND_SECONDS, type Build, type Connector, type Lagging } from "../../facts/health";
+import { buildProgress, FAR_BEHIND_SECONDS, type Build, type Connector, type Lagging } from "../../facts/health";
 import { bytes, duration } from "../../lib/format";
 import { displayName } from "../../lib/sql";
 
@@ -19,15 +19,6 @@ export interface Problem {
 }
 
 export function* nodeProblems(nodes: Node[], samples: Sample[]): Generator<Problem> {
-  const voters = nodes.filter(({ role }) => role === "leader" || role === "voter");
-  const reached = voters.filter((node) => node.reachable).length;
-  if (voters.length > 0 && reached * 2 <= voters.length) {
-    yield {
-      tone: "bad",
-      text: `this node has no majority: it reaches ${reached} of ${voters.length} voters`,
-      hint: "Statements fail here until more nodes are back.",
-    };
-  }
   for (const { id, reachable, silent_seconds } of nodes) {
     if (!reachable) {
       const state = silent_seconds === null ? "has not answered yet" : `has been down for ${duration(silent_seconds)}`;
@@ -88,7 +79,7 @@ export function objectProblems({ objects, connectors, builds, lagging, causes }:
     // The tables of a source stop with it.
     if (!stoppedIds.has(source_id)) add(id, "bad", `has stopped: ${error || `it is ${status}`}`, hint);
   }
-  for (const { id, percent } of builds) add(id, "warning", `is being built: it has read ${percent} % of its tables`);
+  for (const { id, percent } of builds) add(id, "warning", `is being built: ${buildProgress(percent)}`);
   for (const { id, seconds } of lagging) {
     const cause = causesById.get(id);
     add(
@@ -106,6 +97,7 @@ export const pageOf = (object: CatalogObject) => (hasDataflow(object) ? "inside"
 const OPERATOR_NOUNS = new Map([
   ["LinearJoin", "join"],
   ["DeltaJoin", "join"],
+  ["RangeJoin", "join"],
   ["Reduce", "aggregation"],
   ["TopK", "top-k"],
   ["ArrangeBy", "arrangement"],

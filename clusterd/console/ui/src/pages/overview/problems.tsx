@@ -7,7 +7,6 @@ import { plural, sentence } from "../../lib/format";
 import { objectHref } from "../../lib/route";
 import { useStore } from "../../lib/store";
 import { connection } from "../../server/connection";
-import { UNAVAILABLE } from "../../server/protocol";
 import { useWatch } from "../../server/watch";
 import { clusterProblems, nodeProblems, objectProblems, pageOf } from "./diagnosis";
 import type { Environment } from "./topology";
@@ -36,11 +35,7 @@ export function Problems(environment: Environment) {
       {problems.length > limit && (
         <button onClick={() => setLimit(limit + 50)}>{plural(problems.length - limit, "more problem")}</button>
       )}
-      <ErrorMessage error={error}>
-        {error?.code === UNAVAILABLE && (
-          <p>A node serves only while it reaches a majority of the voters. The console keeps trying.</p>
-        )}
-      </ErrorMessage>
+      <ErrorMessage error={error} />
       {problems.length === 0 && !error && verdict}
     </section>
   );

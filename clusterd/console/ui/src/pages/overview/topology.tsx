@@ -25,7 +25,7 @@ export function Nodes({ nodes, samples }: Environment) {
           columns={[
             { title: "Node", value: (node) => node.id, cell: (node) => <strong>node {node.id}</strong> },
             { title: "Status", cell: (node) => <NodeStatus {...node} /> },
-            { title: "Role", value: (node) => node.role },
+            { title: "Role", value: ({ role, reachable }) => (role === "leader" && !reachable ? "last leader" : role) },
             { title: "SQL address", cell: (node) => <code>{node.sql_addr}</code> },
             { title: "Version", value: (node) => node.version },
             { title: "Processor", value: (node) => latest(node)?.cores, format: percent },

@@ -10,7 +10,7 @@ export function StartPage({ params, hello }: PageProps) {
   const current = examples.has(wanted) ? wanted : "psql";
   return (
     <Page title="Start" note="See a view change within a minute, then connect your own tools.">
-      <div class="split top">
+      <div class="split even">
         <Tutorial />
         <Card title="Connect" note="with a client for PostgreSQL">
           <Tabs names={[...examples.keys()]} current={current} hrefOf={(client) => href("start", { client })} />
