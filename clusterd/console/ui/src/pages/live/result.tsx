@@ -2,20 +2,21 @@ import { useState } from "preact/hooks";
 import { Chart } from "../../components/chart";
 import { Badge, Empty, ErrorMessage } from "../../components/feedback";
 import { Card } from "../../components/layout";
-import { figure, Table, Value, type TableColumn } from "../../components/table";
-import { compact, exact, plural, shortened, time } from "../../lib/format";
+import { Table, Value, type TableColumn } from "../../components/table";
+import { compact, count, exact, plural, shortened, time } from "../../lib/format";
 import { route, setParams } from "../../lib/route";
 import { useStore } from "../../lib/store";
 import { isNumeric, sum } from "../../lib/values";
+import type { SqlError } from "../../server/protocol";
 import type { Entry } from "./collection";
 import { useSubscription, type Snapshot } from "./subscription";
 
 const TONES = { starting: "neutral", live: "good", complete: "neutral", stopped: "bad" } as const;
-const SIGNS = { added: "+", removed: "−", changed: "~" };
+const SIGNS = { added: "+", removed: "−", changed: "•" };
 const ROW_COUNT = "*";
 
-export function LiveResult({ sql, onRetry }: { sql: string; onRetry: () => void }) {
-  const latest = useSubscription(sql);
+export function LiveResult({ sql, stopReason, onRetry }: { sql: string; stopReason?: SqlError; onRetry: () => void }) {
+  const latest = useSubscription(sql, stopReason);
   const [paused, setPaused] = useState<Snapshot>();
   const shown = paused ?? latest;
   const { phase, entries } = shown;
@@ -82,7 +83,9 @@ function columnsOf({ columns, entries }: Snapshot): TableColumn<Entry>[] {
       ),
     },
     ...values,
-    ...(entries.some(({ copies }) => copies > 1) ? [figure("Copies", ({ copies }: Entry) => copies)] : []),
+    ...(entries.some(({ copies }) => copies > 1)
+      ? [{ title: "Copies", value: ({ copies }: Entry) => copies, format: count }]
+      : []),
   ];
 }
 
