@@ -363,3 +363,28 @@ fn a_script_goes_on_after_it_has_set_its_own_password() {
         assert_eq!(page.next().await["error"]["code"], "28000");
     });
 }
+
+#[test]
+fn a_live_query_ends_when_its_view_is_dropped() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after("create table t as select 1 as a; create materialized view v as table t")
+            .await;
+        let mut page = Page::of(&node, "clusterd").await;
+        page.send(
+            json!({ "type": "subscribe", "id": 1, "sql": "subscribe (select a + 1 from v)" }),
+        )
+        .await;
+        assert_eq!(page.next().await["type"], "start");
+        assert_eq!(page.next().await["changes"][0]["row"], json!(["2"]));
+        all(&sql, &["drop materialized view v"]).await;
+        let last = loop {
+            let reply = page.next().await;
+            if reply["type"] != "progress" {
+                break reply;
+            }
+        };
+        assert_eq!(last["error"]["message"], "relation \"v\" was dropped");
+    });
+}

@@ -10,7 +10,11 @@ use xxhash_rust::xxh3::Xxh3;
 pub async fn subscribe(job: JobContext, id: RequestId, sql: String) {
     let opened = async { Feed::open(job.attach(job.client.session().await?), &sql, None).await };
     match opened.await {
-        Ok(feed) => feed.run(&job.outbox, |event| reply(event).to(id)).await,
+        Ok(feed) => {
+            feed.ending_on_drop()
+                .run(&job.outbox, |event| reply(event).to(id))
+                .await
+        }
         Err(error) => job.send(Reply::error(error).to(id)).await,
     }
 }

@@ -76,6 +76,15 @@ impl Feed {
         })
     }
 
+    /// Has it fail when a relation that it reads is dropped.
+    #[must_use]
+    pub fn ending_on_drop(mut self) -> Feed {
+        if let Some(changes) = &mut self.subscription.changes {
+            changes.ends_on_drop = true;
+        }
+        self
+    }
+
     /// Until the subscription or its session ends, or the client leaves.
     pub async fn run(mut self, events: &mpsc::Sender<String>, encode: impl Fn(Event) -> String) {
         let cancel = Arc::clone(&self.session.cancel);

@@ -31,6 +31,8 @@ pub struct Changes {
     successors: Arc<dyn Successors>,
     switch: Option<PendingSwitch>,
     has_switched: bool,
+    /// Otherwise it goes on after a relation that it reads was dropped.
+    pub ends_on_drop: bool,
     adapter: Arc<Adapter>,
     admission: Admission,
 }
@@ -53,6 +55,7 @@ impl Changes {
             successors,
             switch: None,
             has_switched: false,
+            ends_on_drop: false,
             adapter: Arc::clone(adapter),
             admission,
         })
@@ -117,6 +120,9 @@ impl Changes {
         let latest = self.adapter.env.storage().view();
         let is_paced = self.is_paced();
         let (catalog, stage) = (latest.catalog(), &mut self.feed.stage);
+        if self.ends_on_drop {
+            stage.dependencies.check_relations_exist(catalog)?;
+        }
         self.admission.check(catalog)?;
         let until = stage.dataflow.until;
         let is_wanted = |time: &Timestamp| until.is_none_or(|until| *time < until);

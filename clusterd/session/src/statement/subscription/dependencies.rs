@@ -86,6 +86,22 @@ impl SubscriptionDependencies {
     }
 
     /// # Errors
+    /// 42P01 if a relation that it reads was dropped.
+    pub fn check_relations_exist(&self, catalog: &Catalog) -> Result<()> {
+        let mut relations = self
+            .items
+            .iter()
+            .filter(|old| !matches!(old.kind, ItemKind::Index(_)));
+        match relations.find(|old| catalog.item(old.id).is_none()) {
+            None => Ok(()),
+            Some(item) => Err(SqlError::new(
+                SqlState::UNDEFINED_TABLE,
+                format!("relation \"{}\" was dropped", item.name),
+            )),
+        }
+    }
+
+    /// # Errors
     /// 0A000 if its dataflow may have wrong rows before [`Self::next_switch`].
     pub fn check(&mut self, catalog: &Arc<Catalog>) -> Result<()> {
         if catalog.version <= self.compared.version {

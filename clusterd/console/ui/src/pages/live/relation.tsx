@@ -34,7 +34,7 @@ export function LiveRelation({ relation }: { relation: Name }) {
   );
 }
 
-/** A subscription can outlive its view, so this also watches which object has the name. */
+/** A subscription outlives a rename, so this also watches which object has the name. */
 function Attempt({ relation, onRetry }: { relation: Name; onRetry: () => void }) {
   const { rows, error } = useWatch(idOf(relation));
   const id = rows[0]?.id;
