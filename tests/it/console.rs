@@ -365,26 +365,49 @@ fn a_script_goes_on_after_it_has_set_its_own_password() {
 }
 
 #[test]
-fn a_live_query_ends_when_its_view_is_dropped() {
+fn a_live_query_is_shared_within_a_role_until_its_view_is_dropped() {
     run(async {
         let node = Node::start();
-        let sql = node
-            .sql_after("create table t as select 1 as a; create materialized view v as table t")
-            .await;
-        let mut page = Page::of(&node, "clusterd").await;
-        page.send(
-            json!({ "type": "subscribe", "id": 1, "sql": "subscribe (select a + 1 from v)" }),
-        )
-        .await;
-        assert_eq!(page.next().await["type"], "start");
-        assert_eq!(page.next().await["changes"][0]["row"], json!(["2"]));
-        all(&sql, &["drop materialized view v"]).await;
-        let last = loop {
+        let sql = node.sql_after("create table t as select 1 as a; create materialized view v as table t; create role ann login").await;
+        let subscribe = async |user| {
+            let mut page = Page::of(&node, user).await;
+            page.send(json!({ "type": "subscribe", "id": 1, "sql": "subscribe (select a + 1 from v)", "shared": true })).await;
+            page
+        };
+        // The next changes as counts and rows, or the message of an error.
+        let news = async |page: &mut Page| loop {
             let reply = page.next().await;
-            if reply["type"] != "progress" {
-                break reply;
+            if let Some(changes) = reply["changes"].as_array() {
+                break Value::from_iter(
+                    changes
+                        .iter()
+                        .map(|change| json!([change["diff"], change["row"][0]])),
+                );
+            }
+            if reply["type"] == "error" {
+                break reply["error"]["message"].clone();
             }
         };
-        assert_eq!(last["error"]["message"], "relation \"v\" was dropped");
+        let mut first = subscribe("clusterd").await;
+        assert_eq!(news(&mut first).await, json!([[1, "2"]]));
+        all(&sql, &["update t set a = 2"]).await;
+        assert_eq!(news(&mut first).await, json!([[-1, "2"], [1, "3"]]));
+        let mut second = subscribe("clusterd").await;
+        assert_eq!(news(&mut second).await, json!([[1, "3"]]));
+        assert_eq!(
+            news(&mut subscribe("ann").await).await,
+            "permission denied for materialized view v"
+        );
+        soon(
+            &sql,
+            "select count(*) from pg_stat_activity where query like 'subscribe%'",
+            "1",
+        )
+        .await;
+        drop(first);
+        all(&sql, &["insert into t values (7)"]).await;
+        assert_eq!(news(&mut second).await, json!([[1, "8"]]));
+        all(&sql, &["drop materialized view v"]).await;
+        assert_eq!(news(&mut second).await, "relation \"v\" was dropped");
     });
 }

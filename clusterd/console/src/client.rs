@@ -46,9 +46,14 @@ impl Client {
         self.redeem(Login::local(&self.adapter))
     }
 
+    /// The same at a read point.
+    pub async fn login(&self) -> Result<Login> {
+        self.redeem(self.adapter.login().await?)
+    }
+
     /// A session for the user's own statements.
     pub async fn session(&self) -> Result<Session> {
-        let login = self.redeem(self.adapter.login().await?)?;
+        let login = self.login().await?;
         Session::enter(Arc::clone(&self.adapter), login, self.start.clone())
     }
 

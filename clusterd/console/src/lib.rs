@@ -18,6 +18,7 @@ mod protocol;
 mod results;
 mod socket;
 mod watch;
+mod weak_map;
 
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, HOST, ORIGIN, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
@@ -26,7 +27,6 @@ use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use std::sync::Arc;
 use web::Site;
 
 pub fn router(site: Site) -> Router {
@@ -38,7 +38,7 @@ pub fn router(site: Site) -> Router {
         .route("/", get(assets::page))
         .route("/console/{name}", get(assets::file))
         .route_layer(from_fn_with_state(site.clone(), protect))
-        .route_layer(Extension(Arc::new(watch::Watches::default())))
+        .route_layer(Extension(socket::SharedWork::default()))
         .with_state(site)
 }
 

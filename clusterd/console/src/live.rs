@@ -1,21 +1,199 @@
 //! Subscriptions of the page.
+//!
+//! Each is a dataflow on every replica, so equal ones of one role share a single one on each node. Its
+//! task broadcasts the replies, and keeps the sum of the changes. A page that comes later, or has
+//! fallen behind, gets that sum first.
 
-use crate::job::JobContext;
-use crate::protocol::{KeyedChange, Reply, RequestId};
+use crate::job::{Job, JobContext};
+use crate::protocol::{KeyedChange, Reply, RequestId, with_id};
 use crate::results::{is_long, shorten};
+use crate::weak_map::WeakMap;
+use parking_lot::Mutex;
+use repr::error::Result;
+use repr::{RoleId, SqlError, SqlState};
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::hash::Hash;
+use std::sync::Arc;
+use tokio::sync::{broadcast, mpsc};
 use web::feed::{Change, Event, Feed};
 use xxhash_rust::xxh3::Xxh3;
 
-pub async fn subscribe(job: JobContext, id: RequestId, sql: String) {
-    let opened = async { Feed::open(job.attach(job.client.session().await?), &sql, None).await };
-    match opened.await {
-        Ok(feed) => {
-            feed.ending_on_drop()
-                .run(&job.outbox, |event| reply(event).to(id))
-                .await
+/// Several times what the page shows: new rows may come before those that they replace are removed.
+const ROWS_MAX: usize = 40_000;
+const BYTES_MAX: usize = 64 << 20;
+/// Replies by which a page may fall behind.
+const BACKLOG_MAX: usize = 64;
+
+/// The subscriptions of this node.
+#[derive(Default)]
+pub struct Feeds(WeakMap<FeedKey, SharedFeed>);
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct FeedKey {
+    role: RoleId,
+    database: String,
+    sql: String,
+    /// It decides what the names mean, and what the role may read.
+    catalog_version: u64,
+}
+
+struct SharedFeed {
+    state: Arc<Mutex<FeedState>>,
+    _job: Job,
+}
+
+type EncodedReply = Arc<str>;
+
+#[derive(Default)]
+struct FeedState {
+    start: Option<EncodedReply>,
+    /// The count of each row, by its values and key.
+    rows: BTreeMap<(Vec<Option<String>>, Option<String>), i64>,
+    bytes: usize,
+    /// Of the last change.
+    timestamp: String,
+    /// The last reply, unless it is `Start` or `Changes`.
+    last: Option<EncodedReply>,
+    /// `None`: the subscription has ended.
+    replies: Option<broadcast::Sender<EncodedReply>>,
+}
+
+pub async fn subscribe(job: JobContext, feeds: Arc<Feeds>, id: RequestId, sql: String) {
+    let client = &job.client;
+    let catalog_version = match client.login().await {
+        Ok(login) => login.catalog.version,
+        Err(error) => return job.send(Reply::error(error).to(id)).await,
+    };
+    let key = FeedKey {
+        role: client.role,
+        database: client.database.clone(),
+        sql: sql.clone(),
+        catalog_version,
+    };
+    let is_running = |feed: &Arc<SharedFeed>| feed.state.lock().replies.is_some();
+    let feed = feeds
+        .0
+        .get_or_insert(key, is_running, || SharedFeed::spawn(&job, sql));
+    loop {
+        let (so_far, replies) = host::block_in_place(|| feed.state.lock().replay());
+        for reply in so_far {
+            job.send(with_id(&reply, id)).await;
         }
-        Err(error) => job.send(Reply::error(error).to(id)).await,
+        let Some(mut replies) = replies else { return };
+        loop {
+            match replies.recv().await {
+                Ok(reply) => job.send(with_id(&reply, id)).await,
+                Err(broadcast::error::RecvError::Lagged(_)) => break,
+                Err(broadcast::error::RecvError::Closed) => return,
+            }
+        }
+    }
+}
+
+impl SharedFeed {
+    /// Runs in a session of the first page's role, also after that page has left.
+    fn spawn(first: &JobContext, sql: String) -> SharedFeed {
+        let state = Arc::new(Mutex::new(FeedState {
+            replies: Some(broadcast::Sender::new(BACKLOG_MAX)),
+            ..FeedState::default()
+        }));
+        let shared = Arc::clone(&state);
+        let _job = Job::spawn(&first.client, &first.outbox, |job| async move {
+            let ended = run(&job, &sql, &shared).await;
+            let mut state = shared.lock();
+            if let Err(error) = ended {
+                state.publish(Reply::error(error));
+            }
+            state.replies = None;
+        });
+        SharedFeed { state, _job }
+    }
+}
+
+async fn run(job: &JobContext, sql: &str, state: &Mutex<FeedState>) -> Result<()> {
+    let feed = Feed::open(job.attach(job.client.session().await?), sql, None).await?;
+    let (sender, mut events) = mpsc::channel(1);
+    let publish = async move {
+        let mut memory = None;
+        while let Some(event) = events.recv().await {
+            let mut state = state.lock();
+            state.publish(reply(event));
+            if state.rows.len() > ROWS_MAX || state.bytes > BYTES_MAX {
+                let error = SqlError::new(
+                    SqlState::PROGRAM_LIMIT_EXCEEDED,
+                    "the result is too large to watch",
+                );
+                return Err(error.with_hint("Watch a query with WHERE, GROUP BY or LIMIT."));
+            }
+            job.client.adapter.memory.hold(&mut memory, state.bytes)?;
+        }
+        Ok(())
+    };
+    tokio::join!(publish, feed.ending_on_drop().run(sender)).0
+}
+
+impl FeedState {
+    fn publish(&mut self, reply: Reply) {
+        let encoded = EncodedReply::from(reply.encode());
+        if let Some(replies) = &self.replies {
+            // Without receivers, the first page is still to ask for its replay.
+            let _ = replies.send(Arc::clone(&encoded));
+        }
+        if let Reply::Changes { changes } = reply {
+            changes.into_iter().for_each(|change| self.add(change));
+            self.last = None;
+        } else if let Reply::Start { .. } = reply {
+            self.start = Some(encoded);
+        } else {
+            self.last = Some(encoded);
+        }
+    }
+
+    fn add(&mut self, KeyedChange { change, key }: KeyedChange) {
+        let Change {
+            timestamp,
+            diff,
+            row,
+        } = change;
+        let bytes = size_of_val(&row[..]) + row.iter().flatten().map(String::len).sum::<usize>();
+        self.timestamp = timestamp;
+        match self.rows.entry((row, key)) {
+            Entry::Vacant(entry) => {
+                entry.insert(diff);
+                self.bytes += bytes;
+            }
+            Entry::Occupied(mut entry) => {
+                *entry.get_mut() = entry.get().wrapping_add(diff);
+                if *entry.get() == 0 {
+                    entry.remove();
+                    self.bytes -= bytes;
+                }
+            }
+        }
+    }
+
+    /// Replies that amount to all so far, and the receiver of the later ones.
+    fn replay(&self) -> (Vec<EncodedReply>, Option<broadcast::Receiver<EncodedReply>>) {
+        let changes = self.rows.iter().map(|((row, key), diff)| KeyedChange {
+            change: Change {
+                timestamp: self.timestamp.clone(),
+                diff: *diff,
+                row: row.clone(),
+            },
+            key: key.clone(),
+        });
+        let changes = (!self.rows.is_empty()).then(|| {
+            Reply::Changes {
+                changes: changes.collect(),
+            }
+            .encode()
+            .into()
+        });
+        let so_far = [self.start.clone(), changes, self.last.clone()];
+        (
+            so_far.into_iter().flatten().collect(),
+            self.replies.as_ref().map(broadcast::Sender::subscribe),
+        )
     }
 }
 

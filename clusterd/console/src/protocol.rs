@@ -24,8 +24,14 @@ pub enum Request {
         query: Query,
         every_ms: u64,
     },
-    /// Answered by `Start`, then `Changes` and `Progress`, until `End` or `Error`.
-    Subscribe { id: RequestId, sql: String },
+    /// Answered by `Start`, then `Changes` and `Progress`, until `End` or `Error`. After another
+    /// `Start`, all rows come again.
+    Subscribe {
+        id: RequestId,
+        sql: String,
+        /// It makes no difference when it has begun, so that of another page will do.
+        shared: bool,
+    },
     /// Runs one statement in a session of its own. Answered by `Result` or `Error`.
     Query {
         id: RequestId,

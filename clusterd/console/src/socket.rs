@@ -40,6 +40,13 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(1);
 
 type Stream = WebSocketStream<TokioIo<Upgraded>>;
 
+/// What runs once for all sockets of this node that ask for it.
+#[derive(Clone, Default)]
+pub struct SharedWork {
+    watches: Arc<Watches>,
+    feeds: Arc<live::Feeds>,
+}
+
 #[derive(Deserialize)]
 pub struct SocketParams {
     database: Option<String>,
@@ -49,7 +56,7 @@ pub struct SocketParams {
 pub async fn upgrade(
     Ready(adapter): Ready,
     State(site): State<Site>,
-    Extension(watches): Extension<Arc<Watches>>,
+    Extension(shared): Extension<SharedWork>,
     extract::Query(SocketParams { database }): extract::Query<SocketParams>,
     mut request: extract::Request,
 ) -> Response {
@@ -79,7 +86,7 @@ pub async fn upgrade(
         let served = async {
             let _permit = permit?;
             let (client, session) = Client::admit(Arc::clone(&adapter), ticket?, start).await?;
-            serve(&mut stream, Arc::new(client), session, watches).await
+            serve(&mut stream, Arc::new(client), session, shared).await
         };
         let served = served.await;
         let goodbye = async {
@@ -100,12 +107,12 @@ async fn serve(
     stream: &mut Stream,
     client: Arc<Client>,
     session: Session,
-    watches: Arc<Watches>,
+    shared: SharedWork,
 ) -> Result<()> {
     let clock = &*client.adapter.host.clock;
     let mut stopping = client.adapter.stopping.clone();
     let (outbox, mut replies) = mpsc::channel(2);
-    let (mut jobs, mut editor_ended) = Jobs::new(Arc::clone(&client), session, outbox, watches);
+    let (mut jobs, mut editor_ended) = Jobs::new(Arc::clone(&client), session, outbox, shared);
     let mut heartbeat = clock.sleep(HEARTBEAT_EVERY);
     let (mut ping, mut awaits_pong) = (clock.sleep(ANSWER_WITHIN), false);
     let mut next = Some(Message::from(hello(&client).encode()));
@@ -192,7 +199,7 @@ fn violation(reason: impl std::fmt::Display) -> SqlError {
 struct Jobs {
     client: Arc<Client>,
     outbox: mpsc::Sender<String>,
-    shared_watches: Arc<Watches>,
+    shared: SharedWork,
     watches: BTreeMap<RequestId, Job>,
     statements: BTreeMap<RequestId, Job>,
     editor: Job,
@@ -205,7 +212,7 @@ impl Jobs {
         client: Arc<Client>,
         session: Session,
         outbox: mpsc::Sender<String>,
-        shared_watches: Arc<Watches>,
+        shared: SharedWork,
     ) -> (Jobs, oneshot::Receiver<Result<()>>) {
         let ((scripts, queued), (end, ended)) = (mpsc::channel(1), oneshot::channel());
         let editor = Job::spawn(&client, &outbox, |job| async move {
@@ -215,7 +222,7 @@ impl Jobs {
             Jobs {
                 client,
                 outbox,
-                shared_watches,
+                shared,
                 watches: BTreeMap::new(),
                 statements: BTreeMap::new(),
                 editor,
@@ -250,7 +257,7 @@ impl Jobs {
                 every_ms,
             } => {
                 let (shared, interval) = (
-                    Arc::clone(&self.shared_watches),
+                    Arc::clone(&self.shared.watches),
                     Duration::from_millis(every_ms),
                 );
                 self.watches.insert(
@@ -260,10 +267,15 @@ impl Jobs {
                     }),
                 );
             }
-            Request::Subscribe { id, sql } => {
+            Request::Subscribe { id, sql, shared } => {
+                let feeds = if shared {
+                    Arc::clone(&self.shared.feeds)
+                } else {
+                    Arc::default()
+                };
                 self.statements.insert(
                     id,
-                    Job::spawn(client, outbox, |job| live::subscribe(job, id, sql)),
+                    Job::spawn(client, outbox, |job| live::subscribe(job, feeds, id, sql)),
                 );
             }
             Request::Query { id, query } => {

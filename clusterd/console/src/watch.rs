@@ -7,15 +7,14 @@
 use crate::job::JobContext;
 use crate::protocol::{Query, Reply, RequestId, with_id};
 use crate::results::{ResultReader, StatementResult};
+use crate::weak_map::WeakMap;
 use executor::prepare::parse;
 use frontend::script::run_repeated;
-use parking_lot::Mutex;
 use repr::error::Result;
 use repr::{RoleId, SqlError, SqlState};
 use session::Session;
 use session::login::Login;
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 use syntax::ast::Statement;
 use tokio::sync::watch;
@@ -37,7 +36,7 @@ const SETTINGS: &[(&str, &str)] = &[
 
 /// The watches of this node.
 #[derive(Default)]
-pub struct Watches(Mutex<BTreeMap<WatchKey, Weak<SharedWatch>>>);
+pub struct Watches(WeakMap<WatchKey, SharedWatch>);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct WatchKey {
@@ -52,18 +51,6 @@ struct SharedWatch {
     poller: tokio::sync::Mutex<()>,
     /// The last reply, encoded; empty before the first.
     latest: watch::Sender<String>,
-}
-
-impl Watches {
-    fn join(&self, key: WatchKey) -> Arc<SharedWatch> {
-        let mut all = self.0.lock();
-        all.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            all.retain(|_, shared| shared.strong_count() > 0);
-            let shared = Arc::default();
-            all.insert(key, Arc::downgrade(&shared));
-            shared
-        })
-    }
 }
 
 /// Runs until the job is dropped or the client's ticket is void.
@@ -81,7 +68,9 @@ pub async fn serve(
         query,
         interval: interval.clamp(INTERVAL_MIN, INTERVAL_MAX),
     };
-    let shared = watches.join(key.clone());
+    let shared = watches
+        .0
+        .get_or_insert(key.clone(), |_| true, SharedWatch::default);
     let ended = tokio::select! {
         biased;
         ended = forward(&job, &shared, id) => ended,

@@ -86,14 +86,14 @@ impl Feed {
     }
 
     /// Until the subscription or its session ends, or the client leaves.
-    pub async fn run(mut self, events: &mpsc::Sender<String>, encode: impl Fn(Event) -> String) {
+    pub async fn run(mut self, events: mpsc::Sender<Event>) {
         let cancel = Arc::clone(&self.session.cancel);
         let _running = cancel.running(None);
         let ended = tokio::select! {
             biased;
             interrupt = cancel.interrupted() => Err(interrupt.into()),
             () = events.closed() => return,
-            ended = self.send_all(events, &encode) => ended,
+            ended = self.send_all(&events) => ended,
         };
         drop(self);
         let last = match ended {
@@ -103,16 +103,12 @@ impl Feed {
                 Event::Failure(error)
             }
         };
-        let _ = events.send(encode(last)).await;
+        let _ = events.send(last).await;
     }
 
-    async fn send_all(
-        &mut self,
-        events: &mpsc::Sender<String>,
-        encode: impl Fn(Event) -> String,
-    ) -> Result<()> {
+    async fn send_all(&mut self, events: &mpsc::Sender<Event>) -> Result<()> {
         // If the client has left, `run` notices it.
-        let send = async |event: Event| drop(events.send(encode(event)).await);
+        let send = async |event: Event| drop(events.send(event).await);
         let desc = Arc::clone(&self.subscription.desc);
         let columns = values::columns(&desc).split_off(OWN_COLUMNS);
         send(Event::Start {

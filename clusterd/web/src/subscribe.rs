@@ -68,7 +68,7 @@ pub(super) async fn subscribe(
     // A task of its own ends the session even if the client reads nothing.
     let (events, mut sent) = mpsc::channel(1);
     let work = async move {
-        feed.run(&events, encode).await;
+        feed.run(events).await;
         drop(permit);
     };
     drop(
@@ -79,7 +79,7 @@ pub(super) async fn subscribe(
     );
     let body = futures::stream::poll_fn(move |context| {
         let next = sent.poll_recv(context);
-        next.map(|event| event.map(Ok::<_, Infallible>))
+        next.map(|event| event.map(encode).map(Ok::<_, Infallible>))
     });
     let head = [
         (CONTENT_TYPE, "text/event-stream"),

@@ -13,6 +13,9 @@ const SAMPLES_MAX = 1200;
 /** Errors of a node rather than of the query, after which it is tried again. */
 const TRANSIENT = [UNAVAILABLE, "57P01"];
 
+/** With these clauses, the subscription that another page has begun earlier would have other rows. */
+const DEPENDS_ON_START = /\b(as\s+of|up\s+to|snapshot)\b/i;
+
 const TOO_LARGE = {
   message: `The result has more than ${count(ROWS_MAX)} rows or 16 MB, which is too much to watch here.`,
   hint: "Watch a query with WHERE, GROUP BY or LIMIT.",
@@ -44,7 +47,7 @@ function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => vo
   let collection = new Collection();
   let redraw: number | undefined;
   let retry: number | undefined;
-  const startStream = () => connection.stream({ type: "subscribe", sql }, receive);
+  const startStream = () => connection.stream({ type: "subscribe", sql, shared: !DEPENDS_ON_START.test(sql) }, receive);
   let stopStream = startStream();
   const sampler = setInterval(() => {
     if (snapshot.phase !== "live" || document.hidden || connection.status.value.phase !== "open") return;
