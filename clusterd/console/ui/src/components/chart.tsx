@@ -5,6 +5,7 @@ import { useStore } from "../lib/store";
 import { isDark } from "../lib/theme";
 
 const COLOURS = 6;
+const TICK_SECONDS = [5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 6 * 3600, 86400];
 const POWERS_OF_TWO = Array.from({ length: 50 }, (_, power) => 2 ** power);
 
 export interface Line {
@@ -80,7 +81,15 @@ function options({ lines, format, axisFormat = format, fitted }: Props, element:
       y: fitted ? {} : { range: (_, _least, greatest) => [0, greatest * 1.15 || 1] },
     },
     axes: [
-      { ...axis, size: 30, gap: 9, space: 80, grid: { show: false }, values: (_, ticks) => timeLabels(ticks) },
+      {
+        ...axis,
+        size: 30,
+        gap: 9,
+        space: 64,
+        incrs: TICK_SECONDS,
+        grid: { show: false },
+        values: (_, ticks) => timeLabels(ticks),
+      },
       {
         ...axis,
         size: 62,

@@ -14,7 +14,8 @@ const VIEW = { schema: "console_tour", name: "bids_by_item" };
 const CREATE_SOURCE = [
   "CREATE SCHEMA IF NOT EXISTS console_tour",
   `CREATE SOURCE console_tour.house
-  FROM LOAD GENERATOR AUCTION (TICK INTERVAL '500ms', UP TO 7200)
+  FROM LOAD GENERATOR AUCTION
+    (TICK INTERVAL '500ms', UP TO 7200)
   FOR ALL TABLES`,
 ];
 const CREATE_VIEW = [
