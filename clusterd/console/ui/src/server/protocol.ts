@@ -53,7 +53,8 @@ export type Transaction = "idle" | "open" | "failed";
 
 /** Goes on until it is stopped, and may be sent again on another socket. */
 export type StreamRequest =
-  { type: "watch"; sql: string; params: string[]; everyMs: number } | { type: "subscribe"; sql: string; shared: boolean };
+  | { type: "watch"; sql: string; params: string[]; everyMs: number }
+  | { type: "subscribe"; sql: string; shared: boolean };
 
 /** May change data, so it is never repeated. */
 export type CallRequest = { type: "run"; sql: string } | { type: "query"; sql: string; params: string[] };
