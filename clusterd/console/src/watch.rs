@@ -8,15 +8,13 @@ use crate::job::JobContext;
 use crate::protocol::{Query, Reply, RequestId, with_id};
 use crate::results::{ResultReader, StatementResult};
 use crate::weak_map::WeakMap;
-use executor::prepare::parse;
 use frontend::script::run_repeated;
+use repr::RoleId;
 use repr::error::Result;
-use repr::{RoleId, SqlError, SqlState};
-use session::Session;
 use session::login::Login;
+use session::statement::prepared::Prepared;
 use std::sync::Arc;
 use std::time::Duration;
-use syntax::ast::Statement;
 use tokio::sync::watch;
 
 const ROWS_MAX: usize = 100_000;
@@ -100,9 +98,9 @@ async fn forward(job: &JobContext, shared: &SharedWatch, id: RequestId) -> Resul
 async fn poll(job: &JobContext, shared: &SharedWatch, key: &WatchKey) -> Result<()> {
     let _poller = shared.poller.lock().await;
     let adapter = &job.client.adapter;
-    let mut is_checked = false;
+    let mut plan = None;
     loop {
-        let result = execute(job, job.client.local_login()?, &key.query, &mut is_checked).await;
+        let result = execute(job, job.client.local_login()?, &key.query, &mut plan).await;
         if job.is_cancelled() {
             return Ok(());
         }
@@ -123,23 +121,10 @@ async fn execute(
     job: &JobContext,
     login: Login,
     query: &Query,
-    is_checked: &mut bool,
+    plan: &mut Option<Arc<Prepared>>,
 ) -> Result<StatementResult> {
     let mut session = job.attach(job.client.polling_session(login, SETTINGS)?);
-    if !*is_checked {
-        check_is_query(&session, &query.sql)?;
-        *is_checked = true;
-    }
-    let output = run_repeated(&mut session, &query.sql, &query.params()).await?;
-    ResultReader::new(ROWS_MAX).read(&session, output)
-}
 
-fn check_is_query(session: &Session, sql: &str) -> Result<()> {
-    match &parse(session, sql)?[..] {
-        [one] if matches!(*one.statement, Statement::Query(_) | Statement::Show(_)) => Ok(()),
-        _ => Err(SqlError::new(
-            SqlState::READ_ONLY_SQL_TRANSACTION,
-            "only a single query can be repeated",
-        )),
-    }
+    let output = run_repeated(&mut session, &query.sql, &query.params(), plan).await?;
+    ResultReader::new(ROWS_MAX).read(&session, output)
 }

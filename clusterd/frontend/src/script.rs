@@ -7,8 +7,8 @@ use bytes::Bytes;
 use executor::prepare::{self, parse_held, prepare_statement};
 use executor::transaction::block::{abandon_pipeline, begin_pipeline, fail_transaction};
 use host::BoxFuture;
-use repr::SqlError;
 use repr::error::Result;
+use repr::{SqlError, SqlState};
 use session::adapter::read_point::latest_state;
 use session::adapter::{Adapter, SessionStart};
 use session::login::Login;
@@ -16,7 +16,7 @@ use session::rights::without_hidden_values;
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::portal::no_portal;
-use session::statement::prepared::Source;
+use session::statement::prepared::{Prepared, Source};
 use session::{Session, limits};
 use std::pin::pin;
 use std::sync::Arc;
@@ -141,29 +141,43 @@ pub fn run_with<'a>(
     })
 }
 
-/// As [`run_with`], through the plan cache if possible: for a query that many sessions repeat.
+/// As [`run_with`], for a query that one role repeats in many sessions. `plan` keeps its plan between
+/// them.
 pub fn run_repeated<'a>(
     session: &'a mut Session,
     text: &'a str,
     params: &'a [Option<Bytes>],
+    plan: &'a mut Option<Arc<Prepared>>,
 ) -> BoxFuture<'a, Result<Output>> {
     Box::pin(async move {
         session.set_active(text);
-        if params.is_empty()
-            && let Some(output) = run::cached::run_cached(session, text).await
-        {
-            return end_request(session, output);
+        let version = latest_state(&session.adapter).state.catalog().version;
+        match plan.take().filter(|plan| plan.catalog_version == version) {
+            Some(prepared) => session.statements.set(String::new(), prepared),
+            None => prepare::named::prepare(session, String::new(), text, &[]).await?,
         }
-        run_with(session, text, params).await
+        let statement = &*plan.insert(session.statements.get("")?).source.statement;
+        if !matches!(statement, Statement::Query(_) | Statement::Show(_)) {
+            return Err(SqlError::new(
+                SqlState::READ_ONLY_SQL_TRANSACTION,
+                "only a query can be repeated",
+            ));
+        }
+        let output = run_unnamed(session, params).await;
+        end_request(session, output)
     })
 }
 
 async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) -> Result<Output> {
     session.set_active(text);
-    executor::prepare::named::prepare(session, String::new(), text, &[]).await?;
+    prepare::named::prepare(session, String::new(), text, &[]).await?;
     if streams_result(&session.statements.get("")?.source.statement) {
         return Err(no_stream());
     }
+    run_unnamed(session, params).await
+}
+
+async fn run_unnamed(session: &mut Session, params: &[Option<Bytes>]) -> Result<Output> {
     crate::run::portal::bind(session, String::new(), "", &[], params, vec![])?;
     let portal = session.portals.remove("").ok_or_else(|| no_portal(""))?;
     let mut output = run_portal(session, &portal).await?;

@@ -3,12 +3,11 @@ import { maybeNumber, number, query, text, type RowOf } from "../server/query";
 export type Session = RowOf<typeof sessions>;
 /** Leaves out the console's own polling. Its sessions are brief, so no other can hide behind its name. */
 export const sessions = query({
-  title: "Sessions",
-  everyMs: 1000,
+  title: "Sessions", everyMs: 2000,
   sql: `
     SELECT a.pid, s.node_id, a.usename, a.datname, a.application_name, a.client_addr,
       a.state, a.query, s.waiting_for,
-      floor(date_part('epoch', now() - a.query_start)) AS seconds
+      CASE a.state WHEN 'active' THEN floor(date_part('epoch', now() - a.query_start)) END AS seconds
     FROM pg_stat_activity a LEFT JOIN mz_internal.mz_session_activity s ON s.pid = a.pid
     WHERE a.application_name IS DISTINCT FROM 'console-watch'
       OR a.backend_start < now() - interval '15 s'
@@ -37,8 +36,7 @@ export const waitOf = (pid: number) =>
   });
 
 export const lockWaits = query({
-  title: "Lock waits",
-  everyMs: 1000,
+  title: "Lock waits", everyMs: 2000,
   sql: "SELECT pid, blocked_by FROM mz_internal.mz_lock_waits ORDER BY 1, 2",
   columns: { pid: text, blocked_by: text },
 });

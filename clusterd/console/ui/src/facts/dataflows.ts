@@ -41,8 +41,7 @@ export const figuresOf = (id: string) =>
 
 export const replicasOf = (id: string) =>
   query({
-    title: "Progress of each replica",
-    everyMs: 1000,
+    title: "Progress of each replica", everyMs: 2000,
     params: [id],
     sql: `
       SELECT h.replica_id AS id, coalesce(r.name, 'leaving') AS name, r.node_id,
