@@ -1,4 +1,4 @@
-import { acceptCompletion, autocompletion } from "@codemirror/autocomplete";
+import { acceptCompletion, autocompletion, closeCompletion } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap, insertNewlineKeepIndent } from "@codemirror/commands";
 import { keywordCompletionSource } from "@codemirror/lang-sql";
 import { bracketMatching, syntaxHighlighting } from "@codemirror/language";
@@ -74,7 +74,8 @@ export function Editor(props: Props) {
 }
 
 function extensions(props: () => Props) {
-  const submit = () => {
+  const submit = (view: EditorView) => {
+    closeCompletion(view);
     props().onSubmit();
     return true;
   };
