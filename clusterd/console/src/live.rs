@@ -21,6 +21,8 @@ use xxhash_rust::xxh3::Xxh3;
 /// Several times what the page shows: new rows may come before those that they replace are removed.
 const ROWS_MAX: usize = 40_000;
 const BYTES_MAX: usize = 64 << 20;
+/// On a slow link, the page would take the wait for a large reply for a silent node.
+const REPLY_BYTES: usize = 64 << 10;
 /// Replies by which a page may fall behind.
 const BACKLOG_MAX: usize = 64;
 
@@ -59,11 +61,15 @@ struct FeedState {
 }
 
 pub async fn subscribe(job: JobContext, feeds: Arc<Feeds>, id: RequestId, sql: String) {
+    if let Err(error) = follow(&job, &feeds, id, sql).await {
+        job.send(Reply::error(error).to(id)).await;
+    }
+}
+
+/// Returns the errors that concern only this client.
+async fn follow(job: &JobContext, feeds: &Feeds, id: RequestId, sql: String) -> Result<()> {
     let client = &job.client;
-    let catalog_version = match client.login().await {
-        Ok(login) => login.catalog.version,
-        Err(error) => return job.send(Reply::error(error).to(id)).await,
-    };
+    let catalog_version = client.login().await?.catalog.version;
     let key = FeedKey {
         role: client.role,
         database: client.database.clone(),
@@ -73,18 +79,22 @@ pub async fn subscribe(job: JobContext, feeds: Arc<Feeds>, id: RequestId, sql: S
     let is_running = |feed: &Arc<SharedFeed>| feed.state.lock().replies.is_some();
     let feed = feeds
         .0
-        .get_or_insert(key, is_running, || SharedFeed::spawn(&job, sql));
+        .get_or_insert(key, is_running, || SharedFeed::spawn(job, sql));
     loop {
         let (so_far, replies) = host::block_in_place(|| feed.state.lock().replay());
         for reply in so_far {
             job.send(with_id(&reply, id)).await;
         }
-        let Some(mut replies) = replies else { return };
+        let Some(mut replies) = replies else {
+            return Ok(());
+        };
         loop {
-            match replies.recv().await {
+            let received = replies.recv().await;
+            client.local_login()?;
+            match received {
                 Ok(reply) => job.send(with_id(&reply, id)).await,
                 Err(broadcast::error::RecvError::Lagged(_)) => break,
-                Err(broadcast::error::RecvError::Closed) => return,
+                Err(broadcast::error::RecvError::Closed) => return Ok(()),
             }
         }
     }
@@ -174,7 +184,8 @@ impl FeedState {
 
     /// Replies that amount to all so far, and the receiver of the later ones.
     fn replay(&self) -> (Vec<EncodedReply>, Option<broadcast::Receiver<EncodedReply>>) {
-        let changes = self.rows.iter().map(|((row, key), diff)| KeyedChange {
+        let mut so_far = Vec::from_iter(self.start.clone());
+        let mut changes = self.rows.iter().map(|((row, key), diff)| KeyedChange {
             change: Change {
                 timestamp: self.timestamp.clone(),
                 diff: *diff,
@@ -182,16 +193,14 @@ impl FeedState {
             },
             key: key.clone(),
         });
-        let changes = (!self.rows.is_empty()).then(|| {
-            Reply::Changes {
-                changes: changes.collect(),
-            }
-            .encode()
-            .into()
-        });
-        let so_far = [self.start.clone(), changes, self.last.clone()];
+        let rows_per_reply = self.rows.len() / (self.bytes / REPLY_BYTES + 1) + 1;
+        while changes.len() > 0 {
+            let changes = changes.by_ref().take(rows_per_reply).collect();
+            so_far.push(Reply::Changes { changes }.encode().into());
+        }
+        so_far.extend(self.last.clone());
         (
-            so_far.into_iter().flatten().collect(),
+            so_far,
             self.replies.as_ref().map(broadcast::Sender::subscribe),
         )
     }
