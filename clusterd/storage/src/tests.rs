@@ -323,7 +323,9 @@ fn shares_read_every_update_once_however_the_batches_are_merged() {
         }
         driver.commit(200, (0..deleted).map(|a| (row(a, 0), -1)).collect(), vec![]);
         let as_of = driver.state.last_ts();
-        (0..20).for_each(|i| driver.set(300 + i, 8990 + i as i32, 1));
+        for a in 8980..9000 {
+            driver.commit(a as u64, vec![(row(a, 0), -1), (row(a, 1), 1)], vec![]);
+        }
         let unmerged = crate::history(&driver.state, SHARD, as_of).unwrap();
         driver.merge();
         let merged = crate::history(&driver.state, SHARD, as_of).unwrap();
