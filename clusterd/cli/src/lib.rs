@@ -171,6 +171,15 @@ impl StopSignals {
     }
 }
 
+/// Browsers refuse the unspecified address, and only clients on loopback may do without TLS.
+fn console_url(http: std::net::SocketAddr) -> String {
+    match http.ip() {
+        ip if ip.is_unspecified() => format!("http://localhost:{}/", http.port()),
+        ip if ip.is_loopback() => format!("http://{http}/"),
+        _ => format!("https://{http}/"),
+    }
+}
+
 fn print_banner(banner: &Banner) {
     let Banner {
         data_dir,
@@ -184,7 +193,7 @@ fn print_banner(banner: &Banner) {
     println!("  data directory  {}", data_dir.display());
     println!("  SQL             postgres://{user}@{sql}/clusterd");
     println!("  HTTP            http://{http}");
-    println!("  console         http://{http}/");
+    println!("  console         {}", console_url(*http));
     if let Some(dir) = socket_dir {
         println!("  Unix socket in  {}", dir.display());
     }

@@ -11,6 +11,7 @@
 mod assets;
 mod auth;
 mod client;
+mod dispatch;
 mod editor;
 mod job;
 mod live;
@@ -38,7 +39,7 @@ pub fn router(site: Site) -> Router {
         .route("/", get(assets::page))
         .route("/console/{name}", get(assets::file))
         .route_layer(from_fn_with_state(site.clone(), protect))
-        .route_layer(Extension(socket::SharedWork::default()))
+        .route_layer(Extension(dispatch::SharedWork::default()))
         .with_state(site)
 }
 

@@ -2,7 +2,7 @@
 
 use crate::results::{StatementResult, shorten};
 use bytes::Bytes;
-use repr::SqlError;
+use repr::{SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use web::feed::Change;
@@ -141,4 +141,12 @@ impl Reply {
 /// Adds the id to an encoded reply, which many sockets may share.
 pub fn with_id(reply: &str, id: RequestId) -> String {
     format!("{{\"id\":{id},{}", &reply[1..])
+}
+
+/// For a message that the page does not send.
+pub fn violation(reason: impl std::fmt::Display) -> SqlError {
+    SqlError::fatal(
+        SqlState::PROTOCOL_VIOLATION,
+        format!("invalid message: {reason}"),
+    )
 }

@@ -1,11 +1,9 @@
-//! The one WebSocket of a page. It starts a job for each request, and sends their replies.
+//! The one WebSocket of a page. It passes requests on, sends replies, and notices a client that is gone.
 
+use crate::auth;
 use crate::client::Client;
-use crate::editor::{self, Script};
-use crate::job::Job;
-use crate::protocol::{Reply, Request, RequestId};
-use crate::watch::{self, Watches};
-use crate::{auth, live};
+use crate::dispatch::{Jobs, SharedWork};
+use crate::protocol::{Reply, violation};
 use axum::Extension;
 use axum::extract::{self, State};
 use axum::http::StatusCode;
@@ -14,15 +12,14 @@ use futures::{SinkExt, StreamExt};
 use host::Clock;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use repr::SqlError;
 use repr::error::Result;
-use repr::{SqlError, SqlState};
 use serde::Deserialize;
 use session::Session;
 use session::adapter::SessionStart;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
@@ -30,22 +27,12 @@ use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use web::{Ready, Site};
 
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-const WATCHES_MAX: usize = 32;
-/// Subscriptions and single statements, each of which holds a session.
-const STATEMENTS_MAX: usize = 4;
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(2);
 /// A client that reads nothing for so long, or does not answer a ping, loses its sessions and locks.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 const CLOSE_WITHIN: Duration = Duration::from_secs(1);
 
 type Stream = WebSocketStream<TokioIo<Upgraded>>;
-
-/// What runs once for all sockets of this node that ask for it.
-#[derive(Clone, Default)]
-pub struct SharedWork {
-    watches: Arc<Watches>,
-    feeds: Arc<live::Feeds>,
-}
 
 #[derive(Deserialize)]
 pub struct SocketParams {
@@ -185,117 +172,5 @@ async fn within<T>(clock: &dyn Clock, limit: Duration, work: impl Future<Output 
         biased;
         done = work => Some(done),
         () = clock.sleep(limit) => None,
-    }
-}
-
-fn violation(reason: impl std::fmt::Display) -> SqlError {
-    SqlError::fatal(
-        SqlState::PROTOCOL_VIOLATION,
-        format!("invalid message: {reason}"),
-    )
-}
-
-/// All that runs for one socket.
-struct Jobs {
-    client: Arc<Client>,
-    outbox: mpsc::Sender<String>,
-    shared: SharedWork,
-    watches: BTreeMap<RequestId, Job>,
-    statements: BTreeMap<RequestId, Job>,
-    editor: Job,
-    scripts: mpsc::Sender<Script>,
-}
-
-impl Jobs {
-    /// The receiver learns when the editor's session has ended.
-    fn new(
-        client: Arc<Client>,
-        session: Session,
-        outbox: mpsc::Sender<String>,
-        shared: SharedWork,
-    ) -> (Jobs, oneshot::Receiver<Result<()>>) {
-        let ((scripts, queued), (end, ended)) = (mpsc::channel(1), oneshot::channel());
-        let editor = Job::spawn(&client, &outbox, |job| async move {
-            drop(end.send(editor::serve(&job, session, queued).await))
-        });
-        (
-            Jobs {
-                client,
-                outbox,
-                shared,
-                watches: BTreeMap::new(),
-                statements: BTreeMap::new(),
-                editor,
-                scripts,
-            },
-            ended,
-        )
-    }
-
-    /// Returns the reply if it refuses the request.
-    fn handle(&mut self, request: Request) -> Result<Option<String>> {
-        let (client, outbox) = (&self.client, &self.outbox);
-        self.statements.retain(|_, job| job.is_running());
-        let refuse = |id, limit| {
-            let message = format!("a page can have at most {limit} such requests at a time");
-            Ok(Some(
-                Reply::error(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)).to(id),
-            ))
-        };
-        match request {
-            Request::Watch { id, .. } if self.watches.len() >= WATCHES_MAX => {
-                return refuse(id, WATCHES_MAX);
-            }
-            Request::Subscribe { id, .. } | Request::Query { id, .. }
-                if self.statements.len() >= STATEMENTS_MAX =>
-            {
-                return refuse(id, STATEMENTS_MAX);
-            }
-            Request::Watch {
-                id,
-                query,
-                every_ms,
-            } => {
-                let (shared, interval) = (
-                    Arc::clone(&self.shared.watches),
-                    Duration::from_millis(every_ms),
-                );
-                self.watches.insert(
-                    id,
-                    Job::spawn(client, outbox, |job| {
-                        watch::serve(job, shared, id, query, interval)
-                    }),
-                );
-            }
-            Request::Subscribe { id, sql, shared } => {
-                let feeds = if shared {
-                    Arc::clone(&self.shared.feeds)
-                } else {
-                    Arc::default()
-                };
-                self.statements.insert(
-                    id,
-                    Job::spawn(client, outbox, |job| live::subscribe(job, feeds, id, sql)),
-                );
-            }
-            Request::Query { id, query } => {
-                self.statements.insert(
-                    id,
-                    Job::spawn(client, outbox, |job| editor::run_autonomous(job, id, query)),
-                );
-            }
-            Request::Stop { id } => {
-                self.watches.remove(&id);
-                self.statements.remove(&id);
-            }
-            Request::Run { id, sql } => {
-                self.editor.resume();
-                self.scripts
-                    .try_send(Script { id, sql })
-                    .map_err(|_| violation("the editor cannot run statements now"))?;
-            }
-            Request::Cancel => self.editor.cancel(),
-        }
-        Ok(None)
     }
 }
