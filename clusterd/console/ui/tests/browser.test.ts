@@ -2,5 +2,6 @@
 import "./scenarios/editor";
 import "./scenarios/live";
 import "./scenarios/pages";
+import "./scenarios/problems";
 import "./scenarios/access";
 import "./scenarios/failures";

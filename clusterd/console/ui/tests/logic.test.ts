@@ -3,6 +3,8 @@ import { test } from "node:test";
 import { neighbourhood } from "../src/pages/catalog/neighbourhood";
 import { Collection, MARK_MS, ROWS_MAX } from "../src/pages/live/collection";
 import { objectProblems } from "../src/pages/overview/diagnosis";
+import { transactionAfter } from "../src/pages/sql/transaction";
+import { Patience } from "../src/server/patience";
 
 const change = (diff: number, ...row: string[]) => ({ diff, row });
 
@@ -72,4 +74,23 @@ test("each troubled object gets one sentence with its cause", () => {
     problems.map(({ text }) => text),
     ["source shop has stopped: connection refused", "materialized view revenue is 4 s behind: its join holds 2.1 GB"],
   );
+});
+
+test("a transaction follows the tags, and in doubt stays open", () => {
+  assert.equal(transactionAfter("idle", "START TRANSACTION", "start transaction"), "open");
+  assert.equal(transactionAfter("open", "COMMIT", "rollback to s; end"), "idle");
+  assert.equal(transactionAfter("failed", "ROLLBACK", "abort"), "idle");
+  assert.equal(transactionAfter("failed", "ROLLBACK", "rollback work to s"), "open");
+  assert.equal(transactionAfter("open", "COMMIT", "commit and chain"), "open");
+});
+
+test("a slow link gets more time, for as long as it needs it", () => {
+  const patience = new Patience();
+  patience.gaveUp(5000);
+  patience.gaveUp(15_000);
+  patience.heard(12_000, 500_000);
+  patience.heard(2000, 1_000_000);
+  assert.deepEqual([patience.limitMs(false), patience.limitMs(true)], [20_000, 60_000]);
+  patience.heard(2000, 1_200_000);
+  assert.equal(patience.limitMs(false), 5000);
 });

@@ -3,7 +3,8 @@ import { maybeNumber, number, query, text, type RowOf } from "../server/query";
 export type Session = RowOf<typeof sessions>;
 /** Leaves out the console's own polling. Its sessions are brief, so no other can hide behind its name. */
 export const sessions = query({
-  title: "Sessions", everyMs: 2000,
+  title: "Sessions",
+  everyMs: 2000,
   sql: `
     SELECT a.pid, s.node_id, a.usename, a.datname, a.application_name, a.client_addr,
       a.state, a.query, s.waiting_for,
@@ -36,7 +37,8 @@ export const waitOf = (pid: number) =>
   });
 
 export const lockWaits = query({
-  title: "Lock waits", everyMs: 2000,
+  title: "Lock waits",
+  everyMs: 2000,
   sql: "SELECT pid, blocked_by FROM mz_internal.mz_lock_waits ORDER BY 1, 2",
   columns: { pid: text, blocked_by: text },
 });

@@ -24,7 +24,8 @@ export const objects = query({
 
 export const idOf = ({ schema, name }: Name) =>
   query({
-    title: "Which object has this name", everyMs: 5000,
+    title: "Which object has this name",
+    everyMs: 5000,
     params: [schema, name],
     sql: `
       SELECT r.id FROM mz_relations r JOIN mz_schemas s ON s.id = r.schema_id

@@ -41,7 +41,8 @@ export const figuresOf = (id: string) =>
 
 export const replicasOf = (id: string) =>
   query({
-    title: "Progress of each replica", everyMs: 2000,
+    title: "Progress of each replica",
+    everyMs: 2000,
     params: [id],
     sql: `
       SELECT h.replica_id AS id, coalesce(r.name, 'leaving') AS name, r.node_id,

@@ -4,6 +4,9 @@ import { boolean, maybeNumber, number, query, text, type RowOf } from "../server
 export const BEHIND_SECONDS = 2;
 export const FAR_BEHIND_SECONDS = 30;
 
+/** Why a view or index that is not being built has no lag. */
+export const NO_PROGRESS_HINT = "It may have been stopped for lack of memory, or its CLUSTER does not answer.";
+
 export const lags = query({
   title: "Lag",
   everyMs: 2000,
@@ -15,12 +18,13 @@ export const lags = query({
 
 export type Lagging = RowOf<typeof lagging>;
 export const lagging = query({
-  title: "Objects that are behind",
+  title: "Objects that are behind or report no progress",
   everyMs: 2000,
   sql: `
     SELECT object_id AS id, floor(lag_seconds) AS seconds
-    FROM mz_internal.mz_object_lag WHERE lag_seconds >= ${BEHIND_SECONDS} ORDER BY 2 DESC, 1`,
-  columns: { id: text, seconds: number },
+    FROM mz_internal.mz_object_lag
+    WHERE lag_seconds >= ${BEHIND_SECONDS} OR lag_seconds IS NULL ORDER BY 2 DESC, 1`,
+  columns: { id: text, seconds: maybeNumber },
 });
 
 export const buildProgress = (percent: number) =>

@@ -33,6 +33,11 @@ export function selectedName(params: URLSearchParams): Name | undefined {
   return name ? { schema: params.get("schema") ?? "public", name } : undefined;
 }
 
+export function navigate(address: string) {
+  history.pushState(null, "", address);
+  route.set(current());
+}
+
 /** Changes the address without a new entry in the browser's history. */
 export function setParams(params: Params) {
   history.replaceState(null, "", href(route.value.page, { ...Object.fromEntries(route.value.params), ...params }));

@@ -17,6 +17,8 @@ export function withParams(sql: string, params: string[]): string {
 
 export const isSubscribe = (sql: string) => /^(?:\s|--.*\n)*subscribe\b/i.test(sql);
 
+export const omitsSnapshot = (sql: string) => /\bwith\s*\([^()]*\bsnapshot[\s=']+(false|off|0)\b/i.test(sql);
+
 export function subscribeTo(sql: string): string {
   const query = sql.trim().replace(/;\s*(--[^'\n]*)?$/, "");
   return isSubscribe(query) ? query : `SUBSCRIBE (\n${query}\n)`;

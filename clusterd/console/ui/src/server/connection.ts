@@ -1,11 +1,9 @@
 import { Store } from "../lib/store";
+import { Patience } from "./patience";
 import { NOT_SIGNED_IN, sizeError } from "./protocol";
 import type { Answer, CallRequest, Hello, SqlError, StreamRequest } from "./protocol";
 import { Socket } from "./socket";
 
-const SILENCE_MS_MAX = 5000;
-/** Giving up a pinned socket costs its transaction, so its node gets more time. */
-const PINNED_SILENCE_MS_MAX = 15_000;
 const RETRY_MS_MAX = 3000;
 
 export interface Status {
@@ -31,6 +29,7 @@ class Connection {
   readonly status = new Store<Status>({ phase: "connecting" });
   private readonly streams = new Set<Stream>();
   private readonly calls = new Map<number, Listener>();
+  private readonly patience = new Patience();
   private socket?: Socket;
   private database?: string | null;
   private pinned = false;
@@ -114,7 +113,8 @@ class Connection {
     } else {
       this.socket ??= new Socket({
         database: this.database ?? null,
-        silenceMsMax: () => (this.pinned ? PINNED_SILENCE_MS_MAX : SILENCE_MS_MAX),
+        patience: this.patience,
+        isPinned: () => this.pinned,
         onMessage: (message) => (message.type === "hello" ? this.opened(message) : this.answered(message.id, message)),
         onLost: (error) => this.lost(error),
       });
@@ -133,6 +133,7 @@ class Connection {
   }
 
   private opened(hello: Hello) {
+    this.database = hello.database;
     this.status.set({ phase: "open", hello });
     this.reconcile();
   }

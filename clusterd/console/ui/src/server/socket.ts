@@ -1,9 +1,10 @@
+import { SILENCE_MS, type Patience } from "./patience";
 import type { Message, Request, SqlError } from "./protocol";
 
 interface Options {
   database: string | null;
-  /** After how long without a message the node counts as gone. It sends a heartbeat every 2 s. */
-  silenceMsMax: () => number;
+  patience: Patience;
+  isPinned: () => boolean;
   onMessage: (message: Exclude<Message, { type: "heartbeat" | "closed" }>) => void;
   onLost: (error?: SqlError) => void;
 }
@@ -11,7 +12,8 @@ interface Options {
 /** One WebSocket. It also notices a node that falls silent without closing the connection. */
 export class Socket {
   private readonly socket: WebSocket;
-  private silence?: number;
+  private silence: number;
+  private heardAtMs = performance.now();
 
   constructor(private readonly options: Options) {
     const url = new URL("/console/socket", location.origin.replace(/^http/, "ws"));
@@ -19,12 +21,13 @@ export class Socket {
     this.socket = new WebSocket(url);
     this.socket.onclose = () => this.lose();
     this.socket.onmessage = ({ data }: MessageEvent<string>) => {
-      this.expectMessage();
+      this.heard();
       const message = JSON.parse(data) as Message;
       if (message.type === "closed") this.lose(message.error);
       else if (message.type !== "heartbeat") options.onMessage(message);
     };
-    this.expectMessage();
+    // The greeting is small, so a slow link is no excuse.
+    this.silence = window.setTimeout(() => this.lose(), SILENCE_MS);
   }
 
   send(request: Request) {
@@ -37,9 +40,16 @@ export class Socket {
     this.socket.close();
   }
 
-  private expectMessage() {
+  private heard() {
+    const { patience, isPinned } = this.options;
+    const nowMs = performance.now();
+    patience.heard(nowMs - this.heardAtMs, nowMs);
+    this.heardAtMs = nowMs;
     clearTimeout(this.silence);
-    this.silence = window.setTimeout(() => this.lose(), this.options.silenceMsMax());
+    this.silence = window.setTimeout(() => {
+      patience.gaveUp(performance.now());
+      this.lose();
+    }, patience.limitMs(isPinned()));
   }
 
   private lose(error?: SqlError) {

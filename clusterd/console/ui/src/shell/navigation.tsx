@@ -5,14 +5,12 @@ import { databases } from "../facts/environment";
 import { href } from "../lib/route";
 import { useStore } from "../lib/store";
 import { isDark, toggleTheme } from "../lib/theme";
-import { isBusy, session } from "../pages/sql/session";
+import { isBusy, mayEndSession, session } from "../pages/sql/session";
 import { signOut } from "../server/login";
 import type { Hello, SqlError } from "../server/protocol";
 import { useWatch } from "../server/watch";
+import { switchDatabase } from "./address";
 import { PAGES } from "./pages";
-
-const mayEndSession = () =>
-  !isBusy(session.value) || confirm("This ends the editor's statement and rolls back its transaction. Go on?");
 
 export function Brand() {
   return (
@@ -28,7 +26,7 @@ export function Navigation({ page, hello, connected }: { page: string; hello: He
   return (
     <aside class="sidebar">
       <Brand />
-      <DatabaseChoice page={page} current={hello.database} />
+      <DatabaseChoice current={hello.database} />
       <nav aria-label="Pages">
         {PAGES.map(({ path, title }) => (
           <a key={path} href={href(path)} aria-current={path === page ? "page" : undefined}>
@@ -56,11 +54,10 @@ export function Navigation({ page, hello, connected }: { page: string; hello: He
   );
 }
 
-function DatabaseChoice({ page, current }: { page: string; current: string }) {
+function DatabaseChoice({ current }: { current: string }) {
   const names = new Set([...useWatch(databases).rows.map(({ name }) => name), current]);
   function choose(select: HTMLSelectElement) {
-    if (mayEndSession()) location.hash = href(page, { db: select.value });
-    else select.value = current;
+    if (!switchDatabase(select.value)) select.value = current;
   }
   return (
     <label class="database">

@@ -39,7 +39,7 @@ function Form({ previous }: { previous?: Hello }) {
     const refusal = await signIn({ user, password: password || undefined, database });
     setPending(false);
     setError(refusal);
-    if (!refusal) setParams({ db: database === DEFAULT_NAME ? undefined : database });
+    if (!refusal) setParams({ db: database });
   }
 
   return (

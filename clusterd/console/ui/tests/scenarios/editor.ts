@@ -15,6 +15,10 @@ scenario("the editor completes, sorts, saves, marks errors and remembers", async
   const [download] = await Promise.all([tab.page.waitForEvent("download"), tab.click("Save as CSV")]);
   assert.equal(readFileSync(await download.path(), "utf8"), `\uFEFF"weight","label"\r\n9,\r\n10,"'=1+1"\r\n`);
 
+  await tab.run("VALUES (interval '1 day'), ('2 hours')");
+  await tab.click(/^column1/);
+  await tab.sees("02:00:00 1 day", "Results");
+
   await tab.run("SELECT '😀😀';\nSELECT wieght FROM parts");
   await tab.sees("does not exist", "Results");
   await tab.sees(/^wieght$/, tab.page.locator(".error-mark"));
@@ -54,6 +58,20 @@ scenario("a transaction outlasts other pages and a hidden tab", async (tab) => {
   assert.equal(await environment.node().value("SELECT count(*) FROM notes"), "1");
 });
 
+scenario("after a transaction is lost within a script, nothing runs until the user knows", async (tab) => {
+  await tab.open("sql");
+  await tab.submit("CREATE TABLE debts (n int); BEGIN; INSERT INTO debts VALUES (1); SELECT pg_sleep(60)");
+  await tab.sees("INSERT 0 1", "Results");
+  assert.match(tab.page.url(), /db=clusterd/);
+  environment.disconnect();
+  await tab.sees(/Its transaction was rolled back.*only what was committed/);
+  await tab.nodeId();
+  await tab.submit("INSERT INTO debts VALUES (2)");
+  await tab.click("Start a new session");
+  await tab.run("TABLE debts");
+  await tab.sees("0 rows", "Results");
+});
+
 scenario("a statement says which lock it waits for, and Activity cancels it", async (tab) => {
   await environment.run("CREATE TABLE seats (id int PRIMARY KEY, n int)", "INSERT INTO seats VALUES (1, 0)");
   await tab.open("sql");
@@ -80,7 +98,7 @@ scenario("10 million rows, 100 MB and an endless query each get a sentence", asy
   await tab.sees("only its first 10,000 rows are shown");
   await tab.run("SELECT repeat(repeat('x', 10000), 10000)");
   await tab.sees("Values over 16 kB are cut short");
-  await tab.submit("SELECT pg_sleep(100000)");
+  await tab.submit("SELECT count(*) FROM generate_series(1, 1000000000000) n WHERE md5(n::text) = ''");
   await tab.sees("still running");
   await tab.click("Cancel");
   await tab.finished();
@@ -111,6 +129,16 @@ scenario("an address chooses the database and fills the editor, but runs nothing
   );
   await tab.click(/^Run/);
   await tab.sees("shared in clusterd");
+
+  await tab.run("BEGIN");
+  await tab.goBack(false);
+  await tab.run("SELECT 'still in ' || current_database()");
+  await tab.sees(/In a transaction.*still in clusterd/);
+  assert.match(tab.page.url(), /db=clusterd/);
+  await tab.goBack(true);
+  await tab.sees("Its transaction was rolled back");
+  await tab.open("catalog");
+  await until("the address has the database", () => tab.page.url().endsWith("#/catalog?db=other"));
   await tab.open("sql", { db: "missing" });
   await tab.sees('Database "missing" does not exist');
 });

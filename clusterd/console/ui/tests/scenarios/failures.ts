@@ -19,6 +19,7 @@ scenario("a live table goes on through another node when its own falls silent", 
 });
 
 scenario("a killed node is named within 3 s through another; so is a lost majority", async (tab, context) => {
+  await environment.settled();
   await tab.open("sql");
   await tab.run("BEGIN");
   await tab.open("overview");
@@ -31,6 +32,7 @@ scenario("a killed node is named within 3 s through another; so is a lost majori
 
   await tab.open("sql");
   await tab.sees("Its transaction was rolled back");
+  await tab.click("Start a new session");
   await tab.run("CREATE TABLE survivors (n int)");
   await tab.sees("CREATE TABLE", "Results");
 

@@ -43,6 +43,11 @@ scenario("a hidden tab has no connection, and catches up when it is shown", asyn
 
   await tab.submit("SELECT * FROM visits, generate_series(1, 5001)");
   await tab.sees("more than 10,000 rows");
+
+  await tab.submit("SUBSCRIBE visits WITH (SNAPSHOT false)");
+  await tab.sees("live", "Net changes");
+  await environment.run("DELETE FROM visits WHERE n = 23");
+  await tab.sees(/0 added, 1 removed.*−1 23/, "Net changes");
 });
 
 scenario("the tutorial leads to a view that changes, and cleans up", async (tab) => {

@@ -1,7 +1,7 @@
 import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { connect, createServer, type Server } from "node:net";
+import { connect, createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
@@ -29,8 +29,8 @@ async function freePort(): Promise<number> {
 
 export class Node {
   id = 0;
+  log = "";
   private process?: ChildProcess;
-  private log = "";
 
   constructor(
     readonly sqlPort: number,
@@ -98,6 +98,7 @@ export class Environment {
   url = "";
   private readonly folder = mkdtempSync(join(tmpdir(), "clusterd-console-"));
   private readonly servers: Server[] = [];
+  private readonly clients = new Set<Socket>();
   private turn = 0;
 
   async start(size = 3) {
@@ -113,6 +114,8 @@ export class Environment {
 
     let port = await freePort();
     const balancer = createServer({ noDelay: true }, (client) => {
+      this.clients.add(client);
+      client.on("close", () => this.clients.delete(client));
       client.on("error", () => client.destroy());
       this.nextBackend(size)
         .then((backend) => pipeline(client, backend, client, () => backend.destroy()))
@@ -136,6 +139,26 @@ export class Environment {
 
   run(...statements: string[]) {
     return this.node().run(...statements);
+  }
+
+  /** Ends the connections through the balancer, as the loss of their nodes would. */
+  disconnect() {
+    for (const client of this.clients) client.destroy();
+  }
+
+  /** Waits until all nodes reach each other, agree on the leaders, and hear from every replica. */
+  async settled() {
+    const sql = `
+      SELECT (SELECT bool_and(reachable) AND bool_or(role = 'leader') FROM mz_internal.mz_node_liveness)
+          AND count(node_id) = (SELECT count(*) FROM mz_clusters)
+          AND NOT EXISTS (SELECT 1 FROM mz_internal.mz_cluster_replica_processes WHERE status = 'unreachable'),
+        (SELECT min(node_id) FROM mz_internal.mz_node_liveness WHERE role = 'leader'),
+        array_agg(node_id ORDER BY cluster_id)
+      FROM mz_internal.mz_cluster_leaders`;
+    await until("the mesh has settled", async () => {
+      const views = await Promise.all(this.nodes.map((node) => node.run(sql).then(String, String)));
+      return views.every((view) => view.startsWith("true,") && view === views[0]);
+    });
   }
 
   stop() {

@@ -4,6 +4,8 @@ import type { Browser } from "playwright-core";
 import { Environment } from "./environment";
 import { launch, Tab } from "./tab";
 
+const LOG_LINES = 60;
+
 export const environment = new Environment();
 let browser: Browser | undefined;
 
@@ -24,10 +26,14 @@ export function scenario(name: string, body: (tab: Tab, context: TestContext) =>
     const tab = new Tab(await browser.newPage(), environment.url);
     try {
       await body(tab, context);
+      assert.deepEqual(tab.faults, []);
+    } catch (error) {
+      for (const { id, log } of environment.nodes)
+        context.diagnostic(`the log of node ${id} ends with:\n${log.split("\n").slice(-LOG_LINES).join("\n")}`);
+      throw error;
     } finally {
       await tab.page.close();
       for (const fault of tab.faults) context.diagnostic(fault);
     }
-    assert.deepEqual(tab.faults, []);
   });
 }

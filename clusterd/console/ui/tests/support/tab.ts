@@ -26,6 +26,7 @@ export class Tab {
   readonly sent: string[] = [];
   readonly received: string[] = [];
   readonly sockets = new Set<WebSocket>();
+  private answer?: boolean;
 
   constructor(
     readonly page: Page,
@@ -38,8 +39,9 @@ export class Tab {
     page.on("console", (message) => message.type() === "error" && this.faults.push(message.text()));
     page.on("pageerror", (error) => this.faults.push(error.stack ?? error.message));
     page.on("dialog", (dialog) => {
-      this.faults.push(`dialog: ${dialog.message()}`);
-      void dialog.dismiss();
+      if (this.answer === undefined) this.faults.push(`dialog: ${dialog.message()}`);
+      void (this.answer ? dialog.accept() : dialog.dismiss());
+      this.answer = undefined;
     });
     page.on("request", (request) => checkHost(request.url()));
     page.on("websocket", (socket) => {
@@ -97,6 +99,12 @@ export class Tab {
   async run(sql: string) {
     await this.submit(sql);
     await this.finished();
+  }
+
+  /** Presses Back, and answers the question that this must raise. */
+  async goBack(answer: boolean) {
+    this.answer = answer;
+    await Promise.all([this.page.waitForEvent("dialog"), this.page.evaluate(() => history.back())]);
   }
 
   async signIn(role: string, password: string) {

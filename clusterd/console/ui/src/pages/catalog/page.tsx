@@ -19,7 +19,7 @@ import { useWatch } from "../../server/watch";
 import { Graph } from "./graph";
 import { ObjectList, useSizes } from "./list";
 import { Lookup } from "./lookup";
-import { statusBadge, useStatuses } from "./status";
+import { NO_PROGRESS, statusBadge, useStatuses } from "./status";
 
 export function CatalogPage({ params, hello }: PageProps) {
   const name = selectedName(params);
@@ -39,8 +39,9 @@ function Details({ object, all }: { object: CatalogObject; all: CatalogObject[] 
   const definition = useWatch(definitionOf(object));
   const privileges = useWatch(privilegesOn(object));
   const comment = useWatch(commentOn(object)).rows[0]?.comment;
-  // A read of a view that is behind would wait.
-  const probe = useWatch(object.type === "materialized view" && status?.tone === "good" ? probeOf(object) : undefined);
+  // A read of a view that is behind or being built would wait. One that was stopped fails with the reason.
+  const answersAtOnce = status?.tone === "good" || status === NO_PROGRESS;
+  const probe = useWatch(object.type === "materialized view" && answersAtOnce ? probeOf(object) : undefined);
 
   const actions = (
     <>
@@ -63,7 +64,7 @@ function Details({ object, all }: { object: CatalogObject; all: CatalogObject[] 
   );
   return (
     <Page title={displayName(object)} note={comment} actions={actions}>
-      <ErrorMessage error={status?.error} />
+      {!probe.error && <ErrorMessage error={status?.error} />}
       <ErrorMessage error={probe.error}>
         <p>Reading this view fails with this error.</p>
       </ErrorMessage>

@@ -1,7 +1,7 @@
 import { useMemo } from "preact/hooks";
 import { Badge, type Tone } from "../../components/feedback";
 import { hasDataflow, type CatalogObject } from "../../facts/catalog";
-import { BEHIND_SECONDS, builds, connectors, FAR_BEHIND_SECONDS, lags } from "../../facts/health";
+import { BEHIND_SECONDS, builds, connectors, FAR_BEHIND_SECONDS, lags, NO_PROGRESS_HINT } from "../../facts/health";
 import { duration } from "../../lib/format";
 import type { SqlError } from "../../server/protocol";
 import type { Query } from "../../server/query";
@@ -13,12 +13,18 @@ export interface Status {
   error?: SqlError;
 }
 
+export const NO_PROGRESS: Status = {
+  tone: "bad",
+  label: "no progress",
+  error: { message: "It reports no progress.", hint: NO_PROGRESS_HINT },
+};
+
 /** Plain tables and views have no status: they cannot be behind. */
 export type StatusOf = (object: CatalogObject) => Status | undefined;
 
-function useById<R extends { id: string }>(query: Query<R>): Map<string, R> {
-  const { rows } = useWatch(query);
-  return useMemo(() => new Map(rows.map((row) => [row.id, row])), [rows]);
+function useById<R extends { id: string }>(query: Query<R>): Map<string, R> | undefined {
+  const { rows, loading } = useWatch(query);
+  return useMemo(() => (loading ? undefined : new Map(rows.map((row) => [row.id, row]))), [rows, loading]);
 }
 
 export function useStatuses(): StatusOf {
@@ -26,9 +32,9 @@ export function useStatuses(): StatusOf {
   const buildOf = useById(builds);
   const connectorOf = useById(connectors);
   return (object) => {
-    const connector = connectorOf.get(object.id);
-    const build = buildOf.get(object.id);
-    const lag = lagOf.get(connector?.source_id || object.id)?.seconds ?? null;
+    const connector = connectorOf?.get(object.id);
+    const build = buildOf?.get(object.id);
+    const lag = lagOf?.get(connector?.source_id || object.id)?.seconds ?? null;
     const error = connector?.error ? { message: connector.error, hint: connector.hint } : undefined;
     if (connector?.stopped) return { tone: "bad", label: connector.status, error };
     if (build) return { tone: "warning", label: build.percent < 100 ? `building, ${build.percent} %` : "building" };
@@ -37,7 +43,8 @@ export function useStatuses(): StatusOf {
     }
     if (connector) return { tone: connector.status === "running" ? "good" : "neutral", label: connector.status, error };
     if (!hasDataflow(object)) return undefined;
-    return lag === null ? { tone: "neutral", label: "unknown" } : { tone: "good", label: "current" };
+    if (lag !== null) return { tone: "good", label: "current" };
+    return buildOf && lagOf?.has(object.id) ? NO_PROGRESS : { tone: "neutral", label: "unknown" };
   };
 }
 

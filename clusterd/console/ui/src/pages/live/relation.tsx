@@ -41,7 +41,7 @@ function Attempt({ relation, onRetry }: { relation: Name; onRetry: () => void })
   const firstId = useRef(id);
   firstId.current ??= id;
   const isGone = !error && id !== firstId.current;
-  const lag = useWatch(lagging).rows.find((object) => object.id === id);
+  const lag = useWatch(lagging).rows.find((object) => object.id === id && object.seconds !== null);
   return (
     <>
       {lag && (

@@ -1,13 +1,16 @@
+import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { Chart } from "../../components/chart";
 import { Badge, Empty, ErrorMessage } from "../../components/feedback";
 import { Card } from "../../components/layout";
 import { Table, Value, type TableColumn } from "../../components/table";
 import { compact, count, exact, plural, shortened, time } from "../../lib/format";
+import { orderOf } from "../../lib/order";
 import { route, setParams } from "../../lib/route";
+import { omitsSnapshot } from "../../lib/sql";
 import { useStore } from "../../lib/store";
 import { isNumeric, sum } from "../../lib/values";
-import type { SqlError } from "../../server/protocol";
+import type { Column, SqlError } from "../../server/protocol";
 import type { Entry } from "./collection";
 import { useSubscription, type Snapshot } from "./subscription";
 
@@ -15,11 +18,15 @@ const TONES = { starting: "neutral", live: "good", complete: "neutral", stopped:
 const SIGNS = { added: "+", removed: "−", changed: "•" };
 const ROW_COUNT = "*";
 
+const signed = (copies: number) => (copies > 0 ? SIGNS.added : SIGNS.removed) + String(Math.abs(copies));
+
 export function LiveResult({ sql, stopReason, onRetry }: { sql: string; stopReason?: SqlError; onRetry: () => void }) {
   const latest = useSubscription(sql, stopReason);
   const [paused, setPaused] = useState<Snapshot>();
   const shown = paused ?? latest;
   const { phase, entries } = shown;
+  // Without the initial rows, the copies are differences from a state that is not known here.
+  const relative = omitsSnapshot(sql) || entries.some(({ copies }) => copies < 0);
   const failure = (
     <ErrorMessage error={latest.error}>
       <p>
@@ -40,21 +47,9 @@ export function LiveResult({ sql, stopReason, onRetry }: { sql: string; stopReas
     <>
       {failure}
       <div class="split">
-        <Card title="Rows" note={plural(sum(entries.map(({ copies }) => copies)), "row")} actions={actions}>
-          <Table
-            rows={entries}
-            columns={columnsOf(shown)}
-            rowKey={({ key }) => key}
-            rowClass={({ mark }) => mark?.kind}
-            empty={
-              phase === "starting"
-                ? "Waiting for the first rows. A view has none until it is built."
-                : "There are no rows now."
-            }
-          />
-        </Card>
+        {relative ? <NetChanges {...shown} actions={actions} /> : <Rows {...shown} actions={actions} />}
         <div class="stack">
-          <Trend {...shown} />
+          <Trend {...shown} relative={relative} />
           <Changes {...shown} />
         </div>
       </div>
@@ -62,17 +57,56 @@ export function LiveResult({ sql, stopReason, onRetry }: { sql: string; stopReas
   );
 }
 
-function columnsOf({ columns, entries }: Snapshot): TableColumn<Entry>[] {
-  const values = columns.map((column, index): TableColumn<Entry> => ({
+type TableProps = Snapshot & { actions: ComponentChildren };
+
+function Rows({ actions, ...shown }: TableProps) {
+  const { phase, entries } = shown;
+  return (
+    <Card title="Rows" note={plural(sum(entries.map(({ copies }) => copies)), "row")} actions={actions}>
+      <Table
+        rows={entries}
+        columns={columnsOf(shown)}
+        rowKey={({ key }) => key}
+        rowClass={({ mark }) => mark?.kind}
+        empty={
+          phase === "starting"
+            ? "Waiting for the first rows. A view has none until it is built."
+            : "There are no rows now."
+        }
+      />
+    </Card>
+  );
+}
+
+function NetChanges({ columns, entries, actions }: TableProps) {
+  const total = (sign: number) => count(sum(entries.map(({ copies }) => Math.max(sign * copies, 0))));
+  return (
+    <Card title="Net changes" note={`${total(1)} added, ${total(-1)} removed`} actions={actions}>
+      <Table
+        rows={entries.filter(({ copies }) => copies !== 0)}
+        columns={[{ title: "±", cell: ({ copies }) => signed(copies) }, ...valueColumns(columns)]}
+        rowKey={({ key }) => key}
+        empty="The rows are the same as when this connection began to watch."
+      />
+    </Card>
+  );
+}
+
+function valueColumns(columns: Column[]): TableColumn<Entry>[] {
+  return columns.map((column, index) => ({
     title: column.name,
     note: column.type,
     numeric: isNumeric(column),
+    comparator: orderOf(column),
     value: ({ row }) => row[index],
     cell: ({ row, mark }) => {
       const value = <Value value={row[index]} />;
       return mark?.before && mark.before[index] !== row[index] ? <mark>{value}</mark> : value;
     },
   }));
+}
+
+function columnsOf({ columns, entries }: Snapshot): TableColumn<Entry>[] {
   return [
     {
       title: "±",
@@ -82,19 +116,20 @@ function columnsOf({ columns, entries }: Snapshot): TableColumn<Entry>[] {
         </span>
       ),
     },
-    ...values,
+    ...valueColumns(columns),
     ...(entries.some(({ copies }) => copies > 1)
       ? [{ title: "Copies", value: ({ copies }: Entry) => copies, format: count }]
       : []),
   ];
 }
 
-function Trend({ columns, samples }: Snapshot) {
+function Trend({ columns, samples, relative }: Snapshot & { relative: boolean }) {
   const names = columns.filter(isNumeric).map(({ name }) => name);
   const wanted = useStore(route).params.get("line") ?? names.at(-1) ?? ROW_COUNT;
   const chosen = names.includes(wanted) ? wanted : ROW_COUNT;
   const index = columns.findIndex(({ name }) => name === chosen);
-  const labelOf = (name: string) => (name === ROW_COUNT ? "number of rows" : `sum of ${name}`);
+  const labelOf = (name: string) =>
+    (relative ? "change in " : "") + (name === ROW_COUNT ? "number of rows" : `sum of ${name}`);
   const values = samples.map(({ rows, sums }) => (chosen === ROW_COUNT ? rows : (sums[index] ?? null)));
   const choice = (
     <select
@@ -129,7 +164,7 @@ function Changes({ log }: Snapshot) {
       <ul class="list changes">
         {log.map(({ row, copies, atMs }, index) => (
           <li key={index} class={copies > 0 ? "good" : "bad"}>
-            <b>{(copies > 0 ? SIGNS.added : SIGNS.removed) + String(Math.abs(copies))}</b>
+            <b>{signed(copies)}</b>
             <code class="grow">{shortened(row.map((value) => value ?? "NULL").join(", "), 200)}</code>
             <small class="muted">{time(atMs / 1000)}</small>
           </li>

@@ -1,5 +1,6 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { count } from "../../lib/format";
+import { orderOf } from "../../lib/order";
 import { compare, isNumeric, sum } from "../../lib/values";
 import { connection } from "../../server/connection";
 import { sizeError, UNAVAILABLE, type Answer, type Column, type SqlError } from "../../server/protocol";
@@ -108,8 +109,8 @@ function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => vo
 }
 
 function sorted(entries: Entry[], [first]: Column[]): Entry[] {
-  const numeric = first && isNumeric(first);
-  return entries.sort((a, b) => compare(a.row[0], b.row[0], numeric) || compare(a.key, b.key));
+  const ascending = first ? orderOf(first) : compare;
+  return entries.sort((a, b) => ascending(a.row[0], b.row[0]) || compare(a.key, b.key));
 }
 
 function sampleOf(entries: Entry[], columns: Column[]) {

@@ -2,7 +2,14 @@
 import { hasDataflow, type CatalogObject } from "../../facts/catalog";
 import type { Cause } from "../../facts/dataflows";
 import type { Cluster, Node, Process, Sample } from "../../facts/environment";
-import { buildProgress, FAR_BEHIND_SECONDS, type Build, type Connector, type Lagging } from "../../facts/health";
+import {
+  buildProgress,
+  FAR_BEHIND_SECONDS,
+  NO_PROGRESS_HINT,
+  type Build,
+  type Connector,
+  type Lagging,
+} from "../../facts/health";
 import { bytes, duration } from "../../lib/format";
 import { displayName } from "../../lib/sql";
 
@@ -16,6 +23,8 @@ export interface Problem {
   text: string;
   hint?: string;
   object?: CatalogObject;
+  /** The page that says most about it, if not the usual one of its object. */
+  page?: string;
 }
 
 export function* nodeProblems(nodes: Node[], samples: Sample[]): Generator<Problem> {
@@ -65,12 +74,12 @@ export function objectProblems({ objects, connectors, builds, lagging, causes }:
   const objectsById = new Map(objects.map((object) => [object.id, object]));
   const causesById = new Map(causes.map((cause) => [cause.id, cause]));
   const problems = new Map<string, Problem>();
-  function add(id: string, tone: Problem["tone"], state: string, hint?: string) {
+  function add(id: string, tone: Problem["tone"], state: string, hint?: string, page?: string) {
     const object = objectsById.get(id);
     const subject = object
       ? `${object.type} ${displayName(object)}`
       : `object ${id}, which this database does not list,`;
-    if (!problems.has(id)) problems.set(id, { tone, text: `${subject} ${state}`, hint, object });
+    if (!problems.has(id)) problems.set(id, { tone, text: `${subject} ${state}`, hint, object, page });
   }
 
   const stopped = connectors.filter((connector) => connector.stopped);
@@ -81,6 +90,10 @@ export function objectProblems({ objects, connectors, builds, lagging, causes }:
   }
   for (const { id, percent } of builds) add(id, "warning", `is being built: ${buildProgress(percent)}`);
   for (const { id, seconds } of lagging) {
+    if (seconds === null) {
+      add(id, "bad", "reports no progress", NO_PROGRESS_HINT, "catalog");
+      continue;
+    }
     const cause = causesById.get(id);
     add(
       id,

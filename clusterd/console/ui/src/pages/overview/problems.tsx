@@ -16,20 +16,22 @@ const SHOWN_AT_FIRST = 5;
 export function Problems(environment: Environment) {
   const { problems, error, complete } = useProblems(environment);
   const [limit, setLimit] = useState(SHOWN_AT_FIRST);
-  const connected = useStore(connection.status).phase === "open";
+  const { phase, hello } = useStore(connection.status);
   const verdict =
-    complete && connected ? (
+    complete && phase === "open" ? (
       <Callout tone="good">
-        <strong>No problems.</strong> Every node answers, and nothing has stopped or is behind.
+        <strong>No problems in database {hello?.database}.</strong> Every node answers, and nothing in this database has
+        stopped or is behind.
       </Callout>
     ) : (
       <Callout tone="neutral">Looking for problems…</Callout>
     );
   return (
     <section class="stack" aria-label="Problems">
-      {problems.slice(0, limit).map(({ tone, text, hint, object }, index) => (
+      {problems.slice(0, limit).map(({ tone, text, hint, object, page }, index) => (
         <Callout key={index} tone={tone}>
-          <strong>{sentence(text)}</strong> {hint} {object && <a href={objectHref(pageOf(object), object)}>Details</a>}
+          <strong>{sentence(text)}</strong> {hint}{" "}
+          {object && <a href={objectHref(page ?? pageOf(object), object)}>Details</a>}
         </Callout>
       ))}
       {problems.length > limit && (
@@ -45,16 +47,20 @@ function useProblems({ nodes, clusters, processes, samples }: Environment) {
   const connectors = useWatch(health.connectors);
   const builds = useWatch(health.builds);
   const lagging = useWatch(health.lagging);
+  // A source that has finished has no lag either; its status says whether something is wrong.
+  const connectorIds = new Set(connectors.rows.map(({ id }) => id));
+  const isExplained = (id: string) => connectors.loading || builds.loading || connectorIds.has(id);
+  const late = lagging.rows.filter(({ id, seconds }) => seconds !== null || !isExplained(id));
   // The cost of these two grows with the catalog, and a healthy environment needs neither.
-  const needsNames = lagging.rows.length + builds.rows.length > 0 || connectors.rows.some(({ stopped }) => stopped);
+  const needsNames = late.length + builds.rows.length > 0 || connectors.rows.some(({ stopped }) => stopped);
   const objects = useWatch(needsNames ? catalog.objects : undefined);
-  const causes = useWatch(lagging.rows.length > 0 ? dataflows.causes : undefined);
+  const causes = useWatch(late.some(({ seconds }) => seconds !== null) ? dataflows.causes : undefined);
 
   const facts = {
     objects: objects.rows,
     connectors: connectors.rows,
     builds: builds.rows,
-    lagging: lagging.rows,
+    lagging: late,
     causes: causes.rows,
   };
   const problems = [
@@ -65,7 +71,7 @@ function useProblems({ nodes, clusters, processes, samples }: Environment) {
   const needed = [nodes, clusters, processes, connectors, builds, lagging, ...(needsNames ? [objects] : [])];
   return {
     problems: problems.sort((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad")),
-    error: needed.find(({ error }) => error)?.error,
+    error: needed.find(({ error }) => error)?.error ?? causes.error,
     complete: needed.every(({ loading }) => !loading),
   };
 }

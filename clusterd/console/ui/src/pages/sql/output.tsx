@@ -5,6 +5,7 @@ import { Table, Value, type TableColumn } from "../../components/table";
 import { waitOf } from "../../facts/activity";
 import { saveCsv } from "../../lib/csv";
 import { duration, plural } from "../../lib/format";
+import { orderOf } from "../../lib/order";
 import { href } from "../../lib/route";
 import { isSubscribe } from "../../lib/sql";
 import { useStore } from "../../lib/store";
@@ -14,14 +15,20 @@ import { useWatch } from "../../server/watch";
 import { session } from "./session";
 
 export function Output() {
-  const { script, outputs, omitted, error, running, pid } = useStore(session);
+  const { script, outputs, omitted, error, running, pid, transactional } = useStore(session);
   if (!script)
     return <Empty>Results appear here. Statements run one after the other, and stop at the first error.</Empty>;
   return (
     <section class="stack" aria-label="Results" aria-busy={running}>
       {running && <Progress pid={pid} />}
       <ErrorMessage error={error}>
-        {outputs.length > 0 && <p>The statements before it have run; their results follow.</p>}
+        {outputs.length > 0 && (
+          <p>
+            {transactional
+              ? "The results before it follow, but only what was committed has taken effect."
+              : "The statements before it have run; their results follow."}
+          </p>
+        )}
         {isSubscribe(script.sql) && (
           <p>
             <a href={href("live", { sql: script.sql })}>Open it in Live</a>
@@ -69,6 +76,7 @@ function tableColumn(column: Column, index: number): TableColumn<Row> {
     title: column.name,
     note: column.type,
     numeric: isNumeric(column),
+    comparator: orderOf(column),
     value: (row) => row[index],
     cell: (row) => <Value value={row[index]} />,
   };

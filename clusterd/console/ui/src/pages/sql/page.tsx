@@ -11,7 +11,7 @@ import { useStore } from "../../lib/store";
 import { connection } from "../../server/connection";
 import { clearHistory, historyOf, remember } from "./history";
 import { Output } from "./output";
-import { draft, run, session } from "./session";
+import { acknowledgeLoss, draft, mayRun, run, session } from "./session";
 
 export function SqlPage({ params, hello: { user } }: PageProps) {
   const [history, setHistory] = useState(() => historyOf(user));
@@ -29,7 +29,7 @@ export function SqlPage({ params, hello: { user } }: PageProps) {
   function submit() {
     const { text, from, to } = draft.value;
     const sql = from < to ? text.slice(from, to) : text;
-    if (session.value.running || !sql.trim()) return;
+    if (!mayRun(session.value) || !sql.trim()) return;
     run(sql, from < to ? from : 0, text);
     remember(user, sql);
     setHistory(historyOf(user));
@@ -85,6 +85,10 @@ function Input({ onSubmit }: { onSubmit: () => void }) {
       {loss && (
         <Callout tone="warning" role="alert">
           <strong>The editor's session has ended with its connection.</strong> {loss}
+          <p>Nothing runs until you start a new session. There, each statement outside of BEGIN commits by itself.</p>
+          <p>
+            <button onClick={acknowledgeLoss}>Start a new session</button>
+          </p>
         </Callout>
       )}
       <div class="card">
@@ -96,7 +100,7 @@ function Input({ onSubmit }: { onSubmit: () => void }) {
           onSubmit={onSubmit}
         />
         <footer>
-          <button class="primary" disabled={running} onClick={onSubmit}>
+          <button class="primary" disabled={!mayRun(session.value)} onClick={onSubmit}>
             <Icon name="run" />
             {from < to ? "Run selection" : "Run"} <kbd>{SUBMIT_KEYS}</kbd>
           </button>

@@ -1,0 +1,42 @@
+import { environment, scenario } from "../support/scenario";
+import { until } from "../support/until";
+
+const anyLag = async (condition: string) =>
+  (await environment.run(`SELECT 1 FROM mz_internal.mz_object_lag WHERE lag_seconds ${condition}`)).length > 0;
+
+scenario("the overview and the editor name a view that is behind", async (tab, context) => {
+  context.after(() => environment.run("DROP CLUSTER slow CASCADE"));
+  await tab.open("overview");
+  await tab.sees("No problems in database clusterd", "Problems");
+  await tab.open("sql");
+  await environment.run(
+    "CREATE CLUSTER slow (WORKERS 1, REPLICATION FACTOR 1)",
+    "CREATE TABLE bounds (k int)",
+    `CREATE MATERIALIZED VIEW hashes IN CLUSTER slow AS
+      SELECT count(*) FROM bounds, generate_series(1, k) n WHERE md5(n::text) < '0001'`,
+    "TABLE hashes",
+    "INSERT INTO bounds VALUES (2000000000)",
+  );
+  await tab.submit("TABLE hashes");
+  await tab.sees(/Waiting for materialized view hashes, which is .*behind/);
+  await tab.click("Cancel");
+  await until("the view is behind", () => anyLag(">= 2"));
+  await tab.open("overview");
+  await tab.sees(/view hashes is \d+ s behind: it/, "Problems");
+});
+
+scenario("a view that was stopped for its memory is a problem, and its page has the error", async (tab, context) => {
+  context.after(() => environment.run("DROP CLUSTER small CASCADE"));
+  await environment.run(
+    "CREATE CLUSTER small (MEMORY LIMIT '1MB', REPLICATION FACTOR 1)",
+    "CREATE TABLE seeds (n int)",
+    "CREATE MATERIALIZED VIEW bulky IN CLUSTER small AS SELECT repeat(n::text, 10000) FROM seeds",
+    "TABLE bulky",
+    "INSERT INTO seeds SELECT generate_series(1, 200)",
+  );
+  await until("the view is stopped", () => anyLag("IS NULL"));
+  await tab.open("overview");
+  await tab.sees("view bulky reports no progress", "Problems");
+  await tab.region("Problems").locator(".callout", { hasText: "bulky reports" }).getByRole("link").click();
+  await tab.sees("Out of memory");
+});
