@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { errorOf } from "../src/facts/health";
+import { isolated } from "../src/lib/values";
 import { neighbourhood } from "../src/pages/catalog/neighbourhood";
 import { Collection, MARK_MS, ROWS_MAX } from "../src/pages/live/collection";
 import { objectProblems } from "../src/pages/overview/diagnosis";
@@ -93,4 +95,15 @@ test("a slow link gets more time, for as long as it needs it", () => {
   assert.deepEqual([patience.limitMs(false), patience.limitMs(true)], [20_000, 60_000]);
   patience.heard(2000, 1_200_000);
   assert.equal(patience.limitMs(false), 5000);
+});
+
+test("a sample between gaps gets a point", () => {
+  assert.deepEqual(isolated([0, null, 1, 2, null, 3]), [0, 5]);
+});
+
+test("a hidden error has no hint", () => {
+  const source = { id: "", source_id: "", status: "stalled", stopped: true, hint: "Check HOST." };
+  assert.deepEqual(errorOf({ ...source, error: "<insufficient privilege>" }), {
+    message: "your role may not see its error",
+  });
 });

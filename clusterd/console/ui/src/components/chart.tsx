@@ -3,6 +3,7 @@ import uPlot from "uplot";
 import { bytes, time, type Format } from "../lib/format";
 import { useStore } from "../lib/store";
 import { isDark } from "../lib/theme";
+import { isolated } from "../lib/values";
 
 const COLOURS = 6;
 const TICK_SECONDS = [5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 6 * 3600, 86400];
@@ -107,7 +108,7 @@ function options({ lines, format, axisFormat = format, fitted }: Props, element:
           stroke,
           fill: lines.length < 3 ? `${stroke}10` : undefined,
           width: 1.75,
-          points: { show: ({ data }) => data[0].length < 3 },
+          points: { show: false, fill: stroke, filter: ({ data }, series) => isolated(data[series] ?? []) },
         };
       }),
     ],

@@ -23,6 +23,9 @@ export interface Draft {
 
 export const draftOf = (text: string): Draft => ({ text, from: 0, to: 0 });
 
+/** For a button that goes away when it is pressed, and would take the focus with it. */
+export const focusEditor = () => document.querySelector<HTMLElement>(".editor .cm-content")?.focus();
+
 interface Props {
   text: string;
   example: string;

@@ -108,6 +108,19 @@ export const definitionOf = (object: CatalogObject) =>
     columns: { create_sql: text },
   });
 
+export const readableViews = query({
+  title: "Materialized views that are built, and that the role may read",
+  everyMs: 2000,
+  sql: `
+    SELECT s.name AS schema, o.name
+    FROM mz_objects o JOIN mz_schemas s ON s.id = o.schema_id
+      JOIN mz_internal.mz_object_lag l ON l.object_id = o.id
+    WHERE o.type = 'materialized-view' AND l.lag_seconds IS NOT NULL
+      AND has_schema_privilege(s.oid, 'USAGE') AND has_table_privilege(o.oid, 'SELECT')
+    ORDER BY 1, 2`,
+  columns: { schema: text, name: text },
+});
+
 /** The error of a materialized view is a part of its content: only a read shows it. */
 export const probeOf = (view: Name) =>
   query({

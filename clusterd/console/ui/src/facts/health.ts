@@ -41,6 +41,12 @@ export const builds = query({
   columns: { id: text, percent: number },
 });
 
+/** A role that may not see an error has no use for its hint either. */
+export function errorOf({ error, hint }: Connector) {
+  if (error === "<insufficient privilege>") return { message: "your role may not see its error" };
+  return error ? { message: error, hint } : undefined;
+}
+
 export type Connector = RowOf<typeof connectors>;
 export const connectors = query({
   title: "Status of sources and sinks",

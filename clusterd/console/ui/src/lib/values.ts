@@ -20,6 +20,12 @@ export function compare(a: Sortable, b: Sortable, numeric = false): number {
 
 export const sum = (values: (number | null)[]) => values.reduce<number>((total, value) => total + (value ?? 0), 0);
 
+/** The positions of values without a neighbour, which a line does not show. */
+export function isolated(values: ArrayLike<number | null | undefined>): number[] {
+  const has = (index: number) => typeof values[index] === "number";
+  return Array.from(values, (_, index) => index).filter((index) => has(index) && !has(index - 1) && !has(index + 1));
+}
+
 export function groupBy<T, K>(items: Iterable<T>, keyOf: (item: T) => K): Map<K, T[]> {
   const groups = new Map<K, T[]>();
   for (const item of items) {

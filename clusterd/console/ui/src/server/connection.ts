@@ -1,3 +1,4 @@
+import { load } from "../lib/storage";
 import { Store } from "../lib/store";
 import { Patience } from "./patience";
 import { NOT_SIGNED_IN, sizeError } from "./protocol";
@@ -11,6 +12,12 @@ export interface Status {
   /** Of the latest socket; it stays while there is none. */
   hello?: Hello;
   error?: SqlError;
+}
+
+/** The cookie names no database, and its role may have no access to the default one. */
+function databaseOfSignIn() {
+  const stored = load("database");
+  return typeof stored === "string" ? stored : null;
 }
 
 type Listener = (answer: Answer) => void;
@@ -112,7 +119,7 @@ class Connection {
       for (const stream of this.streams) this.start(stream);
     } else {
       this.socket ??= new Socket({
-        database: this.database ?? null,
+        database: this.database ?? databaseOfSignIn(),
         patience: this.patience,
         isPinned: () => this.pinned,
         onMessage: (message) => (message.type === "hello" ? this.opened(message) : this.answered(message.id, message)),

@@ -33,6 +33,7 @@ export async function signIn(credentials: { user?: string; password?: string; da
   const error = await post("/console/login", credentials);
   if (!error) {
     save("signedOut", false);
+    save("database", credentials.database ?? null);
     connection.reset("connecting");
   }
   return error;

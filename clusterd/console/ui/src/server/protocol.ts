@@ -75,6 +75,7 @@ export type Answer =
 export type Message = Hello | { type: "heartbeat" } | { type: "closed"; error: SqlError } | (Answer & { id: number });
 
 export const NOT_SIGNED_IN = "28000";
+export const NOT_PERMITTED = "42501";
 export const UNAVAILABLE = "57P03";
 
 /** The server takes messages of 1 MiB; the rest is room for the other fields. */

@@ -7,7 +7,7 @@ import { Brand } from "./navigation";
 
 const DEFAULT_NAME = "clusterd";
 
-/** `previous` is the session that has expired, if any. */
+/** `previous` is the session that has ended, if any. */
 export function SignIn({ previous }: { previous?: Hello }) {
   const [needsForm, setNeedsForm] = useState(false);
   useEffect(() => {
@@ -50,7 +50,7 @@ function Form({ previous }: { previous?: Hello }) {
       </div>
       {previous && !error && (
         <Callout tone="warning" role="alert">
-          Your session has expired. Sign in to go on where you were.
+          Your session has ended. Sign in to go on where you were.
         </Callout>
       )}
       <ErrorMessage error={error} />

@@ -29,6 +29,7 @@ scenario("a role sees nothing that SQL would refuse it, and signs in again when 
     await tab.open(page, { name: "payroll" });
     await tab.sees("Permission denied");
   }
+  await tab.sees(/Status current/i);
   await tab.open("inside", { name: "payroll" });
   await tab.sees("your role may not see them");
   await tab.open("activity");
@@ -37,6 +38,8 @@ scenario("a role sees nothing that SQL would refuse it, and signs in again when 
   await tab.sees("<insufficient privilege>", "Statements by fingerprint");
   await tab.open("overview");
   await tab.sees("3 of 3 up");
+  await tab.click("Check views for errors");
+  await tab.sees("Checked 0 of 0", "Problems");
   await tab.open("sql");
   await tab.run("SELECT * FROM salaries");
   await tab.sees("Permission denied");
@@ -47,10 +50,17 @@ scenario("a role sees nothing that SQL would refuse it, and signs in again when 
   await tab.setHidden(true);
   await tab.page.context().clearCookies();
   await tab.setHidden(false);
-  await tab.sees("Your session has expired");
+  await tab.sees("Your session has ended");
   await tab.signIn("guest", PASSWORD);
   await tab.sees("SELECT * FROM salaries", tab.editor);
 
   await environment.run("ALTER ROLE guest PASSWORD 'changed'");
-  await tab.sees("Your session has expired");
+  await tab.sees("Your session has ended");
+
+  await environment.run("CREATE DATABASE annex");
+  await tab.page.getByLabel("Database").fill("annex");
+  await tab.signIn("guest", "changed");
+  await tab.nodeId();
+  await tab.page.goto(environment.url);
+  await tab.sees("nothing in database annex");
 });

@@ -103,6 +103,7 @@ scenario("10 million rows, 100 MB and an endless query each get a sentence", asy
   await tab.click("Cancel");
   await tab.finished();
   await tab.sees("Canceling statement");
+  await tab.editor.and(tab.page.locator(":focus")).waitFor();
   await tab.run("SUBSCRIBE (SELECT 1)");
   await tab.sees("Open it in Live");
   await tab.run("SELECT 6 * 7");

@@ -36,6 +36,7 @@ scenario("a hidden tab has no connection, and catches up when it is shown", asyn
   await until("there is one socket", () => tab.sockets.size === 1);
   await tab.setHidden(true);
   await until("the socket is closed", () => tab.sockets.size === 0);
+  await tab.sees("reconnecting", "Rows");
   await environment.run("INSERT INTO visits VALUES (23)");
   await tab.setHidden(false);
   await tab.sees(/^1 row$/, tab.region("Rows").locator("header .muted"));
@@ -48,6 +49,10 @@ scenario("a hidden tab has no connection, and catches up when it is shown", asyn
   await tab.sees("live", "Net changes");
   await environment.run("DELETE FROM visits WHERE n = 23");
   await tab.sees(/0 added, 1 removed.*−1 23/, "Net changes");
+  await tab.submit("DELETE FROM visits");
+  await tab.sees("Only a query can be watched");
+  await tab.submit("SELECT * FROM visits AS OF now()");
+  await tab.sees("cannot have AS OF");
 });
 
 scenario("the tutorial leads to a view that changes, and cleans up", async (tab) => {

@@ -4,10 +4,19 @@ import { until } from "../support/until";
 const anyLag = async (condition: string) =>
   (await environment.run(`SELECT 1 FROM mz_internal.mz_object_lag WHERE lag_seconds ${condition}`)).length > 0;
 
-scenario("the overview and the editor name a view that is behind", async (tab, context) => {
+scenario("the overview and the editor name views that fail or are behind", async (tab, context) => {
   context.after(() => environment.run("DROP CLUSTER slow CASCADE"));
   await tab.open("overview");
-  await tab.sees("No problems in database clusterd", "Problems");
+  await tab.sees("nothing in database clusterd has stopped", "Problems");
+  await environment.run(
+    "CREATE TABLE divisors (v int)",
+    "CREATE MATERIALIZED VIEW ratios AS SELECT 10 / v FROM divisors",
+    "TABLE ratios",
+    "INSERT INTO divisors VALUES (0)",
+  );
+  await until("the view is built", async () => !(await anyLag("IS NULL")));
+  await tab.click("Check views for errors");
+  await tab.sees(/ratios could not be read: division by zero.*Checked (\d+) of \1/, "Problems");
   await tab.open("sql");
   await environment.run(
     "CREATE CLUSTER slow (WORKERS 1, REPLICATION FACTOR 1)",
@@ -39,4 +48,6 @@ scenario("a view that was stopped for its memory is a problem, and its page has 
   await tab.sees("view bulky reports no progress", "Problems");
   await tab.region("Problems").locator(".callout", { hasText: "bulky reports" }).getByRole("link").click();
   await tab.sees("Out of memory");
+  await tab.open("inside", { name: "bulky" });
+  await tab.sees(/Inside this.*Out of memory/);
 });

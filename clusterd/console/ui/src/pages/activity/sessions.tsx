@@ -58,7 +58,11 @@ export function Sessions() {
 
 function Running({ sessions }: { sessions: activity.Session[] }) {
   const [error, setError] = useState<SqlError>();
-  const cancel = (pid: string) => void execute("SELECT pg_cancel_backend($1::int)", [pid]).then(setError);
+  function cancel(pid: string) {
+    // The button goes away with its statement, and would take the focus with it.
+    document.querySelector("main")?.focus({ preventScroll: true });
+    void execute("SELECT pg_cancel_backend($1::int)", [pid]).then(setError);
+  }
   // The oldest first: short statements come and go below them, and move no button from under the pointer.
   const running = sessions
     .filter(({ state }) => state === "active")

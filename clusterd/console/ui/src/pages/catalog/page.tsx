@@ -15,6 +15,7 @@ import {
 import { bytes } from "../../lib/format";
 import { href, objectHref, selectedName } from "../../lib/route";
 import { displayName, qualified } from "../../lib/sql";
+import { NOT_PERMITTED } from "../../server/protocol";
 import { useWatch } from "../../server/watch";
 import { Graph } from "./graph";
 import { ObjectList, useSizes } from "./list";
@@ -42,6 +43,8 @@ function Details({ object, all }: { object: CatalogObject; all: CatalogObject[] 
   // A read of a view that is behind or being built would wait. One that was stopped fails with the reason.
   const answersAtOnce = status?.tone === "good" || status === NO_PROGRESS;
   const probe = useWatch(object.type === "materialized view" && answersAtOnce ? probeOf(object) : undefined);
+  const isRefused = probe.error?.code === NOT_PERMITTED;
+  const fails = probe.error && !isRefused;
 
   const actions = (
     <>
@@ -64,15 +67,15 @@ function Details({ object, all }: { object: CatalogObject; all: CatalogObject[] 
   );
   return (
     <Page title={displayName(object)} note={comment} actions={actions}>
-      {!probe.error && <ErrorMessage error={status?.error} />}
-      <ErrorMessage error={probe.error}>
-        <p>Reading this view fails with this error.</p>
+      {!fails && <ErrorMessage error={status?.error} />}
+      <ErrorMessage error={probe.error} tone={isRefused ? "neutral" : "bad"}>
+        <p>{isRefused ? "Your role cannot check this view for errors." : "Reading this view fails with this error."}</p>
       </ErrorMessage>
       <Facts
         facts={{
           Type: object.type,
-          Status: statusBadge(probe.error ? { tone: "bad", label: "unreadable" } : status),
-          Size: size !== undefined && bytes(size),
+          Status: statusBadge(fails ? { tone: "bad", label: "unreadable" } : status),
+          Size: status !== NO_PROGRESS && size !== undefined && bytes(size),
           CLUSTER: object.cluster,
           Schema: object.schema,
           Owner: object.owner,

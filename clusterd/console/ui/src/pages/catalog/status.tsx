@@ -1,7 +1,15 @@
 import { useMemo } from "preact/hooks";
 import { Badge, type Tone } from "../../components/feedback";
 import { hasDataflow, type CatalogObject } from "../../facts/catalog";
-import { BEHIND_SECONDS, builds, connectors, FAR_BEHIND_SECONDS, lags, NO_PROGRESS_HINT } from "../../facts/health";
+import {
+  BEHIND_SECONDS,
+  builds,
+  connectors,
+  errorOf,
+  FAR_BEHIND_SECONDS,
+  lags,
+  NO_PROGRESS_HINT,
+} from "../../facts/health";
 import { duration } from "../../lib/format";
 import type { SqlError } from "../../server/protocol";
 import type { Query } from "../../server/query";
@@ -35,7 +43,7 @@ export function useStatuses(): StatusOf {
     const connector = connectorOf?.get(object.id);
     const build = buildOf?.get(object.id);
     const lag = lagOf?.get(connector?.source_id || object.id)?.seconds ?? null;
-    const error = connector?.error ? { message: connector.error, hint: connector.hint } : undefined;
+    const error = connector && errorOf(connector);
     if (connector?.stopped) return { tone: "bad", label: connector.status, error };
     if (build) return { tone: "warning", label: build.percent < 100 ? `building, ${build.percent} %` : "building" };
     if (lag !== null && lag >= BEHIND_SECONDS) {

@@ -1,7 +1,7 @@
 import { Badge, Callout, ErrorMessage, Loaded, Share } from "../../components/feedback";
 import { Card, Facts, Page, type PageProps } from "../../components/layout";
 import { Table } from "../../components/table";
-import { hasDataflow, type CatalogObject } from "../../facts/catalog";
+import { hasDataflow, probeOf, type CatalogObject } from "../../facts/catalog";
 import { figuresOf, operatorsOf, replicasOf } from "../../facts/dataflows";
 import { buildProgress } from "../../facts/health";
 import { bytes, count, duration, sentence } from "../../lib/format";
@@ -10,7 +10,7 @@ import { displayName } from "../../lib/sql";
 import { useWatch } from "../../server/watch";
 import { ObjectList } from "../catalog/list";
 import { Lookup } from "../catalog/lookup";
-import { statusBadge, useStatuses } from "../catalog/status";
+import { NO_PROGRESS, statusBadge, useStatuses } from "../catalog/status";
 import { profile, skewOf, type ProfileLine } from "./profile";
 
 const UNEVEN_SKEW = 1.5;
@@ -30,6 +30,7 @@ export function InsidePage({ params }: PageProps) {
 
 function Dataflow({ object, wantedReplica }: { object: CatalogObject; wantedReplica: string | null }) {
   const status = useStatuses()(object);
+  const probe = useWatch(status === NO_PROGRESS && object.type === "materialized view" ? probeOf(object) : undefined);
   const operators = useWatch(operatorsOf(object.id));
   const figures = useWatch(figuresOf(object.id));
   const { rows: replicas } = useWatch(replicasOf(object.id));
@@ -73,6 +74,7 @@ function Dataflow({ object, wantedReplica }: { object: CatalogObject; wantedRepl
             />
           </Callout>
         ))}
+      <ErrorMessage error={probe.error ?? status?.error} />
       <Facts
         facts={{
           Status: statusBadge(status),
@@ -84,7 +86,7 @@ function Dataflow({ object, wantedReplica }: { object: CatalogObject; wantedRepl
         }}
       />
       <ErrorMessage error={figures.error} />
-      {hasDataflow(object) && !workers && !figures.loading && !figures.error && (
+      {hasDataflow(object) && status !== NO_PROGRESS && !workers && !figures.loading && !figures.error && (
         <Callout tone="neutral">
           There are no figures: the replica has not reported, or your role may not see them. They are for the owner,
           superusers and pg_read_all_stats.

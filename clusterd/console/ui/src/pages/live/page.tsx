@@ -31,7 +31,10 @@ function LiveQuery({ shared }: { shared: string }) {
   }
 
   return (
-    <Page title="Live" note="Watch the result of a query change, or choose a relation.">
+    <Page
+      title="Live"
+      note="Watch the result of a query change, or choose a relation. Settings of the SQL editor, such as search_path, do not apply here."
+    >
       <div class="card short">
         <Editor
           text={text}

@@ -10,11 +10,19 @@ import { route, setParams } from "../../lib/route";
 import { omitsSnapshot } from "../../lib/sql";
 import { useStore } from "../../lib/store";
 import { isNumeric, sum } from "../../lib/values";
+import { connection } from "../../server/connection";
 import type { Column, SqlError } from "../../server/protocol";
 import type { Entry } from "./collection";
 import { useSubscription, type Snapshot } from "./subscription";
 
-const TONES = { starting: "neutral", live: "good", complete: "neutral", stopped: "bad" } as const;
+const TONES = {
+  starting: "neutral",
+  live: "good",
+  complete: "neutral",
+  stopped: "bad",
+  paused: "warning",
+  reconnecting: "warning",
+} as const;
 const SIGNS = { added: "+", removed: "−", changed: "•" };
 const ROW_COUNT = "*";
 
@@ -25,6 +33,9 @@ export function LiveResult({ sql, stopReason, onRetry }: { sql: string; stopReas
   const [paused, setPaused] = useState<Snapshot>();
   const shown = paused ?? latest;
   const { phase, entries } = shown;
+  const connected = useStore(connection.status).phase === "open";
+  const progress = phase === "live" && !connected ? "reconnecting" : phase;
+  const state = paused ? "paused" : progress;
   // Without the initial rows, the copies are differences from a state that is not known here.
   const relative = omitsSnapshot(sql) || entries.some(({ copies }) => copies < 0);
   const failure = (
@@ -37,7 +48,7 @@ export function LiveResult({ sql, stopReason, onRetry }: { sql: string; stopReas
   if (phase === "stopped" && entries.length === 0) return failure;
   const actions = (
     <>
-      <Badge tone={paused ? "warning" : TONES[phase]}>{paused ? "paused" : phase}</Badge>
+      <Badge tone={TONES[state]}>{state}</Badge>
       {phase === "live" && (
         <button onClick={() => setPaused(paused ? undefined : latest)}>{paused ? "Resume" : "Pause"}</button>
       )}

@@ -6,6 +6,7 @@ import { connection } from "../../server/connection";
 import { sizeError, UNAVAILABLE, type Answer, type Column, type SqlError } from "../../server/protocol";
 import { listStatement } from "../../server/watch";
 import { Collection, ROWS_MAX, type Entry } from "./collection";
+import { explained } from "./refusal";
 
 const REDRAW_MS = 100;
 const RETRY_MS = 3000;
@@ -92,7 +93,7 @@ function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => vo
         if (TRANSIENT.includes(answer.error.code ?? "")) {
           retry = window.setTimeout(() => (stopStream = startStream()), RETRY_MS);
         }
-        update({ phase: "stopped", error: answer.error });
+        update({ phase: "stopped", error: explained(sql, answer.error) });
     }
     if (collection.isTooLarge) {
       stopStream();

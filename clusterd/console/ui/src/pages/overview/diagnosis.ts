@@ -4,6 +4,7 @@ import type { Cause } from "../../facts/dataflows";
 import type { Cluster, Node, Process, Sample } from "../../facts/environment";
 import {
   buildProgress,
+  errorOf,
   FAR_BEHIND_SECONDS,
   NO_PROGRESS_HINT,
   type Build,
@@ -11,7 +12,7 @@ import {
   type Lagging,
 } from "../../facts/health";
 import { bytes, duration } from "../../lib/format";
-import { displayName } from "../../lib/sql";
+import { displayName, type Name } from "../../lib/sql";
 
 const MEMORY_SHARE_MAX = 0.9;
 const DISK_BYTES_MIN = 2 ** 30;
@@ -22,8 +23,8 @@ export interface Problem {
   tone: "bad" | "warning";
   text: string;
   hint?: string;
-  object?: CatalogObject;
-  /** The page that says most about it, if not the usual one of its object. */
+  object?: Name;
+  /** The page that says most about it, if not the catalog. */
   page?: string;
 }
 
@@ -79,14 +80,17 @@ export function objectProblems({ objects, connectors, builds, lagging, causes }:
     const subject = object
       ? `${object.type} ${displayName(object)}`
       : `object ${id}, which this database does not list,`;
-    if (!problems.has(id)) problems.set(id, { tone, text: `${subject} ${state}`, hint, object, page });
+    if (!problems.has(id))
+      problems.set(id, { tone, text: `${subject} ${state}`, hint, object, page: page ?? (object && pageOf(object)) });
   }
 
   const stopped = connectors.filter((connector) => connector.stopped);
   const stoppedIds = new Set(stopped.map(({ id }) => id));
-  for (const { id, source_id, status, error, hint } of stopped) {
+  for (const connector of stopped) {
+    const { id, source_id, status } = connector;
+    const error = errorOf(connector);
     // The tables of a source stop with it.
-    if (!stoppedIds.has(source_id)) add(id, "bad", `has stopped: ${error || `it is ${status}`}`, hint);
+    if (!stoppedIds.has(source_id)) add(id, "bad", `has stopped: ${error?.message ?? `it is ${status}`}`, error?.hint);
   }
   for (const { id, percent } of builds) add(id, "warning", `is being built: ${buildProgress(percent)}`);
   for (const { id, seconds } of lagging) {
@@ -105,7 +109,7 @@ export function objectProblems({ objects, connectors, builds, lagging, causes }:
 }
 
 /** The page that says most about an object's problem. */
-export const pageOf = (object: CatalogObject) => (hasDataflow(object) ? "inside" : "catalog");
+const pageOf = (object: CatalogObject) => (hasDataflow(object) ? "inside" : "catalog");
 
 const OPERATOR_NOUNS = new Map([
   ["LinearJoin", "join"],

@@ -3,25 +3,26 @@ import { Callout, ErrorMessage } from "../../components/feedback";
 import * as catalog from "../../facts/catalog";
 import * as dataflows from "../../facts/dataflows";
 import * as health from "../../facts/health";
-import { plural, sentence } from "../../lib/format";
+import { count, plural, sentence } from "../../lib/format";
 import { objectHref } from "../../lib/route";
 import { useStore } from "../../lib/store";
 import { connection } from "../../server/connection";
 import { useWatch } from "../../server/watch";
-import { clusterProblems, nodeProblems, objectProblems, pageOf } from "./diagnosis";
+import { clusterProblems, nodeProblems, objectProblems, type Problem } from "./diagnosis";
+import { useReads } from "./reads";
 import type { Environment } from "./topology";
 
 const SHOWN_AT_FIRST = 5;
 
 export function Problems(environment: Environment) {
-  const { problems, error, complete } = useProblems(environment);
+  const reads = useReads();
+  const { problems, error, complete } = useProblems(environment, reads.round?.problems ?? []);
   const [limit, setLimit] = useState(SHOWN_AT_FIRST);
   const { phase, hello } = useStore(connection.status);
   const verdict =
     complete && phase === "open" ? (
       <Callout tone="good">
-        <strong>No problems in database {hello?.database}.</strong> Every node answers, and nothing in this database has
-        stopped or is behind.
+        <strong>Every node answers, and nothing in database {hello?.database} has stopped or is behind.</strong>
       </Callout>
     ) : (
       <Callout tone="neutral">Looking for problems…</Callout>
@@ -31,7 +32,7 @@ export function Problems(environment: Environment) {
       {problems.slice(0, limit).map(({ tone, text, hint, object, page }, index) => (
         <Callout key={index} tone={tone}>
           <strong>{sentence(text)}</strong> {hint}{" "}
-          {object && <a href={objectHref(page ?? pageOf(object), object)}>Details</a>}
+          {object && <a href={objectHref(page ?? "catalog", object)}>Details</a>}
         </Callout>
       ))}
       {problems.length > limit && (
@@ -39,11 +40,28 @@ export function Problems(environment: Environment) {
       )}
       <ErrorMessage error={error} />
       {problems.length === 0 && !error && verdict}
+      <Reads {...reads} />
     </section>
   );
 }
 
-function useProblems({ nodes, clusters, processes, samples }: Environment) {
+function Reads({ round, error, start }: ReturnType<typeof useReads>) {
+  return (
+    <>
+      <ErrorMessage error={error} />
+      <div class="row">
+        <button onClick={start}>Check views for errors</button>
+        <span class="muted" role="status">
+          {round?.views
+            ? `Checked ${count(round.done)} of ${plural(round.views.length, "built view")} that your role may read: ${count(round.problems.length)} failed.`
+            : "An error in a materialized view, such as a division by zero, shows only when it is read."}
+        </span>
+      </div>
+    </>
+  );
+}
+
+function useProblems({ nodes, clusters, processes, samples }: Environment, failedReads: Problem[]) {
   const connectors = useWatch(health.connectors);
   const builds = useWatch(health.builds);
   const lagging = useWatch(health.lagging);
@@ -66,6 +84,7 @@ function useProblems({ nodes, clusters, processes, samples }: Environment) {
   const problems = [
     ...nodeProblems(nodes.rows, samples.rows),
     ...clusterProblems(clusters.rows, processes.rows),
+    ...failedReads,
     ...(objects.loading ? [] : objectProblems(facts)),
   ];
   const needed = [nodes, clusters, processes, connectors, builds, lagging, ...(needsNames ? [objects] : [])];

@@ -1,6 +1,6 @@
 import { useLayoutEffect, useState } from "preact/hooks";
 import { CopyButton } from "../../components/code";
-import { draftOf, Editor, SUBMIT_KEYS } from "../../components/editor";
+import { draftOf, Editor, focusEditor, SUBMIT_KEYS } from "../../components/editor";
 import { Badge, Callout, Empty } from "../../components/feedback";
 import { Icon } from "../../components/icon";
 import { Card, Page, type PageProps } from "../../components/layout";
@@ -75,6 +75,11 @@ export function SqlPage({ params, hello: { user } }: PageProps) {
   );
 }
 
+const thenEdit = (action: () => void) => () => {
+  action();
+  focusEditor();
+};
+
 function Input({ onSubmit }: { onSubmit: () => void }) {
   const { text, from, to } = useStore(draft);
   const { running, transaction, script, error, loss } = useStore(session);
@@ -87,7 +92,7 @@ function Input({ onSubmit }: { onSubmit: () => void }) {
           <strong>The editor's session has ended with its connection.</strong> {loss}
           <p>Nothing runs until you start a new session. There, each statement outside of BEGIN commits by itself.</p>
           <p>
-            <button onClick={acknowledgeLoss}>Start a new session</button>
+            <button onClick={thenEdit(acknowledgeLoss)}>Start a new session</button>
           </p>
         </Callout>
       )}
@@ -104,18 +109,18 @@ function Input({ onSubmit }: { onSubmit: () => void }) {
             <Icon name="run" />
             {from < to ? "Run selection" : "Run"} <kbd>{SUBMIT_KEYS}</kbd>
           </button>
-          {running && <button onClick={() => connection.cancel()}>Cancel</button>}
+          {running && <button onClick={thenEdit(() => connection.cancel())}>Cancel</button>}
           {transaction === "open" && (
             <>
               <Badge tone="warning">In a transaction</Badge>
-              <button disabled={running} onClick={() => run("COMMIT")}>
+              <button disabled={running} onClick={thenEdit(() => run("COMMIT"))}>
                 Commit
               </button>
             </>
           )}
           {transaction === "failed" && <Badge tone="bad">The transaction has failed</Badge>}
           {transaction !== "idle" && (
-            <button disabled={running} onClick={() => run("ROLLBACK")}>
+            <button disabled={running} onClick={thenEdit(() => run("ROLLBACK"))}>
               Roll back
             </button>
           )}
