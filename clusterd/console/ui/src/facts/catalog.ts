@@ -24,7 +24,8 @@ export const objects = query({
 
 export const idOf = ({ schema, name }: Name) =>
   query({
-    title: "Which object has this name", everyMs: 5000,
+    title: "Which object has this name",
+    everyMs: 5000,
     params: [schema, name],
     sql: `
       SELECT r.id FROM mz_relations r JOIN mz_schemas s ON s.id = r.schema_id
@@ -106,6 +107,19 @@ export const definitionOf = (object: CatalogObject) =>
     sql: `SHOW CREATE ${object.type.toUpperCase()} ${qualified(object)}`,
     columns: { create_sql: text },
   });
+
+export const readableViews = query({
+  title: "Materialized views that are built, and that the role may read",
+  everyMs: 2000,
+  sql: `
+    SELECT s.name AS schema, o.name
+    FROM mz_objects o JOIN mz_schemas s ON s.id = o.schema_id
+      JOIN mz_internal.mz_object_lag l ON l.object_id = o.id
+    WHERE o.type = 'materialized-view' AND l.lag_seconds IS NOT NULL
+      AND has_schema_privilege(s.oid, 'USAGE') AND has_table_privilege(o.oid, 'SELECT')
+    ORDER BY 1, 2`,
+  columns: { schema: text, name: text },
+});
 
 /** The error of a materialized view is a part of its content: only a read shows it. */
 export const probeOf = (view: Name) =>

@@ -1,11 +1,10 @@
+import { load } from "../lib/storage";
 import { Store } from "../lib/store";
+import { Patience } from "./patience";
 import { NOT_SIGNED_IN, sizeError } from "./protocol";
 import type { Answer, CallRequest, Hello, SqlError, StreamRequest } from "./protocol";
 import { Socket } from "./socket";
 
-const SILENCE_MS_MAX = 5000;
-/** Giving up a pinned socket costs its transaction, so its node gets more time. */
-const PINNED_SILENCE_MS_MAX = 15_000;
 const RETRY_MS_MAX = 3000;
 
 export interface Status {
@@ -13,6 +12,12 @@ export interface Status {
   /** Of the latest socket; it stays while there is none. */
   hello?: Hello;
   error?: SqlError;
+}
+
+/** The cookie names no database, and its role may have no access to the default one. */
+function databaseOfSignIn() {
+  const stored = load("database");
+  return typeof stored === "string" ? stored : null;
 }
 
 type Listener = (answer: Answer) => void;
@@ -31,6 +36,7 @@ class Connection {
   readonly status = new Store<Status>({ phase: "connecting" });
   private readonly streams = new Set<Stream>();
   private readonly calls = new Map<number, Listener>();
+  private readonly patience = new Patience();
   private socket?: Socket;
   private database?: string | null;
   private pinned = false;
@@ -113,8 +119,9 @@ class Connection {
       for (const stream of this.streams) this.start(stream);
     } else {
       this.socket ??= new Socket({
-        database: this.database ?? null,
-        silenceMsMax: () => (this.pinned ? PINNED_SILENCE_MS_MAX : SILENCE_MS_MAX),
+        database: this.database ?? databaseOfSignIn(),
+        patience: this.patience,
+        isPinned: () => this.pinned,
         onMessage: (message) => (message.type === "hello" ? this.opened(message) : this.answered(message.id, message)),
         onLost: (error) => this.lost(error),
       });
@@ -133,6 +140,7 @@ class Connection {
   }
 
   private opened(hello: Hello) {
+    this.database = hello.database;
     this.status.set({ phase: "open", hello });
     this.reconcile();
   }

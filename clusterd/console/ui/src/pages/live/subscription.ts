@@ -1,10 +1,12 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { count } from "../../lib/format";
+import { orderOf } from "../../lib/order";
 import { compare, isNumeric, sum } from "../../lib/values";
 import { connection } from "../../server/connection";
 import { sizeError, UNAVAILABLE, type Answer, type Column, type SqlError } from "../../server/protocol";
 import { listStatement } from "../../server/watch";
 import { Collection, ROWS_MAX, type Entry } from "./collection";
+import { explained } from "./refusal";
 
 const REDRAW_MS = 100;
 const RETRY_MS = 3000;
@@ -91,7 +93,7 @@ function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => vo
         if (TRANSIENT.includes(answer.error.code ?? "")) {
           retry = window.setTimeout(() => (stopStream = startStream()), RETRY_MS);
         }
-        update({ phase: "stopped", error: answer.error });
+        update({ phase: "stopped", error: explained(sql, answer.error) });
     }
     if (collection.isTooLarge) {
       stopStream();
@@ -108,8 +110,8 @@ function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => vo
 }
 
 function sorted(entries: Entry[], [first]: Column[]): Entry[] {
-  const numeric = first && isNumeric(first);
-  return entries.sort((a, b) => compare(a.row[0], b.row[0], numeric) || compare(a.key, b.key));
+  const ascending = first ? orderOf(first) : compare;
+  return entries.sort((a, b) => ascending(a.row[0], b.row[0]) || compare(a.key, b.key));
 }
 
 function sampleOf(entries: Entry[], columns: Column[]) {

@@ -2,9 +2,17 @@
 import { hasDataflow, type CatalogObject } from "../../facts/catalog";
 import type { Cause } from "../../facts/dataflows";
 import type { Cluster, Node, Process, Sample } from "../../facts/environment";
-import { buildProgress, FAR_BEHIND_SECONDS, type Build, type Connector, type Lagging } from "../../facts/health";
+import {
+  buildProgress,
+  errorOf,
+  FAR_BEHIND_SECONDS,
+  NO_PROGRESS_HINT,
+  type Build,
+  type Connector,
+  type Lagging,
+} from "../../facts/health";
 import { bytes, duration } from "../../lib/format";
-import { displayName } from "../../lib/sql";
+import { displayName, type Name } from "../../lib/sql";
 
 const MEMORY_SHARE_MAX = 0.9;
 const DISK_BYTES_MIN = 2 ** 30;
@@ -15,7 +23,9 @@ export interface Problem {
   tone: "bad" | "warning";
   text: string;
   hint?: string;
-  object?: CatalogObject;
+  object?: Name;
+  /** The page that says most about it, if not the catalog. */
+  page?: string;
 }
 
 export function* nodeProblems(nodes: Node[], samples: Sample[]): Generator<Problem> {
@@ -65,22 +75,29 @@ export function objectProblems({ objects, connectors, builds, lagging, causes }:
   const objectsById = new Map(objects.map((object) => [object.id, object]));
   const causesById = new Map(causes.map((cause) => [cause.id, cause]));
   const problems = new Map<string, Problem>();
-  function add(id: string, tone: Problem["tone"], state: string, hint?: string) {
+  function add(id: string, tone: Problem["tone"], state: string, hint?: string, page?: string) {
     const object = objectsById.get(id);
     const subject = object
       ? `${object.type} ${displayName(object)}`
       : `object ${id}, which this database does not list,`;
-    if (!problems.has(id)) problems.set(id, { tone, text: `${subject} ${state}`, hint, object });
+    if (!problems.has(id))
+      problems.set(id, { tone, text: `${subject} ${state}`, hint, object, page: page ?? (object && pageOf(object)) });
   }
 
   const stopped = connectors.filter((connector) => connector.stopped);
   const stoppedIds = new Set(stopped.map(({ id }) => id));
-  for (const { id, source_id, status, error, hint } of stopped) {
+  for (const connector of stopped) {
+    const { id, source_id, status } = connector;
+    const error = errorOf(connector);
     // The tables of a source stop with it.
-    if (!stoppedIds.has(source_id)) add(id, "bad", `has stopped: ${error || `it is ${status}`}`, hint);
+    if (!stoppedIds.has(source_id)) add(id, "bad", `has stopped: ${error?.message ?? `it is ${status}`}`, error?.hint);
   }
   for (const { id, percent } of builds) add(id, "warning", `is being built: ${buildProgress(percent)}`);
   for (const { id, seconds } of lagging) {
+    if (seconds === null) {
+      add(id, "bad", "reports no progress", NO_PROGRESS_HINT, "catalog");
+      continue;
+    }
     const cause = causesById.get(id);
     add(
       id,
@@ -92,7 +109,7 @@ export function objectProblems({ objects, connectors, builds, lagging, causes }:
 }
 
 /** The page that says most about an object's problem. */
-export const pageOf = (object: CatalogObject) => (hasDataflow(object) ? "inside" : "catalog");
+const pageOf = (object: CatalogObject) => (hasDataflow(object) ? "inside" : "catalog");
 
 const OPERATOR_NOUNS = new Map([
   ["LinearJoin", "join"],
