@@ -28,7 +28,7 @@ fn damaged_statements() {
         for _ in 0..fuzz::scaled(1000) {
             let input = mutator.input();
             let text = String::from_utf8_lossy(&input).replace('\0', "");
-            let state = state_within(&sql, "200ms", &text).await;
+            let state = state_within(&sql, Duration::from_millis(200), &text).await;
             assert_ne!(state, "XX000", "{}", mutator.describe(&input));
             answered += usize::from(state == "00000");
             check_peak(&node, &mutator.describe(&input));

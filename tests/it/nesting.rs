@@ -57,18 +57,27 @@ pub async fn node_for_constructs() -> (Node, Sql) {
 }
 
 /// The SQLSTATE of a text, whose changes are rolled back.
-pub async fn state_within(sql: &Sql, timeout: &str, text: &str) -> String {
-    let begin = format!("begin; set local statement_timeout = '{timeout}'");
+pub async fn state_within(sql: &Sql, timeout: Duration, text: &str) -> String {
+    let begin = format!(
+        "begin; set local statement_timeout = {}",
+        timeout.as_millis()
+    );
     sql.run(&begin).await.expect("a session");
     let started = Instant::now();
     let state = sql.state(text).await;
     let took = started.elapsed();
-    assert!(took < ENDS_WITHIN, "{took:?} for {text:.300}");
+    // Each statement of a script has the whole timeout.
+    let earlier = timeout * text.matches(';').count() as u32;
+    assert!(
+        took < earlier + ENDS_WITHIN,
+        "{took:?} for {:.300}",
+        text.trim_start()
+    );
     assert_eq!(sql.state("rollback").await, "00000", "after {text:.300}");
     state
 }
 
-fn check_sizes(sizes: &[usize], timeout: &str, is_right: impl Fn(&str) -> bool) {
+fn check_sizes(sizes: &[usize], timeout: Duration, is_right: impl Fn(&str) -> bool) {
     run_within(Duration::from_secs(1200), async {
         let (node, sql) = node_for_constructs().await;
         let mut wrong = vec![];
@@ -91,12 +100,16 @@ fn is_answer_or_limit(state: &str) -> bool {
 
 #[test]
 fn small_constructs_are_valid() {
-    check_sizes(&[2], "25s", |state| state == "00000");
+    check_sizes(&[2], Duration::from_secs(25), |state| state == "00000");
 }
 
 /// The first two sizes are just below the limits for subqueries and for chains.
 #[test]
 #[ignore = "slow"]
 fn large_constructs_end_in_an_answer_or_at_a_limit() {
-    check_sizes(&[28, 990, 20_000], "200ms", is_answer_or_limit);
+    check_sizes(
+        &[28, 990, 20_000],
+        Duration::from_millis(200),
+        is_answer_or_limit,
+    );
 }
