@@ -1,0 +1,97 @@
+//! Integers, floats and byte strings.
+
+use crate::tag;
+
+const TERMINATOR: u8 = 0x00;
+const ESCAPE: u8 = 0x01;
+
+/// The tag `zero_tag + n`, then the `n` significant bytes, big-endian.
+#[inline]
+pub fn push_unsigned(zero_tag: u8, value: u64, out: &mut Vec<u8>) {
+    let length = significant_bytes(value);
+    push_low_bytes(zero_tag + length, value, length, out);
+}
+
+/// As [`push_unsigned`], but a negative value drops its leading `0xFF` bytes and has the tag
+/// `zero_tag - 1 - n`: the longer it is, the earlier it sorts.
+#[inline]
+pub fn push_signed(zero_tag: u8, value: i64, out: &mut Vec<u8>) {
+    let bits = value.cast_unsigned();
+    let length = significant_bytes(if value < 0 { !bits } else { bits });
+    let tag = if value < 0 {
+        zero_tag - 1 - length
+    } else {
+        zero_tag + length
+    };
+    push_low_bytes(tag, bits, length, out);
+}
+
+#[inline]
+fn significant_bytes(bits: u64) -> u8 {
+    8 - (bits.leading_zeros() / 8) as u8
+}
+
+#[inline]
+fn push_low_bytes(tag: u8, bits: u64, length: u8, out: &mut Vec<u8>) {
+    // Appending a fixed size and truncating avoids a call to memcpy.
+    let unused = 8 - length;
+    let mut bytes = [tag; 9];
+    bytes[1..].copy_from_slice(&bits.unbounded_shl(8 * u32::from(unused)).to_be_bytes());
+    out.extend_from_slice(&bytes);
+    out.truncate(out.len() - usize::from(unused));
+}
+
+/// The IEEE 754 bits: inverted below zero, otherwise with the sign bit set, which also makes -0
+/// equal to 0. Every NaN is all ones.
+#[inline(never)]
+pub fn push_float32(value: f32, out: &mut Vec<u8>) {
+    let bits = if value.is_nan() {
+        u32::MAX
+    } else if value < 0.0 {
+        !value.to_bits()
+    } else {
+        value.to_bits() | (1 << 31)
+    };
+    out.push(tag::FLOAT32);
+    out.extend_from_slice(&bits.to_be_bytes());
+}
+
+/// As [`push_float32`].
+#[inline(never)]
+pub fn push_float64(value: f64, out: &mut Vec<u8>) {
+    let bits = if value.is_nan() {
+        u64::MAX
+    } else if value < 0.0 {
+        !value.to_bits()
+    } else {
+        value.to_bits() | (1 << 63)
+    };
+    out.push(tag::FLOAT64);
+    out.extend_from_slice(&bits.to_be_bytes());
+}
+
+/// The tag, the bytes and `00`. The byte `00` is escaped as `01 01`, and `01` as `01 02`. The
+/// common escape `00 FF` would make the encoding of "a" a prefix of that of "a\0".
+#[inline]
+pub fn push_bytes(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
+    out.reserve(bytes.len() + 2);
+    out.push(tag);
+    // Without an early exit, the compiler can vectorize the scan.
+    if bytes.iter().copied().fold(u8::MAX, u8::min) > ESCAPE {
+        out.extend_from_slice(bytes);
+    } else {
+        push_escaped(bytes, out);
+    }
+    out.push(TERMINATOR);
+}
+
+#[inline(never)]
+fn push_escaped(bytes: &[u8], out: &mut Vec<u8>) {
+    for &byte in bytes {
+        if byte <= ESCAPE {
+            out.extend_from_slice(&[ESCAPE, byte + 1]);
+        } else {
+            out.push(byte);
+        }
+    }
+}
