@@ -15,7 +15,7 @@ use std::collections::btree_map::{BTreeMap, Entry};
 use std::hash::Hash;
 use std::sync::Arc;
 use tokio::sync::{broadcast, mpsc};
-use web::feed::{Change, Event, Feed};
+use web::feed::{Change, Event, EventFeed};
 use xxhash_rust::xxh3::Xxh3;
 
 /// Several times what the page shows: new rows may come before those that they replace are removed.
@@ -121,7 +121,7 @@ impl SharedFeed {
 }
 
 async fn run(job: &JobContext, sql: &str, state: &Mutex<FeedState>) -> Result<()> {
-    let feed = Feed::open(job.attach(job.client.session().await?), sql, None).await?;
+    let feed = EventFeed::open(job.attach(job.client.session().await?), sql, None).await?;
     let (sender, mut events) = mpsc::channel(1);
     let publish = async move {
         let mut memory = None;

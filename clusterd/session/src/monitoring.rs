@@ -10,8 +10,8 @@ pub mod reports;
 pub mod statements;
 
 use crate::adapter::Adapter;
-use events::{EventLog, Observer};
-use history::{History, Sampler};
+use events::{EventDetector, EventLog};
+use history::{SampleLog, Sampler};
 use repr::Timestamp;
 use statements::StatementTable;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const OBSERVE_EVERY: Duration = Duration::from_millis(250);
 #[derive(Default)]
 pub struct Monitor {
     statements: StatementTable,
-    history: History,
+    history: SampleLog,
     events: EventLog,
     settled: AtomicU64,
 }
@@ -40,9 +40,9 @@ impl Monitor {
 /// Takes samples and notes events, for ever. It reads figures of the real machine, so simulated
 /// nodes do not run it.
 pub async fn run(adapter: Arc<Adapter>) {
-    let (mut observer, mut sampler) = (Observer::new(&adapter), Sampler::new(&adapter));
+    let (mut detector, mut sampler) = (EventDetector::new(&adapter), Sampler::new(&adapter));
     loop {
-        observer.observe(&adapter);
+        detector.observe(&adapter);
         sampler.sample_if_due(&adapter);
         let latest = adapter.env.storage().view().last_ts();
         adapter.host.clock.sleep(OBSERVE_EVERY).await;

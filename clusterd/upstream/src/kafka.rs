@@ -4,7 +4,7 @@ use super::{Options, UpstreamContext};
 use catalog::Sink;
 use catalog::source::{KafkaSource, TableOrigin};
 use connect::TlsMode;
-use kafka::{Brokers, Feed, Registry, Sasl, Source, Table};
+use kafka::{Brokers, Registry, Sasl, SinkInput, Source, Table};
 use repr::error::Result;
 use repr::{GlobalId, SqlError, SqlState};
 use std::collections::BTreeMap;
@@ -93,7 +93,7 @@ pub fn sink(
     outside: UpstreamContext<'_>,
     id: GlobalId,
     sink: &Sink,
-    feed: Arc<dyn Feed>,
+    feed: Arc<dyn SinkInput>,
 ) -> Result<kafka::Sink> {
     let options = Options::by_id(outside, sink.connection)?;
     Ok(kafka::Sink {

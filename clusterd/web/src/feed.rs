@@ -45,7 +45,7 @@ pub struct Change {
 }
 
 /// A subscription, and the session that it runs in.
-pub struct Feed {
+pub struct EventFeed {
     session: Session,
     subscription: Subscription,
     /// Whether it goes on where the client has stopped.
@@ -54,9 +54,13 @@ pub struct Feed {
     first: Option<Row>,
 }
 
-impl Feed {
+impl EventFeed {
     /// `after`: the time through which the client has the changes already.
-    pub async fn open(mut session: Session, text: &str, after: Option<Timestamp>) -> Result<Feed> {
+    pub async fn open(
+        mut session: Session,
+        text: &str,
+        after: Option<Timestamp>,
+    ) -> Result<EventFeed> {
         session.set_active(text);
         // An id of the future is from another environment. The stream would be silent until then.
         let now = session.adapter.read_points.join().await?.ts;
@@ -68,7 +72,7 @@ impl Feed {
             begun = begin(&mut session, text, None).await;
         }
         let (subscription, first) = begun?;
-        Ok(Feed {
+        Ok(EventFeed {
             session,
             subscription,
             resumed: after.is_some() && !is_compacted,
@@ -78,7 +82,7 @@ impl Feed {
 
     /// Has it fail when a relation that it reads is dropped.
     #[must_use]
-    pub fn ending_on_drop(mut self) -> Feed {
+    pub fn ending_on_drop(mut self) -> EventFeed {
         if let Some(changes) = &mut self.subscription.changes {
             changes.ends_on_drop = true;
         }

@@ -5,7 +5,7 @@
 //! comes back with it, on any node, gets the changes after that. If they were compacted meanwhile,
 //! it gets a snapshot again and is told so.
 
-use super::feed::{Event, Feed};
+use super::feed::{Event, EventFeed};
 use super::{Ready, Site, error_body, refusal, session_start};
 use axum::body::Body;
 use axum::extract::{Query, Request, State};
@@ -59,7 +59,7 @@ pub(super) async fn subscribe(
             .admit_rest(login, &mut start, asked.user, asked.database)
             .await?;
         let session = Session::enter(Arc::clone(&adapter), login, start)?;
-        Feed::open(session, &asked.query, last_event(&request)?).await
+        EventFeed::open(session, &asked.query, last_event(&request)?).await
     };
     let feed = match opened.await {
         Ok(feed) => feed,

@@ -8,7 +8,7 @@ use catalog::topic::{Encoding, Envelope, SinkFormat};
 use connect::model::{Database, Step};
 use connect::{Ended, Failure, State};
 use host::BoxFuture;
-use kafka::{Batch, Changes, Feed, Sink};
+use kafka::{Batch, Changes, Sink, SinkInput};
 use rdkafka::Message;
 use rdkafka::message::Headers;
 use rdkafka::producer::{BaseRecord, Producer};
@@ -22,9 +22,9 @@ use crate::{Freezer, PATIENCE, Runner, assert_has, plain};
 
 /// All changes of a relation with the columns `id` and `name`.
 #[derive(Default)]
-pub struct History(watch::Sender<Batch>);
+pub struct ChangeLog(watch::Sender<Batch>);
 
-impl History {
+impl ChangeLog {
     /// Changes at the next time, which is returned.
     pub fn change(&self, rows: &[(i32, &str, Diff)]) -> Timestamp {
         let time = self.0.borrow().upper + 1;
@@ -44,7 +44,7 @@ impl History {
     }
 }
 
-impl Feed for History {
+impl SinkInput for ChangeLog {
     fn changes(&self, from: Option<Timestamp>) -> BoxFuture<'_, Result<Box<dyn Changes>, Failure>> {
         let mut all = self.0.subscribe();
         all.mark_changed();
@@ -75,7 +75,7 @@ impl Changes for Subscription {
 /// A sink to topic `t`, and what it needs.
 pub struct Scene {
     pub clients: Clients,
-    pub history: Arc<History>,
+    pub history: Arc<ChangeLog>,
     database: Arc<Database>,
 }
 

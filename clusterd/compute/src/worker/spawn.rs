@@ -41,7 +41,7 @@ pub fn spawn_workers(
                 distribute();
             }
             let Ok(builder) = receiver.recv() else {
-                return Box::new(Cancelled);
+                return Box::new(EmptyRoutine);
             };
             let (allocator, idle_threads) = builder.build(index);
             // Timely uses this timer to decide how long it may sleep; without it, it never sleeps.
@@ -56,9 +56,9 @@ pub fn spawn_workers(
 }
 
 /// What a thread runs if another one could not be started.
-struct Cancelled;
+struct EmptyRoutine;
 
-impl Routine for Cancelled {
+impl Routine for EmptyRoutine {
     fn turn(&mut self) -> Next {
         Next::End
     }

@@ -14,7 +14,7 @@
 //!
 //! # The life of one change of a sink
 //!
-//! The [`Feed`] delivers it with all others of its timestamp. `sink/writer.rs` encodes them, and
+//! The [`SinkInput`] delivers it with all others of its timestamp. `sink/writer.rs` encodes them, and
 //! writes them and a progress record (`sink/progress.rs`) in one Kafka transaction. Later `sink.rs`
 //! tells the database, which may then forget that history. After any error the sink begins again:
 //! it fences whoever wrote before, and reads the progress.
@@ -51,7 +51,7 @@ use connect::{Failure, FailureKind};
 
 pub use brokers::{Brokers, Sasl};
 pub use registry::Registry;
-pub use sink::{Batch, Changes, Feed, Sink};
+pub use sink::{Batch, Changes, Sink, SinkInput};
 pub use source::{Source, Table, error_columns};
 
 fn transient(message: impl Into<String>) -> Failure {

@@ -52,11 +52,11 @@ pub struct Sink {
     pub columns: Vec<Column>,
     pub encoding: Encoding,
     pub registry: Option<Registry>,
-    pub feed: Arc<dyn Feed>,
+    pub feed: Arc<dyn SinkInput>,
 }
 
 /// Where the changes of a sink come from.
-pub trait Feed: Send + Sync {
+pub trait SinkInput: Send + Sync {
     /// The changes at times from `from` on. `None`: from the sink's beginning, with its snapshot if
     /// it has one.
     ///

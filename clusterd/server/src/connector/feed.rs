@@ -8,7 +8,7 @@ use connect::{Failure, FailureKind};
 use executor::prepare;
 use frontend::script::run_simple;
 use host::{BoxFuture, TaskHandle};
-use kafka::{Batch, Changes, Feed};
+use kafka::{Batch, Changes, SinkInput};
 use repr::error::{ErrorKind, Result};
 use repr::{Datum, Diff, GlobalId, Row, SqlError, SqlState, Timestamp};
 use session::Session;
@@ -46,7 +46,7 @@ impl SinkFeed {
     }
 }
 
-impl Feed for SinkFeed {
+impl SinkInput for SinkFeed {
     fn changes(&self, from: Option<Timestamp>) -> BoxFuture<'_, Result<Box<dyn Changes>, Failure>> {
         let (sender, batches) = mpsc::channel(1);
         let mut reader = Reader {

@@ -25,7 +25,7 @@ impl EventLog {
 }
 
 /// What was last observed.
-pub(super) struct Observer {
+pub(super) struct EventDetector {
     /// The last term that had a leader, by group.
     terms: BTreeMap<Option<(ClusterId, u64)>, u64>,
     /// Incarnation and status.
@@ -33,8 +33,8 @@ pub(super) struct Observer {
     silent: BTreeSet<NodeId>,
 }
 
-impl Observer {
-    pub(super) fn new(adapter: &Adapter) -> Observer {
+impl EventDetector {
+    pub(super) fn new(adapter: &Adapter) -> EventDetector {
         let incarnation = adapter.gateway.incarnation;
         note(
             adapter,
@@ -42,7 +42,7 @@ impl Observer {
             Change::Started { incarnation },
         );
         let state = adapter.env.storage().view();
-        Observer {
+        EventDetector {
             terms: BTreeMap::new(),
             nodes: state
                 .nodes()

@@ -25,22 +25,22 @@ pub fn count_error() {
     ERRORS.fetch_add(1, Relaxed);
 }
 
-pub(super) struct History {
+pub(super) struct SampleLog {
     /// Statements since the last sample, by [`bucket`].
     latencies: Box<[AtomicU64]>,
     samples: Mutex<VecDeque<Sample>>,
 }
 
-impl Default for History {
+impl Default for SampleLog {
     fn default() -> Self {
-        History {
+        SampleLog {
             latencies: (0..BUCKETS).map(|_| AtomicU64::new(0)).collect(),
             samples: Mutex::default(),
         }
     }
 }
 
-impl History {
+impl SampleLog {
     pub(super) fn count_statement(&self, took: Duration) {
         self.latencies[bucket(took)].fetch_add(1, Relaxed);
     }

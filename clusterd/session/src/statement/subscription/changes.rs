@@ -1,7 +1,7 @@
 //! The changes of a subscription, batch by batch. Each batch is compared with a catalog that is at
 //! least as new, before the client gets it.
 
-use super::switch::{Feed, PendingSwitch, Stage, Successors};
+use super::switch::{PendingSwitch, RunningStage, Stage, Successors};
 use crate::adapter::Adapter;
 use crate::adapter::lease::SubscriptionLease;
 use crate::rights::Admission;
@@ -19,7 +19,7 @@ const EARLY_BYTES_MAX: usize = 1 << 20;
 const EARLY_BATCHES_MAX: usize = 256;
 
 pub struct Changes {
-    feed: Feed,
+    feed: RunningStage,
     /// Keeps the history that the CLUSTER's next leader would need to continue the subscription.
     lease: SubscriptionLease,
     /// What has arrived, and has not been compared with the catalog yet.
@@ -48,7 +48,7 @@ impl Changes {
     ) -> Result<Changes> {
         Ok(Changes {
             returned: stage.first_change(),
-            feed: Feed::begin(adapter, stage).await?,
+            feed: RunningStage::begin(adapter, stage).await?,
             lease,
             arrived: VecDeque::new(),
             early_bytes: 0,
@@ -189,7 +189,7 @@ impl Changes {
     /// Raises the lease past the changes that are buffered. It stays before a switch, also before
     /// one that this node does not know yet.
     fn raise_lease_early(&mut self) {
-        let Feed { handle, stage } = &self.feed;
+        let RunningStage { handle, stage } = &self.feed;
         let latest = self.adapter.env.storage().view();
         let switch = stage.dependencies.next_switch(latest.catalog());
         let last = switch.map_or(latest.last_ts(), |at| at - 1);

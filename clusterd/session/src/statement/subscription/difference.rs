@@ -12,7 +12,7 @@
 //! That fails if the old definition has an error at T. Then, and for any other query, the gateway
 //! reads both results and subtracts them in the node's memory for queries.
 
-use super::switch::Feed;
+use super::switch::RunningStage;
 use crate::adapter::Adapter;
 use node::lead::SubscribeHandle;
 use plan::Dataflow;
@@ -72,7 +72,7 @@ fn consolidate(updates: &mut Updates) {
 pub(super) async fn on_gateway(
     adapter: &Adapter,
     mut old: SubscribeHandle,
-    new: &mut Feed,
+    new: &mut RunningStage,
     from: Timestamp,
 ) -> Result<(Updates, SubscribeBatch)> {
     let at = new.stage.as_of();

@@ -92,17 +92,17 @@ pub trait Successors: Send + Sync {
 }
 
 /// A stage that is running.
-pub(super) struct Feed {
+pub(super) struct RunningStage {
     pub handle: SubscribeHandle,
     pub stage: Stage,
 }
 
-impl Feed {
-    pub async fn begin(adapter: &Adapter, stage: Stage) -> Result<Feed> {
+impl RunningStage {
+    pub async fn begin(adapter: &Adapter, stage: Stage) -> Result<RunningStage> {
         let (clusters, dataflow) = (&adapter.clusters, stage.dataflow.clone());
         let handle = clusters.subscribe(stage.cluster, dataflow, stage.catalog_version);
         let handle = handle.await?;
-        Ok(Feed { handle, stage })
+        Ok(RunningStage { handle, stage })
     }
 }
 
@@ -110,13 +110,13 @@ impl Feed {
 pub(super) struct CompletedSwitch {
     /// The changes up to and including the switch.
     pub batch: SubscribeBatch,
-    pub feed: Feed,
+    pub feed: RunningStage,
     /// Later changes that came with the new rows.
     pub rest: Option<SubscribeBatch>,
 }
 
 impl CompletedSwitch {
-    fn new(updates: Updates, feed: Feed, rest: Option<SubscribeBatch>) -> CompletedSwitch {
+    fn new(updates: Updates, feed: RunningStage, rest: Option<SubscribeBatch>) -> CompletedSwitch {
         let at = feed.stage.as_of();
         let batch = SubscribeBatch {
             lower: updates.first().map_or(at, |(time, _, _)| *time),
@@ -155,13 +155,13 @@ impl PendingSwitch {
                 && let Ok(updates) = in_cluster(&own, difference).await
             {
                 set_snapshot(&mut new.dataflow, false);
-                let feed = Feed::begin(&own, new).await?;
+                let feed = RunningStage::begin(&own, new).await?;
                 return Ok(CompletedSwitch::new(updates, feed, None));
             }
             let old = own
                 .clusters
                 .subscribe(cluster, dataflow, new.catalog_version);
-            let (old, mut feed) = (old.await?, Feed::begin(&own, new).await?);
+            let (old, mut feed) = (old.await?, RunningStage::begin(&own, new).await?);
             let (updates, rest) = on_gateway(&own, old, &mut feed, from).await?;
             Ok::<_, SqlError>(CompletedSwitch::new(updates, feed, Some(rest)))
         };
