@@ -66,12 +66,9 @@ async fn authenticate(
     // Slow bodies and delayed attempts must leave connections for probes.
     let _permit = site.request_permit()?;
     let anonymous = web::anonymous_start(&request);
-    let body = tokio::select! {
-        biased;
-        body = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX) => body.ok(),
-        () = adapter.host.clock.sleep(BODY_WITHIN) => None,
-    };
-    let credentials = body.and_then(|body| serde_json::from_slice(&body).ok());
+    let body = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX);
+    let body = host::within(&*adapter.host.clock, BODY_WITHIN, body).await;
+    let credentials = body.and_then(|body| serde_json::from_slice(&body.ok()?).ok());
     let Some(Credentials {
         user,
         password,

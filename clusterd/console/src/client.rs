@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 pub struct Client {
     pub adapter: Arc<Adapter>,
-    pub role: RoleId,
     pub database: String,
     ticket: Ticket,
     start: SessionStart,
@@ -29,12 +28,15 @@ impl Client {
         session.set_idle();
         let client = Client {
             adapter,
-            role: ticket.role(),
             database: session.context.database.clone(),
             ticket,
             start,
         };
         Ok((client, session))
+    }
+
+    pub fn role(&self) -> RoleId {
+        self.ticket.role()
     }
 
     pub fn user(&self) -> &str {
@@ -52,8 +54,7 @@ impl Client {
     }
 
     /// A session for the user's own statements.
-    pub async fn session(&self) -> Result<Session> {
-        let login = self.login().await?;
+    pub fn session(&self, login: Login) -> Result<Session> {
         Session::enter(Arc::clone(&self.adapter), login, self.start.clone())
     }
 

@@ -10,8 +10,7 @@ use frontend::pgwire::errors::count_error;
 use frontend::script::{end_request, run_simple, run_with, streams_result};
 use repr::error::Result;
 use repr::{Notice, SqlError, SqlState};
-use session::Session;
-use session::transaction::Block;
+use session::{Session, TransactionStatus};
 use syntax::ast::Statement;
 use tokio::sync::mpsc;
 
@@ -39,7 +38,7 @@ pub async fn serve(
             biased;
             () = session.cancel.stopped() => return job.client.local_login().and(Err(SqlError::shutdown())),
             next = scripts.recv() => next,
-            error = idle_timeout(&session), if is_used => return Err(error),
+            () = host::after(&*session.adapter.host.clock, session.idle_limit()), if is_used => return Err(session.idle_too_long()),
         };
         let Some(script) = next else {
             return Ok(());
@@ -55,20 +54,12 @@ pub async fn serve(
 /// Runs a statement outside of the editor's transaction.
 pub async fn run_autonomous(job: JobContext, id: RequestId, query: Query) {
     let result = async {
-        let mut session = job.attach(job.client.session().await?);
+        let mut session = job.attach(job.client.session(job.client.login().await?)?);
         let output = run_with(&mut session, &query.sql, &query.params()).await?;
         ResultReader::new(ROWS_MAX).read(&session, output)
     };
     job.send(result.await.map_or_else(Reply::error, Reply::Result).to(id))
         .await;
-}
-
-async fn idle_timeout(session: &Session) -> SqlError {
-    match session.idle_limit() {
-        Some(limit) => session.adapter.host.clock.sleep(limit).await,
-        None => std::future::pending().await,
-    }
-    session.idle_too_long()
 }
 
 /// Returns only errors that end the session.
@@ -91,10 +82,10 @@ async fn run(job: &JobContext, session: &mut Session, script: Script) -> Result<
     }
     settle_locks(session).await?;
     session.set_idle();
-    let transaction = match session.txn.block {
-        Block::Explicit if session.txn.failed => "failed",
-        Block::Explicit => "open",
-        Block::Auto | Block::Implicit => "idle",
+    let transaction = match session.status() {
+        TransactionStatus::Error => "failed",
+        TransactionStatus::Transaction => "open",
+        TransactionStatus::Idle => "idle",
     };
     job.send(Reply::Done { transaction }.to(id)).await;
     Ok(())

@@ -11,9 +11,12 @@ use crate::weak_map::WeakMap;
 use parking_lot::Mutex;
 use repr::error::Result;
 use repr::{RoleId, SqlError, SqlState};
+use session::adapter::Adapter;
+use session::login::Login;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::hash::Hash;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{broadcast, mpsc};
 use web::feed::{Change, Event, EventFeed};
 use xxhash_rust::xxh3::Xxh3;
@@ -25,6 +28,8 @@ const BYTES_MAX: usize = 64 << 20;
 const REPLY_BYTES: usize = 64 << 10;
 /// Replies by which a page may fall behind.
 const BACKLOG_MAX: usize = 64;
+/// Without a change of the catalog, only time or a new key can void a ticket.
+const CHECK_TICKET_EVERY: Duration = Duration::from_secs(1);
 
 /// The subscriptions of this node.
 #[derive(Default)]
@@ -69,9 +74,10 @@ pub async fn subscribe(job: JobContext, feeds: Arc<Feeds>, id: RequestId, sql: S
 /// Returns the errors that concern only this client.
 async fn follow(job: &JobContext, feeds: &Feeds, id: RequestId, sql: String) -> Result<()> {
     let client = &job.client;
-    let catalog_version = client.login().await?.catalog.version;
+    let login = client.login().await?;
+    let catalog_version = login.catalog.version;
     let key = FeedKey {
-        role: client.role,
+        role: client.role(),
         database: client.database.clone(),
         sql: sql.clone(),
         catalog_version,
@@ -79,7 +85,9 @@ async fn follow(job: &JobContext, feeds: &Feeds, id: RequestId, sql: String) -> 
     let is_running = |feed: &Arc<SharedFeed>| feed.state.lock().replies.is_some();
     let feed = feeds
         .0
-        .get_or_insert(key, is_running, || SharedFeed::spawn(job, sql));
+        .get_or_insert(key, is_running, || SharedFeed::spawn(job, login, sql));
+    let Adapter { env, host, .. } = &*client.adapter;
+    let (mut checked_version, mut checked_at) = (catalog_version, host.clock.now());
     loop {
         let (so_far, replies) = host::block_in_place(|| feed.state.lock().replay());
         for reply in so_far {
@@ -90,7 +98,11 @@ async fn follow(job: &JobContext, feeds: &Feeds, id: RequestId, sql: String) -> 
         };
         loop {
             let received = replies.recv().await;
-            client.local_login()?;
+            let (version, now) = (env.storage().view().catalog().version, host.clock.now());
+            if version != checked_version || now.since(checked_at) >= CHECK_TICKET_EVERY {
+                client.local_login()?;
+                (checked_version, checked_at) = (version, now);
+            }
             match received {
                 Ok(reply) => job.send(with_id(&reply, id)).await,
                 Err(broadcast::error::RecvError::Lagged(_)) => break,
@@ -102,14 +114,14 @@ async fn follow(job: &JobContext, feeds: &Feeds, id: RequestId, sql: String) -> 
 
 impl SharedFeed {
     /// Runs in a session of the first page's role, also after that page has left.
-    fn spawn(first: &JobContext, sql: String) -> SharedFeed {
+    fn spawn(first: &JobContext, login: Login, sql: String) -> SharedFeed {
         let state = Arc::new(Mutex::new(FeedState {
             replies: Some(broadcast::Sender::new(BACKLOG_MAX)),
             ..FeedState::default()
         }));
         let shared = Arc::clone(&state);
         let _job = Job::spawn(&first.client, &first.outbox, |job| async move {
-            let ended = run(&job, &sql, &shared).await;
+            let ended = run(&job, login, &sql, &shared).await;
             let mut state = shared.lock();
             if let Err(error) = ended {
                 state.publish(Reply::error(error));
@@ -120,8 +132,8 @@ impl SharedFeed {
     }
 }
 
-async fn run(job: &JobContext, sql: &str, state: &Mutex<FeedState>) -> Result<()> {
-    let feed = EventFeed::open(job.attach(job.client.session().await?), sql, None).await?;
+async fn run(job: &JobContext, login: Login, sql: &str, state: &Mutex<FeedState>) -> Result<()> {
+    let feed = EventFeed::open(job.attach(job.client.session(login)?), sql, None).await?;
     let (sender, mut events) = mpsc::channel(1);
     let publish = async move {
         let mut memory = None;

@@ -9,7 +9,7 @@ use axum::extract::{self, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use futures::{SinkExt, StreamExt};
-use host::Clock;
+use host::within;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use repr::SqlError;
@@ -164,13 +164,5 @@ fn hello(client: &Client) -> Reply {
         node: node.0,
         version: env!("CARGO_PKG_VERSION"),
         sql_port,
-    }
-}
-
-async fn within<T>(clock: &dyn Clock, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
-    tokio::select! {
-        biased;
-        done = work => Some(done),
-        () = clock.sleep(limit) => None,
     }
 }

@@ -61,7 +61,7 @@ pub async fn serve(
 ) {
     let client = &job.client;
     let key = WatchKey {
-        role: client.role,
+        role: client.role(),
         database: client.database.clone(),
         query,
         interval: interval.clamp(INTERVAL_MIN, INTERVAL_MAX),

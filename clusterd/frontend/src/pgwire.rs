@@ -29,7 +29,7 @@ use executor::transaction::block::{
 use executor::transaction::locks::settle_locks;
 use executor::transaction::rejection::with_domain;
 use frame::{Message, Target};
-use host::{BoxFuture, Clock};
+use host::{BoxFuture, after};
 use keepalive::Keepalive;
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::data::{NoData, ParameterDescription};
@@ -940,12 +940,5 @@ fn send_description(
             Ok(())
         }
         None => writer.message(Backend::NoData(NoData::new())),
-    }
-}
-
-async fn after(clock: &dyn Clock, limit: Option<Duration>) {
-    match limit {
-        Some(limit) => clock.sleep(limit).await,
-        None => std::future::pending().await,
     }
 }

@@ -142,7 +142,7 @@ pub fn run_with<'a>(
 }
 
 /// As [`run_with`], for a query that one role repeats in many sessions. `plan` keeps its plan between
-/// them.
+/// them. The rows of a scan are computed only as far as they are read.
 pub fn run_repeated<'a>(
     session: &'a mut Session,
     text: &'a str,
@@ -163,7 +163,10 @@ pub fn run_repeated<'a>(
                 "only a query can be repeated",
             ));
         }
-        let output = run_unnamed(session, params).await;
+        let output = match run_unnamed(session, params).await {
+            Ok(output) => finish_pipeline(session).await.map(|()| output),
+            Err(error) => Err(error),
+        };
         end_request(session, output)
     })
 }
@@ -174,18 +177,18 @@ async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) 
     if streams_result(&session.statements.get("")?.source.statement) {
         return Err(no_stream());
     }
-    run_unnamed(session, params).await
-}
-
-async fn run_unnamed(session: &mut Session, params: &[Option<Bytes>]) -> Result<Output> {
-    crate::run::portal::bind(session, String::new(), "", &[], params, vec![])?;
-    let portal = session.portals.remove("").ok_or_else(|| no_portal(""))?;
-    let mut output = run_portal(session, &portal).await?;
+    let mut output = run_unnamed(session, params).await?;
     if let Output::Rows(rows) = &mut output {
         rows.gather(&session.cancel, &session.memory)?;
     }
     finish_pipeline(session).await?;
     Ok(output)
+}
+
+async fn run_unnamed(session: &mut Session, params: &[Option<Bytes>]) -> Result<Output> {
+    crate::run::portal::bind(session, String::new(), "", &[], params, vec![])?;
+    let portal = session.portals.remove("").ok_or_else(|| no_portal(""))?;
+    run_portal(session, &portal).await
 }
 
 /// Whether the result needs more than one response.

@@ -48,7 +48,7 @@ use messages::Messages;
 use monitoring::reports::Reports;
 use monitoring::statements::SessionEntries;
 use numbers::SessionNumbers;
-use pgwire::messages::response::TransactionStatus;
+pub use pgwire::messages::response::TransactionStatus;
 use plan::memory::{Account, Pool};
 use planner::statement::rights::Authorizer;
 use protocol::write_locks::LockCommand;

@@ -63,8 +63,10 @@ impl EventFeed {
     ) -> Result<EventFeed> {
         session.set_active(text);
         // An id of the future is from another environment. The stream would be silent until then.
-        let now = session.adapter.read_points.join().await?.ts;
-        let after = after.filter(|after| *after <= now);
+        let after = match after {
+            Some(time) if time <= session.adapter.read_points.join().await?.ts => Some(time),
+            Some(_) | None => None,
+        };
         let mut begun = begin(&mut session, text, after).await;
         let is_compacted =
             after.is_some() && begun.as_ref().is_err_and(|error| error.is_compacted());

@@ -73,6 +73,27 @@ pub trait Clock: Send + Sync + 'static {
     }
 }
 
+/// The result of `work`, or `None` if it takes longer than `limit`.
+pub async fn within<T>(
+    clock: &dyn Clock,
+    limit: Duration,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    tokio::select! {
+        biased;
+        done = work => Some(done),
+        () = clock.sleep(limit) => None,
+    }
+}
+
+/// Resolves after `limit`; never if there is none.
+pub async fn after(clock: &dyn Clock, limit: Option<Duration>) {
+    match limit {
+        Some(limit) => clock.sleep(limit).await,
+        None => std::future::pending().await,
+    }
+}
+
 /// The machine's clocks; sleeping uses tokio's timer.
 #[derive(Debug)]
 pub struct RealClock {

@@ -34,7 +34,7 @@ mod skew;
 mod spawn;
 
 pub use blocking::block_in_place;
-pub use clock::{Clock, Instant, RealClock};
+pub use clock::{Clock, Instant, RealClock, after, within};
 pub use disk::{Disk, DiskFile, DiskLock, OpenMode, RealDisk};
 pub use memory::Memory;
 pub use panics::log_caught_panics_once;

@@ -211,11 +211,11 @@ pub(crate) async fn within<T>(
     time: Duration,
     call: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
-    tokio::select! {
-        biased;
-        result = caught(call) => result,
-        () = clock.sleep(time) => Err(Error::Timeout { seconds: time.as_secs() }),
-    }
+    host::within(&**clock, time, caught(call))
+        .await
+        .ok_or(Error::Timeout {
+            seconds: time.as_secs(),
+        })?
 }
 
 /// Runs a call of the library, which panics on some malformed packets. The connection is not used

@@ -410,11 +410,12 @@ pub(super) async fn within<T>(
     what: &'static str,
     work: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
-    tokio::select! {
-        biased;
-        result = work => result,
-        () = clock.sleep(limit) => Err(Error::Timeout { what, seconds: limit.as_secs() }),
-    }
+    host::within(clock, limit, work)
+        .await
+        .ok_or(Error::Timeout {
+            what,
+            seconds: limit.as_secs(),
+        })?
 }
 
 fn invalid(error: io::Error) -> Error {

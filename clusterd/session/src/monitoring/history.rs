@@ -70,7 +70,7 @@ impl Sampler {
         Sampler {
             period: adapter.env.wall_us() / PERIOD_US,
             at: adapter.host.clock.now(),
-            cpu_seconds: host::measure_cpu_seconds(),
+            cpu_seconds: Some(host::measure_cpu_seconds()),
         }
     }
 
