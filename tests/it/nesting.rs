@@ -22,6 +22,9 @@ const LIMITS: [&str; 7] = [
 /// A statement ends so soon after its timeout, also on a busy machine.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
 
+/// A longer script is sent whole, and reaches a limit while it is parsed.
+const CUTS_MAX: usize = 1000;
+
 pub struct Construct([&'static str; 4]);
 
 impl Construct {
@@ -56,6 +59,17 @@ pub async fn node_for_constructs() -> (Node, Sql) {
     (node, sql)
 }
 
+/// Cuts a script before each CREATE, which may use up its timeout and so is timed by itself. Other
+/// statements stay together, to test long requests too.
+fn requests(script: &str) -> impl Iterator<Item = &str> {
+    let cuts = script.match_indices("; create ").map(|(at, _)| at + 1);
+    let is_cut = cuts.clone().count() <= CUTS_MAX;
+    let mut start = 0;
+    cuts.filter(move |_| is_cut)
+        .chain([script.len()])
+        .map(move |end| &script[std::mem::replace(&mut start, end)..end])
+}
+
 /// The SQLSTATE of a text, whose changes are rolled back.
 pub async fn state_within(sql: &Sql, timeout: Duration, text: &str) -> String {
     let begin = format!(
@@ -63,16 +77,20 @@ pub async fn state_within(sql: &Sql, timeout: Duration, text: &str) -> String {
         timeout.as_millis()
     );
     sql.run(&begin).await.expect("a session");
-    let started = Instant::now();
-    let state = sql.state(text).await;
-    let took = started.elapsed();
-    // Each statement of a script has the whole timeout.
-    let earlier = timeout * text.matches(';').count() as u32;
-    assert!(
-        took < earlier + ENDS_WITHIN,
-        "{took:?} for {:.300}",
-        text.trim_start()
-    );
+    let mut state = String::new();
+    for request in requests(text) {
+        let started = Instant::now();
+        state = sql.state(request).await;
+        let took = started.elapsed();
+        assert!(
+            took < ENDS_WITHIN,
+            "{took:?} for {:.300}",
+            request.trim_start()
+        );
+        if state != "00000" {
+            break;
+        }
+    }
     assert_eq!(sql.state("rollback").await, "00000", "after {text:.300}");
     state
 }
