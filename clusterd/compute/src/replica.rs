@@ -202,11 +202,20 @@ impl ReplicaHandle {
                 splits.insert(*shard, snapshot.splits(processes * workers).into());
             }
         }
-        (shared.process.forward)(&ProcessOrder::Command {
-            numbered: numbered.clone(),
-            policy: policy.clone(),
-            splits: splits.clone(),
-        });
+        let order = ProcessOrder::Command {
+            numbered,
+            policy,
+            splits,
+        };
+        (shared.process.forward)(&order);
+        let ProcessOrder::Command {
+            numbered,
+            policy,
+            splits,
+        } = order
+        else {
+            unreachable!("it was built as a command");
+        };
         turn.order(&Order::Command(Arc::new(RoutedCommand {
             numbered,
             snapshots,
