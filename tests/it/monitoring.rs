@@ -2,10 +2,12 @@
 
 use crate::command::clusterd;
 use crate::mesh::{form, sessions};
-use crate::node::{Node, all, column, refusal, run};
-use crate::wait::soon;
+use crate::node::{Node, all, binary, column, patient, refusal, run};
+use crate::wait::{soon, until};
 use harness::Sql;
 use harness::mesh::Mesh;
+use std::time::{Duration, Instant};
+use tokio_postgres::{AsyncMessage, NoTls};
 
 #[test]
 fn every_node_reports_on_the_whole_environment() {
@@ -27,6 +29,7 @@ fn every_node_reports_on_the_whole_environment() {
         let lag = "select lag_seconds from mz_internal.mz_object_lag";
         soon(sql, lag, "0").await;
 
+        let pid = column(&sqls[2], "select pg_backend_pid()").await;
         mesh.node_mut(2).kill9();
         let (dead, events) = (mesh.id(2), "from mz_internal.mz_events");
         let stopped = format!(
@@ -34,6 +37,10 @@ fn every_node_reports_on_the_whole_environment() {
         );
         soon(sql, &stopped, "t").await;
         soon(sql, trips, "2").await;
+        assert_eq!(
+            first_notice(&mesh, &format!("select pg_cancel_backend({pid})")).await,
+            format!("could not send signal to process {pid}: node {dead} does not answer")
+        );
         let once = format!(
             "select count(*) >= 2, count(*) = count(distinct message) {events} where kind = 'election'"
         );
@@ -47,6 +54,71 @@ fn every_node_reports_on_the_whole_environment() {
         assert_eq!(column(sql, sampled).await, "1");
         let own = "select count(distinct node_id) from mz_internal.mz_session_activity";
         assert_eq!(column(sql, own).await, "1");
+    });
+}
+
+async fn first_notice(mesh: &Mesh, statement: &str) -> String {
+    let config = mesh.node(0).target().config();
+    let (client, mut connection) = config.connect(NoTls).await.expect("a session");
+    tokio::select! {
+        biased;
+        message = std::future::poll_fn(|cx| connection.poll_message(cx)) => match message {
+            Some(Ok(AsyncMessage::Notice(notice))) => notice.message().to_owned(),
+            other => panic!("{other:?}"),
+        },
+        done = client.batch_execute(statement) => panic!("no notice: {done:?}"),
+    }
+}
+
+#[test]
+fn below_feature_level_2_a_node_reports_only_on_itself() {
+    run(async {
+        let dir = tempfile::tempdir().expect("a directory");
+        let held = |launch| patient(launch).args(&["--hold-level", "1"]);
+        let mesh = Mesh::form_with(&binary(), dir.path(), 3, held)
+            .await
+            .expect("a mesh");
+        let sqls = sessions(&mesh).await;
+        let nodes = "select distinct node_id from mz_internal.mz_session_activity";
+        assert_eq!(column(&sqls[0], nodes).await, mesh.id(0).to_string());
+    });
+}
+
+#[test]
+fn the_metric_of_hydrated_replicas_leaves_out_a_silent_node() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let sql = mesh.sql(0).await.expect("a session");
+        // PROCESSES is refused until the nodes have agreed on the feature level.
+        soon(&sql, "create cluster c (processes 3)", "").await;
+        let hydrated = |place: usize| {
+            let metrics = mesh.node(place).metrics().expect("metrics");
+            metrics
+                .get("clusterd_hydrated_replicas{cluster=\"c\"}")
+                .copied()
+        };
+        let mut leader = None;
+        until("it is hydrated", async || {
+            leader = (0..3).find(|place| hydrated(*place) == Some(1.0));
+            leader.is_some()
+        })
+        .await;
+        let leader = leader.expect("found");
+        // The leader has a connection of its own only with process 0.
+        let other = format!(
+            "select min(node) from mz_internal.mz_cluster_replica_processes
+            where cluster = 'c' and process > 0 and node <> {}",
+            mesh.id(leader)
+        );
+        let other = column(&sql, &other).await.parse().expect("an id");
+        let silent = mesh.place(other).expect("a node");
+        mesh.pause(silent);
+        let paused = Instant::now();
+        until("it is not", async || hydrated(leader) == Some(0.0)).await;
+        let took = paused.elapsed();
+        mesh.resume(silent);
+        // Its connections time out later.
+        assert!(took < Duration::from_secs(8), "{took:?}");
     });
 }
 

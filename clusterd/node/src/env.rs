@@ -12,7 +12,7 @@ pub mod clocks;
 pub mod commit;
 mod growth;
 mod leader;
-mod reports;
+pub mod reports;
 mod serve;
 pub mod steering;
 mod time;
@@ -240,7 +240,7 @@ pub struct Env {
     /// Commits the transactions of other gateways while this node leads.
     committer: OnceLock<Committer>,
     write_locks: write_locks::WriteLocks,
-    silent: reports::SilentNodes,
+    pub(crate) neighbours: reports::NeighbourTable,
 }
 
 impl Env {
@@ -266,7 +266,7 @@ impl Env {
             told: AtomicU64::new(0),
             committer: OnceLock::new(),
             write_locks: write_locks::WriteLocks::new(),
-            silent: reports::SilentNodes::default(),
+            neighbours: reports::NeighbourTable::default(),
         });
         // Must be done before any candidate can ask for this node's vote.
         env.follow_level();

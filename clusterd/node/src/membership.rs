@@ -14,4 +14,4 @@ pub mod neighbours;
 pub mod placement;
 pub mod seek;
 
-pub use neighbours::{Neighbour, Neighbours};
+pub use neighbours::Neighbours;

@@ -2,8 +2,8 @@
 //! CLUSTERs and network links.
 
 use catalog::Catalog;
+use node::env::reports::Neighbour;
 use node::lead::{GroupInfo, ProcessState};
-use node::membership::Neighbour;
 use protocol::cluster::ReplicaProgress;
 use raft::{GroupStatus, Progress};
 use repr::{Datum, GlobalId, NodeId, PgTimestamp, ReplicaId, RowArena};
@@ -114,20 +114,12 @@ pub(super) fn replica_statuses(adapter: &Adapter, state: &State, table: &mut Tab
     let progress = progress.iter().flat_map(|led| &led.replicas);
     let progress: BTreeMap<ReplicaId, &ReplicaProgress> =
         progress.map(|of| (of.replica, of)).collect();
-    let known = adapter.neighbours.known();
-    let is_down = |node: &NodeId| known.get(node).is_some_and(|of| of.silent_since.is_some());
     for (cluster, info) in adapter.clusters.leader_reports() {
         let leaving: BTreeMap<ReplicaId, Leaving> = state.leaving(cluster).collect();
         let workers = state.catalog().clusters.get(&cluster).map(|c| c.workers);
         for replica in info.replicas {
             let of = progress.get(&replica.replica);
-            // The leader learns of a dead node only when a connection times out.
-            let is_up = !state
-                .replica_nodes(cluster, replica.replica)
-                .iter()
-                .any(is_down);
-            let hydrated = of.map(|of| if is_up { of.hydrated } else { 0 });
-            let is_there = of.map(|of| is_up && of.ready && of.hydrated == of.dataflows);
+            let is_there = of.map(|of| of.ready && of.hydrated == of.dataflows);
             let leaves = leaving.get(&replica.replica);
             let workers = leaves.map(|leaves| leaves.workers).or(workers);
             table.add(&[
@@ -137,7 +129,7 @@ pub(super) fn replica_statuses(adapter: &Adapter, state: &State, table: &mut Tab
                 ("ready", Datum::Bool(replica.ready)),
                 ("hydrated", is_there.map_or(Datum::Null, Datum::Bool)),
                 ("dataflows", maybe(of.map(|of| of.dataflows))),
-                ("hydrated_dataflows", maybe(hydrated)),
+                ("hydrated_dataflows", maybe(of.map(|of| of.hydrated))),
                 ("workers", maybe(workers.map(u64::from))),
                 ("leaves", Datum::Bool(leaves.is_some())),
             ]);

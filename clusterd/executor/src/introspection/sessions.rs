@@ -8,9 +8,9 @@ use catalog::{Catalog, ItemKind};
 use planner::statement::rights::Authorizer;
 use protocol::monitoring::{SessionReport, Wait};
 use repr::error::Result;
-use repr::{Datum, GlobalId, Notice, PgTimestamp, RoleId, SqlState};
+use repr::{Datum, GlobalId, NodeId, Notice, PgTimestamp, RoleId, SqlState};
 use session::Session;
-use session::monitoring::reports::{self, Reports};
+use session::monitoring::reports::{self, NoAnswer, Reports};
 use session::rights::check_cancels;
 use state::lock::LockObject;
 use std::collections::BTreeMap;
@@ -24,13 +24,22 @@ pub(super) const HIDDEN: &str = "<insufficient privilege>";
 /// `pg_cancel_backend` and `pg_terminate_backend`.
 pub(crate) async fn signal(session: &mut Session, pid: i32, terminate: bool) -> Result<bool> {
     let adapter = &session.adapter;
-    if let Some((node, other)) = reports::find_session(adapter, pid).await {
-        check_cancels(adapter, &session.context, &other.user, terminate)?;
-        if reports::signal(adapter, node, pid, terminate).await {
-            return Ok(true);
+    let signalled = match reports::find_session(adapter, pid).await {
+        Ok(Some((node, other))) => {
+            check_cancels(adapter, &session.context, &other.user, terminate)?;
+            reports::signal(adapter, node, pid, terminate).await
         }
-    }
-    let message = format!("PID {pid} is not a PostgreSQL server process");
+        Ok(None) => Ok(false),
+        Err(silent) => Err(silent),
+    };
+    // Only warnings, as in PostgreSQL: a query that signals many sessions goes on.
+    let message = match signalled {
+        Ok(true) => return Ok(true),
+        Ok(false) => format!("PID {pid} is not a PostgreSQL server process"),
+        Err(NoAnswer(NodeId(node))) => {
+            format!("could not send signal to process {pid}: node {node} does not answer")
+        }
+    };
     session
         .messages
         .notice(Notice::warning(SqlState::WARNING, message));

@@ -2,27 +2,38 @@
 
 use super::Env;
 use bytes::Bytes;
+use host::Instant;
 use mesh::Message;
 use parking_lot::Mutex;
+use protocol::NodeInfo;
 use repr::NodeId;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a silent node is waited for. It is still asked, because it may just have come back.
 const SILENT_WITHIN: Duration = Duration::from_millis(100);
 
-/// The nodes that have not answered their last health check.
-#[derive(Default)]
-pub(super) struct SilentNodes(Mutex<BTreeSet<NodeId>>);
+/// The state of another node.
+#[derive(Clone, Debug)]
+pub struct Neighbour {
+    /// When it stopped answering; `None` if it answered the last request.
+    pub silent_since: Option<Instant>,
+    /// Round trip of its last answer.
+    pub round_trip: Option<Duration>,
+    /// Its last answer.
+    pub info: Option<NodeInfo>,
+}
+
+/// The results of the health checks, which `membership` makes.
+pub(crate) type NeighbourTable = Mutex<BTreeMap<NodeId, Neighbour>>;
 
 impl Env {
-    pub(crate) fn set_silent(&self, node: NodeId, is_silent: bool) {
-        let mut silent = self.silent.0.lock();
-        if is_silent {
-            silent.insert(node);
-        } else {
-            silent.remove(&node);
-        }
+    /// Whether the node has not answered its last health check.
+    pub(crate) fn is_silent(&self, node: NodeId) -> bool {
+        let neighbours = self.neighbours.lock();
+        neighbours
+            .get(&node)
+            .is_some_and(|of| of.silent_since.is_some())
     }
 
     /// A node's answer. Gives up after `within`, or soon after the node has failed a health check.
@@ -35,7 +46,7 @@ impl Env {
         let silent = async {
             loop {
                 self.host.clock.sleep(SILENT_WITHIN).await;
-                if self.silent.0.lock().contains(&node) {
+                if self.is_silent(node) {
                     break;
                 }
             }

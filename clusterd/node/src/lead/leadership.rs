@@ -249,18 +249,23 @@ impl Lead {
 
     /// The progress of the replicas, and the members of the group.
     pub fn progress(&self, members: Vec<NodeId>) -> LedCluster {
+        let env = &self.shared.env;
+        let state = env.storage().view();
         let placed = self.placed.lock().clone();
         let (catalog_version, hydration) = &*self.hydration.lock();
         let is_ready = |replica| hydration.get(replica).is_some_and(|of| of.ready);
         let all_ready = placed.keys().all(is_ready);
         let there = placed.iter().map(|(replica, node)| {
             let of = hydration.get(replica).copied().unwrap_or_default();
+            // The controller learns of a dead node only when a connection times out.
+            let nodes = state.replica_nodes(self.cluster, *replica);
+            let is_down = nodes.iter().any(|node| env.is_silent(*node));
             ReplicaProgress {
                 replica: *replica,
                 node: *node,
-                ready: of.ready,
+                ready: of.ready && !is_down,
                 dataflows: of.dataflows as u64,
-                hydrated: of.hydrated as u64,
+                hydrated: if is_down { 0 } else { of.hydrated as u64 },
                 // While some replica has not reported, it is unknown what it can answer.
                 level: of.is_complete() || all_ready && of.is_level(),
             }

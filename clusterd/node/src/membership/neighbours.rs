@@ -7,6 +7,7 @@
 
 use crate::env::Env;
 use crate::env::clocks::Reading;
+use crate::env::reports::Neighbour;
 use bytes::Bytes;
 use host::{BoxFuture, Host, Instant};
 use mesh::{Message, Request, Transport};
@@ -30,17 +31,6 @@ const SUPPORT_WITHIN: Duration = Duration::from_secs(2);
 /// An answer that takes longer is not used for measuring the clock.
 const ANSWER_WITHIN: Duration = Duration::from_millis(400);
 
-/// The state of another node.
-#[derive(Clone, Debug)]
-pub struct Neighbour {
-    /// When it stopped answering; `None` if it answered the last request.
-    pub silent_since: Option<Instant>,
-    /// Round trip of its last answer.
-    pub round_trip: Option<Duration>,
-    /// Its last answer.
-    pub info: Option<NodeInfo>,
-}
-
 /// All other nodes of ENV's group.
 pub struct Neighbours {
     env: Arc<Env>,
@@ -48,7 +38,6 @@ pub struct Neighbours {
     transport: Arc<dyn Transport>,
     draining: watch::Receiver<bool>,
     fatal: raft::FatalHook,
-    known: Mutex<BTreeMap<NodeId, Neighbour>>,
     /// For each node whose state differs from this node's: since when no other node has confirmed
     /// this node's state.
     alone: Mutex<BTreeMap<NodeId, Instant>>,
@@ -82,7 +71,6 @@ impl Neighbours {
             transport: Arc::clone(&transport),
             draining,
             fatal,
-            known: Mutex::default(),
             alone: Mutex::default(),
             pings: Mutex::default(),
         });
@@ -97,7 +85,7 @@ impl Neighbours {
 
     /// The current state of each node.
     pub fn known(&self) -> BTreeMap<NodeId, Neighbour> {
-        self.known.lock().clone()
+        self.env.neighbours.lock().clone()
     }
 
     /// The median round trip of pings on a lane in the last half minute. Pings need no processing,
@@ -141,7 +129,10 @@ impl Neighbours {
                 .map(|id| NodeId(*id))
                 .filter(|id| *id != own)
                 .collect();
-            self.known.lock().retain(|id, _| others.contains(id));
+            self.env
+                .neighbours
+                .lock()
+                .retain(|id, _| others.contains(id));
             self.env.clocks().retain(&others);
             self.pings.lock().retain(|(id, _), _| others.contains(id));
             let asks = others.iter().map(|node| self.ask(*node));
@@ -172,8 +163,7 @@ impl Neighbours {
             }
             self.compare(node, info);
         }
-        self.env.set_silent(node, info.is_none());
-        let mut known = self.known.lock();
+        let mut known = self.env.neighbours.lock();
         let neighbour = known.entry(node).or_insert(Neighbour {
             silent_since: None,
             round_trip: None,
@@ -201,7 +191,7 @@ impl Neighbours {
         };
         let others: Vec<Option<Mark>> = {
             let members = self.env.group().status().borrow().members.clone();
-            let known = self.known.lock();
+            let known = self.env.neighbours.lock();
             let others = members.into_keys().map(NodeId);
             let others = others.filter(|other| *other != node && *other != self.env.node());
             let mark = |other| known.get(&other)?.info.as_ref()?.hash;

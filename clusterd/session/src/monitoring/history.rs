@@ -62,7 +62,7 @@ impl SampleLog {
 pub(super) struct Sampler {
     period: u64,
     at: Instant,
-    cpu_seconds: Option<f64>,
+    cpu_seconds: f64,
 }
 
 impl Sampler {
@@ -70,7 +70,7 @@ impl Sampler {
         Sampler {
             period: adapter.env.wall_us() / PERIOD_US,
             at: adapter.host.clock.now(),
-            cpu_seconds: Some(host::measure_cpu_seconds()),
+            cpu_seconds: host::measure_cpu_seconds(),
         }
     }
 
@@ -103,11 +103,8 @@ impl Sampler {
             lag_seconds: clusters
                 .lag_here(monitor.settled())
                 .map(|lag| lag.as_secs_f64()),
-            cpu_cores: self
-                .cpu_seconds
-                .zip(before.cpu_seconds)
-                .map(|(now, then)| (now - then) / seconds),
-            cpu_seconds: self.cpu_seconds,
+            cpu_cores: Some((self.cpu_seconds - before.cpu_seconds) / seconds),
+            cpu_seconds: Some(self.cpu_seconds),
             resident_bytes: Memory::of_this_machine().resident_bytes(),
             memory_limit_bytes: Some(clusters.memory_limit_bytes())
                 .filter(|limit| *limit != u64::MAX),

@@ -33,6 +33,9 @@ pub struct Reports {
     pub locks: LockReport,
 }
 
+/// The node that has not answered in time.
+pub struct NoAnswer(pub NodeId);
+
 /// The lists with which the nodes answer.
 pub async fn collect<T: DeserializeOwned>(
     adapter: &Adapter,
@@ -54,23 +57,43 @@ pub async fn reset_statements(adapter: &Adapter) -> Vec<NodeId> {
         .collect()
 }
 
-/// The session with this pid, if it exists and its node answers.
-pub async fn find_session(adapter: &Adapter, pid: i32) -> Option<(NodeId, SessionReport)> {
+/// The session with this pid, if it exists.
+///
+/// # Errors
+/// If a node that may have it does not answer.
+pub async fn find_session(
+    adapter: &Adapter,
+    pid: i32,
+) -> Result<Option<(NodeId, SessionReport)>, NoAnswer> {
     let mut nodes = nodes(adapter);
     nodes.retain(|node| slot_of_node(*node) == slot_of_pid(pid));
     let answers =
         ask_each::<Vec<SessionReport>>(adapter, nodes, MonitorCall::Sessions { pid: Some(pid) })
             .await;
-    answers
-        .into_iter()
-        .find_map(|(node, found)| Some((node, found?.pop()?)))
+    let mut missing = Ok(None);
+    for (node, answer) in answers {
+        match answer.map(|mut found| found.pop()) {
+            Some(Some(session)) => return Ok(Some((node, session))),
+            Some(None) => {}
+            None => missing = Err(NoAnswer(node)),
+        }
+    }
+    missing
 }
 
-/// Cancels a session's statement, or ends the session. Returns whether its node has confirmed that.
-pub async fn signal(adapter: &Adapter, node: NodeId, pid: i32, terminate: bool) -> bool {
+/// Cancels a session's statement, or ends the session. Returns whether the session exists.
+///
+/// # Errors
+/// If its node does not answer.
+pub async fn signal(
+    adapter: &Adapter,
+    node: NodeId,
+    pid: i32,
+    terminate: bool,
+) -> Result<bool, NoAnswer> {
     ask(adapter, node, MonitorCall::Signal { pid, terminate })
         .await
-        .unwrap_or(false)
+        .ok_or(NoAnswer(node))
 }
 
 fn nodes(adapter: &Adapter) -> Vec<NodeId> {
