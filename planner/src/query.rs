@@ -903,13 +903,17 @@ pub fn root_relation(
     qcx: &QueryContext<'_>,
     query: &Query,
 ) -> Result<(Hir, RelationDesc), SqlError> {
-    let (mut hir, scope) = ordered_relation(qcx, query)?;
+    ordered_relation(qcx, query).map(without_sort_keys)
+}
+
+/// Drops the columns that [`ordered_relation`] has added.
+pub(crate) fn without_sort_keys((mut hir, scope): (Hir, Scope)) -> (Hir, RelationDesc) {
     let width = scope.columns.len();
     let desc = scope.named_columns();
     if desc.arity() < width {
         hir = hir.project((0..desc.arity()).collect());
     }
-    Ok((hir, desc))
+    (hir, desc)
 }
 
 /// The same with its order. Sort keys that are not among its columns follow them, without names.

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use futures::{SinkExt, StreamExt};
 use harness::mesh::Mesh;
+use harness::server::http_post;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -11,7 +12,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use crate::node::{Node, all, binary, column, patient, run};
-use crate::wait::soon;
+use crate::wait::{soon, until};
 
 /// The whole response.
 async fn request(at: SocketAddr, line: &str, host: &str, origin: &str, body: &str) -> String {
@@ -409,5 +410,65 @@ fn a_live_query_is_shared_within_a_role_until_its_view_is_dropped() {
         assert_eq!(news(&mut second).await, json!([[1, "8"]]));
         all(&sql, &["drop materialized view v"]).await;
         assert_eq!(news(&mut second).await, "relation \"v\" was dropped");
+    });
+}
+
+#[test]
+fn a_cookie_expires() {
+    run(async {
+        let node = Node::start_with(|launch| launch.args(&["--fault-injection"]));
+        let at = node.server.http_addr();
+        let cookie = sign_in(at, json!({})).await.expect("trusted");
+        let mut page = Page::open(at, &cookie).await.expect("admitted");
+        let drift = |ppm: u64| {
+            let answer = http_post(at, "/faults", &format!("clock drift_ppm={ppm}"));
+            assert_eq!(answer.expect("an answer").0, 200);
+        };
+        // A node ignores a clock that jumps. This one runs twelve hours a second.
+        drift(43_200_000_000);
+        until("the cookie is void", async || {
+            Page::open(at, &cookie).await.err() == Some(json!("28000"))
+        })
+        .await;
+        drift(0);
+        assert_eq!(page.next().await["error"]["code"], "28000");
+        Page::of(&node, "clusterd").await;
+    });
+}
+
+#[test]
+fn a_watch_in_another_database_needs_the_right_to_connect() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        all(&sql, &["create database annex", "create role ann login"]).await;
+        let mut page = Page::of(&node, "ann").await;
+        let query = "select current_database()";
+        page.send(
+            json!({ "type": "watch", "id": 1, "sql": query, "everyMs": 500, "database": "annex" }),
+        )
+        .await;
+        assert_eq!(page.next().await["rows"], json!([["annex"]]));
+        assert_eq!(
+            page.watch(2, query, 500).await["rows"],
+            json!([["clusterd"]])
+        );
+        all(&sql, &["revoke connect on database annex from public"]).await;
+        assert_eq!(page.next().await["error"]["code"], "42501");
+    });
+}
+
+#[test]
+fn a_watch_computes_no_rows_beyond_its_limit() {
+    run(async {
+        let node = Node::start();
+        node.sql_after("create table t as select generate_series(1, 20000) as a")
+            .await;
+        let mut page = Page::of(&node, "clusterd").await;
+        // Together they are larger than a result may be.
+        let reply = page
+            .watch(1, "select repeat('x', 100000 + a) from public.t", 60_000)
+            .await;
+        assert_eq!(reply["truncated"], true, "{}", reply["error"]);
     });
 }

@@ -35,6 +35,19 @@ impl Client {
         Ok((client, session))
     }
 
+    /// The same user in another database, whose login rules and privileges apply to each session.
+    pub fn in_database(&self, database: String) -> Client {
+        Client {
+            adapter: Arc::clone(&self.adapter),
+            ticket: self.ticket.clone(),
+            start: SessionStart {
+                database: Some(database.clone()),
+                ..self.start.clone()
+            },
+            database,
+        }
+    }
+
     pub fn role(&self) -> RoleId {
         self.ticket.role()
     }

@@ -85,7 +85,10 @@ impl Jobs {
                 id,
                 query,
                 every_ms,
+                database,
             } => {
+                let elsewhere = database.map(|name| Arc::new(client.in_database(name)));
+                let client = elsewhere.as_ref().unwrap_or(client);
                 let (shared, interval) = (
                     Arc::clone(&self.shared.watches),
                     Duration::from_millis(every_ms),

@@ -222,8 +222,9 @@ fn reply(event: Event) -> Reply {
     match event {
         Event::Start {
             columns,
+            order,
             resumed: _,
-        } => Reply::Start { columns },
+        } => Reply::Start { columns, order },
         Event::Changes(changes) => Reply::Changes {
             changes: changes.into_iter().map(shortened).collect(),
         },

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use repr::{SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use web::feed::Change;
+use web::feed::{Change, ColumnOrder};
 
 /// Chosen by the page, and repeated in each reply.
 pub type RequestId = u64;
@@ -23,6 +23,8 @@ pub enum Request {
         #[serde(flatten)]
         query: Query,
         every_ms: u64,
+        /// By default that of the socket.
+        database: Option<String>,
     },
     /// Answered by `Start`, then `Changes` and `Progress`, until `End` or `Error`. After another
     /// `Start`, all rows come again.
@@ -85,6 +87,7 @@ pub enum Reply {
     Error(Value),
     Start {
         columns: Vec<Value>,
+        order: Vec<ColumnOrder>,
     },
     Changes {
         changes: Vec<KeyedChange>,

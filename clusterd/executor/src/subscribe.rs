@@ -87,6 +87,7 @@ pub async fn subscribe(
         batch: None,
         changes: None,
         desc: Arc::new(plan.output_desc()),
+        order_by: plan.order_by.clone(),
         up_to,
         clock: Arc::clone(&session.adapter.host.clock),
         ready: VecDeque::new(),

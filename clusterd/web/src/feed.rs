@@ -18,6 +18,8 @@ use syntax::ast::{AsOf, OptionValue, Statement, WithOption};
 use syntax::parse::Parsed;
 use tokio::sync::mpsc;
 
+pub use plan::mir::ColumnOrder;
+
 /// An event with changes is sent when it has this size, or when no more are at hand.
 const EVENT_BYTES: usize = 64 * 1024;
 /// The columns of a subscription before those of its query: timestamp, whether it is progress,
@@ -27,6 +29,7 @@ const OWN_COLUMNS: usize = 3;
 pub enum Event {
     Start {
         columns: Vec<serde_json::Value>,
+        order: Vec<ColumnOrder>,
         resumed: bool,
     },
     Changes(Vec<Change>),
@@ -119,6 +122,7 @@ impl EventFeed {
         let columns = values::columns(&desc).split_off(OWN_COLUMNS);
         send(Event::Start {
             columns,
+            order: self.subscription.order_by.clone(),
             resumed: self.resumed,
         })
         .await;

@@ -104,9 +104,11 @@ fn last_event(request: &Request<()>) -> Result<Option<Timestamp>> {
 
 fn encode(next: Event) -> String {
     match next {
-        Event::Start { columns, resumed } => {
-            event("start", &json!({ "columns": columns, "resumed": resumed }))
-        }
+        Event::Start {
+            columns,
+            order: _,
+            resumed,
+        } => event("start", &json!({ "columns": columns, "resumed": resumed })),
         Event::Changes(changes) => event("changes", &json!(changes)),
         Event::Progress(time) => {
             let progress = event("progress", &json!({ "timestamp": time.to_string() }));

@@ -118,6 +118,9 @@ pub struct SubscribePlan {
     pub mir: Mir,
     /// The columns of the relation. Those of the answer come from [`SubscribePlan::output_desc`].
     pub desc: RelationDesc,
+    /// The query's ORDER BY up to the first term that is not in `desc`, for a client that shows the
+    /// rows. Changes are not sorted by it.
+    pub order_by: Vec<plan::mir::ColumnOrder>,
     pub snapshot: bool,
     pub progress: bool,
     pub as_of: Option<AsOfPlan>,

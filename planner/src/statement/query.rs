@@ -15,7 +15,7 @@ use crate::query::from::any_time::read_at_any_time;
 use crate::query::function::sequence_fn::sequence_use;
 use crate::query::needs::note_read;
 use crate::query::select::locking::{allow_locks, take_locked_rows};
-use crate::query::{self, QueryContext, relation_hir, root_in_order, root_relation};
+use crate::query::{self, QueryContext, relation_hir, root_in_order};
 use crate::scope::Scope;
 use crate::session::SessionView;
 use crate::statement;
@@ -23,6 +23,7 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::ItemKind;
 use plan::ScalarExpr;
+use plan::mir::ColumnOrder;
 use repr::{SqlError, SqlState, SqlType};
 use syntax::ast::sql::{Expr, Ident};
 use syntax::ast::{
@@ -153,7 +154,7 @@ pub(super) fn plan_subscribe(
         if subscribe.as_of.is_some() {
             read_at_any_time(planner);
         }
-        let (mir, desc) = subscribed(scx.session, planner, &subscribe.relation)?;
+        let (mir, desc, order_by) = subscribed(scx.session, planner, &subscribe.relation)?;
         let as_of = as_of(planner, subscribe.as_of.as_ref())?;
         let up_to = subscribe
             .up_to
@@ -163,6 +164,7 @@ pub(super) fn plan_subscribe(
         Ok(SubscribePlan {
             mir,
             desc,
+            order_by,
             snapshot,
             progress,
             as_of,
@@ -176,7 +178,7 @@ pub(super) fn plan_subscribe(
             read_at_any_time(planner);
             subscribed(scx.session, planner, &subscribe.relation)
         });
-        plan.unconstrained = again.ok().map(|(mir, _)| mir);
+        plan.unconstrained = again.ok().map(|(mir, ..)| mir);
     }
     Ok(plan)
 }
@@ -185,18 +187,24 @@ fn subscribed(
     session: &SessionView<'_>,
     planner: &QueryContext<'_>,
     relation: &SubscribeRelation,
-) -> Result<(plan::Mir, repr::RelationDesc), SqlError> {
-    let (hir, desc) = match relation {
+) -> Result<(plan::Mir, repr::RelationDesc, Vec<ColumnOrder>), SqlError> {
+    let (hir, desc, order_by) = match relation {
         SubscribeRelation::Name(name) => {
             let name = Name::new(name)?;
             let relation = session.resolve(&name)?;
             let desc = relation.desc().map_err(|e| e.at(name.position))?;
             note_read(planner, relation.id());
-            (relation_hir(&relation, "")?.0, desc)
+            (relation_hir(&relation, "")?.0, desc, vec![])
         }
-        SubscribeRelation::Query(query) => root_relation(planner, query)?,
+        SubscribeRelation::Query(query) => {
+            let (hir, mut scope) = query::ordered_relation(planner, query)?;
+            let order = std::mem::take(&mut scope.order).into_iter();
+            let (hir, desc) = query::without_sort_keys((hir, scope));
+            let order_by = order.take_while(|key| key.column < desc.arity()).collect();
+            (hir, desc, order_by)
+        }
     };
-    Ok((lower(hir)?, desc))
+    Ok((lower(hir)?, desc, order_by))
 }
 
 pub(super) fn explain(

@@ -19,7 +19,7 @@ use std::time::Duration;
 const VERSION: u8 = 1;
 const BYTES_MAX: usize = 1024;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Ticket {
     user: String,
     /// Another role of that name is not meant.

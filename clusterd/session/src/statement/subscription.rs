@@ -42,6 +42,8 @@ pub struct Subscription {
     /// The source of changes. `None` if there cannot be any.
     pub changes: Option<Changes>,
     pub desc: Arc<RelationDesc>,
+    /// See [`planner::plans::SubscribePlan::order_by`].
+    pub order_by: Vec<plan::mir::ColumnOrder>,
     /// UP TO: changes at this time or later are not returned.
     pub up_to: Option<Timestamp>,
     pub clock: Arc<dyn Clock>,

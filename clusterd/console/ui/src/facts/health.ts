@@ -47,13 +47,15 @@ export function errorOf({ error, hint }: Connector) {
   return error ? { message: error, hint } : undefined;
 }
 
+const IS_STOPPED = "status IN ('stalled', 'paused', 'failed')";
+
 export type Connector = RowOf<typeof connectors>;
 export const connectors = query({
   title: "Status of sources and sinks",
   everyMs: 3000,
   sql: `
     SELECT id, source_id, status, error, hint,
-      status IN ('stalled', 'paused', 'failed') AS stopped
+      ${IS_STOPPED} AS stopped
     FROM (
       SELECT id, nullif(source_id, id) AS source_id, status, error, hint
       FROM mz_internal.mz_source_statuses
@@ -61,4 +63,31 @@ export const connectors = query({
       SELECT id, NULL, status, error, hint FROM mz_internal.mz_sink_statuses
     ) c ORDER BY id`,
   columns: { id: text, source_id: text, status: text, error: text, hint: text, stopped: boolean },
+});
+
+export type Trouble = RowOf<typeof troubles>;
+export const troubles = query({
+  title: "Objects with problems, in each other database",
+  everyMs: 5000,
+  sql: `
+    SELECT state, count(*) AS objects, bool_or(seconds >= ${FAR_BEHIND_SECONDS}) AS far
+    FROM (
+      SELECT seconds, CASE
+          WHEN ${IS_STOPPED} THEN 'stopped'
+          WHEN NOT built THEN 'being built'
+          WHEN seconds >= ${BEHIND_SECONDS} THEN 'behind'
+          WHEN seconds IS NULL AND status IS NULL THEN 'stopped'
+        END AS state
+      FROM (SELECT object_id AS id, lag_seconds AS seconds FROM mz_internal.mz_object_lag) l
+        FULL JOIN (
+          SELECT id, status FROM mz_internal.mz_source_statuses
+          UNION ALL
+          SELECT id, status FROM mz_internal.mz_sink_statuses
+        ) c USING (id)
+        LEFT JOIN (
+          SELECT object_id AS id, bool_or(hydrated) AS built
+          FROM mz_internal.mz_hydration_statuses GROUP BY 1
+        ) h USING (id)
+    ) o WHERE state IS NOT NULL GROUP BY 1 ORDER BY 1`,
+  columns: { state: text, objects: number, far: boolean },
 });

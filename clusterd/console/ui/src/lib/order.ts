@@ -1,6 +1,6 @@
 // The order of SQL values, which arrive as text. Times and intervals become microseconds, if they have the default
 // DateStyle and IntervalStyle.
-import type { Column } from "../server/protocol";
+import type { Column, ColumnOrder, Row } from "../server/protocol";
 import { compare, isNumeric, type Sortable } from "./values";
 
 export type Comparator = (a: Sortable, b: Sortable) => number;
@@ -58,4 +58,19 @@ export function orderOf(column: Column): Comparator {
   if (/^(date|time(stamp)?(tz)?)\b/.test(type)) return byKey(momentKey);
   if (/^interval\b/.test(type)) return byKey(intervalKey);
   return /^(uuid|bytea|text|name|character|varchar|bpchar)\b/.test(type) ? byKey(String) : compare;
+}
+
+/** Compares rows by the terms of an ORDER BY, and then by their first column. */
+export function rowOrder(columns: Column[], order: ColumnOrder[]) {
+  const comparators = columns.map(orderOf);
+  const terms = [...order, { column: 0, desc: false, nulls_last: true }];
+  return (a: Row, b: Row): number => {
+    for (const { column, desc, nulls_last } of terms) {
+      const [x, y] = [a[column], b[column]];
+      const ascending = comparators[column]?.(x, y);
+      const isReversed = x === null || y === null ? !nulls_last : desc;
+      if (ascending) return isReversed ? -ascending : ascending;
+    }
+    return 0;
+  };
 }

@@ -13,6 +13,13 @@ export interface Column {
   type: string;
 }
 
+/** A term of ORDER BY. */
+export interface ColumnOrder {
+  column: number;
+  desc: boolean;
+  nulls_last: boolean;
+}
+
 /** Values as psql shows them. */
 export type Row = (string | null)[];
 
@@ -53,7 +60,7 @@ export type Transaction = "idle" | "open" | "failed";
 
 /** Goes on until it is stopped, and may be sent again on another socket. */
 export type StreamRequest =
-  | { type: "watch"; sql: string; params: string[]; everyMs: number }
+  | { type: "watch"; sql: string; params: string[]; everyMs: number; database?: string }
   | { type: "subscribe"; sql: string; shared: boolean };
 
 /** May change data, so it is never repeated. */
@@ -65,7 +72,7 @@ export type Answer =
   | Result
   | Notice
   | { type: "error"; error: SqlError }
-  | { type: "start"; columns: Column[] }
+  | { type: "start"; columns: Column[]; order: ColumnOrder[] }
   | { type: "changes"; changes: Change[] }
   | { type: "progress" }
   | { type: "end" }

@@ -55,6 +55,18 @@ scenario("a hidden tab has no connection, and catches up when it is shown", asyn
   await tab.sees("cannot have AS OF");
 });
 
+scenario("live rows follow the query's ORDER BY", async (tab) => {
+  await environment.run(
+    "CREATE TABLE scores (who text, n int)",
+    "INSERT INTO scores VALUES ('a', 9), ('b', 10), ('c', NULL), ('d', 9)",
+  );
+  await tab.open("live");
+  await tab.submit("SELECT who, n + 1 FROM scores ORDER BY n + 1 DESC NULLS LAST, 1 DESC");
+  await tab.sees(/b 11 +d 10 +a 10 +c NULL/, "Rows");
+  await tab.submit("SELECT * FROM scores ORDER BY n DESC, md5(who) LIMIT 2");
+  await tab.sees(/c NULL +b 10/, "Rows");
+});
+
 scenario("the tutorial leads to a view that changes, and cleans up", async (tab) => {
   await tab.open("start");
   await tab.sees('psql "postgresql://clusterd@127.0.0.1:');

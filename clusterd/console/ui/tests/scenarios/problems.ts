@@ -7,7 +7,7 @@ const anyLag = async (condition: string) =>
 scenario("the overview and the editor name views that fail or are behind", async (tab, context) => {
   context.after(() => environment.run("DROP CLUSTER slow CASCADE"));
   await tab.open("overview");
-  await tab.sees("nothing in database clusterd has stopped", "Problems");
+  await tab.sees("nothing in your databases has stopped", "Problems");
   await environment.run(
     "CREATE TABLE divisors (v int)",
     "CREATE MATERIALIZED VIEW ratios AS SELECT 10 / v FROM divisors",
@@ -50,4 +50,23 @@ scenario("a view that was stopped for its memory is a problem, and its page has 
   await tab.sees("Out of memory");
   await tab.open("inside", { name: "bulky" });
   await tab.sees(/Inside this.*Out of memory/);
+
+  await environment.run("CREATE DATABASE healthy");
+  await tab.open("overview", { db: "healthy" });
+  await tab.sees("In database clusterd, 1 object is stopped", "Problems");
+  await tab.region("Problems").locator(".callout", { hasText: "is stopped" }).getByRole("link").click();
+  await tab.sees("view bulky reports no progress", "Problems");
+});
+
+scenario("a view over a stopped source is not current", async (tab, context) => {
+  context.after(() => environment.run("DROP CLUSTER idle CASCADE"));
+  // Its replica needs more nodes than there are.
+  await environment.run(
+    "CREATE CLUSTER idle (PROCESSES 4, REPLICATION FACTOR 1)",
+    "CREATE SOURCE ticks IN CLUSTER idle FROM LOAD GENERATOR COUNTER",
+    "CREATE VIEW all_ticks AS TABLE ticks",
+    "CREATE MATERIALIZED VIEW tick_count AS SELECT count(*) FROM all_ticks",
+  );
+  await tab.open("catalog", { name: "tick_count" });
+  await tab.sees("A source that feeds it has stopped");
 });

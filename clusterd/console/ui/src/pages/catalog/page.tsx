@@ -20,7 +20,7 @@ import { useWatch } from "../../server/watch";
 import { Graph } from "./graph";
 import { ObjectList, useSizes } from "./list";
 import { Lookup } from "./lookup";
-import { NO_PROGRESS, statusBadge, useStatuses } from "./status";
+import { NO_PROGRESS, SOURCE_STOPPED, statusBadge, useStatuses } from "./status";
 
 export function CatalogPage({ params, hello }: PageProps) {
   const name = selectedName(params);
@@ -41,7 +41,7 @@ function Details({ object, all }: { object: CatalogObject; all: CatalogObject[] 
   const privileges = useWatch(privilegesOn(object));
   const comment = useWatch(commentOn(object)).rows[0]?.comment;
   // A read of a view that is behind or being built would wait. One that was stopped fails with the reason.
-  const answersAtOnce = status?.tone === "good" || status === NO_PROGRESS;
+  const answersAtOnce = status?.tone === "good" || status === SOURCE_STOPPED || status === NO_PROGRESS;
   const probe = useWatch(object.type === "materialized view" && answersAtOnce ? probeOf(object) : undefined);
   const isRefused = probe.error?.code === NOT_PERMITTED;
   const fails = probe.error && !isRefused;

@@ -1,6 +1,6 @@
 import { useMemo } from "preact/hooks";
 import { Badge, type Tone } from "../../components/feedback";
-import { hasDataflow, type CatalogObject } from "../../facts/catalog";
+import { dependencies, hasDataflow, type CatalogObject } from "../../facts/catalog";
 import {
   BEHIND_SECONDS,
   builds,
@@ -14,6 +14,7 @@ import { duration } from "../../lib/format";
 import type { SqlError } from "../../server/protocol";
 import type { Query } from "../../server/query";
 import { useWatch } from "../../server/watch";
+import { withReaders } from "./neighbourhood";
 
 export interface Status {
   tone: Tone;
@@ -25,6 +26,13 @@ export const NO_PROGRESS: Status = {
   tone: "bad",
   label: "no progress",
   error: { message: "It reports no progress.", hint: NO_PROGRESS_HINT },
+};
+
+/** Lag is measured against a view's tables, so it does not show that these are outdated. */
+export const SOURCE_STOPPED: Status = {
+  tone: "warning",
+  label: "source stopped",
+  error: { message: "A source that feeds it has stopped, so its rows may be outdated." },
 };
 
 /** Plain tables and views have no status: they cannot be behind. */
@@ -39,6 +47,9 @@ export function useStatuses(): StatusOf {
   const lagOf = useById(lags);
   const buildOf = useById(builds);
   const connectorOf = useById(connectors);
+  const stopped = [...(connectorOf?.values() ?? [])].filter((connector) => connector.stopped).map(({ id }) => id);
+  const edges = useWatch(stopped.length > 0 ? dependencies : undefined);
+  const outdated = useMemo(() => new Set(withReaders(stopped, edges.rows)), [connectorOf, edges]);
   return (object) => {
     const connector = connectorOf?.get(object.id);
     const build = buildOf?.get(object.id);
@@ -51,7 +62,7 @@ export function useStatuses(): StatusOf {
     }
     if (connector) return { tone: connector.status === "running" ? "good" : "neutral", label: connector.status, error };
     if (!hasDataflow(object)) return undefined;
-    if (lag !== null) return { tone: "good", label: "current" };
+    if (lag !== null) return outdated.has(object.id) ? SOURCE_STOPPED : { tone: "good", label: "current" };
     return buildOf && lagOf?.has(object.id) ? NO_PROGRESS : { tone: "neutral", label: "unknown" };
   };
 }

@@ -1,9 +1,16 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { count } from "../../lib/format";
-import { orderOf } from "../../lib/order";
+import { rowOrder } from "../../lib/order";
 import { compare, isNumeric, sum } from "../../lib/values";
 import { connection } from "../../server/connection";
-import { sizeError, UNAVAILABLE, type Answer, type Column, type SqlError } from "../../server/protocol";
+import {
+  sizeError,
+  UNAVAILABLE,
+  type Answer,
+  type Column,
+  type ColumnOrder,
+  type SqlError,
+} from "../../server/protocol";
 import { listStatement } from "../../server/watch";
 import { Collection, ROWS_MAX, type Entry } from "./collection";
 import { explained } from "./refusal";
@@ -47,6 +54,7 @@ export function useSubscription(sql: string, stopReason?: SqlError): Snapshot {
 function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => void {
   let snapshot = STARTING;
   let collection = new Collection();
+  let order: ColumnOrder[] = [];
   let redraw: number | undefined;
   let retry: number | undefined;
   const startStream = () => connection.stream({ type: "subscribe", sql, shared: !DEPENDS_ON_START.test(sql) }, receive);
@@ -64,7 +72,7 @@ function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => vo
       if (collection.ready)
         snapshot = {
           ...snapshot,
-          entries: sorted(collection.entries(Date.now()), snapshot.columns),
+          entries: sorted(collection.entries(Date.now()), snapshot.columns, order),
           log: collection.log,
         };
       publish(snapshot);
@@ -77,6 +85,7 @@ function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => vo
         // After a reconnect, the old rows stay on the screen until the new ones are complete.
         const isSame = JSON.stringify(answer.columns) === JSON.stringify(snapshot.columns);
         collection = new Collection();
+        order = answer.order;
         update({ ...(isSame ? snapshot : STARTING), phase: "starting", error: undefined, columns: answer.columns });
         break;
       }
@@ -109,9 +118,9 @@ function subscribe(sql: string, publish: (snapshot: Snapshot) => void): () => vo
   };
 }
 
-function sorted(entries: Entry[], [first]: Column[]): Entry[] {
-  const ascending = first ? orderOf(first) : compare;
-  return entries.sort((a, b) => ascending(a.row[0], b.row[0]) || compare(a.key, b.key));
+function sorted(entries: Entry[], columns: Column[], order: ColumnOrder[]): Entry[] {
+  const compareRows = rowOrder(columns, order);
+  return entries.sort((a, b) => compareRows(a.row, b.row) || compare(a.key, b.key));
 }
 
 function sampleOf(entries: Entry[], columns: Column[]) {

@@ -10,8 +10,9 @@ import {
   type Build,
   type Connector,
   type Lagging,
+  type Trouble,
 } from "../../facts/health";
-import { bytes, duration } from "../../lib/format";
+import { bytes, duration, plural } from "../../lib/format";
 import { displayName, type Name } from "../../lib/sql";
 
 const MEMORY_SHARE_MAX = 0.9;
@@ -26,6 +27,8 @@ export interface Problem {
   object?: Name;
   /** The page that says most about it, if not the catalog. */
   page?: string;
+  /** Another database, whose overview has the details. */
+  database?: string;
 }
 
 export function* nodeProblems(nodes: Node[], samples: Sample[]): Generator<Problem> {
@@ -61,6 +64,13 @@ export function* clusterProblems(clusters: Cluster[], processes: Process[]): Gen
     }
   }
 }
+
+export const databaseProblems = (database: string, troubles: Trouble[]): Problem[] =>
+  troubles.map(({ state, objects, far }) => ({
+    tone: far || state === "stopped" ? "bad" : "warning",
+    text: `in database ${database}, ${plural(objects, "object")} ${objects === 1 ? "is" : "are"} ${state}`,
+    database,
+  }));
 
 interface ObjectFacts {
   objects: CatalogObject[];

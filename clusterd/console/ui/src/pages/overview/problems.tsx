@@ -4,10 +4,11 @@ import * as catalog from "../../facts/catalog";
 import * as dataflows from "../../facts/dataflows";
 import * as health from "../../facts/health";
 import { count, plural, sentence } from "../../lib/format";
-import { objectHref } from "../../lib/route";
+import { href, objectHref } from "../../lib/route";
 import { useStore } from "../../lib/store";
 import { connection } from "../../server/connection";
 import { useWatch } from "../../server/watch";
+import { useOtherDatabases } from "./databases";
 import { clusterProblems, nodeProblems, objectProblems, type Problem } from "./diagnosis";
 import { useReads } from "./reads";
 import type { Environment } from "./topology";
@@ -18,21 +19,22 @@ export function Problems(environment: Environment) {
   const reads = useReads();
   const { problems, error, complete } = useProblems(environment, reads.round?.problems ?? []);
   const [limit, setLimit] = useState(SHOWN_AT_FIRST);
-  const { phase, hello } = useStore(connection.status);
+  const { phase } = useStore(connection.status);
   const verdict =
     complete && phase === "open" ? (
       <Callout tone="good">
-        <strong>Every node answers, and nothing in database {hello?.database} has stopped or is behind.</strong>
+        <strong>Every node answers, and nothing in your databases has stopped or is behind.</strong>
       </Callout>
     ) : (
       <Callout tone="neutral">Looking for problems…</Callout>
     );
   return (
     <section class="stack" aria-label="Problems">
-      {problems.slice(0, limit).map(({ tone, text, hint, object, page }, index) => (
+      {problems.slice(0, limit).map(({ tone, text, hint, object, page, database }, index) => (
         <Callout key={index} tone={tone}>
           <strong>{sentence(text)}</strong> {hint}{" "}
           {object && <a href={objectHref(page ?? "catalog", object)}>Details</a>}
+          {database && <a href={href("overview", { db: database })}>Details</a>}
         </Callout>
       ))}
       {problems.length > limit && (
@@ -63,6 +65,7 @@ function Reads({ round, error, start }: ReturnType<typeof useReads>) {
 
 function useProblems({ nodes, clusters, processes, samples }: Environment, failedReads: Problem[]) {
   const connectors = useWatch(health.connectors);
+  const elsewhere = useOtherDatabases();
   const builds = useWatch(health.builds);
   const lagging = useWatch(health.lagging);
   // A source that has finished has no lag either; its status says whether something is wrong.
@@ -86,8 +89,9 @@ function useProblems({ nodes, clusters, processes, samples }: Environment, faile
     ...clusterProblems(clusters.rows, processes.rows),
     ...failedReads,
     ...(objects.loading ? [] : objectProblems(facts)),
+    ...elsewhere.problems,
   ];
-  const needed = [nodes, clusters, processes, connectors, builds, lagging, ...(needsNames ? [objects] : [])];
+  const needed = [nodes, clusters, processes, connectors, builds, lagging, elsewhere, ...(needsNames ? [objects] : [])];
   return {
     problems: problems.sort((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad")),
     error: needed.find(({ error }) => error)?.error ?? causes.error,
