@@ -18,6 +18,8 @@ use syntax::ast::{AsOf, OptionValue, Statement, WithOption};
 use syntax::parse::Parsed;
 use tokio::sync::mpsc;
 
+pub use plan::mir::ColumnOrder;
+
 /// An event with changes is sent when it has this size, or when no more are at hand.
 const EVENT_BYTES: usize = 64 * 1024;
 /// The columns of a subscription before those of its query: timestamp, whether it is progress,
@@ -27,6 +29,7 @@ const OWN_COLUMNS: usize = 3;
 pub enum Event {
     Start {
         columns: Vec<serde_json::Value>,
+        order: Vec<ColumnOrder>,
         resumed: bool,
     },
     Changes(Vec<Change>),
@@ -45,7 +48,7 @@ pub struct Change {
 }
 
 /// A subscription, and the session that it runs in.
-pub struct Feed {
+pub struct EventFeed {
     session: Session,
     subscription: Subscription,
     /// Whether it goes on where the client has stopped.
@@ -54,13 +57,19 @@ pub struct Feed {
     first: Option<Row>,
 }
 
-impl Feed {
+impl EventFeed {
     /// `after`: the time through which the client has the changes already.
-    pub async fn open(mut session: Session, text: &str, after: Option<Timestamp>) -> Result<Feed> {
+    pub async fn open(
+        mut session: Session,
+        text: &str,
+        after: Option<Timestamp>,
+    ) -> Result<EventFeed> {
         session.set_active(text);
         // An id of the future is from another environment. The stream would be silent until then.
-        let now = session.adapter.read_points.join().await?.ts;
-        let after = after.filter(|after| *after <= now);
+        let after = match after {
+            Some(time) if time <= session.adapter.read_points.join().await?.ts => Some(time),
+            Some(_) | None => None,
+        };
         let mut begun = begin(&mut session, text, after).await;
         let is_compacted =
             after.is_some() && begun.as_ref().is_err_and(|error| error.is_compacted());
@@ -68,7 +77,7 @@ impl Feed {
             begun = begin(&mut session, text, None).await;
         }
         let (subscription, first) = begun?;
-        Ok(Feed {
+        Ok(EventFeed {
             session,
             subscription,
             resumed: after.is_some() && !is_compacted,
@@ -78,7 +87,7 @@ impl Feed {
 
     /// Has it fail when a relation that it reads is dropped.
     #[must_use]
-    pub fn ending_on_drop(mut self) -> Feed {
+    pub fn ending_on_drop(mut self) -> EventFeed {
         if let Some(changes) = &mut self.subscription.changes {
             changes.ends_on_drop = true;
         }
@@ -113,6 +122,7 @@ impl Feed {
         let columns = values::columns(&desc).split_off(OWN_COLUMNS);
         send(Event::Start {
             columns,
+            order: self.subscription.order_by.clone(),
             resumed: self.resumed,
         })
         .await;

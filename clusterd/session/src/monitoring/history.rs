@@ -25,22 +25,22 @@ pub fn count_error() {
     ERRORS.fetch_add(1, Relaxed);
 }
 
-pub(super) struct History {
+pub(super) struct SampleLog {
     /// Statements since the last sample, by [`bucket`].
     latencies: Box<[AtomicU64]>,
     samples: Mutex<VecDeque<Sample>>,
 }
 
-impl Default for History {
+impl Default for SampleLog {
     fn default() -> Self {
-        History {
+        SampleLog {
             latencies: (0..BUCKETS).map(|_| AtomicU64::new(0)).collect(),
             samples: Mutex::default(),
         }
     }
 }
 
-impl History {
+impl SampleLog {
     pub(super) fn count_statement(&self, took: Duration) {
         self.latencies[bucket(took)].fetch_add(1, Relaxed);
     }
@@ -62,7 +62,7 @@ impl History {
 pub(super) struct Sampler {
     period: u64,
     at: Instant,
-    cpu_seconds: Option<f64>,
+    cpu_seconds: f64,
 }
 
 impl Sampler {
@@ -103,11 +103,8 @@ impl Sampler {
             lag_seconds: clusters
                 .lag_here(monitor.settled())
                 .map(|lag| lag.as_secs_f64()),
-            cpu_cores: self
-                .cpu_seconds
-                .zip(before.cpu_seconds)
-                .map(|(now, then)| (now - then) / seconds),
-            cpu_seconds: self.cpu_seconds,
+            cpu_cores: Some((self.cpu_seconds - before.cpu_seconds) / seconds),
+            cpu_seconds: Some(self.cpu_seconds),
             resident_bytes: Memory::of_this_machine().resident_bytes(),
             memory_limit_bytes: Some(clusters.memory_limit_bytes())
                 .filter(|limit| *limit != u64::MAX),
