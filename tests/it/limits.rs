@@ -558,8 +558,11 @@ fn queries_hold_a_part_of_the_nodes_memory() {
     run(async {
         let node = Node::start_with(|launch| launch.args(&["--memory-limit", "512MB"]));
         let sql = node.sql().await;
-        let wide = |rows| format!("select g, repeat('x', 1000) from generate_series(1, {rows}) g");
-        assert_eq!(sql.state(&wide(900_000)).await, "53200");
+        // One partition of a window cannot spill.
+        let wide = |rows| {
+            format!("select lag(repeat('x', 1000) || g) over () from generate_series(1, {rows}) g")
+        };
+        assert_eq!(sql.state(&wide(150_000)).await, "53200");
         assert_eq!(sql.state(&wide(30_000)).await, "00000");
     });
 }

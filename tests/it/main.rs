@@ -88,6 +88,7 @@ mod secrets;
 mod sequences;
 mod small_disk;
 mod source_checks;
+mod spill;
 mod sql;
 mod start;
 mod statement_values;

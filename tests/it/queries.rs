@@ -136,8 +136,8 @@ fn what_is_too_large_for_a_node_is_computed_in_a_cluster() {
         let sql = node
             .sql_after("create table t (k int); insert into t select generate_series(1, 90000)")
             .await;
-        // A quarter of that belongs to queries.
-        let wide = "select count(distinct repeat(md5(k::text), 100)) from t";
+        // A quarter of that belongs to queries, and the distinct values of `max` cannot spill.
+        let wide = "select max(distinct repeat(md5(k::text), 100)) from t";
         let alone = "set clusterd.execution = 'interpreter'";
         assert_eq!(answer(&sql, "auto", wide).await.len(), 1);
         sql.run(alone).await.expect("set");

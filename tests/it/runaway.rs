@@ -101,13 +101,14 @@ fn a_role_has_a_memory_limit_of_its_own() {
         }
         let small = node.server.target().connect_as("small", None).await;
         let small = small.expect("a session");
-        let sort = "select max(a) from (select a from generate_series(1, 300000) a order by a desc limit 299999) s";
-        assert_eq!(column(&sql, sort).await, "300000");
-        assert_eq!(small.state(sort).await, "53200");
+        // One group cannot spill.
+        let group = "select cardinality(array_agg(a)) from generate_series(1, 300000) a";
+        assert_eq!(column(&sql, group).await, "300000");
+        assert_eq!(small.state(group).await, "53200");
         assert_eq!(column(&small, "select 1").await, "1");
         let raise = "set clusterd.memory_limit = 0";
         small.run(raise).await.expect(raise);
-        assert_eq!(column(&small, sort).await, "300000");
+        assert_eq!(column(&small, group).await, "300000");
     });
 }
 

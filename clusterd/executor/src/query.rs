@@ -10,6 +10,7 @@ pub mod past;
 pub(crate) mod read;
 mod read_set;
 mod relations;
+mod spill;
 pub mod view;
 
 use crate::introspection;
@@ -25,7 +26,7 @@ use controller::desired::name_imports;
 use index_reads::IndexReads;
 use inline::InlineBudget;
 use node::lead::{PeekRequest, TransientQuery};
-use once;
+use once::{Answer, Demand};
 use optimizer::optimize::{
     BoundAccess, BoundPath, BoundSelect, Execution, SelectExec, SelectPath, TableAccess,
     is_row_by_row, row_by_row,
@@ -54,6 +55,7 @@ use session::statement::scan::{ScannedRows, TableScan};
 use session::statement::values::with_values;
 use session::transaction::failure::Failure;
 use session::transaction::{Block, Queued, Transaction};
+use spill::SpillScope;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,6 +73,7 @@ pub(crate) struct Budget {
     pub bytes_max: usize,
     /// Whether a query that exceeds the limits can be retried in a CLUSTER.
     pub has_clusters: bool,
+    pub spill_scope: SpillScope,
     /// Takes the measurements of EXPLAIN ANALYZE.
     pub recorder: Option<Arc<Recorder>>,
 }
@@ -87,6 +90,7 @@ const ANY_ANSWER: Budget = Budget {
     rows_max: usize::MAX,
     bytes_max: RESULT_BYTES_MAX as usize,
     has_clusters: true,
+    spill_scope: SpillScope::Operators,
     recorder: None,
 };
 
@@ -95,6 +99,7 @@ const BEFORE_STREAMING: Budget = Budget {
     rows_max: usize::MAX,
     bytes_max: 64 * 1024 * 1024,
     has_clusters: false,
+    spill_scope: SpillScope::Nothing,
     recorder: None,
 };
 
@@ -105,8 +110,20 @@ const WITHOUT_CLUSTER: Budget = Budget {
     rows_max: 2_000_000,
     bytes_max: 256 * 1024 * 1024,
     has_clusters: false,
+    spill_scope: SpillScope::Nothing,
     recorder: None,
 };
+
+/// For an answer that need not be in memory, unless locks or calls work on its rows.
+fn sent_row_by_row(select: &CompiledSelect) -> Budget {
+    if !select.effects.is_empty() {
+        return ANY_ANSWER;
+    }
+    Budget {
+        spill_scope: SpillScope::OperatorsAndAnswer,
+        ..ANY_ANSWER
+    }
+}
 
 /// Runs a SELECT at the read point.
 pub async fn select(
@@ -129,7 +146,12 @@ pub async fn select_set(
 ) -> Result<RowSet, Failure> {
     let desc = Arc::clone(&select.desc);
     let rows = match one_by_one(&session.txn, select, point) {
-        None => select_rows(session, select, params, point).await?,
+        None => {
+            match budgeted_answer(session, select, params, point, &sent_row_by_row(select)).await? {
+                Answer::Memory(rows) => rows,
+                Answer::Disk(rows) => return Ok(RowSet::scanned(desc, *rows, tag)),
+            }
+        }
         Some(OneByOne::Now) => {
             let rows = scan_rows(session, select, params, point)?;
             return Ok(RowSet::scanned(desc, rows, tag));
@@ -286,6 +308,17 @@ async fn budgeted_rows(
     point: &ReadPoint,
     budget: &Budget,
 ) -> Result<Vec<Row>, Failure> {
+    let answer = budgeted_answer(session, select, params, point, budget).await?;
+    Ok(answer.in_memory()?)
+}
+
+async fn budgeted_answer(
+    session: &mut Session,
+    select: &CompiledSelect,
+    params: &Params,
+    point: &ReadPoint,
+    budget: &Budget,
+) -> Result<Answer<Vec<Row>>, Failure> {
     // A retry of the statement must not repeat its side effects, such as `pg_sleep`.
     if !std::mem::replace(&mut session.txn.effects_done, true) {
         for effect in &select.effects {
@@ -311,11 +344,12 @@ async fn budgeted_rows(
     let exec = &select.exec;
     if let Some(locked) = select.effects.iter().find_map(Effect::locked_rows) {
         let rows = locked::select_locked(session, exec, locked, finishing, params, point, budget);
-        return Box::pin(rows).await;
+        return Box::pin(rows).await.map(Answer::Memory);
     }
     let rows = finished_rows(session, exec, finishing, params, point, ts, budget).await?;
     if let Some(steps) = select.effects.iter().find_map(Effect::row_steps) {
-        return Box::pin(rows_in_steps(session, steps, rows, params, point)).await;
+        let rows = rows_in_steps(session, steps, rows.in_memory()?, params, point);
+        return Box::pin(rows).await.map(Answer::Memory);
     }
     let mut effects = select.effects.iter();
     let calls = effects.find_map(|effect| match effect {
@@ -329,8 +363,10 @@ async fn budgeted_rows(
     let Some(calls) = calls else {
         return Ok(rows);
     };
+    let rows = rows.in_memory()?;
     session.txn.history.note_calls(select, &rows);
-    Box::pin(answered_numbers(session, calls, rows, params, point)).await
+    let rows = answered_numbers(session, calls, rows, params, point);
+    Box::pin(rows).await.map(Answer::Memory)
 }
 
 /// The rows of a query with the arguments of its calls of sequences and locks, which are not made.
@@ -342,7 +378,7 @@ pub async fn rows_before_calls(
 ) -> Result<Vec<Row>, Failure> {
     let finishing = finishing(&session.context, select, params, point.ts)?;
     let finishing = finishing.as_ref().unwrap_or(&select.exec.finishing);
-    finished_rows(
+    let answer = finished_rows(
         session,
         &select.exec,
         finishing,
@@ -350,8 +386,8 @@ pub async fn rows_before_calls(
         point,
         None,
         &ANY_ANSWER,
-    )
-    .await
+    );
+    Ok(answer.await?.in_memory()?)
 }
 
 /// The LIMIT of a query.
@@ -375,7 +411,7 @@ async fn finished_rows(
     point: &ReadPoint,
     ts: Option<Timestamp>,
     budget: &Budget,
-) -> Result<Vec<Row>, Failure> {
+) -> Result<Answer<Vec<Row>>, Failure> {
     // What a failed statement has asked for is void.
     session.context.settings.take_asked();
     let rows = rows_within(session, exec, finishing, params, point, ts, budget).await?;
@@ -385,13 +421,18 @@ async fn finished_rows(
     for asked in session.context.settings.take_asked() {
         set_and_report(session, &asked.name, &asked.value, asked.local)?;
     }
+    let rows = match rows {
+        Answer::Memory(rows) => rows,
+        Answer::Disk(finished) => return Ok(Answer::Disk(finished)),
+    };
     let finished = match exec.path {
         SelectPath::Constant { .. } | SelectPath::Table { .. } | SelectPath::Interpret { .. } => {
             finishing.finish_in_order(rows)?
         }
         SelectPath::Peek { .. } | SelectPath::Dataflow { .. } => finishing.finish(rows)?,
     };
-    Ok(gather(finished.map(Ok), &session.cancel, &session.memory)?)
+    let rows = gather(finished.map(Ok), &session.cancel, &session.memory)?;
+    Ok(Answer::Memory(rows))
 }
 
 /// Maximum size of a CLUSTER's answer. It must also fit into the memory that this node has for
@@ -561,7 +602,7 @@ pub async fn read_rows(
     point: &ReadPoint,
     as_of: Option<Timestamp>,
 ) -> Result<Rows, Failure> {
-    rows_within(
+    let answer = rows_within(
         session,
         exec,
         &exec.finishing,
@@ -569,8 +610,8 @@ pub async fn read_rows(
         point,
         as_of,
         &ANY_ANSWER,
-    )
-    .await
+    );
+    Ok(answer.await?.in_memory()?)
 }
 
 /// Returns at least those rows that `finishing` needs.
@@ -582,7 +623,7 @@ async fn rows_within(
     point: &ReadPoint,
     as_of: Option<Timestamp>,
     budget: &Budget,
-) -> Result<Rows, Failure> {
+) -> Result<Answer, Failure> {
     let read_before = &exec.shards & &session.txn.reads.shards;
     let bound = bind_reads(session, exec, params, point, as_of)?;
     let view = match as_of {
@@ -593,14 +634,23 @@ async fn rows_within(
         None => own_view(&session.txn, point),
     };
     match bound.path {
-        BoundPath::Constant { rows } => Ok(rows?),
+        BoundPath::Constant { rows } => Ok(Answer::Memory(rows?)),
         BoundPath::Table {
-            shard, access, mfp, ..
+            table,
+            shard,
+            access,
+            mfp,
         } => {
             let plan = prepared_block(session, &mfp);
-            Ok(read_table(
-                session, &view, shard, &access, &plan, finishing, budget,
-            )?)
+            let read = |budget: &Budget| {
+                read_table(session, &view, shard, &access, &plan, finishing, budget)
+            };
+            Ok(match access {
+                BoundAccess::Lookup { .. } => Answer::Memory(read(budget)?),
+                BoundAccess::Scan => {
+                    spill::scan_table(session, &view, table, &mfp, finishing, budget, read)?
+                }
+            })
         }
         BoundPath::Interpret { mir } => {
             if exec.depends_on.iter().any(|id| id.is_system()) {
@@ -614,7 +664,8 @@ async fn rows_within(
             let wanted = finishing.wanted().or(skips).filter(|_| unordered);
             let visits = read_set::watch_indexes(&session.txn, exec, &read_before, point)
                 .filter(|_| as_of.is_none());
-            let rows = interpret(session, &mir, &view, budget, wanted, visits.as_ref());
+            let demand = budget.demand(wanted, finishing);
+            let rows = interpret(session, &mir, &view, budget, demand, visits.as_ref());
             session.reports = Reports::default();
             match rows {
                 Err(error)
@@ -642,7 +693,7 @@ async fn rows_within(
             mfp,
         } => {
             if keys.as_ref().is_some_and(Vec::is_empty) {
-                return Ok(vec![]);
+                return Ok(Answer::Memory(vec![]));
             }
             let unordered = finishing.order_by.is_empty();
             let catalog = point.state.catalog();
@@ -677,7 +728,7 @@ async fn rows_within(
                 rows = Box::pin(first).await;
             }
             match rows {
-                Ok(rows) => Ok(rows),
+                Ok(rows) => Ok(Answer::Memory(rows)),
                 // The index's dataflow was given up or no longer runs. Plan again without the
                 // index: the table has the same rows.
                 Err(error)
@@ -721,7 +772,7 @@ async fn rows_within(
                 None => clusters.query(cluster, query).await,
             };
             match rows {
-                Ok(rows) => Ok(rows),
+                Ok(rows) => Ok(Answer::Memory(rows)),
                 Err(error) => Err(Box::pin(peek_failure(
                     &session.adapter,
                     &session.context,
@@ -758,7 +809,7 @@ async fn rows_in_cluster(
     point: &ReadPoint,
     budget: &Budget,
     too_large: SqlError,
-) -> Result<Rows, Failure> {
+) -> Result<Answer, Failure> {
     let transient = session.adapter.transient_id();
     let catalog = Arc::clone(point.state.catalog());
     let (planned, _) = with_values(session, &catalog, |values| {
@@ -995,12 +1046,14 @@ pub(crate) fn show_rows(
     let view = own_view(&session.txn, point);
     let catalog = view.state.catalog();
     let ctx = session.context.eval_context(catalog);
+    let spill = ANY_ANSWER.spill(session);
     let env = once::Env {
         relations: &GatewayRelations::new(session, &view, catalog, &ANY_ANSWER),
         ctx: &ctx,
         limits: once::Limits {
             bytes_max: ANY_ANSWER.bytes_max,
             pool: Some(&session.memory),
+            spill: spill.as_ref(),
             check: &|| session.cancel.check(),
         },
         threads: &session.adapter.helpers,
@@ -1009,22 +1062,22 @@ pub(crate) fn show_rows(
     host::block_in_place(|| once::show(mir, settled, &env, see))
 }
 
-/// Computes a plan on this node. With `wanted`, any rows of the result will do, if they are at
-/// least that many.
+/// Computes a plan on this node.
 fn interpret(
     session: &Session,
     mir: &plan::Mir,
     view: &TableView,
     budget: &Budget,
-    wanted: Option<u64>,
+    demand: Demand<'_>,
     visits: Option<&IndexReads>,
-) -> Result<Rows> {
+) -> Result<Answer> {
     let catalog = view.state.catalog();
     let ctx = session.context.eval_context(catalog);
 
     let check = || session.cancel.check();
     let is_small = is_small(mir);
     let pool = (!is_small).then_some(&session.memory);
+    let spill = pool.and_then(|_| budget.spill(session));
     let time = Some(view.ts);
     let by_reference = |relations: GatewayRelations<'_>| {
         let limits = eval::Limits {
@@ -1039,10 +1092,11 @@ fn interpret(
             limits,
             time,
         };
-        eval::eval_in_order(mir, &env)
+        eval::eval_in_order(mir, &env).map(Answer::Memory)
     };
     let once = |relations: GatewayRelations<'_>| {
         let limits = once::Limits {
+            spill: spill.as_ref(),
             bytes_max: budget.bytes_max,
             pool,
             check: &check,
@@ -1055,8 +1109,8 @@ fn interpret(
             time,
         };
         match &budget.recorder {
-            Some(recorder) => recorder.run_once(mir, wanted, &env),
-            None => once::run(mir, wanted, &env),
+            Some(recorder) => recorder.run_once(mir, demand, &env),
+            None => once::run(mir, demand, &env),
         }
     };
     let evaluate = |inline: Option<&InlineBudget>| {

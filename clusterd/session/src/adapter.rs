@@ -16,6 +16,7 @@ pub mod read_point;
 mod remote_queue;
 pub mod sequences;
 pub mod system_relations;
+pub mod temp_files;
 
 use crate::ended::EndedSessions;
 use crate::login::failures::Failures;
@@ -57,6 +58,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use syntax::ast::{Password, SnapshotId};
 use system_relations::ReusedRelations;
+use temp_files::TempDir;
 use tokio::sync::watch;
 
 /// The parameters of a new connection.
@@ -143,6 +145,7 @@ pub struct Adapter {
     /// Memory of queries that run on this node outside of CLUSTERs, and of answers that wait to be
     /// sent.
     pub memory: Arc<Pool>,
+    pub temp_dir: Arc<TempDir>,
     pub helpers: Helpers,
     pub sessions: Sessions,
     pub(crate) rights_confirmation: RightsConfirmation,
@@ -220,7 +223,10 @@ impl Adapter {
         let memory = clusters.memory_limit_bytes() / QUERIES_PART;
         let memory = usize::try_from(memory).unwrap_or(usize::MAX);
         plan::effort::limit_rows(memory);
+        let log = Arc::downgrade(&env);
+        let is_disk_low = move || log.upgrade().is_some_and(|env| env.group().disk_low());
         let adapter = Adapter {
+            temp_dir: TempDir::open(Arc::clone(&host.disk), &config.data_dir, is_disk_low),
             rights_confirmation: RightsConfirmation::default(),
             sessions: Sessions::new(
                 Arc::clone(&host.rng),

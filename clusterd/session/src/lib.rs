@@ -38,6 +38,7 @@ pub mod write_locks;
 use crate::adapter::{Adapter, SessionStart};
 use activity::Activity;
 use adapter::notification_hub::Inbox;
+use adapter::temp_files::TempSpace;
 use catalog::Subject;
 use catalog::grants::Privileges;
 use catalog::settings::SettingsOf;
@@ -101,6 +102,7 @@ pub struct Session {
     pub memory: Arc<Pool>,
     /// What it keeps between statements, in that pool: settings, prepared statements, portals.
     pub kept: Arc<Account>,
+    pub temp_space: Arc<TempSpace>,
 }
 
 impl Session {
@@ -226,6 +228,7 @@ impl Session {
             txn: Transaction::new(Block::Auto, false),
             memory,
             kept,
+            temp_space: TempSpace::new(&adapter.temp_dir),
             adapter,
             context,
             client,

@@ -44,6 +44,8 @@ enum Kind {
     },
     /// Kilobytes, with PostgreSQL's units.
     Memory,
+    /// The same, or -1 for no limit.
+    SizeLimit,
     /// A time that is shown without a unit, as PostgreSQL does for TCP settings.
     Time {
         unit: Unit,
@@ -180,7 +182,6 @@ static ACCEPTED: &[SettingDef] = &[
     accepted("session_replication_role", "origin"),
     accepted("synchronous_commit", "on"),
     accepted("temp_buffers", "8MB"),
-    accepted("temp_file_limit", "-1"),
     accepted("temp_tablespaces", ""),
     switch("track_activities", "on"),
     switch("track_counts", "on"),
@@ -554,6 +555,13 @@ static SETTINGS: &[SettingDef] = &[
         "Milliseconds that sent data may stay unacknowledged before the connection is closed; 0 for the system's default."
     ),
     setting!(
+        "temp_file_limit",
+        "-1",
+        Kind::SizeLimit,
+        false,
+        "Size that the session's temporary files may have together; -1 sets no limit."
+    ),
+    setting!(
         "timezone",
         "UTC",
         Kind::TimeZone,
@@ -690,6 +698,7 @@ struct Hot {
     read_committed: bool,
     client_encoding: Encoding,
     memory_bytes_max: Option<usize>,
+    temp_file_kilobytes_max: Option<u64>,
 }
 
 impl Settings {
@@ -762,6 +771,10 @@ impl Settings {
             client_encoding: Encoding::by_name(self.known("client_encoding"))
                 .and_then(std::result::Result::ok)
                 .unwrap_or_default(),
+            temp_file_kilobytes_max: match self.known("temp_file_limit") {
+                "-1" => None,
+                limit => parse_kilobytes(limit),
+            },
             memory_bytes_max: parse_kilobytes(self.known("clusterd.memory_limit"))
                 .filter(|kilobytes| *kilobytes > 0)
                 .map(|kilobytes| {
@@ -1054,6 +1067,10 @@ impl Settings {
         self.hot.memory_bytes_max
     }
 
+    pub fn temp_file_kilobytes_max(&self) -> Option<u64> {
+        self.hot.temp_file_kilobytes_max
+    }
+
     /// The character set of text on the wire.
     pub fn client_encoding(&self) -> Encoding {
         self.hot.client_encoding
@@ -1264,7 +1281,8 @@ impl SettingDef {
             Kind::Millis => parse_millis(value).map(show_millis).ok_or_else(|| {
                 self.invalid(value).with_hint("Valid units for this parameter are \"us\", \"ms\", \"s\", \"min\", \"h\", and \"d\".")
             }),
-            Kind::Memory => parse_kilobytes(value).map(show_kilobytes).ok_or_else(|| {
+            Kind::SizeLimit if value.trim() == "-1" => Ok("-1".to_owned()),
+            Kind::Memory | Kind::SizeLimit => parse_kilobytes(value).map(show_kilobytes).ok_or_else(|| {
                 self.invalid(value).with_hint("Valid units for this parameter are \"B\", \"kB\", \"MB\", \"GB\", and \"TB\".")
             }),
             Kind::Integer { min, max } => match value.trim().parse::<i64>() {

@@ -4,8 +4,8 @@
 //! is looked up instead.
 
 use super::group::canonical;
-use super::lookup::Lookup;
 use super::pipeline::{Pipeline, Source, Step, split};
+use super::spill::join::JoinKind;
 use super::{Index, KeyRange, OpenIndex, Query};
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::{Id, Mir};
@@ -194,8 +194,8 @@ impl<'q> Query<'q> {
             Some(indexed) => self.by_index(&mut input, indexed)?,
             None => None,
         };
-        let step = match by_index {
-            Some(step) => step,
+        match by_index {
+            Some(step) => input.steps.push(step),
             None => {
                 let (by_block, by_base) = Mfp::extract_from(by);
                 let by_block = self.at_this_time(by_block);
@@ -203,11 +203,9 @@ impl<'q> Query<'q> {
                 let by_block = by_block.map(other).project(arity..arity + width);
                 let by = self.build_block(by_base, by_block)?;
                 let by = self.ensure_consolidated(by)?;
-                let by = Lookup::new(self.gather(&by)?, width, self.env.limits.check)?;
-                Step::AntiJoin { key: width, by }
+                input = self.hash_join(input, by, width, JoinKind::Anti)?;
             }
-        };
-        input.steps.push(step);
+        }
         let then = self.at_this_time(then);
         Ok(self.then(input, then))
     }
@@ -245,17 +243,17 @@ impl<'q> Query<'q> {
         index: &dyn OpenIndex,
     ) -> Result<u64, SqlError> {
         let gathered = self.gather(input)?;
-        let rows = gathered.rows.len();
+        let rows = gathered.row_count();
         let every = rows.div_ceil(COUNTED_ROWS).max(1);
         let mut cost = rows as u64 * WORTH;
-        for at in (0..rows).step_by(every) {
-            let (key, _) = split(gathered.rows.get(at), key);
+        for row in gathered.sample(COUNTED_ROWS)?.iter() {
+            let (key, _) = split(row, key);
             if !key.iter().any(|value| value.is_null()) {
                 let matches = index.count(&KeyRange::equal(&key.to_row()))?;
                 cost = cost.saturating_add(matches.saturating_mul(every as u64));
             }
         }
-        *input = Pipeline::of_rows(gathered);
+        *input = gathered.into_pipeline();
         Ok(cost)
     }
 
@@ -303,7 +301,11 @@ impl<'q> Query<'q> {
             Source::Relation(id) => self.env.relations.size(*id)?,
             Source::Rows(rows) => rows.rows.len() as u64,
             Source::IndexLookup { keys, .. } => keys.len() as u64,
-            Source::KeyRange { .. } | Source::Several(_) | Source::Recursive(_) => {
+            Source::Run(run) => run.rows as u64,
+            Source::KeyRange { .. }
+            | Source::GraceJoin(_)
+            | Source::Several(_)
+            | Source::Recursive(_) => {
                 return Ok(false);
             }
         };

@@ -13,22 +13,31 @@
 //! equal values fall into one group. A partial aggregate cannot retract a row, so the input must be
 //! consolidated first.
 //!
+//! A full table takes no new groups. Their rows are sorted on disk, and aggregated by `overflow`.
+//!
 //! Empty input has no groups, even with an empty key: the plan itself adds the row of an aggregate
 //! without GROUP BY. Minima and maxima without a key are read from an index where that is possible.
 
+mod overflow;
+
 use super::keyed::KeyTable;
-use super::pipeline::{Pipeline, RowBuffer, Step};
+use super::memory::Reservation;
+use super::pipeline::{Pipeline, Step};
 use super::running::PartialAggregate;
+use super::spill::sort::{SortOrder, Sorter};
+use super::spill::spool::Spool;
 use super::{Next, Query};
-use plan::agg::AggregateExpr;
-use plan::memory::MemoryReservation;
+use plan::agg::{AggregateExpr, AggregateFunc};
 use plan::mfp::{Mfp, MfpPlan, MfpScratch, Values};
 use plan::mir::Mir;
 use plan::scalar::{Func, ScalarExpr};
-use repr::{Datum, Diff, RowPacker, SqlError, SqlState, SqlType};
+use repr::{Datum, Diff, RowPacker, SqlError, SqlType};
 
 /// How many groups are worked on between two looks whether the query is to go on.
 const CHECK_GROUPS: usize = 1 << 12;
+/// The groups of a full table may still grow, by the table's size divided by this. After that all
+/// rows overflow.
+const GROWTH_PART: usize = 16;
 
 /// Groups rows by their first values; the others are arguments of aggregates.
 struct Grouping<'a> {
@@ -47,14 +56,33 @@ enum Argument<'a> {
     Literal(Datum<'a>),
 }
 
+impl Aggregate<'_> {
+    fn counts_distinct(&self) -> bool {
+        self.expr.distinct && matches!(self.expr.func, AggregateFunc::Count)
+    }
+}
+
+impl Argument<'_> {
+    #[inline]
+    fn value<'v>(&'v self, of_row: impl FnOnce(usize) -> Datum<'v>) -> Datum<'v> {
+        match *self {
+            Argument::Value(at) => of_row(at),
+            Argument::Literal(literal) => literal,
+        }
+    }
+}
+
 /// The groups that one thread has seen.
-struct Groups {
+struct Groups<'q> {
     keys: KeyTable,
     /// Those of each group, one after another.
     partials: Vec<PartialAggregate>,
-    held: MemoryReservation,
+    held: Reservation,
     /// What the groups of others held that were added to these.
-    added: Vec<MemoryReservation>,
+    added: Vec<Reservation>,
+    /// The size of the table when it became full.
+    full_bytes: Option<usize>,
+    overflow: Option<Sorter<'q>>,
     scratch: MfpScratch,
     packer: RowPacker,
 }
@@ -97,15 +125,14 @@ impl<'q> Query<'q> {
         let block = block.map(computed).project(outputs);
         let input = self.measured(input, |query| query.build_block(base, block))?;
         let input = self.ensure_consolidated(input)?;
-        let groups = self.groups(input, &grouping)?;
-        Ok(Pipeline::of_rows(groups))
+        self.groups(input, &grouping)
     }
 
     fn groups(
         &self,
         mut input: Pipeline<'_>,
         grouping: &Grouping<'_>,
-    ) -> Result<RowBuffer, SqlError> {
+    ) -> Result<Pipeline<'q>, SqlError> {
         // The last block need not pack what is taken apart at once.
         let block = match input.steps.pop() {
             Some(Step::Block(block)) => block.mfp().clone(),
@@ -115,12 +142,18 @@ impl<'q> Query<'q> {
             }
         };
         let block = MfpPlan::of_values(block, self.env.ctx.clone());
-        let ledger = &self.ledger;
+        let (memory, check) = (&self.memory, self.env.limits.check);
+        let sorter = || Sorter::new(SortOrder::by_key(grouping.key), memory, check);
+        // A single group would have to be read back whole.
+        let can_spill =
+            grouping.key > 0 || grouping.aggregates.iter().any(Aggregate::counts_distinct);
         let begin = || Groups {
             keys: KeyTable::default(),
             partials: vec![],
-            held: ledger.held(),
+            held: memory.held(),
             added: vec![],
+            full_bytes: None,
+            overflow: None,
             scratch: MfpScratch::new(),
             packer: RowPacker::new(),
         };
@@ -131,24 +164,55 @@ impl<'q> Query<'q> {
                 held,
                 scratch,
                 packer,
+                full_bytes,
+                overflow,
                 added: _,
             } = groups;
-            let added = block.with_values(row, scratch, |values| {
-                grouping.add(values, diff, keys, partials, packer)
-            })?;
-            if let Some(more) = added {
-                held.add(more?)?;
+            if diff < 0 {
+                return Err(SqlError::internal(
+                    "an aggregated row has a negative multiplicity",
+                ));
             }
+            let added = block.with_values(row, scratch, |values| {
+                if !can_spill {
+                    return held.add(grouping.add(values, diff, keys, partials, packer));
+                }
+                if held.is_full() {
+                    let full_bytes = *full_bytes.get_or_insert(held.bytes());
+                    let may_grow = held.bytes() - full_bytes <= full_bytes / GROWTH_PART;
+                    packer.clear();
+                    (0..grouping.key).for_each(|at| packer.push(values.get(at)));
+                    if !may_grow || keys.find(packer.as_row_ref()).is_none() {
+                        (grouping.key..grouping.values())
+                            .for_each(|at| packer.push(values.get(at)));
+                        let overflow = overflow.get_or_insert_with(sorter);
+                        return overflow.push(packer.as_row_ref(), diff);
+                    }
+                }
+                held.grow(grouping.add(values, diff, keys, partials, packer))
+            })?;
+            added.transpose()?;
             Ok(Next::More)
         })?;
+        drop(input);
         let mut groups = groups.into_iter();
         let mut all = groups.next().unwrap_or_else(begin);
-        let check = self.env.limits.check;
         groups.try_for_each(|more| grouping.merge(&mut all, more, check))?;
+        self.finish_groups(all, grouping)
+    }
 
-        let (mut rows, mut packer) = (RowBuffer::new(&self.ledger), RowPacker::new());
+    fn finish_groups(
+        &self,
+        mut all: Groups<'_>,
+        grouping: &Grouping<'_>,
+    ) -> Result<Pipeline<'q>, SqlError> {
+        let (check, has_overflow) = (self.env.limits.check, all.overflow.is_some());
+        let (mut rows, mut packer) = (Spool::new(&self.memory), RowPacker::new());
         let width = grouping.aggregates.len();
-        let mut order: Vec<usize> = (0..all.keys.rows.len()).collect();
+        let mut order = match all.overflow.take() {
+            Some(sorter) => overflow::aggregate(self, grouping, sorter, &mut all, &mut rows)?,
+            None => (0..all.keys.rows.len()).collect(),
+        };
         if self.in_order {
             order.sort_unstable_by_key(|group| all.keys.rows.get(*group));
         }
@@ -165,7 +229,18 @@ impl<'q> Query<'q> {
             }
             rows.push(packer.as_row_ref(), 1)?;
         }
-        Ok(rows)
+        drop(all);
+        let rows = rows.finish()?.into_pipeline();
+        if !(self.in_order && has_overflow) {
+            return Ok(rows);
+        }
+        // Which groups overflow differs from time to time.
+        let (sorter, mut sorted) = (
+            self.sort(rows, SortOrder::default())?,
+            Spool::new(&self.memory),
+        );
+        sorter.drain(&mut |row, diff| sorted.push(row, diff).map(|()| Next::More))?;
+        Ok(sorted.finish()?.into_pipeline())
     }
 }
 
@@ -177,6 +252,12 @@ impl Grouping<'_> {
         self.key + arguments.count()
     }
 
+    fn empty_partials(&self) -> impl Iterator<Item = PartialAggregate> {
+        self.aggregates
+            .iter()
+            .map(|a| PartialAggregate::new(a.expr))
+    }
+
     /// Takes in a row; returns how many bytes more are held.
     #[inline]
     fn add(
@@ -186,13 +267,7 @@ impl Grouping<'_> {
         keys: &mut KeyTable,
         partials: &mut Vec<PartialAggregate>,
         packer: &mut RowPacker,
-    ) -> Result<usize, SqlError> {
-        if diff < 0 {
-            return Err(SqlError::new(
-                SqlState::INTERNAL_ERROR,
-                "an aggregated row has a negative multiplicity",
-            ));
-        }
+    ) -> usize {
         let (group, is_new) = if self.key == 0 && !keys.rows.is_empty() {
             (0, false)
         } else {
@@ -203,33 +278,31 @@ impl Grouping<'_> {
         let width = self.aggregates.len();
         let mut more = 0;
         if is_new {
-            partials.extend(
-                self.aggregates
-                    .iter()
-                    .map(|a| PartialAggregate::new(a.expr)),
-            );
+            partials.extend(self.empty_partials());
             more += packer.byte_len() + KeyTable::ROW_BYTES + width * size_of::<PartialAggregate>();
         }
         let partials = &mut partials[group * width..(group + 1) * width];
         for (partial, aggregate) in partials.iter_mut().zip(&self.aggregates) {
-            let value = match aggregate.argument {
-                Argument::Value(at) => values.get(at),
-                Argument::Literal(literal) => literal,
-            };
+            let value = aggregate.argument.value(|at| values.get(at));
             more += partial.add(&aggregate.expr.func, value, diff);
         }
-        Ok(more)
+        more
     }
 
     /// Adds what another thread has seen.
-    fn merge(
+    fn merge<'q>(
         &self,
-        all: &mut Groups,
-        more: Groups,
+        all: &mut Groups<'q>,
+        more: Groups<'q>,
         check: &dyn Fn() -> Result<(), SqlError>,
     ) -> Result<(), SqlError> {
         let width = self.aggregates.len();
         all.added.push(more.held);
+        match (&mut all.overflow, more.overflow) {
+            (Some(all), Some(more)) => all.append(more)?,
+            (Some(_), None) => {}
+            (None, more) => all.overflow = more,
+        }
         let mut partials = more.partials.into_iter();
         for (at, key) in more.keys.rows.iter().enumerate() {
             if at.is_multiple_of(CHECK_GROUPS) {
@@ -238,7 +311,7 @@ impl Grouping<'_> {
             let own = partials.by_ref().take(width);
             let (group, is_new) = all.keys.number(key);
             if is_new {
-                all.held.add(key.byte_len() + KeyTable::ROW_BYTES)?;
+                all.held.grow(key.byte_len() + KeyTable::ROW_BYTES)?;
                 all.partials.extend(own);
                 continue;
             }

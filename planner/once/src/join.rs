@@ -21,15 +21,15 @@ use super::Query;
 use super::anti::unarranged;
 use super::group::canonical;
 use super::join_order::{AccessMethod, Order};
-use super::lookup::Lookup;
 use super::pipeline::{Pipeline, Step};
 use super::side::{From, Input};
+use super::spill::join::JoinKind;
+use super::spill::spool::Materialized;
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::Mir;
 use plan::scalar::{Func, ScalarExpr};
 use repr::{ColumnType, SqlError, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// The classes of expressions that a join makes equal, over the columns of all inputs.
 pub(super) struct Classes<'m> {
@@ -215,8 +215,7 @@ impl<'q> Query<'q> {
         let block = plan.end_of(0, block, &mut layout);
         let mut joined = self.then_measured(rows, block, first.scan);
         while let Some((stage, input, way)) = next() {
-            let step = self.join_input(&plan, stage, input, way, &mut layout)?;
-            joined.steps.push(step);
+            joined = self.join_input(joined, &plan, stage, input, way, &mut layout)?;
         }
         Ok(joined)
     }
@@ -232,7 +231,7 @@ impl<'q> Query<'q> {
     ) -> Result<Mfp, SqlError> {
         let mut constants = BTreeMap::new();
         for input in &*inputs {
-            if let From::Rows(rows) = &input.from
+            if let From::Rows(Materialized::Memory(rows)) = &input.from
                 && rows.rows.len() == 1
                 && rows.diffs.get(0) == 1
             {
@@ -271,12 +270,12 @@ impl<'q> Query<'q> {
             input.from = match self.search(*id, &block)? {
                 Some(found) => {
                     let found = self.then(found, block);
-                    From::Rows(Arc::new(self.gather(&found)?))
+                    From::Rows(self.gather(&found)?)
                 }
                 None => From::Relation(*id, block),
             };
             if let From::Rows(rows) = &input.from {
-                (input.side.rows, input.side.scanned) = (rows.rows.len() as f64, 0.0);
+                (input.side.rows, input.side.scanned) = (rows.row_count() as f64, 0.0);
                 input.side.indexes.clear();
                 input.indexes.clear();
             }
@@ -286,12 +285,13 @@ impl<'q> Query<'q> {
 
     fn join_input(
         &mut self,
+        mut joined: Pipeline<'q>,
         plan: &Plan<'_>,
         stage: usize,
         input: Input,
         way: Option<AccessMethod>,
         layout: &mut Layout,
-    ) -> Result<Step<'q>, SqlError> {
+    ) -> Result<Pipeline<'q>, SqlError> {
         let Input {
             columns,
             from,
@@ -313,24 +313,23 @@ impl<'q> Query<'q> {
         layout.0.extend(&kept);
         let then = Mfp::identity(layout.0.len());
         let then = plan.end_of(stage, then, layout);
-        let then = MfpPlan::with_ctx(then, self.env.ctx.clone());
         match (from, way) {
             (From::Relation(id, block), Some(AccessMethod::Find { index, .. })) => {
                 let found = block.project(own);
-                Ok(Step::Find {
+                joined.steps.push(Step::Find {
                     key,
                     with: self.env.relations.open(id, &indexes[index].0)?,
                     found: MfpPlan::with_ctx(found, self.env.ctx.clone()),
-                    then,
-                })
+                    then: MfpPlan::with_ctx(then, self.env.ctx.clone()),
+                });
+                Ok(joined)
             }
             (from, _) => {
                 let (rows, block) = from.read(columns.len());
                 let outputs = (columns.len()..columns.len() + key).chain(own);
                 let block = block.map(localized).project(outputs);
                 let rows = self.then_measured(rows, block, scan);
-                let with = Lookup::new(self.gather(&rows)?, key, self.env.limits.check)?;
-                Ok(Step::Join { key, with, then })
+                self.hash_join(joined, rows, key, JoinKind::Inner(then))
             }
         }
     }

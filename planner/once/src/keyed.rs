@@ -35,6 +35,12 @@ impl KeyTable {
         (at, true)
     }
 
+    pub fn find(&self, row: RowRef<'_>) -> Option<usize> {
+        let is_same = |at: &u32| self.rows.get(*at as usize) == row;
+        let found = self.by_hash.find(row.hash64(), is_same);
+        found.map(|at| *at as usize)
+    }
+
     /// What one more row takes beyond its bytes, about.
     pub const ROW_BYTES: usize = size_of::<usize>() + size_of::<u64>() + 2 * size_of::<u32>();
 }

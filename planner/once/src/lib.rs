@@ -6,7 +6,7 @@
 //!
 //! What this is not: nothing here is maintained incrementally (that is [`plan::lir`] and crate
 //! `compute`), and nothing is stored. The caller provides rows and indexes through [`Relations`],
-//! and threads through [`Threads`].
+//! threads through [`Threads`], and room for buffers that outgrow the memory through [`TempFiles`].
 //!
 //! The life of one query: [`run`] builds a pipeline from the plan, and fills the buffers that it
 //! needs on the way. It then pushes the source's rows through the steps until they end or enough
@@ -17,6 +17,7 @@
 
 #![forbid(unsafe_code)]
 
+mod answer;
 mod anti;
 mod consolidate;
 mod group;
@@ -25,6 +26,7 @@ mod join;
 mod join_order;
 mod keyed;
 mod lookup;
+mod memory;
 mod ordered;
 mod parallel;
 mod pipeline;
@@ -33,12 +35,15 @@ mod recursive;
 mod running;
 mod search;
 mod side;
+mod spill;
 mod top;
 mod window;
 
+pub use answer::{Answer, Demand, SpilledRows};
 use hashbrown::HashMap;
+use memory::QueryMemory;
 use pipeline::{Pipeline, RowBuffer, Runner, Source, Step};
-use plan::memory::{Ledger, Pool};
+use plan::memory::Pool;
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::{Id, Mir, RecursionKind};
 use plan::scalar::ScalarExpr;
@@ -46,6 +51,8 @@ use plan::scalar::eval::EvalCtx;
 use profile::Profile;
 pub use profile::{Clock, Figures, ProfiledRows, analyze};
 use repr::{Diff, GlobalId, Row, RowArena, RowRef, SqlError, SqlState, Timestamp};
+use spill::spool::Materialized;
+pub use spill::{Spill, TempFile, TempFiles};
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
@@ -200,15 +207,20 @@ pub struct Limits<'a> {
     pub bytes_max: usize,
     /// What all queries together may hold.
     pub pool: Option<&'a Arc<Pool>>,
-    /// Asked now and then; an error ends the query.
-    pub check: &'a (dyn Fn() -> Result<(), SqlError> + Sync),
+    /// `None`: the query fails at these limits.
+    pub spill: Option<&'a Spill>,
+    pub check: Check<'a>,
 }
+
+/// Asked now and then; an error ends the query.
+pub type Check<'a> = &'a (dyn Fn() -> Result<(), SqlError> + Sync);
 
 impl Limits<'_> {
     /// No limit but memory: for tests.
     pub const NONE: Limits<'static> = Limits {
         bytes_max: usize::MAX,
         pool: None,
+        spill: None,
         check: &|| Ok(()),
     };
 }
@@ -229,34 +241,42 @@ pub struct Env<'a> {
 ///
 /// # Errors
 /// One of evaluation; a limit; what [`Limits::check`] says.
-pub fn run(plan: &Mir, wanted: Option<u64>, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, SqlError> {
-    collect(plan, wanted, env, None)
+pub fn run(plan: &Mir, demand: Demand<'_>, env: &Env<'_>) -> Result<Answer, SqlError> {
+    collect(plan, demand, env, None)
+}
+
+/// Like [`run`], for the rows of a relation after a block. They are read in the relation's order.
+///
+/// # Errors
+/// As for `run`.
+pub fn scan(
+    id: GlobalId,
+    block: Mfp,
+    demand: Demand<'_>,
+    env: &Env<'_>,
+) -> Result<Answer, SqlError> {
+    plan::guarded(|| {
+        let query = Query::new(env, true);
+        let rows = query.then(Pipeline::new(Source::Relation(id)), block);
+        query.answer(rows, demand)
+    })
 }
 
 fn collect<'q>(
     plan: &Mir,
-    wanted: Option<u64>,
+    demand: Demand<'_>,
     env: &'q Env<'q>,
     profile: Option<&'q Profile<'q>>,
-) -> Result<Vec<(Row, Diff)>, SqlError> {
+) -> Result<Answer, SqlError> {
+    if demand.rows == Some(0) {
+        return Ok(Answer::Memory(vec![]));
+    }
     plan::guarded(|| {
-        let mut query = Query::new(env, wanted.is_some());
+        let mut query = Query::new(env, demand.rows.is_some());
         query.profile = profile;
-        let mut left = wanted.unwrap_or(u64::MAX);
-        if left == 0 {
-            return Ok(vec![]);
-        }
         let pipeline = query.build(plan)?;
         let pipeline = query.ensure_consolidated(pipeline)?;
-        let (mut rows, mut held) = (vec![], query.ledger.held());
-        query.run(&pipeline, &mut |row, diff| {
-            let row = row.to_row();
-            held.add(size_of::<(Row, Diff)>() + row.heap_bytes())?;
-            rows.push((row, diff));
-            left = left.saturating_sub(diff.unsigned_abs());
-            Ok(if left == 0 { Next::Enough } else { Next::More })
-        })?;
-        Ok(rows)
+        query.answer(pipeline, demand)
     })
 }
 
@@ -287,8 +307,8 @@ pub fn show(
 struct Query<'q> {
     env: &'q Env<'q>,
     runner: Runner<'q>,
-    ledger: Ledger,
-    locals: HashMap<u64, Arc<RowBuffer>>,
+    memory: QueryMemory,
+    locals: HashMap<u64, Materialized>,
     /// Somebody wants any rows, but the same ones when they ask again: relations are read in their
     /// order.
     in_order: bool,
@@ -304,7 +324,7 @@ impl<'q> Query<'q> {
                 ctx: env.ctx,
                 check: env.limits.check,
             },
-            ledger: Ledger::new(env.limits.bytes_max, env.limits.pool),
+            memory: QueryMemory::new(&env.limits),
             locals: HashMap::new(),
             in_order,
             profile: None,
@@ -324,7 +344,7 @@ impl<'q> Query<'q> {
                 let rows = rows.as_ref().map_err(Clone::clone)?;
                 Ok(Pipeline {
                     is_signed: rows.iter().any(|(_, diff)| *diff < 1),
-                    ..Pipeline::of_rows(RowBuffer::of(rows, &self.ledger)?)
+                    ..Pipeline::of_rows(RowBuffer::of(rows, &self.memory)?)
                 })
             }
             Mir::Get { id, .. } => self.get(*id),
@@ -385,9 +405,7 @@ impl<'q> Query<'q> {
                 if !input.is_signed {
                     return Ok(input);
                 }
-                let mut rows = self.consolidated(&input)?;
-                rows.keep_positive();
-                Ok(Pipeline::of_rows(rows))
+                self.consolidated(input, |sum| sum > 0)
             }
             Mir::Union { inputs } => self.union(inputs),
             Mir::Recursive {
@@ -490,7 +508,7 @@ impl<'q> Query<'q> {
         match id {
             Id::Global(id) => Ok(Pipeline::new(Source::Relation(id))),
             Id::Local(id) => match self.locals.get(&id) {
-                Some(rows) => Ok(Pipeline::of_shared(Arc::clone(rows))),
+                Some(rows) => Ok(Pipeline::of_shared(rows.clone())),
                 None => Err(SqlError::new(
                     SqlState::INTERNAL_ERROR,
                     format!("plan reads the unbound local collection {id}"),
@@ -510,7 +528,8 @@ impl<'q> Query<'q> {
         }
         let value = self.build(value)?;
         let value = self.ensure_consolidated(value)?;
-        let rows = Arc::new(self.gather(&value)?);
+        let rows = self.gather(&value)?;
+        drop(value);
         let shadowed = self.locals.insert(id, rows);
         let body = self.build(body);
         match shadowed {
@@ -538,7 +557,7 @@ impl<'q> Query<'q> {
     /// The same rows, consolidated if the pipeline is signed.
     fn ensure_consolidated(&mut self, input: Pipeline<'q>) -> Result<Pipeline<'q>, SqlError> {
         if input.is_signed {
-            Ok(Pipeline::of_rows(self.consolidated(&input)?))
+            self.consolidated(input, |sum| sum != 0)
         } else {
             Ok(input)
         }

@@ -2,6 +2,7 @@
 
 use super::pipeline::RowBuffer;
 use repr::{Diff, RowRef, SqlError};
+use std::sync::Arc;
 
 /// How many rows are put into buckets between two looks whether the query is to go on.
 const CHECK_ROWS: usize = 1 << 16;
@@ -11,7 +12,7 @@ const END: u32 = u32::MAX;
 /// Rows that begin with a key. Those with a NULL in it are not there: they equal nothing.
 pub(super) struct Lookup {
     key: usize,
-    rows: RowBuffer,
+    rows: Arc<RowBuffer>,
     /// The first row of each bucket; there are a power of two of them.
     first: Box<[u32]>,
     /// The next row of the same bucket, and the upper half of the hash of this one's key.
@@ -19,9 +20,12 @@ pub(super) struct Lookup {
 }
 
 impl Lookup {
+    /// What the table needs for each row, about. The buffer must have reserved it.
+    pub const ROW_BYTES: usize = 2 * size_of::<u32>() + size_of::<(u32, u32)>();
+
     /// By their first `key` columns.
     pub fn new(
-        mut rows: RowBuffer,
+        rows: Arc<RowBuffer>,
         key: usize,
         check: &dyn Fn() -> Result<(), SqlError>,
     ) -> Result<Lookup, SqlError> {
@@ -32,7 +36,6 @@ impl Lookup {
             ));
         }
         let buckets = (count + count / 2).next_power_of_two();
-        rows.hold(buckets * size_of::<u32>() + count * size_of::<(u32, u32)>())?;
         let mut first = vec![END; buckets];
         let mut next = vec![(END, 0); count];
         // The last one first: rows come back in their order.

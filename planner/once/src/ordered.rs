@@ -80,7 +80,7 @@ impl<'q> Query<'q> {
                 None => return Ok(None),
             }
         }
-        let mut row = RowBuffer::new(&self.ledger);
+        let mut row = RowBuffer::new(&self.memory);
         row.push(packer.as_row_ref(), 1)?;
         Ok((!aggregates.is_empty()).then(|| Pipeline::of_rows(row)))
     }
@@ -120,7 +120,7 @@ impl<'q> Query<'q> {
         let by = relations.open(*id, &index)?;
         let plan = MfpPlan::with_ctx(block.clone(), self.env.ctx.clone());
         let (mut scratch, mut packer) = (MfpScratch::new(), RowPacker::new());
-        let mut first = RowBuffer::new(&self.ledger);
+        let mut first = RowBuffer::new(&self.memory);
         let (mut count, mut read) = (0, 0);
         // The columns by which rows are told apart, of the last row that was wanted.
         let columns = &index.columns[equal..equal + ordered];
@@ -134,12 +134,12 @@ impl<'q> Query<'q> {
             if read % 1024 == 0 {
                 (self.env.limits.check)()?;
             }
-            if read > size / TRIED + SMALL_ROWS {
+            if read > size / TRIED + SMALL_ROWS || first.is_full() {
                 return Ok(Next::Enough);
             }
             packer.clear();
             if plan.evaluate_into(row, &mut scratch, &mut packer)? {
-                first.push(packer.as_row_ref(), diff)?;
+                first.grow(packer.as_row_ref(), diff, 0)?;
                 count += diff.unsigned_abs();
                 if count >= wanted && last.is_none() {
                     last = Some(Row::pack(columns.iter().map(|c| row.column(*c))));
@@ -147,7 +147,7 @@ impl<'q> Query<'q> {
             }
             Ok(Next::More)
         })?;
-        let gave_up = read > size / TRIED + SMALL_ROWS;
+        let gave_up = read > size / TRIED + SMALL_ROWS || first.is_full();
         Ok((!gave_up).then_some(first))
     }
 

@@ -19,12 +19,15 @@
 //! grouping or a limit. Parallel scans deliver rows in no fixed order.
 
 use super::lookup::Lookup;
+use super::memory::{QueryMemory, Reservation};
 use super::profile::{Counter, OperatorGuard, enter_source};
 use super::recursive::Recursion;
+use super::spill::join::GraceJoin;
+use super::spill::run::{Run, RunReader};
+use super::spill::spool::{Materialized, Spool};
 use super::{KeyRange, Next, OpenIndex, Query, RowSink};
 use plan::effort;
 use plan::guard::guarded;
-use plan::memory::{Ledger, MemoryReservation};
 use plan::mfp::{MfpPlan, MfpScratch};
 use plan::scalar::ScalarExpr;
 use plan::scalar::eval::EvalCtx;
@@ -59,6 +62,8 @@ pub(super) enum Source<'q> {
         keys: KeyRange,
     },
     Rows(Arc<RowBuffer>),
+    Run(Arc<Run>),
+    GraceJoin(Box<GraceJoin>),
     /// One after another.
     Several(Vec<Pipeline<'q>>),
     /// What is found in steps, each of which reads the rows of the one before.
@@ -104,7 +109,7 @@ pub(super) enum Step<'q> {
 pub(super) struct RowBuffer {
     pub rows: RowList,
     pub diffs: Diffs,
-    held: MemoryReservation,
+    held: Reservation,
 }
 
 /// Nearly always all of them are 1.
@@ -129,38 +134,59 @@ impl Diffs {
 }
 
 impl RowBuffer {
-    pub fn new(ledger: &Ledger) -> RowBuffer {
+    /// What a row takes beyond its bytes.
+    pub const ROW_BYTES: usize = size_of::<usize>();
+
+    pub fn new(memory: &QueryMemory) -> RowBuffer {
         RowBuffer {
             rows: RowList::new(),
             diffs: Diffs::default(),
-            held: ledger.held(),
+            held: memory.held(),
         }
     }
 
-    pub fn of(rows: &[(Row, Diff)], ledger: &Ledger) -> Result<RowBuffer, SqlError> {
-        let mut gathered = RowBuffer::new(ledger);
+    pub fn of(rows: &[(Row, Diff)], memory: &QueryMemory) -> Result<RowBuffer, SqlError> {
+        let mut gathered = RowBuffer::new(memory);
         for (row, diff) in rows {
             gathered.push(row.as_ref(), *diff)?;
         }
         Ok(gathered)
     }
 
+    /// For rows that cannot spill.
     #[inline]
     pub fn push(&mut self, row: RowRef<'_>, diff: Diff) -> Result<(), SqlError> {
-        self.held.add(row.byte_len() + size_of::<usize>())?;
+        self.held.add(row.byte_len() + Self::ROW_BYTES)?;
         self.diffs.push(self.rows.len(), diff);
         self.rows.push(row);
         Ok(())
     }
 
-    /// For what is kept beside the rows.
-    pub fn hold(&mut self, bytes: usize) -> Result<(), SqlError> {
-        self.held.add(bytes)
+    /// Adds a row, and reserves `extra_bytes` beside it. The caller checks [`RowBuffer::is_full`].
+    #[inline]
+    pub fn grow(
+        &mut self,
+        row: RowRef<'_>,
+        diff: Diff,
+        extra_bytes: usize,
+    ) -> Result<(), SqlError> {
+        self.held
+            .grow(row.byte_len() + Self::ROW_BYTES + extra_bytes)?;
+        self.diffs.push(self.rows.len(), diff);
+        self.rows.push(row);
+        Ok(())
+    }
+
+    #[inline]
+    pub fn is_full(&self) -> bool {
+        self.held.is_full()
     }
 
     /// Adds what another thread has gathered.
-    pub fn append(&mut self, more: RowBuffer) -> Result<(), SqlError> {
-        self.held.add(more.rows.heap_bytes())?;
+    pub fn append(&mut self, mut more: RowBuffer) -> Result<(), SqlError> {
+        let bytes = more.held.bytes();
+        more.held.clear();
+        self.held.grow(bytes)?;
         for at in 0..more.rows.len() {
             self.diffs.push(self.rows.len() + at, more.diffs.get(at));
         }
@@ -170,16 +196,6 @@ impl RowBuffer {
 
     pub fn iter(&self) -> impl Iterator<Item = (RowRef<'_>, Diff)> {
         (0..self.rows.len()).map(|at| (self.rows.get(at), self.diffs.get(at)))
-    }
-
-    /// Drops rows with a multiplicity below one.
-    pub fn keep_positive(&mut self) {
-        let (mut rows, mut diffs) = (RowList::new(), Diffs::default());
-        for (row, diff) in self.iter().filter(|(_, diff)| *diff > 0) {
-            diffs.push(rows.len(), diff);
-            rows.push(row);
-        }
-        (self.rows, self.diffs) = (rows, diffs);
     }
 }
 
@@ -206,10 +222,14 @@ impl<'q> Pipeline<'q> {
 
     /// Rows that may be read elsewhere, too. Those of a binding may be the part of a union that is
     /// subtracted.
-    pub fn of_shared(rows: Arc<RowBuffer>) -> Self {
+    pub fn of_shared(rows: Materialized) -> Self {
+        let is_signed = match &rows {
+            Materialized::Memory(rows) => rows.diffs.0.iter().any(|diff| *diff < 1),
+            Materialized::Disk(run) => run.is_signed,
+        };
         Pipeline {
-            is_signed: rows.diffs.0.iter().any(|diff| *diff < 1),
-            ..Pipeline::new(Source::Rows(rows))
+            is_signed,
+            ..rows.into_pipeline()
         }
     }
 }
@@ -286,6 +306,16 @@ impl Query<'_> {
                 }
                 Ok(Next::More)
             }
+            Source::Run(run) => {
+                let mut reader = RunReader::new(Arc::clone(run));
+                while let Some((row, diff)) = reader.next_row()? {
+                    if take(row, diff)? == Next::Enough {
+                        return Ok(Next::Enough);
+                    }
+                }
+                Ok(Next::More)
+            }
+            Source::GraceJoin(join) => join.run(self, &mut take),
             Source::Recursive(recursion) => self.repeat(recursion, &mut take),
             Source::Several(pipelines) => {
                 for input in pipelines {
@@ -311,6 +341,8 @@ impl Query<'_> {
             Source::IndexLookup { .. }
             | Source::KeyRange { .. }
             | Source::Rows(_)
+            | Source::Run(_)
+            | Source::GraceJoin(_)
             | Source::Several(_)
             | Source::Recursive(_) => None,
         };
@@ -355,25 +387,34 @@ impl Query<'_> {
     }
 
     /// Gathers what comes out of a pipeline.
-    pub fn gather(&self, pipeline: &Pipeline<'_>) -> Result<RowBuffer, SqlError> {
-        let ledger = &self.ledger;
-        let begin = || RowBuffer::new(ledger);
+    pub fn gather(&self, pipeline: &Pipeline<'_>) -> Result<Materialized, SqlError> {
+        self.gather_reserving(pipeline, 0)
+    }
+
+    /// The same, for rows that will each need so many bytes more if they stay in memory.
+    pub fn gather_reserving(
+        &self,
+        pipeline: &Pipeline<'_>,
+        extra_row_bytes: usize,
+    ) -> Result<Materialized, SqlError> {
+        if let (Source::Run(run), []) = (&pipeline.source, &pipeline.steps[..]) {
+            return Ok(Materialized::Disk(Arc::clone(run)));
+        }
+        let memory = &self.memory;
+        let begin = || Spool::reserving(memory, extra_row_bytes);
         if self.in_order {
             let mut all = begin();
             self.run(pipeline, &mut |row, diff| {
                 all.push(row, diff)?;
                 Ok(Next::More)
             })?;
-            return Ok(all);
+            return all.finish();
         }
         let gathered = self.share(pipeline, &begin, &|gathered, row, diff| {
             gathered.push(row, diff)?;
             Ok(Next::More)
         })?;
-        let mut gathered = gathered.into_iter();
-        let mut all = gathered.next().unwrap_or_else(begin);
-        gathered.try_for_each(|more| all.append(more))?;
-        Ok(all)
+        Spool::concat(memory, gathered)
     }
 }
 

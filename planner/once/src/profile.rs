@@ -16,11 +16,11 @@
 
 use super::anti::unarranged;
 use super::pipeline::{Pipeline, Source, Step};
-use super::{Alone, Env, Next, Query};
+use super::{Alone, Answer, Demand, Env, Next, Query};
 use plan::mfp::Mfp;
 use plan::mir::Mir;
 use plan::numbering::Numbering;
-use repr::{Diff, Row, SqlError};
+use repr::{Diff, SqlError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -37,11 +37,13 @@ pub struct Figures {
     pub busy_ns: u64,
     /// The memory of its buffers.
     pub bytes: u64,
+    /// What it has written to the temporary file.
+    pub spilled_bytes: u64,
 }
 
 /// The result of [`analyze`].
 pub struct ProfiledRows {
-    pub rows: Vec<(Row, Diff)>,
+    pub rows: Answer,
     /// By the numbers of [`Numbering::of_mir`].
     pub operators: BTreeMap<usize, Figures>,
 }
@@ -52,7 +54,7 @@ pub struct ProfiledRows {
 /// As for `run`.
 pub fn analyze(
     plan: &Mir,
-    wanted: Option<u64>,
+    demand: Demand<'_>,
     env: &Env<'_>,
     clock: Clock<'_>,
 ) -> Result<ProfiledRows, SqlError> {
@@ -70,7 +72,7 @@ pub fn analyze(
         threads: &Alone,
         ..*env
     };
-    let rows = super::collect(plan, wanted, &env, Some(&profile))?;
+    let rows = super::collect(plan, demand, &env, Some(&profile))?;
     let mut operators = BTreeMap::new();
     plan.visit(&mut |node| {
         if let Some(operator) = profile.numbering.number(node)
@@ -81,6 +83,7 @@ pub fn analyze(
                 rows: (!matches!(node, Mir::Let { .. })).then(|| meter.rows.load(Relaxed)),
                 busy_ns: meter.busy_ns.load(Relaxed),
                 bytes: meter.bytes.load(Relaxed) as u64,
+                spilled_bytes: meter.spilled_bytes.load(Relaxed),
             };
             operators.insert(operator, figures);
         }
@@ -104,6 +107,7 @@ struct Meter {
     rows: AtomicU64,
     busy_ns: AtomicU64,
     bytes: Arc<AtomicUsize>,
+    spilled_bytes: Arc<AtomicU64>,
 }
 
 impl Profile<'_> {
@@ -191,13 +195,14 @@ impl<'q> Query<'q> {
         let Some((profile, operator)) = self.operator_of(plan) else {
             return build(self);
         };
-        let ledger = self.ledger.adding_to(&profile.meters[operator].bytes);
-        let outer = std::mem::replace(&mut self.ledger, ledger);
+        let meter = &profile.meters[operator];
+        let memory = self.memory.metered(&meter.bytes, &meter.spilled_bytes);
+        let outer = std::mem::replace(&mut self.memory, memory);
         let entered = profile.enter(operator);
         let built = build(self);
         let consumer = entered.previous;
         drop(entered);
-        self.ledger = outer;
+        self.memory = outer;
         Ok(counted(built?, profile, operator, consumer))
     }
 
@@ -249,7 +254,12 @@ fn counted<'q>(
                 profile.count(operator, diff);
             }
         }
+        Source::Run(run) if pipeline.steps.is_empty() => {
+            profile.count(operator, Diff::try_from(run.copies).unwrap_or(Diff::MAX));
+        }
         Source::Rows(_)
+        | Source::Run(_)
+        | Source::GraceJoin(_)
         | Source::Relation(_)
         | Source::IndexLookup { .. }
         | Source::KeyRange { .. }

@@ -2,10 +2,11 @@
 //! ends the recursion.
 
 use super::keyed::KeyTable;
+use super::memory::Reservation;
 use super::pipeline::{Pipeline, RowBuffer, Source};
+use super::spill::spool::Materialized;
 use super::{Next, Query, RowSink};
 use hashbrown::HashMap;
-use plan::memory::MemoryReservation;
 use plan::mfp::Mfp;
 use plan::mir::{Id, Mir, RecursionLimit};
 use repr::{ColumnType, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlType};
@@ -16,7 +17,7 @@ pub(super) struct Recursion<'q> {
     base: Pipeline<'q>,
     step: Mir,
     /// What was bound around it.
-    locals: HashMap<u64, Arc<RowBuffer>>,
+    locals: HashMap<u64, Materialized>,
     /// The types by which rows are equal to earlier ones and left out.
     distinct: Option<Vec<SqlType>>,
 }
@@ -26,7 +27,7 @@ struct DistinctRows<'r> {
     types: &'r [SqlType],
     rows: KeyTable,
     form: RowPacker,
-    held: MemoryReservation,
+    held: Reservation,
 }
 
 impl DistinctRows<'_> {
@@ -76,7 +77,7 @@ impl<'q> Query<'q> {
             types,
             rows: KeyTable::default(),
             form: RowPacker::new(),
-            held: self.ledger.held(),
+            held: self.memory.held(),
         });
         let mut take = |row: RowRef<'_>, diff: Diff, last: &mut RowBuffer| {
             let diff = match &mut seen {
@@ -92,7 +93,7 @@ impl<'q> Query<'q> {
             last.push(row, diff)?;
             sink(row, diff)
         };
-        let mut last = RowBuffer::new(&self.ledger);
+        let mut last = RowBuffer::new(&self.memory);
         let base = &recursion.base;
         if self.run(base, &mut |row, diff| take(row, diff, &mut last))? == Next::Enough {
             return Ok(Next::Enough);
@@ -106,7 +107,7 @@ impl<'q> Query<'q> {
         loop {
             (self.runner.check)()?;
             let step = steps.next(Arc::new(last))?;
-            last = RowBuffer::new(&self.ledger);
+            last = RowBuffer::new(&self.memory);
             let mut take = |row: RowRef<'_>, diff: Diff| take(row, diff, &mut last);
             if steps.query.run(&step, &mut take)? == Next::Enough {
                 return Ok(Next::Enough);
@@ -132,22 +133,22 @@ impl<'q> Query<'q> {
         let mut rows: Vec<(Row, Diff)> = vec![];
         let mut rounds = 0;
         loop {
-            let last = RowBuffer::of(&rows, &self.ledger)?;
+            let last = RowBuffer::of(&rows, &self.memory)?;
             if rounds == limit.rounds() {
                 return (limit.too_many_rounds()).map_or(Ok(Pipeline::of_rows(last)), Err);
             }
             rounds += 1;
             let step = steps.next(Arc::new(last))?;
-            let (mut next, mut held) = (vec![], self.ledger.held());
+            let (mut next, mut held) = (vec![], self.memory.held());
             steps.query.run(&step, &mut |row, diff| {
                 let row = row.to_row();
-                held.add_row(&row)?;
+                held.add(size_of::<(Row, Diff)>() + row.heap_bytes())?;
                 next.push((row, diff));
                 Ok(Next::More)
             })?;
             plan::eval::consolidate(&mut next)?;
             if next == rows {
-                return Ok(Pipeline::of_rows(RowBuffer::of(&rows, &self.ledger)?));
+                return Ok(Pipeline::of_rows(RowBuffer::of(&rows, &self.memory)?));
             }
             rows = next;
         }
@@ -158,12 +159,12 @@ impl<'q> Query<'q> {
         &self,
         id: u64,
         mut plan: Mir,
-        locals: &HashMap<u64, Arc<RowBuffer>>,
+        locals: &HashMap<u64, Materialized>,
     ) -> Result<Steps<'q>, SqlError> {
         let mut query = Query {
             env: self.env,
             runner: self.runner,
-            ledger: self.ledger.clone(),
+            memory: self.memory.clone(),
             locals: locals.clone(),
             in_order: self.in_order,
             // The steps count as the recursion itself.
@@ -186,7 +187,7 @@ impl<'q> Query<'q> {
             let rows = query.build(&plan)?;
             let rows = query.ensure_consolidated(rows)?;
             let rows = query.gather(&rows)?;
-            query.locals.insert(id, Arc::new(rows));
+            query.locals.insert(id, rows);
         }
         let mut reads = 0;
         plan.visit(&mut |node| {
@@ -222,7 +223,9 @@ impl<'q> Steps<'q> {
                 ..built
             });
         }
-        self.query.locals.insert(self.id, rows);
+        self.query
+            .locals
+            .insert(self.id, Materialized::Memory(rows));
         let step = self.query.build(&self.plan)?;
         self.query.ensure_consolidated(step)
     }
@@ -230,7 +233,9 @@ impl<'q> Steps<'q> {
     fn give_back(&mut self, step: Pipeline<'q>) {
         // Its only place in the plan is where the rows start from: nothing else was made of them.
         let starts_there = match (&step.source, self.query.locals.get(&self.id)) {
-            (Source::Rows(read), Some(bound)) => self.reads_once && Arc::ptr_eq(read, bound),
+            (Source::Rows(read), Some(Materialized::Memory(bound))) => {
+                self.reads_once && Arc::ptr_eq(read, bound)
+            }
             (Source::Rows(_), None) => true,
             _ => false,
         };

@@ -3,8 +3,9 @@
 use super::anti::unarranged;
 use super::join::Classes;
 use super::join_order::{Order, Side, order};
-use super::pipeline::{Pipeline, RowBuffer, Source};
+use super::pipeline::{Pipeline, Source};
 use super::profile::ScanOperators;
+use super::spill::spool::Materialized;
 use super::{Index, Next, Query};
 use hashbrown::HashMap;
 use plan::mfp::{Mfp, MfpPlan, MfpScratch};
@@ -13,7 +14,6 @@ use plan::scalar::ScalarExpr;
 use repr::{GlobalId, Row, RowArena, RowList, RowPacker, SqlError};
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::Arc;
 
 /// Relations with fewer rows are gathered before an order is looked for: then their size is known.
 const SMALL_ROWS: u64 = 1_000;
@@ -38,7 +38,7 @@ pub(super) struct Input {
 pub(super) enum From {
     /// A relation with many rows, and the block that they go through.
     Relation(GlobalId, Mfp),
-    Rows(Arc<RowBuffer>),
+    Rows(Materialized),
 }
 
 impl From {
@@ -93,7 +93,7 @@ impl Query<'_> {
         };
         let scanned = match &from {
             From::Relation(..) => stored.unwrap_or_default(),
-            From::Rows(gathered) => gathered.rows.len() as f64,
+            From::Rows(gathered) => gathered.row_count() as f64,
         };
         let side = Side {
             rows: scanned,
@@ -180,18 +180,17 @@ impl Query<'_> {
                 source: Source::Rows(rows),
                 steps,
                 ..
-            } if steps.is_empty() => rows,
-            rows => Arc::new(self.gather(&rows)?),
+            } if steps.is_empty() => Materialized::Memory(rows),
+            rows => self.gather(&rows)?,
         }))
     }
 
     fn sample(&self, from: &From, size: usize) -> Result<Sample, SqlError> {
-        let mut rows = RowList::new();
         match from {
             From::Relation(id, block) => {
                 let block = MfpPlan::with_ctx(block.clone(), self.env.ctx.clone());
                 let (mut scratch, mut packer) = (MfpScratch::new(), RowPacker::new());
-                let mut seen = 0;
+                let (mut rows, mut seen) = (RowList::new(), 0);
                 self.env.relations.sample(*id, size, &mut |row, _| {
                     seen += 1;
                     packer.clear();
@@ -211,16 +210,10 @@ impl Query<'_> {
                     of: scanned * kept,
                 })
             }
-            From::Rows(gathered) => {
-                let all = gathered.rows.len();
-                let every = all.div_ceil(size).max(1);
-                let taken = (0..all).step_by(every);
-                taken.for_each(|at| rows.push(gathered.rows.get(at)));
-                Ok(Sample {
-                    rows,
-                    of: all as f64,
-                })
-            }
+            From::Rows(gathered) => Ok(Sample {
+                rows: gathered.sample(size)?,
+                of: gathered.row_count() as f64,
+            }),
         }
     }
 

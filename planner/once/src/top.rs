@@ -1,10 +1,15 @@
 //! The first rows of an order, of each group or of all.
+//!
+//! Each group keeps its candidates in memory. If they do not fit, all rows are sorted on disk by
+//! group and order instead, and cut while they are merged.
 
 use super::keyed::KeyTable;
-use super::pipeline::{Pipeline, RowBuffer};
+use super::memory::Reservation;
+use super::pipeline::{Pipeline, split};
+use super::spill::sort::{SortOrder, Sorter};
+use super::spill::spool::Spool;
 use super::{Next, Query};
 use plan::finishing::sorted;
-use plan::memory::MemoryReservation;
 use plan::mir::ColumnOrder;
 use plan::scalar::ScalarExpr;
 use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
@@ -21,6 +26,34 @@ struct Group {
     limit: Option<u64>,
 }
 
+/// What is left of the OFFSET and the LIMIT of a group.
+struct Cut {
+    skip: u64,
+    left: u64,
+}
+
+impl Cut {
+    fn new(offset: u64, limit: Option<u64>) -> Cut {
+        Cut {
+            skip: offset,
+            left: limit.unwrap_or(u64::MAX),
+        }
+    }
+
+    /// Takes the next row of the order.
+    fn push(&mut self, row: RowRef<'_>, diff: Diff, out: &mut Spool<'_>) -> Result<(), SqlError> {
+        let available = diff.unsigned_abs();
+        let skipped = available.min(self.skip);
+        self.skip -= skipped;
+        let taken = (available - skipped).min(self.left);
+        self.left -= taken;
+        if taken > 0 {
+            out.push(row, taken as Diff)?;
+        }
+        Ok(())
+    }
+}
+
 impl<'q> Query<'q> {
     pub fn top(
         &mut self,
@@ -32,7 +65,8 @@ impl<'q> Query<'q> {
         offset: u64,
     ) -> Result<Pipeline<'q>, SqlError> {
         let (mut keys, mut groups) = (KeyTable::default(), Vec::<Group>::new());
-        let (mut held, mut packer) = (self.ledger.held(), RowPacker::new());
+        let (mut held, mut packer) = (self.memory.held(), RowPacker::new());
+        let mut overflow = None::<Sorter<'_>>;
         self.run(input, &mut |row, diff| {
             if diff < 0 {
                 return Err(SqlError::new(
@@ -46,39 +80,92 @@ impl<'q> Query<'q> {
                 let key = group_key.iter();
                 packer.extend(key.map(|c| columns[*c].key_canonical(&types[*c].ty, &arena)));
             }
+            if let Some(sorter) = &mut overflow {
+                packer.extend_row(row);
+                sorter.push(packer.as_row_ref(), diff)?;
+                return Ok(Next::More);
+            }
             let (at, is_new) = keys.number(packer.as_row_ref());
             if is_new {
+                held.grow(packer.byte_len() + KeyTable::ROW_BYTES + size_of::<Group>())?;
                 let limit = self.limit_of(packer.as_row_ref(), limit)?;
                 groups.push(Group {
-                    rows: vec![],
+                    rows: Vec::with_capacity(1),
                     wanted: limit.map(|limit| limit.saturating_add(offset)),
                     limit,
                 });
             }
             groups[at].add(row, diff, order_key, &mut held)?;
+            if held.is_full() {
+                let order = SortOrder {
+                    key: group_key.len(),
+                    columns: order_key.to_vec(),
+                };
+                let (keys, groups) = (std::mem::take(&mut keys), std::mem::take(&mut groups));
+                overflow = Some(self.spill_groups(keys, groups, order)?);
+                held.clear();
+            }
             Ok(Next::More)
         })?;
-        let mut top = RowBuffer::new(&self.ledger);
+        if let Some(sorter) = overflow {
+            return self.cut_sorted(sorter, group_key.len(), limit, offset);
+        }
+        let mut top = Spool::new(&self.memory);
         for Group {
             rows,
             wanted,
             limit,
         } in groups
         {
-            let (mut skip, mut left) = (offset, limit.unwrap_or(u64::MAX));
+            let mut cut = Cut::new(offset, limit);
             for at in sorted(&rows, order_key, wanted) {
                 let (row, diff) = &rows[at];
-                let available = diff.unsigned_abs();
-                let skipped = available.min(skip);
-                skip -= skipped;
-                let taken = (available - skipped).min(left);
-                left -= taken;
-                if taken > 0 {
-                    top.push(row.as_ref(), taken as Diff)?;
-                }
+                cut.push(row.as_ref(), *diff, &mut top)?;
             }
         }
-        Ok(Pipeline::of_rows(top))
+        Ok(top.finish()?.into_pipeline())
+    }
+
+    /// A sorter with the rows of the groups, each after its key.
+    fn spill_groups(
+        &self,
+        keys: KeyTable,
+        groups: Vec<Group>,
+        order: SortOrder,
+    ) -> Result<Sorter<'q>, SqlError> {
+        let wanted = groups[0].wanted.filter(|_| order.key == 0);
+        let (mut sorter, mut packer) = (self.sorter(order).limited(wanted), RowPacker::new());
+        for (key, group) in keys.rows.iter().zip(groups) {
+            for (row, diff) in group.rows {
+                packer.clear();
+                packer.extend_row(key);
+                packer.extend_row(row.as_ref());
+                sorter.push(packer.as_row_ref(), diff)?;
+            }
+        }
+        Ok(sorter)
+    }
+
+    fn cut_sorted(
+        &self,
+        sorter: Sorter<'_>,
+        key_columns: usize,
+        limit: Option<&ScalarExpr>,
+        offset: u64,
+    ) -> Result<Pipeline<'q>, SqlError> {
+        let mut top = Spool::new(&self.memory);
+        let (mut last, mut cut) = (None::<Row>, Cut::new(0, None));
+        sorter.drain(&mut |row, diff| {
+            let (key, row) = split(row, key_columns);
+            if last.as_ref().is_none_or(|last| last.as_ref() != key) {
+                last = Some(key.to_row());
+                cut = Cut::new(offset, self.limit_of(key, limit)?);
+            }
+            cut.push(row, diff, &mut top)?;
+            let is_enough = key_columns == 0 && cut.left == 0;
+            Ok(if is_enough { Next::Enough } else { Next::More })
+        })?;
+        Ok(top.finish()?.into_pipeline())
     }
 
     /// The limit of a group: an expression over the columns of its key.
@@ -112,7 +199,7 @@ impl Group {
         row: RowRef<'_>,
         diff: Diff,
         order_key: &[ColumnOrder],
-        held: &mut MemoryReservation,
+        held: &mut Reservation,
     ) -> Result<(), SqlError> {
         let wanted = self.wanted.map(usize::try_from);
         if let Some(Ok(wanted)) = wanted
@@ -121,18 +208,13 @@ impl Group {
             self.keep_first(wanted, order_key, held);
         }
         let row = row.to_row();
-        held.add(size_of::<(Row, Diff)>() + row.heap_bytes())?;
+        held.grow(size_of::<(Row, Diff)>() + row.heap_bytes())?;
         self.rows.push((row, diff));
         Ok(())
     }
 
     /// Drops the rows that so many others precede.
-    fn keep_first(
-        &mut self,
-        wanted: usize,
-        order_key: &[ColumnOrder],
-        held: &mut MemoryReservation,
-    ) {
+    fn keep_first(&mut self, wanted: usize, order_key: &[ColumnOrder], held: &mut Reservation) {
         let mut kept = vec![false; self.rows.len()];
         for at in sorted(&self.rows, order_key, Some(wanted as u64)) {
             kept[at] = true;

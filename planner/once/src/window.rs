@@ -1,14 +1,19 @@
 //! Window functions: the rows are sorted once, then each partition is computed by itself.
+//!
+//! Rows that do not fit in memory are sorted on disk. Each partition must still fit, because frames
+//! need random access to it.
 
-use super::Query;
+use super::memory::Reservation;
 use super::pipeline::{Pipeline, RowBuffer};
-use plan::memory::MemoryReservation;
+use super::spill::sort::{SortOrder, Sorter, compare_rows};
+use super::spill::spool::{Materialized, Spool};
+use super::{Check, Next, Query};
 use plan::mir::{ColumnOrder, Mir};
 use plan::window::{
     Evaluation, PARTITION_ROWS_MAX, Partition, Spec, WindowExpr, partition_order,
     partition_too_large,
 };
-use repr::{Datum, RowList, RowPacker, RowRef, SqlError, SqlState};
+use repr::{Datum, Diff, RowList, RowPacker, RowRef, SqlError};
 use std::ops::Range;
 
 /// A thread takes partitions of about so many rows at a time.
@@ -33,6 +38,30 @@ impl Partition for SortedRows<'_> {
     }
 }
 
+impl SortedRows<'_> {
+    /// Writes each row with the values of the functions.
+    fn evaluate(
+        &self,
+        spec: Spec<'_>,
+        check: Check<'_>,
+        packer: &mut RowPacker,
+        out: &mut Spool<'_>,
+    ) -> Result<(), SqlError> {
+        let mut evaluation = Evaluation::new(spec);
+        let mut steps = CHECK_STEPS;
+        for position in 0..self.count() {
+            packer.clear();
+            packer.extend_row(self.row(position));
+            while !evaluation.next(spec, self, &mut steps, packer)? {
+                check()?;
+                steps = CHECK_STEPS;
+            }
+            out.push(packer.as_row_ref(), 1)?;
+        }
+        Ok(())
+    }
+}
+
 impl<'q> Query<'q> {
     pub fn window(
         &mut self,
@@ -45,40 +74,73 @@ impl<'q> Query<'q> {
         let input = self.ensure_consolidated(input)?;
         let rows = self.gather(&input)?;
         drop(input);
-        let mut held = self.ledger.held();
-        let (order, ends) = self.partitions(&rows, partition_key, order_key, &mut held)?;
         let spec = Spec {
             order_key,
             functions,
         };
-        let pieces = pieces(&ends);
-        let (ledger, check) = (&self.ledger, self.env.limits.check);
+        let keys = [&partition_order(partition_key), order_key].concat();
+        if let Materialized::Memory(rows) = &rows {
+            let mut held = self.memory.held();
+            let key_bytes = rows.rows.len() * keys.len() * size_of::<Datum<'_>>();
+            held.grow(key_bytes + 2 * rows.rows.len() * size_of::<u32>())?;
+            if !held.is_full() {
+                let (order, ends) = self.partitions(rows, partition_key, &keys, &mut held)?;
+                held.give_back(key_bytes);
+                return self.window_in_memory(&rows.rows, &order, &ends, spec);
+            }
+            held.clear();
+        }
+        let sorter = self.sort(rows.into_pipeline(), SortOrder::by_columns(&keys))?;
+        self.window_on_disk(sorter, &keys[..partition_key.len()], spec)
+    }
+
+    fn window_in_memory(
+        &self,
+        rows: &RowList,
+        order: &[u32],
+        ends: &[usize],
+        spec: Spec<'_>,
+    ) -> Result<Pipeline<'q>, SqlError> {
+        let pieces = pieces(ends);
+        let (memory, check) = (&self.memory, self.env.limits.check);
         let computed = self.each(pieces.len(), &|piece| {
-            let (mut out, mut packer) = (RowBuffer::new(ledger), RowPacker::new());
+            let (mut out, mut packer) = (Spool::new(memory), RowPacker::new());
             for partition in pieces[piece].clone() {
                 let start = partition.checked_sub(1).map_or(0, |before| ends[before]);
-                let partition = SortedRows {
-                    rows: &rows.rows,
-                    order: &order[start..ends[partition]],
-                };
-                let mut evaluation = Evaluation::new(spec);
-                let mut steps = CHECK_STEPS;
-                for position in 0..partition.count() {
-                    packer.clear();
-                    packer.extend_row(partition.row(position));
-                    while !evaluation.next(spec, &partition, &mut steps, &mut packer)? {
-                        check()?;
-                        steps = CHECK_STEPS;
-                    }
-                    out.push(packer.as_row_ref(), 1)?;
-                }
+                let order = &order[start..ends[partition]];
+                SortedRows { rows, order }.evaluate(spec, check, &mut packer, &mut out)?;
             }
             Ok(out)
         })?;
-        let mut computed = computed.into_iter();
-        let mut all = computed.next().unwrap_or_else(|| RowBuffer::new(ledger));
-        computed.try_for_each(|more| all.append(more))?;
-        Ok(Pipeline::of_rows(all))
+        Ok(Spool::concat(memory, computed)?.into_pipeline())
+    }
+
+    fn window_on_disk(
+        &self,
+        sorter: Sorter<'_>,
+        partition_key: &[ColumnOrder],
+        spec: Spec<'_>,
+    ) -> Result<Pipeline<'q>, SqlError> {
+        let (mut out, mut packer) = (Spool::new(&self.memory), RowPacker::new());
+        let mut evaluate = |rows: &RowList, order: &[u32]| {
+            SortedRows { rows, order }.evaluate(spec, self.env.limits.check, &mut packer, &mut out)
+        };
+        let (mut rows, mut order, mut held) = (RowList::new(), vec![], self.memory.held());
+        sorter.drain(&mut |row, diff| {
+            if !rows.is_empty() && compare_rows(partition_key, rows.get(0), row).is_ne() {
+                evaluate(&rows, &order)?;
+                rows = RowList::new();
+                order.clear();
+                held.clear();
+            }
+            let times = copies(diff, order.len())?;
+            held.add(row.byte_len() + RowBuffer::ROW_BYTES + times * size_of::<u32>())?;
+            order.extend(std::iter::repeat_n(rows.len() as u32, times));
+            rows.push(row);
+            Ok(Next::More)
+        })?;
+        evaluate(&rows, &order)?;
+        Ok(out.finish()?.into_pipeline())
     }
 
     /// The rows in the order of their partitions and of the window, each as often as it occurs, and
@@ -87,14 +149,11 @@ impl<'q> Query<'q> {
         &self,
         rows: &RowBuffer,
         partition_key: &[usize],
-        order_key: &[ColumnOrder],
-        held: &mut MemoryReservation,
+        keys: &[ColumnOrder],
+        held: &mut Reservation,
     ) -> Result<(Vec<u32>, Vec<usize>), SqlError> {
         let count = u32::try_from(rows.rows.len()).map_err(|_| partition_too_large())?;
-        let keys = [&partition_order(partition_key), order_key].concat();
         let width = keys.len();
-        let key_bytes = rows.rows.len() * width * size_of::<Datum<'_>>();
-        held.add(key_bytes + 2 * rows.rows.len() * size_of::<u32>())?;
         let mut values: Vec<Datum<'_>> = Vec::with_capacity(rows.rows.len() * width);
         for row in rows.rows.iter() {
             values.extend(keys.iter().map(|term| row.column(term.column)));
@@ -114,24 +173,25 @@ impl<'q> Query<'q> {
         for partition in sorted.chunk_by(is_one) {
             let start = order.len();
             for row in partition {
-                let times = usize::try_from(rows.diffs.get(*row as usize)).map_err(|_| {
-                    SqlError::new(
-                        SqlState::INTERNAL_ERROR,
-                        "a row of a window has a negative multiplicity",
-                    )
-                })?;
-                if times > PARTITION_ROWS_MAX - (order.len() - start) {
-                    return Err(partition_too_large());
-                }
+                let times = copies(rows.diffs.get(*row as usize), order.len() - start)?;
                 held.add(times.saturating_sub(1) * size_of::<u32>())?;
                 order.extend(std::iter::repeat_n(*row, times));
             }
             ends.push(order.len());
         }
-        held.add(ends.len() * size_of::<usize>())?;
-        held.give_back(key_bytes);
+        held.grow(ends.len() * size_of::<usize>())?;
         Ok((order, ends))
     }
+}
+
+/// How often a row occurs that follows so many others in its partition.
+fn copies(diff: Diff, before: usize) -> Result<usize, SqlError> {
+    let times = usize::try_from(diff)
+        .map_err(|_| SqlError::internal("a row of a window has a negative multiplicity"))?;
+    if times > PARTITION_ROWS_MAX - before {
+        return Err(partition_too_large());
+    }
+    Ok(times)
 }
 
 /// Ranges of partitions that are computed together.

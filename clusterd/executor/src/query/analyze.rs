@@ -1,8 +1,9 @@
 //! Runs a query for EXPLAIN ANALYZE: as any other, but with a recorder that each path reports to.
 
-use super::{ANY_ANSWER, Budget, Rows, budgeted_rows};
+use super::{Budget, Rows, budgeted_answer, sent_row_by_row};
 use host::{Clock, Instant};
 use node::lead::{Clusters, TransientQuery};
+use once::{Answer, Demand};
 use optimizer::optimize::{SelectExec, SelectPath};
 use plan::{Finishing, Mir};
 use protocol::operators::OperatorFigures;
@@ -13,6 +14,7 @@ use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::CompiledSelect;
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -30,6 +32,9 @@ pub struct Analysis {
     /// Of the answer.
     pub rows: u64,
     pub time: Duration,
+    /// Bytes written to the temporary file, including those of the answer.
+    pub spilled_bytes: u64,
+    pub spilled_by_operator: BTreeMap<usize, u64>,
 }
 
 /// Runs the query and discards its rows. Without `timing`, operators on this node are not timed.
@@ -52,17 +57,28 @@ pub async fn analyze(
             replica: None,
             rows: 0,
             time: Duration::ZERO,
+            spilled_bytes: 0,
+            spilled_by_operator: BTreeMap::new(),
         }),
         dataflow: Mutex::new(None),
     });
     let budget = Budget {
         recorder: Some(Arc::clone(&recorder)),
-        ..ANY_ANSWER
+        ..sent_row_by_row(select)
     };
-    let rows = budgeted_rows(session, select, params, point, &budget).await?;
+    let written_before = session.temp_space.written_bytes();
+    let rows = match budgeted_answer(session, select, params, point, &budget).await? {
+        Answer::Memory(rows) => rows.len() as u64,
+        Answer::Disk(mut rows) => host::block_in_place(|| {
+            rows.try_fold(0, |count, row| {
+                session.cancel.check().and(row).map(|_| count + 1)
+            })
+        })?,
+    };
     let analysis = lock(&recorder.analysis).clone();
     Ok(Analysis {
-        rows: rows.len() as u64,
+        rows,
+        spilled_bytes: session.temp_space.written_bytes() - written_before,
         time: recorder.elapsed(),
         ..analysis
     })
@@ -82,14 +98,16 @@ impl Recorder {
     pub(super) fn run_once(
         &self,
         mir: &Mir,
-        wanted: Option<u64>,
+        demand: Demand<'_>,
         env: &once::Env<'_>,
-    ) -> Result<Rows> {
+    ) -> Result<Answer> {
         let clock = || match self.timing {
             true => self.clock.now().as_nanos(),
             false => 0,
         };
-        let once::ProfiledRows { rows, operators } = once::analyze(mir, wanted, env, &clock)?;
+        let once::ProfiledRows { rows, operators } = once::analyze(mir, demand, env, &clock)?;
+        let spilled = operators.iter().map(|(at, of)| (*at, of.spilled_bytes));
+        lock(&self.analysis).spilled_by_operator = spilled.collect();
         let operators = operators.into_iter().map(|(operator, of)| OperatorFigures {
             operator: operator as u32,
             rows: of.rows,
@@ -119,7 +137,7 @@ impl Recorder {
     }
 
     /// Called with the rows of the path, before they are finished.
-    pub(super) fn path_ended(&self, exec: &SelectExec, finishing: &Finishing, rows: &Rows) {
+    pub(super) fn path_ended(&self, exec: &SelectExec, finishing: &Finishing, answer: &Answer) {
         let mut analysis = lock(&self.analysis);
         let dataflow = lock(&self.dataflow).take();
         analysis.exec = SelectExec {
@@ -127,11 +145,18 @@ impl Recorder {
             finishing: Arc::new(finishing.clone()),
             ..exec.clone()
         };
-        let copies = rows.iter().map(|(_, diff)| diff.unsigned_abs());
+        let (rows, bytes) = match answer {
+            Answer::Memory(rows) => {
+                let copies = rows.iter().map(|(_, diff)| diff.unsigned_abs());
+                let bytes = rows.iter().map(|(row, _)| row.byte_len() as u64);
+                (copies.fold(0, u64::saturating_add), bytes.sum())
+            }
+            Answer::Disk(rows) => (rows.plan_rows(), 0),
+        };
         analysis.path = OperatorFigures {
-            rows: Some(copies.fold(0, u64::saturating_add)),
+            rows: Some(rows),
             busy_ns: self.elapsed().as_nanos() as u64,
-            bytes: rows.iter().map(|(row, _)| row.byte_len() as u64).sum(),
+            bytes,
             ..OperatorFigures::default()
         };
     }

@@ -85,7 +85,7 @@ pub(super) async fn select_locked(
     let params = params.with(locked.spare, Datum::Int64(spare as i64), SqlType::Int64);
     let before = session.txn.reads.clone();
     let found = finished_rows(session, exec, &wider, &params, point, None, budget);
-    let mut rows = found.await?;
+    let mut rows = found.await?.in_memory()?;
     if !tables.is_empty() {
         let done = if skips {
             let is_all = wider.limit.is_none_or(|limit| (rows.len() as u64) < limit);

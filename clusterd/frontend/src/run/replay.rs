@@ -144,6 +144,7 @@ fn answer_of(
         }
         // Object names in these rows are looked up only when the rows are sent.
         Output::Rows(rows) if rows.names.is_some() => None,
+        Output::Rows(rows) if reads_only_catalog(compiled) && !rows.is_in_memory() => None,
         Output::Rows(rows) if reads_only_catalog(compiled) => Some(Answer::OfCatalog {
             params: params.clone(),
             hash: hash_of(rows.remaining()),

@@ -56,7 +56,7 @@ impl RowSet {
         RowSet::of(desc, Rows::Gathered(rows.into_iter()), tag)
     }
 
-    /// Rows that a scan of a table computes while they are sent.
+    /// Rows that are read from a table or a temporary file while they are sent.
     pub fn scanned(
         desc: Arc<RelationDesc>,
         rows: impl Iterator<Item = Result<Row>> + Send + Sync + 'static,
@@ -185,6 +185,10 @@ impl RowSet {
             self.rows = Rows::Gathered(rows.into_iter());
         }
         Ok(())
+    }
+
+    pub fn is_in_memory(&self) -> bool {
+        matches!(self.rows, Rows::Gathered(_))
     }
 
     /// The rows in memory that have not been sent; none if they are read from a table while they

@@ -223,19 +223,31 @@ impl Relations {
 
     /// The same by [`plan::once`].
     pub fn run_once(&self, mir: &Mir) -> Result<Vec<(Row, Diff)>, SqlError> {
+        let mut rows = self
+            .answer(mir, once::Demand::default(), None)?
+            .in_memory()?;
+        plan::eval::consolidate(&mut rows)?;
+        Ok(rows)
+    }
+
+    pub fn answer(
+        &self,
+        mir: &Mir,
+        demand: once::Demand<'_>,
+        spill: Option<&once::Spill>,
+    ) -> Result<once::Answer, SqlError> {
         let env = once::Env {
             relations: &Stored(self),
             ctx: &EvalCtx::default(),
             limits: once::Limits {
                 bytes_max: 1 << 24,
+                spill,
                 ..once::Limits::NONE
             },
             threads: &once::Alone,
             time: None,
         };
-        let mut rows = once::run(mir, None, &env)?;
-        plan::eval::consolidate(&mut rows)?;
-        Ok(rows)
+        once::run(mir, demand, &env)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Every rewrite, and all of them together, against the interpreter.
 
+mod spill;
+
 use crate::transform::Zone;
 use crate::transform::inline_lets::unique_locals;
 use crate::transform::pipeline::{FINAL, LOGICAL, optimize, optimize_maintained};

@@ -45,16 +45,24 @@ pub(super) async fn analyze(
         busy_ns: time_ns.saturating_sub(analysis.path.busy_ns),
         ..OperatorFigures::default()
     };
+    let figures = operator_notes(&analysis.workers, options);
+    let operator = |operator| match analysis.spilled_by_operator.get(&operator) {
+        None | Some(0) => figures(operator),
+        Some(bytes) => format!("{} (spilled={})", figures(operator), kilobytes(*bytes)),
+    };
     let notes = Notes {
         finishing: &note(&[finishing], options),
         path: &note(&[analysis.path], options),
-        operator: &operator_notes(&analysis.workers, options),
+        operator: &operator,
     };
     let mut text = explain_annotated(&analysis.exec, &CatalogNames(&catalog), &notes);
     match analysis.replica {
         Some(replica) => text += &summary(&catalog, replica, &analysis.workers, options),
         None if matches!(analysis.exec.path, SelectPath::Dataflow { .. }) => text += NO_FIGURES,
         None => {}
+    }
+    if analysis.spilled_bytes > 0 {
+        let _ = writeln!(text, "Spilled: {}", kilobytes(analysis.spilled_bytes));
     }
     if options.summary {
         let _ = writeln!(text, "Execution Time: {}", milliseconds(time_ns));
@@ -152,11 +160,7 @@ fn note(workers: &[OperatorFigures], options: AnalyzeOptions) -> String {
         add("time", |of| of.busy_ns, milliseconds);
     }
     if workers.iter().any(|of| of.bytes > 0) {
-        add(
-            "memory",
-            |of| of.bytes,
-            |bytes| format!("{} kB", bytes.div_ceil(1024)),
-        );
+        add("memory", |of| of.bytes, kilobytes);
     }
     let mut note = String::new();
     for (head, figures) in [("", totals), ("skew ", skews)] {
@@ -169,6 +173,10 @@ fn note(workers: &[OperatorFigures], options: AnalyzeOptions) -> String {
 
 fn sum(figures: &[OperatorFigures], value: fn(&OperatorFigures) -> u64) -> u64 {
     figures.iter().map(value).fold(0, u64::saturating_add)
+}
+
+fn kilobytes(bytes: u64) -> String {
+    format!("{} kB", bytes.div_ceil(1024))
 }
 
 fn milliseconds(ns: u64) -> String {

@@ -1,0 +1,90 @@
+//! Decides what a query may write to a temporary file, and from which size on.
+
+use super::relations::GatewayRelations;
+use super::view::TableView;
+use super::{Budget, Rows};
+use once::{Answer, Demand};
+use plan::{Finishing, Mfp};
+use repr::GlobalId;
+use repr::error::{ErrorKind, Result};
+use session::Session;
+
+/// A query spills at the session's memory divided by this. The rest is for the spare capacity of
+/// its buffers, for state that cannot spill, and for other queries.
+const THRESHOLD_PART: usize = 2;
+/// A pool does not count less than this, and the lists of tiny runs would themselves fill the
+/// memory.
+const THRESHOLD_BYTES_MIN: usize = 1 << 20;
+
+/// What may be written to disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SpillScope {
+    Nothing,
+    Operators,
+    /// For callers that take the answer row by row.
+    OperatorsAndAnswer,
+}
+
+impl Budget {
+    pub(super) fn spill(&self, session: &Session) -> Option<once::Spill> {
+        let limit = session.context.settings.temp_file_kilobytes_max();
+        (self.spill_scope != SpillScope::Nothing).then(|| once::Spill {
+            threshold_bytes: self.threshold_bytes(session),
+            files: session.temp_space.files(limit),
+        })
+    }
+
+    pub(super) fn demand<'a>(&self, rows: Option<u64>, finishing: &'a Finishing) -> Demand<'a> {
+        let finishing = (self.spill_scope == SpillScope::OperatorsAndAnswer).then_some(finishing);
+        Demand { rows, finishing }
+    }
+
+    fn threshold_bytes(&self, session: &Session) -> usize {
+        let part = session.memory.bytes_max() / THRESHOLD_PART;
+        part.min(self.bytes_max).max(THRESHOLD_BYTES_MIN)
+    }
+}
+
+/// Scans a table with `in_memory`. If the rows are too many, starts again and spills them.
+pub(super) fn scan_table(
+    session: &Session,
+    view: &TableView,
+    table: GlobalId,
+    mfp: &Mfp,
+    finishing: &Finishing,
+    budget: &Budget,
+    in_memory: impl FnOnce(&Budget) -> Result<Rows>,
+) -> Result<Answer> {
+    if budget.spill_scope != SpillScope::OperatorsAndAnswer {
+        return in_memory(budget).map(Answer::Memory);
+    }
+    let until_spill = Budget {
+        bytes_max: budget.threshold_bytes(session),
+        recorder: None,
+        ..*budget
+    };
+    match in_memory(&until_spill) {
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::LimitExceeded | ErrorKind::OutOfMemory
+            ) => {}
+        rows => return rows.map(Answer::Memory),
+    }
+    let spill = budget.spill(session);
+    let env = once::Env {
+        relations: &GatewayRelations::new(session, view, view.state.catalog(), budget),
+        ctx: &session.context.eval,
+        limits: once::Limits {
+            bytes_max: budget.bytes_max,
+            pool: Some(&session.memory),
+            spill: spill.as_ref(),
+            check: &|| session.cancel.check(),
+        },
+        threads: &once::Alone,
+        time: Some(view.ts),
+    };
+    let wanted = finishing.wanted().filter(|_| finishing.order_by.is_empty());
+    let demand = budget.demand(wanted, finishing);
+    host::block_in_place(|| once::scan(table, mfp.clone(), demand, &env))
+}
