@@ -17,6 +17,7 @@ pub const IDENTITY: &str = "identity.toml";
 const STARTS: &str = "starts.toml";
 const WAL: &str = "wal";
 const SNAPSHOTS: &str = "snapshots";
+const PARTS: &str = "parts";
 /// The format of a new directory. See [`DataDir::mark_level`] for the others.
 const FORMAT: u32 = 1;
 const FORMAT_NEWEST: u32 = Level::NEWEST.0;
@@ -333,6 +334,11 @@ impl DataDir {
     /// Directory of the groups' snapshots, each in a directory of its own.
     pub fn snapshots(&self) -> PathBuf {
         self.path.join(SNAPSHOTS)
+    }
+
+    /// The directory of the tables that are not in memory.
+    pub fn parts(&self) -> PathBuf {
+        self.path().join(PARTS)
     }
 }
 

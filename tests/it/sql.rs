@@ -13,20 +13,26 @@ const COUNTS: &str = include_str!("../slt/counts.txt");
 
 #[test]
 fn records_hold() {
-    run_files(false);
+    run_files(false, &[]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn records_hold_with_tables_in_parts() {
+    run_files(false, &["--tail-bytes", "256"]);
 }
 
 #[test]
 #[ignore = "slow"]
 fn records_hold_as_maintained_views() {
-    run_files(true);
+    run_files(true, &[]);
 }
 
-fn run_files(maintained: bool) {
+fn run_files(maintained: bool, flags: &[&str]) {
     let mut wrong = vec![];
     for path in files() {
         let name = path.file_name().expect("a name").to_string_lossy();
-        let count = run_file(&path, &name, maintained);
+        let count = run_file(&path, &name, maintained, flags);
         if count.failed > 0 || count.passed == 0 || count.unsupported > unsupported_max(&name) {
             wrong.push(format!("{name}: {count}"));
         }
@@ -49,11 +55,14 @@ fn files() -> Vec<PathBuf> {
     files
 }
 
-fn run_file(path: &Path, name: &str, maintained: bool) -> Count {
+fn run_file(path: &Path, name: &str, maintained: bool, flags: &[&str]) -> Count {
     let text = std::fs::read_to_string(path).expect(name);
     let records = records(&text, Server::Clusterd).expect(name);
     let exceptions = exceptions(EXCEPTIONS).expect("exceptions.txt");
-    let (node, mut count) = (Node::start(), Count::default());
+    let (node, mut count) = (
+        Node::start_with(|launch| launch.args(flags)),
+        Count::default(),
+    );
     run(async {
         let target = node.server.target();
         let counted = slt::run::file(&target, name, &records, &exceptions, 0, maintained);

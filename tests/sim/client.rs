@@ -131,9 +131,12 @@ pub fn rows(state: &State, shard: u64, ts: Timestamp) -> Result<BTreeMap<i32, i6
         .readable(ShardId(shard), ts)
         .map_err(|error| error.to_string())?;
     let mut rows = BTreeMap::new();
-    shard.for_each(ts, |row, diff| {
-        *rows.entry(row.column(0).unwrap_int32()).or_insert(0) += diff;
-    });
+    shard
+        .table()
+        .for_each(ts, |row, diff| {
+            *rows.entry(row.column(0).unwrap_int32()).or_insert(0) += diff;
+        })
+        .map_err(|error| error.to_string())?;
     Ok(rows)
 }
 
@@ -182,6 +185,7 @@ pub fn outcome(outcome: &Outcome) -> String {
         Outcome::Invalid { reason } => reason,
         Outcome::TooLarge { .. } => "too large",
         Outcome::NoSpace => "no space",
+        Outcome::Stale { .. } => "stale",
         Outcome::Reserved(_) => "numbers",
         Outcome::SequenceMoved { .. } => "sequence moved",
         Outcome::NotLocked(_) => "not locked",

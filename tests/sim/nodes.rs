@@ -220,7 +220,12 @@ impl Sim {
             ..WalConfig::new("/data/wal")
         };
         let wal = Wal::open(&host, wal, fatal.clone())?;
-        let (machine, state, storage) = Machine::new();
+        let files = storage::PartFiles::open(
+            &host,
+            "/data/parts".into(),
+            storage::StorageConfig::for_memory(1 << 30),
+        )?;
+        let (machine, state, storage) = Machine::new(&files);
         let marks = machine.marks();
         let spawn = |name, task| drop(host.spawn.spawn(name, task));
         spawn(
@@ -253,6 +258,7 @@ impl Sim {
         let env = Env::new(
             group,
             storage,
+            files,
             marks,
             host.clone(),
             transport.clone(),

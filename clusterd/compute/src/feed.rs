@@ -1,8 +1,10 @@
 //! How dataflows read tables: a snapshot when they are created, then every commit.
 
+use repr::SqlError;
 use repr::{Diff, RowRef, ShardId, Timestamp};
 use std::ops::Range;
 use std::sync::Arc;
+use storage::RowSplits;
 use storage::Share;
 
 /// The tables as a replica reads them.
@@ -30,7 +32,7 @@ pub trait TableSnapshot: Send + Sync {
     fn updates(&self) -> usize;
 
     /// The [`Share::splits`] for so many workers.
-    fn splits(&self, peers: usize) -> Vec<Vec<u8>>;
+    fn splits(&self, peers: usize) -> RowSplits;
 
     /// Starts a new pass over a share of the updates: (row, time, diff) in any order; times may be
     /// before the requested `as_of`. The rows have the first `arity` columns of the table: it may
@@ -40,12 +42,12 @@ pub trait TableSnapshot: Send + Sync {
 
 /// One pass over a snapshot, in pieces.
 pub trait TableScan {
-    /// Visits about `rows_max` further updates. False: that was the end.
+    /// Visits about `rows_max` further updates, or none if they are still being read. False: that was the end.
     fn next_chunk(
         &mut self,
         rows_max: usize,
         visit: &mut dyn FnMut(RowRef<'_>, Timestamp, Diff),
-    ) -> bool;
+    ) -> Result<bool, SqlError>;
 }
 
 /// One shard's updates from one commit or several.
@@ -55,7 +57,14 @@ pub struct TableWrite {
     /// History before this time is lost: nothing that depends on the shard may be read before it
     /// any more.
     pub lost_before: Option<Timestamp>,
-    pub updates: Arc<dyn TableUpdates>,
+    pub updates: Written,
+}
+
+#[derive(Clone)]
+pub enum Written {
+    Rows(Arc<dyn TableUpdates>),
+    /// Too many for memory. They are read like a snapshot.
+    Segments(Arc<[storage::Segment]>, storage::Layout),
 }
 
 /// Shared, immutable updates. All times are at or after the upper of the previous changes.

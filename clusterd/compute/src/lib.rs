@@ -79,7 +79,7 @@ mod worker;
 pub use account::{DataflowUse, to_give_up};
 pub use exert::Exertion;
 pub use feed::{
-    FeedError, TableChanges, TableFeed, TableScan, TableSnapshot, TableUpdates, TableWrite,
+    FeedError, TableChanges, TableFeed, TableScan, TableSnapshot, TableUpdates, TableWrite, Written,
 };
 pub use network::{Halt, Incoming, Link, MalformedMessage, Outgoing};
 pub use peek::{PartialAnswer, Reply};

@@ -199,7 +199,7 @@ impl ReplicaHandle {
         if shared.process.index == 0 {
             let Shape { processes, workers } = self.inner.shape;
             for (shard, snapshot) in snapshots.iter().flatten() {
-                splits.insert(*shard, snapshot.splits(processes * workers).into());
+                splits.insert(*shard, snapshot.splits(processes * workers));
             }
         }
         let order = ProcessOrder::Command {

@@ -1,7 +1,7 @@
 //! Connects the node's tables to its dataflows.
 
 use crate::feed::{
-    FeedError, TableChanges, TableFeed, TableScan, TableSnapshot, TableUpdates, TableWrite,
+    FeedError, TableChanges, TableFeed, TableScan, TableSnapshot, TableUpdates, TableWrite, Written,
 };
 use crate::replica::ReplicaHandle;
 use repr::{Diff, Row, RowPacker, RowRef, ShardId, Timestamp};
@@ -43,7 +43,7 @@ impl TableSnapshot for History {
         History::updates(self)
     }
 
-    fn splits(&self, peers: usize) -> Vec<Vec<u8>> {
+    fn splits(&self, peers: usize) -> storage::RowSplits {
         History::splits(self, peers)
     }
 
@@ -57,7 +57,7 @@ impl TableScan for HistoryScan {
         &mut self,
         rows_max: usize,
         visit: &mut dyn FnMut(RowRef<'_>, Timestamp, Diff),
-    ) -> bool {
+    ) -> Result<bool, repr::SqlError> {
         HistoryScan::next_chunk(self, rows_max, visit)
     }
 }
@@ -120,13 +120,26 @@ impl ReplicaHandle {
     pub fn follow(&self, event: &Event) {
         match event {
             Event::Changes(changes) => {
-                let writes = changes.writes.iter().map(|(shard, batch)| TableWrite {
-                    shard: *shard,
+                let layout = |shard| changes.layouts.get(shard).cloned().unwrap_or_default();
+                let rows = changes.writes.iter().map(|(shard, batch)| {
+                    (
+                        *shard,
+                        Written::Rows(Arc::new(Stored {
+                            updates: Arc::clone(batch),
+                            layout: layout(shard),
+                        })),
+                    )
+                });
+                let segments = changes.segments.iter().map(|(shard, segment)| {
+                    (
+                        *shard,
+                        Written::Segments([segment.clone()].into(), layout(shard)),
+                    )
+                });
+                let writes = segments.chain(rows).map(|(shard, updates)| TableWrite {
+                    shard,
                     lost_before: None,
-                    updates: Arc::new(Stored {
-                        updates: Arc::clone(batch),
-                        layout: changes.layouts.get(shard).cloned().unwrap_or_default(),
-                    }),
+                    updates,
                 });
                 self.commit(TableChanges {
                     upper: changes.upper,
@@ -135,20 +148,27 @@ impl ReplicaHandle {
             }
             Event::Jump(jump) => {
                 let read: BTreeSet<ShardId> = self.shards_read();
-                let writes = read.into_iter().filter_map(|shard| {
-                    let moved = jump.shard(shard)?;
-                    Some(TableWrite {
-                        shard,
-                        lost_before: moved.lost_before,
-                        updates: Arc::new(Stored {
-                            updates: moved.updates,
-                            layout: moved.layout,
-                        }),
-                    })
-                });
+                let writes =
+                    read.into_iter().filter_map(|shard| {
+                        let storage::ShardJump {
+                            lost_before,
+                            updates,
+                            segments,
+                            layout,
+                        } = jump.shard(shard)?;
+                        let segments = Written::Segments(segments.into(), layout.clone());
+                        let rows = Written::Rows(Arc::new(Stored { updates, layout }));
+                        Some([(lost_before, rows), (None, segments)].map(
+                            |(lost_before, updates)| TableWrite {
+                                shard,
+                                lost_before,
+                                updates,
+                            },
+                        ))
+                    });
                 self.commit(TableChanges {
                     upper: jump.to.upper(),
-                    writes: writes.collect(),
+                    writes: writes.flatten().collect(),
                 });
                 self.jumped();
             }

@@ -493,7 +493,7 @@ fn lost_history_is_refused_and_the_difference_taken() {
         let write = compute::TableWrite {
             shard: ShardId(1),
             lost_before: Some(jump),
-            updates: Arc::new(difference),
+            updates: compute::Written::Rows(Arc::new(difference)),
         };
         engine.replica.commit(compute::TableChanges {
             upper: jump + 1,

@@ -105,6 +105,17 @@ pub struct StartArgs {
     /// group; several nodes on one machine should get a share each.
     #[arg(long, env = "CLUSTERD_MEMORY_LIMIT")]
     pub memory_limit: Option<String>,
+    /// Memory for blocks of tables on disk, such as 1GB. By default, a quarter of the memory limit.
+    #[arg(long, env = "CLUSTERD_CACHE_BYTES")]
+    pub cache_bytes: Option<String>,
+    /// Size at which a table moves from memory to disk. By default, a sixteenth of the memory limit,
+    /// and at most 128MB.
+    #[arg(long, env = "CLUSTERD_TAIL_BYTES")]
+    pub tail_bytes: Option<String>,
+    /// The smallest tables on disk, up to this size in total, are on all nodes, and the others on
+    /// three. By default, 4GB. The value of ENV's leader counts.
+    #[arg(long, env = "CLUSTERD_EVERYWHERE_BYTES")]
+    pub everywhere_bytes: Option<String>,
     /// Election time-outs: lan, dev or wan.
     #[arg(long, env = "CLUSTERD_ELECTION")]
     pub election: Option<String>,
@@ -203,6 +214,12 @@ pub struct Config {
     pub workers: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_limit: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cache_bytes: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tail_bytes: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub everywhere_bytes: Option<String>,
     pub election: String,
     pub drain_seconds: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -283,6 +300,9 @@ impl StartArgs {
             files_dir: self.files_dir.or(file.files_dir),
             workers: self.workers.or(file.workers).unwrap_or(1),
             memory_limit: self.memory_limit.or(file.memory_limit),
+            cache_bytes: self.cache_bytes.or(file.cache_bytes),
+            tail_bytes: self.tail_bytes.or(file.tail_bytes),
+            everywhere_bytes: self.everywhere_bytes.or(file.everywhere_bytes),
             election: self
                 .election
                 .or(file.election)
@@ -341,6 +361,23 @@ impl Config {
     /// The value of `--memory-limit` in bytes.
     pub fn memory_limit_bytes(&self) -> Option<u64> {
         planner::bytes_of(self.memory_limit.as_deref()?)
+    }
+
+    /// The values of `--cache-bytes`, `--tail-bytes` and `--everywhere-bytes`.
+    pub fn storage_bytes(&self) -> Result<[Option<u64>; 3]> {
+        let size = |flag, text: &Option<String>| {
+            let size = text.as_deref().map(planner::bytes_of);
+            ensure!(
+                size.is_none_or(|size| size.is_some_and(|size| size < 1 << 60)),
+                "--{flag} must be a size such as 64MB"
+            );
+            Ok(size.flatten())
+        };
+        Ok([
+            size("cache-bytes", &self.cache_bytes)?,
+            size("tail-bytes", &self.tail_bytes)?,
+            size("everywhere-bytes", &self.everywhere_bytes)?,
+        ])
     }
 
     /// The release that is announced to other nodes.
@@ -443,6 +480,11 @@ impl Config {
             "--workers must be between 1 and {WORKERS_MAX}"
         );
         let limit = self.memory_limit_bytes();
+        let [cache, tail, _] = self.storage_bytes()?;
+        ensure!(
+            limit.is_none() || cache.max(tail) < limit,
+            "--cache-bytes and --tail-bytes must be less than --memory-limit"
+        );
         ensure!(
             self.memory_limit.is_none() || limit >= Some(MEMORY_LIMIT_BYTES_MIN),
             "--memory-limit must be a size such as 4GB, and at least {}MB",

@@ -196,6 +196,16 @@ impl LineDecoder {
         (&mut self.rows[from..], &self.origins)
     }
 
+    /// The size of the rows that have not been taken.
+    pub fn held_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn take_rows(&mut self) -> (Vec<DecodedRow>, &Origins) {
+        (self.seen, self.bytes, self.memory) = (0, 0, None);
+        (std::mem::take(&mut self.rows), &self.origins)
+    }
+
     pub fn into_rows(self) -> (Vec<DecodedRow>, Origins) {
         (self.rows, self.origins)
     }

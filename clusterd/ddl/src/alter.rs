@@ -77,7 +77,7 @@ pub(super) async fn alter(
         return Ok(add_ops(session, ops, point, has_new_dataflow)?);
     }
     let checks = RowChecks::of(&plan, &columns.added, catalog);
-    let numbered = block_in_place(|| numbers_used(&session.txn, &plan, point, catalog));
+    let numbered = numbers_used(&session.txn, &plan, point, catalog);
     if let Some(references) = references {
         references.add_to(&mut session.txn)?;
         let mut rewrite = Rewrite::new(
@@ -96,6 +96,11 @@ pub(super) async fn alter(
                 Params::default(),
             );
             rewrite.called = written_numbers(session, calls, rows, plan.id, &params, point).await?;
+        }
+        if rewrite.is_load(session) {
+            add_ops(session, ops, point, has_new_dataflow)?;
+            session.txn.sequences.start_all(numbered);
+            return Ok(block_in_place(|| rewrite.load(session))?);
         }
         if session.txn.block == Block::Auto && rewrite.is_large() {
             check_keeps_sinks(catalog, &ops)?;
@@ -158,15 +163,11 @@ fn numbers_used(
     if used.is_empty() {
         return vec![];
     }
-    let (state, ts) = txn.view(point);
+    let (state, _) = txn.view(point);
     let shard = catalog.item(plan.id).and_then(|item| item.shard());
-    let mut rows = 0;
-    if let Some(shard) = shard.and_then(|shard| state.shard(shard)) {
-        let mut cursor = shard.cursor(ts);
-        while let Some((_, count)) = cursor.next() {
-            rows += count;
-        }
-    }
+    let rows = shard
+        .and_then(|shard| state.shard(shard))
+        .map_or(0, |shard| shard.rows() as Diff);
     let used = created.iter().filter(|item| used.contains(&item.id));
     let positions = used.filter_map(|item| {
         let sequence = item.sequence()?;

@@ -4,7 +4,8 @@ use crate::{change_catalog, is_dropped_at_once};
 use executor::prepare::named::execute_arguments;
 use executor::prepare::params::named_params;
 use executor::prepare::{self, Sources, compile_part};
-use executor::query;
+use executor::query::written::{WrittenRows, read_written};
+use executor::transaction::load;
 use executor::transaction::scratch;
 use plan::ScalarExpr;
 use planner::Plan;
@@ -40,11 +41,23 @@ pub(crate) async fn create_table_as(
         let Compiled::Select(select) = compile_part(session, select, point)? else {
             return Err(SqlError::internal("a query was not compiled").into());
         };
-        rows = Some(query::read_rows(session, &select.exec, params, point, None).await?);
+        let bytes_max = load::threshold(session, point, shard)
+            .filter(|_| !is_dropped_at_once(&session.txn, plan));
+        rows = Some(read_written(session, &select.exec, &[], params, point, bytes_max).await?);
     }
     let created = change_catalog(session, plan, point).await?;
-    let Some(rows) = rows else {
-        return Ok(created);
+    let rows = match rows {
+        None => return Ok(created),
+        Some(WrittenRows::Few(rows)) => rows,
+        Some(WrittenRows::Many(mut rows)) => {
+            let (mut writer, mut count) = (load::begin(session, point, shard, false)?, 0);
+            while let Some(chunk) = load::next_chunk(&mut rows)? {
+                count += chunk.len();
+                load::push(session, point, item, &mut writer, &chunk)?;
+            }
+            load::finish(session, point, item, writer)?;
+            return Ok(Output::Complete(format!("SELECT {count}")));
+        }
     };
     let counts = rows.iter().map(|(_, count)| *count);
     let count = counts.fold(0, Diff::saturating_add);

@@ -144,8 +144,8 @@ fn relabeled(
         let columns = columns.filter(|(_, c)| !c.is_dropped() && c.ty.mentions(ty.oid));
         let columns: Vec<(usize, &SqlType)> = columns.map(|(at, c)| (at, &c.ty)).collect();
         let shard = state.shard(table.shard).ok_or_else(SqlError::conflict)?;
-        let (mut cursor, mut rows, mut count) = (shard.cursor(ts), vec![], 0usize);
-        while let Some((row, times)) = cursor.next() {
+        let (mut cursor, mut rows, mut count) = (shard.table().cursor(ts)?, vec![], 0usize);
+        while let Some((row, times)) = cursor.next_row()? {
             count += 1;
             if count.is_multiple_of(CHECK_ROWS) {
                 cancel.check()?;
@@ -192,8 +192,8 @@ fn scan_domain(
         let shard = shard.ok_or_else(SqlError::conflict)?;
         // The commit fails if rows have changed since.
         session.txn.reads.shards.insert(shard.id());
-        let (mut cursor, mut count) = (shard.cursor(ts), 0usize);
-        while let Some((row, _)) = cursor.next() {
+        let (mut cursor, mut count) = (shard.table().cursor(ts)?, 0usize);
+        while let Some((row, _)) = cursor.next_row()? {
             count += 1;
             if count.is_multiple_of(CHECK_ROWS) {
                 session.cancel.check()?;

@@ -1,6 +1,7 @@
 //! INSERT, UPDATE and DELETE.
 
 pub mod bulk;
+mod load;
 mod merge;
 mod upsert;
 pub mod with;
@@ -10,7 +11,7 @@ use crate::sequence::written_numbers;
 use crate::transaction::locks::lock_changed_rows;
 use crate::transaction::{scratch, write_locks};
 use bulk::{Changes, change_many, delete_all};
-use catalog::{Catalog, ItemKind};
+use catalog::{Catalog, Item, ItemKind};
 use merge::merge_rows;
 use optimizer::optimize::looks_into_catalog;
 use plan::Finishing;
@@ -68,6 +69,17 @@ pub async fn dml(
     let before = dml.finds_locked.then(|| session.txn.reads.clone());
     let rows = match bulk::changes(session, dml, item, params, point).await? {
         Changes::Few(rows) => rows,
+        Changes::Stream(rows) => {
+            return Box::pin(load::write_stream(
+                session,
+                dml,
+                (item, table.shard),
+                rows,
+                params,
+                point,
+            ))
+            .await;
+        }
         Changes::Many(mut bulk) => {
             let count = bulk.count;
             let returned = dml
@@ -75,66 +87,14 @@ pub async fn dml(
                 .as_ref()
                 .and_then(|returning| bulk.returned(Arc::new(returning.desc.clone()), name));
             Box::pin(change_many(session, point, item, *bulk)).await?;
-            return Ok(match returned {
-                Some(rows) => Output::Rows(rows),
-                None => Output::Complete(format!("{name} {count}")),
-            });
+            return Ok(output(dml.kind, count, returned));
         }
     };
     if let Some(before) = &before {
         // Their keys count as read since they were locked.
         session.txn.reads.restore_scans(table.shard, before);
     }
-    let arity = table.columns.len();
-    let rows = if dml.order_by.is_empty() {
-        rows
-    } else {
-        in_written_order(&session.cancel, &session.memory, dml, rows, arity)?
-    };
-    let mut rows = draw_defaults(session, &dml.drawn, rows, point.ts, &catalog)?;
-    if let Some(calls) = &dml.sequences {
-        rows = Box::pin(written_numbers(
-            session, calls, rows, item.id, params, point,
-        ))
-        .await?;
-    }
-    // Of several parts of a statement that change the same row, the first one does.
-    if let Some(pending) = &session.txn.pending
-        && matches!(dml.kind, DmlKind::Update | DmlKind::Delete)
-    {
-        let old = |row: &Row| row.iter().take_packed(arity).to_row();
-        rows.retain(|(row, _)| !pending.has_changed(table.shard, &old(row)));
-    }
-    let mut changed = DmlChanges {
-        updates: Vec::with_capacity(rows.len()),
-        count: 0,
-        new_rows: new_rows::new_rows(&session.context, &dml.rules, item, &catalog),
-        returns: dml.returning.is_some(),
-        tells_updated: (dml.conflict.as_ref()).is_some_and(|on| on.update.is_some()),
-        returned: vec![],
-    };
-    match &dml.conflict {
-        None if dml.kind == DmlKind::Merge => {
-            let state = Arc::clone(session.txn.view(point).0);
-            let shard = state.shard(table.shard).ok_or(Failure::CatalogMoved)?;
-            merge_rows(session, dml, rows, shard, arity, point, &mut changed)?;
-        }
-        None => {
-            for (row, diff) in rows {
-                changed.add(dml.kind, row, diff, arity)?;
-            }
-        }
-        Some(conflict) => {
-            // PostgreSQL checks proposed rows before it looks for conflicts.
-            let new_rows = &changed.new_rows;
-            let proposed = rows.into_iter();
-            let proposed = proposed.map(|(row, diff)| Ok((new_rows.pass(row)?, diff)));
-            let rows = proposed.collect::<Result<Vec<_>>>()?;
-            let resolved =
-                resolve_conflicts(session, conflict, rows, item, params, point, &mut changed);
-            Box::pin(resolved).await?;
-        }
-    }
+    let changed = changes_of(session, dml, item, rows, params, point).await?;
     if session.txn.undo.is_some() && !write_locks::are_supported(&session.txn) {
         Box::pin(lock_changed_rows(session, table.shard, &changed.updates)).await?;
     }
@@ -155,14 +115,83 @@ pub async fn dml(
     } else {
         scratch::write(session, point, item, table.shard, changed.updates, false)?;
     }
-    Ok(match (returned, dml.kind) {
-        (Some(rows), DmlKind::Insert) => Output::Rows(rows.with_tag("INSERT 0")),
-        (Some(rows), _) => Output::Rows(rows.with_tag(name)),
-        (None, DmlKind::Insert) => Output::Complete(format!("INSERT 0 {count}")),
-        (None, DmlKind::Update | DmlKind::Delete | DmlKind::Merge) => {
-            Output::Complete(format!("{name} {count}"))
+    Ok(output(dml.kind, count, returned))
+}
+
+fn output(kind: DmlKind, count: Diff, returned: Option<RowSet>) -> Output {
+    let tag = if kind == DmlKind::Insert {
+        "INSERT 0"
+    } else {
+        kind.name()
+    };
+    match returned {
+        Some(rows) => Output::Rows(rows.with_tag(tag)),
+        None => Output::Complete(format!("{tag} {count}")),
+    }
+}
+
+/// What the statement makes of rows of its plan.
+async fn changes_of(
+    session: &mut Session,
+    dml: &CompiledDml,
+    item: &Arc<Item>,
+    rows: Vec<(Row, Diff)>,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<DmlChanges, Failure> {
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let shard = item.shard().ok_or(Failure::CatalogMoved)?;
+    let arity = item.columns().map_or(0, <[_]>::len);
+    let rows = if dml.order_by.is_empty() {
+        rows
+    } else {
+        in_written_order(&session.cancel, &session.memory, dml, rows, arity)?
+    };
+    let mut rows = draw_defaults(session, &dml.drawn, rows, point.ts, &catalog)?;
+    if let Some(calls) = &dml.sequences {
+        rows = Box::pin(written_numbers(
+            session, calls, rows, item.id, params, point,
+        ))
+        .await?;
+    }
+    // Of several parts of a statement that change the same row, the first one does.
+    if let Some(pending) = &session.txn.pending
+        && matches!(dml.kind, DmlKind::Update | DmlKind::Delete)
+    {
+        let old = |row: &Row| row.iter().take_packed(arity).to_row();
+        rows.retain(|(row, _)| !pending.has_changed(shard, &old(row)));
+    }
+    let mut changed = DmlChanges {
+        updates: Vec::with_capacity(rows.len()),
+        count: 0,
+        new_rows: new_rows::new_rows(&session.context, &dml.rules, item, &catalog),
+        returns: dml.returning.is_some(),
+        tells_updated: (dml.conflict.as_ref()).is_some_and(|on| on.update.is_some()),
+        returned: vec![],
+    };
+    match &dml.conflict {
+        None if dml.kind == DmlKind::Merge => {
+            let state = Arc::clone(session.txn.view(point).0);
+            let shard = state.shard(shard).ok_or(Failure::CatalogMoved)?;
+            merge_rows(session, dml, rows, shard, arity, point, &mut changed)?;
         }
-    })
+        None => {
+            for (row, diff) in rows {
+                changed.add(dml.kind, row, diff, arity)?;
+            }
+        }
+        Some(conflict) => {
+            // PostgreSQL checks proposed rows before it looks for conflicts.
+            let new_rows = &changed.new_rows;
+            let proposed = rows.into_iter();
+            let proposed = proposed.map(|(row, diff)| Ok((new_rows.pass(row)?, diff)));
+            let rows = proposed.collect::<Result<Vec<_>>>()?;
+            let resolved =
+                resolve_conflicts(session, conflict, rows, item, params, point, &mut changed);
+            Box::pin(resolved).await?;
+        }
+    }
+    Ok(changed)
 }
 
 /// Sorts the rows of an INSERT, whose table has `arity` columns.

@@ -12,6 +12,7 @@ mod read_set;
 mod relations;
 mod spill;
 pub mod view;
+pub mod written;
 
 use crate::introspection;
 use crate::prepare::compile::{compile_dataflow, evaluate_constant, unreadable_yet};
@@ -120,7 +121,9 @@ fn sent_row_by_row(select: &CompiledSelect) -> Budget {
         return ANY_ANSWER;
     }
     Budget {
-        spill_scope: SpillScope::OperatorsAndAnswer,
+        spill_scope: SpillScope::OperatorsAndAnswer {
+            bytes_max: usize::MAX,
+        },
         ..ANY_ANSWER
     }
 }
@@ -153,7 +156,7 @@ pub async fn select_set(
             }
         }
         Some(OneByOne::Now) => {
-            let rows = scan_rows(session, select, params, point)?;
+            let rows = scan_rows(session, &select.exec, params, point)?;
             return Ok(RowSet::scanned(desc, rows, tag));
         }
         // Most answers are small, and known to be free of errors before the first row is sent.
@@ -166,7 +169,7 @@ pub async fn select_set(
                         ErrorKind::LimitExceeded | ErrorKind::OutOfMemory
                     ) =>
                 {
-                    let rows = scan_rows(session, select, params, point)?;
+                    let rows = scan_rows(session, &select.exec, params, point)?;
                     return Ok(RowSet::scanned(desc, rows, tag));
                 }
                 rows => rows?,
@@ -224,11 +227,10 @@ fn one_by_one(txn: &Transaction, select: &CompiledSelect, point: &ReadPoint) -> 
 /// The rows of a query for which [`one_by_one`] holds.
 fn scan_rows(
     session: &mut Session,
-    select: &CompiledSelect,
+    exec: &SelectExec,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<ScannedRows, Failure> {
-    let exec = &select.exec;
     let bound = bind_reads(session, exec, params, point, None)?;
     let mfp = match bound.path {
         BoundPath::Table { mfp, .. } => Some(mfp),
@@ -241,8 +243,7 @@ fn scan_rows(
     let mfp = Mfp::clone(&mfp).project(exec.finishing.project.iter().copied());
     let (state, ts) = session.txn.view(point);
     let scan = TableScan::new(state, *shard, ts, mfp, session.context.eval.clone());
-    let scan = scan.map_err(|error| SqlError::internal(format!("{error:?}")))?;
-    Ok(ScannedRows::new(scan, session.cancel.clone()))
+    Ok(ScannedRows::new(scan?, session.cancel.clone()))
 }
 
 /// Computes a query from this node's copy of the tables, because its CLUSTER is unreachable or

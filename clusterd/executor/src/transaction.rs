@@ -15,6 +15,7 @@ pub mod bulk;
 pub mod catalog_ops;
 pub mod commit;
 pub(crate) mod conflict;
+pub mod load;
 pub mod locks;
 pub(crate) mod places;
 pub mod references;

@@ -119,7 +119,13 @@ async fn open_env(
         dir.join("snapshots/env"),
     );
     config.election = Election::Dev;
-    let (machine, _, storage) = Machine::new();
+    let files = storage::PartFiles::open(
+        host,
+        dir.join("parts"),
+        storage::StorageConfig::for_memory(1 << 30),
+    )
+    .expect("a directory");
+    let (machine, _, storage) = Machine::new(&files);
     let marks = machine.marks();
     let peers = MeshPeers::new(Arc::clone(transport));
     let group = RaftGroup::start(config, host, Arc::clone(&wal), machine, peers, fatal_hook());
@@ -128,6 +134,7 @@ async fn open_env(
     let env = Env::new(
         group,
         storage,
+        files,
         marks,
         host.clone(),
         Arc::clone(transport),

@@ -16,6 +16,7 @@ pub mod reports;
 mod serve;
 pub mod steering;
 mod time;
+pub mod transfer;
 pub mod write_locks;
 
 pub use leader::Applied;
@@ -36,7 +37,7 @@ use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use storage::Storage;
+use storage::{PartFiles, Storage};
 
 /// Minimum interval between searches for batches to merge.
 const MERGE_EVERY: Duration = Duration::from_millis(100);
@@ -59,6 +60,7 @@ type Marks = Arc<Mutex<VecDeque<(u64, u64)>>>;
 pub struct Machine {
     state: Arc<Mutex<State>>,
     storage: Storage,
+    files: Arc<PartFiles>,
     marks: Marks,
     /// Bytes read of the snapshot that is being restored.
     restored: Arc<AtomicU64>,
@@ -67,13 +69,15 @@ pub struct Machine {
 
 impl Machine {
     /// An empty state machine, its state, and the tables that follow it.
-    pub fn new() -> (Machine, Arc<Mutex<State>>, Storage) {
-        let state = State::new();
+    pub fn new(files: &Arc<PartFiles>) -> (Machine, Arc<Mutex<State>>, Storage) {
+        let mut state = State::new();
+        state.attach(files.store());
         let storage = Storage::new(Arc::new(state.clone()));
         let state = Arc::new(Mutex::new(state));
         let machine = Machine {
             state: Arc::clone(&state),
             storage: storage.clone(),
+            files: Arc::clone(files),
             marks: Marks::default(),
             restored: Arc::default(),
             meter: BusyMeter::named("env-state-apply"),
@@ -122,6 +126,7 @@ impl StateMachine for Machine {
                 Ok(command) => {
                     let before = state.last_ts();
                     let applied = state.apply(entry.pos.index, &command);
+                    self.files.pins().watch(&applied.changes.parts);
                     changes.push(applied.changes);
                     if is_marked(entry.pos.index, before, state.last_ts()) {
                         self.mark(entry.pos.index, state.hash());
@@ -156,7 +161,11 @@ impl StateMachine for Machine {
             snapshot,
             bytes: &self.restored,
         };
-        let restored = State::read_snapshot(&mut counted).map_err(io::Error::other)?;
+        let mut restored = State::read_snapshot(&mut counted).map_err(io::Error::other)?;
+        restored.attach(self.files.store());
+        self.files
+            .pins()
+            .watch(restored.parts().values().map(|listed| &listed.part));
         let mut state = self.state.lock();
         *state = restored;
         self.storage.install(Arc::new(state.clone()));
@@ -223,6 +232,7 @@ pub async fn merge(state: Arc<Mutex<State>>, storage: Storage, host: Host) {
 pub struct Env {
     group: RaftGroup<Machine>,
     storage: Storage,
+    files: Arc<PartFiles>,
     host: Host,
     transport: Arc<dyn Transport>,
     /// How long a request searches for a leader before it fails.
@@ -247,6 +257,7 @@ impl Env {
     pub fn new(
         group: RaftGroup<Machine>,
         storage: Storage,
+        files: Arc<PartFiles>,
         marks: Marks,
         host: Host,
         transport: Arc<dyn Transport>,
@@ -256,6 +267,7 @@ impl Env {
         let env = Arc::new(Env {
             group,
             storage,
+            files,
             host,
             transport,
             patience: 2 * election.leader_wait(),
@@ -359,6 +371,10 @@ impl Env {
 
     pub fn storage(&self) -> &Storage {
         &self.storage
+    }
+
+    pub fn files(&self) -> &Arc<PartFiles> {
+        &self.files
     }
 
     pub fn leader(&self) -> Option<NodeId> {
@@ -503,6 +519,7 @@ fn grows(command: &Command, catalog: &Catalog) -> bool {
         | Command::ReturnNumbers { .. }
         | Command::EndLocks { .. }
         | Command::ServerAuthority(_)
+        | Command::Parts(_)
         | Command::Keys(_) => false,
     }
 }

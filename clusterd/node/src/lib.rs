@@ -16,6 +16,7 @@ pub mod backup;
 pub mod env;
 pub mod fatal;
 pub mod lead;
+pub mod maintenance;
 pub mod membership;
 pub mod named;
 pub mod outcome;

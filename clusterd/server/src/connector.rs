@@ -10,6 +10,7 @@
 
 #[cfg(feature = "kafka")]
 mod feed;
+mod loads;
 mod order;
 mod report;
 mod target;

@@ -12,8 +12,8 @@ use session::registry::SESSIONS_MAX;
 const WANTED: u64 = 8_192;
 /// With fewer descriptors a node could not work.
 const LEAST: u64 = 64;
-/// Reserved for the log, snapshots, the mesh and the runtime, which use a few dozen.
-const RESERVE: usize = 128;
+/// Reserved for 64 open parts, and a few dozen for the log, snapshots, the mesh and the runtime.
+const RESERVE: usize = 192;
 /// Connections of the SQL port whose clients have not logged in yet.
 const PRE_AUTH_MAX: usize = 1_000;
 /// Connections of the HTTP port: probes, metrics, and as many statements as one node runs at a

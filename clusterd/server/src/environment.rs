@@ -25,12 +25,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use storage::{PartFiles, StorageConfig};
 use web::serving::Serving;
 
 /// Pause between attempts to reach ENV.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// Interval between messages about a search without success.
 const SAY_EVERY: Duration = Duration::from_secs(5);
+
+/// What the cache is sized for if the memory of the machine cannot be found out.
+const UNKNOWN_MEMORY_BYTES: u64 = 4 << 30;
 
 /// Time for another node to answer a ping.
 const LOST_WITHIN: Duration = Duration::from_secs(1);
@@ -42,6 +46,20 @@ pub(super) struct Place {
     pub sql_addr: String,
     pub http_addr: String,
     pub version: String,
+}
+
+fn storage_config(config: &Config) -> Result<StorageConfig> {
+    let limit = config
+        .memory_limit_bytes()
+        .or_else(|| node::replica::memory::default_limit(&host::Memory::of_this_machine()));
+    let default = StorageConfig::for_memory(limit.unwrap_or(UNKNOWN_MEMORY_BYTES));
+    let [cache, tail, everywhere] = config.storage_bytes()?;
+    Ok(StorageConfig {
+        cache_bytes: cache.unwrap_or(default.cache_bytes),
+        tail_bytes: tail.map_or(default.tail_bytes, |bytes| bytes as usize),
+        everywhere_bytes: everywhere.unwrap_or(default.everywhere_bytes),
+        interrupt: || plan::effort::current().map_or(Ok(()), |interrupt| interrupt.check()),
+    })
 }
 
 /// Opens the log and starts this node's membership in ENV.
@@ -67,7 +85,9 @@ pub(super) async fn open(
             transport.set_peer(*node, &peer.address);
         }
     }
-    let (machine, state, storage) = Machine::new();
+    let files = PartFiles::open(host, data_dir.parts(), storage_config(config)?)
+        .context("cannot open the directory of parts")?;
+    let (machine, state, storage) = Machine::new(&files);
     let marks = machine.marks();
     let (restored, all) = (
         machine.restored(),
@@ -97,6 +117,7 @@ pub(super) async fn open(
     let env = Env::new(
         group,
         storage,
+        files,
         marks,
         host.clone(),
         Arc::clone(transport),

@@ -113,9 +113,16 @@ pub async fn run(adapter: Arc<Adapter>) {
             };
             // A late tick does not shorten the next interval.
             counter.due = now + Duration::from_micros(*tick_interval_us);
-            let count = counter
-                .count
-                .unwrap_or_else(|| Count::read(&state, source.shard));
+            let read = || {
+                Count::read(&state, source.shard)
+                    .inspect_err(
+                        |error| tracing::warn!(%error, "cannot read the rows of a counter"),
+                    )
+                    .ok()
+            };
+            let Some(count) = counter.count.or_else(read) else {
+                continue;
+            };
             let txn = count.tick(token, (id, version), source);
             let outcome = adapter.committer.commit(txn).await;
             match &outcome {
@@ -148,17 +155,17 @@ fn runs_here(adapter: &Adapter, state: &State, id: GlobalId) -> bool {
 
 impl Count {
     /// Continues after the largest stored value.
-    fn read(state: &State, shard: ShardId) -> Self {
+    fn read(state: &State, shard: ShardId) -> repr::error::Result<Self> {
         let mut last = 0;
         if let Some(shard) = state.shard(shard) {
-            shard.for_each(state.last_ts(), |row, _| {
+            shard.table().for_each(state.last_ts(), |row, _| {
                 last = last.max(row.column(0).unwrap_int64())
-            });
+            })?;
         }
-        Count {
+        Ok(Count {
             next: last + 1,
             since: state.last_ts(),
-        }
+        })
     }
 
     /// The progress after an attempt at the next tick; `None` if the shard has to be read again,
@@ -182,7 +189,8 @@ impl Count {
                 Outcome::Conflict { .. }
                 | Outcome::TokenExpired
                 | Outcome::Invalid { .. }
-                | Outcome::Reserved(_),
+                | Outcome::Reserved(_)
+                | Outcome::Stale { .. },
             ) => None,
             // All errors except an unknown outcome mean that nothing was sent.
             Err(error) if error.kind() == ErrorKind::UnknownOutcome => None,

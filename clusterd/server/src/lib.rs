@@ -209,6 +209,7 @@ impl Server {
         drop(host.spawn.spawn("keys", Box::pin(Arc::clone(&keys).run())));
         let Member { data_dir, .. } = member;
 
+        node::maintenance::start(&env, &host, gateway);
         let read_points = ReadPoints::new(Arc::clone(&env));
         let clusters = Clusters::start(Foundation {
             env: Arc::clone(&env),

@@ -7,6 +7,7 @@ pub mod claims;
 pub mod copied_keys;
 pub mod failure;
 pub mod history;
+pub mod load;
 pub mod notifications;
 pub mod pending;
 mod reads;
@@ -101,13 +102,15 @@ pub struct Transaction {
     pub unreadable: Arc<BTreeSet<GlobalId>>,
     /// Each savepoint has the writes before it. These are the later ones.
     pub writes: BTreeMap<ShardId, ShardWrites>,
-    /// The size of all writes.
+    /// The size of all writes that are in memory.
     pub write_bytes: usize,
     pub savepoints: Savepoints,
     /// The memory that `writes` and `scratch` take.
     pub memory: Option<Share>,
     /// Changes that are already staged in the log.
     pub sent_ahead: Option<SentAhead>,
+    /// Set by its first load.
+    pub loads: Option<load::LoadState>,
     /// The origin of the keys that a COPY FROM is writing, for error messages.
     pub copied: Option<CopiedKeys>,
     pub reads: ReadSet,
@@ -148,6 +151,8 @@ pub struct ShardWrites {
     pub truncate: bool,
     /// Changes by a statement before `updates`, too large to be held in memory.
     pub bulk: Option<Arc<Bulk>>,
+    /// Updates that are in parts.
+    pub loads: Vec<state::shard::Forest>,
     pub updates: Vec<(Row, Diff)>,
     /// So many of the last `updates` are not in the scratch state yet: see
     /// `executor::transaction::unapplied`.
@@ -191,6 +196,7 @@ impl Transaction {
             savepoints: Savepoints::default(),
             memory: None,
             sent_ahead: None,
+            loads: None,
             copied: None,
             reads: ReadSet::default(),
             sequences: OwnSequences::default(),
@@ -286,6 +292,7 @@ impl Transaction {
         self.block != Block::Auto
             || self.queued == Queued::InRound { shared: true }
             || self.references.read_own_writes()
+            || self.loads.is_some()
     }
 
     /// Whether any of the shards has data that only this transaction sees, because it has written

@@ -4,10 +4,13 @@ use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
-use crate::share::{self, ByteRange, Share};
+use parts::KeyRange;
 use repr::{Diff, RowPacker, RowRef, ShardId, Timestamp};
 use state::shard::{Batch, Cursor, Layout, Shard};
 use state::{ReadError, State};
+
+use crate::share::{self, Share};
+use crate::{ReadAhead, RowSplits};
 
 /// If there are more than this many updates per row, most of them cancel out. Then they are
 /// consolidated before they are returned: otherwise the new arrangement would need memory for
@@ -54,33 +57,58 @@ impl History {
 
     /// Number of updates.
     pub fn updates(&self) -> usize {
+        if !self.shard.is_in_memory(self.as_of) {
+            return self.shard.table().content(self.as_of).updates();
+        }
         self.batches.iter().map(|batch| batch.updates()).sum()
     }
 
     /// The [`Share::splits`] for so many workers.
-    pub fn splits(&self, peers: usize) -> Vec<Vec<u8>> {
-        share::splits(&self.batches, peers)
+    pub fn splits(&self, peers: usize) -> RowSplits {
+        if !self.shard.is_in_memory(self.as_of) {
+            return share::key_splits(&self.shard.table().content(self.as_of), peers);
+        }
+        RowSplits {
+            key: None,
+            bounds: share::splits(&self.batches, peers).into(),
+        }
     }
 
     /// Starts a new pass over a share of the updates, in no particular order. The rows have the first
     /// `arity` columns of the table.
     pub fn scan(&self, arity: usize, share: &Share) -> HistoryScan {
+        if self.shard.is_in_memory(self.as_of) && share.splits.key.is_none() {
+            return HistoryScan::Batches(self.scan_batches(arity, share));
+        }
+        let table = self.shard.table();
+        HistoryScan::Segments(ReadAhead::new(
+            Some(table.content(self.as_of)),
+            &table.changes(self.as_of),
+            self.shard.layout(),
+            arity,
+            share,
+        ))
+    }
+
+    fn scan_batches(&self, arity: usize, share: &Share) -> BatchScan {
+        let sums = self.needs_summing();
         let mut passes = VecDeque::new();
         let mut hashed_from = 0;
-        if !share.splits.is_empty() {
+        if !share.splits.bounds.is_empty() {
             passes.extend(
                 share
                     .ranges()
-                    .map(|range| self.pass(range, 0..=self.as_of, Share::all())),
+                    .map(|range| self.pass(range, 0..=self.as_of, Share::all(), sums)),
             );
             hashed_from = self.as_of + 1;
         }
         passes.push_back(self.pass(
-            ByteRange::default(),
+            KeyRange::default(),
             hashed_from..=Timestamp::MAX,
             share.clone(),
+            sums,
         ));
-        HistoryScan {
+        BatchScan {
             passes,
             layout: self.shard.layout().clone(),
             arity,
@@ -88,14 +116,20 @@ impl History {
         }
     }
 
-    fn pass(&self, range: ByteRange, times: RangeInclusive<Timestamp>, share: Share) -> Pass {
-        let ByteRange { start, end } = range;
+    fn pass(
+        &self,
+        range: KeyRange,
+        times: RangeInclusive<Timestamp>,
+        share: Share,
+        sums: bool,
+    ) -> SharedRows {
+        let KeyRange { start, end } = range;
         let batches = self
             .batches
             .iter()
             .filter(|batch| batch.time_max() >= *times.start())
             .cloned();
-        let rows = if self.needs_summing() {
+        let rows = if sums {
             let mut cursor = Cursor::new(batches);
             cursor.seek(&start);
             Rows::Summed {
@@ -113,7 +147,7 @@ impl History {
             };
             Rows::Plain(batches.map(within).collect())
         };
-        Pass { rows, times, share }
+        SharedRows { rows, times, share }
     }
 
     fn needs_summing(&self) -> bool {
@@ -127,15 +161,34 @@ impl History {
 }
 
 /// A scan of a history, in pieces.
-pub struct HistoryScan {
-    passes: VecDeque<Pass>,
+pub enum HistoryScan {
+    Batches(BatchScan),
+    Segments(ReadAhead),
+}
+
+impl HistoryScan {
+    /// Visits the updates of up to `rows_max` more rows. Returns false at the end.
+    pub fn next_chunk(
+        &mut self,
+        rows_max: usize,
+        visit: impl FnMut(RowRef<'_>, Timestamp, Diff),
+    ) -> parts::Result<bool> {
+        match self {
+            HistoryScan::Batches(scan) => Ok(scan.next_chunk(rows_max, visit)),
+            HistoryScan::Segments(scan) => scan.next_chunk(rows_max, visit),
+        }
+    }
+}
+
+pub struct BatchScan {
+    passes: VecDeque<SharedRows>,
     layout: Layout,
     arity: usize,
     buffer: RowPacker,
 }
 
 /// The updates at `times` of those of the rows whose hash is in the share.
-struct Pass {
+struct SharedRows {
     rows: Rows,
     times: RangeInclusive<Timestamp>,
     share: Share,
@@ -152,9 +205,9 @@ enum Rows {
     },
 }
 
-impl HistoryScan {
+impl BatchScan {
     /// Visits the updates of up to `rows_max` more rows. Returns false at the end.
-    pub fn next_chunk(
+    fn next_chunk(
         &mut self,
         rows_max: usize,
         mut visit: impl FnMut(RowRef<'_>, Timestamp, Diff),

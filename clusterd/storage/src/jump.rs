@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use repr::{Diff, Row, ShardId, Timestamp};
+use state::State;
 use state::shard::Layout;
-use state::{Shard, State};
+use state::shard::SnapshotCursor;
+use state::table::Segment;
 
 /// The state changed in one step, because a snapshot was installed or a listener was too slow.
 #[derive(Clone)]
@@ -15,7 +17,7 @@ pub struct Jump {
 }
 
 /// The effect of a jump on one shard.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct ShardJump {
     /// If set, the history in between is lost, and nothing may be read before this time any more. A
     /// listener must discard its own history up to here *before* it applies the updates, which
@@ -24,6 +26,8 @@ pub struct ShardJump {
     /// Sorted by row and time. All times are after the previous state. The rows are as they are
     /// stored.
     pub updates: Vec<(Row, Timestamp, Diff)>,
+    /// Instead of `updates`, if the table has parts.
+    pub segments: Vec<Segment>,
     pub layout: Layout,
 }
 
@@ -31,41 +35,45 @@ impl Jump {
     /// The changes of one shard; `None` if it no longer exists.
     pub fn shard(&self, id: ShardId) -> Option<ShardJump> {
         let (to, since) = (self.to.shard(id)?, self.to.since(id)?);
-        let layout = to.layout().clone();
-        let Some(from) = self.from.shard(id) else {
-            return Some(ShardJump {
-                lost_before: None,
-                updates: to.updates_after(0),
-                layout,
-            });
+        let (from, seen) = (self.from.shard(id), self.from.last_ts());
+        let lost_before = (from.is_some() && since > seen).then_some(since);
+        let mut jump = ShardJump {
+            lost_before,
+            updates: vec![],
+            segments: vec![],
+            layout: to.layout().clone(),
         };
-        let seen = self.from.last_ts();
-        if since <= seen {
-            return Some(ShardJump {
-                lost_before: None,
-                updates: to.updates_after(seen),
-                layout,
-            });
+        if let Some(from) = from.filter(|_| since > seen && to.last_write() > seen) {
+            match (
+                from.table().memory_cursor(seen),
+                to.table().memory_cursor(since),
+            ) {
+                (Some(old), Some(new)) => jump.updates = difference(old, new, since),
+                _ => {
+                    jump.segments = vec![
+                        from.table().content(seen).retracted_at(since),
+                        to.table().content(since),
+                    ]
+                }
+            }
         }
-        let mut updates = difference(from, seen, to, since);
-        updates.extend(to.updates_after(since));
-        updates.sort();
-        Some(ShardJump {
-            lost_before: Some(since),
-            updates,
-            layout,
-        })
+        let after = lost_before.unwrap_or(seen);
+        if to.is_in_memory(after) {
+            jump.updates.extend(to.updates_after(after));
+            jump.updates.sort();
+        } else {
+            jump.segments.extend(to.table().changes(after));
+        }
+        Some(jump)
     }
 }
 
 /// The updates at time `since` that turn the old content into the new content at `since`.
 fn difference(
-    from: &Shard,
-    seen: Timestamp,
-    to: &Shard,
+    mut old: SnapshotCursor,
+    mut new: SnapshotCursor,
     since: Timestamp,
 ) -> Vec<(Row, Timestamp, Diff)> {
-    let (mut old, mut new) = (from.cursor(seen), to.cursor(since));
     let mut take_old = || old.next_stored().map(|(row, diff)| (row.to_row(), diff));
     let mut take_new = || new.next_stored().map(|(row, diff)| (row.to_row(), diff));
     let (mut before, mut after) = (take_old(), take_new());

@@ -2,7 +2,7 @@
 //!
 //! What this is: a shared handle to the newest applied [`State`], for sessions and dataflows. What
 //! this is not: it does not decide what is applied (crate `raft` drives [`State::apply`]) and
-//! contains nothing that cannot be recovered from the log.
+//! not which parts exist. [`PartFiles`] keeps their files, and reads those of other nodes.
 //!
 //! The life of one commit: the driver applies an entry, then calls [`Storage::publish`] with the
 //! resulting state and its [`Changes`]. From then on readers get the new state ([`Storage::view`],
@@ -10,37 +10,42 @@
 //! for the index ([`Storage::wait_applied`]) continue.
 //!
 //! The life of one read: [`Storage::view`] gives a state that never changes; [`State::readable`]
-//! says whether a shard can be read at a timestamp; [`snapshot`], [`lookup`] and [`history`] read
+//! says whether a shard can be read at a timestamp; [`state::table`] and [`history`] read
 //! it without locks and without copying batches.
 //!
 //! Caveats:
 //! * A listener that does not drain its queue causes no leak: beyond a limit, the queue collapses
 //!   into one [`Jump`].
-//! * A view keeps its batches in memory. Readers must drop it when the statement ends.
+//! * A view keeps its batches and parts. Readers must drop it when the statement ends.
 
 #![forbid(unsafe_code)]
 
+mod files;
 mod history;
 mod jump;
 mod listen;
 mod maintain;
+mod read_ahead;
 mod share;
 
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use repr::{Diff, Row, RowRef, ShardId, Timestamp};
+use repr::{ShardId, Timestamp};
 pub use state::ReadError;
-use state::shard::SnapshotCursor;
-pub use state::shard::{Batch, Layout};
+
+pub use state::shard::{Batch, Layout, RowSplits};
+pub use state::table::Segment;
 use state::{Changes, State};
 use tokio::sync::watch;
 
+pub use files::{CacheStats, IncomingCopy, PartFiles, Pins, RemoteParts, StorageConfig, pieces};
 pub use history::{History, HistoryScan, history};
 pub use jump::{Jump, ShardJump};
 use listen::Listeners;
 pub use listen::{Event, Interest, LISTENER_EVENTS_MAX, Listener};
 pub use maintain::{MergeRun, merge_once};
+pub use read_ahead::ReadAhead;
 pub use share::Share;
 
 /// Receives the entries that have signals for sessions; `None` after a [`Jump`], which may have
@@ -159,43 +164,6 @@ impl Storage {
         self.view()
     }
 
-    /// The rows of a shard at `ts`.
-    ///
-    /// # Errors
-    /// See [`State::readable`].
-    pub fn snapshot(&self, shard: ShardId, ts: Timestamp) -> Result<Snapshot, ReadError> {
-        snapshot(&self.view(), shard, ts)
-    }
-
-    /// The rows that have this key in one of the shard's key spaces at `ts`. The key must be
-    /// canonical.
-    ///
-    /// # Errors
-    /// See [`State::readable`].
-    pub fn lookup(
-        &self,
-        shard: ShardId,
-        space: usize,
-        key: &Row,
-        ts: Timestamp,
-    ) -> Result<Vec<(Row, Diff)>, ReadError> {
-        lookup(&self.view(), shard, space, key, ts)
-    }
-
-    /// Calls `f` with each row of a shard at `ts`, without copying.
-    ///
-    /// # Errors
-    /// See [`State::readable`].
-    pub fn scan_with(
-        &self,
-        shard: ShardId,
-        ts: Timestamp,
-        f: impl FnMut(RowRef<'_>, Diff),
-    ) -> Result<(), ReadError> {
-        self.view().readable(shard, ts)?.for_each(ts, f);
-        Ok(())
-    }
-
     /// All updates of a shard, for a dataflow that starts at `as_of`. They stay readable while the
     /// result is held.
     ///
@@ -204,50 +172,6 @@ impl Storage {
     pub fn history(&self, shard: ShardId, as_of: Timestamp) -> Result<History, ReadError> {
         history(&self.view(), shard, as_of)
     }
-}
-
-/// The rows of a shard at one time, consolidated and sorted by their bytes. It owns the batches
-/// that it reads.
-pub struct Snapshot {
-    cursor: SnapshotCursor,
-}
-
-impl Iterator for Snapshot {
-    type Item = (Row, Diff);
-
-    fn next(&mut self) -> Option<(Row, Diff)> {
-        self.cursor.next().map(|(row, diff)| (row.to_row(), diff))
-    }
-}
-
-/// The rows of a shard at `ts`, in a given state.
-///
-/// # Errors
-/// See [`State::readable`].
-pub fn snapshot(state: &State, shard: ShardId, ts: Timestamp) -> Result<Snapshot, ReadError> {
-    Ok(Snapshot {
-        cursor: state.readable(shard, ts)?.cursor(ts),
-    })
-}
-
-/// The rows with a key at `ts`, in a given state.
-///
-/// # Errors
-/// See [`State::readable`].
-pub fn lookup(
-    state: &State,
-    shard: ShardId,
-    space: usize,
-    key: &Row,
-    ts: Timestamp,
-) -> Result<Vec<(Row, Diff)>, ReadError> {
-    let mut found = vec![];
-    state
-        .readable(shard, ts)?
-        .lookup(space, key.as_ref(), ts, |row, diff| {
-            found.push((row.to_row(), diff))
-        });
-    Ok(found)
 }
 
 #[cfg(test)]

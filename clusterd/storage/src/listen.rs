@@ -48,7 +48,7 @@ struct Inner {
 
 /// Locks a mutex whose data stays valid if a holder panics, because every change to it is a single
 /// assignment.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

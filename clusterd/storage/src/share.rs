@@ -3,12 +3,16 @@
 //! Nodes merge their batches independently, so only the row and the time of an update may decide who
 //! reads it. A hash of the row does, but then every worker passes over all rows. So the content at
 //! `as_of` is divided into ranges of the rows' stored bytes, which a binary search finds in any
-//! batch. Later updates are divided by hash, because new rows may all fall into one range.
+//! batch, or into ranges of the row key if it is in parts.
+//! Later updates are divided by hash, because new rows may all fall into one range.
 //!
 //! A row and its deletion may thus go to different workers.
 
+use parts::KeyRange;
 use repr::RowRef;
 use state::shard::Batch;
+use state::shard::RowSplits;
+use state::table::Segment;
 use std::sync::Arc;
 
 /// For fewer rows, hashing them all costs less than sampling.
@@ -27,14 +31,7 @@ pub struct Share {
     pub peers: usize,
     /// Ascending bounds between ranges, which the workers get in turn. All must use the same.
     /// Without any, all updates are divided by hash.
-    pub splits: Arc<[Vec<u8>]>,
-}
-
-/// The rows whose bytes are at least `start`, and less than `end`.
-#[derive(Clone, Default)]
-pub(crate) struct ByteRange {
-    pub start: Vec<u8>,
-    pub end: Option<Vec<u8>>,
+    pub splits: RowSplits,
 }
 
 impl Share {
@@ -43,7 +40,7 @@ impl Share {
         Share {
             index: 0,
             peers: 1,
-            splits: Arc::default(),
+            splits: RowSplits::default(),
         }
     }
 
@@ -53,15 +50,11 @@ impl Share {
         self.peers == 1 || row.hash64() % self.peers as u64 == self.index as u64
     }
 
-    pub(crate) fn ranges(&self) -> impl Iterator<Item = ByteRange> {
-        (self.index..=self.splits.len())
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = KeyRange> {
+        let bounds = &self.splits.bounds;
+        (self.index..=bounds.len())
             .step_by(self.peers)
-            .map(|range| ByteRange {
-                start: range
-                    .checked_sub(1)
-                    .map_or(vec![], |before| self.splits[before].clone()),
-                end: self.splits.get(range).cloned(),
-            })
+            .map(|range| KeyRange::between(bounds, range))
     }
 }
 
@@ -71,7 +64,7 @@ pub(crate) fn splits(batches: &[Arc<Batch>], peers: usize) -> Vec<Vec<u8>> {
     if peers == 1 || rows < ROWS_MIN {
         return vec![];
     }
-    let ranges = peers * (RANGES_MAX / peers).clamp(1, RANGES_PER_WORKER);
+    let ranges = ranges_for(peers);
     let step = rows.div_ceil(ranges * SAMPLES_PER_RANGE);
     let mut sample = vec![];
     for batch in batches {
@@ -86,4 +79,22 @@ pub(crate) fn splits(batches: &[Arc<Batch>], peers: usize) -> Vec<Vec<u8>> {
         return vec![];
     }
     splits.map(Vec::from).collect()
+}
+
+/// If the index of a part cannot be read, the scan reports that.
+pub(crate) fn key_splits(content: &Segment, peers: usize) -> RowSplits {
+    let bounds = (peers > 1)
+        .then(|| content.split_keys(ranges_for(peers)).ok())
+        .flatten();
+    RowSplits {
+        key: content.row_key().cloned(),
+        bounds: bounds
+            .filter(|bounds| bounds.len() + 1 >= peers)
+            .unwrap_or_default()
+            .into(),
+    }
+}
+
+fn ranges_for(peers: usize) -> usize {
+    peers * (RANGES_MAX / peers).clamp(1, RANGES_PER_WORKER)
 }

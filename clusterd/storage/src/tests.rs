@@ -183,7 +183,10 @@ impl Follower {
         let mut scan = crate::history(view, SHARD, view.last_ts())
             .unwrap()
             .scan(2, &Share::all());
-        while scan.next_chunk(7, |row, time, diff| follower.add(row.to_row(), time, diff)) {}
+        while scan
+            .next_chunk(7, |row, time, diff| follower.add(row.to_row(), time, diff))
+            .unwrap()
+        {}
         follower
     }
 
@@ -301,11 +304,14 @@ fn updates_that_cancel_out_are_not_returned() {
             .unwrap()
             .scan(2, &Share::all());
         let (mut updates, mut then) = (0, 0);
-        while scan.next_chunk(7, |_, time, diff| {
-            assert!(time >= as_of);
-            updates += 1;
-            then += if time <= as_of { diff } else { 0 };
-        }) {}
+        while scan
+            .next_chunk(7, |_, time, diff| {
+                assert!(time >= as_of);
+                updates += 1;
+                then += if time <= as_of { diff } else { 0 };
+            })
+            .unwrap()
+        {}
         assert_eq!(updates, seen);
         assert_eq!(then, if as_of == left { 10 } else { 2000 });
     }
@@ -329,16 +335,19 @@ fn shares_read_every_update_once_however_the_batches_are_merged() {
         let unmerged = crate::history(&driver.state, SHARD, as_of).unwrap();
         driver.merge();
         let merged = crate::history(&driver.state, SHARD, as_of).unwrap();
-        let splits: Arc<[_]> = unmerged.splits(PEERS).into();
-        assert!(!splits.is_empty());
+        let splits = unmerged.splits(PEERS);
+        assert!(!splits.bounds.is_empty());
 
         let mut sums = BTreeMap::<_, Diff>::new();
         let mut add = |history: &crate::History, share: Share, sign: Diff| {
             let (mut scan, mut seen) = (history.scan(2, &share), 0);
-            while scan.next_chunk(50, |row, time, diff| {
-                *sums.entry((row.to_row(), time.max(as_of))).or_default() += sign * diff;
-                seen += 1;
-            }) {}
+            while scan
+                .next_chunk(50, |row, time, diff| {
+                    *sums.entry((row.to_row(), time.max(as_of))).or_default() += sign * diff;
+                    seen += 1;
+                })
+                .unwrap()
+            {}
             seen
         };
         let all = add(&merged, Share::all(), -1);
@@ -348,7 +357,7 @@ fn shares_read_every_update_once_however_the_batches_are_merged() {
                 Share {
                     index,
                     peers: PEERS,
-                    splits: Arc::clone(&splits),
+                    splits: splits.clone(),
                 },
                 1,
             );
@@ -418,29 +427,35 @@ fn reads_answer_or_say_why_not() {
     driver.set(200, 2, 20);
     driver.set(300, 1, 11);
     let storage = &driver.storage;
-    assert_eq!(
-        storage.snapshot(SHARD, 250).unwrap().collect::<Vec<_>>(),
-        [(row(1, 10), 1), (row(2, 20), 1)]
-    );
+    let (view, mut rows) = (storage.view(), vec![]);
+    let table = view.shard(SHARD).unwrap().table();
+    table
+        .for_each(250, |row, diff| rows.push((row.to_row(), diff)))
+        .unwrap();
+    assert_eq!(rows, [(row(1, 10), 1), (row(2, 20), 1)]);
     let key = Row::pack_slice(&[Datum::Int32(1)]);
+    let lookup = |shard, ts| -> Result<_, ReadError> {
+        let mut found = vec![];
+        view.readable(shard, ts)?
+            .table()
+            .lookup(0, key.as_ref(), ts, |row, diff| {
+                found.push((row.to_row(), diff))
+            })
+            .unwrap();
+        Ok(found)
+    };
+    assert_eq!(lookup(SHARD, 299), Ok(vec![(row(1, 10), 1)]));
+    assert_eq!(lookup(SHARD, 300), Ok(vec![(row(1, 11), 1)]));
+    assert_eq!(lookup(SHARD, 50), Ok(vec![]));
     assert_eq!(
-        storage.lookup(SHARD, 0, &key, 299),
-        Ok(vec![(row(1, 10), 1)])
-    );
-    assert_eq!(
-        storage.lookup(SHARD, 0, &key, 300),
-        Ok(vec![(row(1, 11), 1)])
-    );
-    assert_eq!(storage.lookup(SHARD, 0, &key, 50), Ok(vec![]));
-    assert_eq!(
-        storage.lookup(SHARD, 0, &key, 301),
+        lookup(SHARD, 301),
         Err(ReadError::NotYet {
             upper: 301,
             ts: 301
         })
     );
     assert_eq!(
-        storage.lookup(SHARD, 0, &key, 1),
+        lookup(SHARD, 1),
         Err(ReadError::SinceBeyondTs {
             shard: SHARD,
             since: 2,
@@ -448,12 +463,12 @@ fn reads_answer_or_say_why_not() {
         })
     );
     assert_eq!(
-        storage.lookup(ShardId(1), 0, &key, 300),
+        lookup(ShardId(1), 300),
         Err(ReadError::UnknownShard { shard: ShardId(1) })
     );
     let mut sum = 0;
-    storage
-        .scan_with(SHARD, 300, |row, diff| {
+    table
+        .for_each(300, |row, diff| {
             sum += i64::from(row.column(1).unwrap_int32()) * diff
         })
         .unwrap();
@@ -472,10 +487,13 @@ fn readers_see_consistent_states_beside_a_writer() {
             let view = storage.view();
             let mut total = 0;
             let shard = view.shard(SHARD).unwrap();
-            shard.for_each(view.last_ts(), |row, diff| {
-                assert_eq!(diff, 1);
-                total += i64::from(row.column(1).unwrap_int32());
-            });
+            shard
+                .table()
+                .for_each(view.last_ts(), |row, diff| {
+                    assert_eq!(diff, 1);
+                    total += i64::from(row.column(1).unwrap_int32());
+                })
+                .unwrap();
             assert_eq!(total, 0, "each commit keeps the sum");
             count.fetch_add(1, Ordering::Relaxed);
             if view.last_ts() >= 1_000_000 {

@@ -19,7 +19,6 @@ use crate::compute::Numbered;
 use repr::{ClusterId, GlobalId, NodeId, ReplicaId, ShardId, SqlError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// Identifies an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,7 +96,7 @@ pub enum ProcessOrder {
 }
 
 /// For each table of a new dataflow, the bounds between the ranges of rows that its workers read.
-pub type Splits = BTreeMap<ShardId, Arc<[Vec<u8>]>>;
+pub type Splits = BTreeMap<ShardId, state::shard::RowSplits>;
 
 /// Whether and when a dataflow is built.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -35,6 +35,7 @@ pub mod mesh;
 pub mod monitoring;
 pub mod node;
 pub mod operators;
+pub mod part_files;
 pub mod raft;
 pub mod runners;
 pub mod write_locks;

@@ -173,6 +173,9 @@ impl Kind {
     /// To any node, on [`Lane::Peek`], a [`MonitorCall`](crate::monitoring::MonitorCall): its
     /// sessions and statistics. Sent from feature level 2 on.
     pub const MONITOR: Kind = Kind(37);
+    /// To any node, a [`PartCall`](crate::part_files::PartCall): on [`Lane::Bulk`] for whole files,
+    /// otherwise on [`Lane::Peek`].
+    pub const PARTS: Kind = Kind(38);
 }
 
 impl fmt::Display for Kind {

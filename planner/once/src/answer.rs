@@ -18,6 +18,8 @@ pub struct Demand<'a> {
     pub rows: Option<u64>,
     /// What will be done with them. `None`: they are needed in memory.
     pub finishing: Option<&'a Finishing>,
+    /// With `finishing`: more rows go to disk although the query has memory left.
+    pub held_bytes_max: Option<usize>,
 }
 
 /// The result of a query.
@@ -84,6 +86,12 @@ impl<'q> Query<'q> {
     pub fn answer(&self, input: Pipeline<'_>, demand: Demand<'_>) -> Result<Answer, SqlError> {
         let (mut rows, mut held) = (vec![], self.memory.held());
         let (mut overflow, mut count) = (None::<Overflow<'_>>, 0u64);
+        let (mut bytes, bytes_max) = (
+            0,
+            demand
+                .held_bytes_max
+                .filter(|_| self.env.limits.spill.is_some()),
+        );
         self.run(&input, &mut |row, diff| {
             if let Some(overflow) = &mut overflow {
                 overflow.push(row, diff)?;
@@ -92,7 +100,8 @@ impl<'q> Query<'q> {
                 let key_bytes = finishing.order_by.len() * size_of::<Datum<'_>>();
                 held.grow(size_of::<(Row, Diff)>() + row.byte_len() + key_bytes)?;
                 rows.push((row.to_row(), diff));
-                if held.is_full() {
+                bytes += size_of::<Row>() + row.byte_len();
+                if held.is_full() || bytes_max.is_some_and(|max| bytes > max) {
                     let overflow = overflow.insert(self.overflow(finishing));
                     for (row, diff) in std::mem::take(&mut rows) {
                         overflow.push(row.as_ref(), diff)?;

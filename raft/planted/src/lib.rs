@@ -105,6 +105,17 @@ pub const BUGS: &[(&str, &str)] = &[
     ),
     ("h31r", "a range check misses a phantom"),
     ("h55", "a waiter keeps its old snapshot"),
+    ("h60", "the name of a new part is not synced"),
+    (
+        "h61",
+        "a proof counts although the updates after it have been flushed",
+    ),
+    (
+        "h62",
+        "a merge of parts loses a row, and apply does not compare its sums",
+    ),
+    ("h63", "a part is deleted although a node still reads it"),
+    ("h64", "the checksums of blocks are not compared"),
     (
         "h56",
         "a process that has to halt closes its inputs instead",

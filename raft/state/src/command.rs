@@ -1,8 +1,10 @@
 //! The log entries of ENV, and the outcomes of applying them.
 
 mod codec;
+mod part_op;
 
 pub use codec::{COMMAND_BYTES_MAX, COMMAND_VERSION};
+pub use part_op::{CopyPolicy, Holders, Load, PartOp, Proof};
 
 use crate::audit::AuditEvent;
 use crate::keys::KeyOp;
@@ -45,7 +47,9 @@ pub enum Command {
     /// A group commit.
     Batch(Batch),
     /// Advances time while there are no writes, so that frontiers and temporal filters progress.
-    Close { wall_us: u64 },
+    Close {
+        wall_us: u64,
+    },
     /// Raises input holds: the CLUSTER will read each shard only from its frontier on. Entries with
     /// an old incarnation and frontiers lower than the current ones change nothing.
     Holds {
@@ -60,7 +64,9 @@ pub enum Command {
         oldest: Option<Timestamp>,
     },
     /// Ends the lease of a gateway that stopped renewing it.
-    ExpireLease { gateway: Gateway },
+    ExpireLease {
+        gateway: Gateway,
+    },
     /// A chunk of a transaction that is larger than one entry; invisible until the transaction
     /// commits.
     Stage {
@@ -70,10 +76,14 @@ pub enum Command {
     },
     /// Ends a session: drops its staged chunks and temporary objects, and refuses its tokens from
     /// now on.
-    EndSession { session: Session },
+    EndSession {
+        session: Session,
+    },
     /// A gateway has started with this incarnation. Ends the sessions, leases and staged chunks of
     /// its earlier incarnations, and drops their temporary objects.
-    GatewayStarted { gateway: Gateway },
+    GatewayStarted {
+        gateway: Gateway,
+    },
     /// Sets the certificate authority, with its private key. Later entries change nothing. From
     /// feature level 1 on, [`KeyOp::Authority`] takes its place.
     Authority(Authority),
@@ -87,7 +97,9 @@ pub enum Command {
         placement: Placement,
     },
     /// Like [`Command::EndSession`], for many sessions. Repeating it changes nothing.
-    EndSessions { sessions: Vec<Session> },
+    EndSessions {
+        sessions: Vec<Session>,
+    },
     /// Stops leaving replicas: their successors serve, or the time limit has passed. Proposed by
     /// the placement loop of ENV's leader. Repeating it changes nothing, because replica ids are
     /// never reused.
@@ -115,7 +127,10 @@ pub enum Command {
     /// Reserves numbers of a sequence: `wanted`, or fewer if it ends before. The outcome is
     /// [`Outcome::Reserved`]. Repeating it reserves others. This command and those below are
     /// proposed from feature level 1 on.
-    ReserveNumbers { sequence: GlobalId, wanted: u64 },
+    ReserveNumbers {
+        sequence: GlobalId,
+        wanted: u64,
+    },
     /// Gives back the last numbers of a reservation, which nobody has got. Changes nothing unless
     /// the reservation is the last change of the sequence, so repeating it changes nothing either.
     ReturnNumbers {
@@ -126,7 +141,9 @@ pub enum Command {
         position: SequencePosition,
     },
     /// Ends the locks of a gateway's sessions, because it has not answered for too long.
-    EndLocks { gateway: Gateway },
+    EndLocks {
+        gateway: Gateway,
+    },
     /// Sets the authority of the certificates that nodes show to clients; it cannot be replaced.
     /// Later entries change nothing.
     ServerAuthority(Authority),
@@ -141,6 +158,7 @@ pub enum Command {
         /// Only the replicas that had no nodes before.
         processes: ProcessNodes,
     },
+    Parts(PartOp),
 }
 
 /// A change to the members of the environment.
@@ -270,6 +288,18 @@ pub enum Check {
     /// refusal goes through the log because an earlier attempt with the same token may have
     /// committed.
     WriteLocks(Vec<WriteLock>),
+    /// What [`crate::State::prove`] makes of [`Check::KeyExists`]: a row had the key at `since`.
+    KeyKept {
+        shard: ShardId,
+        space: u32,
+        key: Row,
+        since: Timestamp,
+    },
+    /// The proof still holds.
+    Proven(Box<Proof>),
+    /// The parts are durable, and become part of the table. At most one for each shard. It is here
+    /// because [`Txn`] cannot get fields.
+    Loaded(Box<Load>),
 }
 
 /// Changes to one shard. Apply assigns their timestamp.
@@ -564,4 +594,17 @@ pub enum Outcome {
     /// The session did not get the locks that the transaction asks for, or has lost those that it
     /// had.
     NotLocked(NotLocked),
+    /// Apply would have to read parts to decide. The token stays unused: apply the entry `index`,
+    /// [prove](crate::State::prove) the transaction, and send it again.
+    Stale {
+        index: u64,
+    },
+}
+
+impl Outcome {
+    pub(crate) fn missing_row(shard: ShardId) -> Outcome {
+        Outcome::Invalid {
+            reason: format!("a row that is not in {shard} is deleted"),
+        }
+    }
 }

@@ -20,8 +20,8 @@
 //! changes nothing that can be read.
 //!
 //! Caveats:
-//! * All rows are in memory, at most [`state::STORED_BYTES_MAX`] of them. History that is kept by
-//!   holds or retained comes on top.
+//! * The batches of a large table are only its newest updates. The others are in parts, which apply
+//!   never reads: readers use [`table::Table`], and writers [`State::prove`].
 //! * TRUNCATE does not read the rows, but their memory is freed only when no one can read the old
 //!   content any more.
 //! * If a key has changed thousands of times in the history that is kept, looking it up is slow
@@ -35,6 +35,7 @@ pub mod node;
 pub mod progress;
 pub mod shard;
 pub mod state;
+pub mod table;
 #[cfg(test)]
 mod tests;
 

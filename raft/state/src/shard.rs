@@ -3,18 +3,23 @@
 //! A shard is a log-structured merge tree of immutable batches. Its content at `ts` is the sum of
 //! all updates with times up to `ts`. How the updates are divided into batches differs between
 //! nodes, so nothing that `apply` decides, hashes or returns may depend on it.
+//!
+//! The methods that read rows here see only the batches. [`Shard::table`] also sees the parts.
 
 mod batch;
 mod changes;
 mod cursor;
+mod forest;
 mod index;
 mod keys;
 mod layout;
 mod merge;
 mod order;
 mod overlay;
-mod parts;
+mod pieces;
 mod rekey;
+mod stored;
+mod tree_key;
 
 use std::sync::Arc;
 
@@ -24,14 +29,19 @@ pub use batch::Batch;
 pub(crate) use batch::{BatchBuilder, Entry, consolidate, hash_row_key};
 pub use cursor::Cursor;
 pub(crate) use cursor::Place;
+pub use forest::{Forest, Tree};
 pub(crate) use keys::KeyList;
 pub use keys::KeySpace;
 pub use layout::Layout;
 pub(crate) use merge::BATCH_BYTES_MAX;
 pub use merge::{MergeDone, MergeJob};
-pub use order::{KeepRunning, Ordered, Range};
-pub use parts::Parts;
+pub(crate) use order::Ordered;
+pub use order::{KeepRunning, Range};
+pub(crate) use pieces::BatchPieces;
 pub use rekey::Uniqueness;
+pub(crate) use stored::{Seal, StoreHandle, StoredHeader};
+pub(crate) use tree_key::{Projection, encode_values};
+pub use tree_key::{RowSplits, TreeKey};
 
 /// One durable collection. Clones share the batches.
 #[derive(Clone, Debug)]
@@ -46,6 +56,9 @@ pub struct Shard {
     pub(crate) created: Timestamp,
     /// In order of arrival. Batches that have ended come first.
     pub(crate) batches: Vec<Arc<Batch>>,
+    /// So many first batches wait for a flush.
+    pub(crate) sealed: usize,
+    pub(crate) stored: Option<Arc<stored::Stored>>,
     pub(crate) last_write: Timestamp,
     /// Number of rows at the latest time, duplicates included.
     pub(crate) rows: u64,
@@ -66,6 +79,8 @@ impl Shard {
             spaces,
             created,
             batches: vec![],
+            sealed: 0,
+            stored: None,
             last_write: created,
             rows: 0,
             bytes: 0,
@@ -105,13 +120,25 @@ impl Shard {
 
     /// Memory used by the batches, including history and indexes. Differs between nodes.
     pub fn heap_bytes(&self) -> usize {
-        self.batches.iter().map(|batch| batch.heap_bytes()).sum()
+        let earlier = self.earlier().iter().map(|(_, shard)| shard.heap_bytes());
+        self.batches
+            .iter()
+            .map(|batch| batch.heap_bytes())
+            .chain(earlier)
+            .sum()
     }
 
     /// The approximate size of all updates in a snapshot. Differs between nodes.
     pub(crate) fn snapshot_bytes(&self) -> u64 {
         let batches = self.batches.iter();
-        batches.map(|batch| batch.snapshot_bytes()).sum()
+        let earlier = self
+            .earlier()
+            .iter()
+            .map(|(_, shard)| shard.snapshot_bytes());
+        batches
+            .map(|batch| batch.snapshot_bytes())
+            .chain(earlier)
+            .sum()
     }
 
     /// One per PRIMARY KEY or UNIQUE constraint of the table, in order.
@@ -119,7 +146,7 @@ impl Shard {
         &self.spaces
     }
 
-    /// The batches, which contain all updates. How the updates are divided into batches differs
+    /// They contain all updates if the shard [is in memory](Shard::is_in_memory). Their division differs
     /// between nodes. Times before the shard's since may have been replaced by since.
     pub fn batches(&self) -> &[Arc<Batch>] {
         &self.batches
@@ -127,7 +154,7 @@ impl Shard {
 
     /// The rows at `ts`, sorted by their stored bytes. The caller has checked that `ts` is
     /// readable.
-    pub fn cursor(&self, ts: Timestamp) -> SnapshotCursor {
+    pub(crate) fn cursor(&self, ts: Timestamp) -> SnapshotCursor {
         let visible = self
             .batches
             .iter()
@@ -143,7 +170,7 @@ impl Shard {
 
     /// Like [`Shard::cursor`], starting with the first row whose stored bytes are not less than
     /// `first`.
-    pub fn cursor_from(&self, ts: Timestamp, first: RowRef<'_>) -> SnapshotCursor {
+    pub(crate) fn cursor_from(&self, ts: Timestamp, first: RowRef<'_>) -> SnapshotCursor {
         let mut from = self.cursor(ts);
         from.cursor.seek(first.as_bytes());
         from
@@ -165,14 +192,14 @@ impl Shard {
     }
 
     /// Calls `f` with each row at `ts` and its multiplicity, sorted by the rows' stored bytes.
-    pub fn for_each(&self, ts: Timestamp, mut f: impl FnMut(RowRef<'_>, Diff)) {
+    pub(crate) fn for_each(&self, ts: Timestamp, mut f: impl FnMut(RowRef<'_>, Diff)) {
         let mut cursor = self.cursor(ts);
         while let Some((row, diff)) = cursor.next() {
             f(row, diff);
         }
     }
 
-    /// All updates with times after `after`, sorted by row and time. The rows are as they are
+    /// The updates in the batches with times after `after`, sorted by row and time. The rows are as
     /// stored.
     pub fn updates_after(&self, after: Timestamp) -> Vec<(Row, Timestamp, Diff)> {
         let mut cursor = Cursor::new(self.batches_after(after).cloned());
@@ -189,7 +216,7 @@ impl Shard {
     }
 
     /// Calls `f` with a sample of about `rows` rows at `ts`, taken from all parts of the shard.
-    pub fn sample(&self, ts: Timestamp, rows: usize, mut f: impl FnMut(RowRef<'_>, Diff)) {
+    pub(crate) fn sample(&self, ts: Timestamp, rows: usize, mut f: impl FnMut(RowRef<'_>, Diff)) {
         let visible = |batch: &&Arc<Batch>| batch.time_min() <= ts && !batch.has_ended(ts);
         let all: usize = self.batches.iter().filter(visible).map(|b| b.rows()).sum();
         let every = all.div_ceil(rows.max(1)).max(1);
@@ -209,7 +236,20 @@ impl Shard {
 
     /// Calls `f` with each row that has this key at `ts`. `key` is canonical, with columns in the
     /// order of the constraint.
-    pub fn lookup(
+    pub(crate) fn lookup(
+        &self,
+        space: usize,
+        key: RowRef<'_>,
+        ts: Timestamp,
+        mut f: impl FnMut(RowRef<'_>, Diff),
+    ) {
+        let mut buffer = RowPacker::new();
+        self.lookup_stored(space, key, ts, |row, diff| {
+            f(self.layout.whole(row, &mut buffer), diff)
+        });
+    }
+
+    pub(crate) fn lookup_stored(
         &self,
         space: usize,
         key: RowRef<'_>,
@@ -229,12 +269,9 @@ impl Shard {
             }
         }
         if found.len() > 1 {
-            sum_by_row(&mut found);
+            parts::consolidate(&mut found);
         }
-        let mut buffer = RowPacker::new();
-        for (row, diff) in found {
-            f(self.layout.whole(row, &mut buffer), diff);
-        }
+        found.into_iter().for_each(|(row, diff)| f(row, diff));
     }
 
     /// How often a stored row occurs at the latest time.
@@ -260,13 +297,8 @@ impl Shard {
         counts.fold(0, Diff::wrapping_add)
     }
 
-    /// How often a row occurs at the latest time.
-    pub fn copies_of(&self, row: &Row) -> Diff {
-        self.count_row(self.layout.stored(row.as_ref()))
-    }
-
     /// Whether a row has this key at the latest time.
-    pub fn has_key(&self, space: u32, key: &Row) -> bool {
+    pub(crate) fn has_key(&self, space: u32, key: &Row) -> bool {
         let space = space as usize;
         space < self.spaces.len() && self.count_key(space, key.as_ref(), key.hash64()) > 0
     }
@@ -340,12 +372,6 @@ impl Shard {
         }
         gone
     }
-
-    /// All updates that matter for reads at `since` and later. The rows are as they are stored.
-    pub fn history(&self, since: Timestamp) -> Cursor {
-        let batches = self.batches.iter();
-        Cursor::new(batches.filter(|batch| !batch.has_ended(since)).cloned())
-    }
 }
 
 /// The rows of a shard at one time.
@@ -369,19 +395,6 @@ impl SnapshotCursor {
     pub fn next_stored(&mut self) -> Option<(RowRef<'_>, Diff)> {
         self.cursor.next_at(self.ts)
     }
-}
-
-/// Adds up the counts of equal rows, and removes rows with count 0.
-fn sum_by_row(rows: &mut Vec<(RowRef<'_>, Diff)>) {
-    rows.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-    rows.dedup_by(|next, kept| {
-        let same = next.0 == kept.0;
-        if same {
-            kept.1 = kept.1.wrapping_add(next.1);
-        }
-        same
-    });
-    rows.retain(|(_, diff)| *diff != 0);
 }
 
 /// What one row contributes to a shard's content hash.

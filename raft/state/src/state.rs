@@ -12,9 +12,12 @@ mod key_uses;
 mod keys;
 mod locks;
 mod logins;
+mod manifest;
 mod members;
+mod part_ops;
 mod private;
 mod processes;
+mod prove;
 mod replacement;
 mod replan;
 mod retention;
@@ -45,8 +48,10 @@ pub use holds::InputHold;
 pub use init::{DEFAULT_DATABASE, DEFAULT_REPLICA, DEFAULT_SCHEMA};
 use key_uses::KeyUses;
 pub use locks::{LOCKS_MAX, LockEntry, Locks};
+pub use manifest::{COPIES, ListedPart, PartPlacement};
 use members::Members;
 pub use members::{FIRST_NODE, NODES_MAX, SYSTEM_NODE, TOKENS_MAX};
+pub use part_ops::PARTS_LEVEL;
 pub use sequences::{ReservedNumbers, SequenceValue};
 use sessions::Sessions;
 pub use snapshot::SnapshotError;
@@ -54,7 +59,7 @@ use stage::Stages;
 
 /// How long history stays readable without a hold. This is longer than a failover and a retry take.
 pub const READ_WINDOW_US: u64 = 5_000_000;
-/// Maximum size of all rows in an environment, with [`ROW_OVERHEAD_BYTES`] added for each.
+/// Below [`PARTS_LEVEL`], the maximum size of all rows, with [`ROW_OVERHEAD_BYTES`] added for each.
 pub const STORED_BYTES_MAX: u64 = 4 << 30;
 /// Counted for each row in addition to its packed bytes.
 pub const ROW_OVERHEAD_BYTES: u64 = 32;
@@ -94,6 +99,8 @@ pub struct State {
     /// Hash of the effects of all entries so far.
     chain: u64,
     private: private::PrivateChanges,
+    manifest: manifest::Manifest,
+    store: crate::shard::StoreHandle,
 }
 
 /// The result of applying an entry.
@@ -117,6 +124,10 @@ pub struct Changes {
     /// each transaction that wrote to it. A staged transaction adds several batches, and a row may
     /// occur in more than one of them.
     pub writes: Vec<(ShardId, Arc<Batch>)>,
+    /// Further updates at `ts`: loads, and truncations of tables with parts.
+    pub segments: Vec<(ShardId, crate::table::Segment)>,
+    /// The parts that the state has got.
+    pub parts: Vec<Arc<parts::Part>>,
     /// How the rows of these shards are stored, if some do not have all columns.
     pub layouts: BTreeMap<ShardId, Layout>,
     pub catalog_changed: bool,

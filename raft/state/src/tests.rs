@@ -10,6 +10,7 @@ mod model;
 mod order;
 mod predicates;
 mod private;
+mod proofs;
 mod replacements;
 mod replans;
 mod retention;

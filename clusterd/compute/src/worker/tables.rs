@@ -2,6 +2,7 @@
 
 use super::last::{is_complete, is_temporary};
 use super::{ComputeWorker, Running};
+use crate::feed::Written;
 use crate::feed::{TableChanges, TableScan, TableSnapshot, TableUpdates};
 use crate::network::Halt;
 use crate::render::import::ImportPort;
@@ -11,6 +12,7 @@ use plan::lir::ExportKind;
 use repr::{Diff, GlobalId, RowRef, ShardId, SqlError};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use storage::ReadAhead;
 use storage::Share;
 
 /// The input of one dataflow for one table, with its queue of changes.
@@ -29,15 +31,21 @@ pub struct Source {
     /// Rows to feed in the next piece, chosen so that it produces a limited number of bytes.
     rows_per_piece: usize,
     share: Share,
+    /// A read has failed, so the input never advances again.
+    has_failed: bool,
 }
 
 /// Changes of one table by one commit.
 struct Commit {
     /// All changes before this time are in earlier commits.
     lower: T,
-    updates: Arc<dyn TableUpdates>,
-    /// Rows that have been fed.
-    fed: usize,
+    unfed: Unfed,
+}
+
+enum Unfed {
+    /// With the number of rows that have been fed.
+    Rows(Arc<dyn TableUpdates>, usize),
+    Segments(ReadAhead),
 }
 
 /// Rows fed between two clock checks, unless they are wide.
@@ -63,6 +71,7 @@ impl Source {
             commits: VecDeque::new(),
             rows_per_piece: FIRST_ROWS,
             share,
+            has_failed: false,
         }
     }
 
@@ -71,7 +80,7 @@ impl Source {
     }
 
     pub fn is_behind(&self) -> bool {
-        self.snapshot.is_some() || !self.commits.is_empty()
+        !self.has_failed && (self.snapshot.is_some() || !self.commits.is_empty())
     }
 
     pub fn rows_read(&self) -> u64 {
@@ -85,7 +94,7 @@ impl Source {
 
     /// Feeds a piece of the waiting changes, those of earlier times at the floor; returns the
     /// approximate number of bytes produced.
-    fn feed(&mut self, floor: T) -> usize {
+    fn feed(&mut self, floor: T) -> Result<usize, SqlError> {
         let Source {
             port,
             as_of,
@@ -96,6 +105,7 @@ impl Source {
             share,
             rows_per_piece,
             updates,
+            has_failed: _,
         } = self;
         let (rows, arity) = (*rows_per_piece, port.arity());
         let mut take = |row: RowRef<'_>, ts: T, diff: Diff| {
@@ -105,24 +115,30 @@ impl Source {
             let more = scan.next_chunk(rows, &mut |row, ts, diff| {
                 *seen += share.peers;
                 take(row, ts, diff);
-            });
+            })?;
             if !more {
                 // The scan does not visit updates that cancel out, so `seen` may be too low.
                 (*snapshot, *seen) = (None, *updates);
             }
             !more
         } else if let Some(commit) = commits.front_mut() {
-            let end = commit.updates.rows().min(commit.fed + rows);
-            let fed = commit.fed..end;
-            commit
-                .updates
-                .visit(fed, *resume, arity, &mut |row, ts, diff| {
-                    if share.takes(row) {
+            let is_over = match &mut commit.unfed {
+                Unfed::Rows(updates, fed) => {
+                    let piece = *fed..updates.rows().min(*fed + rows);
+                    *fed = piece.end;
+                    updates.visit(piece, *resume, arity, &mut |row, ts, diff| {
+                        if share.takes(row) {
+                            take(row, ts, diff);
+                        }
+                    });
+                    *fed == updates.rows()
+                }
+                Unfed::Segments(scan) => !scan.next_chunk(rows, |row, ts, diff| {
+                    if ts >= *resume {
                         take(row, ts, diff);
                     }
-                });
-            commit.fed = end;
-            let is_over = end == commit.updates.rows();
+                })?,
+            };
             if is_over {
                 commits.pop_front();
             }
@@ -138,7 +154,7 @@ impl Source {
         *rows_per_piece = (BYTES_PER_PIECE / (made / rows + 1))
             .min(rows * GROWTH_MAX)
             .clamp(1, ROWS_PER_PIECE);
-        made
+        Ok(made)
     }
 
     /// Number of processed updates of the snapshot, and their total number.
@@ -169,7 +185,7 @@ impl Running {
 
     /// Feeds waiting changes as long as there is time, and advances the inputs. The rest follows in
     /// later steps.
-    fn feed(&mut self, upper: T) {
+    fn feed(&mut self, upper: T, failures: &mut Vec<(GlobalId, SqlError)>) {
         if self.gate.is_closed() {
             return;
         }
@@ -180,8 +196,15 @@ impl Running {
             while is_behind && made < BYTES_PER_TURN && slice.may_continue() {
                 let behind = self.sources.iter_mut().filter(|source| source.is_behind());
                 let floor = self.floor.get();
-                let feed = |of: &mut Source| self.meters.feeding(of.shard(), || of.feed(floor));
-                made += behind.map(feed).sum::<usize>();
+                for source in behind {
+                    match self.meters.feeding(source.shard(), || source.feed(floor)) {
+                        Ok(bytes) => made += bytes,
+                        Err(error) => {
+                            source.has_failed = true;
+                            failures.push((self.id, error));
+                        }
+                    }
+                }
                 is_behind = self.is_behind();
             }
         }
@@ -204,17 +227,28 @@ impl ComputeWorker {
             {
                 self.lose_history(write.shard, frontier);
             }
-            if write.updates.rows() == 0 {
+            let is_empty = match &write.updates {
+                Written::Rows(updates) => updates.rows() == 0,
+                Written::Segments(segments, _) => segments.is_empty(),
+            };
+            if is_empty {
                 continue;
             }
             let queue = |running: &mut Running| {
                 let sources = running.sources.iter_mut();
                 for source in sources.filter(|source| source.shard() == write.shard) {
-                    source.commits.push_back(Commit {
-                        lower,
-                        updates: Arc::clone(&write.updates),
-                        fed: 0,
-                    });
+                    let unfed = match &write.updates {
+                        Written::Rows(updates) => Unfed::Rows(Arc::clone(updates), 0),
+                        Written::Segments(..) if changes.upper <= source.resume => continue,
+                        Written::Segments(segments, layout) => Unfed::Segments(ReadAhead::new(
+                            None,
+                            segments,
+                            layout,
+                            source.port.arity(),
+                            &source.share,
+                        )),
+                    };
+                    source.commits.push_back(Commit { lower, unfed });
                 }
             };
             self.retired.iter_mut().for_each(queue);
@@ -227,9 +261,24 @@ impl ComputeWorker {
     /// have a backlog is fed only in its turn.
     pub(super) fn feed(&mut self) {
         let upper = self.upper.get();
-        let feed = |running: &mut Running| running.feed(upper);
-        self.active.for_each(&mut self.dataflows, feed);
+        let mut failures = vec![];
+        let mut feed = |running: &mut Running| running.feed(upper, &mut failures);
+        self.active.for_each(&mut self.dataflows, &mut feed);
         self.retired.iter_mut().for_each(feed);
+        for (id, error) in failures {
+            match (self.dataflows.get(&id), &mut self.peers) {
+                (None, _) => {}
+                (Some(running), Some(peers)) => peers.request_failure(running, error),
+                (Some(running), None) => {
+                    self.shared
+                        .order_failure(protocol::instance::DataflowFailure {
+                            id,
+                            dataflow: running.dataflow as u64,
+                            error,
+                        })
+                }
+            }
+        }
     }
 
     /// Reports how many commits the slowest dataflow is behind, so that commits can wait for it.

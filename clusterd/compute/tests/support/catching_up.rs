@@ -33,7 +33,7 @@ fn block(engine: &Engine, table: u64) -> mpsc::Sender<()> {
     let writes = vec![compute::TableWrite {
         shard: repr::ShardId(table),
         lost_before: None,
-        updates: Arc::new(Blocking { entered, release }),
+        updates: compute::Written::Rows(Arc::new(Blocking { entered, release })),
     }];
     let upper = engine.upper();
     (engine.replica).commit(compute::TableChanges { upper, writes });
@@ -133,7 +133,7 @@ fn commits_that_wait_in_an_operator_are_computed_together() {
     let writes = vec![compute::TableWrite {
         shard: repr::ShardId(1),
         lost_before: None,
-        updates: Arc::new(updates),
+        updates: compute::Written::Rows(Arc::new(updates)),
     }];
     let blocked = block(&engine, 2);
     let upper = last + 1;

@@ -92,7 +92,7 @@ impl TableSnapshot for MemSnapshot {
     }
 
     /// Also of small tables, so that a row and its deletion often go to different workers.
-    fn splits(&self, peers: usize) -> Vec<Vec<u8>> {
+    fn splits(&self, peers: usize) -> storage::RowSplits {
         let sample = self
             .updates
             .iter()
@@ -100,7 +100,10 @@ impl TableSnapshot for MemSnapshot {
             .filter(|_| peers > 1);
         let mut splits = Vec::from_iter(sample.map(|(row, ..)| row.as_bytes().to_vec()));
         splits.sort();
-        splits
+        storage::RowSplits {
+            key: None,
+            bounds: splits.into(),
+        }
     }
 
     fn scan(self: Arc<Self>, _arity: usize, share: &Share) -> Box<dyn TableScan> {
@@ -117,11 +120,11 @@ impl TableScan for MemScan {
         &mut self,
         rows_max: usize,
         visit: &mut dyn FnMut(RowRef<'_>, Timestamp, Diff),
-    ) -> bool {
+    ) -> Result<bool, repr::SqlError> {
         if let Some(pace) = &self.snapshot.pace
             && !pace(self.snapshot.shard)
         {
-            return true;
+            return Ok(true);
         }
         let end = (self.at + rows_max).min(self.snapshot.updates.len());
         for (row, ts, diff) in &self.snapshot.updates[self.at..end] {
@@ -130,17 +133,17 @@ impl TableScan for MemScan {
                 peers,
                 splits,
             } = &self.share;
-            let is_own = if splits.is_empty() || *ts > self.snapshot.as_of {
+            let is_own = if splits.bounds.is_empty() || *ts > self.snapshot.as_of {
                 self.share.takes(row.as_ref())
             } else {
-                splits.partition_point(|split| &split[..] <= row.as_bytes()) % peers == *index
+                splits.range_of(row.as_ref(), &mut vec![]) % peers == *index
             };
             if is_own {
                 visit(row.as_ref(), *ts, *diff);
             }
         }
         self.at = end;
-        end < self.snapshot.updates.len()
+        Ok(end < self.snapshot.updates.len())
     }
 }
 
@@ -400,7 +403,7 @@ impl Engine {
                 TableWrite {
                     shard: ShardId(shard),
                     lost_before: None,
-                    updates: Arc::new(updates),
+                    updates: compute::Written::Rows(Arc::new(updates)),
                 }
             })
             .collect();
@@ -420,7 +423,7 @@ impl Engine {
         let write = TableWrite {
             shard: ShardId(shard),
             lost_before: None,
-            updates: Arc::new(updates),
+            updates: compute::Written::Rows(Arc::new(updates)),
         };
         self.publish(TableChanges {
             upper: ts + 1,

@@ -61,7 +61,7 @@ fn check_load((node, arity): &(Node, usize), group_rows: i64, ratio_max: u64) {
     let writes = vec![compute::TableWrite {
         shard: repr::ShardId(1),
         lost_before: None,
-        updates: Arc::clone(&rows) as _,
+        updates: compute::Written::Rows(Arc::clone(&rows) as _),
     }];
     let upper = built + 2;
     (engine.replica).commit(compute::TableChanges { upper, writes });

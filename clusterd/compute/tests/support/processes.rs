@@ -93,7 +93,7 @@ pub fn a_later_snapshot_or_a_jump_does_not_wait_for_idle_processes() {
     let write = TableWrite {
         shard: ShardId(1),
         lost_before: None,
-        updates: Arc::new(vec![(row(0, -1), 9, 1)]),
+        updates: compute::Written::Rows(Arc::new(vec![(row(0, -1), 9, 1)])),
     };
     let up_to = |upper| TableChanges {
         upper,

@@ -91,7 +91,7 @@ pub(super) fn check_rows(
     }
     let go_on = || session.cancel.check().is_ok();
     for key in &checks.keys {
-        match shard.check_unique(*key, ts, &go_on) {
+        match shard.table().check_unique(*key, ts, &go_on)? {
             None => session.cancel.check()?,
             Some(Ok(())) => {}
             Some(Err(value)) => {
@@ -109,12 +109,12 @@ pub(super) fn check_rows(
     }
     if checks.rules.exprs().next().is_some() {
         let rules = new_rows_by(session, checks.rules.clone(), item, catalog);
-        let mut cursor = shard.cursor(ts);
+        let mut cursor = shard.table().cursor(ts)?;
         for number in 0usize.. {
             if number.is_multiple_of(CHECK_ROWS) {
                 session.cancel.check()?;
             }
-            let Some((row, _)) = cursor.next() else {
+            let Some((row, _)) = cursor.next_row()? else {
                 break;
             };
             if let Some(name) = rules.violated_check(&row.to_row())? {
@@ -186,9 +186,9 @@ fn first_null(
     if columns.is_empty() {
         return Ok(None);
     }
-    let mut cursor = shard.cursor(ts);
+    let mut cursor = shard.table().cursor(ts)?;
     let mut rows = 0usize;
-    while let Some((row, _)) = cursor.next() {
+    while let Some((row, _)) = cursor.next_row()? {
         let is_null = |column: &&usize| row.column(**column).is_null();
         if let Some(column) = columns.iter().find(is_null) {
             return Ok(Some(*column));

@@ -162,12 +162,17 @@ impl ReferenceCheck<'_> {
                 .try_for_each(|key| self.check_exists(session, key));
         }
         let shard = self.state.shard(self.link.child_table.shard);
-        let mut rows = shard.ok_or_else(SqlError::conflict)?.cursor(self.ts);
+        let mut rows = shard
+            .ok_or_else(SqlError::conflict)?
+            .table()
+            .cursor(self.ts)?;
         for number in 0usize.. {
             if number.is_multiple_of(ROWS_PER_CHECK) {
                 session.cancel.check()?;
             }
-            let Some((row, _)) = rows.next() else { break };
+            let Some((row, _)) = rows.next_row()? else {
+                break;
+            };
             if let Some(key) = self.referred(row)? {
                 self.check_exists(session, &key)?;
             }
@@ -187,7 +192,7 @@ impl ReferenceCheck<'_> {
         let exists = if self.link.parent.id == self.table {
             self.present.contains(key)
         } else {
-            self.link.exists(self.state, key, self.ts)
+            self.link.exists(self.state, key, self.ts)?
         };
         if exists {
             Ok(())

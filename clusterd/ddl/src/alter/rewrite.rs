@@ -2,7 +2,7 @@
 //!
 //! The new rows replace the old ones in the transaction that changes the table. Those of a large
 //! table are staged in the log while they are computed, like those of a large UPDATE
-//! (`executor::dml::bulk`).
+//! (`executor::dml::bulk`). Those of a still larger one are a load.
 
 use super::checks::{RowChecks, has_nulls, violates};
 use super::references::{ChangedReferences, ReferenceCheck};
@@ -12,6 +12,7 @@ use catalog::{Catalog, Item, ItemKind, Table};
 use executor::dml::bulk::UPDATED_BYTES_MAX;
 use executor::transaction::bulk::propose_piece;
 use executor::transaction::commit::{CHUNK_BYTES, send_transaction};
+use executor::transaction::load;
 use executor::transaction::scratch::check_level;
 use executor::transaction::stage::{self, staging_token};
 use host::block_in_place;
@@ -29,7 +30,8 @@ use session::transaction::failure::Failure;
 use session::transaction::{ROW_BYTES, SentAhead};
 use state::State;
 use state::command::{Command, Write};
-use state::shard::{KeySpace, Shard, SnapshotCursor};
+use state::shard::{KeySpace, Shard};
+use state::table::RowCursor;
 use std::collections::HashSet;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
@@ -83,7 +85,7 @@ enum Value {
 struct Walk<'a> {
     rewrite: &'a Rewrite,
     table: &'a Table,
-    cursor: SnapshotCursor,
+    cursor: RowCursor,
     number: i64,
     keys: Vec<Keys>,
     references: Vec<ReferenceCheck<'a>>,
@@ -183,6 +185,30 @@ impl Rewrite {
         self.shard.bytes() > UPDATED_BYTES_MAX as u64
     }
 
+    pub fn is_load(&self, session: &Session) -> bool {
+        load::threshold(session, &self.point, self.shard())
+            .is_some_and(|bytes| self.shard.bytes() > bytes as u64)
+    }
+
+    /// Replaces the rows. The transaction has changed the table's definition.
+    pub fn load(&self, session: &mut Session) -> Result<()> {
+        let mut writer = load::begin(session, &self.point, self.shard(), true)?;
+        // The load checks the keys, without holding them in memory.
+        let mut walk = Walk {
+            keys: vec![],
+            ..self.walk()?
+        };
+        let mut has_more = true;
+        while has_more {
+            session.cancel.check()?;
+            let mut rows = vec![];
+            has_more = walk.go_on(session, load::CHUNK_BYTES, &mut rows, &mut 0)?;
+            writer.push(&rows)?;
+        }
+        session.txn.reads.shards.insert(self.shard());
+        load::finish(session, &self.point, &self.new, writer)
+    }
+
     /// All new rows.
     pub fn rows(&self, session: &Session) -> Result<Vec<(Row, Diff)>> {
         let (mut rows, mut bytes, mut share) = (vec![], 0, None);
@@ -213,7 +239,7 @@ impl Rewrite {
         Ok(Walk {
             rewrite: self,
             table,
-            cursor: self.shard.cursor(self.ts),
+            cursor: self.shard.table().cursor(self.ts)?,
             number: 0,
             keys: keys.collect(),
             references: self.references.checks(&self.state, self.ts)?,
@@ -258,7 +284,7 @@ impl Walk<'_> {
         bytes: &mut usize,
     ) -> Result<bool> {
         for _ in 0..PIECE_ROWS {
-            let Some((old, count)) = self.cursor.next() else {
+            let Some((old, count)) = self.cursor.next_row()? else {
                 self.references
                     .iter()
                     .try_for_each(|check| check.finish(session))?;

@@ -1,4 +1,4 @@
-//! DELETE and UPDATE of more rows than a session should hold in memory.
+//! DELETE and UPDATE of many rows of a table that is in memory.
 //!
 //! A first scan of the table finds the rows that change, and checks the new ones. Deleted rows are
 //! identified by their positions in the table ([`state::Command::StageDeletes`]). This takes little
@@ -17,8 +17,10 @@
 mod block;
 
 use crate::dml::returning_rows;
+use crate::query::written::{WrittenRows, read_written};
 use crate::query::{self, bind_reads, prepared_block, show_rows};
 use crate::transaction::commit::{CHUNK_BYTES, send_transaction};
+use crate::transaction::load;
 use crate::transaction::places::Places;
 use crate::transaction::scratch::{self, check_level};
 use crate::transaction::write_locks::lock_table;
@@ -54,6 +56,8 @@ pub(super) enum Changes {
     /// All changes, as returned by the plan.
     Few(Vec<(Row, Diff)>),
     Many(Box<Bulk>),
+    /// As returned by the plan, for a load.
+    Stream(query::written::RowStream),
 }
 
 /// Returns the changes of the statement, or a [`Bulk`] if they are too large for memory.
@@ -74,8 +78,22 @@ pub(super) async fn changes(
     if let Some(changes) = find_joined_rows(session, dml, item, params, point)? {
         return Ok(changes);
     }
-    let rows = query::read_rows(session, &dml.exec, params, point, None).await?;
-    Ok(Changes::Few(rows))
+    // The others compare their rows with each other.
+    let is_row_by_row = dml.kind != DmlKind::Merge
+        && dml.conflict.is_none()
+        && !dml.finds_locked
+        && session.txn.pending.is_none()
+        && !matches!(session.txn.queued, Queued::InRound { .. });
+    let bytes_max = item
+        .shard()
+        .filter(|_| is_row_by_row)
+        .and_then(|shard| load::threshold(session, point, shard));
+    Ok(
+        match read_written(session, &dml.exec, &dml.order_by, params, point, bytes_max).await? {
+            WrittenRows::Few(rows) => Changes::Few(rows),
+            WrittenRows::Many(rows) => Changes::Stream(rows),
+        },
+    )
 }
 
 /// Whether the statement may change more than is held in memory. If so, it needs a transaction
@@ -88,7 +106,7 @@ pub fn walks_large_table(adapter: &Adapter, compiled: &Compiled) -> bool {
     scans_large_table(dml, &state)
 }
 
-/// Deletes all rows of a large table in a transaction block, also after other changes to it.
+/// Deletes all rows of a large table that has parts, or in a transaction block.
 /// Returns their number; `None` if this is another statement.
 pub(super) async fn delete_all(
     session: &mut Session,
@@ -111,15 +129,16 @@ pub(super) async fn delete_all(
         && mfp.predicates.is_empty()
         && mfp.temporal.is_empty();
     // If foreign keys refer to the rows, each of them has to be looked at.
-    let is_in_block =
-        session.txn.block != Block::Auto && session.txn.pending.is_none() && !dml.links;
     let (state, _) = session.txn.view(point);
+    let is_bulk = session.txn.block == Block::Auto
+        && !state.shard(*shard).is_some_and(|shard| shard.has_parts());
+    let may_truncate = !is_bulk && session.txn.pending.is_none() && !dml.links;
     let large = state.shard(*shard);
     let large = large.filter(|shard| shard.bytes() > UPDATED_BYTES_MAX as u64);
     let Some(count) = large.map(|shard| shard.rows()) else {
         return Ok(None);
     };
-    if !is_whole || !is_in_block {
+    if !is_whole || !may_truncate {
         return Ok(None);
     }
     bind_reads(session, &dml.exec, params, point, None)?;
@@ -172,6 +191,10 @@ fn may_be_bulk(txn: &Transaction, dml: &CompiledDml, item: &Item, point: &ReadPo
     };
     is_unchanged
         && !(is_deferrable && txn.block != Block::Auto)
+        && item
+            .shard()
+            .and_then(|shard| point.state.shard(shard))
+            .is_some_and(|shard| !shard.has_parts())
         && txn.pending.is_none()
         && dml.sequences.is_none()
         && !dml.links

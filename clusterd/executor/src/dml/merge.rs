@@ -3,7 +3,7 @@
 use crate::dml::{DmlChanges, draw_defaults};
 use planner::plans::MergeKind;
 use repr::error::Result;
-use repr::{Datum, Diff, Row, SqlError, SqlState, Timestamp};
+use repr::{Datum, Diff, Row, SqlError, SqlState};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::CompiledDml;
@@ -21,7 +21,7 @@ pub(super) fn merge_rows(
     point: &ReadPoint,
     changed: &mut DmlChanges,
 ) -> Result<()> {
-    let (state, ts) = session.txn.view(point);
+    let (state, _) = session.txn.view(point);
     let mut inserted: Vec<Vec<(Row, Diff)>> = vec![vec![]; dml.clauses.len()];
     let mut hits: HashMap<Row, Diff> = HashMap::new();
     for (row, diff) in rows {
@@ -43,7 +43,7 @@ pub(super) fn merge_rows(
         let hit = hits.entry(old.clone()).or_default();
         *hit += diff;
         let pending = session.txn.pending.as_ref();
-        if *hit > 1 && *hit > copies(table, ts, &old)
+        if *hit > 1 && *hit > table.table().copies_of(old.as_ref())?
             || pending.is_some_and(|pending| pending.has_changed(table.id(), &old))
         {
             return Err(affected_twice());
@@ -65,14 +65,6 @@ pub(super) fn merge_rows(
         }
     }
     Ok(())
-}
-
-/// How often the table has a row.
-fn copies(table: &Shard, ts: Timestamp, row: &Row) -> Diff {
-    match table.cursor_from(ts, row.as_ref()).next() {
-        Some((found, count)) if found == row.as_ref() => count,
-        _ => 0,
-    }
 }
 
 fn affected_twice() -> SqlError {

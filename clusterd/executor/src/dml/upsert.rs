@@ -128,7 +128,7 @@ fn look_up(
         std::iter::repeat_n(row, usize::try_from(count).unwrap_or_default())
     });
     for row in each {
-        proposed.push(Proposed::find(row, arbiters, table, ts, touched));
+        proposed.push(Proposed::find(row, arbiters, table, ts, touched)?);
         if proposed.len() % INLINE_ROWS_MAX == 0 {
             cancel.check()?;
         }
@@ -155,7 +155,8 @@ fn remember_keys(
         return;
     }
     for (space, key) in keys {
-        let is_taken = committed.is_some_and(|table| table.has_key(*space, key));
+        let is_taken =
+            committed.is_some_and(|table| table.table().has_key(*space, key) == Ok(true));
         let known = if is_taken {
             &mut reads.taken_keys
         } else {
@@ -230,7 +231,7 @@ impl Proposed {
         table: &Shard,
         ts: Timestamp,
         touched: &HashMap<Key, Touched>,
-    ) -> Proposed {
+    ) -> Result<Proposed> {
         let (mut keys, mut stored) = (vec![], None);
         for space in arbiters {
             // A row with a NULL in a key conflicts with none.
@@ -239,21 +240,23 @@ impl Proposed {
             };
             let key = (*space, key);
             if !touched.contains_key(&key) {
-                table.lookup(*space as usize, key.1.as_ref(), ts, |found, _| {
-                    stored = Some(found.to_row());
-                });
+                table
+                    .table()
+                    .lookup(*space as usize, key.1.as_ref(), ts, |found, _| {
+                        stored = Some(found.to_row());
+                    })?;
             }
             keys.push(key);
             if stored.is_some() {
                 break;
             }
         }
-        Proposed {
+        Ok(Proposed {
             row,
             keys,
             stored,
             new: None,
-        }
+        })
     }
 }
 

@@ -21,9 +21,11 @@ impl TableView {
     ) -> Result<Rows> {
         let shard = self.check(shard)?;
         for key in keys {
-            shard.lookup(space as usize, key.as_ref(), self.ts, |row, diff| {
-                reader.read(row, diff)
-            });
+            shard
+                .table()
+                .lookup(space as usize, key.as_ref(), self.ts, |row, diff| {
+                    reader.read(row, diff)
+                })?;
         }
         reader.finish()
     }
@@ -35,9 +37,9 @@ impl TableView {
         cancel: &CancelHandle,
     ) -> Result<Rows> {
         let shard = self.check(shard)?;
-        let mut cursor = shard.cursor(self.ts);
+        let mut cursor = shard.table().cursor(self.ts)?;
         let mut count = 0u32;
-        while let Some((row, diff)) = cursor.next() {
+        while let Some((row, diff)) = cursor.next_row()? {
             reader.read(row, diff);
             if reader.has_enough() {
                 break;

@@ -1,8 +1,5 @@
 //! The relations that a query reads on this node: system relations, made from the catalog, and
 //! tables in storage.
-//!
-//! All rows are in memory today, but the implemented traits allow reads that block: their callers
-//! run on threads that may block.
 
 use crate::introspection;
 use crate::query::Budget;
@@ -19,7 +16,8 @@ use session::Session;
 use session::adapter::system_relations;
 use session::adapter::system_relations::{SystemIndex, SystemRelation};
 use session::registry::CancelHandle;
-use state::shard::{Ordered, Shard};
+use state::Shard;
+use state::table::{IndexReader, Pieces};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
@@ -163,8 +161,8 @@ impl once::Relations for GatewayRelations<'_> {
             }
             return Ok(Next::More);
         }
-        let mut cursor = self.whole_shard(id)?.cursor(self.view.ts);
-        while let Some((row, diff)) = cursor.next() {
+        let mut cursor = self.whole_shard(id)?.table().cursor(self.view.ts)?;
+        while let Some((row, diff)) = cursor.next_row()? {
             if sink(row, diff)? == Next::Enough {
                 return Ok(Next::Enough);
             }
@@ -179,7 +177,7 @@ impl once::Relations for GatewayRelations<'_> {
         if id.is_system() {
             return Ok(None);
         }
-        let parts = self.whole_shard(id)?.parts(self.view.ts);
+        let parts = self.whole_shard(id)?.table().pieces(self.view.ts)?;
         Ok(parts.map(|parts| Box::new(TableParts(parts)) as Box<dyn once::Parts>))
     }
 
@@ -202,7 +200,7 @@ impl once::Relations for GatewayRelations<'_> {
             taken.for_each(|(row, diff)| take(row.as_ref(), *diff));
         } else {
             let shard = self.shard(id)?;
-            shard.sample(self.view.ts, rows, take);
+            shard.table().sample(self.view.ts, rows, take)?;
         }
         result
     }
@@ -225,7 +223,12 @@ impl once::Relations for GatewayRelations<'_> {
             is_unique: false,
         });
         let indexes = indexes.filter(|index| !index.columns.is_empty());
-        keys.chain(indexes).collect()
+        // A scan is faster than waiting for a tree that is being built.
+        let shard = self.view.state.shard(table.shard);
+        let is_built = |index: &Index| {
+            shard.is_none_or(|shard| shard.table().has_order(&index.columns, self.view.ts))
+        };
+        keys.chain(indexes).filter(is_built).collect()
     }
 
     fn open<'a>(
@@ -271,11 +274,11 @@ impl once::Relations for GatewayRelations<'_> {
     }
 }
 
-struct TableParts(state::shard::Parts);
+struct TableParts(Pieces);
 
 impl once::Parts for TableParts {
     fn count(&self) -> usize {
-        self.0.len()
+        self.0.count()
     }
 
     fn scan(
@@ -287,7 +290,7 @@ impl once::Parts for TableParts {
         self.0.scan(numbers, |row, diff| {
             result = sink(row, diff);
             matches!(result, Ok(Next::More))
-        });
+        })?;
         result
     }
 }
@@ -299,7 +302,7 @@ struct TableIndex<'a> {
     /// The key space of exactly these columns, if there is one.
     space: Option<usize>,
     /// The rows in order. Created on demand, because lookups of whole keys do not need it.
-    ordered: OnceLock<Ordered>,
+    ordered: OnceLock<IndexReader>,
     cancel: &'a CancelHandle,
     visits: Option<&'a IndexReads>,
     inline: Option<&'a InlineBudget>,
@@ -311,15 +314,15 @@ impl TableIndex<'_> {
     }
 
     /// Returns the rows in order. They may have to be sorted first.
-    fn ordered(&self) -> std::result::Result<&Ordered, SqlError> {
+    fn ordered(&self) -> std::result::Result<&IndexReader, SqlError> {
         if let Some(ordered) = self.ordered.get() {
             return Ok(ordered);
         }
         if let Some(inline) = self.inline {
-            inline.spend(self.shard.unsorted_rows(&self.columns) as u64)?;
+            inline.spend(self.shard.table().unsorted_rows(&self.columns) as u64)?;
         }
         let go_on = || self.cancel.check().is_ok();
-        match self.shard.ordered(&self.columns, self.ts, &go_on) {
+        match self.shard.table().ordered(&self.columns, self.ts, &go_on)? {
             Some(ordered) => Ok(self.ordered.get_or_init(|| ordered)),
             None => {
                 let ended = self.cancel.check().err();
@@ -343,18 +346,20 @@ impl OpenIndex for TableIndex<'_> {
         };
         match self.space {
             Some(space) if key.arity() == self.columns.len() => {
-                self.shard.lookup(space, key, self.ts, |row, diff| {
-                    take(row, diff);
-                });
+                self.shard
+                    .table()
+                    .lookup(space, key, self.ts, |row, diff| {
+                        take(row, diff);
+                    })?;
             }
-            _ => self.ordered()?.find(&key.unpack(), take),
+            _ => self.ordered()?.find(&key.unpack(), take)?,
         }
         result
     }
 
     fn count(&self, between: &KeyRange) -> std::result::Result<u64, SqlError> {
         let (from, to) = (unpacked(&between.from), unpacked(&between.to));
-        Ok(self.ordered()?.estimate(&(slice(&from), slice(&to))) as u64)
+        self.ordered()?.estimate(&(slice(&from), slice(&to)))
     }
 
     fn scan(
@@ -380,7 +385,7 @@ impl OpenIndex for TableIndex<'_> {
                     *end = Bound::Included(Row::pack_slice(&[row.column(self.columns[0])]));
                 }
                 matches!(result, Ok(Next::More))
-            });
+            })?;
         if let Some(visits) = self.visits {
             visits.note_range(self.shard.id(), self.columns[0], &visited);
         }

@@ -21,8 +21,10 @@ const THRESHOLD_BYTES_MIN: usize = 1 << 20;
 pub(crate) enum SpillScope {
     Nothing,
     Operators,
-    /// For callers that take the answer row by row.
-    OperatorsAndAnswer,
+    /// For callers that take the answer row by row. It spills at `bytes_max` at the latest.
+    OperatorsAndAnswer {
+        bytes_max: usize,
+    },
 }
 
 impl Budget {
@@ -35,8 +37,17 @@ impl Budget {
     }
 
     pub(super) fn demand<'a>(&self, rows: Option<u64>, finishing: &'a Finishing) -> Demand<'a> {
-        let finishing = (self.spill_scope == SpillScope::OperatorsAndAnswer).then_some(finishing);
-        Demand { rows, finishing }
+        match self.spill_scope {
+            SpillScope::OperatorsAndAnswer { bytes_max } => Demand {
+                rows,
+                finishing: Some(finishing),
+                held_bytes_max: Some(bytes_max),
+            },
+            SpillScope::Nothing | SpillScope::Operators => Demand {
+                rows,
+                ..Demand::default()
+            },
+        }
     }
 
     fn threshold_bytes(&self, session: &Session) -> usize {
@@ -55,11 +66,11 @@ pub(super) fn scan_table(
     budget: &Budget,
     in_memory: impl FnOnce(&Budget) -> Result<Rows>,
 ) -> Result<Answer> {
-    if budget.spill_scope != SpillScope::OperatorsAndAnswer {
+    let SpillScope::OperatorsAndAnswer { bytes_max } = budget.spill_scope else {
         return in_memory(budget).map(Answer::Memory);
-    }
+    };
     let until_spill = Budget {
-        bytes_max: budget.threshold_bytes(session),
+        bytes_max: budget.threshold_bytes(session).min(bytes_max),
         recorder: None,
         ..*budget
     };

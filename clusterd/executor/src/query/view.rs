@@ -33,8 +33,8 @@ impl TableView {
     /// All rows of a shard, or `None` if they have more than `bytes_max` bytes.
     pub fn all(&self, shard: ShardId, bytes_max: u64) -> Result<Option<Vec<(Row, Diff)>>> {
         let (mut rows, mut bytes) = (vec![], 0);
-        let mut cursor = self.check(shard)?.cursor(self.ts);
-        while let Some((row, diff)) = cursor.next() {
+        let mut cursor = self.check(shard)?.table().cursor(self.ts)?;
+        while let Some((row, diff)) = cursor.next_row()? {
             bytes += row.byte_len() as u64;
             if bytes > bytes_max {
                 return Ok(None);

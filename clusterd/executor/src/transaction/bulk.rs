@@ -20,6 +20,14 @@ use std::sync::Arc;
 /// cancel does not drop this future, because the staged chunks have to be removed. Instead,
 /// `send_piece` checks for cancellation before each chunk.
 pub(crate) async fn send_bulks(session: &mut Session, bulks: &[Arc<Bulk>]) -> Result<(), Failure> {
+    match send_all(session, bulks).await {
+        // A table may have been flushed meanwhile.
+        Err(Failure::SnapshotTooOld(_)) => send_all(session, bulks).await,
+        sent => sent,
+    }
+}
+
+async fn send_all(session: &mut Session, bulks: &[Arc<Bulk>]) -> Result<(), Failure> {
     let mut sent = SentAhead {
         token: staging_token(session).await,
         chunks: 0,
@@ -35,19 +43,35 @@ pub(crate) async fn send_bulks(session: &mut Session, bulks: &[Arc<Bulk>]) -> Re
 }
 
 async fn send_ahead(session: &Session, bulk: &Bulk, sent: &mut SentAhead) -> Result<(), Failure> {
-    let places = if bulk.is_all() { &[][..] } else { &bulk.places };
-    for (first, runs) in places {
-        let command = Command::StageDeletes {
-            token: sent.token,
-            number: sent.chunks,
-            shard: bulk.shard.id(),
-            at: bulk.ts,
-            first: first.clone(),
-            runs: runs.clone(),
-        };
-        send_piece(session, bulk, command, sent).await?;
+    // The rows of a table that has moved to parts have lost their positions.
+    let state = session.adapter.env.storage().view();
+    if state
+        .shard(bulk.shard.id())
+        .is_some_and(|now| now.has_parts())
+    {
+        send_chunks(session, bulk, Chunks::of_old_rows(bulk, CHUNK_BYTES), sent).await?;
+    } else if !bulk.is_all() {
+        for (first, runs) in &bulk.places {
+            let command = Command::StageDeletes {
+                token: sent.token,
+                number: sent.chunks,
+                shard: bulk.shard.id(),
+                at: bulk.ts,
+                first: first.clone(),
+                runs: runs.clone(),
+            };
+            send_piece(session, bulk, command, sent).await?;
+        }
     }
-    let mut chunks = Chunks::of_new_rows(bulk, CHUNK_BYTES);
+    send_chunks(session, bulk, Chunks::of_new_rows(bulk, CHUNK_BYTES), sent).await
+}
+
+async fn send_chunks(
+    session: &Session,
+    bulk: &Bulk,
+    mut chunks: Chunks<'_>,
+    sent: &mut SentAhead,
+) -> Result<(), Failure> {
     while let Some(write) = chunks.next()? {
         let command = Command::Stage {
             token: sent.token,
@@ -99,7 +123,9 @@ pub async fn propose_piece(
     }
     match outcomes.into_iter().next() {
         None | Some(Outcome::Committed { .. }) => Ok(None),
-        Some(Outcome::Conflict { .. }) => Err(Failure::SnapshotTooOld(SqlError::conflict())),
+        Some(Outcome::Conflict { .. } | Outcome::Stale { .. }) => {
+            Err(Failure::SnapshotTooOld(SqlError::conflict()))
+        }
         Some(warning @ Outcome::UniqueViolation { .. }) => Ok(Some((warning, state))),
         Some(outcome) => {
             Err(rejection::rejection(&session.context, &session.txn, outcome, &state).into())

@@ -2,6 +2,7 @@
 
 use crate::transaction::block::reset_transaction;
 use crate::transaction::bulk::send_bulks;
+use crate::transaction::load;
 use crate::transaction::locks::{locked_by_others, locks_held, wait_for_written_rows};
 use crate::transaction::slots::{drop_slots, slots_of_dropped};
 use crate::transaction::temporary::{created_schema, drop_temporary_tables};
@@ -9,9 +10,11 @@ use crate::transaction::write_locks::{blocked, lock_commit};
 use crate::transaction::{conflict, rejection, stage};
 use catalog::ItemKind;
 use node::env::commit::txn_bytes;
+use node::maintenance::{build_trees, lacking_trees};
 use node::outcome::unknown_outcome;
 use repr::error::Result;
 use repr::{GlobalId, SqlError};
+use repr::{Notice, ShardId};
 use session::adapter::Adapter;
 use session::adapter::fair::Contended;
 use session::adapter::notification_hub::lost_locks;
@@ -21,8 +24,11 @@ use session::transaction::{Block, Queued, SentAhead, Transaction};
 use session::{Session, audit};
 use state::command::{CatalogOp, Check, Token};
 use state::lock::{NotLocked, Unlock};
+use state::shard::TreeKey;
 use state::{Outcome, Txn};
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Larger transactions are staged in chunks of about this size. Applying a chunk takes about a
@@ -36,10 +42,14 @@ const AHEAD_MAX: Duration = Duration::from_secs(1);
 /// Attempts to commit once: afterwards either the whole transaction is applied or nothing.
 pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     drop_temporary_tables(session)?;
+    if session.txn.loads.is_some() {
+        Box::pin(load::replicate_loads(session)).await?;
+    }
     wait_for_priority_writers(&session.adapter, &session.txn).await;
     let must_wait = session.txn.sent_ahead.is_none() && !locked_by_others(session).is_empty();
     // Write locks come before those in ENV's state, and a large commit is not sent on trial.
     let is_small = session.txn.write_bytes <= CHUNK_BYTES
+        && session.txn.loads.is_none()
         && session.txn.writes.values().all(|w| w.bulk.is_none());
     let unlocked = lock_commit(session, is_small && !must_wait).await?;
     if must_wait {
@@ -52,6 +62,7 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     }
     checks.extend(locks_held(session));
     checks.extend(rights_check(&session.context, &session.txn));
+    checks.extend(load::take_loads(session)?);
     let bulks = session.txn.take_bulks();
     let _staging = (!bulks.is_empty()).then(|| session.cancel.commit());
     if !bulks.is_empty() {
@@ -90,6 +101,11 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
         writes,
         staged: sent.chunks,
     };
+    let lacking = txn
+        .catalog_ops
+        .iter()
+        .any(CatalogOp::changes_catalog)
+        .then(|| lacking_trees(&session.adapter.env.storage().view()));
     let indexes = created_indexes(&txn.catalog_ops);
     let temporary_schema = created_schema(&txn.catalog_ops);
     let slots = slots_of_dropped(&session.adapter, &txn.catalog_ops);
@@ -163,6 +179,9 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
             ..Transaction::new(session.txn.block, session.txn.read_only)
         };
     }
+    if let Some(before) = lacking.filter(|_| failed.is_none()) {
+        Box::pin(wait_for_trees(session, before)).await;
+    }
     if failed.is_none() && !indexes.is_empty() {
         Box::pin(session.adapter.clusters.settle_indexes(&indexes)).await;
     }
@@ -171,6 +190,29 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     }
     drop(committing);
     failed.map_or(Ok(()), Err)
+}
+
+/// Builds the trees that DDL has called for. It has been committed, so a cancel only ends the wait.
+async fn wait_for_trees(session: &mut Session, lacked_before: BTreeMap<ShardId, Vec<TreeKey>>) {
+    let env = Arc::clone(&session.adapter.env);
+    let mut lacking = lacking_trees(&env.storage().view());
+    lacking.retain(|shard, wanted| lacked_before.get(shard) != Some(wanted));
+    for shard in lacking.into_keys() {
+        let built = tokio::select! {
+        biased;
+        built = build_trees(&env, shard) => built,
+        reason = session.cancel.ended_early() => Err(reason),
+        };
+        if let Err(error) = built {
+            let message = format!(
+                "the index will be built in the background: {}",
+                error.message
+            );
+            session
+                .messages
+                .notice(Notice::warning(error.sqlstate, message));
+        }
+    }
 }
 
 /// Waits for statements that have priority on a table because they have conflicted with other

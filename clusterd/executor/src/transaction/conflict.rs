@@ -22,9 +22,9 @@ enum ConflictKind {
 impl ConflictKind {
     fn of(check: &Check) -> Option<(ShardId, ConflictKind)> {
         Some(match check {
-            Check::KeyUnchanged { shard, .. } | Check::KeyExists { shard, .. } => {
-                (*shard, ConflictKind::Row)
-            }
+            Check::KeyUnchanged { shard, .. }
+            | Check::KeyExists { shard, .. }
+            | Check::KeyKept { shard, .. } => (*shard, ConflictKind::Row),
             Check::RowsUnchanged { shard, .. } => (*shard, ConflictKind::Predicate),
             Check::ShardUnchanged { shard, .. } => (*shard, ConflictKind::Table),
             Check::KeyReferenced { shard, .. } | Check::KeyRemoved { shard, .. } => {
@@ -34,6 +34,8 @@ impl ConflictKind {
             | Check::SequenceUnchanged { .. }
             | Check::LocksHeld { .. }
             | Check::RightsUnchanged { .. }
+            | Check::Proven(_)
+            | Check::Loaded(_)
             | Check::WriteLocks(_) => return None,
         })
     }

@@ -19,7 +19,6 @@ use repr::error::Result;
 use repr::{Diff, Row, ShardId, SqlError, SqlState};
 use session::adapter::fair::Contended;
 use session::adapter::notification_hub::{Inbox, lost_locks};
-
 use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::{Block, Queued};
 use session::{Session, limits};
@@ -249,7 +248,9 @@ pub(super) fn locked_by_others(session: &Session) -> BTreeSet<LockObject> {
     let view = session.adapter.env.storage().view();
     let me = identity(session);
     let locked = session.txn.writes.iter().flat_map(|(shard, writes)| {
-        let changes_many = writes.truncate || writes.bulk.is_some();
+        let changes_many = writes.truncate
+            || writes.bulk.is_some()
+            || writes.loads.iter().any(state::shard::Forest::has_deletions);
         view.locks_in_the_way(&me, *shard, changes_many, &writes.updates)
     });
     locked.collect()

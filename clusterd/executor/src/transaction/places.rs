@@ -73,6 +73,9 @@ pub(crate) fn take_deletions(
     at: Timestamp,
     updates: &mut Vec<(Row, Diff)>,
 ) -> Vec<(Row, Vec<u32>)> {
+    let Some(mut cursor) = shard.table().memory_cursor(at) else {
+        return vec![];
+    };
     let (mut gone, mut kept): (Vec<_>, Vec<_>) = std::mem::take(updates)
         .into_iter()
         .partition(|(_, diff)| *diff < 0);
@@ -85,7 +88,7 @@ pub(crate) fn take_deletions(
     }
     let mut gone = gone.into_iter().peekable();
     let (mut places, mut found) = (Places::default(), vec![]);
-    let mut cursor = shard.cursor(at);
+
     while gone.peek().is_some()
         && let Some((stored, copies)) = cursor.next_stored()
     {

@@ -21,6 +21,9 @@ use state::Outcome;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// Approximate memory of a key that waits for the end of its statement.
+const NOTED_KEY_BYTES: usize = 96;
+
 /// Ends a statement: carries out the actions of foreign keys and checks the keys that the
 /// statement has referred to or removed.
 pub fn settle_references(session: &mut Session, point: &ReadPoint) -> Result<()> {
@@ -29,6 +32,66 @@ pub fn settle_references(session: &mut Session, point: &ReadPoint) -> Result<()>
         count if count > KEYS_LISTED_MAX => host::block_in_place(|| settle(session, point)),
         _ => settle(session, point),
     }
+}
+
+/// Notes the keys of one chunk of a load. Those that are in order whatever else the statement does are
+/// settled at once, so that they do not fill the memory.
+pub(super) fn note_chunk(
+    session: &mut Session,
+    point: &ReadPoint,
+    item: &catalog::Item,
+    updates: &[(Row, repr::Diff)],
+) -> Result<()> {
+    let (state, ts) = session.txn.view(point);
+    let state = Arc::clone(state);
+    let mut left = std::mem::take(&mut session.txn.references.noted);
+    session
+        .txn
+        .note_references(state.catalog(), item, updates, false)?;
+    let new = std::mem::take(&mut session.txn.references.noted);
+    let link = |name| Link::named(state.catalog(), name).ok_or_else(SqlError::conflict);
+    for (name, keys) in new.referenced {
+        let link = link(name)?;
+        let may_come = link.is_to_itself()
+            || session
+                .txn
+                .references
+                .is_deferred(link.key.id, link.key.deferral);
+        for key in keys.in_order() {
+            if link.exists(&state, &key, ts)? {
+                depend_on(&mut session.txn, &link, &key, point, point.ts);
+            } else if may_come
+                || link.exists(&session.adapter.env.storage().view(), &key, Timestamp::MAX)?
+            {
+                left.referenced.entry(name).or_default().add(key);
+            } else {
+                return Err(dangling(&session.context, &link, &key, Side::Referenced));
+            }
+        }
+    }
+    for (name, keys) in new.removed {
+        let link = link(name)?;
+        for removed in keys {
+            if link.is_to_itself()
+                || !link
+                    .rows(&state, &removed.key, ts, &session.cancel)?
+                    .is_empty()
+            {
+                left.removed.entry(name).or_default().push(removed);
+            } else if link.is_known(point.state.catalog()) {
+                use_key(
+                    &mut session.txn,
+                    Side::Removed,
+                    &link,
+                    &removed.key,
+                    point.ts,
+                );
+            }
+        }
+    }
+    let held = session.txn.held_bytes(session.txn.write_bytes) + left.count() * NOTED_KEY_BYTES;
+    session.txn.references.noted = left;
+    session.memory.hold(&mut session.txn.memory, held)
 }
 
 fn settle(session: &mut Session, point: &ReadPoint) -> Result<()> {
@@ -111,23 +174,33 @@ fn check_unchecked(session: &Session, keys: Option<&[GlobalId]>, point: &ReadPoi
         let (Some(shard), Some(space)) = (state.shard(table.shard), space) else {
             continue;
         };
-        for row in session.txn.rows_added_to(table.shard) {
+        let mut duplicate = None;
+        if session.txn.loads.is_some() {
+            duplicate = host::block_in_place(|| shard.table().check_unique(space, ts, &|| true))?
+                .and_then(|unique| unique.err());
+        }
+        let mut keys = session
+            .txn
+            .rows_added_to(table.shard)
+            .filter_map(|row| shard.key_spaces()[space].key(row.as_ref()));
+        while duplicate.is_none()
+            && let Some(key) = keys.next()
+        {
             session.cancel.check()?;
-            let Some(key) = shard.key_spaces()[space].key(row.as_ref()) else {
-                continue;
+            duplicate = (shard.table().count_key(space, key.as_ref(), ts)? > 1).then_some(key);
+        }
+        if let Some(key) = duplicate {
+            let found = Outcome::UniqueViolation {
+                shard: table.shard,
+                space: space as u32,
+                key,
             };
-            let mut count = 0;
-            shard.lookup(space, key.as_ref(), ts, |_, diff| count += diff);
-            if count > 1 {
-                let (shard, space) = (table.shard, space as u32);
-                let found = Outcome::UniqueViolation { shard, space, key };
-                return Err(rejection::rejection(
-                    &session.context,
-                    &session.txn,
-                    found,
-                    state,
-                ));
-            }
+            return Err(rejection::rejection(
+                &session.context,
+                &session.txn,
+                found,
+                state,
+            ));
         }
     }
     Ok(())
@@ -185,7 +258,7 @@ fn check_key(
     session.cancel.check()?;
     let (state, ts) = session.txn.view(point);
     let state = Arc::clone(state);
-    let exists = link.exists(&state, key, ts);
+    let exists = link.exists(&state, key, ts)?;
     if side == Side::Removed {
         return if exists || link.rows(&state, key, ts, &session.cancel)?.is_empty() {
             Ok(())
@@ -207,7 +280,7 @@ fn check_key(
     let is_known = link.is_known(point.state.catalog());
     if is_known
         && !session.txn.references.has_removed(link, key)
-        && link.exists(&latest, key, latest.last_ts())
+        && link.exists(&latest, key, latest.last_ts())?
     {
         depend_on(&mut session.txn, link, key, point, latest.last_ts());
         return Ok(());
@@ -269,17 +342,17 @@ pub fn check_references(
     let shards = [link.child_table.shard, link.parent_table.shard];
     session.txn.reads.shards.extend(shards);
     let rows = state.shard(link.child_table.shard);
-    let mut rows = rows.ok_or_else(SqlError::conflict)?.cursor(ts);
+    let mut rows = rows.ok_or_else(SqlError::conflict)?.table().cursor(ts)?;
     host::block_in_place(|| {
         for number in 0usize.. {
             if number.is_multiple_of(ROWS_PER_CHECK) {
                 session.cancel.check()?;
             }
-            let Some((row, _)) = rows.next() else {
+            let Some((row, _)) = rows.next_row()? else {
                 break;
             };
             match link.referred(row) {
-                Referred::Key(key) if !link.exists(&state, &key, ts) => {
+                Referred::Key(key) if !link.exists(&state, &key, ts)? => {
                     return Err(dangling(&session.context, &link, &key, Side::Referenced));
                 }
                 Referred::Mixed => return Err(link.mixed()),

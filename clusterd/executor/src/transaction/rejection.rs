@@ -23,9 +23,10 @@ pub(crate) fn rejection(
 ) -> SqlError {
     match outcome {
         Outcome::Committed { .. } => SqlError::internal("a commit was taken for a rejection"),
-        Outcome::Conflict { .. } | Outcome::CatalogMoved | Outcome::SequenceMoved { .. } => {
-            SqlError::conflict()
-        }
+        Outcome::Conflict { .. }
+        | Outcome::Stale { .. }
+        | Outcome::CatalogMoved
+        | Outcome::SequenceMoved { .. } => SqlError::conflict(),
         Outcome::Reserved(_) => SqlError::internal("a commit has reserved numbers"),
         Outcome::UniqueViolation { shard, space, key } => {
             unique_violation(context, txn, state, shard, space, &key)

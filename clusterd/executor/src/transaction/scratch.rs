@@ -191,7 +191,14 @@ fn remember_own_keys(
         return;
     }
     let committed = txn.committed_shard(point, shard);
-    let is_own = |row| committed.is_none_or(|table| table.copies_of(row) == 0);
+    let is_own = |row: &Row| {
+        committed.is_none_or(|table| {
+            !table
+                .table()
+                .copies_of(row.as_ref())
+                .is_ok_and(|copies| copies > 0)
+        })
+    };
     let own = updates
         .iter()
         .filter(|(row, diff)| *diff < 0 && is_own(row));
@@ -224,7 +231,7 @@ pub fn apply_to_scratch(
     step: Txn,
 ) -> Result<()> {
     let scratch = txn.scratch.get_or_insert_with(|| Arc::clone(&point.state));
-    let applied = Arc::make_mut(scratch).apply_private(&step, txn.references.unchecked());
+    let applied = Arc::make_mut(scratch).apply_private(step, txn.references.unchecked())?;
     applied.map_err(|outcome| rejection::rejection(context, txn, outcome, txn.view(point).0))
 }
 

@@ -50,7 +50,8 @@ pub(super) fn surely_fit(
     write_bytes: usize,
 ) -> bool {
     let at_most = write_bytes as u64 * ROW_OVERHEAD_BYTES.div_ceil(ROW_BYTES as u64);
-    txn.view(point).0.stored_bytes() + at_most <= STORED_BYTES_MAX
+    (point.state.catalog().level >= state::state::PARTS_LEVEL
+        || txn.view(point).0.stored_bytes() + at_most <= STORED_BYTES_MAX)
         && updates.iter().all(|(_, diff)| *diff == 1)
 }
 

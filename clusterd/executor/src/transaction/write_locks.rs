@@ -69,6 +69,20 @@ pub(crate) fn claim(
     });
 }
 
+/// The same for a load.
+pub(super) fn claim_many(session: &mut Session, point: &ReadPoint, item: &Item, deletes: bool) {
+    let target = if deletes {
+        ClaimTarget::Table
+    } else {
+        ClaimTarget::NewRows
+    };
+    let claim = shared_table(&session.txn, point, item).map(|table| Claim {
+        shard: table.id(),
+        target,
+    });
+    session.txn.claims.extend(claim);
+}
+
 /// The table, if other transactions can write the same rows.
 fn shared_table<'a>(txn: &Transaction, point: &'a ReadPoint, item: &Item) -> Option<&'a Shard> {
     let is_temporary = point.state.catalog().temporary_schema_of(item).is_some();

@@ -2,7 +2,7 @@
 
 use super::frame::{self, Message};
 use super::{CloseReason, Connection, Protocol};
-use crate::run::copy::{check_copied, finish_copy};
+use crate::run::copy::{check_copied, finish_copy, load_copied};
 use copy_format::encode::RowEncoder;
 use executor::introspection::latest_names;
 use executor::transaction::block::end_single_statement;
@@ -72,6 +72,9 @@ impl Connection {
                     let pushed = copy.decoder.push(&data);
                     // An error in an earlier line comes first.
                     if let Err(error) = check_copied(&mut self.session.messages, copy).and(pushed) {
+                        return Ok(Err(error));
+                    }
+                    if let Err(error) = load_copied(&mut self.session, copy).await {
                         return Ok(Err(error));
                     }
                 }

@@ -16,6 +16,7 @@ use copy_format::origins::Origins;
 use executor::prepare::compile_part;
 use executor::query::select_set;
 use executor::sequence::copied_rows;
+use executor::transaction::load;
 use executor::transaction::references::settle_references;
 use executor::transaction::scratch;
 use plan::scalar::catalog_fns::has_names;
@@ -93,7 +94,15 @@ pub(crate) fn copy_from(
         session.context.eval_context(&catalog),
         memory,
     );
+    load::spill_writes(session, point)?;
+    let threshold = item
+        .shard()
+        .and_then(|shard| load::threshold(session, point, shard));
     Ok(CopyIn {
+        held_bytes_max: threshold.map_or(usize::MAX, |bytes| {
+            bytes.min(session.memory.bytes_max() / 4)
+        }),
+        load: None,
         columns: plan.desc.types.len(),
         format_code: (plan.options.format == CopyFormat::Binary).into(),
         decoder,
@@ -122,11 +131,57 @@ pub(crate) fn check_copied(messages: &mut Messages, copy: &mut CopyIn) -> Result
     pass_all(rows, &copy.new_rows, origins)
 }
 
+/// Moves the checked rows into a load, if they are many.
+pub(crate) async fn load_copied(session: &mut Session, copy: &mut CopyIn) -> Result<()> {
+    if copy.decoder.held_bytes() <= copy.held_bytes_max {
+        return Ok(());
+    }
+    let (writer, count) = match &mut copy.load {
+        Some(load) => load,
+        none => {
+            let shard = copy.item.shard().ok_or_else(SqlError::conflict)?;
+            none.insert((
+                Box::new(load::begin(session, &copy.point, shard, false)?),
+                0,
+            ))
+        }
+    };
+    copy.held_bytes_max = load::CHUNK_BYTES;
+    let (mut rows, origins) = copy.decoder.take_rows();
+    if let Some((calls, new_rows)) = &copy.sequences {
+        copied_numbers(session, calls, &mut rows, copy.item.id, &copy.point).await?;
+        pass_all(&mut rows, new_rows, origins)?;
+    }
+    *count += rows.len() as u64;
+    let updates: Vec<_> = rows.into_iter().map(|row| (row.row, 1)).collect();
+    load::push(session, &copy.point, &copy.item, writer, &updates)
+}
+
 /// Writes all rows of a COPY FROM and returns their number.
 pub(crate) async fn finish_copy(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
     let ended = copy.decoder.end();
     check_copied(&mut session.messages, &mut copy)?;
     ended?;
+    if copy.load.is_some() {
+        copy.held_bytes_max = 0;
+    }
+    load_copied(session, &mut copy).await?;
+    let point = copy.point.clone();
+    let count = match copy.load.take() {
+        Some((writer, count)) => {
+            load::finish(session, &point, &copy.item, *writer).map(|()| count)?
+        }
+        None => insert_copied(session, copy).await?,
+    };
+    settle_references(session, &point)?;
+    if session.txn.block == Block::Auto {
+        commit_or_error(session).await?;
+    }
+    session.txn.copied = None;
+    Ok(count)
+}
+
+async fn insert_copied(session: &mut Session, copy: CopyIn) -> Result<u64> {
     let (mut rows, origins) = copy.decoder.into_rows();
     let ItemKind::Table(table) = &copy.item.kind else {
         return Err(SqlError::internal(
@@ -141,11 +196,6 @@ pub(crate) async fn finish_copy(session: &mut Session, mut copy: CopyIn) -> Resu
     session.txn.copied = CopiedKeys::of(&rows, origins, table);
     let updates = rows.into_iter().map(|row| (row.row, 1)).collect();
     scratch::insert(session, &copy.point, &copy.item, table.shard, updates)?;
-    settle_references(session, &copy.point)?;
-    if session.txn.block == Block::Auto {
-        commit_or_error(session).await?;
-    }
-    session.txn.copied = None;
     Ok(count)
 }
 

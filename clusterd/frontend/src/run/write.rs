@@ -19,6 +19,7 @@ pub(super) async fn run_write(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
+    executor::transaction::load::spill_writes(session, point)?;
     let txn = &mut session.txn;
     if txn.block == Block::Auto {
         txn.is_retried = true;

@@ -13,6 +13,8 @@
 //! proposes the entry. A single writer has nothing to share an entry with, and each additional task
 //! on the way adds latency.
 
+mod proofs;
+
 use crate::env::write_locks::CommitLocks;
 use crate::env::{Applied, Env, disk_full};
 use crate::outcome::unknown_outcome;
@@ -226,12 +228,22 @@ fn check_bytes(check: &Check) -> usize {
             return 48 + comparisons.map(|c| 8 + c.value.byte_len()).sum::<usize>();
         }
         Check::WriteLocks(locks) => return 24 * locks.len(),
-        Check::KeyExists { key, .. } | Check::KeyUnchanged { key, .. } => Some(key),
+        Check::Loaded(load) => {
+            return load
+                .forest
+                .parts()
+                .map(|part| 200 + part.first.len() + part.last.len())
+                .sum();
+        }
+        Check::KeyKept { key, .. }
+        | Check::KeyExists { key, .. }
+        | Check::KeyUnchanged { key, .. } => Some(key),
         Check::KeyReferenced { key, .. } | Check::KeyRemoved { key, .. } => key.as_ref(),
         Check::ShardUnchanged { .. }
         | Check::RightsUnchanged { .. }
         | Check::CatalogUnchanged { .. }
         | Check::SequenceUnchanged { .. }
+        | Check::Proven(_)
         | Check::LocksHeld { .. } => None,
     };
     48 + key.map_or(0, |key| key.byte_len())
@@ -282,8 +294,12 @@ impl Committer {
     }
 
     /// Commits one transaction. After an error, either nothing was sent or the outcome is unknown;
-    /// the SQLSTATE tells which.
+    /// the SQLSTATE tells which. The outcome is never `Stale`.
     pub async fn commit(&self, txn: Txn) -> Result<Outcome> {
+        proofs::commit(self, txn).await
+    }
+
+    async fn commit_once(&self, txn: Txn) -> Result<Outcome> {
         let bytes = txn_bytes(&txn);
         let (reply, answer) = oneshot::channel();
         self.send(Work::One(txn, reply), bytes).await?;
@@ -341,11 +357,16 @@ struct Metrics {
     batch_txns: Histogram,
     batch_bytes: Histogram,
     seconds: Histogram,
+    stale: host::metrics::IntCounter,
 }
 
 impl Metrics {
     fn new() -> Metrics {
         Metrics {
+            stale: host::metrics::counter(
+                "clusterd_commit_stale_total",
+                "Transactions that were sent again with a newer proof.",
+            ),
             batch_txns: histogram(
                 "clusterd_commit_batch_txns",
                 "Transactions per log entry.",

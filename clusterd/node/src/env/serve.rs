@@ -47,6 +47,7 @@ impl Env {
         transport.serve_calls(Lane::Control, Kind::PROPOSE, Arc::new(propose));
         transport.serve_calls(Lane::Control, Kind::READ_POINT, Arc::new(read));
         super::write_locks::serve(self);
+        super::transfer::serve(self);
     }
 
     async fn answer_proposal(&self, body: Bytes) -> Result<ProposeAnswer, Refusal> {

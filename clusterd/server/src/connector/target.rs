@@ -8,6 +8,7 @@
 //! one either sees that commit or makes it fail.
 
 use super::RunnerSpec;
+use super::loads::Loads;
 use super::report::status_name;
 use ::upstream::runner::RunnerId;
 use catalog::Item;
@@ -46,6 +47,7 @@ pub(super) struct Tables {
     rates: parking_lot::Mutex<(u64, u64)>,
     /// Locked during each commit, so that the runner has one in flight.
     known: Mutex<RunnerState>,
+    loads: parking_lot::Mutex<Loads>,
 }
 
 /// What the runner knows.
@@ -79,6 +81,7 @@ struct Step {
     /// What the source is to say of its tables; `None`: the same as before.
     tables: Option<BTreeMap<GlobalId, TableProgress>>,
     writes: Vec<Write>,
+    loads: Vec<Check>,
     staged: Option<(Token, u32)>,
 }
 
@@ -128,6 +131,7 @@ fn committed(outcome: Outcome) -> Result<Timestamp, TargetError> {
         Outcome::Invalid { reason } => refused(reason),
         other @ (Outcome::NameTaken { .. }
         | Outcome::Reserved(_)
+        | Outcome::Stale { .. }
         | Outcome::SequenceMoved { .. }) => refused(format!("unexpected outcome {other:?}")),
     })
 }
@@ -156,6 +160,7 @@ impl Tables {
             status,
             rates: parking_lot::Mutex::default(),
             known: Mutex::default(),
+            loads: parking_lot::Mutex::default(),
         }
     }
 
@@ -261,14 +266,20 @@ impl Tables {
         self.send_txn(empty).await
     }
 
+    /// What is left of the changes for the log.
     fn writes(&self, changes: Vec<TableChanges>) -> Result<Vec<Write>, TargetError> {
         let state = self.adapter.env.storage().view();
         let write = |changes: TableChanges| {
-            Ok(Write {
+            let mut write = Write {
                 shard: shard_of(&state, changes.table)?,
                 updates: changes.rows,
                 truncate: changes.truncate,
-            })
+            };
+            self.loads
+                .lock()
+                .divert(&state, self.adapter.env.files().config(), &mut write)
+                .map_err(failure)?;
+            Ok(write)
         };
         changes.into_iter().map(write).collect()
     }
@@ -276,7 +287,7 @@ impl Tables {
     /// Sends chunks of the next commit, after those of earlier calls. They wait for these on the
     /// threads of sessions, so ENV is kept busy while the runner decodes more rows.
     async fn send_chunks(&self, chunks: VecDeque<Vec<Write>>) -> Result<(), TargetError> {
-        if chunks.is_empty() {
+        if chunks.iter().all(Vec::is_empty) {
             return Ok(());
         }
         let mut known = self.known.lock().await;
@@ -317,6 +328,7 @@ impl Tables {
             position,
             tables,
             mut writes,
+            loads: mut checks,
             staged,
         } = step;
         let row = self.row(position);
@@ -333,16 +345,17 @@ impl Tables {
             truncate: false,
         });
         let (token, staged) = staged.unwrap_or_else(|| (self.token(known, self.runner.session), 0));
+        checks.push(Check::ShardUnchanged {
+            shard: self.shard,
+            since: known.since,
+        });
         // It names no versions: the columns of these tables never change, and a dropped one has no
         // shard.
         let txn = Txn {
             token,
             schema: vec![],
             catalog_ops: vec![],
-            checks: vec![Check::ShardUnchanged {
-                shard: self.shard,
-                since: known.since,
-            }],
+            checks,
             writes,
             staged,
         };
@@ -503,14 +516,19 @@ impl Target for Tables {
             let shard = shard.ok_or(TargetError::Deposed)?;
             let find = |key: &Row| {
                 let mut found = None;
-                shard.lookup(0, key.as_ref(), state.last_ts(), |row, count| {
-                    if count > 0 {
-                        found = Some(row.to_row());
-                    }
-                });
-                found
+                shard
+                    .table()
+                    .lookup(0, key.as_ref(), state.last_ts(), |row, count| {
+                        if count > 0 {
+                            found = Some(row.to_row());
+                        }
+                    })?;
+                Ok(found)
             };
-            Ok(keys.iter().map(find).collect())
+            keys.iter()
+                .map(find)
+                .collect::<Result<_, _>>()
+                .map_err(failure)
         })
     }
 
@@ -520,6 +538,7 @@ impl Target for Tables {
 
     fn unstage(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            *self.loads.lock() = Loads::default();
             let mut known = self.known.lock().await;
             if let Some(sending) = known.sending.take() {
                 // Calls that were dropped may still be sending.
@@ -540,7 +559,16 @@ impl Target for Tables {
         copied: Vec<TableId>,
     ) -> BoxFuture<'_, Result<(), TargetError>> {
         Box::pin(async move {
-            let mut chunks = into_chunks(self.writes(changes)?);
+            let writes = self.writes(changes);
+            let (loads, env) = (std::mem::take(&mut *self.loads.lock()), &self.adapter.env);
+            let (mut chunks, files) = (into_chunks(writes?), Arc::clone(env.files()));
+            let loads = if loads.is_empty() {
+                vec![]
+            } else {
+                node::env::transfer::blocking(env, move || loads.finish(&files))
+                    .await
+                    .map_err(failure)?
+            };
             let writes = chunks.pop_back().unwrap_or_default();
             self.send_chunks(chunks).await?;
             let mut known = self.known.lock().await;
@@ -548,6 +576,7 @@ impl Target for Tables {
                 position: Some(position),
                 tables: (!copied.is_empty()).then(|| self.marked(&known, &copied, None)),
                 writes,
+                loads,
                 staged: known.staged,
             };
             self.send(&mut known, step).await?;

@@ -24,6 +24,10 @@ pub struct CopyIn {
     pub new_rows: NewRows,
     /// Calls that give columns their values when all rows have arrived, and what rows pass then.
     pub sequences: Option<(SequenceCalls, NewRows)>,
+    /// With so many bytes of decoded rows, they go into the load.
+    pub held_bytes_max: usize,
+    /// With the number of rows that it has.
+    pub load: Option<(Box<state::table::LoadWriter>, u64)>,
     /// `None`: the data comes from the client.
     pub remote: Option<Remote>,
 }

@@ -9,8 +9,8 @@ use plan::mfp::{MfpPlan, MfpScratch};
 use plan::scalar::EvalCtx;
 use repr::error::Result as SqlResult;
 use repr::{Diff, Row, ShardId, SqlError, Timestamp};
-use state::shard::SnapshotCursor;
-use state::{ReadError, State};
+use state::State;
+use state::table::RowCursor;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ const ROWS_AT_A_TIME: usize = 256;
 const BYTES_AT_A_TIME: usize = 1 << 20;
 
 pub struct TableScan {
-    cursor: SnapshotCursor,
+    cursor: RowCursor,
     plan: MfpPlan,
 }
 
@@ -35,8 +35,12 @@ impl TableScan {
         ts: Timestamp,
         mut mfp: Mfp,
         ctx: EvalCtx,
-    ) -> Result<TableScan, ReadError> {
-        let cursor = state.readable(shard, ts)?.cursor(ts);
+    ) -> Result<TableScan, SqlError> {
+        let cursor = state
+            .readable(shard, ts)
+            .map_err(|error| SqlError::internal(error.to_string()))?
+            .table()
+            .cursor(ts)?;
         mfp.fix_time(ts);
         Ok(TableScan {
             cursor,
@@ -57,7 +61,7 @@ impl TableScan {
         let mut scratch = MfpScratch::new();
         let mut bytes = 0;
         for _ in 0..rows_max {
-            let Some((row, diff)) = self.cursor.next() else {
+            let Some((row, diff)) = self.cursor.next_row()? else {
                 return Ok(false);
             };
             if let Some(row) = self.plan.evaluate(row, &mut scratch)? {

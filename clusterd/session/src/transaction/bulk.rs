@@ -71,7 +71,11 @@ impl Bulk {
     pub fn walk(&self) -> Walk {
         Walk {
             changing: self.changing.clone(),
-            cursor: self.shard.cursor(self.ts),
+            cursor: self
+                .shard
+                .table()
+                .memory_cursor(self.ts)
+                .expect("a table with parts gets a load instead"),
             shard: Arc::clone(&self.shard),
             buffer: RowPacker::new(),
         }

@@ -106,10 +106,11 @@ impl Claim {
             ClaimTarget::NewRows => true,
             ClaimTarget::Table => now.last_write() <= point.ts,
             ClaimTarget::Key { space, key } => {
-                latest.key_is_unchanged(shard, *space, key.as_ref(), point.ts) == Some(true)
+                latest.key_is_unchanged(shard, *space, key, point.ts)
             }
             ClaimTarget::Row(row) => {
-                now.is_defined_like(then) && now.copies_of(row) == then.copies_of(row)
+                let copies = |shard: &Shard| shard.table().copies_of(row.as_ref());
+                now.is_defined_like(then) && copies(now).is_ok_and(|now| copies(then) == Ok(now))
             }
             ClaimTarget::Reference {
                 side,

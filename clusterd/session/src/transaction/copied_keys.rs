@@ -4,7 +4,7 @@
 use catalog::Table;
 use copy_format::decode::DecodedRow;
 use copy_format::origins::Origins;
-use repr::{Diff, Row, Timestamp};
+use repr::Row;
 use state::Shard;
 use state::shard::KeySpace;
 
@@ -40,15 +40,12 @@ impl CopiedKeys {
             .filter(|(found, _)| **found == Some(hash))
             .map(|(_, line)| *line);
         let first = lines.next()?;
-        let mut there: Diff = 0;
-        if let Some(shard) = shard {
-            shard.lookup(space, key.as_ref(), Timestamp::MAX, |_, diff| there += diff);
-        }
-        let line = if there > 0 {
-            first
-        } else {
-            lines.next().unwrap_or(first)
-        };
+        let line =
+            if shard.is_some_and(|shard| shard.table().has_key(space as u32, key) == Ok(true)) {
+                first
+            } else {
+                lines.next().unwrap_or(first)
+            };
         Some(self.origins.context(line))
     }
 }

@@ -226,6 +226,7 @@ impl Transaction {
             }
             let all = self.writes.entry(shard).or_default();
             all.truncate |= later.truncate;
+            all.loads.append(&mut later.loads);
             all.bulk = later.bulk.or(all.bulk.take());
             // Their order does not matter, so copy the shorter list.
             if all.updates.len() < later.updates.len() {
@@ -247,7 +248,7 @@ impl Transaction {
         let undone = self.savepoints.open.split_off(at + 1).into_iter();
         let last = std::mem::take(&mut self.writes);
         for (shard, writes) in undone.flat_map(|later| later.writes).chain(last) {
-            self.remember_keys(shard, &writes.updates);
+            self.remember_written_keys(shard, &writes);
         }
         let savepoint = &self.savepoints.open[at];
         let catalog = savepoint.catalog.clone();
@@ -283,7 +284,25 @@ impl Transaction {
     /// Discards the writes to a table since the last savepoint, because the table was truncated.
     pub fn forget_writes(&mut self, shard: ShardId) {
         if let Some(gone) = self.writes.remove(&shard) {
-            self.remember_keys(shard, &gone.updates);
+            self.remember_written_keys(shard, &gone);
+        }
+    }
+
+    fn remember_written_keys(&mut self, shard: ShardId, writes: &ShardWrites) {
+        self.remember_keys(shard, &writes.updates);
+        if !writes.loads.is_empty() {
+            self.remember_all_keys(shard);
+        }
+    }
+
+    /// As [`Transaction::remember_keys`], for those of a load.
+    pub fn remember_all_keys(&mut self, shard: ShardId) {
+        let existing = self
+            .read_point
+            .as_ref()
+            .and_then(|point| point.state.shard(shard));
+        if !self.read_committed && existing.is_some_and(|table| !table.key_spaces().is_empty()) {
+            self.reads.shards.insert(shard);
         }
     }
 

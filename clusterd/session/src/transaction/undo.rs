@@ -16,8 +16,8 @@ pub struct StatementUndo {
     pub(super) reads: ReadSet,
     pub(super) claims: Vec<Claim>,
     scratch: Option<Arc<State>>,
-    /// The numbers of all and of unapplied updates.
-    writes: Vec<(ShardId, usize, usize)>,
+    /// The numbers of all and of unapplied updates, and of loads.
+    writes: Vec<(ShardId, usize, usize, usize)>,
     write_bytes: usize,
 }
 
@@ -26,7 +26,7 @@ pub fn begin_statement(txn: &mut Transaction) {
     let writes = txn.writes.iter();
     txn.undo = Some(StatementUndo {
         writes: writes
-            .map(|(shard, w)| (*shard, w.updates.len(), w.unapplied))
+            .map(|(shard, w)| (*shard, w.updates.len(), w.unapplied, w.loads.len()))
             .collect(),
         reads: take(&mut txn.reads),
         claims: take(&mut txn.claims),
@@ -45,7 +45,7 @@ pub fn keep_statement(txn: &mut Transaction) {
     }
 }
 
-/// The statement must only have added updates: no truncation, no bulk and no DDL.
+/// The statement must only have added updates or loads: no truncation, no bulk and no DDL.
 pub fn undo_statement(txn: &mut Transaction) {
     let Some(before) = txn.undo.take() else {
         return;
@@ -66,7 +66,8 @@ pub fn undo_statement(txn: &mut Transaction) {
         let Ok(at) = before.writes.binary_search_by_key(shard, |w| w.0) else {
             return false;
         };
-        let (_, count, unapplied) = before.writes[at];
+        let (_, count, unapplied, loads) = before.writes[at];
+        writes.loads.truncate(loads);
         writes.updates.truncate(count);
         writes.unapplied = unapplied;
         true

@@ -8,6 +8,7 @@ use repr::{Diff, RowRef, Timestamp};
 use super::index::KeyIndex;
 use super::keys::{KeyList, KeySpace, hash_key};
 use super::order::Orders;
+use crate::table::SortedTails;
 
 /// Updates (row, time, diff) sorted by row and then time, and consolidated: each (row, time) occurs
 /// once, and no diff is zero.
@@ -31,6 +32,7 @@ pub struct Batch {
     ended: Option<Timestamp>,
     /// All differences are negated: the batch deletes what its contents add.
     negated: bool,
+    pub(crate) sorted: SortedTails,
 }
 
 /// The key index of a batch. It is made when it is first needed if the table got the key after the
@@ -133,6 +135,7 @@ impl Batch {
                 .map(KeyIndex::heap_bytes)
                 .sum::<usize>()
             + self.contents.orders.heap_bytes()
+            + self.sorted.heap_bytes()
     }
 
     pub(super) fn orders(&self) -> &Orders {
@@ -280,6 +283,7 @@ impl Batch {
             removable: self.removable,
             ended: Some(ts),
             negated: self.negated,
+            sorted: SortedTails::default(),
         }
     }
 
@@ -296,6 +300,7 @@ impl Batch {
             removable: 0,
             ended: None,
             negated: !self.negated,
+            sorted: SortedTails::default(),
         }
     }
 
@@ -538,6 +543,7 @@ impl BatchBuilder {
             removable: 0,
             ended: None,
             negated: false,
+            sorted: SortedTails::default(),
         };
         batch.removable = batch.count_removable();
         batch
@@ -620,6 +626,7 @@ impl Batch {
             removable: self.removable,
             ended: self.ended,
             negated: self.negated,
+            sorted: SortedTails::default(),
         }
     }
 

@@ -58,13 +58,36 @@ impl Shard {
         false
     }
 
+    /// Whether copies of a stored row were inserted or deleted after `since`.
+    pub(crate) fn row_changed(&self, row: RowRef<'_>, since: Timestamp) -> bool {
+        let updates = self
+            .batches_after(since)
+            .filter_map(|batch| Some(batch.updates_of(batch.find_row(row)?)));
+        let mut late = updates
+            .flatten()
+            .filter(|(time, _)| *time > since)
+            .collect();
+        parts::consolidate(&mut late);
+        !late.is_empty()
+    }
+
+    /// Whether fewer rows have the key now than at `since`.
+    pub(crate) fn key_removed(&self, space: usize, key: RowRef<'_>, since: Timestamp) -> bool {
+        let mut more = 0i128;
+        self.lookup_stored(space, key, Timestamp::MAX, |_, diff| {
+            more += i128::from(diff)
+        });
+        self.lookup_stored(space, key, since, |_, diff| more -= i128::from(diff));
+        more < 0
+    }
+
     /// The batches that have updates after `since`.
     pub(super) fn batches_after(&self, since: Timestamp) -> impl Iterator<Item = &Arc<Batch>> {
         self.batches.iter().filter(move |b| b.time_max() > since)
     }
 
     /// The updates after `since`, not consolidated.
-    pub(super) fn entries_after(&self, since: Timestamp) -> impl Iterator<Item = Entry<'_>> {
+    pub(crate) fn entries_after(&self, since: Timestamp) -> impl Iterator<Item = Entry<'_>> {
         self.batches_after(since).flat_map(move |batch| {
             let rows = (0..batch.rows()).filter(move |row| batch.last_time_of(*row) > since);
             rows.flat_map(move |row| {

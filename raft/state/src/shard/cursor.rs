@@ -190,23 +190,10 @@ impl Cursor {
             updates.for_each(|(time, diff)| out.push((time.max(since), diff)));
         }
         if !matches!(out[..], [(_, diff)] if diff != 0) {
-            sum_by_time(out);
+            parts::consolidate(out);
         }
         true
     }
-}
-
-/// Sorts by time, adds up the differences of equal times, and removes those with sum 0.
-fn sum_by_time(updates: &mut Vec<(Timestamp, Diff)>) {
-    updates.sort_unstable_by_key(|(time, _)| *time);
-    updates.dedup_by(|next, kept| {
-        let same = next.0 == kept.0;
-        if same {
-            kept.1 = kept.1.wrapping_add(next.1);
-        }
-        same
-    });
-    updates.retain(|(_, diff)| *diff != 0);
 }
 
 #[cfg(test)]

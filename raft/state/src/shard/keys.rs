@@ -1,9 +1,10 @@
 //! Key spaces: which columns of a row form a key, and the canonical bytes of the key.
 
+use catalog::{Item, ItemKind, KeyConstraint, KeyConstraintKind, Origin, Table};
 use repr::{Row, RowArena, RowPacker, RowRef, SqlType};
 
 use super::Layout;
-use catalog::{Item, ItemKind, KeyConstraint, KeyConstraintKind, Origin, Table};
+use super::tree_key::{KeyColumn, TreeKey, has_padding};
 
 /// The columns of one PRIMARY KEY or UNIQUE constraint.
 ///
@@ -20,6 +21,7 @@ pub struct KeySpace {
     added: Vec<Option<Row>>,
     /// In so many leading columns, NULL is a value like any other: NULLS NOT DISTINCT.
     nullable: usize,
+    tree_key: TreeKey,
 }
 
 impl KeySpace {
@@ -44,6 +46,7 @@ impl KeySpace {
                     plain: true,
                     added: vec![],
                     nullable: 0,
+                    tree_key: TreeKey::ordered_by(&[first, first + 1], &Layout::default()),
                 }])
             }
             Some(_) | None => Some(vec![]),
@@ -56,6 +59,7 @@ impl KeySpace {
         let types = key.columns.iter().map(column).collect::<Option<Vec<_>>>()?;
         Some(KeySpace {
             columns: key.columns.clone(),
+            tree_key: tree_key(&key.columns, &types, &Layout::default()),
             plain: !types.iter().any(SqlType::needs_key_canonical),
             types,
             added: vec![],
@@ -70,12 +74,26 @@ impl KeySpace {
 
     /// The same key for rows that are stored like this.
     pub(crate) fn stored_as(mut self, layout: &Layout) -> KeySpace {
+        self.tree_key = tree_key(&self.columns, &self.types, layout);
         let columns = self.columns.iter();
         self.added = columns.map(|c| layout.value(*c).cloned()).collect();
         if self.added.iter().all(Option::is_none) {
             self.added = vec![];
         }
         self
+    }
+
+    /// Rows have equal keys here exactly if they have in the tree, unless they have none here.
+    pub(crate) fn tree_key(&self) -> &TreeKey {
+        &self.tree_key
+    }
+
+    /// False if a NULL keeps these values from being a key.
+    pub(crate) fn is_key(&self, values: RowRef<'_>) -> bool {
+        !values
+            .iter()
+            .skip(self.nullable)
+            .any(|value| value.is_null())
     }
 
     /// The canonical key of a row; `None` if a column is NULL.
@@ -120,6 +138,15 @@ impl KeySpace {
         }
         true
     }
+}
+
+fn tree_key(columns: &[usize], types: &[SqlType], layout: &Layout) -> TreeKey {
+    let of = |(&column, ty): (&usize, &SqlType)| KeyColumn {
+        column,
+        missing: layout.value(column).cloned(),
+        trimmed: has_padding(ty).then(|| ty.clone()),
+    };
+    TreeKey::Columns(columns.iter().zip(types).map(of).collect())
 }
 
 /// The keys of many rows in one key space, in one allocation.

@@ -14,7 +14,7 @@
 //! first deletion or use of an index brings the narrow tiers back.
 //!
 //! Batches that have ended, because the table was truncated, are not merged with others. They are
-//! removed as soon as no one can read that far back.
+//! removed as soon as no one can read that far back. Sealed batches are left to their flush.
 
 use std::sync::Arc;
 
@@ -138,9 +138,13 @@ impl MergeJob {
 }
 
 impl Shard {
+    fn mergeable(&self) -> &[Arc<Batch>] {
+        &self.batches[self.frozen()..]
+    }
+
     /// Whether writes have searched no batch: there are no keys to check and no deleted rows.
     fn is_appended_to(&self) -> bool {
-        self.spaces.is_empty() && self.live().iter().all(|batch| batch.only_adds())
+        self.spaces.is_empty() && self.mergeable().iter().all(|batch| batch.only_adds())
     }
 
     /// The test for whether a batch of this shard is settled.
@@ -163,13 +167,13 @@ impl Shard {
         if is_settled(last) {
             return;
         }
-        let ended = self.ended();
+        let ended = self.frozen();
         if ended == self.batches.len() {
             return;
         }
         let (mut total, mut bytes) = (last.updates(), last.row_bytes());
         let mut first = self.batches.len() - 1;
-        let floor = ended.max(self.base.map_or(0, |base| base.batches));
+        let floor = ended.max(self.base.as_ref().map_or(0, |base| base.batches));
         while first > floor && total < SETTLED_UPDATES && bytes < SETTLED_BYTES {
             let before = &self.batches[first - 1];
             if is_settled(before) || before.updates() > 2 * total {
@@ -213,14 +217,17 @@ impl Shard {
     /// Batches that ended when the table was truncated, once no one can read them any more.
     fn forgotten(&self, since: Timestamp) -> Option<std::ops::Range<usize>> {
         let forgotten = self.batches.partition_point(|b| b.has_ended(since));
-        (forgotten > 0).then_some(0..forgotten)
+        (forgotten > 0 && self.sealed == 0).then_some(0..forgotten)
     }
 
     /// The live batches up to the newest settled one.
     fn settled(&self) -> Option<std::ops::Range<usize>> {
         let is_settled = self.settled_test();
-        let last = self.live().iter().rposition(|batch| is_settled(batch))?;
-        Some(self.ended()..self.ended() + last + 1)
+        let last = self
+            .mergeable()
+            .iter()
+            .rposition(|batch| is_settled(batch))?;
+        Some(self.frozen()..self.frozen() + last + 1)
     }
 
     /// Adjacent settled batches that only add rows, of which the oldest has at most twice as many
@@ -229,7 +236,7 @@ impl Shard {
     fn full_tier(&self) -> Option<std::ops::Range<usize>> {
         let settled = self.settled()?;
         let is_unordered = |batch: &Arc<Batch>| batch.orders().is_empty();
-        let width = if self.is_appended_to() && self.live().iter().all(is_unordered) {
+        let width = if self.is_appended_to() && self.mergeable().iter().all(is_unordered) {
             WIDE_TIER_BATCHES
         } else {
             TIER_BATCHES
@@ -258,7 +265,7 @@ impl Shard {
     /// newer, and all batches before them that fit by the same rule. The newest batches are left to
     /// [`Shard::full_tier`] as far as they only add rows.
     fn crowded(&self) -> Option<std::ops::Range<usize>> {
-        let (ended, settled) = (self.ended(), self.settled()?.end);
+        let (ended, settled) = (self.frozen(), self.settled()?.end);
         let only_add = |from: usize| self.batches[from..settled].iter().all(|b| b.only_adds());
         let size = |at: usize| self.batches[at].updates();
         let fits = |at: usize, total: usize, bytes: usize| {
@@ -285,7 +292,7 @@ impl Shard {
                 && batch.removable() * REMOVABLE_FRACTION >= batch.updates()
                 && batch.time_max() <= since
         };
-        let at = self.ended() + self.live().iter().position(|batch| worn(batch))?;
+        let at = self.frozen() + self.mergeable().iter().position(|batch| worn(batch))?;
         Some(at..at + 1)
     }
 
@@ -299,12 +306,12 @@ impl Shard {
         }
         let is_settled = self.settled_test();
         let is_old = |batch: &&Arc<Batch>| is_settled(batch) && batch.time_max() <= since;
-        let old = self.live().iter().take_while(is_old);
+        let old = self.mergeable().iter().take_while(is_old);
         let updates: usize = old.clone().map(|batch| batch.updates()).sum();
         let left: i64 = old.clone().map(|batch| batch.rows_left()).sum();
         let half_is_left = updates < 2 * usize::try_from(left).unwrap_or(0) + SETTLED_UPDATES;
         let count = old.count();
-        (count > 1 && !half_is_left).then(|| self.ended()..self.ended() + count)
+        (count > 1 && !half_is_left).then(|| self.frozen()..self.frozen() + count)
     }
 
     /// Replaces the inputs of a merge with its result. Returns false if the inputs no longer exist.
@@ -318,7 +325,7 @@ impl Shard {
                     .is_some_and(|b| Arc::ptr_eq(b, &done.inputs[i]))
             })
         };
-        let Some(at) = (0..self.batches.len()).find(|at| is_input(*at)) else {
+        let Some(at) = (self.sealed..self.batches.len()).find(|at| is_input(*at)) else {
             return false;
         };
         let output = done.output.iter().cloned();

@@ -13,8 +13,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use repr::{Datum, Diff, RowPacker, RowRef, Timestamp, order_prefix, prefix_is_exact};
 
 use super::Layout;
+use super::Shard;
 use super::batch::Batch;
-use super::{Shard, sum_by_row};
 
 /// Larger batches are sorted in parts, and sorting stops between parts if the query no longer
 /// waits.
@@ -287,7 +287,7 @@ pub struct Ordered {
 
 impl Shard {
     /// How many rows [`Shard::ordered`] would have to sort first.
-    pub fn unsorted_rows(&self, columns: &[usize]) -> usize {
+    pub(crate) fn unsorted_rows(&self, columns: &[usize]) -> usize {
         let unsorted = self
             .live()
             .iter()
@@ -297,7 +297,7 @@ impl Shard {
 
     /// The rows at `ts`, sorted by these columns, of which there must be at least one. The first
     /// use sorts the rows. Returns `None` if the query no longer waits.
-    pub fn ordered(
+    pub(crate) fn ordered(
         &self,
         columns: &[usize],
         ts: Timestamp,
@@ -357,7 +357,7 @@ impl Ordered {
             runs += usize::from(found.len() > before);
         }
         if runs > 1 {
-            sum_by_row(&mut found);
+            parts::consolidate(&mut found);
         }
         let mut buffer = RowPacker::new();
         for (row, diff) in found {

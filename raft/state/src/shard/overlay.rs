@@ -6,9 +6,11 @@
 use repr::{RowRef, Timestamp};
 
 use super::Shard;
+use super::{Forest, StoreHandle, TreeKey};
+use crate::table::{DerivedRuns, ForestWriter, Validation, conform};
 
 /// The committed shard below a transaction's writes.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct CommittedBase {
     /// So many batches are its own.
     pub(super) batches: usize,
@@ -18,6 +20,18 @@ pub(crate) struct CommittedBase {
     content: u64,
     /// The transaction has truncated the table, so it sees no committed rows.
     is_hidden: bool,
+    /// The transaction's writes that are in parts.
+    pub(super) loads: Vec<Forest>,
+}
+
+impl CommittedBase {
+    pub(super) fn without_batches(self) -> CommittedBase {
+        CommittedBase {
+            batches: 0,
+            loads: vec![],
+            ..self
+        }
+    }
 }
 
 impl Shard {
@@ -30,6 +44,7 @@ impl Shard {
             bytes: self.bytes,
             content: self.content,
             is_hidden: false,
+            loads: vec![],
         });
         base.is_hidden |= truncates;
     }
@@ -41,18 +56,21 @@ impl Shard {
 
     /// The last commit that this private copy contains.
     fn last_commit(&self) -> Timestamp {
-        self.base.map_or(self.last_write, |base| base.last_write)
+        self.base
+            .as_ref()
+            .map_or(self.last_write, |base| base.last_write)
     }
 
     /// This private copy with the commits of `newer`. Its own writes count as made at `ts`.
     ///
     /// `None` if they no longer apply: a row that they delete is gone, or a key that they insert is
-    /// taken, in a key space that `is_checked`.
+    /// taken in one of `spaces`. Also if a part cannot be read.
     pub(crate) fn rebased(
         &self,
         newer: &Shard,
         ts: Timestamp,
-        is_checked: impl Fn(usize) -> bool,
+        spaces: Vec<usize>,
+        store: &StoreHandle,
     ) -> Option<Shard> {
         if self.last_commit() == newer.last_write {
             return Some(self.clone());
@@ -60,7 +78,7 @@ impl Shard {
         if !self.is_defined_like(newer) {
             return None;
         }
-        let Some(old) = self.base else {
+        let Some(old) = &self.base else {
             return Some(newer.clone());
         };
         if old.is_hidden {
@@ -78,8 +96,32 @@ impl Shard {
         shard.bytes = (newer.bytes + self.bytes).checked_sub(old.bytes)?;
         shard.content = (newer.content.wrapping_add(self.content)).wrapping_sub(old.content);
 
+        if newer.stored.is_some() || !old.loads.is_empty() {
+            let mut writes = Shard {
+                batches: own.to_vec(),
+                ..newer.without_rows()
+            };
+            for load in &old.loads {
+                let keys = if shard.has_parts() {
+                    shard.forest().keys()
+                } else {
+                    load.keys()
+                };
+                let load = conform(store.get().ok()?, load, &keys, &DerivedRuns::default()).ok()?;
+                shard.add_load(&load, ts, store);
+                writes.add_load(&load, ts, store);
+            }
+            let refusal = Validation {
+                table: newer,
+                writes: &writes,
+                spaces,
+            }
+            .since(old.last_write)
+            .ok()?;
+            return refusal.is_none().then_some(shard);
+        }
         // Only a row or a key that both sides have written can be wrong, so one side is enough.
-        let is_valid = |row: RowRef<'_>| shard.is_valid_at(row, &is_checked);
+        let is_valid = |row: RowRef<'_>| shard.is_valid_at(row, &spaces);
         let own_rows: usize = own.iter().map(|batch| batch.rows()).sum();
         let others = || newer.entries_after(old.last_write);
         let applies = if others().nth(own_rows).is_none() {
@@ -90,9 +132,30 @@ impl Shard {
         applies.then_some(shard)
     }
 
+    /// Moves the transaction's own batches into parts.
+    pub(crate) fn flush_overlay(
+        &mut self,
+        keys: &[TreeKey],
+        ts: Timestamp,
+        store: &StoreHandle,
+    ) -> parts::Result<()> {
+        let Some(base) = &self.base else {
+            return Ok(());
+        };
+        let (first, mut writer) = (base.batches, ForestWriter::new(store.get()?, keys));
+        for batch in &self.batches[first..] {
+            batch
+                .iter()
+                .try_for_each(|(row, _, diff)| writer.push(row, 0, diff))?;
+        }
+        self.add_load(&writer.finish()?, ts, store);
+        self.batches.truncate(first);
+        Ok(())
+    }
+
     /// Whether the row was not deleted more often than inserted, and its keys are unique.
-    fn is_valid_at(&self, row: RowRef<'_>, is_checked: impl Fn(usize) -> bool) -> bool {
-        let spaces = (0..self.spaces.len()).filter(|space| is_checked(*space));
+    fn is_valid_at(&self, row: RowRef<'_>, spaces: &[usize]) -> bool {
+        let spaces = spaces.iter().copied();
         let mut keys = spaces.filter_map(|space| Some((space, self.spaces[space].key(row)?)));
         self.count_row(row) >= 0
             && keys.all(|(space, key)| self.count_key(space, key.as_ref(), key.hash64()) <= 1)

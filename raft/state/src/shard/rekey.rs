@@ -25,7 +25,7 @@ impl Shard {
     ///
     /// It is for a state that a session has to itself: in the one of the environment, rows always
     /// have distinct keys.
-    pub fn check_unique(
+    pub(crate) fn check_unique(
         &self,
         space: usize,
         ts: Timestamp,
@@ -84,6 +84,13 @@ impl Shard {
     /// Replaces the keys, and adds columns at the end. The caller vouches that no two rows have the
     /// same key.
     pub(crate) fn change(&mut self, arity: usize, layout: Layout, spaces: Vec<KeySpace>) {
+        for (_, earlier) in self
+            .stored
+            .iter_mut()
+            .flat_map(|stored| &mut Arc::make_mut(stored).earlier)
+        {
+            Arc::make_mut(earlier).change(arity, layout.clone(), spaces.clone());
+        }
         let spaces = spaces.into_iter().map(|space| space.stored_as(&layout));
         let spaces: Arc<[KeySpace]> = spaces.collect();
         (self.arity, self.layout) = (arity, layout);

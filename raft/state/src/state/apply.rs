@@ -21,6 +21,8 @@ const TIMESTAMP_MAX: Timestamp = i64::MAX as Timestamp;
 pub(super) struct Effects {
     pub(super) writes: Vec<(ShardId, Arc<Updates>)>,
     pub(super) layouts: BTreeMap<ShardId, Layout>,
+    pub(super) segments: Vec<(ShardId, crate::table::Segment)>,
+    pub(super) parts: Vec<Arc<parts::Part>>,
     pub(super) touched: BTreeSet<ShardId>,
     pub(super) catalog_changed: bool,
     pub(super) signals: Vec<Signal>,
@@ -68,6 +70,8 @@ impl State {
             ts: effects.ts,
             upper: self.upper(),
             writes: effects.writes,
+            segments: effects.segments,
+            parts: effects.parts,
             layouts: effects.layouts,
             catalog_changed: effects.catalog_changed || self.catalog.version != catalog,
             nodes_changed: !Arc::ptr_eq(&members, &self.members),
@@ -151,6 +155,14 @@ impl State {
             Command::GatewayStarted { gateway } => self.end_gateways_before(*gateway),
             Command::Authority(authority) => self.set_authority(authority),
             Command::ServerAuthority(authority) => self.set_server_authority(authority),
+            Command::Parts(op) => {
+                let applied = self.part_op(op).map(|named| effects.parts = named);
+                return vec![
+                    applied
+                        .err()
+                        .unwrap_or(Outcome::Committed { ts: self.last_ts }),
+                ];
+            }
             Command::Node(op) => return vec![self.node_op(op)],
             Command::Keys(op) => return vec![self.key_op(op)],
             Command::Place { cluster, placement } => {
@@ -275,6 +287,7 @@ fn refused(command: &Command, reason: &str) -> Vec<Outcome> {
         | Command::ReturnNumbers { .. }
         | Command::EndLocks { .. }
         | Command::ServerAuthority(_)
+        | Command::Parts(_)
         | Command::Keys(_) => vec![outcome],
     }
 }

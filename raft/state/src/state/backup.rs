@@ -40,10 +40,18 @@ impl State {
             stored_bytes: self.stored_bytes,
             chain: self.chain,
             private: Default::default(),
+            manifest: super::manifest::Manifest {
+                parts: self.parts().clone(),
+                rules: Arc::default(),
+            },
+            store: self.store.clone(),
         };
         state.drop_temporary(|_| true);
         state.drop_replacements(|_| true);
         state.restart_retentions();
+        self.shards
+            .keys()
+            .for_each(|id| state.drop_generations(*id));
         state
     }
 
@@ -60,6 +68,9 @@ impl State {
         state.next_ts(wall_us);
         state.read_floor = state.last_ts;
         state.restart_retentions();
+        for id in state.parts().clone().keys() {
+            state.manifest.parts[id].holders = [super::FIRST_NODE].into();
+        }
         let mut catalog = Catalog::clone(&state.catalog);
         // The nodes in it belong to the old environment.
         catalog.allowed_nodes.clear();

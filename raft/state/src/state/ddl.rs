@@ -741,6 +741,7 @@ impl State {
     pub(super) fn forget_storage_of(&mut self, list: &[GlobalId], dropped: Vec<Arc<Item>>) {
         for shard in dropped.iter().filter_map(|item| item.shard()) {
             if let Some(gone) = self.shards.remove(&shard) {
+                self.manifest.remove(gone.parts());
                 self.stored_bytes -= gone.bytes + gone.rows * ROW_OVERHEAD_BYTES;
             }
         }

@@ -74,6 +74,7 @@ impl State {
             | Command::ReturnNumbers { .. }
             | Command::EndLocks { .. }
             | Command::ServerAuthority(_)
+            | Command::Parts(_)
             | Command::Keys(_) => digest(&mut hasher, command),
         }
         for id in touched {

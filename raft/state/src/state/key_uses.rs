@@ -109,6 +109,9 @@ impl<'a> Used<'a> {
             | Check::RowsUnchanged { .. }
             | Check::KeyExists { .. }
             | Check::WriteLocks(_)
+            | Check::KeyKept { .. }
+            | Check::Proven(_)
+            | Check::Loaded(_)
             | Check::LocksHeld { .. } => return None,
         };
         Some(Used {

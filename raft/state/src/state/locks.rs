@@ -611,8 +611,19 @@ impl State {
         let refused = |why| Err(Outcome::NotLocked(why));
         let is_free = self.locks.free_for(session);
         let is_free = |choice: &Vec<LockTarget>| choice.iter().all(&is_free);
+        let check = |target: &LockTarget| {
+            super::prove::read_check(target).map_or(Ok(()), |check| self.check_in_memory(&check))
+        };
+        if request
+            .choices
+            .iter()
+            .flatten()
+            .any(|target| matches!(check(target), Err(Outcome::Stale { .. })))
+        {
+            return Err(self.stale());
+        }
         let is_as_read =
-            |choice: &Vec<LockTarget>| choice.iter().all(|target| self.is_as_read(target));
+            |choice: &Vec<LockTarget>| choice.iter().all(|target| check(target).is_ok());
         let choices = request.choices.iter();
         let (chosen, waits): (Vec<_>, bool) = match request.otherwise {
             IfLocked::Skip { wanted, enough } => {
@@ -664,17 +675,6 @@ impl State {
         }
         Arc::make_mut(&mut self.locks).wait(waiting);
         Ok(())
-    }
-
-    /// Whether the row is still the one that the session has read. Only rows with a key are
-    /// checked.
-    pub fn is_as_read(&self, target: &LockTarget) -> bool {
-        match (&target.object, &target.read) {
-            (LockObject::Row { shard, space, .. }, Some(read)) => {
-                self.key_is_unchanged(*shard, *space, read.key.as_ref(), read.since) == Some(true)
-            }
-            (_, _) => true,
-        }
     }
 
     fn unlock(&mut self, session: &Session, what: &Unlock) {

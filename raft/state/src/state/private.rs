@@ -19,17 +19,26 @@ pub(super) struct PrivateChanges {
     catalog_from: Option<u64>,
 }
 
+impl PrivateChanges {
+    pub(super) fn checked_spaces(&self, shard: &crate::Shard) -> Vec<usize> {
+        (0..shard.spaces.len())
+            .filter(|space| !self.deferred.contains(&(shard.id, *space as u32)))
+            .collect()
+    }
+}
+
 impl State {
     /// Applies a part of a transaction to its private copy of the state. The key spaces `deferred`
     /// may have duplicates: the transaction checks them later.
     ///
     /// # Errors
-    /// The outcome that a commit of the step would have. Then the rows are unchanged.
+    /// Outside, that a part cannot be read. Inside, the outcome that a commit of the step would have.
+    /// In both cases the rows are unchanged.
     pub fn apply_private(
         &mut self,
-        step: &Txn,
+        mut step: Txn,
         deferred: Arc<BTreeSet<(ShardId, u32)>>,
-    ) -> Result<(), Outcome> {
+    ) -> parts::Result<Result<(), Outcome>> {
         // Others may lock these rows until the commit.
         if !self.locks.is_empty() {
             self.locks = Arc::default();
@@ -41,9 +50,21 @@ impl State {
                 .catalog_from
                 .get_or_insert(self.catalog.version);
         }
+        self.private
+            .written
+            .extend(step.loads().map(|load| load.shard));
+        self.prove(&mut step)?;
         self.applied += 1;
         let ts = self.next_ts(0);
-        self.execute(step, ts, &mut Effects::default())
+        Ok(self.execute(&step, ts, &mut Effects::default()))
+    }
+
+    /// Frees the memory of what this private copy has written to a table.
+    pub fn flush_private(&mut self, id: ShardId) -> parts::Result<()> {
+        let Some(keys) = self.shard(id).map(|shard| self.written_trees(shard)) else {
+            return Ok(());
+        };
+        Arc::make_mut(&mut self.shards[&id]).flush_overlay(&keys, self.last_ts, &self.store)
     }
 
     /// This committed state with the rows of a later one, for a transaction that has to keep its
@@ -87,10 +108,10 @@ impl State {
         state.private = self.private.clone();
         state.last_ts = self.last_ts.max(newer.last_ts + 1);
         for id in moved {
-            let is_checked = |space| !self.private.deferred.contains(&(id, space as u32));
-            let shard = self
-                .shard(id)?
-                .rebased(newer.shard(id)?, state.last_ts, is_checked)?;
+            let spaces = self.private.checked_spaces(self.shard(id)?);
+            let shard =
+                self.shard(id)?
+                    .rebased(newer.shard(id)?, state.last_ts, spaces, &self.store)?;
             state.stored_bytes += shard.stored_bytes();
             state.stored_bytes -= state.shards.insert(id, Arc::new(shard))?.stored_bytes();
         }

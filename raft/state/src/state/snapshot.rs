@@ -1,7 +1,7 @@
 //! Snapshots: the whole state as a stream of bytes.
 //!
 //! A stream is a sequence of frames. Each frame is a length (4 bytes, little-endian) and an encoded
-//! [`Part`]: the header, catalog items, nodes, sessions, the rows of each shard in order, split
+//! [`Frame`]: the header, catalog items, nodes, sessions, the rows of each shard in order, split
 //! into frames of about a megabyte, and staged chunks. The last frame contains a checksum of all
 //! frames before it. Times before the shard's since are written as since, so that nodes with equal
 //! states write equal bytes.
@@ -11,12 +11,14 @@ mod rows;
 
 use super::key_uses::{KeyUse, TableUse};
 use super::locks::{Owner, Waiting};
+use super::manifest::ManifestRules;
 use super::members::{LeavingReplicas, Members};
 use super::{SequenceValue, State};
 use crate::audit::AuditEvent;
 use crate::command::{Outcome, Write as RowWrite};
 use crate::keys::Keys;
 use crate::node::{Authority, ProcessNodes};
+use crate::shard::{Cursor, StoredHeader, TreeKey};
 use crate::shard::{Layout, Shard};
 use catalog::access::RoleGraph;
 use catalog::external::External;
@@ -41,7 +43,7 @@ use std::sync::Arc;
 use thiserror::Error;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Version of the encoding of parts; enums in it are append-only.
+/// Version of the encoding of frames; enums in it are append-only.
 const SNAPSHOT_VERSION: u8 = 1;
 /// Frames of items and rows are closed when they reach about this size.
 const FRAME_BYTES: usize = 1 << 20;
@@ -55,6 +57,10 @@ const FRAME_KEYS: usize = 1 << 16;
 const FRAME_OWNERS: usize = 64;
 /// Updates of one row per frame. With retained history a row can have millions.
 const FRAME_UPDATES: usize = if cfg!(test) { 64 } else { 1 << 16 };
+/// Parts per frame.
+const FRAME_PARTS: usize = 4096;
+/// About what a part takes in a snapshot.
+const PART_BYTES: u64 = 160;
 /// Tables per frame of rules.
 const FRAME_TABLES: usize = 64;
 
@@ -71,7 +77,7 @@ pub enum SnapshotError {
 
 /// One frame.
 #[derive(Serialize, Deserialize)]
-enum Part {
+enum Frame {
     Header(Box<Header>),
     Items(Vec<Arc<Item>>),
     Sessions(Vec<(Session, u64, Outcome)>),
@@ -112,7 +118,7 @@ enum Part {
     /// [`Catalog::replans`], if not empty.
     Replans(Arc<Replans>),
     /// How much more than the limit the attempt may stage, if anything. Comes after its
-    /// [`Part::StagedAttempt`].
+    /// [`Frame::StagedAttempt`].
     StagedAllowance {
         bytes: u64,
     },
@@ -139,13 +145,13 @@ enum Part {
     Temporary(Arc<Temporary>),
     /// [`Catalog::access`], if not empty.
     Access(Arc<RoleGraph>),
-    /// [`State::server_authority`], if there is one. Comes after [`Part::Members`].
+    /// [`State::server_authority`], if there is one. Comes after [`Frame::Members`].
     ServerAuthority(Authority),
     /// [`Catalog::grants`], if not empty.
     Grants(Arc<Grants>),
     /// Some of [`State::audit`], with their numbers and times.
     Audit(Vec<(u64, Timestamp, AuditEvent)>),
-    /// [`State::keys`], if there are any. Comes after [`Part::Members`].
+    /// [`State::keys`], if there are any. Comes after [`Frame::Members`].
     Keys(Box<Keys>),
     /// [`Catalog::settings`], if there are any.
     Settings(Arc<SessionSettings>),
@@ -155,7 +161,7 @@ enum Part {
     Logins(Arc<Logins>),
     /// Some of [`Catalog::retentions`], if there are any.
     Retentions(Vec<(GlobalId, Retention)>),
-    /// Updates of the first row of the next [`Part::Rows`], which has too many for one frame. From
+    /// Updates of the first row of the next [`Frame::Rows`], which has too many for one frame. From
     /// feature level 1 on.
     EarlyUpdates(Vec<(Timestamp, Diff)>),
     /// [`Catalog::replacements`], if not empty. From feature level 2 on.
@@ -164,8 +170,25 @@ enum Part {
     Function(Arc<UserFunction>),
     /// [`Catalog::processes`], if there are any. From feature level 2 on.
     Processes(BTreeMap<ClusterId, u32>),
-    /// [`State::process_nodes`], if there are any. Comes after [`Part::Members`].
+    /// [`State::process_nodes`], if there are any. Comes after [`Frame::Members`].
     ProcessNodes(ProcessNodes),
+    /// If not the default. This frame and those below are written from feature level 2 on.
+    Manifest(Arc<ManifestRules>),
+    /// Comes after the header of a shard that has left memory. `ended`: it is an earlier generation
+    /// of the next shard.
+    Stored {
+        header: StoredHeader,
+        ended: Option<Timestamp>,
+    },
+    /// Starts a tree of that shard.
+    Tree(TreeKey),
+    /// Some parts of that tree with their holders; `ends`: the last ones of their run.
+    Run {
+        parts: Vec<(parts::PartRef, BTreeSet<NodeId>)>,
+        ends: bool,
+    },
+    /// The shard's rows so far are sealed. The others follow.
+    Sealed,
 }
 
 /// How many events one frame has.
@@ -214,79 +237,79 @@ impl State {
             buffer: vec![],
             splits_rows: self.catalog.level >= Level(1),
         };
-        frames.put(&Part::Header(Box::new(self.header())))?;
+        frames.put(&Frame::Header(Box::new(self.header())))?;
         self.write_items(&mut frames)?;
         if !self.catalog.allowed_nodes.is_empty() {
-            frames.put(&Part::AllowedNodes(self.catalog.allowed_nodes.clone()))?;
+            frames.put(&Frame::AllowedNodes(self.catalog.allowed_nodes.clone()))?;
         }
         if self.catalog.level > Level::default() {
-            frames.put(&Part::Level(self.catalog.level))?;
+            frames.put(&Frame::Level(self.catalog.level))?;
         }
         if *self.catalog.replans != Replans::default() {
-            frames.put(&Part::Replans(self.catalog.replans.clone()))?;
+            frames.put(&Frame::Replans(self.catalog.replans.clone()))?;
         }
         if *self.catalog.replacements != Replacements::default() {
-            frames.put(&Part::Replacements(self.catalog.replacements.clone()))?;
+            frames.put(&Frame::Replacements(self.catalog.replacements.clone()))?;
         }
         if !self.sequences.is_empty() {
-            frames.put(&Part::Sequences(self.sequences.clone()))?;
+            frames.put(&Frame::Sequences(self.sequences.clone()))?;
         }
         self.write_rules(&mut frames)?;
         if !self.catalog.narrow_indexes.is_empty() {
             let narrow = self.catalog.narrow_indexes.clone();
-            frames.put(&Part::NarrowIndexes(narrow))?;
+            frames.put(&Frame::NarrowIndexes(narrow))?;
         }
         self.write_comments(&mut frames)?;
         let retentions: Vec<_> = self.catalog.retentions.clone().into_iter().collect();
         for part in retentions.chunks(FRAME_KEYS) {
-            frames.put(&Part::Retentions(part.to_vec()))?;
+            frames.put(&Frame::Retentions(part.to_vec()))?;
         }
         self.write_key_uses(&mut frames)?;
         self.write_types(&mut frames)?;
         for function in self.catalog.functions.iter() {
-            frames.put(&Part::Function(Arc::clone(function)))?;
+            frames.put(&Frame::Function(Arc::clone(function)))?;
         }
         if !self.catalog.temporary.is_empty() {
-            frames.put(&Part::Temporary(self.catalog.temporary.clone()))?;
+            frames.put(&Frame::Temporary(self.catalog.temporary.clone()))?;
         }
         if !self.catalog.access.is_empty() {
-            frames.put(&Part::Access(self.catalog.access.clone()))?;
+            frames.put(&Frame::Access(self.catalog.access.clone()))?;
         }
         if !self.catalog.grants.is_empty() {
-            frames.put(&Part::Grants(self.catalog.grants.clone()))?;
+            frames.put(&Frame::Grants(self.catalog.grants.clone()))?;
         }
         let events: Vec<_> = self.audit.events().collect();
         for some in events.chunks(EVENTS_AT_ONCE) {
             let some = some.iter();
             let some = some.map(|(number, at, event)| (*number, *at, AuditEvent::clone(event)));
-            frames.put(&Part::Audit(some.collect()))?;
+            frames.put(&Frame::Audit(some.collect()))?;
         }
         if !self.catalog.logins.is_empty() {
-            frames.put(&Part::Logins(self.catalog.logins.clone()))?;
+            frames.put(&Frame::Logins(self.catalog.logins.clone()))?;
         }
         if !self.catalog.settings.is_empty() {
-            frames.put(&Part::Settings(self.catalog.settings.clone()))?;
+            frames.put(&Frame::Settings(self.catalog.settings.clone()))?;
         }
         for secret in self.catalog.externals.iter() {
-            frames.put(&Part::External(Arc::clone(secret)))?;
+            frames.put(&Frame::External(Arc::clone(secret)))?;
         }
         if *self.members != Members::default() {
-            frames.put(&Part::Members(Box::new(Members::clone(&self.members))))?;
+            frames.put(&Frame::Members(Box::new(Members::clone(&self.members))))?;
         }
         if !self.members.leaving.is_empty() {
-            frames.put(&Part::Leaving(self.members.leaving.clone()))?;
+            frames.put(&Frame::Leaving(self.members.leaving.clone()))?;
         }
         if !self.catalog.processes.is_empty() {
-            frames.put(&Part::Processes(self.catalog.processes.clone()))?;
+            frames.put(&Frame::Processes(self.catalog.processes.clone()))?;
         }
         if !self.members.processes.is_empty() {
-            frames.put(&Part::ProcessNodes(self.members.processes.clone()))?;
+            frames.put(&Frame::ProcessNodes(self.members.processes.clone()))?;
         }
         if let Some(authority) = self.server_authority() {
-            frames.put(&Part::ServerAuthority(authority.clone()))?;
+            frames.put(&Frame::ServerAuthority(authority.clone()))?;
         }
         if *self.keys() != Keys::default() {
-            frames.put(&Part::Keys(Box::new(self.keys().clone())))?;
+            frames.put(&Frame::Keys(Box::new(self.keys().clone())))?;
         }
         let sessions: Vec<_> = self
             .sessions
@@ -295,44 +318,50 @@ impl State {
             .map(|(session, last)| (*session, last.seq, last.outcome.clone()))
             .collect();
         for part in sessions.chunks(FRAME_SESSIONS) {
-            frames.put(&Part::Sessions(part.to_vec()))?;
+            frames.put(&Frame::Sessions(part.to_vec()))?;
         }
         let owners: Vec<_> = self.locks.owners().collect();
         for part in owners.chunks(FRAME_OWNERS) {
-            frames.put(&Part::LockOwners(part.to_vec()))?;
+            frames.put(&Frame::LockOwners(part.to_vec()))?;
         }
         let requests: Vec<_> = self.locks.requests().collect();
         for part in requests.chunks(FRAME_OWNERS) {
-            frames.put(&Part::LockRequests(part.to_vec()))?;
+            frames.put(&Frame::LockRequests(part.to_vec()))?;
         }
         let layouts = self.shards.values().map(|shard| (shard.id, &shard.layout));
         let layouts = layouts.filter(|(_, layout)| !layout.is_plain());
         let layouts: BTreeMap<_, _> = layouts.map(|(id, layout)| (id, layout.clone())).collect();
         if !layouts.is_empty() {
-            frames.put(&Part::Layouts(layouts))?;
+            frames.put(&Frame::Layouts(layouts))?;
+        }
+        if *self.manifest.rules != ManifestRules::default() {
+            frames.put(&Frame::Manifest(Arc::clone(&self.manifest.rules)))?;
         }
         for shard in self.shards.values() {
-            frames.shard(shard, self.since(shard.id).unwrap_or(0))?;
+            for (ended, earlier) in shard.earlier() {
+                frames.shard(self, earlier, Some(*ended))?;
+            }
+            frames.shard(self, shard, None)?;
         }
         for (session, staged) in &self.stages.sessions {
-            frames.put(&Part::StagedAttempt {
+            frames.put(&Frame::StagedAttempt {
                 session: *session,
                 seq: staged.seq,
                 chunks: staged.chunks,
                 bytes: staged.bytes,
             })?;
             if staged.allowance > 0 {
-                frames.put(&Part::StagedAllowance {
+                frames.put(&Frame::StagedAllowance {
                     bytes: staged.allowance,
                 })?;
             }
             for shard in staged.shards.values() {
-                frames.put(&Part::StagedShard {
+                frames.put(&Frame::StagedShard {
                     shard: shard.updates.id,
                     known: shard.stays_known(),
                     truncate: shard.truncate,
                 })?;
-                frames.rows(&shard.updates, 0)?;
+                frames.rows(&shard.updates.batches, 0)?;
             }
         }
         frames.end()
@@ -343,7 +372,10 @@ impl State {
     pub fn snapshot_bytes(&self) -> u64 {
         let rows = self.shards.values().map(|shard| shard.snapshot_bytes());
         let items = self.catalog.items.values().map(|item| item_bytes(item));
-        rows.sum::<u64>() + items.sum::<usize>() as u64 + self.stages.snapshot_bytes()
+        rows.sum::<u64>()
+            + items.sum::<usize>() as u64
+            + self.stages.snapshot_bytes()
+            + self.parts().len() as u64 * PART_BYTES
     }
 
     fn header(&self) -> Header {
@@ -379,22 +411,22 @@ impl State {
             bytes += item_bytes(item);
             items.push(item.clone());
             if bytes >= FRAME_BYTES {
-                frames.put(&Part::Items(std::mem::take(&mut items)))?;
+                frames.put(&Frame::Items(std::mem::take(&mut items)))?;
                 bytes = 0;
             }
         }
-        frames.put(&Part::Items(items))
+        frames.put(&Frame::Items(items))
     }
 
     fn write_key_uses(&self, frames: &mut Frames<'_>) -> Result<(), SnapshotError> {
         let mut tables = self.key_uses.tables().clone();
         tables.retain(|shard, _| self.shards.contains_key(shard));
         if !tables.is_empty() {
-            frames.put(&Part::TableUses(tables))?;
+            frames.put(&Frame::TableUses(tables))?;
         }
         let keys: Vec<KeyUse> = self.key_uses.keys_after(self.read_floor).collect();
         for part in keys.chunks(FRAME_KEYS) {
-            frames.put(&Part::KeyUses(part.to_vec()))?;
+            frames.put(&Frame::KeyUses(part.to_vec()))?;
         }
         Ok(())
     }
@@ -405,14 +437,14 @@ impl State {
             bytes += ty.bytes();
             types.push(Arc::clone(ty));
             if bytes >= FRAME_BYTES {
-                frames.put(&Part::Types(std::mem::take(&mut types)))?;
+                frames.put(&Frame::Types(std::mem::take(&mut types)))?;
                 bytes = 0;
             }
         }
         if types.is_empty() {
             Ok(())
         } else {
-            frames.put(&Part::Types(types))
+            frames.put(&Frame::Types(types))
         }
     }
 
@@ -420,7 +452,7 @@ impl State {
         let tables: Vec<_> = self.catalog.rules.iter().collect();
         for part in tables.chunks(FRAME_TABLES) {
             let part = part.iter().map(|(table, rules)| (*table, rules.to_vec()));
-            frames.put(&Part::Rules(part.collect()))?;
+            frames.put(&Frame::Rules(part.collect()))?;
         }
         Ok(())
     }
@@ -431,14 +463,14 @@ impl State {
             comments.push((*subject, text.clone()));
             bytes += text.len();
             if bytes >= FRAME_BYTES {
-                frames.put(&Part::Comments(std::mem::take(&mut comments)))?;
+                frames.put(&Frame::Comments(std::mem::take(&mut comments)))?;
                 bytes = 0;
             }
         }
         if comments.is_empty() {
             Ok(())
         } else {
-            frames.put(&Part::Comments(comments))
+            frames.put(&Frame::Comments(comments))
         }
     }
 }
@@ -453,12 +485,12 @@ struct Frames<'a> {
     out: &'a mut dyn Write,
     hasher: Xxh3,
     buffer: Vec<u8>,
-    /// Whether all nodes can read [`Part::EarlyUpdates`].
+    /// Whether all nodes can read [`Frame::EarlyUpdates`].
     splits_rows: bool,
 }
 
 impl Frames<'_> {
-    /// `part` is a [`Part`], or is encoded like one.
+    /// `part` is a [`Frame`], or is encoded like one.
     fn put(&mut self, part: &impl Serialize) -> Result<(), SnapshotError> {
         self.buffer.clear();
         repr::codec::encode_into(SNAPSHOT_VERSION, part, &mut self.buffer);
@@ -475,8 +507,13 @@ impl Frames<'_> {
         Ok(())
     }
 
-    fn shard(&mut self, shard: &Shard, since: Timestamp) -> Result<(), SnapshotError> {
-        self.put(&Part::Shard(ShardHeader {
+    fn shard(
+        &mut self,
+        state: &State,
+        shard: &Shard,
+        ended: Option<Timestamp>,
+    ) -> Result<(), SnapshotError> {
+        self.put(&Frame::Shard(ShardHeader {
             id: shard.id,
             created: shard.created,
             last_write: shard.last_write,
@@ -484,17 +521,60 @@ impl Frames<'_> {
             bytes: shard.bytes,
             content: shard.content,
         }))?;
-        self.rows(shard, since)
+        if shard.stored.is_some() {
+            self.put(&Frame::Stored {
+                header: shard.header(),
+                ended,
+            })?;
+        }
+        for tree in &shard.forest().trees {
+            self.put(&Frame::Tree(tree.key.clone()))?;
+            tree.runs.iter().try_for_each(|run| self.run(state, run))?;
+        }
+        let since = state.since(shard.id).unwrap_or(0);
+        let (sealed, others) = shard.batches.split_at(shard.sealed);
+        if shard.sealed_at().is_some() {
+            self.rows(sealed, since)?;
+            self.put(&Frame::Sealed)?;
+        }
+        self.rows(others, since)
     }
 
-    fn rows(&mut self, shard: &Shard, since: Timestamp) -> Result<(), SnapshotError> {
-        let mut frame = RowsFrame::new(shard.history(since));
+    fn run(&mut self, state: &State, run: &parts::Run) -> Result<(), SnapshotError> {
+        let holders = |id| {
+            state
+                .parts()
+                .get(id)
+                .map(|listed| listed.holders.clone())
+                .unwrap_or_default()
+        };
+        let mut chunks = run.0.chunks(FRAME_PARTS);
+        while let Some(some) = chunks.next() {
+            let parts = some
+                .iter()
+                .map(|listed| (listed.clone(), holders(&listed.part.id)))
+                .collect();
+            self.put(&Frame::Run {
+                parts,
+                ends: chunks.len() == 0,
+            })?;
+        }
+        Ok(())
+    }
+
+    fn rows(
+        &mut self,
+        batches: &[Arc<crate::shard::Batch>],
+        since: Timestamp,
+    ) -> Result<(), SnapshotError> {
+        let batches = batches.iter().filter(|batch| !batch.has_ended(since));
+        let mut frame = RowsFrame::new(Cursor::new(batches.cloned()));
         let mut updates = vec![];
         while frame.cursor.next_updates(since, &mut updates).is_some() {
             let mut rest = &updates[..];
             while self.splits_rows && rest.len() > FRAME_UPDATES {
                 self.close(&mut frame)?;
-                self.put(&Part::EarlyUpdates(rest[..FRAME_UPDATES].to_vec()))?;
+                self.put(&Frame::EarlyUpdates(rest[..FRAME_UPDATES].to_vec()))?;
                 rest = &rest[FRAME_UPDATES..];
             }
             frame.push_current(rest);
@@ -516,7 +596,7 @@ impl Frames<'_> {
 
     fn end(mut self) -> Result<(), SnapshotError> {
         let checksum = self.hasher.digest();
-        self.put(&Part::End { checksum })?;
+        self.put(&Frame::End { checksum })?;
         Ok(self.out.flush()?)
     }
 }

@@ -1,25 +1,32 @@
 //! Applies one transaction of a batch, completely or not at all.
 
+mod proven;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use repr::{Diff, Level, RowRef, ShardId, Timestamp};
 
+use super::PARTS_LEVEL;
 use super::apply::Effects;
 use super::sessions::Admission;
 use super::stage::{StagedShard, Stages};
 use super::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX, Signal, State};
-use crate::command::{CatalogOp, Check, Outcome, Txn};
+use crate::command::{CatalogOp, Check, Load, Outcome, Txn};
 use crate::lock::NotLocked;
 use crate::shard::{BATCH_BYTES_MAX, Batch, Entry, KeyList, Shard, consolidate, row_hash};
 use catalog::session::Session;
+pub(super) use proven::ShardWrites;
 
 /// A table with at most this many updates is truncated row by row. Otherwise many ended batches
 /// could pile up, and skipping them would take longer than a few deletions.
 const EMPTIED_BY_ROW_MAX: usize = if cfg!(test) { 8 } else { 1024 };
 
+/// With parts, the size of all rows is limited only so that sums cannot overflow.
+const COUNTED_BYTES_MAX: u64 = 1 << 60;
+
 /// A larger transaction is split into batches of this many bytes of rows.
-const PART_BYTES: usize = if cfg!(test) { 300 } else { BATCH_BYTES_MAX / 3 };
+const SPLIT_BYTES: usize = if cfg!(test) { 300 } else { BATCH_BYTES_MAX / 3 };
 
 /// A transaction's changes to one shard, checked and ready to commit.
 struct Prepared {
@@ -28,6 +35,7 @@ struct Prepared {
     clears: bool,
     batches: Vec<Arc<Batch>>,
     sums: Sums,
+    load: Option<Box<Load>>,
 }
 
 /// How updates change the totals of a shard.
@@ -112,6 +120,10 @@ impl State {
         }
         let outcome = match self.execute(txn, ts, effects) {
             Ok(()) => Outcome::Committed { ts },
+            Err(stale @ Outcome::Stale { .. }) => {
+                self.set_fences(txn, ts);
+                return stale;
+            }
             Err(outcome) => outcome,
         };
         self.drop_staged(txn);
@@ -128,7 +140,9 @@ impl State {
     ) -> Result<(), Outcome> {
         self.check_schema(txn)?;
         if !planted::is("h22") {
-            txn.checks.iter().try_for_each(|check| self.check(check))?;
+            txn.checks
+                .iter()
+                .try_for_each(|check| self.check_in_memory(check))?;
         }
         if txn.catalog_ops.is_empty() {
             let prepared = self.prepare(txn, ts)?;
@@ -144,6 +158,7 @@ impl State {
             self.stages.clone(),
             self.sequences.clone(),
             self.locks.clone(),
+            self.manifest.clone(),
             self.stored_bytes,
         );
         let prepared = self
@@ -175,6 +190,7 @@ impl State {
                     self.stages,
                     self.sequences,
                     self.locks,
+                    self.manifest,
                     self.stored_bytes,
                 ) = before;
                 Err(outcome)
@@ -182,7 +198,7 @@ impl State {
         }
     }
 
-    fn check_schema(&self, txn: &Txn) -> Result<(), Outcome> {
+    pub(super) fn check_schema(&self, txn: &Txn) -> Result<(), Outcome> {
         let same = |(id, version): &(_, u64)| {
             self.catalog
                 .item(*id)
@@ -197,8 +213,36 @@ impl State {
 
     /// # Errors
     /// The outcome of a transaction with this check, if it fails now.
-    pub fn check(&self, check: &Check) -> Result<(), Outcome> {
+    pub(super) fn check_in_memory(&self, check: &Check) -> Result<(), Outcome> {
         match check {
+            Check::KeyUnchanged { shard, since, .. }
+            | Check::RowsUnchanged { shard, since, .. }
+                if self.behind_horizon(*shard, *since).is_some() =>
+            {
+                Err(self.stale())
+            }
+            Check::KeyExists { shard, .. }
+                if self.shard(*shard).is_some_and(|read| read.has_parts()) =>
+            {
+                Err(self.stale())
+            }
+            Check::KeyKept {
+                shard,
+                space,
+                key,
+                since,
+            } if self.shard(*shard).is_some_and(|read| read.has_parts()) => {
+                if !self.has_history(*shard, *since)
+                    || self.behind_horizon(*shard, *since).is_some()
+                {
+                    return Err(self.stale());
+                }
+                self.check_shard(*shard, |read| {
+                    !read.key_removed(*space as usize, key.as_ref(), *since)
+                })
+            }
+            // They are checked with the writes.
+            Check::Proven(_) | Check::Loaded(_) => Ok(()),
             Check::CatalogUnchanged { version } if self.catalog.version == *version => Ok(()),
             Check::RightsUnchanged { version } if self.catalog.grants.changed_at() == *version => {
                 Ok(())
@@ -220,17 +264,15 @@ impl State {
                 read.last_write <= *since || planted::is("h31") && only_grew(read, *since)
             }),
             Check::KeyUnchanged {
-                shard: id,
+                shard,
                 space,
                 key,
                 since,
-            } => {
-                let unchanged = self.key_is_unchanged(*id, *space, key.as_ref(), *since);
-                unchanged
-                    .ok_or(Outcome::CatalogMoved)?
-                    .then_some(())
-                    .ok_or(Outcome::Conflict { shard: Some(*id) })
-            }
+            } => self.check_shard(*shard, |read| {
+                read.last_write <= *since
+                    || self.has_history(*shard, *since)
+                        && !read.key_changed(*space as usize, key.as_ref(), *since)
+            }),
             Check::RowsUnchanged {
                 shard,
                 predicates,
@@ -239,9 +281,10 @@ impl State {
                 read.last_write <= *since
                     || self.has_history(*shard, *since) && !read.rows_changed(predicates, *since)
             }),
-            Check::KeyExists { shard, space, key } => {
-                self.check_shard(*shard, |read| read.has_key(*space, key))
-            }
+            Check::KeyExists { shard, space, key }
+            | Check::KeyKept {
+                shard, space, key, ..
+            } => self.check_shard(*shard, |read| read.has_key(*space, key)),
             Check::WriteLocks(_) => Err(Outcome::NotLocked(NotLocked::Taken)),
             Check::KeyReferenced { .. } | Check::KeyRemoved { .. } => self.check_key_use(check),
             Check::LocksHeld { session, since } => {
@@ -260,23 +303,8 @@ impl State {
     }
 
     /// Whether the times of a shard's updates after `since` are still known.
-    fn has_history(&self, id: ShardId, since: Timestamp) -> bool {
+    pub(super) fn has_history(&self, id: ShardId, since: Timestamp) -> bool {
         self.since(id).is_some_and(|readable| readable <= since)
-    }
-
-    /// Whether no row with this key was inserted or deleted after `since`; `None` if there is no
-    /// such table.
-    pub fn key_is_unchanged(
-        &self,
-        id: ShardId,
-        space: u32,
-        key: RowRef<'_>,
-        since: Timestamp,
-    ) -> Option<bool> {
-        let shard = self.shards.get(&id)?;
-        let unchanged =
-            || self.has_history(id, since) && !shard.key_changed(space as usize, key, since);
-        Some(shard.last_write <= since || unchanged())
     }
 
     /// Refuses to change rows that other sessions have locked.
@@ -291,16 +319,26 @@ impl State {
                 deleted.map(|row| batch.row(row))
             });
             let count = part.batches.iter().map(|batch| batch.rows()).sum();
-            self.check_row_locks(session, part.shard, part.clears, count, deleted)
+            let deletes_many = part.clears
+                || part
+                    .load
+                    .as_ref()
+                    .is_some_and(|load| load.forest.has_deletions());
+            self.check_row_locks(session, part.shard, deletes_many, count, deleted)
         })
     }
 
-    /// Checks all writes against the current state and builds their batches.
-    fn prepare(&self, txn: &Txn, ts: Timestamp) -> Result<Vec<Prepared>, Outcome> {
+    pub(super) fn writes_by_shard<'a>(
+        &'a self,
+        txn: &'a Txn,
+    ) -> Result<Vec<(ShardId, ShardWrites<'a>)>, Outcome> {
         let staged = self.staged(&txn.token, txn.staged)?;
         let mut by_shard: BTreeMap<ShardId, Writes<'_>> = BTreeMap::new();
         for id in staged.iter().flat_map(|staged| staged.shards.keys()) {
             by_shard.insert(*id, Writes::default());
+        }
+        for load in txn.loads() {
+            by_shard.entry(load.shard).or_default();
         }
         for write in &txn.writes {
             let updates = write
@@ -312,14 +350,37 @@ impl State {
                 .or_default()
                 .add(write.truncate, updates);
         }
+        let complete = |(id, writes)| {
+            let staged = staged.and_then(|staged| staged.shards.get(&id));
+            (
+                id,
+                ShardWrites {
+                    staged,
+                    writes,
+                    load: txn.loads().find(|load| load.shard == id),
+                },
+            )
+        };
+        Ok(by_shard.into_iter().map(complete).collect())
+    }
+
+    /// Checks all writes against the current state and builds their batches.
+    fn prepare(&self, txn: &Txn, ts: Timestamp) -> Result<Vec<Prepared>, Outcome> {
         let level = self.catalog.level;
-        let prepared = by_shard.into_iter().map(|(id, writes)| {
+        let prepared = self.writes_by_shard(txn)?.into_iter().map(|(id, all)| {
             let shard = self.shards.get(&id).ok_or(Outcome::CatalogMoved)?;
+            if self.is_fenced(txn, shard, ts) {
+                return Err(self.stale());
+            }
+            if all.needs_proof(shard) {
+                return self.prepare_proven(txn, shard, all, ts);
+            }
+            let ShardWrites { staged, writes, .. } = all;
             let rules = Checked {
                 level,
                 deferred: &self.private.deferred,
             };
-            match staged.and_then(|staged| staged.shards.get(&id)) {
+            match staged {
                 None => prepare_shard(shard, writes, ts, rules),
                 Some(staged) => match link(shard, staged, &writes, ts, level) {
                     Some(prepared) => Ok(prepared),
@@ -335,10 +396,13 @@ impl State {
     fn check_size(&self, prepared: &[Prepared]) -> Result<(), Outcome> {
         let grows = |p: &Prepared| p.sums.bytes + p.sums.rows * i128::from(ROW_OVERHEAD_BYTES);
         let growth: i128 = prepared.iter().map(grows).sum();
-        if growth > 0 && i128::from(self.stored_bytes) + growth > i128::from(STORED_BYTES_MAX) {
-            return Err(Outcome::TooLarge {
-                limit_bytes: STORED_BYTES_MAX,
-            });
+        let limit_bytes = if self.catalog.level < PARTS_LEVEL {
+            STORED_BYTES_MAX
+        } else {
+            COUNTED_BYTES_MAX
+        };
+        if growth > 0 && i128::from(self.stored_bytes) + growth > i128::from(limit_bytes) {
+            return Err(Outcome::TooLarge { limit_bytes });
         }
         Ok(())
     }
@@ -354,6 +418,7 @@ impl State {
                 clears,
                 batches,
                 sums,
+                load,
             } = part;
             let since = self.since(id).expect("the shard was found");
             let shard = Arc::make_mut(self.shards.get_mut(&id).expect("the shard was found"));
@@ -361,11 +426,30 @@ impl State {
                 shard.begin_overlay(txn.writes.iter().any(|w| w.shard == id && w.truncate));
             }
             let before = shard.stored_bytes();
-            shard.rows = add(shard.rows, sums.rows);
-            shard.bytes = add(shard.bytes, sums.bytes);
-            shard.content = shard.content.wrapping_add(sums.content);
+            let totals = (
+                add(shard.rows, sums.rows),
+                add(shard.bytes, sums.bytes),
+                shard.content.wrapping_add(sums.content),
+            );
+            let mut gone = vec![];
+            if clears && (shard.has_left_memory() || load.is_some()) {
+                let old = shard.end_generation(ts, &self.store);
+                effects
+                    .segments
+                    .push((id, old.table().content(ts).retracted_at(ts)));
+            } else if clears {
+                gone = shard.clear(ts);
+            }
+            (shard.rows, shard.bytes, shard.content) = totals;
             shard.last_write = ts;
-            let gone = if clears { shard.clear(ts) } else { vec![] };
+            if let Some(load) = load {
+                let named = shard.add_load(&load.forest, ts, &self.store);
+                self.manifest.add(id, &named, &load.holders);
+                effects.parts.extend(named);
+                let mut loaded = shard.without_rows();
+                loaded.add_load(&load.forest, ts, &self.store);
+                effects.segments.push((id, loaded.table().content(ts)));
+            }
             for batch in &batches {
                 shard.push(batch.clone(), since);
             }
@@ -419,6 +503,7 @@ fn link(
         clears,
         batches,
         sums,
+        load: None,
     })
 }
 
@@ -443,7 +528,7 @@ fn clears(shard: &Shard, writes: &Writes<'_>, level: Level) -> bool {
     let updates = || shard.live().iter().map(|batch| batch.updates());
     let new = || writes.updates.iter().map(|(row, _)| row.byte_len() as u64);
     writes.truncate
-        && updates().sum::<usize>() > EMPTIED_BY_ROW_MAX
+        && (shard.has_left_memory() || updates().sum::<usize>() > EMPTIED_BY_ROW_MAX)
         && may_clear(shard, new().sum(), level)
 }
 
@@ -464,22 +549,23 @@ fn prepare_shard(
     if !clears(shard, &writes, rules.level) {
         return prepare_rows(shard, &writes, ts, rules);
     }
-    let Ok(mut prepared) = prepare_rows(&shard.without_rows(), &writes, ts, rules) else {
+    let mut prepared = match prepare_rows(&shard.without_rows(), &writes, ts, rules) {
         // Whether the shard is cleared depends on the layout of this node's batches. The reason of
         // a refusal must not depend on it.
-        return prepare_rows(shard, &writes, ts, rules);
+        Err(_) if !shard.has_left_memory() => return prepare_rows(shard, &writes, ts, rules),
+        prepared => prepared?,
     };
     prepared.clears = true;
     prepared.sums.merge(Sums::clearing(shard));
     Ok(prepared)
 }
 
-fn prepare_rows(
+/// The updates as they are stored, consolidated.
+fn checked_entries<'a>(
     shard: &Shard,
-    writes: &Writes<'_>,
+    writes: &Writes<'a>,
     ts: Timestamp,
-    rules: Checked<'_>,
-) -> Result<Prepared, Outcome> {
+) -> Result<Vec<Entry<'a>>, Outcome> {
     if writes.updates.iter().any(|(row, _)| !shard.accepts(*row)) {
         return Err(invalid(format!(
             "a row of {} has not {} columns",
@@ -492,12 +578,19 @@ fn prepare_rows(
         .map(|(row, diff)| Entry::new(shard.layout.stored(*row), ts, *diff))
         .collect();
     consolidate(&mut entries);
+    Ok(entries)
+}
+
+fn prepare_rows(
+    shard: &Shard,
+    writes: &Writes<'_>,
+    ts: Timestamp,
+    rules: Checked<'_>,
+) -> Result<Prepared, Outcome> {
+    let mut entries = checked_entries(shard, writes, ts)?;
     if writes.truncate {
         if entries.iter().any(|entry| entry.diff < 0) {
-            return Err(invalid(format!(
-                "a row that is not in {} is deleted",
-                shard.id
-            )));
+            return Err(Outcome::missing_row(shard.id));
         }
         delete_all(shard, ts, &mut entries);
     } else {
@@ -529,16 +622,17 @@ fn prepare_rows(
     }
     let mut sums = Sums::default();
     sums.add(shard.id, &entries);
-    let parts = parts(&entries);
-    let batches = match &parts[..] {
+    let slices = split(&entries);
+    let batches = match &slices[..] {
         [all] => vec![Arc::new(Batch::from_entries(all, &keys))],
-        parts => parts.iter().map(|part| batch_of(shard, part)).collect(),
+        slices => slices.iter().map(|part| batch_of(shard, part)).collect(),
     };
     Ok(Prepared {
         shard: shard.id,
         clears: false,
         batches,
         sums,
+        load: None,
     })
 }
 
@@ -547,19 +641,19 @@ fn bytes_of(entries: &[Entry<'_>]) -> usize {
 }
 
 /// Splits the entries into slices that fit into one batch each.
-fn parts<'e, 'a>(entries: &'e [Entry<'a>]) -> Vec<&'e [Entry<'a>]> {
-    let (mut parts, mut from, mut bytes) = (vec![], 0, 0);
+fn split<'e, 'a>(entries: &'e [Entry<'a>]) -> Vec<&'e [Entry<'a>]> {
+    let (mut slices, mut from, mut bytes) = (vec![], 0, 0);
     for (at, entry) in entries.iter().enumerate() {
         bytes += entry.row.byte_len();
-        if bytes >= PART_BYTES {
-            parts.push(&entries[from..=at]);
+        if bytes >= SPLIT_BYTES {
+            slices.push(&entries[from..=at]);
             (from, bytes) = (at + 1, 0);
         }
     }
-    if from < entries.len() || parts.is_empty() {
-        parts.push(&entries[from..]);
+    if from < entries.len() || slices.is_empty() {
+        slices.push(&entries[from..]);
     }
-    parts
+    slices
 }
 
 fn batch_of(shard: &Shard, entries: &[Entry<'_>]) -> Arc<Batch> {
@@ -586,10 +680,7 @@ fn check_deletes(shard: &Shard, entries: &[Entry<'_>]) -> Result<(), Outcome> {
     if entries.iter().all(there) {
         return Ok(());
     }
-    Err(invalid(format!(
-        "a row that is not in {} is deleted",
-        shard.id
-    )))
+    Err(Outcome::missing_row(shard.id))
 }
 
 /// Returns the first key, in the order of the entries, that would occur more than once after the

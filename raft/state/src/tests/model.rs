@@ -212,6 +212,9 @@ impl Model {
             | Check::RowsUnchanged { .. }
             | Check::KeyExists { .. }
             | Check::WriteLocks(_)
+            | Check::KeyKept { .. }
+            | Check::Proven(_)
+            | Check::Loaded(_)
             | Check::LocksHeld { .. } => return None,
         };
         if self.last_write[&shard] <= since {

@@ -41,7 +41,8 @@ fn it_equals_a_commit_of_its_writes_or_fails_like_that() {
     for own in changes {
         let mut private = old.clone();
         private
-            .apply_private(&writes(0, own), Arc::default())
+            .apply_private(writes(0, own), Arc::default())
+            .unwrap()
             .unwrap();
         for other in changes {
             let new = committed(&old, other).unwrap();

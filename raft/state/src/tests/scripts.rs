@@ -584,6 +584,7 @@ fn show_int(datum: repr::Datum<'_>) -> String {
 fn show(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Committed { ts } => format!("committed@{ts}"),
+        Outcome::Stale { .. } => "stale".into(),
         Outcome::Conflict { shard } => format!(
             "conflict({})",
             shard.map_or("catalog".into(), |shard| shard.to_string())

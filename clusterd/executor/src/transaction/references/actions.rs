@@ -46,7 +46,7 @@ pub(super) fn run_action(
     // All rows are found before the first one is changed: keys may change places.
     let mut affected = vec![];
     for RemovedKey { key, new } in keys {
-        if is_known && !link.exists(&state, &key, ts) {
+        if is_known && !link.exists(&state, &key, ts)? {
             super::use_key(&mut session.txn, Side::Removed, &link, &key, point.ts);
         }
         let action = match new {

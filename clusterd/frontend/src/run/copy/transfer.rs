@@ -4,7 +4,7 @@
 //! cancellation is noticed between two.
 
 use crate::run::commit::finish_pipeline;
-use crate::run::copy::{check_copied, finish_copy};
+use crate::run::copy::{check_copied, finish_copy, load_copied};
 use crate::run::retry::run_with_retries;
 use copy_format::encode::RowEncoder;
 use copy_format::files::Files;
@@ -17,7 +17,6 @@ use planner::statement::CopyPlace;
 use repr::error::Result;
 use repr::{Row, SqlError};
 use session::adapter::read_point::ReadPoint;
-use session::messages::Messages;
 use session::registry::CancelHandle;
 use session::statement::copy::{CopyIn, CopyOut, CopyRows, Remote};
 use session::statement::output::{Output, RowSet};
@@ -108,19 +107,14 @@ async fn load(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
         copy.decoder.begin_file(input.name());
         let loaded = match remote.parquet {
             Some(parquet) => load_parquet(session, &mut copy, parquet, &*input).await,
-            None => load_lines(&session.cancel, &mut session.messages, &mut copy, &*input).await,
+            None => load_lines(session, &mut copy, &*input).await,
         };
         loaded.map_err(|error| copy.decoder.locate_file(error))?;
     }
     finish_copy(session, copy).await
 }
 
-async fn load_lines(
-    cancel: &Arc<CancelHandle>,
-    messages: &mut Messages,
-    copy: &mut CopyIn,
-    input: &dyn Input,
-) -> Result<()> {
+async fn load_lines(session: &mut Session, copy: &mut CopyIn, input: &dyn Input) -> Result<()> {
     for start in (0..input.size()).step_by(READ_BYTES) {
         let end = input.size().min(start.saturating_add(READ_BYTES as u64));
         let bytes = input.read(start..end).await?;
@@ -129,10 +123,10 @@ async fn load_lines(
             return Err(SqlError::unsupported("COPY from a compressed file", hint));
         }
         for piece in bytes.chunks(STEP_BYTES) {
-            decode_step(cancel, messages, copy, |copy| copy.decoder.push(piece)).await?;
+            decode_step(session, copy, |copy| copy.decoder.push(piece)).await?;
         }
     }
-    decode_step(cancel, messages, copy, |copy| copy.decoder.end()).await
+    decode_step(session, copy, |copy| copy.decoder.end()).await
 }
 
 async fn load_parquet(
@@ -160,22 +154,22 @@ async fn load_parquet(
             }
             Ok(true)
         };
-        while decode_step(&session.cancel, &mut session.messages, copy, &mut step).await? {}
+        while decode_step(session, copy, &mut step).await? {}
     }
     Ok(())
 }
 
 async fn decode_step<T>(
-    cancel: &Arc<CancelHandle>,
-    messages: &mut Messages,
+    session: &mut Session,
     copy: &mut CopyIn,
     decode: impl FnOnce(&mut CopyIn) -> Result<T>,
 ) -> Result<T> {
-    between_steps(cancel).await?;
+    load_copied(session, copy).await?;
+    between_steps(&session.cancel).await?;
     block_in_place(|| {
         let decoded = decode(copy);
         // An error in an earlier line comes first.
-        check_copied(messages, copy).and(decoded)
+        check_copied(&mut session.messages, copy).and(decoded)
     })
 }
 

@@ -179,12 +179,11 @@ impl<'c> Link<'c> {
     }
 
     /// Whether the referenced table has the key.
-    pub fn exists(&self, state: &State, key: &Row, ts: Timestamp) -> bool {
-        let mut count: Diff = 0;
-        if let Some(shard) = state.shard(self.parent_table.shard) {
-            shard.lookup(self.space, key.as_ref(), ts, |_, diff| count += diff);
-        }
-        count > 0
+    pub fn exists(&self, state: &State, key: &Row, ts: Timestamp) -> Result<bool> {
+        let shard = state.shard(self.parent_table.shard);
+        shard.map_or(Ok(false), |shard| {
+            Ok(shard.table().count_key(self.space, key.as_ref(), ts)? > 0)
+        })
     }
 
     /// The rows that refer to a key.
@@ -210,7 +209,7 @@ impl<'c> Link<'c> {
             }
         }
         let go_on = || cancel.check().is_ok();
-        let Some(ordered) = shard.ordered(&self.order(), ts, &go_on) else {
+        let Some(ordered) = shard.table().ordered(&self.order(), ts, &go_on)? else {
             cancel.check()?;
             return Err(SqlError::cancelled());
         };
@@ -232,10 +231,10 @@ impl<'c> Link<'c> {
                 Bound::Included(&values[..=place]),
                 Bound::Excluded(&end[..]),
             );
-            ordered.scan(&range, false, &go_on, keep);
+            ordered.scan(&range, false, &go_on, keep)?;
             cancel.check()?;
         } else {
-            ordered.find(&values, keep);
+            ordered.find(&values, keep)?;
         }
         Ok(rows)
     }

@@ -31,7 +31,7 @@ pub struct RemovedKey {
 }
 
 impl FirstUses {
-    fn add(&mut self, key: Row) {
+    pub fn add(&mut self, key: Row) {
         let place = self.0.len();
         self.0.entry(key).or_insert(place);
     }

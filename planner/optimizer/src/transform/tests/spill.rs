@@ -68,6 +68,7 @@ impl MemoryFile {
             files,
         };
         let demand = Demand {
+            held_bytes_max: None,
             rows: None,
             finishing: Some(finishing),
         };

@@ -4,23 +4,25 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::Arc;
 
+use catalog::session::Session;
+use catalog::{Catalog, Item};
 use imbl::OrdMap;
 use repr::{GlobalId, ShardId, Timestamp};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
-    FRAME_BYTES_MAX, Header, Part, RowUpdates, SNAPSHOT_VERSION, ShardHeader, SnapshotError,
+    FRAME_BYTES_MAX, Frame, Header, RowUpdates, SNAPSHOT_VERSION, ShardHeader, SnapshotError,
 };
 use crate::audit::Audit;
 use crate::command::{Outcome, Write};
 use crate::shard::{BatchBuilder, KeySpace, Layout, Shard, row_hash};
+use crate::shard::{StoreHandle, Tree};
 use crate::state::key_uses::KeyUses;
+use crate::state::manifest::{ListedPart, Manifest};
 use crate::state::members::Members;
 use crate::state::sessions::{Ended, Sessions};
 use crate::state::stage::{Staged, StagedShard, Stages};
 use crate::state::{InputHold, Locks, ROW_OVERHEAD_BYTES, SequenceValue, State};
-use catalog::session::Session;
-use catalog::{Catalog, Item};
 
 /// A batch is closed when its rows reach this many bytes.
 const BATCH_BYTES: usize = 1 << 30;
@@ -35,7 +37,7 @@ impl State {
             input,
             hasher: Xxh3::new(),
         };
-        let (Part::Header(header), _) = frames.next()? else {
+        let (Frame::Header(header), _) = frames.next()? else {
             return Err(SnapshotError::Damaged("it does not begin with the header"));
         };
         let mut loader = Loader::new(*header);
@@ -43,15 +45,15 @@ impl State {
         loop {
             let (part, checksum_before) = frames.next()?;
             match part {
-                Part::Header(_) => return Err(SnapshotError::Damaged("it has two headers")),
-                Part::Items(items) => loader.items(items),
-                Part::Sessions(sessions) => loader.sessions(sessions),
-                Part::Staged {
+                Frame::Header(_) => return Err(SnapshotError::Damaged("it has two headers")),
+                Frame::Items(items) => loader.items(items),
+                Frame::Sessions(sessions) => loader.sessions(sessions),
+                Frame::Staged {
                     session,
                     seq,
                     writes,
                 } => loader.old_staged(session, seq, &writes),
-                Part::StagedAttempt {
+                Frame::StagedAttempt {
                     session,
                     seq,
                     chunks,
@@ -65,67 +67,83 @@ impl State {
                     };
                     loader.attempt(session, staged)?;
                 }
-                Part::StagedAllowance { bytes } => loader.staged_allowance(bytes)?,
-                Part::StagedShard {
+                Frame::StagedAllowance { bytes } => loader.staged_allowance(bytes)?,
+                Frame::StagedShard {
                     shard,
                     known,
                     truncate,
                 } => loader.staged_shard(shard, known, truncate)?,
-                Part::Members(members) => loader.members = *members,
-                Part::Leaving(leaving) => loader.members.leaving = leaving,
-                Part::ServerAuthority(authority) => {
+                Frame::Members(members) => loader.members = *members,
+                Frame::Leaving(leaving) => loader.members.leaving = leaving,
+                Frame::ServerAuthority(authority) => {
                     loader.members.server_authority = Some(authority);
                 }
-                Part::Keys(keys) => loader.members.keys = *keys,
-                Part::AllowedNodes(allowed) => loader.catalog.allowed_nodes = allowed,
-                Part::Processes(processes) => loader.catalog.processes = processes,
-                Part::ProcessNodes(nodes) => loader.members.processes = nodes,
-                Part::Level(level) => loader.catalog.level = level,
-                Part::Replans(replans) => loader.catalog.replans = replans,
-                Part::Replacements(replacements) => loader.catalog.replacements = replacements,
-                Part::Comments(comments) => {
+                Frame::Keys(keys) => loader.members.keys = *keys,
+                Frame::AllowedNodes(allowed) => loader.catalog.allowed_nodes = allowed,
+                Frame::Processes(processes) => loader.catalog.processes = processes,
+                Frame::ProcessNodes(nodes) => loader.members.processes = nodes,
+                Frame::Level(level) => loader.catalog.level = level,
+                Frame::Replans(replans) => loader.catalog.replans = replans,
+                Frame::Replacements(replacements) => loader.catalog.replacements = replacements,
+                Frame::Comments(comments) => {
                     Arc::make_mut(&mut loader.catalog.comments).extend(comments);
                 }
-                Part::Retentions(some) => loader.catalog.retentions.extend(some),
-                Part::NarrowIndexes(narrow) => loader.catalog.narrow_indexes = narrow,
-                Part::Temporary(temporary) => loader.catalog.temporary = temporary,
-                Part::Access(access) => loader.catalog.access = access,
-                Part::Settings(settings) => loader.catalog.settings = settings,
-                Part::External(secret) => Arc::make_mut(&mut loader.catalog.externals).put(secret),
-                Part::Function(function) => loader.catalog.functions.put(function),
-                Part::Logins(logins) => loader.catalog.logins = logins,
-                Part::Grants(grants) => loader.catalog.grants = grants,
-                Part::Audit(events) => loader.audit.restore(events),
-                Part::Layouts(layouts) => loader.layouts = layouts,
-                Part::Sequences(sequences) => loader.sequences = sequences,
-                Part::LockOwners(owners) => {
+                Frame::Retentions(some) => loader.catalog.retentions.extend(some),
+                Frame::NarrowIndexes(narrow) => loader.catalog.narrow_indexes = narrow,
+                Frame::Temporary(temporary) => loader.catalog.temporary = temporary,
+                Frame::Access(access) => loader.catalog.access = access,
+                Frame::Settings(settings) => loader.catalog.settings = settings,
+                Frame::External(secret) => Arc::make_mut(&mut loader.catalog.externals).put(secret),
+                Frame::Function(function) => loader.catalog.functions.put(function),
+                Frame::Logins(logins) => loader.catalog.logins = logins,
+                Frame::Grants(grants) => loader.catalog.grants = grants,
+                Frame::Audit(events) => loader.audit.restore(events),
+                Frame::Layouts(layouts) => loader.layouts = layouts,
+                Frame::Sequences(sequences) => loader.sequences = sequences,
+                Frame::LockOwners(owners) => {
                     let owners = owners.into_iter();
                     owners.for_each(|(session, owner)| loader.locks.restore_owner(session, owner));
                 }
-                Part::LockRequests(requests) => {
+                Frame::LockRequests(requests) => {
                     let requests = requests.iter();
                     requests.for_each(|request| loader.locks.restore_request(request));
                 }
-                Part::Rules(tables) => {
+                Frame::Rules(tables) => {
                     let rules = Arc::make_mut(&mut loader.catalog.rules);
                     tables.into_iter().for_each(|(id, own)| rules.set(id, own));
                 }
-                Part::TableUses(tables) => loader.key_uses.restore_tables(tables),
-                Part::KeyUses(keys) => loader.key_uses.restore_keys(keys),
-                Part::Types(types) => {
+                Frame::TableUses(tables) => loader.key_uses.restore_tables(tables),
+                Frame::KeyUses(keys) => loader.key_uses.restore_keys(keys),
+                Frame::Types(types) => {
                     let known = Arc::make_mut(&mut loader.catalog.types);
                     types.into_iter().for_each(|ty| known.put(ty));
                 }
-                Part::Shard(header) => loader.shard(header)?,
-                Part::EarlyUpdates(updates) => early.extend(updates),
-                Part::Rows(mut rows) => {
+                Frame::Manifest(rules) => loader.manifest.rules = rules,
+                Frame::Stored { header, ended } => {
+                    let loading = loader.loading_shard()?;
+                    loading.shard.stored_mut(&StoreHandle::default()).header = header;
+                    loading.ended = ended;
+                }
+                Frame::Tree(key) => loader
+                    .loading_shard()?
+                    .trees
+                    .push(Tree { key, runs: vec![] }),
+                Frame::Run { parts, ends } => loader.run(parts, ends)?,
+                Frame::Sealed => {
+                    let loading = loader.loading_shard()?;
+                    loading.close_batch();
+                    loading.shard.sealed = loading.shard.batches.len();
+                }
+                Frame::Shard(header) => loader.shard(header)?,
+                Frame::EarlyUpdates(updates) => early.extend(updates),
+                Frame::Rows(mut rows) => {
                     if let Some((_, updates)) = rows.first_mut() {
                         updates.splice(..0, std::mem::take(&mut early));
                     }
                     loader.rows(rows)?;
                 }
-                Part::End { checksum } if checksum == checksum_before => return loader.finish(),
-                Part::End { .. } => return Err(SnapshotError::Damaged("its checksum is wrong")),
+                Frame::End { checksum } if checksum == checksum_before => return loader.finish(),
+                Frame::End { .. } => return Err(SnapshotError::Damaged("its checksum is wrong")),
             }
         }
     }
@@ -137,8 +155,8 @@ struct Frames<'a> {
 }
 
 impl Frames<'_> {
-    /// The next part, and the checksum over everything before it.
-    fn next(&mut self) -> Result<(Part, u64), SnapshotError> {
+    /// The next frame, and the checksum over everything before it.
+    fn next(&mut self) -> Result<(Frame, u64), SnapshotError> {
         let before = self.hasher.digest();
         let mut length = [0; 4];
         self.input.read_exact(&mut length)?;
@@ -172,10 +190,13 @@ struct Loader {
     locks: Locks,
     audit: Audit,
     shards: OrdMap<ShardId, Arc<Shard>>,
-    /// Those that have not been used yet.
+
     layouts: BTreeMap<ShardId, Layout>,
     attempt: Option<(Session, Staged)>,
     current: Option<Loading>,
+    manifest: Manifest,
+    /// The earlier generations of the next shard.
+    earlier: Vec<(Timestamp, Arc<Shard>)>,
 }
 
 /// What the following rows belong to.
@@ -188,6 +209,9 @@ struct LoadingShard {
     shard: Shard,
     builder: BatchBuilder,
     expected: ShardHeader,
+    ended: Option<Timestamp>,
+    trees: Vec<Tree>,
+    run: Vec<parts::PartRef>,
 }
 
 struct LoadingStaged {
@@ -223,6 +247,8 @@ impl Loader {
             layouts: BTreeMap::new(),
             attempt: None,
             current: None,
+            manifest: Manifest::default(),
+            earlier: vec![],
         }
     }
 
@@ -252,7 +278,7 @@ impl Loader {
         let spaces =
             KeySpace::of_item(owner).ok_or(SnapshotError::Damaged("a key names no column"))?;
         let arity = owner.columns().map_or(0, <[_]>::len);
-        let layout = self.layouts.remove(&header.id).unwrap_or_default();
+        let layout = self.layouts.get(&header.id).cloned().unwrap_or_default();
         if !layout.is_of(arity) {
             return Err(SnapshotError::Damaged("a shard has other columns"));
         }
@@ -263,7 +289,46 @@ impl Loader {
             shard,
             builder: BatchBuilder::default(),
             expected: header,
+            ended: None,
+            trees: vec![],
+            run: vec![],
         })));
+        Ok(())
+    }
+
+    fn loading_shard(&mut self) -> Result<&mut LoadingShard, SnapshotError> {
+        match &mut self.current {
+            Some(Loading::Shard(loading)) => Ok(loading),
+            Some(Loading::Staged(_)) | None => {
+                Err(SnapshotError::Damaged("parts belong to no shard"))
+            }
+        }
+    }
+
+    fn run(
+        &mut self,
+        parts: Vec<(parts::PartRef, std::collections::BTreeSet<repr::NodeId>)>,
+        ends: bool,
+    ) -> Result<(), SnapshotError> {
+        let LoadingShard {
+            shard, trees, run, ..
+        } = self.loading_shard()?;
+        let tree = trees
+            .last_mut()
+            .ok_or(SnapshotError::Damaged("parts belong to no tree"))?;
+        run.extend(parts.iter().map(|(listed, _)| listed.clone()));
+        tree.runs.extend(ends.then(|| run.drain(..).collect()));
+        let shard = shard.id;
+        for (parts::PartRef { part, .. }, holders) in parts {
+            self.manifest.parts.insert(
+                part.id,
+                ListedPart {
+                    part,
+                    shard,
+                    holders,
+                },
+            );
+        }
         Ok(())
     }
 
@@ -324,7 +389,14 @@ impl Loader {
     fn close_shard(&mut self) -> Result<(), SnapshotError> {
         match self.current.take() {
             Some(Loading::Shard(loading)) => {
-                let shard = loading.finish()?;
+                let (ended, mut shard) = (loading.ended, loading.finish()?);
+                if let Some(ended) = ended {
+                    self.earlier.push((ended, Arc::new(shard)));
+                    return Ok(());
+                }
+                if let Some(stored) = &mut shard.stored {
+                    Arc::make_mut(stored).earlier = std::mem::take(&mut self.earlier);
+                }
                 self.shards.insert(shard.id, Arc::new(shard));
             }
             Some(Loading::Staged(loading)) => {
@@ -384,6 +456,8 @@ impl Loader {
             stored_bytes: header.stored_bytes,
             chain: header.chain,
             private: Default::default(),
+            manifest: self.manifest,
+            store: StoreHandle::default(),
         })
     }
 }
@@ -407,8 +481,11 @@ impl LoadingShard {
         let count = updates
             .iter()
             .fold(0i64, |sum, (_, diff)| sum.wrapping_add(*diff));
-        let count = u64::try_from(count)
-            .map_err(|_| SnapshotError::Damaged("a row has a negative count"))?;
+        // A tail may delete rows that are in parts.
+        if count < 0 && self.shard.stored.is_none() {
+            return Err(SnapshotError::Damaged("a row has a negative count"));
+        }
+        let count = count as u64;
         let shard = &mut self.shard;
         shard.rows = shard.rows.wrapping_add(count);
         shard.bytes = shard
@@ -432,7 +509,14 @@ impl LoadingShard {
 
     fn finish(mut self) -> Result<Shard, SnapshotError> {
         self.close_batch();
-        let (shard, expected) = (self.shard, self.expected);
+        let (mut shard, expected) = (self.shard, self.expected);
+        if let Some(stored) = shard.stored.as_mut().map(Arc::make_mut) {
+            stored.forest.trees = self.trees;
+            let sums = stored.forest.sums();
+            shard.rows = shard.rows.wrapping_add_signed(sums.count);
+            shard.bytes = shard.bytes.wrapping_add_signed(sums.bytes);
+            shard.content = shard.content.wrapping_add(stored.header.content);
+        }
         if (shard.rows, shard.bytes, shard.content)
             != (expected.rows, expected.bytes, expected.content)
         {

@@ -7,10 +7,10 @@ use serde::{Serialize, Serializer};
 
 use crate::shard::{Cursor, Place};
 
-/// The position of [`super::Part::Rows`] among the variants.
+/// The position of [`super::Frame::Rows`] among the variants.
 const ROWS_VARIANT: u32 = 5;
 
-/// Rows that a cursor has passed. Encoded like a [`super::Part::Rows`] with copies of them.
+/// Rows that a cursor has passed. Encoded like a [`super::Frame::Rows`] with copies of them.
 pub(super) struct RowsFrame {
     pub(super) cursor: Cursor,
     /// Each row, and which of `updates` it has.
@@ -55,7 +55,7 @@ impl RowsFrame {
 
 impl Serialize for RowsFrame {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_newtype_variant("Part", ROWS_VARIANT, "Rows", &Rows(self))
+        serializer.serialize_newtype_variant("Frame", ROWS_VARIANT, "Rows", &Rows(self))
     }
 }
 

@@ -79,6 +79,9 @@ impl State {
             ReadError::SinceBeyondTs { shard, .. } => Outcome::Conflict { shard: Some(shard) },
             ReadError::NotYet { .. } => invalid("rows are deleted that are yet to come"),
         })?;
+        if !shard.is_in_memory(at) {
+            return Err(self.stale());
+        }
         let mut cursor = shard.cursor_from(at, first);
         let mut updates = vec![];
         for (number, run) in runs.iter().enumerate() {

@@ -105,7 +105,8 @@ impl StagedShard {
             .collect();
         let empty = self.truncate.then(|| self.updates.without_rows());
         let stored = stored.map(|stored| empty.as_ref().unwrap_or(stored));
-        let stored = stored.filter(|_| self.known);
+        // Writes to a table with parts are checked by their proof.
+        let stored = stored.filter(|stored| self.known && !stored.has_parts());
         let duplicate = stored.and_then(|stored| self.duplicate(stored, &keys, &entries));
         let passes = stored.is_some_and(|stored| {
             duplicate.is_none() && entries.iter().all(|entry| self.deletable(stored, entry))
@@ -207,6 +208,7 @@ impl StagedShard {
             // The truncation also deletes what others write.
             return;
         }
+        self.sound &= !stored.has_parts();
         if cleared {
             // The shard is now empty, so insertions are valid and deletions are not.
             self.sound &= self.updates.batches.iter().all(|batch| batch.only_adds());
@@ -225,6 +227,7 @@ impl StagedShard {
     }
 
     fn catch_up(&mut self, stored: &Shard, mut rows_max: usize) {
+        self.sound &= self.truncate || !stored.has_parts();
         while let Some((batch, next)) = self.behind.pop_front() {
             if !self.sound {
                 self.behind.clear();
@@ -264,11 +267,15 @@ impl StagedShard {
         ts: Timestamp,
     ) -> Option<(Vec<Arc<Batch>>, Sums)> {
         self.catch_up(stored, usize::MAX);
+        self.sound.then(|| self.batches_at(ts))
+    }
+
+    pub(in crate::state) fn batches_at(&self, ts: Timestamp) -> (Vec<Arc<Batch>>, Sums) {
         let batches = self.updates.batches.iter();
-        self.sound.then(|| {
-            let batches = batches.map(|batch| Arc::new(batch.at_time(ts))).collect();
-            (batches, self.sums)
-        })
+        (
+            batches.map(|batch| Arc::new(batch.at_time(ts))).collect(),
+            self.sums,
+        )
     }
 
     /// Packed bytes of the rows.
@@ -297,7 +304,10 @@ impl StagedShard {
             let mut batches = self.updates.batches.iter();
             batches.all(|batch| rows(batch).all(|row| self.stands(stored, batch, row)))
         };
-        self.sound = self.known && stored.is_some_and(stands);
+        self.sound = self.known
+            && stored
+                .filter(|stored| !stored.has_parts())
+                .is_some_and(stands);
     }
 
     /// Adds a batch from a snapshot.

@@ -14,7 +14,7 @@ const CHANGED_MAX: usize = 16;
 
 /// The rows of a shard at one time, numbered from 0 in arbitrary order. It owns the data that it
 /// reads.
-pub struct Parts {
+pub struct BatchPieces {
     ts: Timestamp,
     layout: Layout,
     batches: Vec<Arc<Batch>>,
@@ -26,9 +26,9 @@ pub struct Parts {
 }
 
 impl Shard {
-    /// The rows at `ts`, for reading in parts. `None` if too many of them have changed since the
+    /// The rows at `ts`, for reading in pieces. `None` if too many of them have changed since the
     /// last merge.
-    pub fn parts(&self, ts: Timestamp) -> Option<Parts> {
+    pub(crate) fn pieces(&self, ts: Timestamp) -> Option<BatchPieces> {
         let visible = |batch: &&Arc<Batch>| batch.time_min() <= ts && !batch.has_ended(ts);
         let batches: Vec<_> = self.batches().iter().filter(visible).cloned().collect();
         let rows = batches.iter().map(|batch| batch.rows()).sum();
@@ -53,7 +53,7 @@ impl Shard {
         let left = changed.iter().map(|row| (row.to_row(), count(row)));
         let left = left.filter(|(_, diff)| *diff != 0).collect();
         let changed = changed.iter().map(|row| row.to_row()).collect();
-        Some(Parts {
+        Some(BatchPieces {
             ts,
             layout: self.layout.clone(),
             batches,
@@ -64,14 +64,10 @@ impl Shard {
     }
 }
 
-impl Parts {
+impl BatchPieces {
     /// The number of row numbers. Some of them may not have a row.
     pub fn len(&self) -> usize {
         self.rows
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.rows == 0
     }
 
     /// Calls `see` with the rows that have these numbers, until it returns false. Returns false in

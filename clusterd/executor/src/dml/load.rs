@@ -1,0 +1,77 @@
+//! INSERT, UPDATE and DELETE of more rows than fit into memory: chunk by chunk into a load.
+
+use std::sync::Arc;
+
+use catalog::Item;
+use parts::{Group, Merge, RunWriter, Scan};
+use repr::error::Result;
+use repr::{Row, ShardId, SqlError};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::statement::compiled::CompiledDml;
+use session::statement::output::{Output, RowSet};
+use session::statement::params::Params;
+use session::transaction::failure::Failure;
+
+use super::{changes_of, output, returning_rows};
+use crate::query::written::RowStream;
+use crate::transaction::load;
+
+pub(super) async fn write_stream(
+    session: &mut Session,
+    dml: &CompiledDml,
+    (item, shard): (&Arc<Item>, ShardId),
+    mut rows: RowStream,
+    params: &Params,
+    point: &ReadPoint,
+) -> std::result::Result<Output, Failure> {
+    let mut writer = load::begin(session, point, shard, false)?;
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let returning = dml
+        .returning
+        .as_ref()
+        .map(|clause| returning_rows(&session.context, clause, params, point.ts, &catalog));
+    // The rows of RETURNING wait in parts that no table gets, with their numbers as keys.
+    let store = session.adapter.env.files().store();
+    let (mut returned, mut numbers, mut count) = (RunWriter::new(&store), 0u64.., 0);
+    while let Some(chunk) = load::next_chunk(&mut rows)? {
+        let changed = changes_of(session, dml, item, chunk, params, point).await?;
+        count += changed.count;
+        load::push(session, point, item, &mut writer, &changed.updates)?;
+        if let Some(returning) = &returning {
+            let copies = changed
+                .returned
+                .iter()
+                .flat_map(|(row, copies)| (0..*copies).map(move |_| row));
+            host::block_in_place(|| {
+                copies.zip(&mut numbers).try_for_each(|(row, number)| {
+                    returned.push(Group {
+                        key: &number.to_be_bytes(),
+                        value: returning.evaluate(row)?.as_bytes(),
+                        updates: &[(0, 1)],
+                    })
+                })
+            })?;
+        }
+        tokio::task::yield_now().await;
+    }
+    drop(rows);
+    let mut returned = Merge::new(
+        &store,
+        &[host::block_in_place(|| returned.finish())?],
+        &[],
+        Scan::all(),
+    );
+    load::finish(session, point, item, writer)?;
+    let rows = std::iter::from_fn(move || next_row(&mut returned).transpose());
+    let rows = dml.returning.as_ref().map(|clause| {
+        RowSet::scanned(Arc::new(clause.desc.clone()), rows, dml.kind.name()).returned()
+    });
+    Ok(output(dml.kind, count, rows))
+}
+
+fn next_row(rows: &mut Merge) -> Result<Option<Row>> {
+    let row = rows.next_group()?.map(|group| Row::from_bytes(group.value));
+    row.transpose()
+        .map_err(|error| SqlError::internal(error.to_string()))
+}

@@ -1,0 +1,252 @@
+//! Reads and copies parts between nodes.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use host::BoxFuture;
+use mesh::{Message, Refusal, Request};
+use parts::{Extent, Part, PartId, Result};
+use protocol::cluster::{decode, encode};
+use protocol::part_files::{MESSAGE_BYTES_MAX, PartCall};
+use protocol::{Kind, Lane};
+use repr::{NodeId, SqlError, SqlState};
+use state::NodeStatus;
+use state::command::Holders;
+use storage::{IncomingCopy, RemoteParts};
+
+use super::Env;
+
+/// For a node that still answers health checks.
+const READ_WITHIN: Duration = Duration::from_secs(10);
+const STORE_WITHIN: Duration = Duration::from_secs(300);
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+
+pub(super) fn serve(env: &Arc<Env>) {
+    env.files
+        .set_remote(Box::new(MeshParts(Arc::downgrade(env))));
+    for lane in [Lane::Peek, Lane::Bulk] {
+        let serving = Arc::clone(env);
+        let handler =
+            move |request: Request| -> BoxFuture<'static, std::result::Result<Bytes, Refusal>> {
+                let env = Arc::clone(&serving);
+                Box::pin(async move {
+                    let call = decode(MESSAGE_BYTES_MAX, &request.body)
+                        .map_err(|error| Refusal::Malformed(error.to_string()))?;
+                    Ok(Bytes::from(match answer(&env, call).await {
+                        Ok(result) => [&[0], &result[..]].concat(),
+                        Err(error) => [&[1], &encode(&error)[..]].concat(),
+                    }))
+                })
+            };
+        env.transport
+            .serve_calls(lane, Kind::PARTS, Arc::new(handler));
+    }
+}
+
+async fn answer(env: &Env, call: PartCall) -> Result<Vec<u8>> {
+    let files = Arc::clone(&env.files);
+    match call {
+        PartCall::Read { extent, .. } if extent.len as usize > MESSAGE_BYTES_MAX => {
+            Err(SqlError::internal("a read of a part is too long"))
+        }
+        PartCall::Read { id, extent } => blocking(env, move || files.read(id, extent)).await,
+        PartCall::Store(part) => fetch(env, &part).await.map(|()| vec![]),
+        PartCall::Unused { applied, mut parts } => {
+            let is_current = env.applied_in_time(applied).await == Some(Ok(()));
+            parts.retain(|id| is_current && !files.pins().is_in_use(*id));
+            Ok(encode(&parts))
+        }
+    }
+}
+
+/// Runs work on files on a thread that may block.
+pub async fn blocking<T: Send + 'static>(
+    env: &Env,
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    drop(
+        env.host
+            .spawn
+            .spawn_blocking("parts", Box::new(move || drop(sender.send(work())))),
+    );
+    receiver
+        .await
+        .unwrap_or_else(|_| Err(SqlError::internal("work on parts has ended abnormally")))
+}
+
+/// # Errors
+/// The node's, or 57P03 if it does not answer.
+pub async fn call(env: &Env, node: NodeId, lane: Lane, call: &PartCall) -> Result<Bytes> {
+    let within = if matches!(call, PartCall::Store(_)) {
+        STORE_WITHIN
+    } else {
+        READ_WITHIN
+    };
+    let answer = env
+        .request_report(node, Message::new(lane, Kind::PARTS, encode(call)), within)
+        .await
+        .unwrap_or_default();
+    match answer.split_first() {
+        Some((0, _)) => Ok(answer.slice(1..)),
+        Some((_, error)) => Err(decode(MESSAGE_BYTES_MAX, error)
+            .unwrap_or_else(|error| SqlError::internal(error.to_string()))),
+        None => Err(SqlError::new(
+            SqlState::CANNOT_CONNECT_NOW,
+            format!(
+                "node {}, which stores rows of the table, does not answer",
+                node.0
+            ),
+        )),
+    }
+}
+
+/// The other members, first those that answer and are known to have the part. The rest may have it,
+/// too: this node may lag, and the state no longer lists a part that was merged away.
+pub fn sources(env: &Env, id: PartId) -> Vec<NodeId> {
+    let state = env.storage.view();
+    let has = |node| {
+        state
+            .parts()
+            .get(&id)
+            .map_or(node == id.node, |listed| listed.holders.contains(&node))
+    };
+    let members = state
+        .nodes()
+        .values()
+        .filter(|node| node.status != NodeStatus::Removed);
+    let mut nodes: Vec<_> = members
+        .map(|node| node.id)
+        .filter(|node| *node != env.node())
+        .collect();
+    nodes.sort_by_cached_key(|node| (env.is_silent(*node), !has(*node), id.hash_with(node.0)));
+    nodes
+}
+
+/// Makes sure that this node has an intact and durable copy.
+pub(crate) async fn fetch(env: &Env, part: &Arc<Part>) -> Result<()> {
+    let (files, wanted) = (Arc::clone(&env.files), Arc::clone(part));
+    let mut result = blocking(env, move || files.verify(&wanted)).await;
+    for node in sources(env, part.id) {
+        if !result
+            .as_ref()
+            .is_err_and(|error| !error.kind().is_no_space())
+        {
+            break;
+        }
+        result = copy_from(env, node, part).await;
+    }
+    result
+}
+
+async fn copy_from(env: &Env, node: NodeId, part: &Arc<Part>) -> Result<()> {
+    let (files, wanted) = (Arc::clone(&env.files), Arc::clone(part));
+    let mut copy = blocking(env, move || IncomingCopy::new(&files, &wanted)).await?;
+    for extent in storage::pieces(part) {
+        let bytes = call(
+            env,
+            node,
+            Lane::Bulk,
+            &PartCall::Read {
+                id: part.id,
+                extent,
+            },
+        )
+        .await?;
+        copy = blocking(env, move || copy.append(&bytes).map(|()| copy)).await?;
+    }
+    blocking(env, move || copy.finish()).await
+}
+
+/// Copies parts that this node has written until they are as durable as a log entry, and adds the
+/// copies to `holders`.
+pub async fn replicate(env: &Env, parts: Vec<Arc<Part>>, holders: &mut Holders) -> Result<()> {
+    for part in parts {
+        let nodes = holders
+            .entry(part.id)
+            .or_insert_with(|| [env.node()].into());
+        let mut deadline = None;
+        while let Err(error) = replicate_once(env, &part, nodes).await {
+            let now = env.host.clock.now();
+            if error.kind().is_no_space() || now > *deadline.get_or_insert(now + env.patience) {
+                return Err(error);
+            }
+            env.host.clock.sleep(RETRY_AFTER).await;
+        }
+    }
+    Ok(())
+}
+
+async fn replicate_once(
+    env: &Env,
+    part: &Arc<Part>,
+    holders: &mut std::collections::BTreeSet<NodeId>,
+) -> Result<()> {
+    let (copies, mut others) = {
+        let state = env.storage.view();
+        let status = |node: &NodeId| state.nodes().get(node).map(|node| node.status);
+        holders.retain(|node| status(node) != Some(NodeStatus::Removed));
+        let mut others = sources(env, part.id);
+        others.retain(|node| !holders.contains(node) && status(node) == Some(NodeStatus::Active));
+        (state.durable_copies(), others)
+    };
+    let store = PartCall::Store(Arc::clone(part));
+    // The environment survives the loss of every node but its only voter.
+    if let Some(voter) = env
+        .leader()
+        .filter(|voter| copies == 1 && !holders.contains(voter))
+    {
+        call(env, voter, Lane::Bulk, &store).await?;
+        holders.insert(voter);
+    }
+    let mut failure = SqlError::new(SqlState::CANNOT_CONNECT_NOW, "too few nodes can store rows");
+    while holders.len() < copies {
+        if others.is_empty() {
+            return Err(failure);
+        }
+        let asked: Vec<_> = others
+            .drain(..others.len().min(copies - holders.len()))
+            .collect();
+        let answers = join_all(
+            asked
+                .iter()
+                .map(|node| call(env, *node, Lane::Bulk, &store)),
+        )
+        .await;
+        for (node, answer) in asked.into_iter().zip(answers) {
+            match answer {
+                Ok(_) => _ = holders.insert(node),
+                Err(error) => failure = error,
+            }
+        }
+    }
+    Ok(())
+}
+
+struct MeshParts(Weak<Env>);
+
+impl RemoteParts for MeshParts {
+    fn sources(&self, id: PartId) -> Vec<NodeId> {
+        self.0.upgrade().map_or(vec![], |env| sources(&env, id))
+    }
+
+    fn read(&self, node: NodeId, id: PartId, extent: Extent) -> Result<Vec<u8>> {
+        let env = self.0.upgrade().ok_or_else(SqlError::shutdown)?;
+        let (spawn, (sender, receiver)) = (
+            Arc::clone(&env.host.spawn),
+            std::sync::mpsc::sync_channel(1),
+        );
+        let read = async move {
+            drop(sender.send(call(&env, node, Lane::Peek, &PartCall::Read { id, extent }).await))
+        };
+        host::block_in_place(|| {
+            drop(spawn.spawn("read-part", Box::pin(read)));
+            receiver
+                .recv()
+                .map_err(|_| SqlError::shutdown())?
+                .map(Vec::from)
+        })
+    }
+}

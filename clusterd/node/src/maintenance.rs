@@ -1,0 +1,114 @@
+//! The background work on parts: flushes, merges, copies, scrubbing and deletion.
+//!
+//! Each loop looks at the newest state, does one job and proposes its result. Apply refuses a result
+//! whose inputs have changed, so a job may be lost or done twice. Nothing has to be recovered.
+
+mod collect;
+mod copies;
+mod flush;
+mod merge;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::session::Gateway;
+use host::Host;
+use parts::{PartId, Result};
+use repr::SqlError;
+use state::command::PartOp;
+use state::{Command, Outcome};
+
+pub use merge::{build_trees, lacking_trees};
+
+use crate::env::Env;
+
+const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// Called once ENV knows this start of the node.
+pub fn start(env: &Arc<Env>, host: &Host, gateway: Gateway) {
+    let Gateway { node, incarnation } = gateway;
+    // A disk that was set back repeats an incarnation, but hardly these numbers.
+    let first = PartId {
+        era: env.storage().view().era(),
+        node,
+        incarnation,
+        number: host.clock.wall_us(),
+    };
+    env.files().pins().start_at(first);
+    let spawn = |name, task| drop(host.spawn.spawn(name, task));
+    let pacer = |job, every| Pacer {
+        host: host.clone(),
+        job,
+        every,
+        pause: every,
+    };
+    let second = Duration::from_secs(1);
+    spawn(
+        "flush",
+        Box::pin(flush::run(
+            Arc::clone(env),
+            pacer("flush", flush::interval(env)),
+        )),
+    );
+    let claims = Arc::default();
+    for lane in [merge::JobSize::Small, merge::JobSize::Large] {
+        spawn(
+            "merge-parts",
+            Box::pin(merge::run(
+                Arc::clone(env),
+                lane,
+                Arc::clone(&claims),
+                pacer("merge", second / 2),
+            )),
+        );
+    }
+    spawn(
+        "copy-parts",
+        Box::pin(copies::run(Arc::clone(env), gateway, pacer("copy", second))),
+    );
+    spawn(
+        "collect-parts",
+        Box::pin(collect::run(
+            Arc::clone(env),
+            first,
+            pacer("deletion", second),
+        )),
+    );
+}
+
+/// Spaces the rounds of a loop.
+struct Pacer {
+    host: Host,
+    job: &'static str,
+    every: Duration,
+    /// Doubles with each failure in a row.
+    pause: Duration,
+}
+
+impl Pacer {
+    /// `Ok(true)`: the round has done something, and there may be more.
+    async fn after(&mut self, round: Result<bool>) {
+        self.pause = match &round {
+            Ok(_) => self.every,
+            Err(error) if error.kind().is_intervention() => Duration::from_secs(1),
+            Err(error) => {
+                tracing::warn!(job = self.job, %error, "work on parts has failed, and will be retried");
+                (self.pause * 2).clamp(Duration::from_secs(1), FAILURE_PAUSE_MAX)
+            }
+        };
+        if round != Ok(true) {
+            self.host.clock.sleep(self.pause).await;
+        }
+    }
+}
+
+/// Returns false if the inputs have changed.
+async fn propose(env: &Env, op: PartOp) -> Result<bool> {
+    match &env.propose(&Command::Parts(op)).await?[..] {
+        [Outcome::Committed { .. }] => Ok(true),
+        [Outcome::Stale { .. }] => Ok(false),
+        other => Err(SqlError::internal(format!(
+            "a change of parts was refused: {other:?}"
+        ))),
+    }
+}

@@ -1,0 +1,146 @@
+//! Deletes files, never by their age.
+//!
+//! A file goes if the part has its copies elsewhere, or if all of this holds:
+//! 1. The state does not list it. That is a state at a read point, not one that is being replayed.
+//! 2. No later entry can name it, because its writer has abandoned it or has ended.
+//! 3. No node uses it. Each is asked, except those that are absent: their readers get an error.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::session::Gateway;
+use parts::{PartId, Result};
+use protocol::Lane;
+use protocol::cluster::decode;
+use protocol::part_files::{MESSAGE_BYTES_MAX, PARTS_MAX, PartCall};
+use state::command::PartOp;
+use state::{NodeStatus, State};
+
+use super::{Pacer, copies, propose};
+use crate::env::Env;
+use crate::env::transfer::{blocking, call};
+
+/// A derived run is given up when it has not been used for between one and two of these.
+const DERIVED_KEPT: Duration = Duration::from_secs(60);
+
+pub(super) async fn run(env: Arc<Env>, first: PartId, mut pacer: Pacer) {
+    let (mut abandoned, mut swept) = ((first.number, BTreeSet::new()), pacer.host.clock.now());
+    loop {
+        let now = pacer.host.clock.now();
+        if now.since(swept) >= DERIVED_KEPT {
+            env.storage()
+                .view()
+                .shards()
+                .for_each(|shard| shard.table().forget_derived(false));
+            swept = now;
+        }
+        let round = async {
+            let files = Arc::clone(env.files());
+            let present = blocking(&env, move || files.list()).await?;
+            // In this loop, because it never waits for long.
+            if env.group().is_leader()
+                && !(present.is_empty() && env.storage().view().parts().is_empty())
+            {
+                copies::set_policy(&env, now).await?;
+            }
+            abandon(&env, &mut abandoned).await?;
+            delete(&env, &present).await.map(|()| false)
+        };
+        pacer.after(round.await).await;
+    }
+}
+
+/// Tells ENV which of its parts this process may still propose.
+async fn abandon(env: &Env, known: &mut (u64, BTreeSet<u64>)) -> Result<()> {
+    let Some((next, in_use)) = env.files().pins().own() else {
+        return Ok(());
+    };
+    let state = env.storage().view();
+    let new = (
+        next.number,
+        in_use
+            .into_iter()
+            .filter(|id| state.may_name(*id))
+            .map(|id| id.number)
+            .collect(),
+    );
+    if new != *known {
+        let gateway = Gateway {
+            node: next.node,
+            incarnation: next.incarnation,
+        };
+        propose(
+            env,
+            PartOp::Abandon {
+                gateway,
+                below: new.0,
+                open: new.1.clone(),
+            },
+        )
+        .await?;
+        *known = new;
+    }
+    Ok(())
+}
+
+/// The spare copies, and the files that only other nodes may still need.
+fn garbage(env: &Env, state: &State, present: &BTreeSet<PartId>) -> (Vec<PartId>, Vec<PartId>) {
+    let placement = std::cell::LazyCell::new(|| state.part_placement());
+    let is_garbage = |id: &&PartId| match state.parts().get(*id) {
+        Some(listed) => {
+            !listed.holders.contains(&env.node())
+                && state.is_spare_copy(&placement, listed, env.node())
+        }
+        None => {
+            !state.may_name(**id) && (!env.files().pins().is_in_use(**id) || planted::is("h63"))
+        }
+    };
+    present
+        .iter()
+        .filter(is_garbage)
+        .take(PARTS_MAX)
+        .partition(|id| state.parts().contains_key(*id))
+}
+
+async fn delete(env: &Env, present: &BTreeSet<PartId>) -> Result<()> {
+    if garbage(env, &env.storage().view(), present) == (vec![], vec![]) {
+        return Ok(());
+    }
+    env.read_index().await?;
+    let state = env.storage().view();
+    let (spare, mut unused) = garbage(env, &state, present);
+    for node in state.nodes().values() {
+        if unused.is_empty()
+            || node.status == NodeStatus::Removed
+            || node.id == env.node()
+            || state.copy_policy().absent.contains(&node.id)
+            || planted::is("h63")
+        {
+            continue;
+        }
+        let answer = call(
+            env,
+            node.id,
+            Lane::Peek,
+            &PartCall::Unused {
+                applied: state.applied(),
+                parts: unused.clone(),
+            },
+        )
+        .await;
+        let agreed: BTreeSet<PartId> = answer
+            .ok()
+            .and_then(|answer| decode(MESSAGE_BYTES_MAX, &answer).ok())
+            .unwrap_or_default();
+        unused.retain(|id| agreed.contains(id));
+    }
+    let files = Arc::clone(env.files());
+    blocking(env, move || {
+        spare
+            .into_iter()
+            .chain(unused)
+            .try_for_each(|id| files.remove(id))
+    })
+    .await
+}

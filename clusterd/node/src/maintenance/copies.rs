@@ -1,0 +1,167 @@
+//! Keeps on this node an intact copy of each part that it should have, and gives up the others.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use catalog::session::Gateway;
+use host::Instant;
+use parts::{Part, PartId, Result};
+use protocol::Lane;
+use protocol::part_files::PartCall;
+use state::command::{CopyPolicy, PartOp};
+
+use super::{Pacer, propose};
+use crate::env::Env;
+use crate::env::transfer::{blocking, call, fetch};
+
+/// The copies of a node are replaced when it has been silent for this long.
+const ABSENT_AFTER: Duration = Duration::from_secs(60);
+/// Each copy is read once in this time, at a moment that follows from its id.
+const SCRUB_EVERY_US: u64 = 14 * 24 * 3_600_000_000;
+/// Copies that are made, or given up, before the state is looked at again.
+const ROUND_PARTS: usize = 16;
+
+pub(super) async fn run(env: Arc<Env>, gateway: Gateway, mut pacer: Pacer) {
+    let clock = Arc::clone(&pacer.host.clock);
+    let mut scrubbed_us = clock.wall_us();
+    loop {
+        let from_us = std::mem::replace(&mut scrubbed_us, clock.wall_us());
+        let round = async {
+            if env.storage().view().parts().is_empty() {
+                return Ok(false);
+            }
+            scrub(&env, from_us, scrubbed_us).await;
+            let (added, dropped) = (
+                add_copies(&env, gateway).await,
+                drop_copies(&env, gateway).await,
+            );
+            Ok(added? | dropped?)
+        };
+        pacer.after(round.await).await;
+    }
+}
+
+/// For ENV's leader. A new one takes over what the last one knew of silent nodes.
+pub(super) async fn set_policy(env: &Env, now: Instant) -> Result<()> {
+    let old = env.storage().view().copy_policy().clone();
+    let is_absent =
+        |node, since: Instant| old.absent.contains(&node) || now.since(since) >= ABSENT_AFTER;
+    let absent = env
+        .neighbours
+        .lock()
+        .iter()
+        .filter(|(node, of)| {
+            of.silent_since
+                .is_some_and(|since| is_absent(**node, since))
+        })
+        .map(|(node, _)| *node)
+        .collect();
+    let policy = CopyPolicy {
+        absent,
+        everywhere_bytes: env.files().config().everywhere_bytes,
+    };
+    if policy != old {
+        env.propose_as_leader(&state::Command::Parts(PartOp::SetPolicy(policy)))
+            .await?;
+    }
+    Ok(())
+}
+
+async fn scrub(env: &Env, from_us: u64, to_us: u64) {
+    let period =
+        |id: PartId, us: u64| (us + id.hash_with(env.node().0) % SCRUB_EVERY_US) / SCRUB_EVERY_US;
+    let is_due = |id| period(id, from_us) < period(id, to_us);
+    let due: Vec<_> = env
+        .storage()
+        .view()
+        .parts()
+        .values()
+        .filter(|listed| is_due(listed.part.id) && listed.holders.contains(&env.node()))
+        .map(|listed| Arc::clone(&listed.part))
+        .collect();
+    for part in due {
+        let files = Arc::clone(env.files());
+        // The files remember the damage, and `add_copies` repairs it.
+        let _ = blocking(env, move || files.verify(&part)).await;
+    }
+}
+
+/// Those with the fewest copies come first.
+fn lacking(env: &Env, present: &BTreeSet<PartId>) -> Vec<Arc<Part>> {
+    let (state, damaged) = (env.storage().view(), env.files().damaged());
+    let placement = state.part_placement();
+    let lacking = state.parts().values().filter(|listed| {
+        if listed.holders.contains(&env.node()) {
+            !present.contains(&listed.part.id) || damaged.contains(&listed.part.id)
+        } else {
+            placement.nodes_for(listed).contains(&env.node())
+        }
+    });
+    let mut lacking: Vec<_> = lacking.collect();
+    lacking.sort_by_cached_key(|listed| state.live_holders(listed).count());
+    lacking
+        .into_iter()
+        .map(|listed| Arc::clone(&listed.part))
+        .collect()
+}
+
+async fn add_copies(env: &Env, gateway: Gateway) -> Result<bool> {
+    let files = Arc::clone(env.files());
+    let present = blocking(env, move || files.list()).await?;
+    let (mut parts, mut idle) = (vec![], Ok(false));
+    for part in lacking(env, &present) {
+        match fetch(env, &part).await {
+            Ok(()) => parts.push(part.id),
+            Err(error) => idle = Err(error),
+        }
+        if parts.len() == ROUND_PARTS
+            || idle.as_ref().is_err_and(|error| error.kind().is_no_space())
+        {
+            break;
+        }
+    }
+    if parts.is_empty() {
+        idle
+    } else {
+        propose(env, PartOp::AddCopies { gateway, parts }).await
+    }
+}
+
+/// The other holders first read their copies: this one may be the last that is intact.
+async fn drop_copies(env: &Env, gateway: Gateway) -> Result<bool> {
+    let spare: Vec<_> = {
+        let state = env.storage().view();
+        let placement = state.part_placement();
+        let spare = state.parts().values().filter(|listed| {
+            listed.holders.contains(&gateway.node)
+                && state.is_spare_copy(&placement, listed, gateway.node)
+        });
+        let spare = spare.map(|listed| (Arc::clone(&listed.part), placement.nodes_for(listed)));
+        spare
+            .filter(|(_, nodes)| !nodes.iter().any(|node| env.is_silent(*node)))
+            .collect()
+    };
+    let (mut parts, mut idle) = (vec![], Ok(false));
+    for (part, nodes) in spare {
+        let (id, store) = (part.id, PartCall::Store(part));
+        match futures::future::try_join_all(
+            nodes
+                .into_iter()
+                .map(|node| call(env, node, Lane::Bulk, &store)),
+        )
+        .await
+        {
+            Ok(_) => parts.push(id),
+            Err(error) => idle = Err(error),
+        }
+        if parts.len() == ROUND_PARTS {
+            break;
+        }
+    }
+    if parts.is_empty() {
+        idle
+    } else {
+        propose(env, PartOp::DropCopies { gateway, parts }).await
+    }
+}

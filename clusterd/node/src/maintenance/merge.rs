@@ -1,0 +1,256 @@
+//! Merges runs, and builds the trees that tables lack. The tables are spread over the nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use host::Instant;
+use parking_lot::Mutex;
+use parts::{Compaction, Result, Run, Store};
+use repr::{ShardId, Timestamp};
+use state::command::{Holders, PartOp};
+use state::shard::TreeKey;
+use state::{NodeStatus, Shard, State};
+
+use super::{FAILURE_PAUSE_MAX, Pacer, propose};
+use crate::env::Env;
+use crate::env::transfer::{blocking, replicate};
+
+/// A merge of up to so many full parts is small.
+const SMALL_PARTS: u64 = 8;
+/// The session that has changed a table's indexes gets this long to build their trees itself.
+const BUILD_AFTER: Duration = Duration::from_secs(60);
+
+/// Each has a loop of its own, so that runs do not pile up during a long job.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum JobSize {
+    Small,
+    Large,
+}
+
+/// For each [`JobSize`], the fingerprints of the runs that its job works on.
+pub(super) type Claims = Mutex<[BTreeSet<u64>; 2]>;
+
+enum Job {
+    Merge {
+        tree: TreeKey,
+        runs: Vec<Run>,
+        since: Timestamp,
+    },
+    Build,
+}
+
+struct Merger {
+    env: Arc<Env>,
+    size: JobSize,
+    claims: Arc<Claims>,
+    /// When tables were first seen with other trees than they should have.
+    lacking: BTreeMap<ShardId, Instant>,
+    /// A table with a damaged part must not hold up the others.
+    failed: BTreeMap<ShardId, Instant>,
+}
+
+pub(super) async fn run(env: Arc<Env>, size: JobSize, claims: Arc<Claims>, mut pacer: Pacer) {
+    let mut merger = Merger {
+        env,
+        size,
+        claims,
+        lacking: BTreeMap::new(),
+        failed: BTreeMap::new(),
+    };
+    loop {
+        let Some((shard, job)) = merger.next_job(pacer.host.clock.now()) else {
+            pacer.after(Ok(false)).await;
+            continue;
+        };
+        let done = match job {
+            Job::Merge { tree, runs, since } => merger.merge(shard, tree, runs, since).await,
+            Job::Build => build_trees(&merger.env, shard).await.map(|()| true),
+        };
+        merger.claims.lock()[size as usize].clear();
+        if done
+            .as_ref()
+            .is_err_and(|error| !error.kind().is_intervention())
+        {
+            merger.failed.insert(shard, pacer.host.clock.now());
+        }
+        pacer.after(done).await;
+    }
+}
+
+impl Merger {
+    /// The tree with the most runs comes first.
+    fn next_job(&mut self, now: Instant) -> Option<(ShardId, Job)> {
+        let state = self.env.storage().view();
+        self.failed
+            .retain(|_, at| now.since(*at) < FAILURE_PAUSE_MAX);
+        let shards = state
+            .shards()
+            .filter(|shard| shard.has_parts() && !self.failed.contains_key(&shard.id));
+        let shards: Vec<_> = shards
+            .filter(|shard| is_own(&self.env, &state, shard.id))
+            .collect();
+        let lacking = shards
+            .iter()
+            .filter(|shard| self.size == JobSize::Large && lacks_trees(&state, shard));
+        self.lacking = lacking
+            .map(|shard| (shard.id, *self.lacking.get(&shard.id).unwrap_or(&now)))
+            .collect();
+        let mut claims = self.claims.lock();
+        if let Some((id, _)) = self
+            .lacking
+            .iter()
+            .find(|(_, from)| now.since(**from) >= BUILD_AFTER)
+        {
+            claims[self.size as usize] = state
+                .shard(*id)?
+                .forest()
+                .row_runs()
+                .iter()
+                .map(Run::fingerprint)
+                .collect();
+            return Some((*id, Job::Build));
+        }
+        let small_bytes = SMALL_PARTS * self.env.files().sizes().part_bytes as u64;
+        let trees = shards
+            .iter()
+            .flat_map(|shard| shard.forest().trees.iter().map(|tree| (shard.id, tree)));
+        let merges = trees.filter_map(|(id, tree)| {
+            let free = tree.runs.iter().filter(|run| {
+                claims
+                    .iter()
+                    .all(|of| of.is_empty() || !of.contains(&run.fingerprint()))
+            });
+            let since = state.since(id)?;
+            let runs = parts::runs_to_merge(&free.cloned().collect::<Vec<_>>(), since);
+            let fits = self.size == JobSize::Large
+                || runs.iter().map(Run::bytes).sum::<u64>() <= small_bytes;
+            (fits && !runs.is_empty()).then_some((id, tree, runs, since))
+        });
+        let (id, tree, runs, since) = merges.max_by_key(|(_, tree, ..)| tree.runs.len())?;
+        claims[self.size as usize] = runs.iter().map(Run::fingerprint).collect();
+        Some((
+            id,
+            Job::Merge {
+                tree: tree.key.clone(),
+                runs,
+                since,
+            },
+        ))
+    }
+
+    async fn merge(
+        &self,
+        shard: ShardId,
+        tree: TreeKey,
+        runs: Vec<Run>,
+        since: Timestamp,
+    ) -> Result<bool> {
+        let env = &*self.env;
+        let mut compaction = Compaction::new(&env.files().store(), runs, since);
+        while !compaction.is_done() {
+            let before = compaction.runs();
+            compaction = blocking(env, move || compaction.step()).await?;
+            let (outputs, mut holders) = (compaction.runs(), Holders::new());
+            let old: BTreeSet<_> = before
+                .iter()
+                .flat_map(Run::parts)
+                .map(|part| part.id)
+                .collect();
+            let new = outputs
+                .iter()
+                .flat_map(Run::parts)
+                .filter(|part| !old.contains(&part.id))
+                .cloned()
+                .collect();
+            replicate(env, new, &mut holders).await?;
+            self.claims.lock()[self.size as usize].extend(outputs.iter().map(Run::fingerprint));
+            let inputs = before.iter().map(Run::fingerprint).collect();
+            if !propose(
+                env,
+                PartOp::Merge {
+                    shard,
+                    tree: tree.clone(),
+                    inputs,
+                    outputs,
+                    holders,
+                },
+            )
+            .await?
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// By rendezvous hashing over the nodes that answer. Nodes may disagree for a moment.
+fn is_own(env: &Env, state: &State, shard: ShardId) -> bool {
+    let nodes = state
+        .nodes()
+        .values()
+        .filter(|node| node.status == NodeStatus::Active && !env.is_silent(node.id));
+    let rank =
+        |node: &repr::NodeId| xxhash_rust::xxh3::xxh3_64_with_seed(&shard.0.to_le_bytes(), node.0);
+    env.leader().is_some() && nodes.map(|node| node.id).min_by_key(rank) == Some(env.node())
+}
+
+fn lacks_trees(state: &State, shard: &Shard) -> bool {
+    shard.has_parts() && shard.forest().keys() != state.wanted_trees(shard)
+}
+
+/// The tables for which [`build_trees`] has work, with the trees that they should have.
+pub fn lacking_trees(state: &State) -> BTreeMap<ShardId, Vec<TreeKey>> {
+    state
+        .shards()
+        .filter(|shard| lacks_trees(state, shard))
+        .map(|shard| (shard.id, state.wanted_trees(shard)))
+        .collect()
+}
+
+/// Gives a table the trees that its keys and indexes call for, and drops its others. Each further
+/// round has only the runs that were added during the last.
+pub async fn build_trees(env: &Env, id: ShardId) -> Result<()> {
+    let mut holders = Holders::new();
+    loop {
+        let state = env.storage().view();
+        let Some(shard) = state
+            .shard(id)
+            .filter(|shard| lacks_trees(&state, shard))
+            .cloned()
+        else {
+            return Ok(());
+        };
+        let (keys, building) = (state.wanted_trees(&shard), Arc::clone(&shard));
+        drop(state);
+        let mut built = blocking(env, move || building.table().write_trees(&keys)).await?;
+        let keys = built.keys();
+        built.trees.retain(|tree| {
+            keys[0] != *shard.forest().row_key() || !shard.forest().trees.contains(tree)
+        });
+        let parts = built.parts().cloned().collect();
+        replicate(env, parts, &mut holders).await?;
+        let inputs = shard
+            .forest()
+            .row_runs()
+            .iter()
+            .map(Run::fingerprint)
+            .collect();
+        let set = propose(
+            env,
+            PartOp::SetTrees {
+                shard: id,
+                keys,
+                inputs,
+                built,
+                holders: holders.clone(),
+            },
+        )
+        .await;
+        if set != Ok(false) {
+            shard.table().forget_derived(true);
+        }
+        set?;
+    }
+}

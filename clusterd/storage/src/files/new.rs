@@ -1,0 +1,175 @@
+//! Writes files. A file gets the name of its part only when it is complete and synced.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use host::{DiskFile, OpenMode};
+use parts::{Checksum, NewFile, Part, PartId, Result};
+use repr::{SqlError, SqlState};
+
+use super::{PartFiles, TEMPORARY, file_error};
+
+/// A sync of the log may have to wait for one of a part, so those are kept short.
+const SYNC_EVERY_BYTES: u64 = 16 << 20;
+
+struct TemporaryFile {
+    files: Arc<PartFiles>,
+    id: PartId,
+    path: PathBuf,
+    file: Box<dyn DiskFile>,
+    len: u64,
+    is_renamed: bool,
+}
+
+impl TemporaryFile {
+    fn new(files: Arc<PartFiles>, id: PartId) -> Result<TemporaryFile> {
+        // A part may be copied twice at a time.
+        static ATTEMPTS: AtomicU64 = AtomicU64::new(0);
+        let path = files.dir.join(format!(
+            "{id}.{:016x}{TEMPORARY}",
+            ATTEMPTS.fetch_add(1, Ordering::Relaxed)
+        ));
+        let disk = &files.host.disk;
+        let file = disk
+            .create_dir_all(&files.dir)
+            .and_then(|()| disk.open(&path, OpenMode::CreateNew));
+        let file = file.map_err(|error| file_error("create", id, &error))?;
+        Ok(TemporaryFile {
+            files,
+            id,
+            path,
+            file,
+            len: 0,
+            is_renamed: false,
+        })
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Result<()> {
+        let PartFiles {
+            host,
+            dir,
+            config,
+            written_bytes,
+            ..
+        } = &*self.files;
+        (config.interrupt)()?;
+        let (start, len) = (self.len, bytes.len() as u64);
+        if host
+            .disk
+            .free_bytes(dir)
+            .is_ok_and(|free| free < config.free_bytes_min() + len)
+        {
+            return Err(SqlError::new(
+                SqlState::DISK_FULL,
+                "could not write rows: the disk is nearly full",
+            )
+            .with_hint(
+                "Free some space. Reads, TRUNCATE, DROP and DELETE of a few rows still work.",
+            ));
+        }
+        self.len += len;
+        written_bytes.inc_by(len);
+        let sync = |()| {
+            if start / SYNC_EVERY_BYTES < self.len / SYNC_EVERY_BYTES {
+                self.file.sync_data()
+            } else {
+                Ok(())
+            }
+        };
+        self.file
+            .write_at(start, bytes)
+            .and_then(sync)
+            .map_err(|error| file_error("write", self.id, &error))
+    }
+
+    fn finish(mut self) -> Result<()> {
+        let (files, failed) = (&self.files, |error| file_error("write", self.id, &error));
+        self.file.sync_data().map_err(failed)?;
+        files
+            .host
+            .disk
+            .rename(&self.path, &files.path(self.id))
+            .map_err(failed)?;
+        self.is_renamed = true;
+        files.forget_file(self.id);
+        if planted::is("h60") {
+            return Ok(());
+        }
+        files.host.disk.sync_dir(&files.dir).map_err(failed)
+    }
+}
+
+impl Drop for TemporaryFile {
+    fn drop(&mut self) {
+        if !self.is_renamed {
+            // Otherwise the next start removes it.
+            let _ = self.files.host.disk.remove(&self.path);
+        }
+    }
+}
+
+struct NewPart {
+    file: TemporaryFile,
+    _pin: Arc<()>,
+}
+
+pub(super) fn create(files: Arc<PartFiles>) -> Result<Box<dyn NewFile>> {
+    let starting = || {
+        SqlError::new(
+            SqlState::CANNOT_CONNECT_NOW,
+            "the database system is starting up",
+        )
+    };
+    let (id, _pin) = files.pins.allocate().ok_or_else(starting)?;
+    Ok(Box::new(NewPart {
+        file: TemporaryFile::new(files, id)?,
+        _pin,
+    }))
+}
+
+impl NewFile for NewPart {
+    fn id(&self) -> PartId {
+        self.file.id
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Result<()> {
+        self.file.append(bytes)
+    }
+
+    fn finish(self: Box<Self>, part: &Arc<Part>) -> Result<()> {
+        self.file.files.pins.watch([part]);
+        self.file.finish()
+    }
+}
+
+/// A part that is being copied to this node. It replaces the local file, if there is one.
+pub struct IncomingCopy {
+    file: TemporaryFile,
+    checksum: Box<Checksum>,
+    expected: u64,
+}
+
+impl IncomingCopy {
+    pub fn new(files: &Arc<PartFiles>, part: &Part) -> Result<IncomingCopy> {
+        Ok(IncomingCopy {
+            file: TemporaryFile::new(Arc::clone(files), part.id)?,
+            checksum: Box::default(),
+            expected: part.checksum,
+        })
+    }
+
+    pub fn append(&mut self, bytes: &[u8]) -> Result<()> {
+        self.checksum.update(bytes);
+        self.file.append(bytes)
+    }
+
+    /// # Errors
+    /// XX001 if the bytes were not those of the part.
+    pub fn finish(self) -> Result<()> {
+        if self.checksum.digest() != self.expected {
+            return Err(parts::damaged(self.file.id));
+        }
+        self.file.finish()
+    }
+}

@@ -1,0 +1,232 @@
+//! Reads blocks.
+
+use std::hash::{BuildHasherDefault, DefaultHasher, Hash};
+use std::sync::Arc;
+
+use host::metrics::{IntCounter, counter_vec};
+use host::{DiskFile, OpenMode};
+use parts::{Block, Caching, Extent, Part, PartId, Result};
+use quick_cache::sync::{Cache, DefaultLifecycle};
+use quick_cache::{UnitWeighter, Weighter};
+use repr::{NodeId, SqlState};
+
+use super::{PIECE_BYTES, PartFiles, file_error};
+
+const OPEN_FILES_MAX: usize = 64;
+/// A scan of a part on another node fetches so many bytes at a time.
+const WINDOW_BYTES: u32 = 256 << 10;
+const WINDOWS_MAX: usize = 64;
+const TYPICAL_BLOCK_BYTES: u64 = 16 << 10;
+
+/// The files of other nodes.
+pub trait RemoteParts: Send + Sync {
+    /// The nodes to ask for a part, the most promising first.
+    fn sources(&self, id: PartId) -> Vec<NodeId>;
+
+    /// Waits for [`PartFiles::read`] on that node.
+    ///
+    /// # Errors
+    /// 57P03 if the node does not answer, and may have the part.
+    fn read(&self, node: NodeId, id: PartId, extent: Extent) -> Result<Vec<u8>>;
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct CacheStats {
+    pub bytes: u64,
+    pub hits: u64,
+    pub disk_reads: u64,
+    pub remote_reads: u64,
+}
+
+/// With a fixed hash function, so that simulations repeat.
+type FixedCache<K, V, W = UnitWeighter> = Cache<K, V, W, BuildHasherDefault<DefaultHasher>>;
+
+fn cache<K: Eq + Hash, V: Clone, W: Weighter<K, V> + Clone>(
+    items: usize,
+    weight: u64,
+    weighter: W,
+) -> FixedCache<K, V, W> {
+    Cache::with(
+        items,
+        weight,
+        weighter,
+        BuildHasherDefault::new(),
+        DefaultLifecycle::default(),
+    )
+}
+
+#[derive(Clone)]
+struct BlockBytes;
+
+impl<K> Weighter<K, Arc<Block>> for BlockBytes {
+    fn weight(&self, _: &K, block: &Arc<Block>) -> u64 {
+        // The allocator rounds up, and the cache has entries of its own.
+        (block.heap_bytes() * 9 / 8 + 256) as u64
+    }
+}
+
+pub(super) struct Caches {
+    blocks: FixedCache<(PartId, u32), Arc<Block>, BlockBytes>,
+    files: FixedCache<PartId, Arc<dyn DiskFile>>,
+    windows: FixedCache<(NodeId, PartId, u32), Arc<Vec<u8>>>,
+    hits: IntCounter,
+    disk_reads: IntCounter,
+    remote_reads: IntCounter,
+}
+
+impl Caches {
+    pub fn new(bytes: u64) -> Caches {
+        let reads = counter_vec(
+            "clusterd_part_block_reads_total",
+            "Blocks of parts that were read, by where they came from.",
+            &["source"],
+        );
+        Caches {
+            blocks: cache(
+                (bytes / TYPICAL_BLOCK_BYTES).clamp(1, 1 << 20) as usize,
+                bytes,
+                BlockBytes,
+            ),
+            files: cache(OPEN_FILES_MAX, OPEN_FILES_MAX as u64, UnitWeighter),
+            windows: cache(WINDOWS_MAX, WINDOWS_MAX as u64, UnitWeighter),
+            hits: reads.with_label_values(&["cache"]),
+            disk_reads: reads.with_label_values(&["disk"]),
+            remote_reads: reads.with_label_values(&["remote"]),
+        }
+    }
+
+    pub fn close(&self, id: PartId) {
+        self.files.remove(&id);
+    }
+}
+
+impl PartFiles {
+    pub fn cache_stats(&self) -> CacheStats {
+        let Caches {
+            blocks,
+            hits,
+            disk_reads,
+            remote_reads,
+            ..
+        } = &self.caches;
+        CacheStats {
+            bytes: blocks.weight(),
+            hits: hits.get(),
+            disk_reads: disk_reads.get(),
+            remote_reads: remote_reads.get(),
+        }
+    }
+
+    /// Bytes of the local file, unchecked.
+    pub fn read(&self, id: PartId, extent: Extent) -> Result<Vec<u8>> {
+        let open = || {
+            self.host
+                .disk
+                .open(&self.path(id), OpenMode::Read)
+                .map(Arc::from)
+        };
+        let file = self
+            .caches
+            .files
+            .get_or_insert_with(&id, open)
+            .map_err(|error| file_error("open", id, &error))?;
+        let mut bytes = vec![0; extent.len as usize];
+        if !file.read_cached_at(extent.offset.into(), &mut bytes) {
+            host::block_in_place(|| file.read_exact_at(extent.offset.into(), &mut bytes))
+                .map_err(|error| file_error("read", id, &error))?;
+        }
+        Ok(bytes)
+    }
+
+    pub(super) fn read_block(
+        &self,
+        part: &Part,
+        extent: Extent,
+        caching: Caching,
+    ) -> Result<Arc<Block>> {
+        let key = (part.id, extent.offset);
+        if let Some(block) = self.caches.blocks.get(&key) {
+            self.caches.hits.inc();
+            return Ok(block);
+        }
+        (self.config.interrupt)()?;
+        let block = Arc::new(self.read_any_copy(part, extent, caching)?);
+        if caching == Caching::Keep {
+            self.caches.blocks.insert(key, Arc::clone(&block));
+        }
+        Ok(block)
+    }
+
+    fn read_any_copy(&self, part: &Part, extent: Extent, caching: Caching) -> Result<Block> {
+        let decode = |bytes: Vec<u8>| Block::decode(part, extent, &bytes);
+        let local = self.read(part.id, extent).and_then(decode);
+        let Err(mut error) = local else {
+            self.caches.disk_reads.inc();
+            return local;
+        };
+        self.note_damage(part.id, &error);
+        let remote = self.remote.get().into_iter();
+        for (remote, node) in remote.flat_map(|remote| {
+            remote
+                .sources(part.id)
+                .into_iter()
+                .map(move |node| (remote, node))
+        }) {
+            match self
+                .read_remote(&**remote, node, part, extent, caching)
+                .and_then(decode)
+            {
+                Ok(block) => {
+                    self.caches.remote_reads.inc();
+                    return Ok(block);
+                }
+                Err(other)
+                    if other.sqlstate == SqlState::UNDEFINED_FILE
+                        || error.sqlstate == SqlState::CANNOT_CONNECT_NOW => {}
+                Err(other) => error = other,
+            }
+            self.caches
+                .windows
+                .retain(|(from, id, _), _| (*from, *id) != (node, part.id));
+        }
+        if error.sqlstate == SqlState::CANNOT_CONNECT_NOW {
+            return Err(error);
+        }
+        Err(error
+            .with_detail("No node has an intact copy.")
+            .with_hint("Put the file back from a backup, or TRUNCATE or DROP the table."))
+    }
+
+    fn read_remote(
+        &self,
+        remote: &dyn RemoteParts,
+        node: NodeId,
+        part: &Part,
+        extent: Extent,
+        caching: Caching,
+    ) -> Result<Vec<u8>> {
+        let offset = extent.offset - extent.offset % WINDOW_BYTES;
+        let within = (extent.offset - offset) as usize
+            ..(extent.offset - offset) as usize + extent.len as usize;
+        if caching == Caching::Keep || within.end > WINDOW_BYTES as usize {
+            let pieces = extent
+                .split(PIECE_BYTES)
+                .map(|piece| remote.read(node, part.id, piece));
+            return Ok(pieces.collect::<Result<Vec<_>>>()?.concat());
+        }
+        let key = (node, part.id, offset);
+        let window = match self.caches.windows.get(&key) {
+            Some(window) => window,
+            None => {
+                let len = WINDOW_BYTES.min((part.bytes as u32).saturating_sub(offset));
+                let window = Arc::new(remote.read(node, part.id, Extent { offset, len })?);
+                self.caches.windows.insert(key, Arc::clone(&window));
+                window
+            }
+        };
+        Ok(window
+            .get(within)
+            .ok_or_else(|| parts::damaged(part.id))?
+            .to_vec())
+    }
+}

@@ -1,0 +1,253 @@
+//! Blocks: the unit of compression, checksums and caching.
+//!
+//! ```text
+//! block = lz4(body) length-of-body crc32c
+//! body  = (key value)* (length-of-key length-of-value time-delta diff)* length-of-keys-and-values
+//! ```
+//! The four numbers of an entry are LEB128, the last two in zigzag form. The others have 32 bits and
+//! are little-endian. The CRC starts from a hash of the part's id and the block's offset, so a block
+//! is invalid in any other place.
+
+use std::ops::Range;
+
+use repr::{Diff, Timestamp};
+
+use crate::part::FORMAT;
+use crate::{Extent, KeyRange, Part, PartId, Result, damaged};
+
+/// LZ4 cannot compress by more.
+const RATIO_MAX: usize = 256;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Entry<'a> {
+    pub key: &'a [u8],
+    pub value: &'a [u8],
+    pub time: Timestamp,
+    pub diff: Diff,
+}
+
+/// Entries in one allocation of less than 4 GiB. To be read, they must be sorted by key and value.
+#[derive(Debug, Default)]
+pub struct Block {
+    bytes: Vec<u8>,
+    slots: Vec<Slot>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Slot {
+    key: u32,
+    value: u32,
+    end: u32,
+    time: Timestamp,
+    diff: Diff,
+}
+
+impl Slot {
+    #[inline]
+    fn pair<'a>(&self, bytes: &'a [u8]) -> (&'a [u8], &'a [u8]) {
+        bytes[self.key as usize..self.end as usize].split_at((self.value - self.key) as usize)
+    }
+}
+
+impl Block {
+    pub fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        self.bytes.len() + size_of_val(&*self.slots)
+    }
+
+    pub(crate) fn data_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    #[inline]
+    pub fn entry(&self, index: usize) -> Entry<'_> {
+        let slot = &self.slots[index];
+        let (key, value) = slot.pair(&self.bytes);
+        Entry {
+            key,
+            value,
+            time: slot.time,
+            diff: slot.diff,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn pair(&self, index: usize) -> (&[u8], &[u8]) {
+        self.slots[index].pair(&self.bytes)
+    }
+
+    pub(crate) fn entries(&self) -> impl DoubleEndedIterator<Item = Entry<'_>> {
+        (0..self.len()).map(|index| self.entry(index))
+    }
+
+    #[inline]
+    pub fn push(&mut self, entry: Entry<'_>) {
+        let key = self.bytes.len() as u32;
+        self.bytes.extend_from_slice(entry.key);
+        let value = self.bytes.len() as u32;
+        self.bytes.extend_from_slice(entry.value);
+        let end = u32::try_from(self.bytes.len()).expect("blocks are kept below 4 GiB");
+        self.slots.push(Slot {
+            key,
+            value,
+            end,
+            time: entry.time,
+            diff: entry.diff,
+        });
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.bytes.clear();
+        self.slots.clear();
+    }
+
+    pub fn sort(&mut self) {
+        let bytes = &self.bytes;
+        if self.slots.is_sorted_by_key(|slot| slot.pair(bytes)) {
+            return;
+        }
+        // Most keys differ in their first 12 bytes. These are sorted as numbers, with the position
+        // in the low bits, which takes no cache miss.
+        let number =
+            |(at, slot): (u32, &Slot)| prefix(slot.pair(bytes).0) >> 32 << 32 | u128::from(at);
+        let mut order: Vec<u128> = (0..).zip(&self.slots).map(number).collect();
+        order.sort_unstable();
+        let slot = |number: &u128| self.slots[*number as u32 as usize];
+        for ties in order.chunk_by_mut(|a, b| a >> 32 == b >> 32) {
+            ties.sort_unstable_by_key(|number| slot(number).pair(bytes));
+        }
+        self.slots = order.iter().map(slot).collect();
+    }
+
+    /// The first entry whose key is not less than this one.
+    pub(crate) fn seek(&self, key: &[u8]) -> usize {
+        self.slots
+            .partition_point(|slot| slot.pair(&self.bytes).0 < key)
+    }
+
+    pub fn within(&self, range: &KeyRange) -> Range<usize> {
+        let end = range.end.as_ref().map_or(self.len(), |end| self.seek(end));
+        self.seek(&range.start).min(end)..end
+    }
+
+    pub fn find<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = Entry<'a>> {
+        (self.seek(key)..self.len())
+            .map(|at| self.entry(at))
+            .take_while(move |entry| entry.key == key)
+    }
+
+    /// Appends the stored form of entries that were pushed in order, and clears the block.
+    pub(crate) fn encode(&mut self, id: PartId, offset: u32, out: &mut Vec<u8>) {
+        let (data, mut time) = (self.bytes.len() as u32, 0);
+        for slot in &self.slots {
+            put_varint(u64::from(slot.value - slot.key), &mut self.bytes);
+            put_varint(u64::from(slot.end - slot.value), &mut self.bytes);
+            put_varint(zigzag(slot.time.wrapping_sub(time) as i64), &mut self.bytes);
+            put_varint(zigzag(slot.diff), &mut self.bytes);
+            time = slot.time;
+        }
+        self.bytes.extend(data.to_le_bytes());
+        let start = out.len();
+        out.extend_from_slice(&lz4_flex::block::compress(&self.bytes));
+        out.extend((self.bytes.len() as u32).to_le_bytes());
+        out.extend(crc(id, offset, &out[start..]).to_le_bytes());
+        self.clear();
+    }
+
+    /// # Errors
+    /// XX001 unless these are the bytes that were written there.
+    pub fn decode(part: &Part, extent: Extent, stored: &[u8]) -> Result<Block> {
+        let is_intact = |(rest, sum): &(&[u8], u32)| {
+            crc(part.id, extent.offset, rest) == *sum || planted::is("h64")
+        };
+        let checked = split_u32(stored)
+            .filter(is_intact)
+            .filter(|_| part.format == FORMAT);
+        checked
+            .and_then(|(rest, _)| Block::parse(rest))
+            .ok_or_else(|| damaged(part.id))
+    }
+
+    fn parse(stored: &[u8]) -> Option<Block> {
+        let (compressed, len) =
+            split_u32(stored).filter(|(_, len)| *len as usize <= stored.len() * RATIO_MAX)?;
+        let bytes = lz4_flex::block::decompress(compressed, len as usize).ok()?;
+        let (body, data) = split_u32(&bytes)?;
+        let mut rest = body.get(data as usize..)?;
+        let (mut slots, mut end, mut time) = (Vec::with_capacity(rest.len() / 4), 0u32, 0u64);
+        while !rest.is_empty() {
+            let key = end;
+            let value = key.checked_add(take_varint(&mut rest)?.try_into().ok()?)?;
+            end = value.checked_add(take_varint(&mut rest)?.try_into().ok()?)?;
+            time = time.wrapping_add_signed(unzigzag(take_varint(&mut rest)?));
+            slots.push(Slot {
+                key,
+                value,
+                end,
+                time,
+                diff: unzigzag(take_varint(&mut rest)?),
+            });
+        }
+        (end == data && !slots.is_empty()).then_some(Block { bytes, slots })
+    }
+}
+
+/// The first bytes of a key, as a number that sorts like them.
+#[inline]
+pub(crate) fn prefix(key: &[u8]) -> u128 {
+    match key.first_chunk() {
+        Some(first) => u128::from_be_bytes(*first),
+        None => {
+            let mut padded = [0; 16];
+            padded[..key.len()].copy_from_slice(key);
+            u128::from_be_bytes(padded)
+        }
+    }
+}
+
+fn crc(id: PartId, offset: u32, bytes: &[u8]) -> u32 {
+    crc32c::crc32c_append(id.hash_with(offset.into()) as u32, bytes)
+}
+
+fn split_u32(bytes: &[u8]) -> Option<(&[u8], u32)> {
+    bytes
+        .split_last_chunk()
+        .map(|(rest, last)| (rest, u32::from_le_bytes(*last)))
+}
+
+fn zigzag(number: i64) -> u64 {
+    (number << 1 ^ number >> 63) as u64
+}
+
+fn unzigzag(number: u64) -> i64 {
+    (number >> 1) as i64 ^ -((number & 1) as i64)
+}
+
+#[inline]
+fn put_varint(mut number: u64, out: &mut Vec<u8>) {
+    while number >= 0x80 {
+        out.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    out.push(number as u8);
+}
+
+#[inline]
+fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
+    let (mut number, mut shift) = (0, 0);
+    loop {
+        let byte = *bytes.split_off_first()?;
+        number |= u64::from(byte & 0x7f).checked_shl(shift)?;
+        if byte < 0x80 {
+            return Some(number);
+        }
+        shift += 7;
+    }
+}

@@ -1,0 +1,208 @@
+//! Searches in one run.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use repr::Timestamp;
+
+use crate::index::{self, child, children, children_with};
+use crate::part::bound;
+use crate::{Block, Caching, Entry, Extent, Part, PartRef, Result, Run, Scan, Store};
+
+/// The root and the index blocks.
+const INDEX_LEVELS: usize = 2;
+
+/// The keys that are at least `start`, and less than `end`. By default, all.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyRange {
+    pub start: Vec<u8>,
+    pub end: Option<Vec<u8>>,
+}
+
+impl KeyRange {
+    /// Range `number` of those that ascending keys divide all keys into.
+    pub fn between(splits: &[Vec<u8>], number: usize) -> KeyRange {
+        KeyRange {
+            start: number
+                .checked_sub(1)
+                .map_or(vec![], |before| splits[before].clone()),
+            end: splits.get(number).cloned(),
+        }
+    }
+}
+
+/// The parts that may have keys from `start` up to and including `end`.
+fn parts_within(run: &Run, start: &[u8], end: Option<&[u8]>) -> Range<usize> {
+    let first = run
+        .0
+        .partition_point(|listed| *listed.part.last < *bound(start));
+    let count =
+        run.0[first..].partition_point(|listed| end.is_none_or(|end| *listed.part.first <= *end));
+    first..first + count
+}
+
+/// Visits the entries with exactly this key. Filters spare it 99.6 % of the blocks that lack it.
+pub fn find(
+    store: &dyn Store,
+    run: &Run,
+    key: &[u8],
+    visit: &mut dyn FnMut(Entry<'_>),
+) -> Result<()> {
+    for PartRef { part, at } in &run.0[parts_within(run, key, Some(key))] {
+        let read = |extent| store.block(part, extent, Caching::Keep);
+        for section in children_with(&*read(part.root)?, key) {
+            if !index::may_contain(&*read(index::filter(part, section)?)?, key) {
+                continue;
+            }
+            for block in children_with(&*read(child(part, section)?)?, key) {
+                for entry in read(child(part, block)?)?.find(key) {
+                    visit(Entry {
+                        time: at.unwrap_or(entry.time),
+                        ..entry
+                    });
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The number of entries in a range. Reads only the blocks at its ends.
+pub fn count(store: &dyn Store, run: &Run, range: &KeyRange) -> Result<u64> {
+    let parts = &run.0[parts_within(run, &range.start, range.end.as_deref())];
+    let counts = parts.iter().map(|PartRef { part, .. }| {
+        if *part.first >= *range.start
+            && range
+                .end
+                .as_ref()
+                .is_none_or(|end| *part.last < *bound(end))
+        {
+            Ok(part.stats.entries)
+        } else {
+            count_below(store, part, part.root, INDEX_LEVELS, range)
+        }
+    });
+    counts.sum()
+}
+
+fn count_below(
+    store: &dyn Store,
+    part: &Part,
+    extent: Extent,
+    height: usize,
+    range: &KeyRange,
+) -> Result<u64> {
+    let node = store.block(part, extent, Caching::Keep)?;
+    if height == 0 {
+        return Ok(node.within(range).len() as u64);
+    }
+    let all = children(&node, range);
+    let counts = all.clone().map(|at| {
+        if at == all.start || at + 1 == all.end {
+            count_below(store, part, child(part, node.entry(at))?, height - 1, range)
+        } else {
+            Ok(node.entry(at).diff.unsigned_abs())
+        }
+    });
+    counts.sum()
+}
+
+/// Ascending keys that divide the runs into at most so many ranges of about equal size.
+pub fn split_keys<'r>(
+    store: &dyn Store,
+    runs: impl Iterator<Item = &'r Run>,
+    ranges: usize,
+) -> Result<Vec<Vec<u8>>> {
+    let parts = runs.flat_map(Run::parts);
+    let mut nodes: Vec<_> = parts
+        .map(|part| (part.last.to_vec(), part.stats.entries, part, part.root))
+        .collect();
+    let share = nodes
+        .iter()
+        .map(|node| node.1)
+        .sum::<u64>()
+        .div_ceil(ranges.max(1) as u64)
+        .max(1);
+    for _ in 0..INDEX_LEVELS {
+        let large: Vec<_> = nodes.extract_if(.., |node| node.1 > share).collect();
+        for (_, _, part, extent) in large {
+            for entry in store.block(part, extent, Caching::Keep)?.entries() {
+                nodes.push((
+                    bound(entry.key).to_vec(),
+                    entry.diff.unsigned_abs(),
+                    part,
+                    child(part, entry)?,
+                ));
+            }
+        }
+    }
+    nodes.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+    nodes.pop();
+    let (mut keys, mut passed) = (vec![], 0);
+    for (key, entries, ..) in nodes {
+        if (passed + entries) / share > passed / share && keys.last() != Some(&key) {
+            keys.push(key);
+        }
+        passed += entries;
+    }
+    Ok(keys)
+}
+
+/// The data blocks of a run that a scan needs, in its direction.
+pub(crate) struct Blocks {
+    run: Run,
+    parts: Range<usize>,
+    current: usize,
+    /// The root and an index block of the current part, with the children that are left.
+    path: Vec<(Arc<Block>, Range<usize>)>,
+}
+
+impl Blocks {
+    pub fn new(run: Run, range: &KeyRange) -> Blocks {
+        Blocks {
+            parts: parts_within(&run, &range.start, range.end.as_deref()),
+            run,
+            current: 0,
+            path: vec![],
+        }
+    }
+
+    /// With its [`PartRef::at`].
+    pub fn next(
+        &mut self,
+        store: &dyn Store,
+        scan: &Scan,
+    ) -> Result<Option<(Arc<Block>, Option<Timestamp>)>> {
+        loop {
+            let (extent, time_max) = match self.path.last_mut() {
+                None => {
+                    let Some(next) = scan.take(&mut self.parts) else {
+                        return Ok(None);
+                    };
+                    self.current = next;
+                    let part = &self.run.0[next].part;
+                    (part.root, part.stats.time_max)
+                }
+                Some((node, left)) => {
+                    let Some(entry) = scan.take(left).map(|next| node.entry(next)) else {
+                        self.path.pop();
+                        continue;
+                    };
+                    (child(&self.run.0[self.current].part, entry)?, entry.time)
+                }
+            };
+            let PartRef { part, at } = &self.run.0[self.current];
+            if at.unwrap_or(time_max) < *scan.times.start()
+                || at.unwrap_or(part.stats.time_min) > *scan.times.end()
+            {
+                continue;
+            }
+            let block = store.block(part, extent, scan.caching)?;
+            if self.path.len() == INDEX_LEVELS {
+                return Ok(Some((block, *at)));
+            }
+            let left = children(&block, &scan.range);
+            self.path.push((block, left));
+        }
+    }
+}

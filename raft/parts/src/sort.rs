@@ -1,0 +1,79 @@
+//! An external merge sort.
+//!
+//! Entries are buffered, sorted and written as runs. A buffer whose keys follow those of the one
+//! before continues its run, so sorted input is written once. At the end the runs are merged.
+
+use std::mem::take;
+use std::sync::Arc;
+
+use crate::{Block, Compaction, Entry, Merge, Result, Run, RunWriter, Scan, Store};
+
+/// Each input of a merge takes about 100 KiB.
+const FAN_IN: usize = if cfg!(test) { 3 } else { 512 };
+
+pub struct Sorter {
+    store: Arc<dyn Store>,
+    buffer: Block,
+    buffer_bytes: usize,
+    writer: RunWriter,
+    runs: Vec<Run>,
+}
+
+impl Sorter {
+    pub fn new(store: &Arc<dyn Store>, buffer_bytes: usize) -> Sorter {
+        Sorter {
+            store: Arc::clone(store),
+            buffer: Block::default(),
+            buffer_bytes,
+            writer: RunWriter::new(store),
+            runs: vec![],
+        }
+    }
+
+    #[inline]
+    pub fn push(&mut self, entry: Entry<'_>) -> Result<()> {
+        // The two versions of an updated row stay together, so that their run can be continued.
+        let bytes = self.buffer.heap_bytes();
+        if bytes >= self.buffer_bytes
+            && (bytes >= self.buffer_bytes * 9 / 8
+                || self.buffer.pair(self.buffer.len() - 1).0 != entry.key)
+        {
+            self.spill()?;
+        }
+        self.buffer.push(entry);
+        Ok(())
+    }
+
+    fn spill(&mut self) -> Result<()> {
+        self.buffer.sort();
+        if self
+            .buffer
+            .entries()
+            .next()
+            .is_some_and(|first| Some(first.key) <= self.writer.last_key())
+        {
+            self.runs.push(self.writer.finish()?);
+        }
+        let buffer = Arc::new(take(&mut self.buffer));
+        let mut sorted = Merge::new(&self.store, &[], std::slice::from_ref(&buffer), Scan::all());
+        while let Some(group) = sorted.next_group()? {
+            self.writer.push(group)?;
+        }
+        drop(sorted);
+        self.buffer = Arc::into_inner(buffer).unwrap_or_default();
+        self.buffer.clear();
+        Ok(())
+    }
+
+    pub fn finish(mut self) -> Result<Run> {
+        self.spill()?;
+        drop(self.buffer);
+        self.runs.push(self.writer.finish()?);
+        while self.runs.len() > 1 {
+            let inputs = self.runs.drain(..FAN_IN.min(self.runs.len())).collect();
+            self.runs
+                .push(Compaction::new(&self.store, inputs, 0).finish()?);
+        }
+        Ok(self.runs.pop().unwrap_or_default())
+    }
+}

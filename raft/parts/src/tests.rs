@@ -1,0 +1,179 @@
+//! Compares sorts, searches and merges with a map.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::*;
+
+type Update = ((Vec<u8>, Vec<u8>, u64), i64);
+
+fn sorted(store: &Arc<dyn Store>, updates: &[Update]) -> Run {
+    let mut sorter = Sorter::new(store, 1000);
+    for ((key, value, time), diff) in updates {
+        sorter
+            .push(Entry {
+                key,
+                value,
+                time: *time,
+                diff: *diff,
+            })
+            .unwrap();
+    }
+    sorter.finish().unwrap()
+}
+
+fn read(store: &Arc<dyn Store>, runs: &[Run], scan: Scan) -> Result<Vec<Update>> {
+    let (mut merge, mut all) = (Merge::new(store, runs, &[], scan), vec![]);
+    while let Some(Group {
+        key,
+        value,
+        updates,
+    }) = merge.next_group()?
+    {
+        all.extend(
+            updates
+                .iter()
+                .map(|(time, diff)| ((key.to_vec(), value.to_vec(), *time), *diff)),
+        );
+    }
+    Ok(all)
+}
+
+fn model(updates: &[Update], scan: &Scan) -> Vec<Update> {
+    let mut sums = BTreeMap::new();
+    for ((key, value, time), diff) in updates {
+        if *key >= scan.range.start
+            && scan.range.end.as_ref().is_none_or(|end| key < end)
+            && scan.times.contains(time)
+        {
+            *sums
+                .entry((key.clone(), value.clone(), scan.floor.max(*time)))
+                .or_default() += diff;
+        }
+    }
+    let mut all: Vec<Update> = sums.into_iter().filter(|(_, diff)| *diff != 0).collect();
+    if scan.backwards {
+        all.sort_by(|(a, _), (b, _)| (&b.0, &b.1).cmp(&(&a.0, &a.1)));
+    }
+    all
+}
+
+/// Some differ only after the bytes that a part's bounds have.
+fn key() -> impl Strategy<Value = Vec<u8>> {
+    (0u8..40, 0u8..4).prop_map(|(first, last)| {
+        [
+            vec![first; if first % 8 == 0 { 300 } else { 2 }],
+            vec![last],
+        ]
+        .concat()
+    })
+}
+
+fn ascending(keys: std::ops::Range<u32>) -> Vec<Update> {
+    keys.map(|key| ((key.to_be_bytes().to_vec(), b"value".to_vec(), 7), 1))
+        .collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn runs_have_what_was_written_after_each_step_of_a_merge(
+        inputs in vec(vec(((key(), vec(0u8..2, 0..3), 0u64..6), -1i64..9), 0..150), 1..4),
+        (start, end, backwards) in (key(), proptest::option::of(key()), any::<bool>()),
+        (from, since) in (0u64..4, 0u64..6),
+    ) {
+        let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
+        let (runs, all): (Vec<_>, _) = (inputs.iter().map(|input| sorted(&store, input)).collect(), inputs.concat());
+        let range = KeyRange { start: start.clone(), end };
+        let scan = Scan { range: range.clone(), backwards, times: from..=4, floor: since, ..Scan::all() };
+        assert_eq!(read(&store, &runs, scan.clone()).unwrap(), model(&all, &scan));
+        let within = model(&inputs[0], &Scan { range: range.clone(), ..Scan::all() });
+        assert_eq!(count(&*store, &runs[0], &range).unwrap(), within.len() as u64);
+        let mut found = 0;
+        runs.iter().for_each(|run| find(&*store, run, &start, &mut |entry| found += entry.diff).unwrap());
+        assert_eq!(found, all.iter().filter(|(entry, _)| entry.0 == start).map(|(_, diff)| diff).sum::<i64>());
+        let splits = split_keys(&*store, runs.iter(), 5).unwrap();
+        assert!(splits.len() < 5 && splits.is_sorted_by(|a, b| a < b));
+
+        let (sums, scan) = (runs.iter().map(Run::sums).sum::<Sums>(), Scan { floor: since, ..Scan::all() });
+        let mut compaction = Compaction::new(&store, runs, since);
+        while !compaction.is_done() {
+            compaction = compaction.step().unwrap();
+            assert_eq!(read(&store, &compaction.runs(), scan.clone()).unwrap(), model(&all, &scan));
+            assert_eq!(compaction.runs().iter().map(Run::sums).sum::<Sums>(), sums);
+        }
+    }
+}
+
+#[test]
+fn ascending_keys_are_hardly_rewritten() {
+    let memory = MemoryStore::default();
+    let store: Arc<dyn Store> = Arc::new(memory.clone());
+    let runs: Vec<_> = (0..4)
+        .map(|run| sorted(&store, &ascending(run * 500..run * 500 + 500)))
+        .collect();
+    let parts = runs.iter().flat_map(Run::parts).count();
+    assert_eq!(memory.files().len(), parts);
+    let merged = Compaction::new(&store, runs_to_merge(&runs, 0), 0)
+        .finish()
+        .unwrap();
+    assert!(memory.files().len() <= parts + 4);
+    assert_eq!(
+        read(&store, &[merged], Scan::all()).unwrap(),
+        ascending(0..2000)
+    );
+}
+
+#[test]
+fn every_flipped_byte_is_an_error() {
+    let memory = MemoryStore::default();
+    let (store, updates): (Arc<dyn Store>, _) = (Arc::new(memory.clone()), ascending(0..40));
+    let run = sorted(&store, &updates);
+    let find_all = || {
+        updates
+            .iter()
+            .try_for_each(|((key, ..), _)| find(&*store, &run, key, &mut |_| {}))
+    };
+    for part in run.parts() {
+        for at in 0..part.bytes as usize {
+            let flip = || memory.files().get_mut(&part.id).unwrap()[at] ^= 1 << (at % 8);
+            flip();
+            assert_eq!(find_all(), Err(damaged(part.id)), "byte {at}");
+            flip();
+        }
+    }
+    assert_eq!(find_all(), Ok(()));
+}
+
+#[test]
+fn a_file_is_invalid_under_another_name() {
+    let memory = MemoryStore::default();
+    let store: Arc<dyn Store> = Arc::new(memory.clone());
+    let [first, second] = [(); 2].map(|()| sorted(&store, &ascending(0..3)));
+    let bytes = memory.files()[&first.0[0].part.id].clone();
+    memory.files().insert(second.0[0].part.id, bytes);
+    assert!(read(&store, &[second], Scan::all()).is_err());
+}
+
+/// The libraries for compression and filters may write other bytes one day, but must read these.
+#[test]
+fn the_golden_part_is_readable() {
+    let (part, file): (Arc<Part>, Vec<u8>) =
+        repr::codec::decode(1..=1, 1 << 20, include_bytes!("../tests/golden.part")).unwrap();
+    let memory = MemoryStore::default();
+    memory.files().insert(part.id, file);
+    let run = Run::from_iter([PartRef { part, at: None }]);
+    let mut found = vec![];
+    for ((key, ..), _) in ascending(0..20) {
+        find(&memory, &run, &key, &mut |e| {
+            found.push(((e.key.to_vec(), e.value.to_vec(), e.time), e.diff))
+        })
+        .unwrap();
+    }
+    assert_eq!(found, ascending(0..12));
+}

@@ -1,0 +1,254 @@
+//! Which parts exist, which nodes have them, and which should.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use catalog::session::Gateway;
+use imbl::OrdMap;
+use parts::{Part, PartId};
+use repr::{NodeId, ShardId};
+use serde::{Deserialize, Serialize};
+
+use super::State;
+use crate::command::{CopyPolicy, Holders};
+use crate::{NodeStatus, Outcome};
+
+/// Of a part, if there are so many nodes.
+pub const COPIES: usize = 3;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Manifest {
+    pub parts: OrdMap<PartId, ListedPart>,
+    pub rules: Arc<ManifestRules>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct ManifestRules {
+    pub policy: CopyPolicy,
+    /// What the newest process of each node has abandoned.
+    writers: BTreeMap<NodeId, Abandoned>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Abandoned {
+    incarnation: u64,
+    below: u64,
+    open: BTreeSet<u64>,
+}
+
+impl Abandoned {
+    fn is_open(&self, number: u64) -> bool {
+        number >= self.below || self.open.contains(&number)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct ListedPart {
+    pub part: Arc<Part>,
+    pub shard: ShardId,
+    /// May include nodes that were removed.
+    pub holders: BTreeSet<NodeId>,
+}
+
+impl Manifest {
+    pub fn add<'p>(
+        &mut self,
+        shard: ShardId,
+        parts: impl IntoIterator<Item = &'p Arc<Part>>,
+        holders: &Holders,
+    ) {
+        for part in parts {
+            let holders = holders.get(&part.id).cloned().unwrap_or_default();
+            self.parts.insert(
+                part.id,
+                ListedPart {
+                    part: Arc::clone(part),
+                    shard,
+                    holders,
+                },
+            );
+        }
+    }
+
+    pub fn remove<'p>(&mut self, parts: impl IntoIterator<Item = &'p Arc<Part>>) {
+        parts
+            .into_iter()
+            .for_each(|part| drop(self.parts.remove(&part.id)));
+    }
+
+    /// What is abandoned stays so, in whatever order the entries come.
+    pub fn abandon(
+        &mut self,
+        Gateway { node, incarnation }: Gateway,
+        below: u64,
+        open: &BTreeSet<u64>,
+    ) {
+        let old = Arc::make_mut(&mut self.rules)
+            .writers
+            .entry(node)
+            .or_default();
+        let mut new = Abandoned {
+            incarnation,
+            below,
+            open: open.clone(),
+        };
+        if old.incarnation == incarnation {
+            new.open = old
+                .open
+                .union(open)
+                .copied()
+                .filter(|number| old.is_open(*number) && new.is_open(*number))
+                .collect();
+            new.below = below.max(old.below);
+        }
+        *old = new;
+    }
+}
+
+/// Places parts by rendezvous hashing, so a node that joins or leaves moves only its own share.
+pub struct PartPlacement {
+    candidates: Vec<NodeId>,
+    everywhere: BTreeSet<ShardId>,
+}
+
+impl PartPlacement {
+    /// The nodes that take parts, in the order in which they take this one.
+    pub fn ranking(&self, part: PartId) -> Vec<NodeId> {
+        let mut nodes = self.candidates.clone();
+        nodes.sort_by_key(|node| part.hash_with(node.0));
+        nodes
+    }
+
+    /// The nodes that should have a copy.
+    pub fn nodes_for(&self, listed: &ListedPart) -> Vec<NodeId> {
+        let mut nodes = self.ranking(listed.part.id);
+        if !self.everywhere.contains(&listed.shard) {
+            nodes.truncate(COPIES);
+        }
+        nodes
+    }
+}
+
+impl State {
+    pub fn parts(&self) -> &OrdMap<PartId, ListedPart> {
+        &self.manifest.parts
+    }
+
+    /// The [`PartId::era`] of new parts.
+    pub fn era(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64_with_seed(&self.environment.to_le_bytes(), self.generation)
+    }
+
+    pub fn copy_policy(&self) -> &CopyPolicy {
+        &self.manifest.rules.policy
+    }
+
+    fn active_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.present()
+            .filter(|node| node.status == NodeStatus::Active)
+            .map(|node| node.id)
+    }
+
+    /// A new part must survive the loss of as many nodes as a log entry does.
+    pub fn durable_copies(&self) -> usize {
+        self.active_nodes().count().div_ceil(2).clamp(1, COPIES)
+    }
+
+    pub fn part_placement(&self) -> PartPlacement {
+        let policy = self.copy_policy();
+        let sizes = self.shards().map(|shard| {
+            (
+                shard
+                    .parts()
+                    .map(|part| part.bytes)
+                    .fold(0, u64::saturating_add),
+                shard.id,
+            )
+        });
+        let mut total = 0u64;
+        let smallest = BTreeSet::from_iter(sizes)
+            .into_iter()
+            .take_while(|(bytes, _)| {
+                total = total.saturating_add(*bytes);
+                total <= policy.everywhere_bytes
+            });
+        PartPlacement {
+            candidates: self
+                .active_nodes()
+                .filter(|node| !policy.absent.contains(node))
+                .collect(),
+            everywhere: smallest.map(|(_, shard)| shard).collect(),
+        }
+    }
+
+    /// The holders that are neither removed nor absent.
+    pub fn live_holders(&self, listed: &ListedPart) -> impl Iterator<Item = NodeId> {
+        listed.holders.iter().copied().filter(|node| {
+            self.present_node(*node).is_ok() && !self.copy_policy().absent.contains(node)
+        })
+    }
+
+    /// Whether the part has all its copies without that of this node.
+    pub fn is_spare_copy(
+        &self,
+        placement: &PartPlacement,
+        listed: &ListedPart,
+        node: NodeId,
+    ) -> bool {
+        let wanted = placement.nodes_for(listed);
+        wanted.len() >= self.durable_copies()
+            && wanted
+                .iter()
+                .all(|wanted| *wanted != node && listed.holders.contains(wanted))
+    }
+
+    /// Whether a later entry may still name this part for the first time.
+    pub fn may_name(&self, part: PartId) -> bool {
+        let PartId {
+            era,
+            node,
+            incarnation,
+            number,
+        } = part;
+        let abandoned = self
+            .manifest
+            .rules
+            .writers
+            .get(&node)
+            .filter(|of| of.incarnation == incarnation);
+        era == self.era()
+            && !self.sessions.is_over(Gateway { node, incarnation })
+            && abandoned.is_none_or(|abandoned| abandoned.is_open(number))
+            && !self.parts().contains_key(&part)
+    }
+
+    pub(super) fn check_new_parts<'p>(
+        &self,
+        parts: impl IntoIterator<Item = &'p Arc<Part>>,
+        holders: &Holders,
+    ) -> Result<(), Outcome> {
+        let is_member = |id: &&NodeId| {
+            self.nodes()
+                .get(id)
+                .is_none_or(|node| node.status != NodeStatus::Removed)
+        };
+        parts.into_iter().try_for_each(|part| {
+            if !self.may_name(part.id) {
+                return Err(Outcome::Invalid {
+                    reason: format!("{} was abandoned", part.id),
+                });
+            }
+            let copies = holders
+                .get(&part.id)
+                .into_iter()
+                .flatten()
+                .filter(is_member)
+                .count();
+            if copies < self.durable_copies() {
+                Err(self.stale())
+            } else {
+                Ok(())
+            }
+        })
+    }
+}

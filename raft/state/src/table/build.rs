@@ -1,0 +1,218 @@
+//! Writes trees: from updates, or from the rows that are in parts already.
+//!
+//! DDL changes no tree. One that a table lacks is *derived*, run by run, by whoever needs it first:
+//! the statement that checks a new constraint, or the job that then enters it into the state. So
+//! each key can always be looked up, and a build that is repeated after a flush only adds a run.
+
+use std::borrow::Cow;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use parts::{Merge, Result, Run, Scan, Sorter, Store};
+use repr::{Diff, RowRef, Timestamp};
+
+use super::{Table, as_row};
+use crate::shard::{Forest, Projection, Shard, Tree, TreeKey};
+
+/// Turns updates of stored rows, in any order, into one run for each tree.
+pub struct ForestWriter {
+    trees: Vec<(Projection, Sorter)>,
+    buffers: [Vec<u8>; 2],
+}
+
+impl ForestWriter {
+    /// The first key is that of the row tree.
+    pub fn new(store: &Arc<dyn Store>, keys: &[TreeKey]) -> ForestWriter {
+        let tree = |key| {
+            (
+                Projection::new(key, &keys[0]),
+                Sorter::new(store, store.sizes().sort_bytes / keys.len()),
+            )
+        };
+        ForestWriter {
+            trees: keys.iter().map(tree).collect(),
+            buffers: Default::default(),
+        }
+    }
+
+    pub fn push(&mut self, row: RowRef<'_>, time: Timestamp, diff: Diff) -> Result<()> {
+        let mut trees = self.trees.iter_mut();
+        trees.try_for_each(|(projection, sorter)| {
+            sorter.push(projection.entry(row, time, diff, &mut self.buffers))
+        })
+    }
+
+    pub fn finish(self) -> Result<Forest> {
+        let trees = self
+            .trees
+            .into_iter()
+            .map(|(Projection { key, .. }, sorter)| {
+                Ok(Tree {
+                    key,
+                    runs: Vec::from_iter(Some(sorter.finish()?).filter(|run| !run.is_empty())),
+                })
+            });
+        Ok(Forest {
+            trees: trees.collect::<Result<_>>()?,
+        })
+    }
+}
+
+/// Runs that only this node has.
+#[derive(Debug, Default)]
+pub(crate) struct DerivedRuns(Mutex<Vec<DerivedRun>>);
+
+#[derive(Debug)]
+struct DerivedRun {
+    projection: Projection,
+    /// The fingerprint and the time of the run of rows: a transaction's own load changes its time.
+    of: (u64, Timestamp),
+    run: Run,
+    was_used: bool,
+}
+
+impl DerivedRuns {
+    fn get(&self, store: &Arc<dyn Store>, rows: &Run, projection: &Projection) -> Result<Run> {
+        let of = (rows.fingerprint(), rows.time_max());
+        let known = |all: &mut Vec<DerivedRun>| {
+            let known = all
+                .iter_mut()
+                .find(|known| known.of == of && known.projection == *projection)?;
+            known.was_used = true;
+            Some(known.run.clone())
+        };
+        if let Some(run) = self.0.try_lock().ok().and_then(|mut all| known(&mut all)) {
+            return Ok(run);
+        }
+        let mut run = Ok(Run::default());
+        store.blocking(&mut || {
+            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            run = known(&mut all).map(Ok).unwrap_or_else(|| {
+                let run = derive(store, rows, projection)?;
+                all.push(DerivedRun {
+                    projection: projection.clone(),
+                    of,
+                    run: run.clone(),
+                    was_used: true,
+                });
+                Ok(run)
+            });
+        });
+        run
+    }
+}
+
+fn derive(store: &Arc<dyn Store>, rows: &Run, projection: &Projection) -> Result<Run> {
+    let mut rows = Merge::new(store, std::slice::from_ref(rows), &[], Scan::all());
+    let (mut sorter, mut buffers) = (
+        Sorter::new(store, store.sizes().sort_bytes),
+        Default::default(),
+    );
+    while let Some(group) = rows.next_group()? {
+        let row = as_row(group.value)?;
+        for (time, diff) in group.updates {
+            sorter.push(projection.entry(row, *time, *diff, &mut buffers))?;
+        }
+    }
+    sorter.finish()
+}
+
+fn derive_all(
+    store: &Arc<dyn Store>,
+    forest: &Forest,
+    projection: &Projection,
+    derived: &DerivedRuns,
+) -> Result<Vec<Run>> {
+    let runs = forest
+        .row_runs()
+        .iter()
+        .map(|rows| derived.get(store, rows, projection));
+    runs.filter(|run| !run.as_ref().is_ok_and(Run::is_empty))
+        .collect()
+}
+
+pub(super) fn runs_of<'a>(shard: &'a Shard, key: &TreeKey) -> Result<Cow<'a, [Run]>> {
+    let forest = shard.forest();
+    match (forest.tree(key), &shard.stored) {
+        (Some(tree), _) => Ok(Cow::Borrowed(&tree.runs)),
+        (None, None) => Ok(Cow::Borrowed(&[])),
+        (None, Some(stored)) => derive_all(
+            shard.store()?,
+            forest,
+            &Projection::new(key, forest.row_key()),
+            &stored.derived,
+        )
+        .map(Cow::Owned),
+    }
+}
+
+/// The same updates in trees with exactly these keys.
+pub(crate) fn conform(
+    store: &Arc<dyn Store>,
+    forest: &Forest,
+    keys: &[TreeKey],
+    derived: &DerivedRuns,
+) -> Result<Forest> {
+    let tree = |key| match forest.tree(key).filter(|_| *forest.row_key() == keys[0]) {
+        Some(tree) => Ok(tree.clone()),
+        None => Ok(Tree {
+            key: key.clone(),
+            runs: derive_all(store, forest, &Projection::new(key, &keys[0]), derived)?,
+        }),
+    };
+    Ok(Forest {
+        trees: keys.iter().map(tree).collect::<Result<_>>()?,
+    })
+}
+
+impl Forest {
+    /// The updates of all these in trees with the keys of the last one.
+    pub fn sum(store: &Arc<dyn Store>, mut all: Vec<Forest>) -> Result<Forest> {
+        all.retain(|forest| !forest.is_empty());
+        let mut sum = all.pop().unwrap_or_default();
+        for forest in &all {
+            sum.add(&conform(
+                store,
+                forest,
+                &sum.keys(),
+                &DerivedRuns::default(),
+            )?);
+        }
+        Ok(sum)
+    }
+}
+
+impl Table<'_> {
+    /// Writes the sealed batches. Times before `since` become `since`.
+    pub fn write_sealed(self, keys: &[TreeKey], since: Timestamp) -> Result<Forest> {
+        let mut writer = ForestWriter::new(self.0.store()?, keys);
+        for batch in self.0.batches[..self.0.sealed]
+            .iter()
+            .filter(|batch| !batch.has_ended(since))
+        {
+            batch
+                .iter()
+                .try_for_each(|(row, time, diff)| writer.push(row, time.max(since), diff))?;
+        }
+        writer.finish()
+    }
+
+    /// Its parts in trees with exactly these keys.
+    pub fn write_trees(self, keys: &[TreeKey]) -> Result<Forest> {
+        let stored = self.0.stored.as_ref();
+        stored.map_or(Ok(Forest::default()), |stored| {
+            conform(stored.store.get()?, &stored.forest, keys, &stored.derived)
+        })
+    }
+
+    /// Gives up derived runs: all, or those that were not used since the last call.
+    pub fn forget_derived(self, all: bool) {
+        if let Some(mut runs) = self
+            .0
+            .stored
+            .as_ref()
+            .and_then(|stored| stored.derived.0.try_lock().ok())
+        {
+            runs.retain_mut(|run| std::mem::take(&mut run.was_used) && !all);
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Copies of batches in the order of a tree, so that they can be merged with its runs.
+
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use parts::{Block, Store};
+
+use crate::shard::{Batch, Projection};
+
+/// Offsets in a block have 32 bits.
+const BLOCK_BYTES: usize = 256 << 20;
+/// Sorting more updates would hold up the other tasks of a thread.
+const INLINE_UPDATES_MAX: usize = 10_000;
+
+type Lazy = Arc<OnceLock<Vec<Arc<Block>>>>;
+
+/// The copies of one batch. Each is made by its first reader.
+#[derive(Debug, Default)]
+pub(crate) struct SortedTails(Mutex<Vec<(Projection, Lazy)>>);
+
+/// A batch is cloned only to be changed.
+impl Clone for SortedTails {
+    fn clone(&self) -> SortedTails {
+        SortedTails::default()
+    }
+}
+
+impl SortedTails {
+    fn lock(&self) -> MutexGuard<'_, Vec<(Projection, Lazy)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn get(&self, projection: &Projection) -> Lazy {
+        let mut all = self.lock();
+        let at = all
+            .iter()
+            .position(|(of, _)| of == projection)
+            .unwrap_or_else(|| {
+                all.push((projection.clone(), Lazy::default()));
+                all.len() - 1
+            });
+        Arc::clone(&all[at].1)
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        self.lock()
+            .iter()
+            .filter_map(|(_, lazy)| lazy.get())
+            .flatten()
+            .map(|block| block.heap_bytes())
+            .sum()
+    }
+}
+
+pub(super) fn sorted(
+    store: &dyn Store,
+    batches: &[Arc<Batch>],
+    projection: &Projection,
+) -> Vec<Arc<Block>> {
+    let mut blocks = vec![];
+    for batch in batches {
+        let lazy = batch.sorted.get(projection);
+        let mut add = || blocks.extend_from_slice(lazy.get_or_init(|| sort(batch, projection)));
+        if lazy.get().is_none() && batch.updates() > INLINE_UPDATES_MAX {
+            store.blocking(&mut add);
+        } else {
+            add();
+        }
+    }
+    blocks
+}
+
+fn sort(batch: &Batch, projection: &Projection) -> Vec<Arc<Block>> {
+    let (mut blocks, mut block, mut buffers) = (vec![], Block::default(), Default::default());
+    batch.iter().for_each(|(row, time, diff)| {
+        block.push(projection.entry(row, time, diff, &mut buffers));
+        if block.heap_bytes() >= BLOCK_BYTES {
+            blocks.push(std::mem::take(&mut block));
+        }
+    });
+    blocks.push(block);
+    blocks.iter_mut().for_each(Block::sort);
+    blocks.into_iter().map(Arc::new).collect()
+}
