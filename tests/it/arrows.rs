@@ -41,6 +41,8 @@ const HEAVY: &[(&str, &[&str])] = &[
 
 /// Crates that must not see these at all, because they decide and never act.
 const PURE: &[&str] = &[
+    "sort_key",
+    "parts",
     "repr",
     "plan",
     "once",

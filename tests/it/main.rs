@@ -55,6 +55,7 @@ mod keys;
 mod lagging;
 mod level_2_types;
 mod limits;
+mod loads;
 mod locks;
 mod login;
 mod manual;

@@ -19,7 +19,8 @@ fn records_hold() {
 #[test]
 #[ignore = "slow"]
 fn records_hold_with_tables_in_parts() {
-    run_files(false, &["--tail-bytes", "256"]);
+    let part_reads = run_files(false, &["--tail-bytes", "256"]);
+    assert!(part_reads > 0.0);
 }
 
 #[test]
@@ -28,16 +29,20 @@ fn records_hold_as_maintained_views() {
     run_files(true, &[]);
 }
 
-fn run_files(maintained: bool, flags: &[&str]) {
-    let mut wrong = vec![];
+/// Returns the number of blocks that were read from parts.
+fn run_files(maintained: bool, flags: &[&str]) -> f64 {
+    let (mut wrong, mut part_reads) = (vec![], 0.0);
     for path in files() {
         let name = path.file_name().expect("a name").to_string_lossy();
-        let count = run_file(&path, &name, maintained, flags);
+        let node = Node::start_with(|launch| launch.args(flags));
+        let count = run_file(&node, &path, &name, maintained);
+        part_reads += node.server.metrics().expect("metrics")[r#"clusterd_part_block_reads_total{source="disk"}"#];
         if count.failed > 0 || count.passed == 0 || count.unsupported > unsupported_max(&name) {
             wrong.push(format!("{name}: {count}"));
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+    part_reads
 }
 
 fn files() -> Vec<PathBuf> {
@@ -55,14 +60,11 @@ fn files() -> Vec<PathBuf> {
     files
 }
 
-fn run_file(path: &Path, name: &str, maintained: bool, flags: &[&str]) -> Count {
+fn run_file(node: &Node, path: &Path, name: &str, maintained: bool) -> Count {
     let text = std::fs::read_to_string(path).expect(name);
     let records = records(&text, Server::Clusterd).expect(name);
     let exceptions = exceptions(EXCEPTIONS).expect("exceptions.txt");
-    let (node, mut count) = (
-        Node::start_with(|launch| launch.args(flags)),
-        Count::default(),
-    );
+    let mut count = Count::default();
     run(async {
         let target = node.server.target();
         let counted = slt::run::file(&target, name, &records, &exceptions, 0, maintained);

@@ -122,6 +122,15 @@ pub(super) async fn alter(
     add_ops(session, ops, point, has_new_dataflow)?;
     if let Some(checks) = &checks {
         block_in_place(|| checks::check_rows(session, checks, point))?;
+        let own = session.txn.view(point).0;
+        if let Some(shard) = catalog
+            .item(plan.id)
+            .and_then(|item| own.shard(item.shard()?))
+            .filter(|shard| shard.has_parts())
+        {
+            node::maintenance::add_trees(&session.adapter.env, shard.id, &own.wanted_trees(shard))
+                .await?;
+        }
     }
     if session.txn.block == Block::Auto {
         session.txn.scratch = None;

@@ -17,6 +17,7 @@ mod create_as;
 mod external;
 mod function;
 mod ingest;
+pub mod large_index;
 mod readers;
 mod replace;
 mod replacement;
@@ -310,13 +311,22 @@ fn catalog_ops(
             let mut after = Catalog::clone(catalog);
             after.items.extend(view.iter().cloned());
             let mut ops = readers::update_ops(catalog, view, &BTreeSet::new(), &maker)?;
-            let item = plan_index(
+            let mut item = plan_index(
                 &after,
                 create.item.clone(),
                 create.on,
                 &create.keys,
                 &PlanOptions::new(&session.cancel),
             )?;
+            let point =
+                executor::transaction::snapshot::known_point(&session.adapter, &session.txn);
+            let adapted = large_index::adapt_new(
+                &session.adapter,
+                session.txn.view(&point).0,
+                &mut item,
+                create.names_cluster,
+            )?;
+            session.messages.planner_notices(adapted.as_slice());
             session
                 .messages
                 .planner_notices(&cost_notices(catalog, &item));
@@ -630,15 +640,27 @@ fn plan_index(
     keys: &[ScalarExpr],
     maker: &PlanOptions<'_>,
 ) -> Result<Item> {
+    let is_unarranged = optimizer::access::catalog::is_unarranged(catalog, &item);
     let ItemKind::Index(index) = &mut item.kind else {
         return Err(SqlError::internal("not an index"));
     };
     let types = column_types(catalog, on)
         .ok_or_else(|| SqlError::internal("an index on something without columns"))?;
-    let mir = Mir::Get {
-        id: plan::mir::Id::Global(on),
-        types: types.clone(),
-        keys: vec![],
+    let mir = if is_unarranged {
+        let error = SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "the index is kept only on disk",
+        );
+        Mir::Constant {
+            rows: Err(error),
+            types: types.clone(),
+        }
+    } else {
+        Mir::Get {
+            id: plan::mir::Id::Global(on),
+            types: types.clone(),
+            keys: vec![],
+        }
     };
     let spec = ExportSpec::Index {
         id: item.id,

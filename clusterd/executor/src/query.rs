@@ -10,6 +10,7 @@ pub mod past;
 pub(crate) mod read;
 mod read_set;
 mod relations;
+mod search;
 mod spill;
 pub mod view;
 pub mod written;
@@ -634,7 +635,7 @@ async fn rows_within(
         }
         None => own_view(&session.txn, point),
     };
-    match bound.path {
+    match search::with_search(&view.state, bound.path) {
         BoundPath::Constant { rows } => Ok(Answer::Memory(rows?)),
         BoundPath::Table {
             table,

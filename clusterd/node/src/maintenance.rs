@@ -18,7 +18,7 @@ use repr::SqlError;
 use state::command::PartOp;
 use state::{Command, Outcome};
 
-pub use merge::{build_trees, lacking_trees};
+pub use merge::{add_trees, build_trees, lacking_trees};
 
 use crate::env::Env;
 

@@ -162,6 +162,10 @@ impl Leader {
                 examined: catalog.level,
             }];
         }
+        let outgrown = ddl::large_index::drop_outgrown_arrangements(&self.adapter, state);
+        if !outgrown.is_empty() {
+            return outgrown;
+        }
         let unread = self.seen.unread(state);
         if !unread.is_empty() {
             return unread.into_iter().map(CatalogOp::ForgetDataflow).collect();

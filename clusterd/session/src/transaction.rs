@@ -161,6 +161,7 @@ pub struct ShardWrites {
 
 impl ShardWrites {
     pub fn into_write(self, shard: ShardId) -> Write {
+        assert!(self.loads.is_empty(), "loads are taken first");
         Write {
             shard,
             updates: consolidate(self.updates),

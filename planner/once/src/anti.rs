@@ -309,6 +309,9 @@ impl<'q> Query<'q> {
                 return Ok(false);
             }
         };
-        Ok(rows.saturating_mul(WORTH) <= self.env.relations.size(than)?)
+        Ok(
+            rows.saturating_mul(WORTH * self.env.relations.random_cost(than))
+                <= self.env.relations.size(than)?,
+        )
     }
 }

@@ -32,6 +32,8 @@ pub(super) struct Side {
     pub rows: f64,
     /// Rows that have to be read for that.
     pub scanned: f64,
+    /// See [`crate::Relations::random_cost`].
+    pub random_cost: f64,
     /// The rows of the stored relation that it reads, if it does no more than that.
     pub stored: Option<f64>,
     /// The classes that it has a member of, with how many different values that has; ascending.
@@ -187,7 +189,7 @@ fn step(side: &Side, rows: f64, known: &[(usize, f64)], domain: &dyn Fn(usize) -
             .clamp(1.0, side.scanned.max(1.0));
         // What is found for a key, before the input's own filter.
         let found = side.scanned / values;
-        let cost = rows * FIND + rows * found * JUMP + joined * JOIN;
+        let cost = rows * FIND * side.random_cost + rows * found * JUMP + joined * JOIN;
         if cost < best.cost {
             best.cost = cost;
             best.way = AccessMethod::Find {
@@ -205,6 +207,7 @@ mod tests {
 
     fn side(rows: f64, scanned: f64, classes: &[(usize, f64)], indexes: &[&[usize]]) -> Side {
         Side {
+            random_cost: 1.0,
             rows,
             scanned,
             stored: Some(scanned),

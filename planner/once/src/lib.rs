@@ -107,6 +107,11 @@ pub trait Relations {
         vec![]
     }
 
+    /// How many times as much a random read costs as it would in memory, relative to a scan.
+    fn random_cost(&self, _id: GlobalId) -> u64 {
+        1
+    }
+
     /// Opens an index.
     ///
     /// # Errors
@@ -187,6 +192,11 @@ pub trait OpenIndex: Sync {
     /// # Errors
     /// As above.
     fn count(&self, between: &KeyRange) -> Result<u64, SqlError>;
+
+    /// Whether the rows are stored in this order, so that a range takes no random reads.
+    fn is_clustered(&self) -> bool {
+        false
+    }
 
     /// Shows them in order, or backwards.
     ///

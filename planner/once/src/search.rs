@@ -53,10 +53,19 @@ impl<'m> ColumnConstraints<'m> {
             let (Some(func), (column, value, ty)) = (name, found) else {
                 continue;
             };
-            if column >= block.input_arity || value.is_null() || !exact(ty) {
+            let is_number = matches!(
+                ty,
+                SqlType::Numeric(_) | SqlType::Float32 | SqlType::Float64
+            );
+            if column >= block.input_arity || value.is_null() || !(exact(ty) || is_number) {
                 continue;
             }
             match func.name() {
+                // 1.0 and 1.00 are different keys, but have one place in the order.
+                "eq" if is_number => {
+                    known.from.insert(column, Bound::Included(value));
+                    known.to.insert(column, Bound::Included(value)).map(drop)
+                }
                 "eq" => known.equal.insert(column, value).map(drop),
                 // psql looks for names with such patterns.
                 "regex_match" => only_match(value)
@@ -238,6 +247,11 @@ impl<'q> Query<'q> {
             let by = relations.open(id, &index)?;
             let keys = known.between(&index, equal, false);
             let rows = by.count(&keys)?;
+            let rows = if by.is_clustered() {
+                rows / WORTH * 2
+            } else {
+                rows.saturating_mul(relations.random_cost(id))
+            };
             if best.as_ref().is_none_or(|(least, _)| rows < *least) {
                 best = Some((rows, Source::KeyRange { by, keys }));
             }
@@ -277,7 +291,10 @@ impl<'q> Query<'q> {
             }
             rows = (rows * found).checked_div(counted).unwrap_or(0);
         }
-        Ok(Some((rows, Source::IndexLookup { by, keys })))
+        Ok(Some((
+            rows.saturating_mul(self.env.relations.random_cost(id)),
+            Source::IndexLookup { by, keys },
+        )))
     }
 }
 

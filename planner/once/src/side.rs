@@ -100,6 +100,10 @@ impl Query<'_> {
             scanned,
             stored,
             classes: vec![],
+            random_cost: match &from {
+                From::Relation(id, _) => self.env.relations.random_cost(*id) as f64,
+                From::Rows(_) => 1.0,
+            },
             unique: (0..classes.members.len()).filter(is_unique).collect(),
             indexes: indexes
                 .iter()

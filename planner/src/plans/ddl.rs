@@ -184,6 +184,8 @@ pub struct CreateIndexPlan {
     pub on: GlobalId,
     /// Over the columns of `on`.
     pub keys: Vec<ScalarExpr>,
+    /// It has IN CLUSTER.
+    pub names_cluster: bool,
     /// With a WHERE clause: all rules of the relation from now on.
     pub rules: Option<Vec<Rule>>,
     pub notices: Vec<Notice>,

@@ -306,6 +306,7 @@ fn explain_item(
                     on: index.on,
                     keys,
                     rules: None,
+                    names_cluster: true,
                     notices: vec![],
                 },
             )))

@@ -25,6 +25,10 @@ use std::sync::{Arc, OnceLock};
 
 type Rows = Vec<(Row, Diff)>;
 
+/// A lookup in parts searches several blocks. If they are not cached, it also decompresses one.
+const CACHED_RANDOM_COST: u64 = 2;
+const COLD_RANDOM_COST: u64 = 16;
+
 pub(crate) struct GatewayRelations<'a> {
     session: &'a Session,
     view: &'a TableView,
@@ -231,6 +235,19 @@ impl once::Relations for GatewayRelations<'_> {
         keys.chain(indexes).filter(is_built).collect()
     }
 
+    fn random_cost(&self, id: GlobalId) -> u64 {
+        let cache_bytes = self.session.adapter.env.files().config().cache_bytes;
+        match self
+            .shard_of(id)
+            .and_then(|shard| self.view.state.shard(shard))
+            .filter(|shard| shard.has_parts())
+        {
+            None => 1,
+            Some(shard) if shard.bytes() <= cache_bytes => CACHED_RANDOM_COST,
+            Some(_) => COLD_RANDOM_COST,
+        }
+    }
+
     fn open<'a>(
         &'a self,
         id: GlobalId,
@@ -355,6 +372,14 @@ impl OpenIndex for TableIndex<'_> {
             _ => self.ordered()?.find(&key.unpack(), take)?,
         }
         result
+    }
+
+    fn is_clustered(&self) -> bool {
+        self.shard
+            .forest()
+            .row_key()
+            .columns()
+            .starts_with(&self.columns)
     }
 
     fn count(&self, between: &KeyRange) -> std::result::Result<u64, SqlError> {

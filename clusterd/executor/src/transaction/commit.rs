@@ -62,17 +62,25 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     }
     checks.extend(locks_held(session));
     checks.extend(rights_check(&session.context, &session.txn));
-    checks.extend(load::take_loads(session)?);
+    let loads = load::take_loads(session)?;
+    let has_loads = !loads.is_empty();
+    checks.extend(loads);
     let bulks = session.txn.take_bulks();
     let _staging = (!bulks.is_empty()).then(|| session.cancel.commit());
     if !bulks.is_empty() {
         Box::pin(send_bulks(session, &bulks)).await?;
     }
-    let sent = session.txn.sent_ahead.take();
-    let sent = sent.unwrap_or_else(|| SentAhead {
-        token: next_token(session),
-        chunks: 0,
-    });
+    let sent = match session.txn.sent_ahead.take() {
+        Some(sent) => sent,
+        None if has_loads => SentAhead {
+            token: Box::pin(stage::staging_token(session)).await,
+            chunks: 0,
+        },
+        None => SentAhead {
+            token: next_token(session),
+            chunks: 0,
+        },
+    };
     // Sorting a million rows would block other sessions on this thread.
     let writes = if session.txn.write_bytes > CHUNK_BYTES {
         host::block_in_place(|| session.txn.take_writes())

@@ -63,7 +63,7 @@ pub fn begin(
         checked_at: point.ts,
         holders: Holders::new(),
         _lease: (txn.block == Block::Auto)
-            .then(|| ReadLease::new(&adapter.leases, key.number, point.ts)),
+            .then(|| Arc::new(ReadLease::new(&adapter.leases, key.number, point.ts))),
     });
     txn.view(point).0.load_writer(shard, truncate)
 }
@@ -216,6 +216,10 @@ pub(super) fn take_loads(session: &mut Session) -> Result<Vec<Check>> {
         return Ok(vec![]);
     }
     let point = known_point(&session.adapter, &session.txn);
+    let (latest, me) = (
+        session.adapter.env.storage().view(),
+        *session.context.session(),
+    );
     let (state, txn) = (Arc::clone(session.txn.view(&point).0), &mut session.txn);
     let knows_tables = txn.scratch.is_some() || txn.catalog_ops.is_empty();
     let checked_at = txn
@@ -226,7 +230,10 @@ pub(super) fn take_loads(session: &mut Session) -> Result<Vec<Check>> {
     let mut checks = vec![];
     for (&shard, writes) in &mut txn.writes {
         let has_parts = state.shard(shard).is_some_and(|shard| shard.has_parts());
+        // A load that deletes conflicts with all locked rows.
+        let is_unlocked = latest.locks_in_the_way(&me, shard, true, &[]).is_empty();
         if knows_tables
+            && is_unlocked
             && state.may_have_parts(shard)
             && bytes_of(&writes.updates) > files.config().load_bytes(has_parts)
         {

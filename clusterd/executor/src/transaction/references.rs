@@ -307,7 +307,11 @@ fn depend_on(
     } else {
         // Others do not know the foreign key yet, so they do not tell which keys they remove.
         let (shard, space) = link.key_space();
-        txn.reads.keys.insert((shard, space, key.clone()));
+        if txn.loads.is_some() {
+            txn.reads.shards.insert(shard);
+        } else {
+            txn.reads.keys.insert((shard, space, key.clone()));
+        }
     }
 }
 

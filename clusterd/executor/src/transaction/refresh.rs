@@ -83,7 +83,13 @@ fn move_to(session: &mut Session, mut new: ReadPoint) -> Result<(), RefreshError
         new.state = Arc::clone(&old.state);
     }
     if let Some(scratch) = &mut txn.scratch {
-        *scratch = Arc::new(scratch.rebased(&new.state).ok_or(RefreshError::Other)?);
+        let rebase = || scratch.rebased(&new.state);
+        let rebased = if txn.loads.is_some() {
+            host::block_in_place(rebase)
+        } else {
+            rebase()
+        };
+        *scratch = Arc::new(rebased.ok_or(RefreshError::Other)?);
     }
     if is_other_catalog && !txn.read_committed && !txn.history.use_nothing() {
         // If the block comes to depend on the whole catalog, COMMIT plans its statements again.

@@ -165,7 +165,9 @@ impl<'a> CommitLocks<'a> {
                 let unlocks = |op: &CatalogOp| matches!(op, CatalogOp::Unlock(Unlock::Transaction));
                 (
                     txn.token,
-                    !txn.writes.is_empty() || txn.catalog_ops.iter().any(unlocks),
+                    !txn.writes.is_empty()
+                        || txn.loads().next().is_some()
+                        || txn.catalog_ops.iter().any(unlocks),
                 )
             };
             txns.iter_mut().map(admit).collect()

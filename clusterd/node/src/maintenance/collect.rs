@@ -21,7 +21,7 @@ use super::{Pacer, copies, propose};
 use crate::env::Env;
 use crate::env::transfer::{blocking, call};
 
-/// A derived run is given up when it has not been used for between one and two of these.
+/// Unless its table lacks a tree, a derived run is given up when it has not been used for between one and two of these.
 const DERIVED_KEPT: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(env: Arc<Env>, first: PartId, mut pacer: Pacer) {
@@ -29,10 +29,11 @@ pub(super) async fn run(env: Arc<Env>, first: PartId, mut pacer: Pacer) {
     loop {
         let now = pacer.host.clock.now();
         if now.since(swept) >= DERIVED_KEPT {
-            env.storage()
-                .view()
+            let state = env.storage().view();
+            let settled = state
                 .shards()
-                .for_each(|shard| shard.table().forget_derived(false));
+                .filter(|shard| !super::merge::lacks_trees(&state, shard));
+            settled.for_each(|shard| shard.table().forget_derived(false));
             swept = now;
         }
         let round = async {

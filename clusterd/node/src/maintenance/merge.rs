@@ -123,7 +123,7 @@ impl Merger {
             });
             let since = state.since(id)?;
             let runs = parts::runs_to_merge(&free.cloned().collect::<Vec<_>>(), since);
-            let fits = self.size == JobSize::Large
+            let fits = self.size == JobSize::Large && !disturbs_build(&state, id, &tree.key)
                 || runs.iter().map(Run::bytes).sum::<u64>() <= small_bytes;
             (fits && !runs.is_empty()).then_some((id, tree, runs, since))
         });
@@ -177,6 +177,7 @@ impl Merger {
                 },
             )
             .await?
+                || disturbs_build(&env.storage().view(), shard, &tree)
             {
                 return Ok(false);
             }
@@ -196,7 +197,14 @@ fn is_own(env: &Env, state: &State, shard: ShardId) -> bool {
     env.leader().is_some() && nodes.map(|node| node.id).min_by_key(rank) == Some(env.node())
 }
 
-fn lacks_trees(state: &State, shard: &Shard) -> bool {
+/// A merge of the rows would have a build start again.
+fn disturbs_build(state: &State, shard: ShardId, tree: &TreeKey) -> bool {
+    state
+        .shard(shard)
+        .is_some_and(|shard| shard.forest().row_key() == tree && lacks_trees(state, shard))
+}
+
+pub(super) fn lacks_trees(state: &State, shard: &Shard) -> bool {
     shard.has_parts() && shard.forest().keys() != state.wanted_trees(shard)
 }
 
@@ -209,20 +217,41 @@ pub fn lacking_trees(state: &State) -> BTreeMap<ShardId, Vec<TreeKey>> {
         .collect()
 }
 
-/// Gives a table the trees that its keys and indexes call for, and drops its others. Each further
-/// round has only the runs that were added during the last.
+/// Gives a table the trees that its keys and indexes call for, and drops its others.
 pub async fn build_trees(env: &Env, id: ShardId) -> Result<()> {
+    set_trees(env, id, State::wanted_trees).await
+}
+
+/// Adds the trees of constraints that are about to be committed. Otherwise each writer's node would
+/// derive them.
+pub async fn add_trees(env: &Env, id: ShardId, wanted: &[TreeKey]) -> Result<()> {
+    let with_wanted = |_: &State, shard: &Shard| {
+        let old = shard.forest().keys();
+        let new = wanted
+            .iter()
+            .filter(|key| **key != TreeKey::Hashed && !old.contains(key));
+        old.iter().chain(new).cloned().collect()
+    };
+    set_trees(env, id, with_wanted).await
+}
+
+/// Each further round has only the runs that were added during the last.
+async fn set_trees(
+    env: &Env,
+    id: ShardId,
+    keys: impl Fn(&State, &Shard) -> Vec<TreeKey>,
+) -> Result<()> {
     let mut holders = Holders::new();
     loop {
         let state = env.storage().view();
         let Some(shard) = state
             .shard(id)
-            .filter(|shard| lacks_trees(&state, shard))
+            .filter(|shard| shard.has_parts() && shard.forest().keys() != keys(&state, shard))
             .cloned()
         else {
             return Ok(());
         };
-        let (keys, building) = (state.wanted_trees(&shard), Arc::clone(&shard));
+        let (keys, building) = (keys(&state, &shard), Arc::clone(&shard));
         drop(state);
         let mut built = blocking(env, move || building.table().write_trees(&keys)).await?;
         let keys = built.keys();

@@ -15,8 +15,8 @@ use state::shard::Forest;
 use state::table::LoadWriter;
 use storage::{PartFiles, StorageConfig};
 
-/// Each has its own buffers for sorting.
-const WRITERS_MAX: usize = 2;
+/// As many as tables are copied at a time. Each has its own buffers for sorting.
+const WRITERS_MAX: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Loads {

@@ -221,6 +221,7 @@ impl Transaction {
         kept.read_committed = self.read_committed;
         kept.unreadable.clone_from(&self.unreadable);
         kept.writes.clone_from(&self.writes);
+        kept.loads.clone_from(&self.loads);
         kept.write_bytes = self.write_bytes;
         kept.reads.clone_from(&self.reads);
         kept.references.clone_from(&self.references);

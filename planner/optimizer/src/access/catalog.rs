@@ -253,6 +253,13 @@ impl<'a> CatalogOracle<'a> {
     }
 }
 
+/// Whether this is an index on a table whose stored plan does not read the table, because that is too
+/// large for an arrangement.
+pub fn is_unarranged(catalog: &Catalog, item: &catalog::Item) -> bool {
+    matches!(&item.kind, ItemKind::Index(index) if index.plan.shards.is_empty() && !index.plan.bytes.is_empty()
+    && catalog.item(index.on).is_some_and(|on| on.shard().is_some()))
+}
+
 fn column_types(columns: &[Column]) -> Vec<ColumnType> {
     columns
         .iter()
@@ -310,6 +317,12 @@ impl OptimizerCatalog for CatalogOracle<'_> {
         found.retain(|a| is_built(a) && (self.with_outdated || !self.is_outdated(id, a)));
         found.retain(|a| !self.skipped.contains(&a.export));
         found.retain(|a| !self.catalog.narrow_indexes.contains(&a.export));
+        found.retain(|a| {
+            !self
+                .catalog
+                .item(a.export)
+                .is_some_and(|item| is_unarranged(self.catalog, item))
+        });
         let assumed = self.assumed.iter().filter(|(on, _)| *on == id);
         found.extend(assumed.map(|(_, index)| index.clone()));
         found

@@ -289,6 +289,7 @@ fn copied_indexes<'a>(
                 item,
                 on: table.id,
                 keys: exprs,
+                names_cluster: false,
                 rules: None,
                 notices: vec![],
             });

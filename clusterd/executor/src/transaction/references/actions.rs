@@ -44,7 +44,7 @@ pub(super) fn run_action(
     let state = Arc::clone(state);
     let is_known = link.is_known(point.state.catalog());
     // All rows are found before the first one is changed: keys may change places.
-    let mut affected = vec![];
+    let (mut affected, mut bytes, mut share) = (vec![], 0, None);
     for RemovedKey { key, new } in keys {
         if is_known && !link.exists(&state, &key, ts)? {
             super::use_key(&mut session.txn, Side::Removed, &link, &key, point.ts);
@@ -75,8 +75,14 @@ pub(super) fn run_action(
             // The default or the rounded value may be the key that is gone.
             left.push(key);
         }
+        bytes += rows
+            .iter()
+            .map(|(row, _)| row.byte_len() + session::transaction::ROW_BYTES)
+            .sum::<usize>();
+        session.memory.hold(&mut share, bytes)?;
         affected.push(ReferencingRows { rows, action, new });
     }
+    drop(share);
     if !affected.is_empty() {
         change_referring(session, &link, &catalog, affected, point)?;
     }

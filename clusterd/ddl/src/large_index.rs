@@ -1,0 +1,110 @@
+//! Indexes without an arrangement, which would be a copy of a large table in memory.
+//!
+//! Queries use the index's tree on disk. Its dataflow reads nothing and holds only an error, so
+//! CLUSTERs need not know such indexes, and a plan that still names one cannot get wrong rows.
+
+use std::sync::Arc;
+
+use catalog::{Index, Item, ItemKind};
+use plan::Dataflow;
+use repr::Notice;
+use repr::error::Result;
+use session::adapter::Adapter;
+use state::State;
+use state::command::CatalogOp;
+
+use crate::{PlanOptions, plan_again};
+
+/// An index on a larger table gets an arrangement only with IN CLUSTER.
+const ARRANGED_BYTES_MAX: u64 = 1 << 30;
+/// A merge of an arrangement needs about so many times the size of its rows.
+const MEMORY_FACTOR: u64 = 3;
+
+fn table_bytes(state: &State, index: &Index) -> Option<u64> {
+    let table = state
+        .catalog()
+        .item(index.on)
+        .filter(|on| matches!(on.kind, ItemKind::Table(_)))?;
+    state
+        .shard(table.shard()?)
+        .filter(|shard| shard.has_parts())
+        .map(|shard| shard.bytes())
+}
+
+/// The nodes of its CLUSTER are taken to have as much memory as this one.
+fn cannot_fit(adapter: &Adapter, state: &State, index: &Index) -> bool {
+    let processes = u64::from(state.catalog().processes_of(index.plan.cluster));
+    table_bytes(state, index).is_some_and(|bytes| {
+        bytes / processes > adapter.clusters.memory_limit_bytes() / MEMORY_FACTOR
+    })
+}
+
+/// `item` has a plan. One without shards marks it: see [`optimizer::access::catalog::is_unarranged`].
+fn without_arrangement(state: &State, item: &Item) -> Result<Item> {
+    let mut item = item.clone();
+    if let ItemKind::Index(index) = &mut item.kind {
+        index.plan.shards.clear();
+    }
+    let mut catalog = catalog::Catalog::clone(state.catalog());
+    catalog.items.put(Arc::new(item.clone()));
+    plan_again(
+        &catalog,
+        &item,
+        &PlanOptions {
+            hidden: Default::default(),
+            again: true,
+            cancel: None,
+        },
+    )
+}
+
+/// Takes the arrangement from a new index if its table is large, and says so.
+pub(crate) fn adapt_new(
+    adapter: &Adapter,
+    state: &State,
+    item: &mut Item,
+    names_cluster: bool,
+) -> Result<Option<Notice>> {
+    let ItemKind::Index(index) = &item.kind else {
+        return Ok(None);
+    };
+    if !cannot_fit(adapter, state, index)
+        && (names_cluster || table_bytes(state, index) <= Some(ARRANGED_BYTES_MAX))
+    {
+        return Ok(None);
+    }
+    let effect = match index.keys.first().and_then(|key| key.column) {
+        Some(_) => "is kept only on disk",
+        None => "starts with an expression, and will not be used",
+    };
+    *item = without_arrangement(state, item)?;
+    Ok(Some(Notice::plain(format!(
+        "index \"{}\" {effect}: its table is too large for an arrangement",
+        item.name
+    ))))
+}
+
+/// Takes the arrangements from indexes whose tables have outgrown memory, unless views read them.
+pub fn drop_outgrown_arrangements(adapter: &Adapter, state: &State) -> Vec<CatalogOp> {
+    let catalog = state.catalog();
+    let is_outgrown = |item: &Item| matches!(&item.kind, ItemKind::Index(index) if !index.plan.shards.is_empty() && cannot_fit(adapter, state, index));
+    let is_read = |item: &Item| {
+        let readers = catalog.dataflows().filter(|(_, plan)| {
+            item.input_shards()
+                .any(|shard| plan.shards.contains(&shard))
+        });
+        readers
+            .filter_map(|(_, plan)| Dataflow::from_bytes(&plan.bytes).ok())
+            .any(|dataflow| dataflow.indexes.contains_key(&item.id))
+    };
+    let outgrown = catalog.items.maintained().filter(|item| {
+        is_outgrown(item) && state.retained_from(item.id).is_none() && !is_read(item)
+    });
+    outgrown
+        .filter_map(|item| {
+            Some(CatalogOp::UpdateItem(Arc::new(
+                without_arrangement(state, item).ok()?,
+            )))
+        })
+        .collect()
+}

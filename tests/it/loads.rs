@@ -1,0 +1,144 @@
+//! Large writes and tables on disk, together with other features.
+
+use crate::node::{Node, all, run};
+
+fn on_disk() -> Node {
+    Node::start_with(|launch| launch.args(&["--tail-bytes", "8kB", "--memory-limit", "512MB"]))
+}
+
+fn block_reads(node: &Node) -> f64 {
+    let metrics = node.server.metrics().unwrap();
+    metrics
+        .iter()
+        .filter(|(name, _)| name.starts_with("clusterd_part_block_reads_total"))
+        .map(|(_, count)| count)
+        .sum()
+}
+
+const SETUP: &str = "create table t (k int primary key, n serial, u text unique deferrable, v int); create index on t (v);
+    create table child (k int references t on delete cascade, x numeric);
+    create materialized view sums as select count(*) as rows, sum(k) as keys, count(u) as names from t";
+
+const STEPS: &[&str] = &[
+    "insert into t (k, u, v) select g, 'u' || g, g % 7 from generate_series(1, 2000) g order by g desc",
+    "insert into child select k / 2 + 1, k / 4.0 from t",
+    "insert into child select k + 1, 0 from t",
+    "insert into t (k, n) select g, 0 from generate_series(2000, 4000) g",
+    "insert into t (k, n, u) select g, 0, 'x' || g % 1999 from generate_series(3000, 4999) g",
+    "update t set v = v + 1 where k > 100 returning k, v",
+    "update t set k = k + 10000",
+    "delete from t where v in (2, 3)",
+    "begin",
+    "insert into t (k, n) select -g, 0 from generate_series(1, 900) g",
+    "savepoint a",
+    "update t set u = 'same' where k < 0",
+    "rollback to a",
+    "set constraints all deferred",
+    "update t set u = 'same' where k < 0",
+    "set constraints all immediate",
+    "rollback to a",
+    "truncate t, child",
+    "insert into t (k, n) select g, 1 from generate_series(1, 900) g",
+    "rollback to a",
+    "do $$ begin for i in 1..60 loop insert into t values (5000 + i, 0, repeat('x', 300) || i); end loop; end $$",
+    "delete from t where k between 5001 and 5030 or k < -800",
+    "commit",
+    "alter table t add w int default 5",
+    "alter table t add unique (w)",
+    "alter table t add unique (w, k)",
+    "insert into t (k, n) select g, 2 from generate_series(1, 3000, 3) g on conflict (k) do update set w = t.w + 1",
+    "alter table child alter x type float8",
+    "alter table child add primary key (x)",
+    "delete from child where x = 1.25 or x > 400",
+    "create table twin as select * from t",
+    "select count(*), sum(n) from twin",
+    "delete from t using twin where t.k = twin.k and twin.v = 1",
+    "delete from t",
+];
+
+#[test]
+fn loads_have_the_effects_of_writes_in_memory() {
+    let nodes = [Node::start(), on_disk()];
+    run(async {
+        let sessions = [
+            nodes[0].sql_after(SETUP).await,
+            nodes[1].sql_after(SETUP).await,
+        ];
+        for step in STEPS {
+            for query in [
+                step,
+                "table t",
+                "table child",
+                "table sums",
+                "select k from t where v = 4 and k < 50",
+            ] {
+                let mut answers = vec![];
+                for sql in &sessions {
+                    answers.push(
+                        sql.rows(query)
+                            .await
+                            .map(|rows| rows.canonical())
+                            .map_err(|error| error.code().cloned()),
+                    );
+                }
+                assert_eq!(answers[1], answers[0], "{query} after {step}");
+            }
+        }
+    });
+    assert_eq!(nodes.map(|node| block_reads(&node) > 0.0), [false, true]);
+}
+
+#[test]
+fn a_commit_that_is_repeated_after_other_ddl_keeps_its_loads() {
+    let node = on_disk();
+    run(async {
+        let load = async |name: &str| {
+            let sql = node.sql().await;
+            for round in 0..10 {
+                sql.run(&format!("begin; create table {name}{round} (k int); insert into {name}{round} select generate_series(1, 500); commit")).await.unwrap();
+                assert_eq!(
+                    sql.one(&format!("select count(*) from {name}{round}"))
+                        .await
+                        .unwrap(),
+                    "500"
+                );
+            }
+        };
+        tokio::join!(load("a"), load("b"), load("c"));
+    });
+}
+
+#[test]
+fn indexes_of_a_table_that_outgrows_memory_are_read_from_disk() {
+    let node = on_disk();
+    run(async {
+        let sql = node.sql_after("create table t (k int primary key, v int, n numeric, pad text); create index on t (v)").await;
+        all(&sql, &["insert into t select g, -g, g / 2.0, repeat('x', 60000) from generate_series(1, 3000) g", "create index on t (n)"]).await;
+
+        for statement in [
+            "update t set pad = '' where v = -7",
+            "delete from t where k between 20 and 22",
+            "select k from t where v in (-1, -2)",
+            "select k from t where n = 50",
+        ] {
+            let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
+            let mut reads = 0.0;
+            // The arrangement may still be built, or answer.
+            while !(1.0..200.0).contains(&reads) {
+                assert!(
+                    std::time::Instant::now() < deadline,
+                    "{statement} scans the table"
+                );
+                let before = block_reads(&node);
+                sql.run(statement).await.unwrap();
+                reads = block_reads(&node) - before;
+            }
+        }
+        all(
+            &sql,
+            &["create materialized view found as select k from t where v = -9 and n = 4.5"],
+        )
+        .await;
+        assert_eq!(sql.one("table found").await.unwrap(), "9");
+    });
+}
