@@ -18,7 +18,8 @@ use crate::postgres::Postgres;
 
 /// Nothing takes so long when all is well.
 const PATIENCE: Duration = Duration::from_secs(600);
-const SOURCE: &str = "create source s from postgres connection pg (publication 'p') for all tables";
+pub const SOURCE: &str =
+    "create source s from postgres connection pg (publication 'p') for all tables";
 const STATUS: &str = "select status from mz_internal.mz_source_statuses where name = 's'";
 /// The number of the last transaction. Each one writes it.
 const LAST: &str = "select n from last where id = 1";
@@ -83,7 +84,7 @@ pub async fn run(options: &Options) -> Result<()> {
         clusterd: node.target().connect().await?,
         node,
     };
-    servers.connect().await?;
+    create_connection(&servers.clusterd, &servers.targets[0]).await?;
     if let Some(seconds) = options.pgbench_seconds {
         return pgbench::run(&servers, &options.pg_bin, seconds).await;
     }
@@ -137,14 +138,6 @@ impl Servers {
         )
         .await?;
         must(&self.upstream, "vacuum analyze").await
-    }
-
-    async fn connect(&self) -> Result<()> {
-        let port = self.targets[0].port;
-        let connection = format!(
-            "create connection pg to postgres (host '127.0.0.1', port {port}, user 'clusterd', database 'postgres')"
-        );
-        must(&self.clusterd, &connection).await
     }
 
     /// Seconds of `pg_dump | psql` and of a source. Both have the tables afterwards.
@@ -257,8 +250,17 @@ async fn rate(sql: &Sql, before: usize, after: usize) -> Result<f64> {
     Ok((after - first) as f64 * 11.0 / began.elapsed().as_secs_f64())
 }
 
+/// The connection that [`SOURCE`] uses.
+pub async fn create_connection(clusterd: &Sql, upstream: &Target) -> Result<()> {
+    let port = upstream.port;
+    let connection = format!(
+        "create connection pg to postgres (host '127.0.0.1', port {port}, user 'clusterd', database 'postgres')"
+    );
+    must(clusterd, &connection).await
+}
+
 /// `pg_dump | psql` from the first server into the second.
-fn dump(pg_bin: &Path, targets: &[Target; 2]) -> Result<()> {
+pub fn dump(pg_bin: &Path, targets: &[Target; 2]) -> Result<()> {
     let [mut from, mut to] =
         [("pg_dump", &targets[0]), ("psql", &targets[1])].map(|(program, target)| {
             let mut command = Command::new(pg_bin.join(program));

@@ -27,6 +27,7 @@ mod recovery;
 mod scale;
 mod side_by_side;
 mod steady;
+mod storage;
 mod views;
 
 use std::process::ExitCode;
@@ -82,6 +83,8 @@ enum Command {
     /// One replica on several nodes: capacity, speed, the division of work, latency, isolation and
     /// resizing; a mesh of 16 nodes.
     Scale(scale::Options),
+    /// Tables larger than memory: loads, reads, writes and a restart, beside PostgreSQL 15.
+    Storage(storage::Options),
 }
 
 #[tokio::main]
@@ -113,6 +116,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Mesh(options) => mesh::run(&options).await,
         Command::Views(options) => views::run(&options).await,
         Command::Scale(options) => scale::run(&options).await,
+        Command::Storage(options) => storage::run(&options).await,
         Command::Nexmark(options) => nexmark::run(&options).await,
     }
 }
