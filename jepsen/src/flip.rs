@@ -4,6 +4,9 @@
 //! below the end of what was written is flipped in one file, and the server is started: it must
 //! refuse and name file and offset, or serve exactly the data that was there. Every file gets its
 //! share, the newest bytes of each file (the last batch) get more.
+//!
+//! With `--parts`, every other flip is in a part. A start does not read those, so it must succeed,
+//! and each query must fail with XX001 or return the right rows.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,9 +17,11 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use harness::files::{self, Written};
 use harness::sql::error_text;
-use harness::{Answer, Launch, Sql, StartError};
+use harness::{Answer, Launch, Server, Sql, StartError, sqlstate};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+
+use crate::parts::Parts;
 
 const SETUP: &str = "
     create table small (k int primary key, v text, n numeric(12,2));
@@ -39,10 +44,16 @@ const QUESTIONS: [&str; 7] = [
     "select * from churn",
 ];
 
+/// The directory of parts.
+const PARTS: &str = "parts";
+/// The server deletes unused parts once a second.
+const DELETED_WITHIN: Duration = Duration::from_millis(1200);
 /// The newest bytes of a file that get flips of their own.
-const TAIL_BYTES: u64 = 2048;
-/// Longest start over a damaged copy.
+const NEWEST_BYTES: u64 = 2048;
+/// Longest start over a damaged copy, and longest query after it.
 const READY_WITHIN: Duration = Duration::from_secs(60);
+/// With `--parts`. The tables get several parts of several blocks.
+const TAIL_BYTES: usize = 2 << 10;
 
 #[derive(Args)]
 pub struct Options {
@@ -64,12 +75,15 @@ pub struct Options {
     arguments: Vec<String>,
     #[arg(long)]
     seed: Option<u64>,
+    #[command(flatten)]
+    parts: Parts,
 }
 
 /// How the flips of one file ended.
 #[derive(Default)]
 struct Count {
     refused: usize,
+    failed: usize,
     harmless: usize,
 }
 
@@ -90,14 +104,16 @@ pub async fn run(options: &Options) -> Result<()> {
         |l, a| l.arg(a),
     );
     let right = write(&launch, options, &mut rng).await?;
+    let launch = options.parts.launch(launch, TAIL_BYTES);
     // The log and the snapshots are what must never be trusted blindly; they lie in directories of
     // their own.
     let all = files::written_files(&original)?;
-    let written: Vec<Written> = all
+    let (parts, written): (Vec<Written>, Vec<Written>) = all
         .iter()
         .filter(|f| f.path.components().count() > 1)
         .cloned()
-        .collect();
+        .partition(is_part);
+    options.parts.check()?;
     ensure!(
         written
             .iter()
@@ -127,14 +143,23 @@ pub async fn run(options: &Options) -> Result<()> {
     let mut counts: BTreeMap<PathBuf, Count> = BTreeMap::new();
     let started = Instant::now();
     for n in 1..=options.flips {
-        let (file, offset, bit) = choose(&written, n, &mut rng);
+        let (file, offset, bit) = if parts.is_empty() {
+            choose(&written, n, &mut rng)
+        } else {
+            choose([&parts, &written][n % 2], n / 2, &mut rng)
+        };
         files::flip(&copy.join(&file.path), offset, bit)?;
         let what = format!(
             "flip {n}: bit {bit} of byte {offset} of {} ({} written), seed {seed}",
             file.path.display(),
             file.bytes
         );
-        let count = counts.entry(file.path.clone()).or_default();
+        let name = if is_part(file) {
+            Path::new(PARTS)
+        } else {
+            &file.path
+        };
+        let count = counts.entry(name.to_owned()).or_default();
         match start_over(&launch, &copy, &right, Some(file))
             .await
             .context(what)?
@@ -143,6 +168,10 @@ pub async fn run(options: &Options) -> Result<()> {
                 // A refusal has changed nothing: with the bit put back, the copy is as good as new.
                 count.refused += 1;
                 files::flip(&copy.join(&file.path), offset, bit)?;
+            }
+            Verdict::Failed => {
+                count.failed += 1;
+                copy_written(&original, &all, &copy)?;
             }
             Verdict::Harmless => {
                 count.harmless += 1;
@@ -155,9 +184,10 @@ pub async fn run(options: &Options) -> Result<()> {
     }
     for (path, count) in &counts {
         println!(
-            "{}: {} refused with file and offset, {} harmless",
+            "{}: {} refused with file and offset, {} failed with XX001, {} harmless",
             path.display(),
             count.refused,
+            count.failed,
             count.harmless
         );
     }
@@ -169,36 +199,98 @@ pub async fn run(options: &Options) -> Result<()> {
         "a refusal changed the directory: the repaired copy does not start"
     );
     let refused: usize = counts.values().map(|c| c.refused).sum();
+    let Count {
+        failed, harmless, ..
+    } = counts.remove(Path::new(PARTS)).unwrap_or_default();
+    let others = options.flips - failed - harmless;
     ensure!(
-        refused * 2 > options.flips,
-        "only {refused} of {} flips were noticed",
-        options.flips
+        refused * 2 > others,
+        "only {refused} of {others} flips were noticed"
+    );
+    ensure!(
+        !options.parts.enabled || failed > 0,
+        "no flip in a part was noticed"
     );
     println!(
-        "OK: {} flips, {refused} refused with file and offset, the rest served exactly the right data; seed {seed}",
+        "OK: {} flips, {refused} refused with file and offset, {failed} failed with XX001, the rest served exactly the right data; seed {seed}",
         options.flips
     );
     Ok(())
 }
 
+fn is_part(file: &Written) -> bool {
+    file.path.starts_with(PARTS)
+}
+
 /// Writes through every path, asks everything, kills the server.
 async fn write(launch: &Launch, options: &Options, rng: &mut StdRng) -> Result<Vec<Answer>> {
-    let mut server = launch.start()?;
-    let sql = server.target().connect().await?;
-    let run = async |text: String| {
-        sql.run(&text)
-            .await
-            .map_err(|e| anyhow::anyhow!("{text:.200}: {}", error_text(&e)))
-    };
+    let with_parts = options.parts.launch(launch.clone(), TAIL_BYTES);
+    let mut server = with_parts.start()?;
+    let mut sql = server.target().connect().await?;
     for statement in SETUP.split(';') {
-        run(statement.to_owned()).await?;
+        execute(&sql, statement).await?;
+    }
+    // The first half ends up in the snapshot, and the second in the log.
+    let half = options.writes / 2;
+    write_rows(&sql, 0..half, rng).await?;
+    if options.parts.enabled {
+        // With small tails the large rows would bypass the log, and cause no snapshot.
+        sql = restart(&mut server, launch).await?;
     }
     let megabyte = "m".repeat(900_000);
     for n in 0..options.churn_mib {
-        run(format!("insert into churn values ({n}, '{megabyte}')")).await?;
-        run(format!("delete from churn where k = {n}")).await?;
+        execute(
+            &sql,
+            &format!("insert into churn values ({n}, '{megabyte}')"),
+        )
+        .await?;
+        execute(&sql, &format!("delete from churn where k = {n}")).await?;
     }
-    for n in 0..options.writes {
+    if options.parts.enabled {
+        sql = restart(&mut server, &with_parts).await?;
+    }
+    write_rows(&sql, half..options.writes, rng).await?;
+    if options.parts.enabled {
+        wait_for_deletions(&server).await?;
+    }
+    let right = answers(&sql).await?;
+    // The last acknowledged bytes belong to this one.
+    execute(&sql, "insert into loose values (-1, 'the last batch')").await?;
+    let right_after = answers(&sql).await?;
+    ensure!(right != right_after, "the last write shows nowhere");
+    options.parts.observe(&server);
+    server.kill9();
+    Ok(right_after)
+}
+
+/// Nobody reads the inputs of finished merges, so flips in them would show nothing.
+async fn wait_for_deletions(server: &Server) -> Result<()> {
+    let count = || std::fs::read_dir(server.data_dir().join(PARTS)).map(Iterator::count);
+    let began = Instant::now();
+    loop {
+        let before = count()?;
+        tokio::time::sleep(DELETED_WITHIN).await;
+        if count()? == before {
+            return Ok(());
+        }
+        ensure!(began.elapsed() < READY_WITHIN, "the parts keep changing");
+    }
+}
+
+async fn restart(server: &mut Server, launch: &Launch) -> Result<Sql> {
+    server.kill9();
+    *server = launch.start()?;
+    Ok(server.target().connect().await?)
+}
+
+async fn execute(sql: &Sql, text: &str) -> Result<()> {
+    sql.run(text)
+        .await
+        .map_err(|e| anyhow::anyhow!("{text:.200}: {}", error_text(&e)))
+}
+
+async fn write_rows(sql: &Sql, numbers: std::ops::Range<usize>, rng: &mut StdRng) -> Result<()> {
+    for n in numbers {
         let text = match rng.random_range(0..8) {
             0..4 => format!(
                 "insert into small values ({n}, 'value {n} {}', {n}.25)",
@@ -218,15 +310,9 @@ async fn write(launch: &Launch, options: &Options, rng: &mut StdRng) -> Result<V
             ),
             _ => format!("create table t{n} (a int); drop table t{n}"),
         };
-        run(text).await?;
+        execute(sql, &text).await?;
     }
-    let right = answers(&sql).await?;
-    // The last acknowledged bytes belong to this one.
-    run("insert into loose values (-1, 'the last batch')".to_owned()).await?;
-    let right_after = answers(&sql).await?;
-    ensure!(right != right_after, "the last write shows nowhere");
-    server.kill9();
-    Ok(right_after)
+    Ok(())
 }
 
 async fn answers(sql: &Sql) -> Result<Vec<Answer>> {
@@ -289,7 +375,7 @@ fn choose<'a>(written: &'a [Written], n: usize, rng: &mut StdRng) -> (&'a Writte
         by_size.unwrap_or(&written[0])
     };
     let from = if n.is_multiple_of(3) {
-        file.bytes.saturating_sub(TAIL_BYTES)
+        file.bytes.saturating_sub(NEWEST_BYTES)
     } else {
         0
     };
@@ -302,6 +388,8 @@ fn choose<'a>(written: &'a [Written], n: usize, rng: &mut StdRng) -> (&'a Writte
 
 enum Verdict {
     Refused,
+    /// A query has failed with XX001.
+    Failed,
     Harmless,
 }
 
@@ -312,6 +400,7 @@ async fn start_over(
     right: &[Answer],
     damaged: Option<&Written>,
 ) -> Result<Verdict> {
+    let in_part = damaged.is_some_and(is_part);
     match launch.clone().over(copy).start() {
         Ok(server) => {
             let sql = server
@@ -319,20 +408,30 @@ async fn start_over(
                 .connect()
                 .await
                 .context("connecting to a server that says it is ready")?;
-            for ((question, found), right) in QUESTIONS.iter().zip(answers(&sql).await?).zip(right)
-            {
+            let mut verdict = Verdict::Harmless;
+            for (question, right) in QUESTIONS.iter().zip(right) {
+                let answer = tokio::time::timeout(READY_WITHIN, sql.rows(question)).await;
+                let hung = || format!("{question}: no answer:\n{}", server.output_end());
+                let found = match answer.with_context(hung)? {
+                    Ok(found) => found,
+                    Err(error) if in_part && sqlstate(&error) == "XX001" => {
+                        verdict = Verdict::Failed;
+                        continue;
+                    }
+                    Err(error) => bail!("{question}: {}", error_text(&error)),
+                };
                 if let Some(difference) = found.difference(right) {
                     bail!("WRONG DATA: {question} (left: now, right: before): {difference}");
                 }
             }
-            Ok(Verdict::Harmless)
+            Ok(verdict)
         }
         Err(StartError::Exited { status, output }) => {
             ensure!(
                 !status.success() && !output.contains("panicked at"),
                 "it did not refuse, it fell over ({status}):\n{output}"
             );
-            let Some(file) = damaged else {
+            let Some(file) = damaged.filter(|_| !in_part) else {
                 bail!("refused:\n{output}")
             };
             let name = file

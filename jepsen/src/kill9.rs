@@ -22,6 +22,7 @@ use harness::{Launch, Server, Sql, files};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::parts::Parts;
 use load::{Client, Record};
 
 /// What exists before the first round.
@@ -49,12 +50,16 @@ const CLIENTS: usize = 8;
 const CUT_EVERY: usize = 3;
 /// So far behind the end of the log it is when the order to die is given.
 const CUT_BEHIND: std::ops::RangeInclusive<u64> = 2 << 20..=8 << 20;
+/// The same with `--parts`, where large rows bypass the log.
+const CUT_BEHIND_PARTS: std::ops::RangeInclusive<u64> = 1..=64 << 10;
 /// Nothing may have been written as far as that within this time; then the process is killed.
 const CUT_WITHIN: Duration = Duration::from_secs(10);
 /// A torn batch that counts.
 const CUT_BYTES_MIN: u64 = 1 << 20;
 /// Every so many rounds all tables are emptied.
 const EMPTY_EVERY: usize = 3;
+/// With `--parts`. Single rows go through the log, and batches are loads.
+const TAIL_BYTES: usize = 4 << 10;
 
 #[derive(Args)]
 pub struct Options {
@@ -70,6 +75,8 @@ pub struct Options {
     load_ms_max: u64,
     #[arg(long)]
     seed: Option<u64>,
+    #[command(flatten)]
+    parts: Parts,
     /// The server is a PostgreSQL, whose views are not maintained: do not compare them. For testing
     /// this checker.
     #[arg(long)]
@@ -102,7 +109,8 @@ pub async fn run(options: &Options) -> Result<()> {
         .data_dir
         .clone()
         .unwrap_or_else(|| temporary.path().join("data"));
-    let mut server = Launch::new(&options.binary, directory).start()?;
+    let launch = Launch::new(&options.binary, directory);
+    let mut server = options.parts.launch(launch, TAIL_BYTES).start()?;
     let sql = connect(&server).await?;
     for statement in SETUP.split(';') {
         sql.run(statement)
@@ -152,9 +160,13 @@ pub async fn run(options: &Options) -> Result<()> {
         "hardly anything was written: the run shows nothing"
     );
     ensure!(
-        options.plain || options.rounds < 10 * CUT_EVERY || totals.large_cuts > 0,
+        options.plain
+            || options.parts.enabled
+            || options.rounds < 10 * CUT_EVERY
+            || totals.large_cuts > 0,
         "no start came behind a torn batch of more than 1 MiB: the run does not show that they are cut off"
     );
+    options.parts.check()?;
     println!(
         "OK: {} rounds, {} writes acknowledged, none lost, none doubled, none halved, views equal; {} starts behind a torn batch, {} of them of more than 1 MiB; seed {seed}",
         options.rounds, totals.acknowledged, totals.cuts, totals.large_cuts
@@ -187,6 +199,7 @@ async fn one_round(
     if !options.plain {
         verify::views(&sql).await?;
     }
+    options.parts.observe(server);
     for record in &records {
         match record.outcome {
             load::Outcome::Acknowledged => totals.acknowledged += 1,
@@ -215,9 +228,15 @@ async fn load_until_killed(
         rng.random_range(20..options.load_ms_max.max(21)),
     ))
     .await;
+    options.parts.observe(server);
     if cut {
+        let behind = if options.parts.enabled {
+            CUT_BEHIND_PARTS
+        } else {
+            CUT_BEHIND
+        };
         let (_, end) = files::log_end(server.data_dir())?;
-        server.limit_files(end + rng.random_range(CUT_BEHIND))?;
+        server.limit_files(end + rng.random_range(behind))?;
         tokio::task::block_in_place(|| server.wait_exit(CUT_WITHIN));
         server.kill9();
     } else if rng.random_bool(0.1) {

@@ -15,6 +15,7 @@ mod failover;
 mod flip;
 mod kill9;
 mod mesh;
+mod parts;
 mod random;
 mod source;
 mod upgrade;

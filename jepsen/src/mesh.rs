@@ -34,6 +34,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
+use crate::parts::Parts;
 use client::Shared;
 use nemesis::{Field, Nemesis, processes};
 
@@ -45,6 +46,8 @@ const TURNS_PER_UPGRADE: usize = 5;
 const QUIET_WITHIN: Duration = Duration::from_secs(20);
 /// What must be zero on every node when no statement runs.
 const LEFT_BEHIND: [&str; 2] = ["clusterd_read_holds", "clusterd_pending_peeks"];
+/// With `--parts`. The tables of the workloads are small.
+const TAIL_BYTES: usize = 4 << 10;
 
 #[derive(Args)]
 pub struct Options {
@@ -89,6 +92,8 @@ pub struct Options {
     dir: Option<PathBuf>,
     #[arg(long)]
     seed: Option<u64>,
+    #[command(flatten)]
+    parts: Parts,
 }
 
 impl Options {
@@ -172,10 +177,11 @@ pub async fn run(options: &Options) -> Result<()> {
 
 async fn form(options: &Options, dir: &Path) -> Result<Mesh, MeshError> {
     let (binary, nodes) = (&options.binary, options.nodes());
+    let change = |launch| options.parts.launch(launch, TAIL_BYTES);
     let formed = match options.network {
-        Network::Loopback => return Mesh::form(binary, dir, nodes).await,
+        Network::Loopback => return Mesh::form_with(binary, dir, nodes, change).await,
         Network::Namespaces | Network::TryNamespaces => {
-            Mesh::form_in_namespaces(binary, dir, nodes).await
+            Mesh::form_in_namespaces(binary, dir, nodes, change).await
         }
     };
     match formed {
@@ -184,7 +190,7 @@ async fn form(options: &Options, dir: &Path) -> Result<Mesh, MeshError> {
             println!(
                 "{line}\nNOT RUN IN NETWORK NAMESPACES, NO PACKET IS DROPPED BY THE KERNEL: {why}\nThe nodes run on loopback, and the fault wrapper cuts.\n{line}"
             );
-            Mesh::form(binary, dir, nodes).await
+            Mesh::form_with(binary, dir, nodes, change).await
         }
         formed => formed,
     }
@@ -216,6 +222,8 @@ async fn clients_and_faults(
     let faults = faults?;
     nemesis::check_alive(mesh)?;
     judge(mesh, &shared, &workloads, dir).await?;
+    options.parts.observe_mesh(mesh);
+    options.parts.check()?;
     ensure!(
         options.processes.is_none() || shared.counted("comparison of a view", "ok") > 0,
         "no view was compared during the faults"
@@ -371,6 +379,7 @@ async fn faults(
             bail!("no kind of fault is wanted")
         };
         tokio::time::sleep(SETTLE / field.time_divisor).await;
+        options.parts.observe_mesh(field.mesh);
         let done = field
             .strike(nemesis)
             .await

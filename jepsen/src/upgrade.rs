@@ -19,6 +19,7 @@ use tokio::task::block_in_place;
 use crate::failover::probe::Probes;
 use crate::failover::{Clients, report, set_up};
 use crate::mesh::entries::Entries;
+use crate::parts::Parts;
 
 const READY_WITHIN: Duration = Duration::from_secs(120);
 /// Load before a node stops, and after it is back.
@@ -26,6 +27,8 @@ const AROUND: Duration = Duration::from_millis(1000);
 const LEVEL: &str = "clusterd_feature_level";
 /// Holds a node at a feature level, for releases that know the setting.
 const HOLD: &str = "CLUSTERD_HOLD_LEVEL";
+/// With `--parts`. The table must outgrow it in a few seconds.
+const TAIL_BYTES: usize = 2 << 10;
 
 #[derive(Args)]
 pub struct Options {
@@ -43,6 +46,8 @@ pub struct Options {
     nodes: usize,
     #[command(flatten)]
     clients: Clients,
+    #[command(flatten)]
+    parts: Parts,
 }
 
 /// A binary, and how it is started.
@@ -84,9 +89,9 @@ pub async fn run(options: &Options) -> Result<()> {
     };
     let new = Release::new(&options.binary, None)?;
     let dir = tempfile::tempdir()?;
-    let as_old = |launch| old.launch(launch);
+    let as_old = |launch| old.launch(options.parts.launch(launch, TAIL_BYTES));
     let mut mesh = Mesh::form_with(old.binary, dir.path(), options.nodes, as_old).await?;
-    let done = upgrade(&options.clients, &mut mesh, &old, &new).await;
+    let done = upgrade(options, &mut mesh, &old, &new).await;
     if done.is_err() {
         println!("the nodes printed (end):\n{}", mesh.output_ends());
         println!("data is kept at {}", dir.keep().display());
@@ -95,7 +100,7 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 async fn upgrade(
-    clients: &Clients,
+    options: &Options,
     mesh: &mut Mesh,
     old: &Release<'_>,
     new: &Release<'_>,
@@ -107,7 +112,7 @@ async fn upgrade(
     let there_and_back = [(0, new), (0, old)].into_iter();
     for (place, release) in there_and_back.chain((0..=last).map(|place| (place, new))) {
         let others: Vec<usize> = (0..=last).filter(|other| *other != place).collect();
-        let probes = Probes::start(clients, mesh, &others, &entries).await?;
+        let probes = Probes::start(&options.clients, mesh, &others, &entries).await?;
         tokio::time::sleep(AROUND).await;
         let stopped = Instant::now();
         stop(mesh, place)?;
@@ -130,6 +135,7 @@ async fn upgrade(
             seen.unknown
         );
         check(mesh, &entries).await?;
+        options.parts.observe_mesh(mesh);
     }
     if old.newest < new.level {
         stop(mesh, 0)?;
@@ -137,6 +143,7 @@ async fn upgrade(
         start(mesh, 0, new).await?;
         check(mesh, &entries).await?;
     }
+    options.parts.check()?;
     println!("OK: no statement failed, nothing was lost");
     Ok(())
 }

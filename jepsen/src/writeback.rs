@@ -28,6 +28,7 @@ use harness::{Launch, Server, files};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::parts::Parts;
 use disk::Disk;
 use rows::Rows;
 
@@ -43,6 +44,8 @@ const END_WITHIN: Duration = Duration::from_secs(10);
 const SYNC_FAILED: &str = "cannot sync log file";
 /// Longest load before the machine loses power, in milliseconds.
 const LOAD_MS: std::ops::Range<u64> = 1..300;
+/// With `--parts`. Most rows must still go through the log.
+const TAIL_BYTES: usize = 256 << 10;
 
 #[derive(Args)]
 pub struct Options {
@@ -55,6 +58,8 @@ pub struct Options {
     where_permitted: bool,
     #[arg(long)]
     seed: Option<u64>,
+    #[command(flatten)]
+    parts: Parts,
 }
 
 pub async fn run(options: &Options) -> Result<()> {
@@ -90,7 +95,7 @@ async fn check(options: &Options, seed: u64) -> Result<()> {
     };
     let mut rng = StdRng::seed_from_u64(seed);
     let launch = Launch::new(&options.binary, disk.path().join("data")).wrapper(&END_WITH_THIS);
-    let server = launch.start()?;
+    let server = options.parts.launch(launch, TAIL_BYTES).start()?;
     let sql = server.target().connect().await?;
     sql.run(rows::SETUP).await?;
     let mut check = Check {
@@ -101,7 +106,7 @@ async fn check(options: &Options, seed: u64) -> Result<()> {
         disk,
     };
     for round in 1..=options.rounds {
-        if let Err(error) = check.round(round).await {
+        if let Err(error) = check.round(round, &options.parts).await {
             let server = &mut check.server;
             server.kill9();
             println!("the server printed (end):\n{}", server.output_end());
@@ -113,6 +118,7 @@ async fn check(options: &Options, seed: u64) -> Result<()> {
         check.from_memory > 0,
         "no start has served a row that the disk did not have: the run shows nothing"
     );
+    options.parts.check()?;
     println!(
         "OK: {} failed syncs and losses of power, {} rows acknowledged or read, none lost; {} of them were served by a start when only memory had them before; seed {seed}",
         options.rounds,
@@ -133,13 +139,15 @@ struct Check {
 }
 
 impl Check {
-    async fn round(&mut self, round: usize) -> Result<()> {
+    async fn round(&mut self, round: usize, parts: &Parts) -> Result<()> {
         let before = self.rng.random_range(ROWS);
         self.rows.write(&self.server.target(), before).await?;
+        parts.observe(&self.server);
         let pages = self.fail_a_sync().await?;
         let in_memory = self.rows.unknown_in(&pages);
 
         let settled = self.start().await.context("after a failed sync")?;
+        parts.observe(&self.server);
         let from_memory = settled.intersection(&in_memory).count();
         self.from_memory += from_memory;
 
@@ -147,6 +155,7 @@ impl Check {
         self.disk.lose_power()?;
         let started = Instant::now();
         self.start().await.context("after a loss of power")?;
+        parts.observe(&self.server);
         println!(
             "round {round}: {} KiB of the log were in memory only, with {from_memory} rows that the next start served; power lost after {} ms of load; {} rows there after it, start {:.2} s",
             pages.len() / 1024,

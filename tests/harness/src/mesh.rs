@@ -101,8 +101,8 @@ impl Mesh {
         Mesh::start(binary, (0..count).map(recipe).collect(), None).await
     }
 
-    /// Like [`Mesh::form`], each node in a network namespace of its own: what is cut is cut by the
-    /// kernel.
+    /// Like [`Mesh::form_with`], each node in a network namespace of its own: what is cut is cut by
+    /// the kernel.
     ///
     /// # Errors
     /// As those of [`Mesh::form`], and if the machine does not permit it.
@@ -110,6 +110,7 @@ impl Mesh {
         binary: &Path,
         dir: &Path,
         count: usize,
+        change: impl Fn(Launch) -> Launch,
     ) -> Result<Mesh, MeshError> {
         let namespaces = Namespaces::make(count)?;
         let recipe = |place| {
@@ -122,7 +123,7 @@ impl Mesh {
                 .mesh_addr(namespaces.addr(place, MESH_PORT))
                 .args(&["--fault-injection", "--insecure"])
         };
-        let recipes = (0..count).map(recipe).collect();
+        let recipes = (0..count).map(recipe).map(change).collect();
         Mesh::start(binary, recipes, Some(namespaces)).await
     }
 

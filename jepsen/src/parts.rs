@@ -1,0 +1,64 @@
+//! The option `--parts`: tables are on disk and larger than the cache, however small they are.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use harness::mesh::Mesh;
+use harness::{Launch, Server};
+
+const WRITTEN: &str = "clusterd_part_written_bytes_total";
+const READ: &str = "clusterd_part_block_reads_total{source=\"disk\"}";
+
+#[derive(Args)]
+pub struct Parts {
+    /// Keep even small tables in parts on disk, with a cache that is too small for them. The run
+    /// fails unless parts were written and read.
+    #[arg(long = "parts")]
+    pub enabled: bool,
+    #[arg(skip)]
+    written: AtomicBool,
+    #[arg(skip)]
+    read: AtomicBool,
+}
+
+impl Parts {
+    /// Makes tables move to disk at `tail_bytes`. The settings are environment variables, which a
+    /// release without parts ignores.
+    pub fn launch(&self, launch: Launch, tail_bytes: usize) -> Launch {
+        if !self.enabled {
+            return launch;
+        }
+        launch
+            .env("CLUSTERD_TAIL_BYTES", &tail_bytes.to_string())
+            .env("CLUSTERD_CACHE_BYTES", &(tail_bytes / 2).to_string())
+            .env("CLUSTERD_EVERYWHERE_BYTES", "0")
+    }
+
+    /// Notes what a server has done with parts. Its counters end with its process.
+    pub fn observe(&self, server: &Server) {
+        if self.is_satisfied() {
+            return;
+        }
+        let metrics = server.metrics().unwrap_or_default();
+        for (name, seen) in [(WRITTEN, &self.written), (READ, &self.read)] {
+            seen.fetch_or(metrics.get(name).is_some_and(|count| *count > 0.0), Relaxed);
+        }
+    }
+
+    pub fn observe_mesh(&self, mesh: &Mesh) {
+        (0..mesh.count()).for_each(|place| self.observe(mesh.node(place)));
+    }
+
+    pub fn check(&self) -> Result<()> {
+        ensure!(
+            self.is_satisfied(),
+            "no parts were written and read: the run shows nothing about them"
+        );
+        Ok(())
+    }
+
+    fn is_satisfied(&self) -> bool {
+        !self.enabled || (self.written.load(Relaxed) && self.read.load(Relaxed))
+    }
+}
