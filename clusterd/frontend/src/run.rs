@@ -219,6 +219,10 @@ pub(crate) async fn attempt(
             let _ = refresh(session);
         }
     }
+    if session.txn.block == Block::Auto && matches!(output, Output::Subscribe(_)) {
+        // It may run for ever, and its state would keep the parts of all tables on disk.
+        session.txn.read_point = None;
+    }
     // COPY FROM and SUBSCRIBE continue after this. They end their transaction themselves.
     if session.txn.block == Block::Auto
         && !in_round

@@ -113,6 +113,8 @@ pub(crate) async fn fetch(session: &mut Session, fetch: &FetchPlan) -> Result<Ou
     }
     let latest = session.adapter.env.storage().view();
     cursor.admission.check(latest.catalog())?;
+    // A subscription may wait for long, and a state keeps its parts on disk.
+    drop(latest);
     if let Source::Scroll(scroll) = &mut cursor.source {
         return Ok(if fetch.is_move {
             Output::Complete(format!("MOVE {}", scroll.go(fetch.direction).count()))

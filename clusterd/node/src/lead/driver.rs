@@ -111,7 +111,7 @@ pub(super) async fn lead(
     site: &Arc<Site>,
     group: &ClusterGroup,
     term: u64,
-    state: &Arc<State>,
+    state: Arc<State>,
     tap: &Tap,
     stop: &mut watch::Receiver<bool>,
 ) {
@@ -146,7 +146,7 @@ pub(super) async fn lead(
         granting: None,
         holding: None,
         created_before: 0,
-        memory_limit: memory_limit(state, site.cluster),
+        memory_limit: memory_limit(&state, site.cluster),
         over: false,
         meter: BusyMeter::named("controller"),
     };
@@ -235,16 +235,18 @@ fn concerns_lead(changes: &state::Changes) -> bool {
 impl Driver {
     async fn run(
         mut self,
-        state: &Arc<State>,
+        state: Arc<State>,
         mut events: mpsc::UnboundedReceiver<LeadEvent>,
         stop: &mut watch::Receiver<bool>,
     ) -> Driver {
         let (_, mut listener) = self.shared.env.storage().listen_for(concerns_lead);
         let mut wanted = self.site.wanted();
         let mut status = self.group.status();
-        self.follow_holds(state);
-        let desired = self.desired_by(state);
+        self.follow_holds(&state);
+        let desired = self.desired_by(&state);
         self.instruct(state.catalog().version, desired);
+        // It would keep its rows in memory, and its parts on all disks, for the whole term.
+        drop(state);
         self.step(Event::GrantCommitted {
             grants: self.group.grants(),
         });

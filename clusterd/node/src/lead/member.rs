@@ -193,7 +193,7 @@ async fn lead_when_elected(
                     state = with_catalog(&site, &group, term) => state,
                 };
                 if let Some(state) = state {
-                    driver::lead(&site, &group, term, &state, &tap, &mut stop).await;
+                    driver::lead(&site, &group, term, state, &tap, &mut stop).await;
                 }
             }
             Err(error) => {
