@@ -59,6 +59,7 @@ fn storage_config(config: &Config) -> Result<StorageConfig> {
         tail_bytes: tail.map_or(default.tail_bytes, |bytes| bytes as usize),
         everywhere_bytes: everywhere.unwrap_or(default.everywhere_bytes),
         interrupt: || plan::effort::current().map_or(Ok(()), |interrupt| interrupt.check()),
+        ..default
     })
 }
 

@@ -11,11 +11,12 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
 
 use host::metrics::{IntCounter, counter};
 use host::{Host, OpenMode};
 use parts::{Block, Caching, Checksum, Extent, NewFile, Part, PartId, Result, Sizes, Store};
-use repr::{SqlError, SqlState};
+use repr::{NodeId, SqlError, SqlState};
 
 pub use new::IncomingCopy;
 pub use pins::Pins;
@@ -34,6 +35,8 @@ pub struct StorageConfig {
     pub cache_bytes: u64,
     /// See [`state::command::CopyPolicy`].
     pub everywhere_bytes: u64,
+    /// The copies of a node are replaced when it has been silent for this long.
+    pub absent_after: Duration,
     /// Called before each block that is not cached. An error ends the read.
     pub interrupt: fn() -> Result<()>,
 }
@@ -45,6 +48,7 @@ impl StorageConfig {
             tail_bytes: (limit_bytes / 16).min(128 << 20) as usize,
             cache_bytes: (limit_bytes / 4).min(1 << 40),
             everywhere_bytes: 4 << 30,
+            absent_after: Duration::from_secs(60),
             interrupt: || Ok(()),
         }
     }
@@ -83,6 +87,8 @@ pub struct PartFiles {
     remote: OnceLock<Box<dyn RemoteParts>>,
     /// Local files that have failed a read, and have not been replaced since.
     damaged: Mutex<BTreeSet<PartId>>,
+    /// Copies on other nodes that have failed a read. Only the reader checks a block.
+    remote_damage: Mutex<BTreeSet<(PartId, NodeId)>>,
     written_bytes: IntCounter,
 }
 
@@ -98,6 +104,7 @@ impl PartFiles {
             caches: read::Caches::new(config.cache_bytes),
             remote: OnceLock::new(),
             damaged: Mutex::default(),
+            remote_damage: Mutex::default(),
             written_bytes: counter(
                 "clusterd_part_written_bytes_total",
                 "Bytes written to parts, including copies from other nodes.",
@@ -162,7 +169,13 @@ impl PartFiles {
         lock(&self.damaged).clone()
     }
 
+    pub fn take_remote_damage(&self) -> BTreeSet<(PartId, NodeId)> {
+        std::mem::take(&mut lock(&self.remote_damage))
+    }
+
     fn note_damage(&self, id: PartId, error: &SqlError) {
+        // The next read must see a file that was put back.
+        self.caches.close(id);
         if error.sqlstate != SqlState::UNDEFINED_FILE && lock(&self.damaged).insert(id) {
             tracing::error!(part = %id, %error, "a part is damaged; it is replaced if another node has a copy");
         }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use catalog::session::Gateway;
 use host::Instant;
@@ -15,8 +14,6 @@ use super::{Pacer, propose};
 use crate::env::Env;
 use crate::env::transfer::{blocking, call, fetch};
 
-/// The copies of a node are replaced when it has been silent for this long.
-const ABSENT_AFTER: Duration = Duration::from_secs(60);
 /// Each copy is read once in this time, at a moment that follows from its id.
 const SCRUB_EVERY_US: u64 = 14 * 24 * 3_600_000_000;
 /// Copies that are made, or given up, before the state is looked at again.
@@ -36,6 +33,7 @@ pub(super) async fn run(env: Arc<Env>, gateway: Gateway, mut pacer: Pacer) {
                 add_copies(&env, gateway).await,
                 drop_copies(&env, gateway).await,
             );
+            request_repairs(&env).await;
             Ok(added? | dropped?)
         };
         pacer.after(round.await).await;
@@ -45,8 +43,9 @@ pub(super) async fn run(env: Arc<Env>, gateway: Gateway, mut pacer: Pacer) {
 /// For ENV's leader. A new one takes over what the last one knew of silent nodes.
 pub(super) async fn set_policy(env: &Env, now: Instant) -> Result<()> {
     let old = env.storage().view().copy_policy().clone();
+    let absent_after = env.files().config().absent_after;
     let is_absent =
-        |node, since: Instant| old.absent.contains(&node) || now.since(since) >= ABSENT_AFTER;
+        |node, since: Instant| old.absent.contains(&node) || now.since(since) >= absent_after;
     let absent = env
         .neighbours
         .lock()
@@ -84,6 +83,17 @@ async fn scrub(env: &Env, from_us: u64, to_us: u64) {
         let files = Arc::clone(env.files());
         // The files remember the damage, and `add_copies` repairs it.
         let _ = blocking(env, move || files.verify(&part)).await;
+    }
+}
+
+/// Has other nodes verify the copies that have failed a read of this one.
+async fn request_repairs(env: &Env) {
+    for (id, node) in env.files().take_remote_damage() {
+        let listed = env.storage().view().parts().get(&id).cloned();
+        if let Some(listed) = listed.filter(|listed| listed.holders.contains(&node)) {
+            // If the repair fails, that node remembers the damage and retries.
+            let _ = call(env, node, Lane::Bulk, &PartCall::Store(listed.part)).await;
+        }
     }
 }
 

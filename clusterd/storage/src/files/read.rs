@@ -11,6 +11,7 @@ use quick_cache::{UnitWeighter, Weighter};
 use repr::{NodeId, SqlState};
 
 use super::{PIECE_BYTES, PartFiles, file_error};
+use crate::listen::lock;
 
 const OPEN_FILES_MAX: usize = 64;
 /// A scan of a part on another node fetches so many bytes at a time.
@@ -180,10 +181,15 @@ impl PartFiles {
                     self.caches.remote_reads.inc();
                     return Ok(block);
                 }
-                Err(other)
-                    if other.sqlstate == SqlState::UNDEFINED_FILE
-                        || error.sqlstate == SqlState::CANNOT_CONNECT_NOW => {}
-                Err(other) => error = other,
+                Err(other) if other.sqlstate == SqlState::UNDEFINED_FILE => {}
+                Err(other) => {
+                    if [SqlState::DATA_CORRUPTED, SqlState::IO_ERROR].contains(&other.sqlstate) {
+                        lock(&self.remote_damage).insert((part.id, node));
+                    }
+                    if error.sqlstate != SqlState::CANNOT_CONNECT_NOW {
+                        error = other;
+                    }
+                }
             }
             self.caches
                 .windows
