@@ -68,6 +68,7 @@ mod node;
 mod nodes;
 mod numerics;
 mod overlapping_ddl;
+mod parts;
 mod placement;
 mod ports;
 mod processes;

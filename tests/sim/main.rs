@@ -24,8 +24,10 @@ mod client;
 mod history;
 mod load;
 mod nodes;
+mod pauses;
 mod script;
 mod sql;
+mod stored;
 mod world;
 
 use script::Runner;
@@ -180,6 +182,17 @@ scripts! {
     h56_a_process_that_halts_completes_no_time,
     h57_a_drop_meets_a_peek_on_another_process,
     h58_all_processes_build_the_same_dataflows,
+    h60_copies_survive_a_power_loss_of_all_nodes,
+    h60_power_loss_at_each_disk_operation,
+    h61_a_load_commits_beside_busy_writers,
+    h63_paused_readers_and_mergers_keep_their_parts,
+    h64_damaged_blocks_are_never_rows,
+    a_disk_fills_at_each_operation,
+    a_lagging_view_gets_a_snapshot_with_parts,
+    a_view_outlasts_unreachable_parts,
+    nodes_are_lost_while_parts_are_copied,
+    processes_share_the_parts_of_a_table,
+    six_nodes_hold_half_as_much_as_three,
     a_link_between_processes_pauses,
     a_replaced_process_0_returns,
     quick_resizes_do_not_pile_up_replicas,
@@ -261,6 +274,9 @@ fn planted_bugs_are_caught() {
         ("h56", "h56"),
         ("h57", "h57"),
         ("h58", "h58"),
+        ("h60", "h60_power"),
+        ("h63", "h63"),
+        ("h64", "h64"),
     ];
     let mut passed = std::collections::BTreeSet::new();
     for (bug, row) in bugs {

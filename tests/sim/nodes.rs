@@ -2,6 +2,10 @@
 //! clock.
 
 use crate::history::History;
+use crate::pauses::Pauses;
+use crate::stored;
+use crate::stored::disk::{PartDisk, Space};
+use crate::stored::remote::{Peer, Peers, SimParts};
 use crate::world::{LifeSpawn, Trace, Traced};
 use catalog::DEFAULT_CLUSTER;
 use catalog::replan::Replans;
@@ -30,6 +34,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+use storage::{PartFiles, StorageConfig};
 use tokio::sync::watch;
 
 pub type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -78,6 +83,7 @@ impl Life {
 
 pub struct Node {
     pub disk: SimDisk,
+    pub space: Arc<parking_lot::Mutex<Space>>,
     /// An older copy of the disk.
     pub copy: Option<SimDisk>,
     pub clock: Arc<SkewedClock>,
@@ -131,6 +137,9 @@ pub struct Sim {
     net: SimNet,
     /// Log bytes between two snapshots.
     pub snapshot_log_bytes: u64,
+    pub storage: StorageConfig,
+    pub pauses: Pauses,
+    peers: Peers,
 }
 
 impl Sim {
@@ -157,6 +166,9 @@ impl Sim {
             nodes: BTreeMap::new(),
             net: SimNet::new(host),
             snapshot_log_bytes: 32 << 20,
+            storage: StorageConfig::for_memory(1 << 30),
+            pauses: Pauses::default(),
+            peers: Peers::default(),
         }
     }
 
@@ -164,6 +176,7 @@ impl Sim {
     pub fn add(&mut self, id: u64) {
         let node = Node {
             disk: SimDisk::new(self.rng.next_u64()),
+            space: Arc::new(Space::Unlimited.into()),
             copy: None,
             clock: Arc::new(SkewedClock::new(Arc::new(self.shared.clock.clone()))),
             faults: Arc::new(Faults::new()),
@@ -192,7 +205,8 @@ impl Sim {
     pub async fn start(&mut self, id: u64, founders: Option<&[u64]>) -> Result<()> {
         let seed = self.rng.next_u64();
         let (shared, snapshot_log_bytes) = (self.shared.clone(), self.snapshot_log_bytes);
-        let net = self.net.clone();
+        let (net, pauses) = (self.net.clone(), self.pauses.clone());
+        let (storage_config, part_peers) = (self.storage, self.peers.clone());
         let node = self.node(id)?;
         node.starts += 1;
         let gateway = Gateway {
@@ -204,7 +218,12 @@ impl Sim {
             clock: node.clock.clone(),
             disk: Arc::new(node.disk.clone()),
             rng: Arc::new(SimRng::new(seed)),
-            spawn: Arc::new(LifeSpawn::new(shared.clock.clone(), ended.clone())),
+            spawn: Arc::new(LifeSpawn::new(
+                id,
+                pauses,
+                shared.clock.clone(),
+                ended.clone(),
+            )),
         };
         let transport = Arc::new(net.start(NodeId(id), node.starts));
         let transport = FaultTransport::new(transport, node.faults.clone(), host.clone());
@@ -220,11 +239,23 @@ impl Sim {
             ..WalConfig::new("/data/wal")
         };
         let wal = Wal::open(&host, wal, fatal.clone())?;
-        let files = storage::PartFiles::open(
-            &host,
-            "/data/parts".into(),
-            storage::StorageConfig::for_memory(1 << 30),
+        let disk = Arc::new(PartDisk {
+            disk: node.disk.clone(),
+            space: node.space.clone(),
+            ended,
+        });
+        let files = PartFiles::open(
+            &Host {
+                disk,
+                ..host.clone()
+            },
+            stored::DIR.into(),
+            storage_config,
         )?;
+        files.set_remote(Box::new(SimParts {
+            node: NodeId(id),
+            peers: part_peers.clone(),
+        }));
         let (machine, state, storage) = Machine::new(&files);
         let marks = machine.marks();
         let spawn = |name, task| drop(host.spawn.spawn(name, task));
@@ -268,6 +299,11 @@ impl Sim {
         spawn("group-commit", commit);
         env.share_commits(committer.clone());
         env.serve();
+        let peer = Peer {
+            env: env.clone(),
+            faults: node.faults.clone(),
+        };
+        part_peers.lock().insert(NodeId(id), peer);
         let read_points = ReadPoints::new(env.clone());
         spawn("read-points", read_points.clone().run());
         spawn("time", Box::pin(env.clone().keep_time()));
@@ -303,8 +339,12 @@ impl Sim {
             clusters.clone(),
         );
         spawn("placement", Box::pin(place));
+        let args = StartArgs {
+            data_dir: Some("/data".into()),
+            ..StartArgs::default()
+        };
         let (adapter, forget) = Adapter::new(
-            StartArgs::default().resolve()?,
+            args.resolve()?,
             host.clone(),
             env.clone(),
             read_points,
@@ -346,6 +386,7 @@ impl Sim {
         let life = self.life(id)?;
         self.shared.trace.note(&format!("node {id} crashes"));
         self.net.crash(NodeId(id));
+        self.peers.lock().remove(&NodeId(id));
         life.ended.send_replace(true);
         let node = self.node(id)?;
         node.life = None;
@@ -552,6 +593,7 @@ async fn introduce(env: Arc<Env>, host: Host, gateway: Gateway) {
             host.clock.sleep(Duration::from_millis(20)).await;
         }
     }
+    node::maintenance::start(&env, &host, gateway);
     while let Some(raise) = level::due(&env.storage().view()) {
         if env.propose(&raise).await.is_err() {
             host.clock.sleep(Duration::from_millis(20)).await;

@@ -4,7 +4,10 @@
 //! only what is promised is printed. Whatever the history of all operations does not explain is
 //! printed where it is found, so a script that shows none has passed for every seed.
 
+mod storage;
+
 use crate::nodes::{Life, Result, Sim};
+use crate::stored::{self, writers::Writers};
 use crate::{client, load, sql};
 use catalog::logins::TokenHash;
 use catalog::replan::Replans;
@@ -42,6 +45,7 @@ struct Script {
     names: BTreeMap<String, u64>,
     pending: BTreeMap<String, Pending>,
     sessions: BTreeMap<String, sql::Client>,
+    writers: Option<Writers>,
     /// When `mark` was said, and the last timestamp then.
     mark: (Instant, u64),
     /// For how long the machines were suspended: the true time has gone on.
@@ -61,6 +65,7 @@ impl Runner {
             names: BTreeMap::new(),
             pending: BTreeMap::new(),
             sessions: BTreeMap::new(),
+            writers: None,
             mark: (Instant::default(), 0),
             suspended: Duration::ZERO,
         };
@@ -108,19 +113,24 @@ fn duration(text: Option<&str>) -> Result<Duration> {
 
 impl Script {
     /// A node by number, by a name given to it, `leader` (ENV's), `controller` (the leader of the
-    /// first CLUSTER), or `replica` (where its first replica is).
+    /// first CLUSTER), `replica` (where its first replica is), or `writing` (one with an unlisted file).
     fn id(&self, text: Option<&str>) -> Result<u64> {
         let text = text.ok_or("a node is missing")?;
         let found = match text {
             "leader" => self.sim.leader(),
             "controller" => self.sim.controller(),
             "replica" => self.sim.first_replica(),
+            "writing" => stored::writing_node(&self.sim),
             text => match self.names.get(text) {
                 Some(id) => return Ok(*id),
                 None => return Ok(text.parse()?),
             },
         };
         found.ok_or_else(|| format!("there is no {text} now").into())
+    }
+
+    fn optional_id(&self, text: Option<&str>) -> Result<Option<u64>> {
+        text.map(|text| self.id(Some(text))).transpose()
     }
 
     async fn run(&mut self, verb: &str, args: &mut ArgumentConsumer<'_>) -> Result<String> {
@@ -408,7 +418,8 @@ impl Script {
             // built: dataflows that replicas were told to build since it was last asked.
             "built" => return Ok(sql::built_since().to_string()),
             // until leader [not=NODE] | controller [not=NODE] | replicas N | same | group
-            // [members=N] [voters=N] | clusters voters=N | replanned | forgotten
+            // [members=N] [voters=N] | clusters voters=N | replanned | forgotten | merged | settled |
+            // writing [NODE]
             "until" => self.until(args).await?,
             // lease NODE open | close; leases: how many gateways have one.
             "lease" => {
@@ -464,7 +475,7 @@ impl Script {
                 });
             }
             "counter" => self.check_counter()?,
-            verb => return Err(format!("unknown command {verb}").into()),
+            verb => return self.run_storage(verb, args).await,
         }
         Ok(String::new())
     }
@@ -648,6 +659,9 @@ impl Script {
             }
             Some("replicas") => sim.until_replicas(number(args.next_pos())?).await,
             Some("same") => sim.converge().await,
+            Some("merged") => stored::until_merged(sim).await,
+            Some("settled") => stored::until_settled(sim).await,
+            Some("writing") => stored::until_writing(sim, self.optional_id(args.next_pos())?).await,
             Some("group") => {
                 let fits = || {
                     let life = sim.leader().and_then(|id| sim.life(id).ok());

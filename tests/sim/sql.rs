@@ -40,7 +40,7 @@ impl Client {
     pub async fn run(self, shared: Shared, text: String) -> String {
         let Client { life, session } = self;
         let run = async { run_script(&mut *session.lock().await, &text).await };
-        let answer = answer(&life, run).await;
+        let answer = answer(&shared, &life, run).await;
         shared.trace.note(&format!("{text}: {answer}"));
         answer
     }
@@ -52,7 +52,7 @@ pub async fn run(shared: Shared, life: Arc<Life>, text: String) -> String {
         let login = life.adapter.admit(&start()).await?;
         run_request(&life.adapter, login, start(), &text).await
     };
-    let answer = answer(&life, running).await;
+    let answer = answer(&shared, &life, running).await;
     shared.trace.note(&format!("{text}: {answer}"));
     answer
 }
@@ -68,6 +68,7 @@ pub fn built_since() -> u64 {
 }
 
 async fn answer(
+    shared: &Shared,
     life: &Life,
     run: impl Future<Output = std::result::Result<Vec<Output>, SqlError>>,
 ) -> String {
@@ -76,7 +77,10 @@ async fn answer(
         () = life.ended() => "connection lost".to_owned(),
         done = run => match done {
             Ok(outputs) => outputs.iter().map(shown).collect::<Vec<_>>().join("\n"),
-            Err(error) => failed(&error),
+            Err(error) => {
+                shared.trace.note(&error.message);
+                failed(&error)
+            }
         },
     }
 }

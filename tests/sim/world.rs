@@ -1,5 +1,6 @@
 //! What a simulated node runs on: its tasks, and the record of all that travels.
 
+use crate::pauses::Pauses;
 use bytes::Bytes;
 use host::sim::JumpClock;
 use host::{Begin, BoxFuture, Clock, Next, Routine, Spawn, TaskHandle, ThreadHandle, TokioSpawn};
@@ -18,14 +19,23 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// The tasks of one life of a node: they end with it.
 pub struct LifeSpawn {
+    node: u64,
+    pauses: Pauses,
     tokio: TokioSpawn,
     clock: JumpClock,
     ended: watch::Receiver<bool>,
 }
 
 impl LifeSpawn {
-    pub fn new(clock: JumpClock, ended: watch::Receiver<bool>) -> LifeSpawn {
+    pub fn new(
+        node: u64,
+        pauses: Pauses,
+        clock: JumpClock,
+        ended: watch::Receiver<bool>,
+    ) -> LifeSpawn {
         LifeSpawn {
+            node,
+            pauses,
             tokio: TokioSpawn::current(),
             clock,
             ended,
@@ -39,6 +49,7 @@ const BLOCKING_TAKES: Duration = Duration::from_millis(2);
 impl Spawn for LifeSpawn {
     fn spawn(&self, name: &'static str, future: BoxFuture<'static, ()>) -> TaskHandle {
         let mut ended = self.ended.clone();
+        let future = self.pauses.clone().wrap(self.node, name, future);
         let until_the_end = async move {
             tokio::select! {
                 biased;
@@ -50,6 +61,11 @@ impl Spawn for LifeSpawn {
     }
 
     fn spawn_blocking(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) -> TaskHandle {
+        // A worker waits for this in real time, during which nothing else would run.
+        if name == "read-ahead" {
+            work();
+            return self.spawn(name, Box::pin(async {}));
+        }
         let done = self.clock.sleep(BLOCKING_TAKES);
         let later = async move {
             done.await;

@@ -1,0 +1,221 @@
+//! Tables in parts, with real files and processes. `tests/sim` has the faults that need exact timing.
+
+use std::fs;
+use std::path::PathBuf;
+
+use futures::{SinkExt, StreamExt};
+use harness::mesh::Mesh;
+use harness::{Launch, Server, Sql};
+
+use crate::node::{Node, all, binary, column, patient, refusal, run};
+use crate::wait::{soon, until};
+
+/// The number of rows, and of keys with the right value.
+const CHECK: &str = "select count(*) n, count(distinct k) filter (where v = md5(k::text)) from";
+const REMOTE_READS: &str = "clusterd_part_block_reads_total{source=\"remote\"}";
+/// Each table is named after what happens to its file, and reads of it fail with this SQLSTATE.
+const DAMAGES: [(&str, &str); 4] = [
+    ("deleted", "58P01"),
+    ("truncated", "XX001"),
+    ("exchanged", "XX001"),
+    ("flipped", "XX001"),
+];
+
+fn small(launch: Launch) -> Launch {
+    launch.args(&[
+        "--tail-bytes",
+        "16kB",
+        "--cache-bytes",
+        "1kB",
+        "--everywhere-bytes",
+        "1kB",
+    ])
+}
+
+/// The files of one writer are in the order in which it has written them.
+fn files(server: &Server) -> Vec<PathBuf> {
+    let entries = fs::read_dir(server.data_dir().join("parts"))
+        .into_iter()
+        .flatten();
+    let mut paths: Vec<_> = entries
+        .map(|entry| entry.expect("an entry").path())
+        .collect();
+    paths.sort();
+    paths
+}
+
+fn contents(paths: &[PathBuf]) -> Vec<Option<Vec<u8>>> {
+    paths.iter().map(|path| fs::read(path).ok()).collect()
+}
+
+/// Creates a table with one part.
+async fn load(sql: &Sql, table: &str) {
+    let create = format!("create table {table} (k int primary key, v text)");
+    let insert =
+        format!("insert into {table} select k, md5(k::text) from generate_series(1, 1000) k");
+    all(sql, &[&create, &insert]).await;
+}
+
+/// Applies [`DAMAGES`].
+fn damage(paths: &[PathBuf]) -> std::io::Result<()> {
+    let [deleted, truncated, exchanged, flipped] = paths else {
+        panic!("not one file for each table: {paths:?}");
+    };
+    fs::copy(deleted, exchanged)?;
+    fs::remove_file(deleted)?;
+    fs::write(truncated, &fs::read(truncated)?[..1000])?;
+    let mut bytes = fs::read(flipped)?;
+    bytes[1000] ^= 1;
+    fs::write(flipped, bytes)
+}
+
+#[test]
+fn damage_to_the_only_copy_is_an_error_until_the_file_is_back_or_the_table_truncated() {
+    run(async {
+        let mut node = Node::start_with(small);
+        let sql = node.sql().await;
+        for (table, _) in DAMAGES {
+            load(&sql, table).await;
+            all(
+                &sql,
+                &[&format!(
+                    "create materialized view {table}_view as {CHECK} {table}"
+                )],
+            )
+            .await;
+        }
+        let (paths, backup) = (files(&node.server), node.beside("backup"));
+        node.server.kill9();
+        fs::copy(&paths[3], &backup).expect("a backup");
+        damage(&paths).expect("damage");
+        node.crash();
+        let sql = node.sql().await;
+        for ((table, sqlstate), path) in DAMAGES.iter().zip(&paths) {
+            let name = path.file_name().expect("a name").to_string_lossy();
+            let (scan, view) = (format!("{CHECK} {table}"), format!("table {table}_view"));
+            assert_eq!(sql.state(&scan).await, *sqlstate);
+            for query in [scan, view] {
+                let error = refusal(&sql, &query).await;
+                assert!(error.contains(&*name), "{query}: {error}");
+            }
+        }
+        fs::rename(backup, &paths[3]).expect("the file is put back");
+        assert_eq!(column(&sql, &format!("{CHECK} flipped")).await, "1000|1000");
+        all(
+            &sql,
+            &[
+                "truncate deleted, truncated",
+                "drop table exchanged cascade",
+                "insert into deleted values (1, md5('1'))",
+            ],
+        )
+        .await;
+        assert_eq!(column(&sql, &format!("{CHECK} deleted")).await, "1|1");
+        soon(&sql, "table flipped_view", "1000|1000").await;
+        soon(&sql, "table deleted_view", "1|1").await;
+        until("one file is left", async || {
+            files(&node.server) == paths[3..]
+        })
+        .await;
+    });
+}
+
+#[test]
+fn damaged_copies_are_read_from_other_nodes_and_repaired() {
+    run(async {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let mesh = Mesh::form_with(&binary(), dir.path(), 3, |launch| small(patient(launch))).await;
+        let mesh = mesh.unwrap_or_else(|error| panic!("{error}"));
+        let sql = mesh.sql(0).await.expect("a session");
+        for (table, _) in DAMAGES {
+            load(&sql, table).await;
+        }
+        let intact = contents(&files(mesh.node(0)));
+        let is_whole = async || {
+            let paths = files(mesh.node(2));
+            paths
+                .iter()
+                .all(|path| path.extension() == Some("part".as_ref()))
+                && contents(&paths) == intact
+        };
+        until("the parts are copied", is_whole).await;
+        damage(&files(mesh.node(2))).expect("damage");
+        let sql = mesh.sql(2).await.expect("a session");
+        for (table, _) in DAMAGES {
+            assert_eq!(column(&sql, &format!("{CHECK} {table}")).await, "1000|1000");
+        }
+        assert!(mesh.metric(2, REMOTE_READS) > Some(0.0));
+        until("the parts are repaired", is_whole).await;
+    });
+}
+
+#[test]
+fn a_load_that_fails_at_its_end_leaves_no_file() {
+    run(async {
+        let mut node = Node::start_with(small);
+        load(&node.sql().await, "t").await;
+        let before = files(&node.server);
+        for end in ["cancel", "stored key", "loaded key", "kill"] {
+            let sql = node.sql().await;
+            let copy = sql.client().copy_in("copy t from stdin").await;
+            let mut copy = std::pin::pin!(copy.expect("a COPY"));
+            let mut keys = 1001..;
+            until("the load has a file", async || {
+                let rows = keys.by_ref().take(500).map(|k| format!("{k}\t{k:0200}\n"));
+                copy.send(bytes::Bytes::from(String::from_iter(rows)))
+                    .await
+                    .expect("rows");
+                files(&node.server) != before
+            })
+            .await;
+            let sqlstate = match end {
+                "cancel" => {
+                    let cancel = "select pg_cancel_backend(pid) from pg_stat_activity where query like 'copy%'";
+                    assert_eq!(column(&node.sql().await, cancel).await, "t");
+                    Some("57014")
+                }
+                "kill" => {
+                    node.crash();
+                    None
+                }
+                _ => {
+                    let row = if end == "stored key" {
+                        "1\t\n"
+                    } else {
+                        "1001\t\n"
+                    };
+                    copy.send(row.into()).await.expect("the last row");
+                    Some("23505")
+                }
+            };
+            let error = copy.finish().await.expect_err(end);
+            assert_eq!(error.code().map(|code| code.code()), sqlstate, "{end}");
+            until(end, async || files(&node.server) == before).await;
+            assert_eq!(
+                column(&node.sql().await, &format!("{CHECK} t")).await,
+                "1000|1000"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_subscription_keeps_no_file_of_another_table() {
+    run(async {
+        let node = Node::start_with(small);
+        let (sql, subscriber) = (
+            node.sql().await,
+            node.sql_after("create table u as select 1").await,
+        );
+        load(&sql, "t").await;
+        let changes = subscriber.client().simple_query_raw("subscribe u").await;
+        let mut changes = std::pin::pin!(changes.expect("a subscription"));
+        changes.next().await.expect("its start").expect("no error");
+        assert_eq!(files(&node.server).len(), 1);
+        all(&sql, &["drop table t"]).await;
+        until("the file is deleted", async || {
+            files(&node.server).is_empty()
+        })
+        .await;
+    });
+}
