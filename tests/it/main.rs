@@ -69,6 +69,7 @@ mod node;
 mod nodes;
 mod numerics;
 mod overlapping_ddl;
+mod parts;
 mod placement;
 mod ports;
 mod processes;
