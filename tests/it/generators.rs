@@ -3,7 +3,7 @@
 use crate::node::{Node, column, run};
 use crate::rights::all;
 use crate::source_checks::{refused, status};
-use crate::wait::soon;
+use crate::wait::{soon, until};
 
 #[test]
 fn generators_make_the_same_rows_with_and_without_a_crash() {
@@ -55,7 +55,7 @@ fn generators_make_the_same_rows_with_and_without_a_crash() {
                 ("create table t from source first (reference bids)", "42710"),
                 ("create table t from source first format json", "42601"),
                 (
-                    "create source s from load generator tpch (scale factor 10)",
+                    "create source s from load generator tpch (scale factor 1000)",
                     "54000",
                 ),
                 (
@@ -65,5 +65,43 @@ fn generators_make_the_same_rows_with_and_without_a_crash() {
             ],
         )
         .await;
+    });
+}
+
+#[test]
+fn a_copy_into_parts_has_the_rows_of_one_through_the_log() {
+    run(async {
+        let create = "create source s from load generator tpch (scale factor 0.002, tick interval '1ms', up to 100)
+            for tables (region, customer, orders, lineitem)";
+        let without_parts = Node::start_with(|launch| launch.args(&["--hold-level", "1"]));
+        let reference = without_parts.sql_after(create).await;
+        let large = "create source large from load generator tpch (scale factor 10)";
+        assert_eq!(reference.state(large).await, "54000");
+
+        let mut node = Node::start_with(|launch| launch.args(&["--tail-bytes", "64kB"]));
+        all(&node.sql().await, &[large, create]).await;
+        let dir = node.server.data_dir().join("parts");
+        until("the copy has begun", async || dir.exists()).await;
+        node.crash();
+        let sql = node.sql().await;
+
+        let stopped =
+            "select count(*) from mz_internal.mz_source_statuses where position like '100@%'";
+        let sums = "select * from (select count(*) from region) r, (select count(*) from customer) c,
+            (select count(*), sum(o_totalprice) from orders) o, (select count(*), sum(l_orderkey * l_partkey) from lineitem) l";
+        soon(&reference, stopped, "1").await;
+        soon(&sql, stopped, "1").await;
+        let expected = column(&reference, sums).await;
+        assert_eq!(column(&sql, sums).await, expected);
+        let in_parts = "select string_agg(name, ',' order by name) from mz_tables
+            join mz_internal.mz_table_storage on object_id = id where parts > 0 and name <> 'customer'";
+        assert_eq!(column(&sql, in_parts).await, "lineitem,orders");
+
+        all(&sql, &["alter source s refresh table orders, region"]).await;
+        // The new runner counts from 0.
+        let copied = "select rows, status from mz_internal.mz_source_statistics
+            join mz_internal.mz_source_statuses using (id, name) where name = 's'";
+        soon(&sql, copied, "3005|running").await;
+        assert_eq!(column(&sql, sums).await, expected);
     });
 }

@@ -11,7 +11,7 @@ pub(crate) mod postgres;
 use ::upstream::{self, Options, to_sql_error};
 use catalog::external::External;
 use catalog::source::{Generator, TableOrigin};
-use catalog::{Column, Item, Origin};
+use catalog::{Catalog, Column, Item, Origin};
 use draft::Draft;
 use executor::transaction::catalog_ops::add_ops;
 use planner::statement::{IngestPlan, NewTable};
@@ -78,7 +78,7 @@ pub(crate) async fn ingest(
             )
             .await?
         }
-        Some(Origin::Generator(generator)) => add_generated(&mut draft, generator)?,
+        Some(Origin::Generator(generator)) => add_generated(&mut draft, generator, catalog)?,
         #[cfg(feature = "mysql")]
         Some(Origin::MySql { connection }) => {
             await_upstream(
@@ -158,9 +158,9 @@ async fn await_upstream<T>(
     }
 }
 
-fn add_generated(draft: &mut Draft<'_>, generator: &Generator) -> Result<()> {
+fn add_generated(draft: &mut Draft<'_>, generator: &Generator, catalog: &Catalog) -> Result<()> {
     let kind = upstream::generator::kind(generator);
-    generators::check_size(kind).map_err(to_sql_error)?;
+    generators::check_size(kind, upstream::copy_bytes_max(catalog)).map_err(to_sql_error)?;
     draft.copy_all_again();
     let tables = generators::tables(kind);
     for wanted in draft.wanted(tables.iter().map(|table| ("public", table.name)))? {

@@ -24,5 +24,6 @@ pub(super) fn source(catalog: &Catalog, id: GlobalId, generator: &Generator) -> 
         tick_interval: generator.tick_interval_us.map(Duration::from_micros),
         up_to: generator.up_to,
         tables: tables.collect(),
+        copy_bytes_max: super::copy_bytes_max(catalog),
     }
 }

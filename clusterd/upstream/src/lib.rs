@@ -214,6 +214,15 @@ fn own_addresses(outside: UpstreamContext<'_>) -> Vec<(String, u16)> {
     own
 }
 
+/// The size of the tables that a source can copy together. Without parts, they go through the log.
+pub fn copy_bytes_max(catalog: &Catalog) -> u64 {
+    if catalog.level >= state::state::PARTS_LEVEL {
+        u64::MAX
+    } else {
+        state::state::STAGED_BYTES_MAX
+    }
+}
+
 /// The work of a source that has tables. `transaction_bytes_max` limits the changes of one upstream
 /// transaction.
 pub fn source(

@@ -32,6 +32,7 @@ pub fn source(outside: UpstreamContext<'_>, id: GlobalId, connection: GlobalId) 
         server: server(Options::by_id(outside, connection)?)?,
         server_id: hash as u32 | 1 << 31,
         tables: tables.collect(),
+        copy_bytes_max: super::copy_bytes_max(outside.state.catalog()),
         transaction_bytes_max: usize::MAX,
     })
 }

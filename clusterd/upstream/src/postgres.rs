@@ -50,7 +50,10 @@ pub fn source(outside: UpstreamContext<'_>, item: &Item) -> Result<Source> {
         publication: origin(item)?.publication.clone(),
         slot: slot(outside.state, item).ok_or_else(SqlError::conflict)?,
         tables: tables(outside.state.catalog(), item.id),
-        limits: Limits::default(),
+        limits: Limits {
+            copy_bytes_max: super::copy_bytes_max(outside.state.catalog()),
+            ..Limits::default()
+        },
     })
 }
 

@@ -134,6 +134,7 @@ impl<'a> Schema<'a> {
                 id.wrapping_mul(31).wrapping_add(byte.into())
             }),
             tables: (1..).map(repr::GlobalId).zip(tables).collect(),
+            copy_bytes_max: 1 << 30,
             transaction_bytes_max: 1 << 30,
         }
     }

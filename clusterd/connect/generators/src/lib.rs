@@ -18,7 +18,7 @@
 //! * Ticks that were missed are made up for, so that the times in rows stay near the clock.
 //! * The comments of TPCH come from a smaller text than those of `dbgen`, so queries that search
 //!   them have other answers.
-//! * A table that is added later gets its rows in one transaction of at most 1 GiB.
+//! * A table that is added later gets its rows in one transaction.
 
 #![forbid(unsafe_code)]
 
@@ -34,8 +34,6 @@ use repr::SqlType;
 
 pub use source::Source;
 
-/// The most that one transaction can add.
-const COPY_BYTES_MAX: u64 = 1 << 30;
 /// What the database counts for each row beside its bytes.
 const ROW_OVERHEAD_BYTES: u64 = 32;
 
@@ -68,19 +66,21 @@ pub fn tables(kind: Kind) -> Vec<Definition> {
 /// Checks the first rows of a generator before any is made.
 ///
 /// # Errors
-/// [`FailureKind::TooLarge`] if they would exceed 1 GiB. [`FailureKind::Final`] if a scale factor
-/// is so small that a table would be empty.
-pub fn check_size(kind: Kind) -> Result<(), Failure> {
-    use tpch::{SCALE_FACTOR_MAX, SCALE_FACTOR_MIN};
+/// [`FailureKind::TooLarge`] if they would exceed `copy_bytes_max`, or cannot be numbered.
+/// [`FailureKind::Final`] if a scale factor is so small that a table would be empty.
+pub fn check_size(kind: Kind, copy_bytes_max: u64) -> Result<(), Failure> {
+    use tpch::{SCALE_FACTOR_MAX, SCALE_FACTOR_MIN, SCALE_FACTOR_PER_GIB};
+    let scale_max =
+        SCALE_FACTOR_MAX.min(copy_bytes_max as f64 / f64::from(1 << 30) * SCALE_FACTOR_PER_GIB);
     match kind {
         Kind::Auction | Kind::Nexmark => Ok(()),
         Kind::Tpch { scale_factor } => match scale_factor {
-            SCALE_FACTOR_MIN..=SCALE_FACTOR_MAX => Ok(()),
-            large if large > SCALE_FACTOR_MAX => Err(Failure::new(
+            large if large > scale_max => Err(Failure::new(
                 FailureKind::TooLarge,
-                format!("the first rows of TPCH at scale factor {large} would not fit in 1 GiB"),
+                format!("the scale factor {large} of TPCH is too large"),
             )
-            .with_hint(format!("Use a scale factor of at most {SCALE_FACTOR_MAX}."))),
+            .with_hint(format!("Use a scale factor of at most {scale_max}."))),
+            SCALE_FACTOR_MIN.. => Ok(()),
             _ => Err(Failure::new(
                 FailureKind::Final,
                 format!("the scale factor of TPCH must be at least {SCALE_FACTOR_MIN}"),

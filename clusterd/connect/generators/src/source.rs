@@ -13,7 +13,7 @@ use tokio::task::yield_now;
 
 use crate::generator::{Generator, Rows};
 use crate::position::{Position, Schedule};
-use crate::{COPY_BYTES_MAX, Kind, ROW_OVERHEAD_BYTES, auction, check_size, nexmark, tables, tpch};
+use crate::{Kind, ROW_OVERHEAD_BYTES, auction, check_size, nexmark, tables, tpch};
 
 const INTERVAL_DEFAULT: Duration = Duration::from_secs(1);
 /// The size at which a piece of a copy, or a batch of ticks, is full.
@@ -28,7 +28,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(10);
 /// From here on the status says that the tables are behind.
 const LATE_US: u64 = 1_000_000;
 
-/// A source that a generator fills. Only `tables` may differ between its runs.
+/// A source that a generator fills. Only `tables` and the limit may differ between its runs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Source {
     pub kind: Kind,
@@ -38,6 +38,8 @@ pub struct Source {
     pub up_to: Option<u64>,
     /// Any of the generator's tables, by [`crate::Definition::name`].
     pub tables: BTreeMap<TableId, String>,
+    /// Size of all tables that are filled together.
+    pub copy_bytes_max: u64,
 }
 
 impl Connector for Source {
@@ -47,7 +49,7 @@ impl Connector for Source {
         claim: &'a mut Claim,
     ) -> BoxFuture<'a, Result<FollowOutcome, Failure>> {
         Box::pin(async move {
-            check_size(self.kind)?;
+            check_size(self.kind, self.copy_bytes_max)?;
             let tables = self.live_tables(claim)?;
             if tables.is_empty() {
                 return Ok(FollowOutcome::Nothing);
@@ -160,9 +162,11 @@ impl Work<'_> {
             }
             let size = Size::of(&piece);
             *staged_bytes += size.bytes + size.rows * ROW_OVERHEAD_BYTES;
-            if *staged_bytes > COPY_BYTES_MAX {
-                let message =
-                    "the rows that the load generator has made so far take more than 1 GiB";
+            let bytes_max = self.source.copy_bytes_max;
+            if *staged_bytes > bytes_max {
+                let message = format!(
+                    "the rows that the load generator has made so far take more than {bytes_max} bytes"
+                );
                 return Err(Failure::new(FailureKind::Tables(vec![table]), message)
                     .with_hint("Create the table from a new source."));
             }

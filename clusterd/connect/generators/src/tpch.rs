@@ -21,14 +21,16 @@ pub(crate) use rows::tables;
 
 /// Gives one supplier.
 pub(crate) const SCALE_FACTOR_MIN: f64 = 0.0001;
-/// The first rows just fit [`crate::COPY_BYTES_MAX`].
-pub(crate) const SCALE_FACTOR_MAX: f64 = 0.9;
+/// Leaves numbers for two rounds of orders.
+pub(crate) const SCALE_FACTOR_MAX: f64 = 700.0;
+/// The first rows just fit 1 GiB.
+pub(crate) const SCALE_FACTOR_PER_GIB: f64 = 0.9;
 
 /// The text that comments are cut from. The standard 300 MB would take seconds to make, and stay in
 /// memory.
 const TEXT_BYTES: i32 = 256 << 10;
-/// After so many replacements an order is the first again. It keeps the numbers of orders within
-/// tpchgen's `i32`.
+/// After so many replacements an order is the first again; earlier if the numbers of orders would
+/// exceed tpchgen's `i32`.
 const ROUNDS: u64 = 1000;
 
 #[derive(Clone, Copy)]
@@ -61,8 +63,9 @@ impl Tpch {
     /// The rows of the order with this number, in `orders` or in `lineitem`.
     fn order(self, table: &str, number: u64) -> Vec<Row> {
         let key = OrderGenerator::make_order_key((number % self.orders) as i64 + 1);
+        let rounds = ROUNDS.min(i32::MAX as u64 / self.orders);
         // With as many parts as orders, a part is one order.
-        let part = i32::try_from(number % (self.orders * ROUNDS) + 1).expect("see ROUNDS");
+        let part = i32::try_from(number % (self.orders * rounds) + 1).expect("see ROUNDS");
         let parts = self.orders as i32;
         match table {
             "orders" => generate!(OrderGenerator, self.scale, part, parts)
@@ -124,5 +127,20 @@ impl Generator for Tpch {
 
     fn independent_ticks(&self) -> u64 {
         self.orders
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn orders_change_at_the_largest_scale() {
+        let tpch = Tpch::new(SCALE_FACTOR_MAX);
+        for table in ["orders", "lineitem"] {
+            let last = |round: u64| tpch.order(table, round * tpch.orders - 1);
+            assert_ne!(last(1), last(2));
+            assert_eq!(last(1), last(3));
+        }
     }
 }

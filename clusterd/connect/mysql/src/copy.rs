@@ -80,7 +80,16 @@ impl<'a> Snapshot<'a> {
         let mut bytes = 0;
         for (id, table) in &self.source.tables {
             let overlay = self.overlays.remove(id).unwrap_or_default();
-            let copied = copy_table(&mut self.session, run, *id, table, overlay, &mut bytes).await;
+            let copied = copy_table(
+                &mut self.session,
+                run,
+                *id,
+                table,
+                overlay,
+                &mut bytes,
+                self.source.copy_bytes_max,
+            )
+            .await;
             copied.map_err(|error| of_table(error, *id, table))?;
         }
         drop(self.session);
@@ -118,6 +127,7 @@ async fn copy_table(
     table: &Table,
     mut overlay: Overlay,
     copied_bytes: &mut u64,
+    bytes_max: u64,
 ) -> Result<(), Error> {
     let mut maker = RowMaker::new(table).map_err(|problem| problem.of(id, table))?;
     let columns: Vec<String> = table
@@ -157,7 +167,7 @@ async fn copy_table(
         let is_done = within(run.clock, SILENCE_MAX, read).await?;
         let (count, bytes) = (rows.len() as u64, bytes as u64);
         *copied_bytes += bytes + count * size::ROW_BYTES;
-        size::check_bytes(*copied_bytes)?;
+        size::check_bytes(*copied_bytes, bytes_max)?;
         run.target
             .stage(vec![TableChanges {
                 table: id,

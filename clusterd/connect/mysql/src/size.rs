@@ -7,8 +7,6 @@ use crate::error::Error;
 use crate::server::{Session, quote_name, quote_text};
 use crate::{Column, Source, Table};
 
-/// The size of all tables that are copied together. They come in one transaction.
-const COPY_BYTES_MAX: u64 = 1 << 30;
 /// How many rows are measured at each end of a table.
 const SAMPLE_ROWS: u64 = 500;
 /// What the database counts for a row on top of its values.
@@ -20,15 +18,12 @@ pub(crate) async fn check(session: &mut Session, source: &Source) -> Result<(), 
     for table in source.tables.values() {
         bytes = bytes.saturating_add(estimate(session, table).await?);
     }
-    check_bytes(bytes)
+    check_bytes(bytes, source.copy_bytes_max)
 }
 
-pub(crate) fn check_bytes(bytes: u64) -> Result<(), Error> {
-    if bytes > COPY_BYTES_MAX {
-        Err(Error::TooLarge {
-            bytes,
-            bytes_max: COPY_BYTES_MAX,
-        })
+pub(crate) fn check_bytes(bytes: u64, bytes_max: u64) -> Result<(), Error> {
+    if bytes > bytes_max {
+        Err(Error::TooLarge { bytes, bytes_max })
     } else {
         Ok(())
     }

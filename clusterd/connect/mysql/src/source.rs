@@ -23,6 +23,8 @@ pub struct Source {
     /// one.
     pub server_id: u32,
     pub tables: BTreeMap<TableId, Table>,
+    /// Size of all tables that are copied together.
+    pub copy_bytes_max: u64,
     /// Size of the changes of one upstream transaction. They are in memory until its end.
     pub transaction_bytes_max: usize,
 }

@@ -12,8 +12,8 @@ fn what_cannot_work_is_refused_before_anything_is_made() {
     run(async {
         let (_server, upstream, node, sql) = connected(
             "create table t (id int primary key, v int); create table odd (id int primary key, p point); create table keyless (v int);
-             create table one as select repeat('x', 1000000) as v; create table large (id int primary key, v text);
-             insert into large select g, v from one, generate_series(1, 1200) g;
+             create table large (id int primary key, v text);
+             insert into large select g, 'x' from generate_series(1, 1200) g;
              create publication empty; create publication p for all tables",
         )
         .await;
@@ -50,10 +50,6 @@ fn what_cannot_work_is_refused_before_anything_is_made() {
                 (
                     &source("(publication 'p') for tables (odd)"),
                     "0A000: column \"p\" of table public.odd has type point",
-                ),
-                (
-                    &source("(publication 'p') for tables (large)"),
-                    "54000: the tables have about 12",
                 ),
                 (&source("(publication 'p') for tables (t as s)"), "42P07"),
                 (&source("(publication 'p') for tables (t, t as u)"), "42710"),

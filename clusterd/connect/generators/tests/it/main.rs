@@ -80,6 +80,7 @@ impl World {
             kind: self.kind,
             tick_interval: Some(SECOND),
             up_to: Some(up_to),
+            copy_bytes_max: 1 << 30,
             tables: (0..).map(GlobalId).zip(names).collect(),
         }
     }

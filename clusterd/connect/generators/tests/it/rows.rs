@@ -100,8 +100,9 @@ async fn the_largest_scale_factor_fits_one_transaction() {
     // The database counts 32 bytes for each row. Keys take a little more room in larger tables.
     let gib_at =
         |scale: f64| (status.bytes + 32 * status.rows) as f64 * scale / 0.005 / f64::from(1 << 30);
-    let check =
-        |scale_factor| check_size(Kind::Tpch { scale_factor }).map_err(|failure| failure.kind);
+    let check = |scale_factor| {
+        check_size(Kind::Tpch { scale_factor }, 1 << 30).map_err(|failure| failure.kind)
+    };
     assert!(gib_at(0.9) < 0.95 && gib_at(1.0) > 1.0, "{}", gib_at(1.0));
     assert_eq!(check(0.9), Ok(()));
     for large in [1.0, f64::INFINITY] {
