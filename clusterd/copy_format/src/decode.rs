@@ -86,6 +86,7 @@ pub struct LineDecoder {
     rows: Vec<DecodedRow>,
     /// How many of them [`LineDecoder::new_rows`] has returned.
     seen: usize,
+    excluded: u64,
     /// Size of `rows`. The limit for transactions is checked while data arrives, not only at the
     /// end.
     bytes: usize,
@@ -126,6 +127,7 @@ impl LineDecoder {
             ended: false,
             rows: vec![],
             seen: 0,
+            excluded: 0,
             bytes: 0,
             pool: Arc::clone(pool),
             memory: None,
@@ -194,6 +196,11 @@ impl LineDecoder {
     pub fn new_rows(&mut self) -> (&mut [DecodedRow], &Origins) {
         let from = std::mem::replace(&mut self.seen, self.rows.len());
         (&mut self.rows[from..], &self.origins)
+    }
+
+    /// The number of rows that WHERE has excluded.
+    pub fn excluded(&self) -> u64 {
+        self.excluded
     }
 
     /// The size of the rows that have not been taken.
@@ -688,7 +695,10 @@ impl LineDecoder {
                 self.rows.push(row);
                 Ok(())
             }
-            Ok(None) => Ok(()),
+            Ok(None) => {
+                self.excluded += 1;
+                Ok(())
+            }
             Err((column, mut error)) => {
                 if let Some(text) = fields.get(column).and_then(Field::text) {
                     let (ty, order) = (&self.desc.types[column].ty, self.ctx.format.date_order);

@@ -5,10 +5,12 @@ mod locks;
 mod metrics;
 mod node;
 mod operators;
+mod progress;
 mod requests;
 pub(crate) mod sessions;
 pub mod sources;
 pub(crate) mod statements;
+mod storage;
 mod time_zones;
 
 use crate::query::view::TableView;
@@ -87,6 +89,11 @@ fn node_rows(
         "pg_stat_gssapi" => sessions::pg_stat_gssapi(&session.reports, &mut table),
         "mz_session_activity" => sessions::session_activity(session, &mut table)?,
         "pg_stat_statements" => statements::pg_stat_statements(session, &mut table)?,
+        "pg_stat_progress_copy" => progress::copies(session, &mut table)?,
+        "mz_load_progress" => progress::loads(session, &mut table)?,
+        "mz_table_storage" => storage::tables(&session.adapter.env, &mut table),
+        "mz_parts" => storage::parts(&session.adapter.env, &session.reports, &mut table),
+        "mz_node_storage" => storage::nodes(&session.reports, &mut table),
         "mz_events" => events::events(session, &mut table)?,
         "mz_metrics_history" => metrics::history(&session.reports, &mut table),
         "mz_node_round_trips" => metrics::round_trips(&session.reports, &mut table),

@@ -7,6 +7,7 @@ mod collect;
 mod copies;
 mod flush;
 mod merge;
+pub mod status;
 
 use std::sync::Arc;
 use std::time::Duration;

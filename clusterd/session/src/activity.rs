@@ -1,13 +1,17 @@
 //! What each session is doing, for pg_stat_activity. Every statement is recorded, so this must be
 //! cheap: it copies at most 1 KiB of text.
 
+mod progress;
+
+pub use progress::{CopyProgress, Counter};
+
 use super::secrecy;
 use host::Clock;
 use parking_lot::Mutex;
 use pgwire::messages::response::TransactionStatus;
-use protocol::monitoring::Wait;
+use protocol::monitoring::{LoadReport, Wait};
 use repr::PgTimestamp;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// How much of a statement's text is kept, in bytes (`track_activity_query_size`).
 const QUERY_BYTES_MAX: usize = 1024;
@@ -28,6 +32,8 @@ pub struct ActivitySnapshot {
     pub query_id: Option<i64>,
     pub application: String,
     pub wait: Option<Wait>,
+    pub copy: Weak<CopyProgress>,
+    pub load: Option<LoadReport>,
     phase: Phase,
 }
 
@@ -67,6 +73,8 @@ impl Activity {
             query_id: None,
             application: String::new(),
             wait: Some(Wait::Client),
+            copy: Weak::new(),
+            load: None,
             phase: Phase::Idle(TransactionStatus::Idle),
         };
         Activity {
@@ -86,7 +94,7 @@ impl Activity {
         doing.query_start = Some(now);
         doing.state_change = Some(now);
         doing.phase = Phase::Active;
-        (doing.query_id, doing.wait) = (None, None);
+        (doing.query_id, doing.wait, doing.load) = (None, None, None);
     }
 
     /// Records that the session is waiting for its client.
@@ -98,11 +106,13 @@ impl Activity {
         let mut doing = self.doing.lock();
         doing.state_change = since;
         doing.phase = Phase::Idle(status);
-        doing.wait = Some(Wait::Client);
+        (doing.wait, doing.load) = (Some(Wait::Client), None);
     }
 
-    pub(crate) fn set_query_id(&self, id: i64) {
-        self.doing.lock().query_id = Some(id);
+    /// One query may have several statements.
+    pub(crate) fn begin_statement(&self, query_id: i64) {
+        let mut doing = self.doing.lock();
+        (doing.query_id, doing.load) = (Some(query_id), None);
     }
 
     pub(crate) fn set_application(&self, name: &str) {

@@ -20,6 +20,8 @@ use std::time::Duration;
 
 /// Longer than it takes until a leader knows the frontiers of idle dataflows.
 const OBSERVE_EVERY: Duration = Duration::from_millis(250);
+/// The metrics of storage visit every table and part, so only one in so many rounds updates them.
+const STORAGE_ROUNDS: u64 = 8;
 
 /// The records of one node.
 #[derive(Default)]
@@ -41,7 +43,10 @@ impl Monitor {
 /// nodes do not run it.
 pub async fn run(adapter: Arc<Adapter>) {
     let (mut detector, mut sampler) = (EventDetector::new(&adapter), Sampler::new(&adapter));
-    loop {
+    for round in 0u64.. {
+        if round.is_multiple_of(STORAGE_ROUNDS) {
+            node::maintenance::status::update_metrics(&adapter.env);
+        }
         detector.observe(&adapter);
         sampler.sample_if_due(&adapter);
         let latest = adapter.env.storage().view().last_ts();

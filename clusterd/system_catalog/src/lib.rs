@@ -82,6 +82,7 @@ fn of_session(name: &str) -> bool {
             | "pg_stat_gssapi"
             | "pg_stat_activity"
             | "pg_stat_statements"
+            | "pg_stat_progress_copy"
             | "pg_locks"
             | "pg_sequences"
             | "pg_timezone_names"

@@ -10,12 +10,13 @@ use catalog::{Item, ItemKind};
 use planner::builtin;
 use planner::statement::ddl::rules::predicate_of;
 use repr::{Datum, GlobalId};
+use state::shard::Tree;
 use std::collections::BTreeMap;
 
-/// The rows and bytes of an item that stores its rows.
-fn stored(ctx: &BuiltinCtx<'_>, item: &Item) -> Option<(u64, u64)> {
+/// The number of rows of an item that stores them.
+fn stored_rows(ctx: &BuiltinCtx<'_>, item: &Item) -> Option<u64> {
     let shard = ctx.state?.shard(item.shard()?)?;
-    Some((shard.rows(), shard.bytes()))
+    Some(shard.rows())
 }
 
 /// What the rows of a system relation that is cached per catalog depend on beside the catalog.
@@ -24,7 +25,7 @@ pub fn row_counts(id: GlobalId, ctx: &BuiltinCtx<'_>) -> Vec<u64> {
         return vec![];
     }
     ctx.items()
-        .filter_map(|(_, item)| Some(stored(ctx, item)?.0))
+        .filter_map(|(_, item)| stored_rows(ctx, item))
         .collect()
 }
 
@@ -41,8 +42,43 @@ pub(super) fn tuples(ctx: &BuiltinCtx<'_>, object: &Object<'_>) -> f32 {
     let has_all = |table: &&Item| {
         predicate_of(ctx.catalog.rules.of(table.id), GlobalId(object.oid.into())).is_none()
     };
-    let size = table.filter(has_all).and_then(|table| stored(ctx, table));
-    size.map_or(-1.0, |(rows, _)| rows as f32)
+    let size = table
+        .filter(has_all)
+        .and_then(|table| stored_rows(ctx, table));
+    size.map_or(-1.0, |rows| rows as f32)
+}
+
+/// The bytes of an item's rows, and of each of its keys and indexes, without arrangements.
+///
+/// Each tree counts once: for the first key or index with its columns, or else for the table. So the
+/// table has those of its rows, which is also that of its primary key, and of its foreign keys.
+fn stored_sizes(ctx: &BuiltinCtx<'_>, item: &Item) -> Option<Vec<(GlobalId, u64)>> {
+    let shard = ctx.state?.shard(item.shard()?)?;
+    let forest = shard.forest();
+    let (mut tail_rows, mut tail_bytes) = (shard.rows() as i64, shard.bytes() as i64);
+    for run in forest.row_runs() {
+        let flushed = run.sums();
+        tail_rows -= flushed.count;
+        tail_bytes -= flushed.bytes;
+    }
+    let mut trees: Vec<&Tree> = forest.trees.iter().collect();
+    let mut take_tree = |columns: &[usize]| {
+        let found = (1..trees.len()).find(|at| trees[*at].key.columns() == columns);
+        found.map_or(0, |at| trees.remove(at).bytes())
+    };
+    // The hash table of a key is built when it is first used, with 8.5 bytes per row.
+    let hash_bytes = tail_rows.max(0) as u64 * 17 / 2;
+    let mut sizes = vec![];
+    for key in keys_of(item) {
+        sizes.push((key.id, hash_bytes + take_tree(&key.columns)));
+    }
+    for (index, definition) in ctx.catalog.indexes_on(item.id) {
+        let columns: Vec<_> = definition.keys.iter().map_while(|key| key.column).collect();
+        sizes.push((index.id, take_tree(&columns)));
+    }
+    let disk_bytes: u64 = trees.into_iter().map(Tree::bytes).sum();
+    sizes.push((item.id, tail_bytes.max(0) as u64 + disk_bytes));
+    Some(sizes)
 }
 
 /// mz_relation_sizes, for all databases. `maintained` has the memory of views and indexes.
@@ -51,31 +87,33 @@ pub fn relation_sizes(
     maintained: &BTreeMap<GlobalId, u64>,
     table: &mut Table,
 ) {
-    let memory = |item: &Item| maintained.get(&item.id).copied().unwrap_or(0);
+    let items = ctx.catalog.items.values();
+    let stored: BTreeMap<_, _> = items
+        .filter_map(|item| stored_sizes(ctx, item))
+        .flatten()
+        .collect();
+    let bytes = |id: GlobalId| stored.get(&id).unwrap_or(&0) + maintained.get(&id).unwrap_or(&0);
     for item in ctx.catalog.items.values() {
         let schema = ctx.catalog.schemas.get(&item.schema);
         let database = schema.map_or(Datum::Null, |s| Datum::Oid(database_oid(s.database)));
-        let mut add = |id: GlobalId, bytes, index_bytes| {
+        let mut add = |id: GlobalId, index_bytes| {
             table.add(&[
                 ("oid", Datum::Oid(id.oid())),
                 ("database_id", database),
-                ("bytes", number(bytes)),
+                ("bytes", number(bytes(id))),
                 ("index_bytes", number(index_bytes)),
             ]);
         };
-        let (rows, bytes) = stored(ctx, item).unwrap_or((0, memory(item)));
         let mut index_bytes: u64 = ctx
             .catalog
             .indexes_on(item.id)
-            .map(|(index, _)| memory(index))
+            .map(|(index, _)| bytes(index.id))
             .sum();
-        // The hash table of a key is built when it is first used, with 8.5 bytes per row.
-        let key_bytes = rows * 17 / 2;
         for key in keys_of(item) {
-            add(key.id, key_bytes, 0);
-            index_bytes += key_bytes;
+            add(key.id, 0);
+            index_bytes += bytes(key.id);
         }
-        add(item.id, bytes, index_bytes);
+        add(item.id, index_bytes);
     }
     let builtin = builtin::all().iter().map(|relation| relation.id.oid());
     for oid in builtin.chain(ctx.composites().map(|object| object.oid)) {

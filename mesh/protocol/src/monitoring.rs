@@ -1,5 +1,6 @@
 //! What only one node knows: its sessions, its statistics, and what it has observed.
 
+use parts::PartId;
 use repr::{ClusterId, DatabaseId, GlobalId, NodeId, PgTimestamp, RoleId};
 use serde::{Deserialize, Serialize};
 use state::NodeStatus;
@@ -24,6 +25,8 @@ pub enum MonitorCall {
     /// Cancels a session's statement, or ends the session. The answer is whether it exists. Must not
     /// be retried: it could hit the next statement.
     Signal { pid: i32, terminate: bool },
+    /// The answer is a list with one [`StorageReport`].
+    Storage,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -44,6 +47,50 @@ pub struct SessionReport {
     pub query: String,
     pub query_id: Option<i64>,
     pub wait: Option<Wait>,
+    pub copy: Option<CopyReport>,
+    pub load: Option<LoadReport>,
+}
+
+/// A row of `pg_stat_progress_copy`.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CopyReport {
+    pub command: CopyCommand,
+    pub bytes_processed: u64,
+    /// 0 if it is not known.
+    pub bytes_total: u64,
+    pub tuples_processed: u64,
+    pub tuples_excluded: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CopyCommand {
+    /// `None` for a query.
+    pub relation: Option<GlobalId>,
+    pub is_from: bool,
+    /// Files or S3, rather than the client.
+    pub is_file: bool,
+}
+
+/// A statement that writes rows into parts, or commits them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct LoadReport {
+    /// `None` if earlier statements have written the rows.
+    pub table: Option<GlobalId>,
+    /// Insertions and deletions.
+    pub rows: u64,
+    pub phase: LoadPhase,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub enum LoadPhase {
+    /// Rows arrive, and are written in sorted runs.
+    #[default]
+    Reading,
+    Merging,
+    /// Keys and foreign keys.
+    Checking,
+    /// Parts go to other nodes, and are committed.
+    Copying,
 }
 
 /// What a session waits for. Waits for locks are known where the locks are.
@@ -127,4 +174,18 @@ pub struct RoundTrip {
     pub peer: NodeId,
     /// `None`: it does not answer.
     pub seconds: Option<f64>,
+}
+
+/// The parts of which a node is listed as a holder, and its reads of blocks since its start.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StorageReport {
+    pub parts: u64,
+    pub part_bytes: u64,
+    /// Their files are missing, or have failed a read.
+    pub damaged: Vec<PartId>,
+    pub cache_bytes: u64,
+    pub cache_limit_bytes: u64,
+    pub cache_hits: u64,
+    pub disk_reads: u64,
+    pub remote_reads: u64,
 }

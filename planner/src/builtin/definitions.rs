@@ -291,6 +291,9 @@ pub(super) const PG_CATALOG: &str = "
     pid int4?, ssl bool?, version text?, cipher text?, bits int4?, client_dn text?, client_serial numeric?, issuer_dn text?
 12047 v pg_stat_gssapi
     pid int4?, gss_authenticated bool?, principal text?, encrypted bool?
+12072 v pg_stat_progress_copy
+    pid int4?, datid oid?, datname name?, relid oid?, command text?, type text?, bytes_processed int8?, bytes_total int8?,
+    tuples_processed int8?, tuples_excluded int8?
 12048 v pg_stat_bgwriter
     checkpoints_timed int8?, checkpoints_req int8?, checkpoint_write_time float8?, checkpoint_sync_time float8?,
     buffers_checkpoint int8?, buffers_clean int8?, maxwritten_clean int8?, buffers_backend int8?, buffers_backend_fsync int8?,
@@ -580,4 +583,15 @@ pub(super) const MZ_INTERNAL: &str = "
     pid int4, node_id int8, waiting_for text?
 12278 r mz_object_lag
     object_id text, lag_seconds float8?
+12282 r mz_table_storage
+    object_id text, tail_bytes int8, disk_bytes int8, trees int8, runs int8, parts int8, min_copies int8?,
+    under_replicated_parts int8, pending_merge_bytes int8, pending_trees int8
+12283 r mz_parts
+    id text, object_id text?, tree int8?, sorted_by text?, run int8?, bytes int8, entries int8, copies int8, node_ids _int8,
+    damaged_node_ids _int8
+12284 r mz_node_storage
+    node_id int8, parts int8, part_bytes int8, damaged_parts int8, cache_bytes int8, cache_limit_bytes int8, cache_hits int8,
+    disk_reads int8, remote_reads int8
+12285 r mz_load_progress
+    pid int4, node_id int8, relid oid?, phase text?, rows_written int8?
 ";

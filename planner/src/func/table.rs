@@ -814,7 +814,7 @@ pg_describe_object(oid,oid,int4) text pg_describe_object
 pg_table_size(regclass) int8 pg_table_size
 pg_relation_size(regclass) int8 pg_relation_size
 pg_relation_size(regclass,text) int8 pg_relation_size
-: The bytes of a table's current rows, or the memory of a materialized view or an index on one replica.
+: The bytes of a table, an index or a materialized view: one copy of its parts on disk, plus what one node or replica has in memory.
 pg_indexes_size(regclass) int8 pg_indexes_size
 pg_total_relation_size(regclass) int8 pg_total_relation_size
 : The bytes of a relation's indexes, or of the relation with them.

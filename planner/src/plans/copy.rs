@@ -87,6 +87,8 @@ pub struct CopyFromPlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct CopyToPlan {
     pub source: CopyToSource,
+    /// `None` for a query.
+    pub relation: Option<GlobalId>,
     pub options: CopyOptions,
     /// `None`: STDOUT.
     pub place: Option<Box<CopyPlace>>,

@@ -144,12 +144,13 @@ fn copy_to(
             "WHERE clause not allowed with COPY TO",
         ));
     }
-    let mut relation = None;
+    let (mut relation, mut id) = (None, None);
     let (source, desc) = match &copy.source {
         CopySource::Table { name, columns } => {
             let select = copy_relation(scx.session, name, columns)?;
             let desc = select.desc.clone();
             let found = scx.session.resolve(&Name::new(name)?)?;
+            id = Some(found.id());
             relation = Some((found.name().to_owned(), found.desc()?));
             (CopyToSource::Select(Box::new(select)), desc)
         }
@@ -179,6 +180,7 @@ fn copy_to(
     let options = copy_options(&copy.options, CopySubject { desc, relation }, false)?;
     Ok(Plan::Query(QueryPlan::CopyTo(CopyToPlan {
         source,
+        relation: id,
         place: place::copy_place(scx.session, copy, options.format)?,
         options,
     })))

@@ -25,11 +25,11 @@ const RELATIONS: &str = "
     WHERE nspname IN ('mz_catalog', 'mz_internal')
         AND relname NOT IN ('mz_access_tokens', 'mz_join_tokens', 'mz_server_authority', 'mz_sequence_values', 'mz_comments')
     OR nspname = 'pg_catalog'
-        AND relname IN ('pg_stat_activity', 'pg_stat_statements', 'pg_stat_user_tables', 'pg_locks', 'pg_indexes')";
+        AND relname IN ('pg_stat_activity', 'pg_stat_progress_copy', 'pg_stat_statements', 'pg_stat_user_tables', 'pg_locks', 'pg_indexes')";
 /// Columns of text that hold only names and the server's own words.
-const PLAIN_COLUMNS: &str = "backend_type cluster dependency_id event_type from_id http_addr id kind lane last_error \
-    locktype mesh_addr message mode name object_id object_name object_type on_id position privileges \
-    referenced_object_id replica role slot source_id sql_addr state status strategy type version wait_event \
+const PLAIN_COLUMNS: &str = "backend_type cluster command dependency_id event_type from_id http_addr id kind lane last_error \
+    locktype mesh_addr message mode name object_id object_name object_type on_id phase position privileges \
+    referenced_object_id replica role slot sorted_by source_id sql_addr state status strategy type version wait_event \
     wait_event_type waiting_for warning";
 const PLAIN_TYPES: [Type; 9] = [
     Type::BOOL,

@@ -4,7 +4,7 @@ import { errorOf } from "../src/facts/health";
 import { isolated } from "../src/lib/values";
 import { neighbourhood } from "../src/pages/catalog/neighbourhood";
 import { Collection, MARK_MS, ROWS_MAX } from "../src/pages/live/collection";
-import { objectProblems } from "../src/pages/overview/diagnosis";
+import { objectProblems, storageProblems } from "../src/pages/overview/diagnosis";
 import { transactionAfter } from "../src/pages/sql/transaction";
 import { Patience } from "../src/server/patience";
 
@@ -106,4 +106,15 @@ test("a hidden error has no hint", () => {
   assert.deepEqual(errorOf({ ...source, error: "<insufficient privilege>" }), {
     message: "your role may not see its error",
   });
+});
+
+test("damaged parts, and parts without any copy, are worse than too few copies", () => {
+  const nodes = [0, 1].map((damaged_parts) => ({ node_id: damaged_parts + 1, damaged_parts }));
+  const problems = (min_copies: number) =>
+    [...storageProblems(nodes, [{ tables: 1, parts: 3, min_copies }])].map(({ tone, text }) => `${tone}: ${text}`);
+  assert.deepEqual(problems(2), [
+    "bad: node 2 has 1 damaged or missing part",
+    "warning: 3 parts of 1 table have too few copies",
+  ]);
+  assert.match(problems(0)[1] ?? "", /^bad/);
 });

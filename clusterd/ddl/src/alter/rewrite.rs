@@ -204,6 +204,7 @@ impl Rewrite {
             let mut rows = vec![];
             has_more = walk.go_on(session, load::CHUNK_BYTES, &mut rows, &mut 0)?;
             writer.push(&rows)?;
+            session.activity.count_loaded(self.new.id, rows.len());
         }
         session.txn.reads.shards.insert(self.shard());
         load::finish(session, &self.point, &self.new, writer)

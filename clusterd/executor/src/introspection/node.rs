@@ -227,10 +227,6 @@ fn group_row(
     table: &mut Table,
 ) {
     let arena = RowArena::new();
-    let list = |nodes: &mut dyn Iterator<Item = u64>| {
-        let nodes: Vec<Datum<'_>> = nodes.map(number).collect();
-        arena.make_datum(|packer| packer.push_list(&nodes))
-    };
     let Progress {
         last,
         committed,
@@ -240,8 +236,8 @@ fn group_row(
         ("name", Datum::String(name)),
         ("leader", maybe(status.leader)),
         ("term", number(status.term)),
-        ("voters", list(&mut status.voters.iter().copied())),
-        ("members", list(&mut status.members.keys().copied())),
+        ("voters", numbers(status.voters.iter().copied(), &arena)),
+        ("members", numbers(status.members.keys().copied(), &arena)),
         ("last_index", maybe(last)),
         ("committed_index", maybe(committed)),
         ("applied_index", maybe(applied)),
@@ -293,6 +289,11 @@ pub(super) fn mesh_links(adapter: &Adapter, table: &mut Table) {
 /// An id, an index or a count: all are far below 2^63.
 pub(super) fn number(n: u64) -> Datum<'static> {
     Datum::Int64(i64::try_from(n).unwrap_or(i64::MAX))
+}
+
+pub(super) fn numbers(all: impl Iterator<Item = u64>, arena: &RowArena) -> Datum<'_> {
+    let all: Vec<Datum<'_>> = all.map(number).collect();
+    arena.make_datum(|packer| packer.push_list(&all))
 }
 
 pub(super) fn maybe(n: Option<u64>) -> Datum<'static> {

@@ -23,10 +23,11 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
     let reads = |any: &[&str]| any.iter().any(|name| names.contains(name));
     let clusters = &adapter.clusters;
     let activity = reads(&["pg_stat_activity", "mz_session_activity"]);
+    let progress = reads(&["pg_stat_progress_copy", "mz_load_progress"]);
     let request_lags = || clusters.lags(adapter.monitor.settled());
-    let (sessions, statements, samples, events, round_trips, mut lags, locks, ..) = tokio::join!(
+    let (sessions, statements, samples, events, round_trips, storage, mut lags, locks, ..) = tokio::join!(
         when(
-            activity || reads(&["pg_stat_ssl", "pg_stat_gssapi"]),
+            activity || progress || reads(&["pg_stat_ssl", "pg_stat_gssapi"]),
             collect::<SessionReport>(adapter, MonitorCall::Sessions { pid: None })
         ),
         when(
@@ -41,6 +42,10 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         when(
             reads(&["mz_node_round_trips"]),
             collect(adapter, MonitorCall::RoundTrips)
+        ),
+        when(
+            reads(&["mz_node_storage", "mz_parts"]),
+            collect(adapter, MonitorCall::Storage)
         ),
         when(reads(&["mz_object_lag"]), request_lags()),
         when(
@@ -77,6 +82,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         samples,
         events,
         round_trips,
+        storage,
         lags,
         locks: locks.unwrap_or_default(),
     }

@@ -51,7 +51,7 @@ pub(super) fn may_see(guard: &Authorizer<'_>, role: Option<RoleId>) -> bool {
     guard.has(READ_ALL_STATS) || role.is_some_and(|role| guard.has(role))
 }
 
-fn role_of(session: &SessionReport, catalog: &Catalog) -> Option<RoleId> {
+pub(super) fn role_of(session: &SessionReport, catalog: &Catalog) -> Option<RoleId> {
     Some(catalog.role_by_name(&session.user)?.id)
 }
 

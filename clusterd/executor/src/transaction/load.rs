@@ -10,6 +10,7 @@ use std::sync::Arc;
 use catalog::Item;
 use host::block_in_place;
 use node::env::transfer::replicate;
+use protocol::monitoring::LoadPhase;
 use repr::error::Result;
 use repr::{Diff, Row, ShardId};
 use session::Session;
@@ -47,6 +48,7 @@ pub fn begin(
     shard: ShardId,
     truncate: bool,
 ) -> Result<LoadWriter> {
+    session.activity.reset_load();
     let Session {
         context,
         txn,
@@ -77,6 +79,7 @@ pub fn push(
     updates: &[(Row, Diff)],
 ) -> Result<()> {
     session.cancel.check()?;
+    session.activity.count_loaded(item.id, updates.len());
     block_in_place(|| {
         note_chunk(session, point, item, updates)?;
         writer.push(updates)
@@ -90,7 +93,9 @@ pub fn finish(
     writer: LoadWriter,
 ) -> Result<()> {
     let (shard, truncate, deletes) = (writer.shard(), writer.truncates(), writer.deletes());
+    session.activity.set_load_phase(LoadPhase::Merging);
     let forest = block_in_place(|| writer.finish())?;
+    session.activity.set_load_phase(LoadPhase::Checking);
     apply_inserts(session, point)?;
     claim_many(session, point, item, truncate || deletes);
     let Session { context, txn, .. } = session;
@@ -206,6 +211,7 @@ pub(super) async fn replicate_loads(session: &mut Session) -> Result<()> {
         .flat_map(Forest::parts)
         .cloned()
         .collect();
+    session.activity.set_load_phase(LoadPhase::Copying);
     replicate(&session.adapter.env, parts, holders).await
 }
 

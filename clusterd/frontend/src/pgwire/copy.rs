@@ -10,6 +10,7 @@ use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
 use repr::error::{ErrorKind, Result};
 use repr::{SqlError, SqlState};
+use session::activity::CopyProgress;
 use session::limits;
 use session::limits::may_still_fail;
 use session::statement::copy::{CopyIn, CopyOut, CopyRows};
@@ -69,6 +70,7 @@ impl Connection {
             };
             match message {
                 Message::CopyData(data) => {
+                    copy.progress.bytes_processed.add(data.len() as u64);
                     let pushed = copy.decoder.push(&data);
                     // An error in an earlier line comes first.
                     if let Err(error) = check_copied(&mut self.session.messages, copy).and(pushed) {
@@ -118,25 +120,26 @@ impl Connection {
         let mut line = vec![];
         out.encoder.header(&mut line);
         if out.encoder.format_code() == 0
-            && let Err(error) = self.copy_line(&out.encoder, &mut line)
+            && let Err(error) = self.copy_line(&out.encoder, &out.progress, &mut line)
         {
             return Ok(Err(error));
         }
-        let mut count = 0u64;
+        let count = &out.progress.tuples_processed;
         match out.source {
             CopyRows::Rows(mut rows) => {
                 let can_cancel = may_still_fail(&self.session.txn, &rows);
                 let _running = can_cancel.then(|| limits::mark_sending(&self.session));
                 for row in rows.rest() {
                     let encoded = row.and_then(|row| out.encoder.row(&row, &mut line));
-                    let sent = encoded.and_then(|()| self.copy_line(&out.encoder, &mut line));
+                    let sent = encoded
+                        .and_then(|()| self.copy_line(&out.encoder, &out.progress, &mut line));
                     if let Err(error) = sent {
                         return Ok(Err(error));
                     }
                     if let Err(error) = self.flush_if_full(can_cancel).await? {
                         return Ok(Err(error));
                     }
-                    count += 1;
+                    count.add(1);
                 }
             }
             CopyRows::Subscribe(mut subscription) => {
@@ -153,30 +156,38 @@ impl Connection {
                             // Objects may be created and renamed while it runs.
                             out.encoder.names = latest_names(&self.session, &subscription.desc);
                             let encoded = out.encoder.row(&row, &mut line);
-                            let sent =
-                                encoded.and_then(|()| self.copy_line(&out.encoder, &mut line));
+                            let sent = encoded.and_then(|()| {
+                                self.copy_line(&out.encoder, &out.progress, &mut line)
+                            });
                             if let Err(error) = sent {
                                 return Ok(Err(error));
                             }
-                            count += 1;
+                            count.add(1);
                         }
                     }
                 }
             }
         }
         out.encoder.trailer(&mut line);
-        if let Err(error) = self.copy_line(&out.encoder, &mut line) {
+        if let Err(error) = self.copy_line(&out.encoder, &out.progress, &mut line) {
             return Ok(Err(error));
         }
         self.writer.message(Backend::CopyDone(CopyDone::new()))?;
-        self.writer.complete(&format!("COPY {count}"))?;
+        self.writer.complete(&format!("COPY {}", count.get()))?;
         Ok(Ok(()))
     }
 
     /// Sends what has been encoded, if anything, and empties the buffer.
-    fn copy_line(&mut self, encoder: &RowEncoder, line: &mut Vec<u8>) -> Result<()> {
+    fn copy_line(
+        &mut self,
+        encoder: &RowEncoder,
+        progress: &CopyProgress,
+        line: &mut Vec<u8>,
+    ) -> Result<()> {
         if !line.is_empty() {
-            self.writer.copy_data(&encoder.in_encoding(line)?)?;
+            let data = encoder.in_encoding(line)?;
+            self.writer.copy_data(&data)?;
+            progress.bytes_processed.add(data.len() as u64);
             line.clear();
         }
         Ok(())

@@ -22,6 +22,7 @@ use executor::transaction::scratch;
 use plan::scalar::catalog_fns::has_names;
 use planner::plans::{CopyFormat, CopyFromPlan, CopyOptions, CopyToPlan, CopyToSource, QueryPlan};
 use planner::statement::SequenceCalls;
+use protocol::monitoring::CopyCommand;
 use repr::error::Result;
 use repr::{Encoding, GlobalId, Row, SqlError, SqlState};
 use session::Session;
@@ -103,6 +104,11 @@ pub(crate) fn copy_from(
             bytes.min(session.memory.bytes_max() / 4)
         }),
         load: None,
+        progress: session.activity.begin_copy(CopyCommand {
+            relation: Some(item.id),
+            is_from: true,
+            is_file: plan.place.is_some(),
+        }),
         columns: plan.desc.types.len(),
         format_code: (plan.options.format == CopyFormat::Binary).into(),
         decoder,
@@ -127,7 +133,9 @@ pub(crate) fn check_copied(messages: &mut Messages, copy: &mut CopyIn) -> Result
     for notice in copy.decoder.take_notices() {
         messages.notice(notice);
     }
+    copy.progress.tuples_excluded.set(copy.decoder.excluded());
     let (rows, origins) = copy.decoder.new_rows();
+    copy.progress.tuples_processed.add(rows.len() as u64);
     pass_all(rows, &copy.new_rows, origins)
 }
 
@@ -159,6 +167,7 @@ pub(crate) async fn load_copied(session: &mut Session, copy: &mut CopyIn) -> Res
 
 /// Writes all rows of a COPY FROM and returns their number.
 pub(crate) async fn finish_copy(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
+    let _shown_until_committed = Arc::clone(&copy.progress);
     let ended = copy.decoder.end();
     check_copied(&mut session.messages, &mut copy)?;
     ended?;
@@ -225,6 +234,11 @@ pub(crate) async fn copy_to(
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
     let remote = transfer::remote(session, plan.place.as_deref(), &plan.options, point)?;
+    let progress = session.activity.begin_copy(CopyCommand {
+        relation: plan.relation,
+        is_from: false,
+        is_file: remote.is_some(),
+    });
     let (desc, source) = match &plan.source {
         CopyToSource::Subscribe(subscribe) => {
             let subscription =
@@ -258,6 +272,7 @@ pub(crate) async fn copy_to(
         columns,
         encoder,
         source,
+        progress,
         remote,
     })))
 }

@@ -8,7 +8,9 @@ use futures::future::join_all;
 use host::BoxFuture;
 use mesh::{Message, Refusal, Request, Transport};
 use protocol::cluster::{CALL_BYTES_MAX, decode, encode};
-use protocol::monitoring::{Event, MonitorCall, RoundTrip, Sample, SessionReport, StatementReport};
+use protocol::monitoring::{
+    Event, MonitorCall, RoundTrip, Sample, SessionReport, StatementReport, StorageReport,
+};
 use protocol::write_locks::LockReport;
 use protocol::{Kind, Lane};
 use repr::{GlobalId, Level, NodeId};
@@ -29,6 +31,7 @@ pub struct Reports {
     pub samples: Vec<(NodeId, Sample)>,
     pub events: Vec<(NodeId, Event)>,
     pub round_trips: Vec<(NodeId, RoundTrip)>,
+    pub storage: Vec<(NodeId, StorageReport)>,
     pub lags: BTreeMap<GlobalId, Duration>,
     pub locks: LockReport,
 }
@@ -164,6 +167,7 @@ fn answer(adapter: &Adapter, call: MonitorCall) -> Bytes {
         MonitorCall::Samples => encode(&monitor.history.report()),
         MonitorCall::Events => encode(&monitor.events.report()),
         MonitorCall::RoundTrips => encode(&round_trips(adapter)),
+        MonitorCall::Storage => encode(&vec![node::maintenance::status::of_node(&adapter.env)]),
         MonitorCall::ResetStatements => {
             monitor.statements.reset();
             encode(&())
@@ -193,6 +197,8 @@ fn session_reports(sessions: Vec<SessionInfo>) -> Vec<SessionReport> {
             query: doing.query,
             query_id: doing.query_id,
             wait: doing.wait,
+            copy: doing.copy.upgrade().map(|copy| copy.report()),
+            load: doing.load,
         }
     };
     sessions.into_iter().map(report).collect()

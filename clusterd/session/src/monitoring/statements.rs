@@ -71,7 +71,7 @@ impl SessionEntries {
 /// Called before a client's statement runs.
 pub fn begin(session: &mut Session, source: &Source) {
     follow_settings(session);
-    session.activity.set_query_id(query_id(source));
+    session.activity.begin_statement(query_id(source));
 }
 
 /// Counts a client's statement. As in PostgreSQL, one that has failed, and so has no `output`, gets

@@ -1,5 +1,6 @@
 //! A COPY that has begun: the rows that it reads or writes.
 
+use crate::activity::CopyProgress;
 use crate::adapter::read_point::ReadPoint;
 use crate::statement::new_rows::NewRows;
 use crate::statement::output::RowSet;
@@ -28,6 +29,7 @@ pub struct CopyIn {
     pub held_bytes_max: usize,
     /// With the number of rows that it has.
     pub load: Option<(Box<state::table::LoadWriter>, u64)>,
+    pub progress: Arc<CopyProgress>,
     /// `None`: the data comes from the client.
     pub remote: Option<Remote>,
 }
@@ -37,6 +39,7 @@ pub struct CopyOut {
     pub columns: usize,
     pub encoder: RowEncoder,
     pub source: CopyRows,
+    pub progress: Arc<CopyProgress>,
     /// `None`: the data goes to the client.
     pub remote: Option<Remote>,
 }

@@ -1,3 +1,4 @@
+import { bytes, plural, sentence } from "../lib/format";
 import { maybeNumber, number, query, text, type RowOf } from "../server/query";
 
 export type Session = RowOf<typeof sessions>;
@@ -35,6 +36,29 @@ export const waitOf = (pid: number) =>
     sql: "SELECT waiting_for FROM mz_internal.mz_session_activity WHERE pid = $1::int",
     columns: { waiting_for: text },
   });
+
+export type Progress = RowOf<typeof progress>;
+export const progress = query({
+  title: "The progress of COPY and of loads",
+  everyMs: 2000,
+  sql: `
+    SELECT pid, l.phase, coalesce(c.tuples_processed, l.rows_written) AS rows, c.bytes_processed, c.bytes_total
+    FROM pg_stat_progress_copy c FULL JOIN mz_internal.mz_load_progress l USING (pid) ORDER BY pid`,
+  columns: { pid: text, phase: text, rows: maybeNumber, bytes_processed: maybeNumber, bytes_total: maybeNumber },
+});
+
+const PHASES = new Map([
+  ["merging", "merging them"],
+  ["checking", "checking keys"],
+  ["copying", "storing the copies of parts"],
+]);
+
+export function progressText({ phase, rows, bytes_processed, bytes_total }: Progress): string {
+  const size = bytes_processed !== null && bytes(bytes_processed) + (bytes_total ? ` of ${bytes(bytes_total)}` : "");
+  return sentence(
+    [rows !== null && `${plural(rows, "row")} processed`, size, PHASES.get(phase)].filter(Boolean).join(", "),
+  );
+}
 
 export const lockWaits = query({
   title: "Lock waits",

@@ -16,6 +16,7 @@ use planner::plans::{CopyFormat, CopyOptions};
 use planner::statement::CopyPlace;
 use repr::error::Result;
 use repr::{Row, SqlError};
+use session::activity::CopyProgress;
 use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
 use session::statement::copy::{CopyIn, CopyOut, CopyRows, Remote};
@@ -103,13 +104,22 @@ pub(crate) async fn run_copy(
 
 async fn load(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
     let remote = copy.remote.take().ok_or_else(no_place)?;
-    for input in remote.store.select(&remote.place, &remote.options).await? {
+    let inputs = remote.store.select(&remote.place, &remote.options).await?;
+    for input in &inputs {
+        copy.progress.bytes_total.add(input.size());
+    }
+    for input in inputs {
+        let bytes_before = copy.progress.bytes_processed.get();
         copy.decoder.begin_file(input.name());
         let loaded = match remote.parquet {
             Some(parquet) => load_parquet(session, &mut copy, parquet, &*input).await,
             None => load_lines(session, &mut copy, &*input).await,
         };
         loaded.map_err(|error| copy.decoder.locate_file(error))?;
+        // Of Parquet, only the wanted columns were read.
+        copy.progress
+            .bytes_processed
+            .set(bytes_before.saturating_add(input.size()));
     }
     finish_copy(session, copy).await
 }
@@ -124,6 +134,7 @@ async fn load_lines(session: &mut Session, copy: &mut CopyIn, input: &dyn Input)
         }
         for piece in bytes.chunks(STEP_BYTES) {
             decode_step(session, copy, |copy| copy.decoder.push(piece)).await?;
+            copy.progress.bytes_processed.add(piece.len() as u64);
         }
     }
     decode_step(session, copy, |copy| copy.decoder.end()).await
@@ -155,6 +166,7 @@ async fn load_parquet(
             Ok(true)
         };
         while decode_step(session, copy, &mut step).await? {}
+        copy.progress.bytes_processed.add(bytes);
     }
     Ok(())
 }
@@ -196,7 +208,7 @@ async fn export(cancel: &Arc<CancelHandle>, copy: CopyOut) -> Result<u64> {
         file: None,
         file_bytes: 0,
     };
-    let done = write_files(cancel, &mut splitter, &mut *export).await;
+    let done = write_files(cancel, &mut splitter, &mut *export, &copy.progress).await;
     if done.is_err() {
         export.abandon().await;
     }
@@ -207,12 +219,15 @@ async fn write_files(
     cancel: &Arc<CancelHandle>,
     splitter: &mut FileSplitter,
     export: &mut dyn Export,
+    progress: &CopyProgress,
 ) -> Result<u64> {
     let mut piece = vec![];
     loop {
         piece.clear();
         let after = block_in_place(|| splitter.step(&mut piece))?;
         export.write(&piece).await?;
+        progress.bytes_processed.add(piece.len() as u64);
+        progress.tuples_processed.set(splitter.rows.sent() as u64);
         if after != PieceEnd::More {
             export.end_file().await?;
         }

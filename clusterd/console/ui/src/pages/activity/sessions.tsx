@@ -58,6 +58,7 @@ export function Sessions() {
 
 function Running({ sessions }: { sessions: activity.Session[] }) {
   const [error, setError] = useState<SqlError>();
+  const progress = new Map(useWatch(activity.progress).rows.map((row) => [row.pid, activity.progressText(row)]));
   function cancel(pid: string) {
     // The button goes away with its statement, and would take the focus with it.
     document.querySelector("main")?.focus({ preventScroll: true });
@@ -79,9 +80,10 @@ function Running({ sessions }: { sessions: activity.Session[] }) {
           {
             title: "Statement",
             wide: true,
-            cell: ({ query, waiting_for }) => (
+            cell: ({ pid, query, waiting_for }) => (
               <>
                 <Value value={query} />
+                {progress.has(pid) && <p class="muted">{progress.get(pid)}</p>}
                 {waiting_for && <p class="warning tinted">Waiting for {waiting_for}.</p>}
               </>
             ),

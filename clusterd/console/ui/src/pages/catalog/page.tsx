@@ -21,6 +21,7 @@ import { Graph } from "./graph";
 import { ObjectList, useSizes } from "./list";
 import { Lookup } from "./lookup";
 import { NO_PROGRESS, SOURCE_STOPPED, statusBadge, useStatuses } from "./status";
+import { TableStorage } from "./storage";
 
 export function CatalogPage({ params, hello }: PageProps) {
   const name = selectedName(params);
@@ -81,6 +82,7 @@ function Details({ object, all }: { object: CatalogObject; all: CatalogObject[] 
           Owner: object.owner,
         }}
       />
+      {(object.type === "table" || object.type === "source") && <TableStorage object={object} />}
       <Graph centre={object.id} objects={all} statusOf={statusOf} />
       <div class="split">
         <Card title="Columns">

@@ -12,6 +12,7 @@ import {
   type Lagging,
   type Trouble,
 } from "../../facts/health";
+import type { NodeStorage, UnderReplicated } from "../../facts/storage";
 import { bytes, duration, plural } from "../../lib/format";
 import { displayName, type Name } from "../../lib/sql";
 
@@ -62,6 +63,25 @@ export function* clusterProblems(clusters: Cluster[], processes: Process[]): Gen
     for (const [replica, { status, reason }] of new Map(waiting.map((process) => [process.replica, process]))) {
       yield { tone: "warning", text: `replica ${replica} of CLUSTER ${name} is ${status}${reason && `: ${reason}`}` };
     }
+  }
+}
+
+export function* storageProblems(
+  nodes: Pick<NodeStorage, "node_id" | "damaged_parts">[],
+  underReplicated: UnderReplicated[],
+): Generator<Problem> {
+  for (const { node_id, damaged_parts } of nodes.filter((node) => node.damaged_parts > 0)) {
+    yield {
+      tone: "bad",
+      text: `node ${node_id} has ${plural(damaged_parts, "damaged or missing part")}`,
+      hint: "It replaces those of which another node has a copy. Check its disk; mz_internal.mz_parts names the files.",
+    };
+  }
+  for (const { tables, parts, min_copies } of underReplicated) {
+    const text = `${plural(parts, "part")} of ${plural(tables, "table")} ${parts === 1 ? "has" : "have"} too few copies`;
+    yield min_copies === 0
+      ? { tone: "bad", text, hint: "Some rows cannot be read until a node that has them is back." }
+      : { tone: "warning", text, hint: "Copies are made when enough nodes answer and have disk space." };
   }
 }
 

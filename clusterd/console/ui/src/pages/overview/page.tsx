@@ -1,9 +1,11 @@
 import { Page } from "../../components/layout";
 import { clusters, nodes, processes, samples } from "../../facts/environment";
+import { nodeStorage } from "../../facts/storage";
 import { href } from "../../lib/route";
 import { useWatch } from "../../server/watch";
 import { Charts } from "./charts";
 import { Problems } from "./problems";
+import { NodesStorage } from "./storage";
 import { Clusters, Nodes, RoundTrips } from "./topology";
 
 export function OverviewPage() {
@@ -12,6 +14,7 @@ export function OverviewPage() {
     clusters: useWatch(clusters),
     processes: useWatch(processes),
     samples: useWatch(samples),
+    storage: useWatch(nodeStorage),
   };
   return (
     <Page
@@ -24,6 +27,7 @@ export function OverviewPage() {
     >
       <Problems {...environment} />
       <Nodes {...environment} />
+      <NodesStorage {...environment} />
       <div class="split">
         <Clusters {...environment} />
         <RoundTrips {...environment} />

@@ -9,8 +9,9 @@ import { useStore } from "../../lib/store";
 import { connection } from "../../server/connection";
 import { useWatch } from "../../server/watch";
 import { useOtherDatabases } from "./databases";
-import { clusterProblems, nodeProblems, objectProblems, type Problem } from "./diagnosis";
+import { clusterProblems, nodeProblems, objectProblems, storageProblems, type Problem } from "./diagnosis";
 import { useReads } from "./reads";
+import { useUnderReplicated } from "./storage";
 import type { Environment } from "./topology";
 
 const SHOWN_AT_FIRST = 5;
@@ -63,8 +64,9 @@ function Reads({ round, error, start }: ReturnType<typeof useReads>) {
   );
 }
 
-function useProblems({ nodes, clusters, processes, samples }: Environment, failedReads: Problem[]) {
+function useProblems({ nodes, clusters, processes, samples, storage }: Environment, failedReads: Problem[]) {
   const connectors = useWatch(health.connectors);
+  const underReplicated = useUnderReplicated(nodes.rows.every(({ reachable }) => reachable));
   const elsewhere = useOtherDatabases();
   const builds = useWatch(health.builds);
   const lagging = useWatch(health.lagging);
@@ -87,11 +89,23 @@ function useProblems({ nodes, clusters, processes, samples }: Environment, faile
   const problems = [
     ...nodeProblems(nodes.rows, samples.rows),
     ...clusterProblems(clusters.rows, processes.rows),
+    ...storageProblems(storage.rows, underReplicated.rows),
     ...failedReads,
     ...(objects.loading ? [] : objectProblems(facts)),
     ...elsewhere.problems,
   ];
-  const needed = [nodes, clusters, processes, connectors, builds, lagging, elsewhere, ...(needsNames ? [objects] : [])];
+  const needed = [
+    nodes,
+    clusters,
+    processes,
+    storage,
+    underReplicated,
+    connectors,
+    builds,
+    lagging,
+    elsewhere,
+    ...(needsNames ? [objects] : []),
+  ];
   return {
     problems: problems.sort((a, b) => Number(b.tone === "bad") - Number(a.tone === "bad")),
     error: needed.find(({ error }) => error)?.error ?? causes.error,

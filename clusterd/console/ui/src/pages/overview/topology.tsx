@@ -2,6 +2,7 @@ import { Badge, Empty, Loaded } from "../../components/feedback";
 import { Card } from "../../components/layout";
 import { Table } from "../../components/table";
 import { roundTrips, type Cluster, type Node, type Process, type Sample } from "../../facts/environment";
+import type { NodeStorage } from "../../facts/storage";
 import { bytes, count, duration, percent } from "../../lib/format";
 import { groupBy } from "../../lib/values";
 import { useWatch, type Watched } from "../../server/watch";
@@ -11,6 +12,7 @@ export interface Environment {
   clusters: Watched<Cluster>;
   processes: Watched<Process>;
   samples: Watched<Sample>;
+  storage: Watched<NodeStorage>;
 }
 
 export function Nodes({ nodes, samples }: Environment) {
