@@ -17,7 +17,7 @@ pub const IDENTITY: &str = "identity.toml";
 const STARTS: &str = "starts.toml";
 const WAL: &str = "wal";
 const SNAPSHOTS: &str = "snapshots";
-const PARTS: &str = "parts";
+pub(crate) const PARTS: &str = "parts";
 /// The format of a new directory. See [`DataDir::mark_level`] for the others.
 const FORMAT: u32 = 1;
 const FORMAT_NEWEST: u32 = Level::NEWEST.0;

@@ -1,6 +1,6 @@
 //! The data directory of a new environment that begins with another one's data.
 
-use crate::data_dir::{ClaimedDir, IDENTITY, Identity, LOCK};
+use crate::data_dir::{ClaimedDir, IDENTITY, Identity, LOCK, PARTS};
 use crate::error::OpenError;
 use crate::keys::{KeyFiles, Peer, Peers};
 use crate::member::new_environment;
@@ -112,6 +112,11 @@ impl RestoredDir {
     /// Directory for the groups' snapshots, each in a directory of its own.
     pub fn snapshots(&self) -> PathBuf {
         self.dir.snapshots()
+    }
+
+    /// Directory for the parts of tables.
+    pub fn parts(&self) -> PathBuf {
+        self.dir.path().join(PARTS)
     }
 
     /// Creates the environment's authority and the node's certificate, and writes the node's

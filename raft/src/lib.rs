@@ -52,7 +52,7 @@ pub use group::{GroupStatus, Progress, Proposed, RaftGroup, remove_group};
 pub use machine::{Committed, SnapshotWriter, StateMachine};
 pub use peers::{LocalPeers, NoPeers, PeerError, Peers, Responder, RpcKind};
 pub use read_index::Witness;
-pub use recover::{SurvivingLog, force_single_voter, remains};
+pub use recover::{SurvivingLog, force_single_voter, remains, replay};
 pub use runtime::simulate_this_thread;
 pub use types::Member;
 pub use wal::{LogPos, Wal, WalConfig, WalError, WrittenBy};

@@ -6,10 +6,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::Path;
 
-use crate::types::{Member, Membership, raft_entry};
+use host::Host;
+
+use crate::snapshot::SnapshotDir;
+use crate::types::{Member, Membership, log_pos, raft_entry};
 use crate::wal::{EntryKind, LogEntry, LogPos, StoredVote, Wal};
-use crate::{GroupId, codec};
+use crate::{Committed, GroupId, StateMachine, codec};
+
+/// How much of the log [`replay`] reads at a time.
+const REPLAY_BYTES: u64 = 1 << 20;
 
 /// What a stopped member has of its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +54,51 @@ pub fn remains(wal: &Wal, group: GroupId) -> io::Result<SurvivingLog> {
         committed: state.committed,
         voters,
     })
+}
+
+/// Brings an empty state machine to the state that a stopped member has after a recovery: its
+/// snapshot and all of its log, committed or not.
+///
+/// # Errors
+/// If the snapshot or the log cannot be read.
+pub fn replay(
+    host: &Host,
+    wal: &Wal,
+    group: GroupId,
+    snapshots: &Path,
+    machine: &mut impl StateMachine,
+) -> io::Result<()> {
+    let state = wal.state(group);
+    let mut next = state.purged.map_or(state.start, |purged| purged.index + 1);
+    let newest = SnapshotDir::open(host.disk.clone(), snapshots).and_then(|dir| dir.newest());
+    if let Some(snapshot) = newest.map_err(io::Error::other)? {
+        snapshot
+            .restore(|data| machine.restore(data))
+            .map_err(io::Error::other)?;
+        next = snapshot
+            .meta
+            .last_log_id
+            .as_ref()
+            .map_or(next, |last| log_pos(last).index + 1);
+    } else if state.purged.is_some() {
+        return Err(io::Error::other("the snapshot is missing"));
+    }
+    let end = state.last.map_or(next, |last| last.index + 1);
+    while next < end {
+        let entries = wal.read(group, next..end, REPLAY_BYTES)?;
+        if entries.first().is_none_or(|first| first.pos.index != next) {
+            return Err(io::Error::other(format!("the log lacks entry {next}")));
+        }
+        next += entries.len() as u64;
+        let commands = entries
+            .into_iter()
+            .filter(|entry| entry.kind == EntryKind::Normal);
+        let run: Vec<_> = commands
+            .map(|LogEntry { pos, payload, .. }| Committed { pos, payload })
+            .collect();
+        machine.apply(&run);
+    }
+    Ok(())
 }
 
 /// Makes `node` the only member of the group, by appending a membership entry. The group must not

@@ -21,6 +21,13 @@ pub fn printed(args: &[&str]) -> String {
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
+/// All that a command has printed, which must have failed.
+pub fn failure(output: &Output) -> String {
+    let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success(), "it has not failed: {text}");
+    text.into_owned()
+}
+
 /// A token that lets a node in, made by a node that is in.
 pub fn join_token(of: &Server, more: &[&str]) -> String {
     let sql_addr = of.sql_addr().to_string();

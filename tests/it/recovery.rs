@@ -9,7 +9,7 @@ use crate::mesh::form;
 use crate::node::{column, run};
 use crate::wait::{PATIENCE, said};
 
-fn recover(words: &[&str], mesh: &Mesh, place: usize) -> (Output, String) {
+pub fn recover(words: &[&str], mesh: &Mesh, place: usize) -> (Output, String) {
     let dir = mesh.node(place).data_dir().display().to_string();
     let output = clusterd(&[&["recover"], words, &["--data-dir", &dir]].concat());
     let text = format!(
@@ -21,7 +21,7 @@ fn recover(words: &[&str], mesh: &Mesh, place: usize) -> (Output, String) {
 }
 
 /// What a line of `recover plan` says behind `label`.
-fn line<'a>(text: &'a str, label: &str) -> &'a str {
+pub fn line<'a>(text: &'a str, label: &str) -> &'a str {
     let found = text.lines().find_map(|line| line.strip_prefix(label));
     found
         .unwrap_or_else(|| panic!("no {label} in {text}"))

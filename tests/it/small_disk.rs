@@ -27,8 +27,10 @@ pub fn namespace() -> Option<Vec<&'static str>> {
         })
 }
 
-pub fn node_on_small_disk() -> Option<Node> {
-    let Some(mut words) = namespace() else {
+/// Like [`namespace`], but reports that the case cannot run.
+pub fn required_namespace() -> Option<Vec<&'static str>> {
+    let words = namespace();
+    if words.is_none() {
         // Not `eprintln!`: what a passed test prints is not shown.
         let _ = writeln!(
             std::io::stderr(),
@@ -38,8 +40,12 @@ pub fn node_on_small_disk() -> Option<Node> {
             std::env::var_os("CLUSTERD_CI").is_none(),
             "the full-disk case has to run in CI"
         );
-        return None;
-    };
+    }
+    words
+}
+
+pub fn node_on_small_disk() -> Option<Node> {
+    let mut words = required_namespace()?;
     let script = format!(
         "d=$3; mkdir -p \"$d\" && mount -t tmpfs -o size={DISK_MB}m none \"$d\" && exec \"$@\""
     );

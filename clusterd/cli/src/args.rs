@@ -42,7 +42,7 @@ pub enum CliCommand {
         #[command(subcommand)]
         command: CaCommand,
     },
-    /// Write everything that an environment stores, as of one timestamp, into a file.
+    /// Write everything that an environment stores, as of one timestamp, into a file, a directory or S3.
     Backup(BackupArgs),
     /// Create the data directory of a new environment from a backup.
     Restore(RestoreArgs),
@@ -81,6 +81,10 @@ pub struct RecoverArgs {
     /// For apply: the environment's id, as `plan` prints it.
     #[arg(long)]
     pub confirm: Option<String>,
+    /// For apply: continue although this node lacks parts of tables. Those tables can then only be
+    /// truncated or dropped.
+    #[arg(long)]
+    pub allow_missing_parts: bool,
 }
 
 #[derive(Debug, Subcommand)]

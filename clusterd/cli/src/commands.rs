@@ -34,7 +34,9 @@ pub fn run_ca(command: CaCommand) -> Result<()> {
 }
 
 pub fn run_backup(args: BackupArgs) -> Result<()> {
-    runtime()?.block_on(backup::run(args))
+    let runtime = runtime()?;
+    let _context = runtime.enter();
+    backup::run(&args)
 }
 
 pub fn run_debug(command: DebugCommand) -> Result<()> {

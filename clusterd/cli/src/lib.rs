@@ -12,6 +12,7 @@
 mod print;
 
 mod args;
+mod blocking;
 #[allow(
     clippy::disallowed_methods,
     reason = "commands are clients of nodes, and wait for real ones"
@@ -19,7 +20,9 @@ mod args;
 mod commands;
 #[cfg(target_os = "linux")]
 mod huge_pages;
+mod partial;
 mod recover;
+mod repository;
 mod restore;
 
 use anyhow::{Context, Result};

@@ -10,9 +10,13 @@ use crate::args::{RecoverArgs, RecoverCommand};
 use anyhow::{Context, Result, bail};
 use bootstrap::Member;
 use host::Host;
+use node::env::Machine;
 use node::fatal::fatal_hook;
+use node::named::qualified_table;
 use raft::{ENV_GROUP, SurvivingLog, Wal, WalConfig};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use storage::{PartFiles, StorageConfig};
 
 pub fn run(command: RecoverCommand) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -59,6 +63,50 @@ fn open(args: &RecoverArgs) -> Result<Opened> {
     })
 }
 
+/// Prints the tables of which this node lacks an intact part, and returns whether there are any.
+///
+/// Files count, not the holders in the state: a starting node registers the files that were copied
+/// into its directory.
+fn report_missing_parts(opened: &Opened) -> Result<bool> {
+    let Opened {
+        host, member, wal, ..
+    } = opened;
+    let dir = member.data_dir.parts();
+    let files = PartFiles::open(host, dir.clone(), StorageConfig::for_memory(0))?;
+    let (mut machine, state, storage) = Machine::new(&files);
+    let merge = node::env::merge(state, storage.clone(), host.clone());
+    drop(host.spawn.spawn("merge", Box::pin(merge)));
+    let snapshots = member.data_dir.snapshots().join("env");
+    raft::replay(host, wal, ENV_GROUP, &snapshots, &mut machine).context("replaying the log")?;
+    // Without history and temporary tables.
+    let state = storage.view().for_backup();
+    let mut tables = BTreeMap::<String, (usize, usize)>::new();
+    for listed in state.parts().values() {
+        let (missing, all) = tables
+            .entry(qualified_table(state.catalog(), listed.shard))
+            .or_default();
+        *missing += usize::from(files.verify(&listed.part).is_err());
+        *all += 1;
+    }
+    tables.retain(|_, (missing, _)| *missing > 0);
+    if tables.is_empty() {
+        return Ok(false);
+    }
+    for (table, (missing, all)) in tables {
+        println!("missing parts   {table}: {missing} of {all}");
+    }
+    for id in files.damaged() {
+        println!("damaged file    {id}");
+    }
+    println!();
+    println!(
+        "Before you continue with this node, copy the files that it lacks to {} from the same directory of all other remaining nodes, or from a backup repository. \
+         Tables that still lack parts can only be truncated or dropped, and apply needs --allow-missing-parts.",
+        dir.display()
+    );
+    Ok(true)
+}
+
 fn plan(args: &RecoverArgs) -> Result<()> {
     let opened = open(args)?;
     let identity = opened.member.data_dir.identity();
@@ -84,6 +132,7 @@ fn plan(args: &RecoverArgs) -> Result<()> {
         let voters: Vec<String> = voters.iter().map(u64::to_string).collect();
         println!("voters          {}", voters.join(", "));
     }
+    report_missing_parts(&opened)?;
     println!();
     println!(
         "Of the remaining nodes, continue with the one whose last entry has the highest term, then the highest index."
@@ -113,6 +162,11 @@ async fn apply(args: &RecoverArgs) -> Result<()> {
         bail!(
             "this cannot be undone: give --confirm {} if a majority of the environment's voters is permanently lost",
             identity.environment
+        );
+    }
+    if report_missing_parts(&opened)? && !args.allow_missing_parts {
+        bail!(
+            "this node lacks parts of tables, and nothing was changed: copy them here, or give --allow-missing-parts"
         );
     }
     let own = opened.member.peers.nodes.get(&identity.node_id());

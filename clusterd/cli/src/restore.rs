@@ -1,18 +1,20 @@
 //! `clusterd restore`: creates the data directory of a new environment from a backup.
 //!
 //! The new environment has its own id and certificate authority, so its nodes and those of the old
-//! environment refuse each other. The directory is created only after the whole backup has been
+//! environment refuse each other. The directory is created only after the state has been
 //! read and checked, and its identity is written only when everything else is durable: after an
 //! interrupted restore, no node can start from the directory.
 
-use anyhow::{Context, Result, bail};
+use crate::blocking::Waiter;
+use crate::repository::{Repository, S3Args, as_url};
+use anyhow::{Context, Result, bail, ensure};
 use bootstrap::{KeyRing, RestoredDir, SECRETS_KEY};
 use catalog::Catalog;
 use catalog::external::Sealed;
 use clap::Args;
 use host::Host;
 use mesh::seal::SecretsKey;
-use node::backup::format::{self, Header};
+use node::backup::format::{Header, Reader};
 use node::backup::{size_text, time_text};
 use node::fatal::fatal_hook;
 use raft::{ENV_GROUP, Member, Wal, WalConfig};
@@ -20,13 +22,24 @@ use repr::GlobalId;
 use state::State;
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use storage::{IncomingCopy, PartFiles, StorageConfig};
+
+/// `--verify` names so many bad parts. With a silent S3, each takes a timeout.
+const FAILURES_MAX: usize = 10;
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// The output of `clusterd backup`; - for standard input.
+    /// The output of `clusterd backup`: a file, - for standard input, a directory or
+    /// `s3://bucket/prefix`.
     pub file: PathBuf,
+    /// The name of a backup in the repository. Without it, the newest.
+    #[arg(long)]
+    pub backup: Option<String>,
+    /// Only read and check the whole backup. Writes nothing.
+    #[arg(long)]
+    pub verify: bool,
     /// Data directory of the first node, which must be empty or missing.
     #[arg(long, env = "CLUSTERD_DATA_DIR", default_value = "./clusterd-data")]
     pub data_dir: PathBuf,
@@ -37,6 +50,8 @@ pub struct RestoreArgs {
     /// ones.
     #[arg(long, conflicts_with = "secrets_key")]
     pub without_secrets: bool,
+    #[command(flatten)]
+    pub s3: S3Args,
 }
 
 pub fn run(args: &RestoreArgs) -> Result<()> {
@@ -44,29 +59,121 @@ pub fn run(args: &RestoreArgs) -> Result<()> {
         .enable_all()
         .build()
         .context("starting the runtime")?;
-    runtime.block_on(restore(args))
+    let _context = runtime.enter();
+    let (file, host) = (&args.file, Host::real());
+    if !args.verify {
+        // Check this before the long read.
+        RestoredDir::check(&host, &args.data_dir)?;
+    }
+    let run = || {
+        let is_repository = as_url(file).is_some() || file.is_dir();
+        let repository = is_repository
+            .then(|| Repository::open(file, &args.s3, &Waiter::default()))
+            .transpose()?;
+        let source = Source::open(args, repository.as_ref())?;
+        if args.verify {
+            source.verify()
+        } else {
+            restore(host, args, source)
+        }
+    };
+    run().with_context(|| file.display().to_string())
 }
 
-async fn restore(args: &RestoreArgs) -> Result<()> {
-    let RestoreArgs { file, data_dir, .. } = args;
-    let host = Host::real();
-    // Check this before the long read.
-    RestoredDir::check(&host, data_dir)?;
-    let (header, backup) = read(file).with_context(|| file.display().to_string())?;
+/// A backup file, and the repository with the parts that it omits.
+struct Source<'a> {
+    reader: Reader<Box<dyn Read + 'a>>,
+    repository: Option<&'a Repository>,
+}
+
+impl<'a> Source<'a> {
+    fn open(args: &RestoreArgs, repository: Option<&'a Repository>) -> Result<Source<'a>> {
+        let file = match repository {
+            Some(repository) => repository.open_backup(args.backup.as_deref())?,
+            None if args.backup.is_some() => bail!("--backup needs a repository"),
+            None if args.file == Path::new("-") => Box::new(io::stdin().lock()),
+            None => Box::new(File::open(&args.file)?),
+        };
+        Ok(Source {
+            reader: Reader::open(file)?,
+            repository,
+        })
+    }
+
+    fn verify(mut self) -> Result<()> {
+        let (header, parts) = (
+            self.reader.header().clone(),
+            self.reader.state()?.parts().len(),
+        );
+        while self.reader.next_part()?.is_some() {}
+        if let Some(repository) = self.repository {
+            let mut failures = 0;
+            for part in self.reader.unread_parts() {
+                if let Err(error) = repository.read_part(&part, |_| Ok(())) {
+                    eprintln!("{}", crate::in_full(&error));
+                    failures += 1;
+                    ensure!(
+                        failures < FAILURES_MAX,
+                        "gave up after {failures} bad parts"
+                    );
+                }
+            }
+            ensure!(
+                failures == 0,
+                "{failures} of {parts} parts cannot be restored"
+            );
+        } else {
+            self.reader.finish()?;
+        }
+        let time = time_text(header.timestamp);
+        println!(
+            "environment {} as of {time}: the state and {parts} parts are intact",
+            header.environment
+        );
+        Ok(())
+    }
+
+    /// Reads what follows the backup's `state`.
+    fn copy_parts(mut self, host: &Host, state: &State, dir: PathBuf) -> Result<()> {
+        let files = PartFiles::open(host, dir, StorageConfig::for_memory(0))?;
+        let create = |id: parts::PartId| IncomingCopy::new(&files, &state.parts()[&id].part);
+        while let Some(part) = self.reader.next_part()? {
+            let mut copy = create(part.id)?;
+            while let Some(piece) = self.reader.next_piece()? {
+                copy.append(&piece)?;
+            }
+            copy.finish()?;
+        }
+        let Some(repository) = self.repository else {
+            return Ok(self.reader.finish()?);
+        };
+        for part in self.reader.unread_parts() {
+            let mut copy = create(part.id)?;
+            repository.read_part(&part, |piece| Ok(copy.append(piece)?))?;
+            copy.finish()?;
+        }
+        Ok(())
+    }
+}
+
+fn restore(host: Host, args: &RestoreArgs, mut source: Source<'_>) -> Result<()> {
+    let data_dir = &args.data_dir;
+    let (header, backup) = (source.reader.header().clone(), source.reader.state()?);
     let secrets = reseal_secrets(&host, &backup, args)?;
     let mut dir = RestoredDir::claim(&host, data_dir)?;
     let environment = dir.environment();
     let generation = dir.generation().number;
     let mut state = backup.for_new_environment(environment.0, generation, host.clock.wall_us());
-    let made = async {
+    let make = || {
+        source.copy_parts(&host, &backup, dir.parts())?;
         if let Some(Secrets { key, values }) = secrets {
             state.restore_secrets(key.hash(), values);
             KeyRing::open(&host, data_dir)?.add(BTreeMap::from([(1, key)]))?;
         }
-        found(&host, &dir, &state).await?;
+        Waiter::default().wait(found(&host, &dir, &state))??;
         anyhow::Ok(dir.settle(&host)?)
     };
-    if let Err(error) = made.await {
+    if let Err(error) = make() {
         dir.abandon();
         return Err(error);
     }
@@ -129,15 +236,6 @@ fn reseal_secrets(host: &Host, backup: &State, args: &RestoreArgs) -> Result<Opt
         values.push((secret.id, new));
     }
     Ok((!values.is_empty()).then_some(Secrets { key, values }))
-}
-
-fn read(file: &Path) -> Result<(Header, State)> {
-    let read = if file == Path::new("-") {
-        format::read(io::stdin().lock())
-    } else {
-        format::read(File::open(file)?)
-    };
-    Ok(read?)
 }
 
 /// Writes ENV's log and snapshot.

@@ -21,7 +21,7 @@ pub fn run_admin<'a>(
 ) -> BoxFuture<'a, Result<Output>> {
     Box::pin(async move {
         match plan {
-            AdminPlan::Backup => Ok(Output::Backup(backup::backup(&session.adapter, point)?)),
+            AdminPlan::Backup => Ok(Output::Backup(backup::backup(session, point)?)),
             AdminPlan::ChangeNode(change) => change_node(session, change, point).await,
             AdminPlan::Validate(connection) => {
                 validate_connection(session, *connection, point).await

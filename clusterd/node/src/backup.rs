@@ -3,7 +3,7 @@
 //! The life of a backup: BACKUP TO STDOUT (`session::adapter::backup`) takes the state of its read
 //! point, which copies only pointers, and writes it in the backup [`format`](mod@format), section
 //! by section, as fast as the client reads. `clusterd backup` (crate `cli`) is such a client: it
-//! checks each section and stores the file. `clusterd restore` reads it back and creates the data
+//! checks each section and stores it. `clusterd restore` reads it back and creates the data
 //! directory of a new environment with that data.
 //!
 //! [`state::State::for_backup`] decides what a backup contains: no keys, tokens or sessions. Anyone
@@ -13,6 +13,15 @@ pub mod format;
 
 use repr::format::{FormatCtx, to_text};
 use repr::{Datum, PgTimestamp, SqlType, Timestamp};
+
+/// A setting of the session: the parts that BACKUP lists but does not send, because the client has
+/// them. They are [`omitted_part`]s, separated by spaces.
+pub const OMIT_PARTS: &str = "clusterd_backup.omit_parts";
+
+/// With the size, so that a truncated file is sent again.
+pub fn omitted_part(id: parts::PartId, bytes: u64) -> String {
+    format!("{id}:{bytes}")
+}
 
 /// Formats a timestamp of the environment for users.
 pub fn time_text(ts: Timestamp) -> String {

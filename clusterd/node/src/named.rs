@@ -16,6 +16,17 @@ pub fn cluster(catalog: &Catalog, id: ClusterId) -> String {
     }
 }
 
+/// The table of a shard, as `database.schema.name`.
+pub fn qualified_table(catalog: &Catalog, shard: ShardId) -> String {
+    let name = || {
+        let item = catalog.items.get(&catalog.items.owner_of(shard)?)?;
+        let schema = catalog.schemas.get(&item.schema)?;
+        let database = catalog.databases.get(&schema.database)?;
+        Some(format!("{}.{}.{}", database.name, schema.name, item.name))
+    };
+    name().unwrap_or_else(|| shard.to_string())
+}
+
 /// A replica, named by its position in its CLUSTER as in SHOW CLUSTER REPLICAS.
 pub fn replica(catalog: &Catalog, id: ReplicaId) -> String {
     let clusters = catalog.clusters.values();

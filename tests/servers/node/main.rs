@@ -3,6 +3,7 @@
 /// The program under test.
 const BINARY: &str = env!("CARGO_BIN_EXE_clusterd-connectors");
 
+mod backup;
 mod guides;
 mod s3;
 mod sources;
@@ -15,6 +16,7 @@ mod it {
     pub mod copy_checks;
     pub mod mesh;
     pub mod node;
+    pub mod part_checks;
     pub mod small_disk;
     pub mod source_checks;
     pub mod tls {
@@ -23,4 +25,4 @@ mod it {
     pub mod wait;
 }
 
-use it::{command, copy_checks, mesh, node, small_disk, source_checks, tls, wait};
+use it::{command, copy_checks, mesh, node, part_checks, small_disk, source_checks, tls, wait};

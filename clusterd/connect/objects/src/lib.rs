@@ -1,4 +1,4 @@
-//! S3 and Parquet, for COPY.
+//! S3 and Parquet, for COPY and backups.
 //!
 //! What this is: a client of S3 that finds, reads and exports objects ([`s3`]), and a reader and a
 //! writer of Parquet that do no I/O ([`parquet`]). What this is not: it knows neither statements

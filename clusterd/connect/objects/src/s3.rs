@@ -1,6 +1,7 @@
 //! Buckets of S3, and of servers that speak its protocol.
 
 mod export;
+mod folder;
 mod http;
 mod manifest;
 mod select;
@@ -17,6 +18,7 @@ use reqwest::Url;
 
 use crate::Error;
 pub use export::Export;
+pub use folder::{Folder, Upload};
 use http::{Pinned, code_of, failure, root_cause};
 pub use manifest::Layout;
 pub use select::{KEYS_MAX, Selection};

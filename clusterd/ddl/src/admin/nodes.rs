@@ -2,6 +2,7 @@
 //! members and their keys. They are separate commands in ENV's log, not parts of a transaction.
 //! They are idempotent, so a command whose outcome is unknown is sent again.
 
+mod copies;
 mod departure;
 
 use bootstrap::Token;
@@ -65,6 +66,7 @@ pub(crate) async fn change_node(
         NodeStatus::Removed => {
             check_removable(&session.adapter, &mut session.messages, known, &point.state)?;
             departure(session).await_handover(id).await?;
+            copies::await_copies(&departure(session), id).await?;
             // Check again: the wait may take minutes, and a PLACEMENT may have changed.
             check_not_alone(&session.adapter.env.storage().view(), id)?;
         }
@@ -100,8 +102,14 @@ fn departure(session: &Session) -> Departure<'_> {
     }
 }
 
-/// Tells the client which replicas stay on a drained node.
+/// Tells the client which replicas stay on a drained node, and which parts have yet to be copied.
 fn note_what_stays(session: &mut Session, state: &State, id: NodeId) {
+    if let Some(pending) = copies::pending(&departure(session), state, id) {
+        session.messages.notice(Notice::plain(format!(
+            "node {} has {pending} that other nodes have yet to copy",
+            id.0
+        )));
+    }
     let stays = departure(session).stays_on(state, id);
     if !stays.is_empty() {
         session.messages.notice(Notice::plain(format!(

@@ -4,35 +4,55 @@
 //! file     magic 16 | format 4 | section ...
 //! section  kind 4 | payload bytes 4 | checksum 8 | payload
 //! ```
-//! Numbers are little-endian. The first section is the [`Header`] as JSON. Sections of the state
-//! follow; together they contain the output of [`state::State::write_snapshot`]. The last section
-//! contains the total number of their bytes and ends the file. A checksum is the XXH3 of kind,
-//! length and payload, with the section's number as seed; so a missing, repeated or misplaced
-//! section is detected like a flipped bit.
+//! Numbers are little-endian. The sections are, in this order:
 //!
-//! A release refuses format numbers above its own. Extensions (incremental backups, separate
-//! tables) get new kinds of sections and a higher number.
+//! | kind | how many | payload |
+//! |---|---|---|
+//! | header | one | the [`Header`] as JSON |
+//! | list | any | [`PartFile`]s as JSON: all parts of the state |
+//! | state | any | together, the output of [`state::State::write_snapshot`] |
+//! | part, then its data | any | a [`PartId`] as JSON; the bytes of that file |
+//! | end | one | the total number of bytes of the state |
+//!
+//! A checksum is the XXH3 of kind, length and payload, with the section's number as seed; so a
+//! missing, repeated or misplaced section is detected like a flipped bit.
+//!
+//! Listed parts may be left out, if they are stored beside the file. The list comes first so that
+//! unused parts can be found without reading states.
+//!
+//! A release refuses format numbers above its own. A backup without parts has format 1.
+
+mod read;
 
 use bytes::{Buf, Bytes, BytesMut};
+use parts::{Part, PartId};
 use repr::Level;
 use serde::{Deserialize, Serialize};
 use state::State;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use xxhash_rust::xxh3::Xxh3;
 
+pub use read::{ReadError, Reader};
+
 const MAGIC: [u8; 16] = *b"clusterd backup\n";
-/// The highest format that this release reads, and the one that it writes.
-const FORMAT: u32 = 1;
+/// The highest format that this release reads.
+const FORMAT: u32 = 2;
+const FORMAT_WITHOUT_PARTS: u32 = 1;
 const PREAMBLE_BYTES: usize = MAGIC.len() + 4;
 const SECTION_HEAD_BYTES: usize = 16;
-/// Maximum payload of a section of the state.
+/// Maximum payload of a section of the state or of a part.
 const SECTION_BYTES: usize = 256 << 10;
 /// Maximum payload of any section, because a reader keeps one section in memory.
 const SECTION_BYTES_MAX: usize = 16 << 20;
+/// Parts in one section of the list.
+const LIST_PARTS: usize = 1024;
 
 const KIND_HEADER: u32 = 1;
 const KIND_STATE: u32 = 2;
 const KIND_END: u32 = 3;
+const KIND_LIST: u32 = 4;
+const KIND_PART: u32 = 5;
+const KIND_DATA: u32 = 6;
 
 /// Metadata of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,8 +65,7 @@ pub struct Header {
     pub environment: String,
     /// The environment's timestamp of the backup, in microseconds since the Unix epoch.
     pub timestamp: u64,
-    /// Size of all rows, as counted towards the limit of an environment: approximately the size of
-    /// the state.
+    /// Approximately the size of the state, without its parts.
     pub stored_bytes: u64,
 }
 
@@ -57,7 +76,25 @@ impl Header {
             level: state.catalog().level,
             environment: format!("{:032x}", state.environment()),
             timestamp: state.last_ts(),
-            stored_bytes: state.stored_bytes(),
+            stored_bytes: state.snapshot_bytes(),
+        }
+    }
+}
+
+/// What is needed to check the file of a part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartFile {
+    pub id: PartId,
+    pub bytes: u64,
+    pub checksum: u64,
+}
+
+impl PartFile {
+    pub fn of(part: &Part) -> PartFile {
+        PartFile {
+            id: part.id,
+            bytes: part.bytes,
+            checksum: part.checksum,
         }
     }
 }
@@ -83,10 +120,14 @@ pub enum FormatError {
     Damaged { offset: u64, reason: &'static str },
     #[error("the backup is not complete: it ends at byte {offset}. Use another one")]
     CutShort { offset: u64 },
+    #[error(
+        "the backup lacks the part {0}. If the file is in a repository, name the repository instead"
+    )]
+    MissingPart(PartId),
 }
 
-/// Writes a backup: the header, then the state, which is written through [`Write`], then the end.
-/// `emit` is called with whole sections.
+/// Writes a backup: the header, then the state, which is written through [`Write`], then parts,
+/// then the end. `emit` is called with whole sections.
 pub struct Sections<F> {
     emit: F,
     number: u64,
@@ -97,8 +138,13 @@ pub struct Sections<F> {
 impl<F: FnMut(Bytes) -> io::Result<()>> Sections<F> {
     /// # Errors
     /// Those of `emit`; this applies to all other methods, too.
-    pub fn begin(header: &Header, mut emit: F) -> io::Result<Self> {
-        let preamble = [&MAGIC[..], &FORMAT.to_le_bytes()].concat();
+    pub fn begin(header: &Header, parts: &[PartFile], mut emit: F) -> io::Result<Self> {
+        let format = if parts.is_empty() {
+            FORMAT_WITHOUT_PARTS
+        } else {
+            FORMAT
+        };
+        let preamble = [&MAGIC[..], &format.to_le_bytes()].concat();
         emit(preamble.into())?;
         let mut sections = Sections {
             emit,
@@ -107,7 +153,18 @@ impl<F: FnMut(Bytes) -> io::Result<()>> Sections<F> {
             state_bytes: 0,
         };
         sections.section(KIND_HEADER, &serde_json::to_vec(header)?)?;
+        for list in parts.chunks(LIST_PARTS) {
+            sections.section(KIND_LIST, &serde_json::to_vec(list)?)?;
+        }
         Ok(sections)
+    }
+
+    /// Adds the whole file of a listed part.
+    pub fn part(&mut self, id: PartId, pieces: &[Bytes]) -> io::Result<()> {
+        self.end_section()?;
+        self.section(KIND_PART, &serde_json::to_vec(&id)?)?;
+        let mut data = pieces.iter().flat_map(|piece| piece.chunks(SECTION_BYTES));
+        data.try_for_each(|data| self.section(KIND_DATA, data))
     }
 
     pub fn finish(mut self) -> io::Result<()> {
@@ -165,15 +222,18 @@ fn checksum(number: u64, kind: u32, payload: &[u8]) -> u64 {
 
 /// A section whose checksum is correct.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Section {
+enum Section {
     Header(Header),
+    List(Vec<PartFile>),
     State(Bytes),
+    Part(PartId),
+    Data(Bytes),
     End,
 }
 
-/// Checks a backup while it is being received.
+/// Splits a backup into sections.
 #[derive(Clone, Debug, Default)]
-pub struct Checker {
+struct Checker {
     offset: u64,
     sections: u64,
     state_bytes: u64,
@@ -186,7 +246,7 @@ impl Checker {
     ///
     /// # Errors
     /// If the file is damaged, or this release is too old for it.
-    pub fn next(&mut self, input: &mut BytesMut) -> Result<Option<Section>, FormatError> {
+    fn next(&mut self, input: &mut BytesMut) -> Result<Option<Section>, FormatError> {
         if !self.has_preamble && !self.preamble(input)? {
             return Ok(None);
         }
@@ -219,7 +279,7 @@ impl Checker {
 
     /// # Errors
     /// If the file must not end here. `rest` is the input that [`Checker::next`] has not consumed.
-    pub fn finish(&self, rest: &[u8]) -> Result<(), FormatError> {
+    fn finish(&self, rest: &[u8]) -> Result<(), FormatError> {
         match self.ended && rest.is_empty() {
             true => Ok(()),
             false if !self.has_preamble && !MAGIC.starts_with(&rest[..rest.len().min(16)]) => {
@@ -264,6 +324,13 @@ impl Checker {
                 self.state_bytes += payload.len() as u64;
                 Ok(Section::State(payload))
             }
+            (KIND_LIST, 1..) => serde_json::from_slice(&payload)
+                .map(Section::List)
+                .map_err(|_| self.damaged("its list of parts cannot be read")),
+            (KIND_PART, 1..) => serde_json::from_slice(&payload)
+                .map(Section::Part)
+                .map_err(|_| self.damaged("the name of a part cannot be read")),
+            (KIND_DATA, 1..) => Ok(Section::Data(payload)),
             (KIND_END, 1..) if payload.len() == 8 && payload.get_u64_le() == self.state_bytes => {
                 self.ended = true;
                 Ok(Section::End)
@@ -277,94 +344,6 @@ impl Checker {
             offset: self.offset,
             reason,
         }
-    }
-}
-
-/// Why reading a backup failed.
-#[derive(Debug, thiserror::Error)]
-pub enum ReadError {
-    #[error(transparent)]
-    Format(#[from] FormatError),
-    #[error("cannot read the backup: {0}")]
-    Io(#[from] io::Error),
-    #[error("the backup is whole, but its state cannot be read: {0}")]
-    State(#[source] state::state::SnapshotError),
-}
-
-/// Reads and checks a whole backup.
-///
-/// # Errors
-/// If `source` fails or the backup cannot be used.
-pub fn read(source: impl Read) -> Result<(Header, State), ReadError> {
-    let mut content = Content {
-        source,
-        input: BytesMut::new(),
-        checker: Checker::default(),
-        piece: Bytes::new(),
-        failed: None,
-    };
-    let Some(Section::Header(header)) = content.next()? else {
-        return Err(content.checker.damaged("it has no header").into());
-    };
-    let state = State::read_snapshot(&mut content);
-    if let Some(error) = content.failed.take() {
-        return Err(error);
-    }
-    let state = state.map_err(ReadError::State)?;
-    match content.next()? {
-        Some(Section::End) if content.piece.is_empty() => {}
-        _ => return Err(content.checker.damaged("it holds more than a state").into()),
-    }
-    // There must be no more data.
-    content.next()?;
-    Ok((header, state))
-}
-
-/// Reads the state in a backup as a stream of bytes.
-struct Content<R> {
-    source: R,
-    input: BytesMut,
-    checker: Checker,
-    piece: Bytes,
-    /// The first error, because `read` can only return its text.
-    failed: Option<ReadError>,
-}
-
-impl<R: Read> Content<R> {
-    /// The next section; `None` at the end of the file.
-    fn next(&mut self) -> Result<Option<Section>, ReadError> {
-        loop {
-            if let Some(section) = self.checker.next(&mut self.input)? {
-                return Ok(Some(section));
-            }
-            let before = self.input.len();
-            self.input.resize(before + SECTION_BYTES, 0);
-            let read = self.source.read(&mut self.input[before..]);
-            self.input.truncate(before + *read.as_ref().unwrap_or(&0));
-            if read? == 0 {
-                self.checker.finish(&self.input)?;
-                return Ok(None);
-            }
-        }
-    }
-}
-
-impl<R: Read> Read for Content<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
-            match self.next() {
-                Ok(Some(Section::State(piece))) => self.piece = piece,
-                Ok(Some(Section::Header(_) | Section::End) | None) => return Ok(0),
-                Err(error) => {
-                    let told = io::Error::other(error.to_string());
-                    self.failed = Some(error);
-                    return Err(told);
-                }
-            }
-        }
-        let count = buffer.len().min(self.piece.len());
-        self.piece.copy_to_slice(&mut buffer[..count]);
-        Ok(count)
     }
 }
 
@@ -391,10 +370,16 @@ mod tests {
             file.extend_from_slice(&bytes);
             Ok(())
         };
-        let mut sections = Sections::begin(header, emit).unwrap();
+        let mut sections = Sections::begin(header, &[], emit).unwrap();
         state.write_snapshot(&mut sections).unwrap();
         sections.finish().unwrap();
         file
+    }
+
+    fn read(file: &[u8]) -> Result<(Header, State), ReadError> {
+        let mut reader = Reader::open(file)?;
+        let read = (reader.header().clone(), reader.state()?);
+        reader.finish().map(|()| read)
     }
 
     fn error(file: &[u8]) -> String {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use host::BoxFuture;
 use mesh::{Message, Refusal, Request};
-use parts::{Extent, Part, PartId, Result};
+use parts::{Checksum, Extent, Part, PartId, Result};
 use protocol::cluster::{decode, encode};
 use protocol::part_files::{MESSAGE_BYTES_MAX, PartCall};
 use protocol::{Kind, Lane};
@@ -160,6 +160,47 @@ async fn copy_from(env: &Env, node: NodeId, part: &Arc<Part>) -> Result<()> {
     blocking(env, move || copy.finish()).await
 }
 
+/// The whole file of a part, from the first node that has it intact.
+pub async fn read_intact(env: &Env, part: &Arc<Part>) -> Result<Vec<Bytes>> {
+    let mut error = match read_copy(env, env.node(), part).await {
+        Ok(pieces) => return Ok(pieces),
+        Err(error) => error,
+    };
+    // Notes the damage, so that the copy is repaired.
+    let (files, damaged) = (Arc::clone(&env.files), Arc::clone(part));
+    let _ = blocking(env, move || files.verify(&damaged)).await;
+    for node in sources(env, part.id) {
+        match read_copy(env, node, part).await {
+            Ok(pieces) => return Ok(pieces),
+            Err(other) if other.sqlstate == SqlState::UNDEFINED_FILE => {}
+            Err(other) => error = other,
+        }
+    }
+    Err(error)
+}
+
+async fn read_copy(env: &Env, node: NodeId, part: &Part) -> Result<Vec<Bytes>> {
+    let (mut pieces, mut checksum) = (vec![], Box::<Checksum>::default());
+    for extent in storage::pieces(part) {
+        let read = PartCall::Read {
+            id: part.id,
+            extent,
+        };
+        let piece = if node == env.node() {
+            answer(env, read).await?.into()
+        } else {
+            call(env, node, Lane::Bulk, &read).await?
+        };
+        checksum.update(&piece);
+        pieces.push(piece);
+    }
+    if checksum.digest() == part.checksum {
+        Ok(pieces)
+    } else {
+        Err(parts::damaged(part.id))
+    }
+}
+
 /// Copies parts that this node has written until they are as durable as a log entry, and adds the
 /// copies to `holders`.
 pub async fn replicate(env: &Env, parts: Vec<Arc<Part>>, holders: &mut Holders) -> Result<()> {
@@ -202,6 +243,15 @@ async fn replicate_once(
         holders.insert(voter);
     }
     let mut failure = SqlError::new(SqlState::CANNOT_CONNECT_NOW, "too few nodes can store rows");
+    // DROP NODE may remove a draining node at any moment, so one copy has to be on an active one.
+    let is_draining = |node: &NodeId| {
+        let state = env.storage.view();
+        state
+            .nodes()
+            .get(node)
+            .is_some_and(|node| node.status == NodeStatus::Draining)
+    };
+    let copies = copies.max(holders.iter().filter(|node| is_draining(node)).count() + 1);
     while holders.len() < copies {
         if others.is_empty() {
             return Err(failure);

@@ -13,6 +13,7 @@ use session::adapter::Adapter;
 use session::registry::CancelHandle;
 use state::{NodeStatus, State};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Interval between two checks.
@@ -23,10 +24,13 @@ const GROUPS_WITHIN: Duration = Duration::from_secs(300);
 /// leaving replicas are dismissed if the others make no progress.
 const HANDOVER_WITHIN: Duration = PATIENCE.saturating_add(Duration::from_secs(120));
 
+/// Time for the votes of a draining node to move.
+const VOTES_WITHIN: Duration = Duration::from_secs(5);
+
 /// Waits for other nodes on behalf of a statement.
 pub(super) struct Departure<'a> {
     pub adapter: &'a Adapter,
-    pub cancel: &'a CancelHandle,
+    pub cancel: &'a Arc<CancelHandle>,
 }
 
 impl Departure<'_> {
@@ -55,6 +59,20 @@ impl Departure<'_> {
             }
             drop(state);
             self.adapter.host.clock.sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Gives the groups of CLUSTERs a moment to leave a draining node. If it stopped while a group's
+    /// only vote moves, that group would have to be replaced.
+    pub(super) async fn await_votes(&self, id: NodeId) {
+        let clock = &self.adapter.host.clock;
+        let started = clock.now();
+        // It stays a member of ENV's group.
+        while self.answers(id) && self.holders(id).await.len() > 1 {
+            if self.cancel.check().is_err() || clock.now().since(started) >= VOTES_WITHIN {
+                return;
+            }
+            clock.sleep(LOOK_EVERY).await;
         }
     }
 
@@ -87,7 +105,7 @@ impl Departure<'_> {
         free.count() >= processes(state, cluster)
     }
 
-    fn answers(&self, id: NodeId) -> bool {
+    pub(super) fn answers(&self, id: NodeId) -> bool {
         let known = self.adapter.neighbours.known();
         let neighbour = known.get(&id);
         id == self.adapter.env.node()
@@ -139,7 +157,12 @@ impl Departure<'_> {
         }
     }
 
-    fn go_on_waiting(&self, started: Instant, longest: Duration, late: &str) -> Result<()> {
+    pub(super) fn go_on_waiting(
+        &self,
+        started: Instant,
+        longest: Duration,
+        late: &str,
+    ) -> Result<()> {
         // Needed in addition to `check`, which ignores a shutdown because of `cancel.commit()`. The
         // change continues without this session.
         if self.cancel.is_stopping() {
