@@ -25,6 +25,9 @@ use crate::env::Env;
 
 const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(60);
 
+/// A round may go through all parts. With so many more, its pause is as long again.
+const PARTS_PER_PAUSE: usize = 20_000;
+
 /// Called once ENV knows this start of the node.
 pub fn start(env: &Arc<Env>, host: &Host, gateway: Gateway) {
     let Gateway { node, incarnation } = gateway;
@@ -39,6 +42,7 @@ pub fn start(env: &Arc<Env>, host: &Host, gateway: Gateway) {
     let spawn = |name, task| drop(host.spawn.spawn(name, task));
     let pacer = |job, every| Pacer {
         host: host.clone(),
+        storage: env.storage().clone(),
         job,
         every,
         pause: every,
@@ -80,6 +84,7 @@ pub fn start(env: &Arc<Env>, host: &Host, gateway: Gateway) {
 /// Spaces the rounds of a loop.
 struct Pacer {
     host: Host,
+    storage: storage::Storage,
     job: &'static str,
     every: Duration,
     /// Doubles with each failure in a row.
@@ -90,7 +95,7 @@ impl Pacer {
     /// `Ok(true)`: the round has done something, and there may be more.
     async fn after(&mut self, round: Result<bool>) {
         self.pause = match &round {
-            Ok(_) => self.every,
+            Ok(_) => self.every * (1 + self.storage.view().parts().len() / PARTS_PER_PAUSE) as u32,
             Err(error) if error.kind().is_intervention() => Duration::from_secs(1),
             Err(error) => {
                 tracing::warn!(job = self.job, %error, "work on parts has failed, and will be retried");

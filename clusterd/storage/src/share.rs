@@ -81,15 +81,13 @@ pub(crate) fn splits(batches: &[Arc<Batch>], peers: usize) -> Vec<Vec<u8>> {
     splits.map(Vec::from).collect()
 }
 
-/// If the index of a part cannot be read, the scan reports that.
+/// None if there are too few parts to give the workers similar shares.
 pub(crate) fn key_splits(content: &Segment, peers: usize) -> RowSplits {
-    let bounds = (peers > 1)
-        .then(|| content.split_keys(ranges_for(peers)).ok())
-        .flatten();
+    let bounds = (peers > 1).then(|| content.split_keys(ranges_for(peers)));
     RowSplits {
         key: content.row_key().cloned(),
         bounds: bounds
-            .filter(|bounds| bounds.len() + 1 >= peers)
+            .filter(|bounds| bounds.len() >= peers)
             .unwrap_or_default()
             .into(),
     }

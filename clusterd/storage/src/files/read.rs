@@ -24,7 +24,8 @@ pub trait RemoteParts: Send + Sync {
     /// The nodes to ask for a part, the most promising first.
     fn sources(&self, id: PartId) -> Vec<NodeId>;
 
-    /// Waits for [`PartFiles::read`] on that node.
+    /// Waits for [`PartFiles::read`] on that node. That needs the runtime, so parts must not be read
+    /// under a lock for which its threads may wait.
     ///
     /// # Errors
     /// 57P03 if the node does not answer, and may have the part.

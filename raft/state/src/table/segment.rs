@@ -112,9 +112,21 @@ impl Segment {
         self.runs().next().map(|_| self.shard.forest().row_key())
     }
 
-    /// Divides it into at most so many ranges of [`Segment::row_key`].
-    pub fn split_keys(&self, ranges: usize) -> Result<Vec<Vec<u8>>> {
-        parts::split_keys(&**self.shard.store()?, self.runs(), ranges)
+    /// Divides it into at most so many ranges of [`Segment::row_key`], at the bounds of parts. It reads
+    /// nothing, so it may be called under a lock.
+    pub fn split_keys(&self, ranges: usize) -> Vec<Vec<u8>> {
+        let firsts: std::collections::BTreeSet<_> = self
+            .runs()
+            .flat_map(Run::parts)
+            .map(|part| &part.first)
+            .collect();
+        let step = firsts.len().div_ceil(ranges).max(1);
+        firsts
+            .into_iter()
+            .step_by(step)
+            .skip(1)
+            .map(|key| key.to_vec())
+            .collect()
     }
 
     pub fn cursor(&self, range: KeyRange) -> Result<SegmentCursor> {

@@ -266,11 +266,15 @@ impl Lead {
 
     fn not_running(&self, export: GlobalId) -> SqlError {
         let failure = self.failures.lock().get(&export).cloned();
-        // If a memory limit is the reason, return that error, because it says which limit.
-        if let Some(limit) = &failure
-            && limit.kind() == ErrorKind::OutOfMemory
+        // These say which limit was reached or which file is lost, and trying again does not help.
+        if let Some(reason) = &failure
+            && (reason.kind() == ErrorKind::OutOfMemory
+                || matches!(
+                    reason.sqlstate,
+                    SqlState::DATA_CORRUPTED | SqlState::UNDEFINED_FILE
+                ))
         {
-            return limit.clone();
+            return reason.clone();
         }
         let error = SqlError::new(
             NOT_RUNNING,
