@@ -247,6 +247,9 @@ async fn write(launch: &Launch, options: &Options, rng: &mut StdRng) -> Result<V
         execute(&sql, &format!("delete from churn where k = {n}")).await?;
     }
     if options.parts.enabled {
+        // The history of the deleted rows would make up most parts, and no query reads it.
+        execute(&sql, "drop table churn").await?;
+        execute(&sql, "create table churn (k int)").await?;
         sql = restart(&mut server, &with_parts).await?;
     }
     write_rows(&sql, half..options.writes, rng).await?;

@@ -6,7 +6,7 @@ use harness::mesh::Mesh;
 use harness::sql::error_text;
 
 use crate::node::{all, binary, column, run};
-use crate::part_checks::{assert_loaded, await_no_votes, files_in, load, small_parts};
+use crate::part_checks::{assert_loaded, await_no_votes, files_in, flip, load, small_parts};
 use crate::recovery::{line, recover};
 use crate::wait::until;
 
@@ -105,5 +105,25 @@ fn a_node_with_the_only_copy_is_not_removed() {
         })
         .await;
         all(&sql, &["reset statement_timeout", "truncate t", &drop_1]).await;
+    });
+}
+
+#[test]
+fn a_node_with_the_only_intact_copy_repairs_another_before_it_goes() {
+    run(async {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mesh = Mesh::form_with(&binary(), dir.path(), 3, small_parts)
+            .await
+            .expect("a mesh");
+        let sql = mesh.sql(0).await.expect("a session");
+        load(&mesh.sql(2).await.expect("a session"), "t").await;
+        crate::wait::soon(&sql, "select min(copies) from mz_internal.mz_parts", "3").await;
+        for place in [0, 1] {
+            files_in(&mesh.node(place).data_dir().join("parts"))
+                .iter()
+                .for_each(|file| flip(file));
+        }
+        all(&sql, &[&format!("drop node {}", mesh.id(2))]).await;
+        assert_loaded(&sql, "t").await;
     });
 }

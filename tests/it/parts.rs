@@ -93,8 +93,8 @@ fn damage_to_the_only_copy_is_an_error_until_the_file_is_back_or_the_table_trunc
         for ((table, sqlstate), path) in DAMAGES.iter().zip(&paths) {
             let name = path.file_name().expect("a name").to_string_lossy();
             let (scan, view) = (format!("{CHECK} {table}"), format!("table {table}_view"));
-            assert_eq!(sql.state(&scan).await, *sqlstate);
             for query in [scan, view] {
+                assert_eq!(sql.state(&query).await, *sqlstate);
                 let error = refusal(&sql, &query).await;
                 assert!(error.contains(&*name), "{query}: {error}");
             }
@@ -217,5 +217,32 @@ fn a_subscription_keeps_no_file_of_another_table() {
             files(&node.server).is_empty()
         })
         .await;
+    });
+}
+
+#[test]
+fn a_renamed_enum_value_stays_one_key() {
+    run(async {
+        let node = Node::start_with(small);
+        let sql = node.sql().await;
+        let setup = [
+            "create type e as enum ('a', 'b')",
+            "create table t (e e, k int, es e[], u int, primary key (e, k), unique (es, u))",
+            "insert into t select case k when 1 then 'a'::e else 'b' end, k, case k when 1 then '{a}'::e[] else '{b}' end, k from generate_series(1, 3000) k",
+            "alter type e rename value 'a' to 'z'",
+        ];
+        all(&sql, &setup).await;
+        assert!(!files(&node.server).is_empty());
+        for key in ["e = 'z' and k = 1", "es = '{z}' and u = 1"] {
+            let query = format!("select e from t where {key}");
+            assert_eq!(column(&sql, &query).await, "z");
+        }
+        let insert = |values| format!("insert into t values ({values})");
+        let duplicates = ["'z', 1, '{z}', 0", "'z', 0, '{z}', 1"].map(insert);
+        for duplicate in &duplicates {
+            assert_eq!(sql.state(duplicate).await, "23505");
+        }
+        let again = ["delete from t where k = 1", &duplicates[0], &duplicates[1]];
+        all(&sql, &again).await;
     });
 }

@@ -183,7 +183,11 @@ impl Repository {
                 part_name(part.id)
             );
         }
-        file.finish()
+        file.finish()?;
+        // Whoever has taken the lock meanwhile may have removed its parts.
+        self.0
+            .check_lock()
+            .inspect_err(|_| drop(self.0.remove(&format!("{BACKUPS}/{name}"))))
     }
 
     /// Keeps `newest` and the latest others of its environment, `keep` in all, and removes the parts

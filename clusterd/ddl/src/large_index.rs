@@ -87,7 +87,13 @@ pub(crate) fn adapt_new(
 /// Takes the arrangements from indexes whose tables have outgrown memory, unless views read them.
 pub fn drop_outgrown_arrangements(adapter: &Adapter, state: &State) -> Vec<CatalogOp> {
     let catalog = state.catalog();
-    let is_outgrown = |item: &Item| matches!(&item.kind, ItemKind::Index(index) if !index.plan.shards.is_empty() && cannot_fit(adapter, state, index));
+    let has_tree = |index: &Index| index.keys.first().is_some_and(|key| key.column.is_some());
+    let is_outgrown = |item: &Item| {
+        let ItemKind::Index(index) = &item.kind else {
+            return false;
+        };
+        !index.plan.shards.is_empty() && has_tree(index) && cannot_fit(adapter, state, index)
+    };
     let is_read = |item: &Item| {
         let readers = catalog.dataflows().filter(|(_, plan)| {
             item.input_shards()
@@ -101,6 +107,12 @@ pub fn drop_outgrown_arrangements(adapter: &Adapter, state: &State) -> Vec<Catal
         is_outgrown(item) && state.retained_from(item.id).is_none() && !is_read(item)
     });
     outgrown
+        .inspect(|item| {
+            tracing::info!(
+                index = item.name,
+                "dropping the arrangement of a large index"
+            )
+        })
         .filter_map(|item| {
             Some(CatalogOp::UpdateItem(Arc::new(
                 without_arrangement(state, item).ok()?,

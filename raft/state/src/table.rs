@@ -75,20 +75,28 @@ impl<'a> Table<'a> {
         }
         let mut buffer = RowPacker::new();
         for (row, diff) in rows.finish() {
-            see(shard.layout.whole(as_row(&row)?, &mut buffer), diff);
+            let row = as_row(&row)?;
+            let is_wanted = |found: Row| found.as_bytes() == key.as_bytes();
+            if !keys.has_labels() || keys.key(row).is_some_and(is_wanted) {
+                see(shard.layout.whole(row, &mut buffer), diff);
+            }
         }
         Ok(())
     }
 
-    /// How many rows have this key at `ts`. It reads only the key's own tree.
+    /// How many rows have this key at `ts`. Without labels it reads only the key's own tree.
     pub fn count_key(self, space: usize, key: RowRef<'_>, ts: Timestamp) -> Result<Diff> {
         let (shard, mut count) = (self.at(ts), 0);
-        shard.lookup_stored(space, key, ts, |_, diff| count += diff);
-        if let Some(keys) = shard
+        let in_parts = shard
             .spaces
             .get(space)
-            .filter(|keys| shard.has_parts() && keys.is_key(key))
-        {
+            .filter(|keys| shard.has_parts() && keys.is_key(key));
+        if in_parts.is_some_and(|keys| keys.has_labels()) {
+            self.lookup(space, key, ts, |_, diff| count += diff)?;
+            return Ok(count);
+        }
+        shard.lookup_stored(space, key, ts, |_, diff| count += diff);
+        if let Some(keys) = in_parts {
             let runs = build::runs_of(shard, keys.tree_key())?;
             find(shard, &runs, &encode_values(key.iter()), &mut |entry| {
                 count += if entry.time <= ts { entry.diff } else { 0 }

@@ -57,12 +57,18 @@ pub fn run(args: &BackupArgs) -> Result<()> {
             .with_context(|| format!("backup to {}", place.display()))
     };
     let Some(every) = args.every else {
-        return once();
+        return once()?;
     };
     while !waiter.is_stopped() {
         let began = Instant::now();
         let pause = match once() {
-            Ok(()) => every.saturating_sub(began.elapsed()),
+            Ok(pruned) => {
+                // An early retry would replace the backups that are kept by ones a minute apart.
+                if let Err(error) = pruned {
+                    eprintln!("clusterd: {}", crate::in_full(&error));
+                }
+                every.saturating_sub(began.elapsed())
+            }
             Err(error) => {
                 eprintln!("clusterd: {}", crate::in_full(&error));
                 every.min(RETRY_AFTER)
@@ -107,7 +113,8 @@ fn to_file(server: &ServerArgs, out: &Path, waiter: &Waiter) -> Result<()> {
     Ok(())
 }
 
-fn to_repository(args: &BackupArgs, place: &Path, waiter: &Waiter) -> Result<()> {
+/// The inner result is that of removing old files, after a complete backup.
+fn to_repository(args: &BackupArgs, place: &Path, waiter: &Waiter) -> Result<Result<()>> {
     let mut repository = Repository::open(place, &args.s3, waiter)?;
     repository.lock()?;
     let (stored, progress) = (repository.parts()?, Progress::begin());
@@ -118,9 +125,9 @@ fn to_repository(args: &BackupArgs, place: &Path, waiter: &Waiter) -> Result<()>
         "{} copied, with {copied} of {parts} parts, for {name}",
         progress.summary(&header)
     );
-    repository
+    Ok(repository
         .prune(&name, args.keep)
-        .context("the backup is complete, but removing old files failed")
+        .context("the backup is complete, but removing old files failed"))
 }
 
 /// Begins a backup without the `stored` parts. All that is read of it also goes to `tee`.

@@ -83,7 +83,13 @@ impl KeySpace {
         self
     }
 
-    /// Rows have equal keys here exactly if they have in the tree, unless they have none here.
+    /// Whether keys contain enum labels. Those of the tree do not, so after RENAME VALUE one key of
+    /// the tree stands for several keys here.
+    pub(crate) fn has_labels(&self) -> bool {
+        self.types.iter().any(|ty| !ty.enums().is_empty())
+    }
+
+    /// Apart from labels, rows that have keys here have equal ones exactly if they have in the tree.
     pub(crate) fn tree_key(&self) -> &TreeKey {
         &self.tree_key
     }

@@ -430,6 +430,38 @@ fn proofs_and_parts_give_the_outcomes_and_rows_of_memory() {
     }
 }
 
+/// The entries and the snapshot are kept, because they depend on the libraries that write parts.
+#[test]
+fn golden_entries_of_parts_give_the_golden_snapshot() {
+    let (log, expected): (Vec<Vec<u8>>, Vec<u8>) =
+        repr::codec::decode(1..=1, 1 << 24, include_bytes!("../../tests/parts.golden")).unwrap();
+    let mut twins = Twins::new(0);
+    log.iter()
+        .for_each(|entry| drop(twins.apply(&Command::decode(entry).unwrap())));
+    assert_eq!(snapshot(&twins.flushed), expected);
+    assert!(
+        !State::read_snapshot(&mut &expected[..])
+            .unwrap()
+            .parts()
+            .is_empty()
+    );
+}
+
+#[test]
+fn golden_row_keys() {
+    let (row, layout) = (row(300, None), Default::default());
+    let hex = |key: TreeKey| {
+        key.of_row(row.as_ref())
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect::<String>()
+    };
+    assert_eq!(
+        [TreeKey::Hashed, TreeKey::ordered_by(&[1, 0], &layout)].map(hex),
+        ["10012cfe19b2c2642537b6a3", "fe10012c"]
+    );
+}
+
 #[test]
 fn a_stale_load_fences_other_writers_off_for_a_second() {
     let (mut twins, shard) = (Twins::new(0), TABLES[0]);

@@ -7,7 +7,10 @@
 use super::change_nodes;
 use super::departure::Departure;
 use node::backup::size_text;
+use node::env::transfer;
 use node::named::qualified_table;
+use protocol::Lane;
+use protocol::part_files::PartCall;
 use repr::error::Result;
 use repr::{NodeId, SqlError, SqlState};
 use state::command::NodeOp;
@@ -67,7 +70,7 @@ pub(super) async fn await_copies(departure: &Departure<'_>, id: NodeId) -> Resul
     let (mut fewest, mut progressed) = (usize::MAX, clock.now());
     while departure.answers(id) {
         let Some(pending) = pending(departure, &storage.view(), id) else {
-            return cancel.check();
+            return verify_copies(departure, id).await;
         };
         if pending.parts < fewest {
             (fewest, progressed) = (pending.parts, clock.now());
@@ -101,6 +104,40 @@ pub(super) async fn await_copies(departure: &Departure<'_>, id: NodeId) -> Resul
                 "Start the node again. If its disk is lost, TRUNCATE or DROP those tables first.",
             ),
     )
+}
+
+/// Has one other holder of each part read its copy, and repair it while this node is still there.
+async fn verify_copies(departure: &Departure<'_>, id: NodeId) -> Result<()> {
+    let env = &departure.adapter.env;
+    let (state, others) = (
+        env.storage().view().for_backup(),
+        answering(departure, &env.storage().view(), id),
+    );
+    let held: Vec<_> = state
+        .parts()
+        .values()
+        .filter(|listed| listed.holders.contains(&id))
+        .collect();
+    for listed in held {
+        departure.cancel.check()?;
+        if let Some(other) = listed.holders.intersection(&others).next() {
+            let stored = transfer::call(
+                env,
+                *other,
+                Lane::Bulk,
+                &PartCall::Store(listed.part.clone()),
+            )
+            .await;
+            stored.map_err(|error| {
+                let table = qualified_table(state.catalog(), listed.shard);
+                error.with_detail(format!(
+                    "Node {} was not removed: node {} has no intact copy of {table}.",
+                    id.0, other.0
+                ))
+            })?;
+        }
+    }
+    departure.cancel.check()
 }
 
 /// What the other nodes have yet to copy from a draining node.
