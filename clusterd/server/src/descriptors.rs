@@ -97,7 +97,7 @@ mod tests {
             (sql, pre_auth, http)
         };
         assert_eq!(within(64), (20, 4, 8));
-        assert_eq!(within(1_024), (560, 112, 224));
+        assert_eq!(within(1_024), (520, 104, 208));
         let all = (SESSIONS_MAX, PRE_AUTH_MAX, HTTP_MAX);
         assert_eq!(within(WANTED as usize), all);
         assert_eq!(within(usize::MAX), all);

@@ -319,7 +319,7 @@ impl<'q> Query<'q> {
                 joined.steps.push(Step::Find {
                     key,
                     with: self.env.relations.open(id, &indexes[index].0)?,
-                    found: MfpPlan::with_ctx(found, self.env.ctx.clone()),
+                    found: Box::new(MfpPlan::with_ctx(found, self.env.ctx.clone())),
                     then: MfpPlan::with_ctx(then, self.env.ctx.clone()),
                 });
                 Ok(joined)

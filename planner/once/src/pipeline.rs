@@ -88,7 +88,7 @@ pub(super) enum Step<'q> {
     Find {
         key: usize,
         with: Box<dyn OpenIndex + 'q>,
-        found: MfpPlan,
+        found: Box<MfpPlan>,
         then: MfpPlan,
     },
     /// Goes on with what follows the key if the lookup has no row for it.
