@@ -124,6 +124,14 @@ impl PartFiles {
         &self.config
     }
 
+    /// Whether the disk has room for new parts of this size. If that is unknown, writing will tell.
+    pub fn has_room_for(&self, bytes: u64) -> bool {
+        let free_in = |dir| self.host.disk.free_bytes(dir);
+        // The directory does not exist before the first part.
+        let free = free_in(&self.dir).or_else(|error| free_in(self.dir.parent().ok_or(error)?));
+        !free.is_ok_and(|free| free < self.config.free_bytes_min() + bytes)
+    }
+
     pub fn pins(&self) -> &Pins {
         &self.pins
     }

@@ -52,7 +52,10 @@ async fn round(env: &Env) -> Result<bool> {
         .shards()
         .find_map(|shard| Some((shard.sealed_at()?, Arc::clone(shard))));
     let Some((sealed_at, shard)) = sealed else {
-        return match to_seal(&state, env.files().config()) {
+        // A sealed tail is not compacted, so without its flush deleted rows would keep their space.
+        let (files, config) = (env.files(), env.files().config());
+        let has_room = |_: &ShardId| files.has_room_for(config.tail_bytes as u64);
+        return match to_seal(&state, config).filter(has_room) {
             Some(shard) => propose(env, PartOp::Seal { shard }).await,
             None => Ok(false),
         };

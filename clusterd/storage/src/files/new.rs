@@ -47,19 +47,13 @@ impl TemporaryFile {
 
     fn append(&mut self, bytes: &[u8]) -> Result<()> {
         let PartFiles {
-            host,
-            dir,
             config,
             written_bytes,
             ..
         } = &*self.files;
         (config.interrupt)()?;
         let (start, len) = (self.len, bytes.len() as u64);
-        if host
-            .disk
-            .free_bytes(dir)
-            .is_ok_and(|free| free < config.free_bytes_min() + len)
-        {
+        if !self.files.has_room_for(len) {
             return Err(SqlError::new(
                 SqlState::DISK_FULL,
                 "could not write rows: the disk is nearly full",

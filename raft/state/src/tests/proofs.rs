@@ -414,8 +414,7 @@ impl Twins {
 
 #[test]
 fn proofs_and_parts_give_the_outcomes_and_rows_of_memory() {
-    let seeds = std::env::var("SIM_SEEDS").map_or(8, |seeds| seeds.parse().unwrap());
-    for seed in 0..seeds {
+    for seed in 0..8 {
         println!("seed {seed}");
         let mut twins = Twins::new(seed);
         for _ in 0..400 {
