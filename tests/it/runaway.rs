@@ -148,7 +148,7 @@ fn a_maintained_cross_join_fails_at_the_memory_limit_and_others_go_on() {
     });
 }
 
-/// Rows are in memory, too. Views that are complete stay.
+/// Tails count, too, and here none is sealed before the limit. Views that are complete stay.
 #[test]
 #[ignore = "slow"]
 fn tables_at_the_memory_limit_refuse_rows_until_some_are_deleted() {
@@ -156,7 +156,11 @@ fn tables_at_the_memory_limit_refuse_rows_until_some_are_deleted() {
     const STATEMENTS: u64 = 2 * LIMIT_MB / 2;
     run(async {
         let limit = format!("{LIMIT_MB}MB");
-        let node = Node::start_with(|launch| launch.env("CLUSTERD_MEMORY_LIMIT", &limit));
+        let node = Node::start_with(|launch| {
+            launch
+                .env("CLUSTERD_MEMORY_LIMIT", &limit)
+                .env("CLUSTERD_TAIL_BYTES", "399MB")
+        });
         let sql = node
             .sql_after("create table big (n int, w text); create materialized view v as select n, w from big where n < 2")
             .await;
