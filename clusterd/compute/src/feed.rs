@@ -5,7 +5,7 @@ use repr::{Diff, RowRef, ShardId, Timestamp};
 use std::ops::Range;
 use std::sync::Arc;
 use storage::RowSplits;
-use storage::Share;
+use storage::WorkerShare;
 
 /// The tables as a replica reads them.
 ///
@@ -31,13 +31,13 @@ pub trait TableSnapshot: Send + Sync {
     /// How many updates there are.
     fn updates(&self) -> usize;
 
-    /// The [`Share::splits`] for so many workers.
+    /// The [`WorkerShare::splits`] for so many workers.
     fn splits(&self, peers: usize) -> RowSplits;
 
     /// Starts a new pass over a share of the updates: (row, time, diff) in any order; times may be
     /// before the requested `as_of`. The rows have the first `arity` columns of the table: it may
     /// have got more since the dataflow was planned.
-    fn scan(self: Arc<Self>, arity: usize, share: &Share) -> Box<dyn TableScan>;
+    fn scan(self: Arc<Self>, arity: usize, share: &WorkerShare) -> Box<dyn TableScan>;
 }
 
 /// One pass over a snapshot, in pieces.

@@ -8,7 +8,7 @@ use repr::{Diff, Row, RowPacker, RowRef, ShardId, Timestamp};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
-use storage::{Batch, Event, History, HistoryScan, Layout, ReadError, Share, Storage};
+use storage::{Batch, Event, History, HistoryScan, Layout, ReadError, Storage, WorkerShare};
 
 impl TableFeed for Storage {
     fn snapshot(
@@ -47,7 +47,7 @@ impl TableSnapshot for History {
         History::splits(self, peers)
     }
 
-    fn scan(self: Arc<Self>, arity: usize, share: &Share) -> Box<dyn TableScan> {
+    fn scan(self: Arc<Self>, arity: usize, share: &WorkerShare) -> Box<dyn TableScan> {
         Box::new(History::scan(&self, arity, share))
     }
 }

@@ -9,7 +9,7 @@ use super::{binary, csv, header, json, text};
 use crate::value::is_text;
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
 use plan::ScalarExpr;
-use plan::memory::{Pool, Share};
+use plan::memory::{Pool, Reservation};
 use plan::scalar::{EvalCtx, catalog_fns};
 use planner::plans::{CopyFormat, CopyFromPlan, CopyHeader, CopyOptions};
 use repr::encoding::Reader;
@@ -91,7 +91,7 @@ pub struct LineDecoder {
     /// end.
     bytes: usize,
     pool: Arc<Pool>,
-    memory: Option<Share>,
+    memory: Option<Reservation>,
     packer: RowPacker,
     arena: RowArena,
 }

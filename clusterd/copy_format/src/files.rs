@@ -341,15 +341,15 @@ fn not_a_file(path: &Path) -> SqlError {
     )
 }
 
-fn failure(deed: &str, path: &Path, error: &io::Error) -> SqlError {
-    let message = format!("could not {deed} \"{}\": {error}", path.display());
+fn failure(verb: &str, path: &Path, error: &io::Error) -> SqlError {
+    let failure = SqlError::io(&format!("{verb} \"{}\"", path.display()), error);
+    let with_state = |sqlstate| SqlError::new(sqlstate, failure.message.clone());
     match error.kind() {
-        io::ErrorKind::NotFound => SqlError::new(SqlState::UNDEFINED_FILE, message).with_hint(
+        io::ErrorKind::NotFound => failure.with_hint(
             "COPY uses the files of the session's node. psql's \\copy uses the client's.",
         ),
-        io::ErrorKind::PermissionDenied => SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message),
-        io::ErrorKind::NotADirectory => SqlError::new(SqlState::WRONG_OBJECT_TYPE, message),
-        io::ErrorKind::StorageFull => SqlError::new(SqlState::DISK_FULL, message),
-        _ => SqlError::new(SqlState::IO_ERROR, message),
+        io::ErrorKind::PermissionDenied => with_state(SqlState::INSUFFICIENT_PRIVILEGE),
+        io::ErrorKind::NotADirectory => with_state(SqlState::WRONG_OBJECT_TYPE),
+        _ => failure,
     }
 }

@@ -15,7 +15,7 @@ use authorize::{Occasion, check_cluster};
 use catalog::Catalog;
 use compile::{CompileOptions, compile};
 use optimizer::optimize::Execution;
-use plan::memory::Share;
+use plan::memory::Reservation;
 use planner::plans::{ControlPlan, SelectPlan};
 use planner::statement::plan_with_needs;
 use planner::statement::rights::Needs;
@@ -174,8 +174,8 @@ impl Preparer<'_> {
         Ok(self.measured(work)?.0)
     }
 
-    /// As [`Preparer::limited`], with the share of the session's memory that the result takes.
-    fn measured<T>(self, work: impl FnOnce() -> T) -> Result<(T, Option<Share>)> {
+    /// As [`Preparer::limited`], with the reservation of the session's memory that the result takes.
+    fn measured<T>(self, work: impl FnOnce() -> T) -> Result<(T, Option<Reservation>)> {
         let interrupt: Arc<CancelHandle> = Arc::clone(&self.session.cancel);
         plan::budget::within(interrupt, work).map_err(|error| {
             if self.session.cancel.is_stopping() {
@@ -283,8 +283,8 @@ pub fn parse(session: &Session, sql: &str) -> Result<Vec<Parsed>> {
     Ok(parse_held(session, sql)?.0)
 }
 
-/// As [`parse()`]. The trees count towards the session's memory until the share is dropped.
-pub fn parse_held(session: &Session, sql: &str) -> Result<(Vec<Parsed>, Option<Share>)> {
+/// As [`parse()`]. The trees count towards the session's memory until the reservation is dropped.
+pub fn parse_held(session: &Session, sql: &str) -> Result<(Vec<Parsed>, Option<Reservation>)> {
     let long = sql.len() > INLINE_TEXT_BYTES;
     let timeout = session.context.settings.statement_timeout();
     let _running = session.cancel.running(timeout);

@@ -28,7 +28,7 @@ use controller::desired::name_imports;
 use index_reads::IndexReads;
 use inline::InlineBudget;
 use node::lead::{PeekRequest, TransientQuery};
-use once::{Answer, Demand};
+use once::{Answer, OutputSpec};
 use optimizer::optimize::{
     BoundAccess, BoundPath, BoundSelect, Execution, SelectExec, SelectPath, TableAccess,
     is_row_by_row, row_by_row,
@@ -1070,7 +1070,7 @@ fn interpret(
     mir: &plan::Mir,
     view: &TableView,
     budget: &Budget,
-    demand: Demand<'_>,
+    demand: OutputSpec<'_>,
     visits: Option<&IndexReads>,
 ) -> Result<Answer> {
     let catalog = view.state.catalog();

@@ -14,7 +14,7 @@ use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
 use catalog::grants::Privileges;
 use catalog::{Catalog, Item, Sequence, SequencePosition};
-use plan::memory::Share;
+use plan::memory::Reservation;
 use plan::scalar::EvalCtx;
 use plan::scalar::sequence_calls::{SequenceAnswers, SequenceCall};
 use plan::{Finishing, ScalarExpr};
@@ -155,11 +155,11 @@ async fn complete_rows(
     }
     let count = rows.len();
     let (mut completed, mut bytes) = (Vec::with_capacity(count), 0);
-    let mut share: Option<Share> = None;
+    let mut reservation: Option<Reservation> = None;
     let mut values = vec![];
     for (i, row) in rows.into_iter().enumerate() {
         if i % PIECE_ROWS == PIECE_ROWS - 1 {
-            session.memory.hold(&mut share, bytes)?;
+            session.memory.hold(&mut reservation, bytes)?;
             session.cancel.check()?;
             tokio::task::yield_now().await;
         }

@@ -26,7 +26,7 @@ use copied_keys::CopiedKeys;
 use history::Steps;
 use notifications::{Listening, Notifications};
 use pending::Pending;
-use plan::memory::Share;
+use plan::memory::Reservation;
 use references::References;
 use repr::error::Result;
 use repr::{Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
@@ -106,7 +106,7 @@ pub struct Transaction {
     pub write_bytes: usize,
     pub savepoints: Savepoints,
     /// The memory that `writes` and `scratch` take.
-    pub memory: Option<Share>,
+    pub memory: Option<Reservation>,
     /// Changes that are already staged in the log.
     pub sent_ahead: Option<SentAhead>,
     /// Set by its first load.

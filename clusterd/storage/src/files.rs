@@ -160,7 +160,7 @@ impl PartFiles {
     pub fn list(&self) -> Result<BTreeSet<PartId>> {
         let names = self
             .names()
-            .map_err(|error| io_error("list the directory \"parts\"", &error))?;
+            .map_err(|error| SqlError::io("list the directory \"parts\"", &error))?;
         Ok(names
             .iter()
             .filter_map(|name| PartId::parse(name))
@@ -260,15 +260,9 @@ impl Store for PartFiles {
 }
 
 fn file_error(verb: &str, id: PartId, error: &io::Error) -> SqlError {
-    io_error(&format!("{verb} file \"parts/{id}\""), error)
-}
-
-fn io_error(action: &str, error: &io::Error) -> SqlError {
-    let sqlstate = match error.kind() {
-        io::ErrorKind::NotFound => SqlState::UNDEFINED_FILE,
-        io::ErrorKind::UnexpectedEof => SqlState::DATA_CORRUPTED,
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => SqlState::DISK_FULL,
-        _ => SqlState::IO_ERROR,
-    };
-    SqlError::new(sqlstate, format!("could not {action}: {error}"))
+    let mut failure = SqlError::io(&format!("{verb} file \"parts/{id}\""), error);
+    if error.kind() == io::ErrorKind::UnexpectedEof {
+        failure.sqlstate = SqlState::DATA_CORRUPTED;
+    }
+    failure
 }

@@ -9,7 +9,7 @@ use repr::{Diff, RowPacker, RowRef, ShardId, Timestamp};
 use state::shard::{Batch, Cursor, Layout, Shard};
 use state::{ReadError, State};
 
-use crate::share::{self, Share};
+use crate::share::{self, WorkerShare};
 use crate::{ReadAhead, RowSplits};
 
 /// If there are more than this many updates per row, most of them cancel out. Then they are
@@ -63,7 +63,7 @@ impl History {
         self.batches.iter().map(|batch| batch.updates()).sum()
     }
 
-    /// The [`Share::splits`] for so many workers.
+    /// The [`WorkerShare::splits`] for so many workers.
     pub fn splits(&self, peers: usize) -> RowSplits {
         if !self.shard.is_in_memory(self.as_of) {
             return share::key_splits(&self.shard.table().content(self.as_of), peers);
@@ -76,7 +76,7 @@ impl History {
 
     /// Starts a new pass over a share of the updates, in no particular order. The rows have the first
     /// `arity` columns of the table.
-    pub fn scan(&self, arity: usize, share: &Share) -> HistoryScan {
+    pub fn scan(&self, arity: usize, share: &WorkerShare) -> HistoryScan {
         if self.shard.is_in_memory(self.as_of) && share.splits.key.is_none() {
             return HistoryScan::Batches(self.scan_batches(arity, share));
         }
@@ -90,7 +90,7 @@ impl History {
         ))
     }
 
-    fn scan_batches(&self, arity: usize, share: &Share) -> BatchScan {
+    fn scan_batches(&self, arity: usize, share: &WorkerShare) -> BatchScan {
         let sums = self.needs_summing();
         let mut passes = VecDeque::new();
         let mut hashed_from = 0;
@@ -98,7 +98,7 @@ impl History {
             passes.extend(
                 share
                     .ranges()
-                    .map(|range| self.pass(range, 0..=self.as_of, Share::all(), sums)),
+                    .map(|range| self.pass(range, 0..=self.as_of, WorkerShare::all(), sums)),
             );
             hashed_from = self.as_of + 1;
         }
@@ -120,7 +120,7 @@ impl History {
         &self,
         range: KeyRange,
         times: RangeInclusive<Timestamp>,
-        share: Share,
+        share: WorkerShare,
         sums: bool,
     ) -> SharedRows {
         let KeyRange { start, end } = range;
@@ -191,7 +191,7 @@ pub struct BatchScan {
 struct SharedRows {
     rows: Rows,
     times: RangeInclusive<Timestamp>,
-    share: Share,
+    share: WorkerShare,
 }
 
 enum Rows {

@@ -46,7 +46,7 @@ use listen::Listeners;
 pub use listen::{Event, Interest, LISTENER_EVENTS_MAX, Listener};
 pub use maintain::{MergeRun, merge_once};
 pub use read_ahead::ReadAhead;
-pub use share::Share;
+pub use share::WorkerShare;
 
 /// Receives the entries that have signals for sessions; `None` after a [`Jump`], which may have
 /// skipped some.

@@ -13,7 +13,7 @@ use repr::{Diff, Row, RowPacker, RowRef, SqlError, Timestamp};
 use state::shard::Layout;
 use state::table::{Segment, SegmentCursor};
 
-use crate::Share;
+use crate::WorkerShare;
 
 const CHUNK_ROWS: usize = 8192;
 const CHUNK_BYTES: usize = 2 << 20;
@@ -42,7 +42,7 @@ struct Reader {
     cursor: Option<SegmentCursor>,
     layout: Layout,
     arity: usize,
-    share: Share,
+    share: WorkerShare,
 }
 
 impl ReadAhead {
@@ -53,7 +53,7 @@ impl ReadAhead {
         changes: &[Segment],
         layout: &Layout,
         arity: usize,
-        share: &Share,
+        share: &WorkerShare,
     ) -> ReadAhead {
         let mut left = VecDeque::new();
         match content {

@@ -26,7 +26,7 @@ const SPLIT_BYTES_MAX: usize = 64;
 
 /// The updates that one worker reads.
 #[derive(Clone, Debug)]
-pub struct Share {
+pub struct WorkerShare {
     pub index: usize,
     pub peers: usize,
     /// Ascending bounds between ranges, which the workers get in turn. All must use the same.
@@ -34,10 +34,10 @@ pub struct Share {
     pub splits: RowSplits,
 }
 
-impl Share {
+impl WorkerShare {
     /// The share of the only worker.
-    pub fn all() -> Share {
-        Share {
+    pub fn all() -> WorkerShare {
+        WorkerShare {
             index: 0,
             peers: 1,
             splits: RowSplits::default(),

@@ -1,6 +1,6 @@
 //! Tests with readers and listeners concurrent to a writer.
 
-use crate::{Event, LISTENER_EVENTS_MAX, Listener, Share, Storage, merge_once};
+use crate::{Event, LISTENER_EVENTS_MAX, Listener, Storage, WorkerShare, merge_once};
 use catalog::session::{Gateway, Session};
 use catalog::{Column, DEFAULT_ROLE, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table};
 use repr::{Datum, Diff, GlobalId, NodeId, Row, ShardId, SqlType, Timestamp};
@@ -182,7 +182,7 @@ impl Follower {
         };
         let mut scan = crate::history(view, SHARD, view.last_ts())
             .unwrap()
-            .scan(2, &Share::all());
+            .scan(2, &WorkerShare::all());
         while scan
             .next_chunk(7, |row, time, diff| follower.add(row.to_row(), time, diff))
             .unwrap()
@@ -302,7 +302,7 @@ fn updates_that_cancel_out_are_not_returned() {
     for (as_of, seen) in [(left, 10), (full, 10 + 2 * 1990)] {
         let mut scan = crate::history(&driver.state, SHARD, as_of)
             .unwrap()
-            .scan(2, &Share::all());
+            .scan(2, &WorkerShare::all());
         let (mut updates, mut then) = (0, 0);
         while scan
             .next_chunk(7, |_, time, diff| {
@@ -339,7 +339,7 @@ fn shares_read_every_update_once_however_the_batches_are_merged() {
         assert!(!splits.bounds.is_empty());
 
         let mut sums = BTreeMap::<_, Diff>::new();
-        let mut add = |history: &crate::History, share: Share, sign: Diff| {
+        let mut add = |history: &crate::History, share: WorkerShare, sign: Diff| {
             let (mut scan, mut seen) = (history.scan(2, &share), 0);
             while scan
                 .next_chunk(50, |row, time, diff| {
@@ -350,11 +350,11 @@ fn shares_read_every_update_once_however_the_batches_are_merged() {
             {}
             seen
         };
-        let all = add(&merged, Share::all(), -1);
+        let all = add(&merged, WorkerShare::all(), -1);
         for (index, history) in [&unmerged, &merged, &unmerged].into_iter().enumerate() {
             let seen = add(
                 history,
-                Share {
+                WorkerShare {
                     index,
                     peers: PEERS,
                     splits: splits.clone(),

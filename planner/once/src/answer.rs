@@ -13,7 +13,7 @@ const CHECK_ROWS: usize = 1 << 10;
 
 /// Which rows of a plan the caller needs.
 #[derive(Clone, Copy, Default)]
-pub struct Demand<'a> {
+pub struct OutputSpec<'a> {
     /// Any rows will do, if they are at least so many.
     pub rows: Option<u64>,
     /// What will be done with them. `None`: they are needed in memory.
@@ -25,12 +25,12 @@ pub struct Demand<'a> {
 /// The result of a query.
 pub enum Answer<Rows = Vec<(Row, Diff)>> {
     Memory(Rows),
-    /// [`Demand::finishing`] has been applied to these.
+    /// [`OutputSpec::finishing`] has been applied to these.
     Disk(Box<SpilledRows>),
 }
 
 impl<Rows> Answer<Rows> {
-    /// The rows of a query without [`Demand::finishing`].
+    /// The rows of a query without [`OutputSpec::finishing`].
     ///
     /// # Errors
     /// An internal one, if they are on disk.
@@ -83,7 +83,7 @@ impl Overflow<'_> {
 
 impl<'q> Query<'q> {
     /// The rows of a consolidated pipeline.
-    pub fn answer(&self, input: Pipeline<'_>, demand: Demand<'_>) -> Result<Answer, SqlError> {
+    pub fn answer(&self, input: Pipeline<'_>, demand: OutputSpec<'_>) -> Result<Answer, SqlError> {
         let (mut rows, mut held) = (vec![], self.memory.held());
         let (mut overflow, mut count) = (None::<Overflow<'_>>, 0u64);
         let (mut bytes, bytes_max) = (

@@ -39,7 +39,7 @@ mod spill;
 mod top;
 mod window;
 
-pub use answer::{Answer, Demand, SpilledRows};
+pub use answer::{Answer, OutputSpec, SpilledRows};
 use hashbrown::HashMap;
 use memory::QueryMemory;
 use pipeline::{Pipeline, RowBuffer, Runner, Source, Step};
@@ -49,7 +49,7 @@ use plan::mir::{Id, Mir, RecursionKind};
 use plan::scalar::ScalarExpr;
 use plan::scalar::eval::EvalCtx;
 use profile::Profile;
-pub use profile::{Clock, Figures, ProfiledRows, analyze};
+pub use profile::{Clock, OperatorStats, ProfiledRows, analyze};
 use repr::{Diff, GlobalId, Row, RowArena, RowRef, SqlError, SqlState, Timestamp};
 use spill::spool::Materialized;
 pub use spill::{Spill, TempFile, TempFiles};
@@ -251,7 +251,7 @@ pub struct Env<'a> {
 ///
 /// # Errors
 /// One of evaluation; a limit; what [`Limits::check`] says.
-pub fn run(plan: &Mir, demand: Demand<'_>, env: &Env<'_>) -> Result<Answer, SqlError> {
+pub fn run(plan: &Mir, demand: OutputSpec<'_>, env: &Env<'_>) -> Result<Answer, SqlError> {
     collect(plan, demand, env, None)
 }
 
@@ -262,7 +262,7 @@ pub fn run(plan: &Mir, demand: Demand<'_>, env: &Env<'_>) -> Result<Answer, SqlE
 pub fn scan(
     id: GlobalId,
     block: Mfp,
-    demand: Demand<'_>,
+    demand: OutputSpec<'_>,
     env: &Env<'_>,
 ) -> Result<Answer, SqlError> {
     plan::guarded(|| {
@@ -274,7 +274,7 @@ pub fn scan(
 
 fn collect<'q>(
     plan: &Mir,
-    demand: Demand<'_>,
+    demand: OutputSpec<'_>,
     env: &'q Env<'q>,
     profile: Option<&'q Profile<'q>>,
 ) -> Result<Answer, SqlError> {

@@ -16,7 +16,7 @@
 
 use super::anti::unarranged;
 use super::pipeline::{Pipeline, Source, Step};
-use super::{Alone, Answer, Demand, Env, Next, Query};
+use super::{Alone, Answer, Env, Next, OutputSpec, Query};
 use plan::mfp::Mfp;
 use plan::mir::Mir;
 use plan::numbering::Numbering;
@@ -31,7 +31,7 @@ pub type Clock<'a> = &'a (dyn Fn() -> u64 + Sync);
 
 /// What one operator has done, without what its inputs have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Figures {
+pub struct OperatorStats {
     /// The rows that it has produced; `None` for a `Let`.
     pub rows: Option<u64>,
     pub busy_ns: u64,
@@ -45,7 +45,7 @@ pub struct Figures {
 pub struct ProfiledRows {
     pub rows: Answer,
     /// By the numbers of [`Numbering::of_mir`].
-    pub operators: BTreeMap<usize, Figures>,
+    pub operators: BTreeMap<usize, OperatorStats>,
 }
 
 /// Like [`run`](super::run), but on this thread alone, and with measurements.
@@ -54,7 +54,7 @@ pub struct ProfiledRows {
 /// As for `run`.
 pub fn analyze(
     plan: &Mir,
-    demand: Demand<'_>,
+    demand: OutputSpec<'_>,
     env: &Env<'_>,
     clock: Clock<'_>,
 ) -> Result<ProfiledRows, SqlError> {
@@ -79,7 +79,7 @@ pub fn analyze(
             && let meter = &profile.meters[operator]
             && meter.is_used.load(Relaxed)
         {
-            let figures = Figures {
+            let figures = OperatorStats {
                 rows: (!matches!(node, Mir::Let { .. })).then(|| meter.rows.load(Relaxed)),
                 busy_ns: meter.busy_ns.load(Relaxed),
                 bytes: meter.bytes.load(Relaxed) as u64,

@@ -27,14 +27,14 @@ struct Group {
 }
 
 /// What is left of the OFFSET and the LIMIT of a group.
-struct Cut {
+struct OffsetLimit {
     skip: u64,
     left: u64,
 }
 
-impl Cut {
-    fn new(offset: u64, limit: Option<u64>) -> Cut {
-        Cut {
+impl OffsetLimit {
+    fn new(offset: u64, limit: Option<u64>) -> OffsetLimit {
+        OffsetLimit {
             skip: offset,
             left: limit.unwrap_or(u64::MAX),
         }
@@ -117,7 +117,7 @@ impl<'q> Query<'q> {
             limit,
         } in groups
         {
-            let mut cut = Cut::new(offset, limit);
+            let mut cut = OffsetLimit::new(offset, limit);
             for at in sorted(&rows, order_key, wanted) {
                 let (row, diff) = &rows[at];
                 cut.push(row.as_ref(), *diff, &mut top)?;
@@ -154,12 +154,12 @@ impl<'q> Query<'q> {
         offset: u64,
     ) -> Result<Pipeline<'q>, SqlError> {
         let mut top = Spool::new(&self.memory);
-        let (mut last, mut cut) = (None::<Row>, Cut::new(0, None));
+        let (mut last, mut cut) = (None::<Row>, OffsetLimit::new(0, None));
         sorter.drain(&mut |row, diff| {
             let (key, row) = split(row, key_columns);
             if last.as_ref().is_none_or(|last| last.as_ref() != key) {
                 last = Some(key.to_row());
-                cut = Cut::new(offset, self.limit_of(key, limit)?);
+                cut = OffsetLimit::new(offset, self.limit_of(key, limit)?);
             }
             cut.push(row, diff, &mut top)?;
             let is_enough = key_columns == 0 && cut.left == 0;

@@ -17,7 +17,7 @@ mod allocator;
 pub use allocator::CountingAllocator;
 
 use crate::effort::{Interrupt, interruptible};
-use crate::memory::{PIECE, Share};
+use crate::memory::{PIECE, Reservation};
 use crate::stack;
 use repr::SqlError;
 use std::cell::{Cell, RefCell};
@@ -43,7 +43,7 @@ struct Budget {
     interrupt: Arc<dyn Interrupt>,
     /// What the thread had allocated when the work began.
     allocated: isize,
-    share: Option<Share>,
+    reservation: Option<Reservation>,
     exceeded: Option<SqlError>,
 }
 
@@ -51,19 +51,19 @@ struct Budget {
 struct Exceeded;
 
 /// Runs `work`, and ends it early if `interrupt` says so, or if it needs more memory than the pool
-/// of `interrupt` has, or too much stack. The share stands for the memory that the result keeps.
+/// of `interrupt` has, or too much stack. The reservation stands for the memory that the result keeps.
 ///
 /// # Errors
 /// That of `interrupt`; 53200; 54001.
 pub fn within<T>(
     interrupt: Arc<dyn Interrupt>,
     work: impl FnOnce() -> T,
-) -> Result<(T, Option<Share>), SqlError> {
+) -> Result<(T, Option<Reservation>), SqlError> {
     stack::check()?;
     let outer = BUDGET.replace(Some(Budget {
         interrupt: Arc::clone(&interrupt),
         allocated: allocator::allocated(),
-        share: None,
+        reservation: None,
         exceeded: None,
     }));
     let outer_next = NEXT.replace(Some(NextCheck::from_now()));
@@ -75,7 +75,7 @@ pub fn within<T>(
         (Err(panic), None) => resume_unwind(panic),
         (Ok(result), None) => {
             budget.hold(0)?;
-            Ok((result, budget.share))
+            Ok((result, budget.reservation))
         }
     }
 }
@@ -148,10 +148,10 @@ impl Budget {
         };
         let bytes = usize::try_from(allocator::allocated() - self.allocated).unwrap_or(0);
         let bytes = bytes.saturating_add(more);
-        if let Some(share) = &mut self.share {
-            share.shrink(bytes);
+        if let Some(reservation) = &mut self.reservation {
+            reservation.shrink(bytes);
         }
-        pool.hold(&mut self.share, bytes)
+        pool.hold(&mut self.reservation, bytes)
     }
 }
 

@@ -9,7 +9,7 @@
 //! The same goes for memory: large values are reported (`hold_row`), and count towards the
 //! statement's pool.
 
-use crate::memory::{PIECE, Pool, Share, limit_exceeded};
+use crate::memory::{PIECE, Pool, Reservation, limit_exceeded};
 use repr::{SqlError, SqlState};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -53,7 +53,7 @@ const STEPS_MAX: u64 = 1 << 33;
 thread_local! {
     static INTERRUPT: RefCell<Option<Arc<dyn Interrupt>>> = const { RefCell::new(None) };
     /// What the largest row so far holds of the interrupt's pool.
-    static ROW: RefCell<Option<Share>> = const { RefCell::new(None) };
+    static ROW: RefCell<Option<Reservation>> = const { RefCell::new(None) };
     /// Steps since the evaluation began.
     static STEPS: Cell<u64> = const { Cell::new(0) };
 }
@@ -148,7 +148,7 @@ fn hold_large_row(bytes: usize) -> Result<(), SqlError> {
         && let Some(pool) = interrupt.pool()
     {
         interrupt.check()?;
-        ROW.with_borrow_mut(|share| pool.hold(share, bytes))?;
+        ROW.with_borrow_mut(|reservation| pool.hold(reservation, bytes))?;
     }
     let max = ROW_BYTES_MAX.load(Ordering::Relaxed);
     if bytes <= max {

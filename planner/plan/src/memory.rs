@@ -59,11 +59,17 @@ impl Pool {
     ///
     /// # Errors
     /// 53200: others hold the rest.
-    pub fn hold(self: &Arc<Self>, share: &mut Option<Share>, bytes: usize) -> Result<(), SqlError> {
+    pub fn hold(
+        self: &Arc<Self>,
+        reservation: &mut Option<Reservation>,
+        bytes: usize,
+    ) -> Result<(), SqlError> {
         if bytes < PIECE {
             Ok(())
         } else {
-            share.get_or_insert_with(|| Share::new(self)).reach(bytes)
+            reservation
+                .get_or_insert_with(|| Reservation::new(self))
+                .reach(bytes)
         }
     }
 
@@ -97,14 +103,14 @@ impl Pool {
 
 /// What somebody holds of a pool: given back when this is dropped.
 #[derive(Debug)]
-pub struct Share {
+pub struct Reservation {
     of: Arc<Pool>,
     bytes: usize,
 }
 
-impl Share {
-    fn new(of: &Arc<Pool>) -> Share {
-        Share {
+impl Reservation {
+    fn new(of: &Arc<Pool>) -> Reservation {
+        Reservation {
             of: Arc::clone(of),
             bytes: 0,
         }
@@ -129,7 +135,7 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for Reservation {
     fn drop(&mut self) {
         if self.bytes > 0 {
             self.of.give_back(self.bytes);
@@ -140,7 +146,7 @@ impl Drop for Share {
 /// Adds up many small things that a session keeps between statements, and holds their sum in a
 /// pool.
 #[derive(Debug)]
-pub struct Account(Mutex<(usize, Share)>);
+pub struct Account(Mutex<(usize, Reservation)>);
 
 /// An entry of an [`Account`]: given back when this is dropped.
 #[derive(Debug)]
@@ -151,14 +157,14 @@ pub struct Charge {
 
 impl Account {
     pub fn new(pool: &Arc<Pool>) -> Arc<Account> {
-        Arc::new(Account(Mutex::new((0, Share::new(pool)))))
+        Arc::new(Account(Mutex::new((0, Reservation::new(pool)))))
     }
 
     /// # Errors
     /// 53200: the pool has no room.
     pub fn charge(self: &Arc<Self>, bytes: usize) -> Result<Charge, SqlError> {
-        let (sum, share) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        share.reach((*sum + bytes).saturating_sub(UNCHARGED_MAX))?;
+        let (sum, reservation) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        reservation.reach((*sum + bytes).saturating_sub(UNCHARGED_MAX))?;
         *sum += bytes;
         Ok(Charge {
             of: Arc::clone(self),
@@ -169,9 +175,9 @@ impl Account {
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        let (sum, share) = &mut *self.of.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (sum, reservation) = &mut *self.of.0.lock().unwrap_or_else(PoisonError::into_inner);
         *sum -= self.bytes;
-        share.shrink(sum.saturating_sub(UNCHARGED_MAX));
+        reservation.shrink(sum.saturating_sub(UNCHARGED_MAX));
     }
 }
 
@@ -182,7 +188,7 @@ pub struct Ledger(Arc<Counted>, Option<Arc<AtomicUsize>>);
 struct Counted {
     held: AtomicUsize,
     step_max: usize,
-    share: Option<Mutex<Share>>,
+    reservation: Option<Mutex<Reservation>>,
 }
 
 impl Ledger {
@@ -191,7 +197,7 @@ impl Ledger {
         let counted = Counted {
             held: AtomicUsize::new(0),
             step_max,
-            share: pool.map(Share::new).map(Mutex::new),
+            reservation: pool.map(Reservation::new).map(Mutex::new),
         };
         Ledger(Arc::new(counted), None)
     }
@@ -214,7 +220,7 @@ impl Ledger {
         let Counted {
             held,
             step_max,
-            share,
+            reservation,
         } = &*self.0;
         let all = held.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let max = step_max.saturating_mul(STEPS);
@@ -223,8 +229,8 @@ impl Ledger {
                 "The steps of the query hold more than {max} bytes together."
             )));
         }
-        match share {
-            Some(share) => share
+        match reservation {
+            Some(reservation) => reservation
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .reach(all),
@@ -302,7 +308,7 @@ mod tests {
     #[test]
     fn queries_share_what_there_is() {
         let pool = Pool::new(10 * PIECE);
-        let (mut one, mut other) = (Share::new(&pool), Share::new(&pool));
+        let (mut one, mut other) = (Reservation::new(&pool), Reservation::new(&pool));
         assert!(one.reach(6 * PIECE).is_ok());
         assert!(other.reach(4 * PIECE).is_ok());
         let refused = other.reach(5 * PIECE).expect_err("nothing is left");
@@ -322,7 +328,7 @@ mod tests {
         let node = Pool::new(10 * PIECE);
         let (small, large) = (node.part(), node.part());
         small.set_bytes_max(2 * PIECE);
-        let (mut one, mut other) = (Share::new(&small), Share::new(&large));
+        let (mut one, mut other) = (Reservation::new(&small), Reservation::new(&large));
         assert!(one.reach(2 * PIECE).is_ok());
         assert!(one.reach(3 * PIECE).is_err());
         assert!(other.reach(9 * PIECE).is_err(), "the node has no more");

@@ -8,12 +8,12 @@ use std::sync::OnceLock;
 
 /// Receives steps of about a nanosecond, and the bytes that the values read so far take. Its error
 /// ends the conversion.
-pub type Observer = fn(steps: usize, bytes: usize) -> Result<(), SqlError>;
+pub type EffortObserver = fn(steps: usize, bytes: usize) -> Result<(), SqlError>;
 
-static OBSERVER: OnceLock<Observer> = OnceLock::new();
+static OBSERVER: OnceLock<EffortObserver> = OnceLock::new();
 
 /// Sets the observer of this process. The first one stays.
-pub fn observe(observer: Observer) {
+pub fn observe(observer: EffortObserver) {
     OBSERVER.get_or_init(|| observer);
 }
 

@@ -22,6 +22,7 @@ pub use stored::StoredError;
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::io;
 use std::ops::{Deref, DerefMut};
 
 /// The result of a step of a statement.
@@ -94,6 +95,16 @@ pub struct ConstraintNames {
 }
 
 impl SqlError {
+    /// A failed file operation. `action` follows "could not".
+    pub fn io(action: &str, error: &io::Error) -> SqlError {
+        let sqlstate = match error.kind() {
+            io::ErrorKind::NotFound => SqlState::UNDEFINED_FILE,
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => SqlState::DISK_FULL,
+            _ => SqlState::IO_ERROR,
+        };
+        SqlError::new(sqlstate, format!("could not {action}: {error}"))
+    }
+
     /// An error with its code and primary message.
     pub fn new(sqlstate: SqlState, message: impl Into<String>) -> SqlError {
         SqlError::of_text(sqlstate, message.into())

@@ -15,7 +15,7 @@ use protocol::instance::{BuildPolicy, DataflowFailure};
 use repr::{GlobalId, SqlError, SqlState};
 use std::rc::Rc;
 use std::sync::Arc;
-use storage::Share;
+use storage::WorkerShare;
 
 impl ComputeWorker {
     pub(super) fn command(&mut self, routed: &RoutedCommand) {
@@ -190,7 +190,7 @@ impl ComputeWorker {
                         .splits
                         .get(&port.shard)
                         .filter(|_| !built.is_temporal);
-                    let share = Share {
+                    let share = WorkerShare {
                         index: self.timely.index(),
                         peers: self.timely.peers(),
                         splits: splits.cloned().unwrap_or_default(),

@@ -13,7 +13,7 @@ use repr::{Diff, GlobalId, RowRef, ShardId, SqlError};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use storage::ReadAhead;
-use storage::Share;
+use storage::WorkerShare;
 
 /// The input of one dataflow for one table, with its queue of changes.
 pub struct Source {
@@ -30,7 +30,7 @@ pub struct Source {
     commits: VecDeque<Commit>,
     /// Rows to feed in the next piece, chosen so that it produces a limited number of bytes.
     rows_per_piece: usize,
-    share: Share,
+    share: WorkerShare,
     /// A read has failed, so the input never advances again.
     has_failed: bool,
 }
@@ -60,7 +60,12 @@ const BYTES_PER_PIECE: usize = 256 << 10;
 const BYTES_PER_TURN: usize = 16 << 20;
 
 impl Source {
-    pub fn new(port: SourcePort, as_of: T, snapshot: Arc<dyn TableSnapshot>, share: Share) -> Self {
+    pub fn new(
+        port: SourcePort,
+        as_of: T,
+        snapshot: Arc<dyn TableSnapshot>,
+        share: WorkerShare,
+    ) -> Self {
         Source {
             as_of,
             resume: snapshot.upper(),

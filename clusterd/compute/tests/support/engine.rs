@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex, mpsc};
 use std::time::Duration;
-use storage::Share;
+use storage::WorkerShare;
 
 type TableUpdate = (Row, Timestamp, Diff);
 
@@ -57,7 +57,7 @@ struct MemSnapshot {
 
 struct MemScan {
     snapshot: Arc<MemSnapshot>,
-    share: Share,
+    share: WorkerShare,
     at: usize,
 }
 
@@ -106,7 +106,7 @@ impl TableSnapshot for MemSnapshot {
         }
     }
 
-    fn scan(self: Arc<Self>, _arity: usize, share: &Share) -> Box<dyn TableScan> {
+    fn scan(self: Arc<Self>, _arity: usize, share: &WorkerShare) -> Box<dyn TableScan> {
         Box::new(MemScan {
             snapshot: self,
             share: share.clone(),
@@ -128,7 +128,7 @@ impl TableScan for MemScan {
         }
         let end = (self.at + rows_max).min(self.snapshot.updates.len());
         for (row, ts, diff) in &self.snapshot.updates[self.at..end] {
-            let Share {
+            let WorkerShare {
                 index,
                 peers,
                 splits,

@@ -18,7 +18,7 @@ use executor::transaction::stage::{self, staging_token};
 use host::block_in_place;
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
 use plan::ScalarExpr;
-use plan::memory::Share;
+use plan::memory::Reservation;
 use plan::scalar::EvalCtx;
 use planner::plans::AlterPlan;
 use repr::error::Result;
@@ -89,7 +89,7 @@ struct Walk<'a> {
     number: i64,
     keys: Vec<Keys>,
     references: Vec<ReferenceCheck<'a>>,
-    memory: Option<Share>,
+    memory: Option<Reservation>,
 }
 
 /// The keys of the new rows so far, as hashes.
@@ -212,13 +212,13 @@ impl Rewrite {
 
     /// All new rows.
     pub fn rows(&self, session: &Session) -> Result<Vec<(Row, Diff)>> {
-        let (mut rows, mut bytes, mut share) = (vec![], 0, None);
+        let (mut rows, mut bytes, mut reservation) = (vec![], 0, None);
         let mut walk = self.walk()?;
         while walk.go_on(session, usize::MAX, &mut rows, &mut bytes)? {
             if bytes > TRANSACTION_BYTES_MAX {
                 return Err(transaction_too_large());
             }
-            session.memory.hold(&mut share, bytes)?;
+            session.memory.hold(&mut reservation, bytes)?;
             session.cancel.check()?;
         }
         Ok(rows)

@@ -221,7 +221,7 @@ fn new_bulk(
         places: vec![],
         bytes: 0,
         answer,
-        share: None,
+        reservation: None,
         _hold: (session.txn.block == Block::Auto)
             .then(|| ReadLease::new(&session.adapter.leases, session.key.number, point.ts)),
     }

@@ -6,7 +6,7 @@
 use crate::dml;
 use crate::query::{rows_wanted, select_rows, select_set};
 use crate::transaction::scratch;
-use plan::memory::Share;
+use plan::memory::Reservation;
 use repr::{Datum, GlobalId, Row, SqlError};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
@@ -157,7 +157,7 @@ async fn run_recursive_part(
         Compiled::Select(_) | Compiled::Dml(_) | Compiled::With(_) | Compiled::Plan(_) => None,
     };
     let mut found = vec![];
-    let mut share: Option<Share> = None;
+    let mut reservation: Option<Reservation> = None;
     let mut bytes = 0;
     while !last.is_empty() {
         session.cancel.check()?;
@@ -165,7 +165,7 @@ async fn run_recursive_part(
             .iter()
             .map(|row| row.byte_len() + size_of::<Row>())
             .sum::<usize>();
-        session.memory.hold(&mut share, bytes)?;
+        session.memory.hold(&mut reservation, bytes)?;
         set_part_rows(&mut session.txn, relation, last.clone());
         found.append(&mut last);
         if let Some((main, wanted)) = &mut wanted {

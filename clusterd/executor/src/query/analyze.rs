@@ -3,7 +3,7 @@
 use super::{Budget, Rows, budgeted_answer, sent_row_by_row};
 use host::{Clock, Instant};
 use node::lead::{Clusters, TransientQuery};
-use once::{Answer, Demand};
+use once::{Answer, OutputSpec};
 use optimizer::optimize::{SelectExec, SelectPath};
 use plan::{Finishing, Mir};
 use protocol::operators::OperatorFigures;
@@ -98,7 +98,7 @@ impl Recorder {
     pub(super) fn run_once(
         &self,
         mir: &Mir,
-        demand: Demand<'_>,
+        demand: OutputSpec<'_>,
         env: &once::Env<'_>,
     ) -> Result<Answer> {
         let clock = || match self.timing {

@@ -3,7 +3,7 @@
 use crate::query::Rows;
 use crate::query::view::TableView;
 use plan::Finishing;
-use plan::memory::{Pool, Share};
+use plan::memory::{Pool, Reservation};
 use plan::mfp::{MfpPlan, MfpScratch};
 use repr::error::Result;
 use repr::{Diff, Row, ShardId, SqlError};
@@ -72,7 +72,7 @@ pub struct RowReader<'a> {
     /// Number of rows, and of their bytes, at which rows beyond the LIMIT are dropped next.
     full: (usize, u64),
     pool: &'a Arc<Pool>,
-    share: Option<Share>,
+    reservation: Option<Reservation>,
     error: Option<SqlError>,
 }
 
@@ -104,7 +104,7 @@ impl<'a> RowReader<'a> {
             bytes_max,
             full: (UNSORTED_ROWS_MIN, UNSORTED_BYTES_MIN),
             pool,
-            share: None,
+            reservation: None,
             error: None,
         }
     }
@@ -156,7 +156,7 @@ impl<'a> RowReader<'a> {
         if self.bytes > self.bytes_max {
             return Err(result_too_large());
         }
-        self.pool.hold(&mut self.share, self.bytes as usize)
+        self.pool.hold(&mut self.reservation, self.bytes as usize)
     }
 
     fn finish(mut self) -> Result<Rows> {

@@ -3,7 +3,7 @@
 use super::relations::GatewayRelations;
 use super::view::TableView;
 use super::{Budget, Rows};
-use once::{Answer, Demand};
+use once::{Answer, OutputSpec};
 use plan::{Finishing, Mfp};
 use repr::GlobalId;
 use repr::error::{ErrorKind, Result};
@@ -36,16 +36,16 @@ impl Budget {
         })
     }
 
-    pub(super) fn demand<'a>(&self, rows: Option<u64>, finishing: &'a Finishing) -> Demand<'a> {
+    pub(super) fn demand<'a>(&self, rows: Option<u64>, finishing: &'a Finishing) -> OutputSpec<'a> {
         match self.spill_scope {
-            SpillScope::OperatorsAndAnswer { bytes_max } => Demand {
+            SpillScope::OperatorsAndAnswer { bytes_max } => OutputSpec {
                 rows,
                 finishing: Some(finishing),
                 held_bytes_max: Some(bytes_max),
             },
-            SpillScope::Nothing | SpillScope::Operators => Demand {
+            SpillScope::Nothing | SpillScope::Operators => OutputSpec {
                 rows,
-                ..Demand::default()
+                ..OutputSpec::default()
             },
         }
     }

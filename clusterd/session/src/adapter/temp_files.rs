@@ -223,14 +223,5 @@ impl Drop for UnlinkedFile {
 }
 
 fn failed(action: &'static str) -> impl Fn(io::Error) -> SqlError {
-    move |error| {
-        let state = match error.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => SqlState::DISK_FULL,
-            _ => SqlState::IO_ERROR,
-        };
-        SqlError::new(
-            state,
-            format!("could not {action} a temporary file: {error}"),
-        )
-    }
+    move |error| SqlError::io(&format!("{action} a temporary file"), &error)
 }

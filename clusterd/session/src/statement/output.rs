@@ -6,7 +6,7 @@ use crate::monitoring::statements::RowCounter;
 use crate::registry::CancelHandle;
 use crate::statement::copy::{CopyIn, CopyOut};
 use crate::statement::subscription::Subscription;
-use plan::memory::{Pool, Share};
+use plan::memory::{Pool, Reservation};
 use plan::scalar::catalog_fns::CatalogFns;
 use repr::error::Result;
 use repr::{Notice, RelationDesc, Row, SqlError, SqlState};
@@ -38,7 +38,7 @@ pub struct RowSet {
     /// Rows returned by `next_row` since the last [`RowSet::start_count`].
     sent: usize,
     /// Their part of the memory that all queries share.
-    share: Option<Share>,
+    reservation: Option<Reservation>,
 }
 
 enum Rows {
@@ -74,7 +74,7 @@ impl RowSet {
             counted: true,
             of_write: false,
             sent: 0,
-            share: None,
+            reservation: None,
         }
     }
 
@@ -86,15 +86,15 @@ impl RowSet {
         if let Rows::Gathered(rows) = &self.rows {
             let bytes = |row: &Row| row.heap_bytes() + size_of::<Row>();
             let bytes = rows.as_slice().iter().map(bytes).sum();
-            pool.hold(&mut self.share, bytes)?;
+            pool.hold(&mut self.reservation, bytes)?;
         }
         Ok(self)
     }
 
-    /// `share`: what the rows take of the memory for queries, until they are sent.
+    /// `reservation`: what the rows take of the memory for queries, until they are sent.
     #[must_use]
-    pub fn holding(mut self, share: Option<Share>) -> Self {
-        self.share = share;
+    pub fn holding(mut self, reservation: Option<Reservation>) -> Self {
+        self.reservation = reservation;
         self
     }
 
@@ -114,7 +114,7 @@ impl RowSet {
         match row.as_ref().unwrap_or(&None) {
             Some(_) => self.sent += 1,
             // Free the memory now: a portal may keep the `RowSet` for long.
-            None => (self.rows, self.share) = (Rows::Gathered(vec![].into_iter()), None),
+            None => (self.rows, self.reservation) = (Rows::Gathered(vec![].into_iter()), None),
         }
         row
     }
@@ -223,7 +223,7 @@ pub fn gather(
     cancel: &CancelHandle,
     pool: &Arc<Pool>,
 ) -> Result<Vec<Row>> {
-    let (mut gathered, mut bytes, mut share) = (vec![], 0, None);
+    let (mut gathered, mut bytes, mut reservation) = (vec![], 0, None);
     let mut check_at = CHECK_BYTES;
     for row in rows {
         let row = row?;
@@ -238,7 +238,7 @@ pub fn gather(
         gathered.push(row);
         if gathered.len() % ROWS_PER_CHECK == 0 || bytes >= check_at {
             check_at = bytes + CHECK_BYTES;
-            pool.hold(&mut share, bytes as usize)?;
+            pool.hold(&mut reservation, bytes as usize)?;
             cancel.check()?;
         }
     }

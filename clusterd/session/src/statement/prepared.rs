@@ -4,7 +4,7 @@ use crate::secrecy;
 use crate::statement::compiled::Compiled;
 use crate::transaction::Transaction;
 use catalog::Catalog;
-use plan::memory::{Account, Charge, Share};
+use plan::memory::{Account, Charge, Reservation};
 use planner::Variable;
 use planner::statement::rights::Needs;
 use repr::error::Result;
@@ -65,7 +65,7 @@ pub struct Prepared {
     /// Version of the set of usable indexes, see [`node::lead::BuiltIndexes`].
     pub indexes_version: u64,
     /// What a large plan holds of its session's memory.
-    pub memory: Option<Share>,
+    pub memory: Option<Reservation>,
 }
 
 /// A transaction block, for as long as the catalog that it sees stays the same.

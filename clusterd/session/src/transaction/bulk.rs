@@ -9,7 +9,7 @@ use crate::statement::compiled::DmlKind;
 use crate::statement::new_rows::NewRows;
 use crate::statement::output::RowSet;
 use found::MatchedRows;
-use plan::memory::Share;
+use plan::memory::Reservation;
 use plan::mfp::{MfpPlan, MfpScratch};
 use repr::{Diff, RelationDesc, Row, RowPacker, RowRef, SqlError, Timestamp};
 use returned::{Answer, ReturnedRows};
@@ -38,7 +38,7 @@ pub struct Bulk {
     /// For RETURNING.
     pub answer: Option<Answer>,
     /// The memory that the changes take in a transaction block.
-    pub share: Option<Share>,
+    pub reservation: Option<Reservation>,
     /// A transaction block has a lease of its own.
     pub _hold: Option<ReadLease>,
 }
@@ -85,7 +85,7 @@ impl Bulk {
     pub fn returned(&mut self, desc: Arc<RelationDesc>, tag: &'static str) -> Option<RowSet> {
         let mut answer = self.answer.take()?;
         let rows = match answer.collected() {
-            Some((rows, share)) => RowSet::new(desc, rows, tag).holding(share),
+            Some((rows, reservation)) => RowSet::new(desc, rows, tag).holding(reservation),
             None => {
                 let (walk, returning) = (self.walk(), answer.returning);
                 let new_rows = self.new_rows.clone();

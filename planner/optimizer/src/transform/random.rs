@@ -224,7 +224,7 @@ impl Relations {
     /// The same by [`plan::once`].
     pub fn run_once(&self, mir: &Mir) -> Result<Vec<(Row, Diff)>, SqlError> {
         let mut rows = self
-            .answer(mir, once::Demand::default(), None)?
+            .answer(mir, once::OutputSpec::default(), None)?
             .in_memory()?;
         plan::eval::consolidate(&mut rows)?;
         Ok(rows)
@@ -233,7 +233,7 @@ impl Relations {
     pub fn answer(
         &self,
         mir: &Mir,
-        demand: once::Demand<'_>,
+        demand: once::OutputSpec<'_>,
         spill: Option<&once::Spill>,
     ) -> Result<once::Answer, SqlError> {
         let env = once::Env {

@@ -17,6 +17,7 @@ pub struct KeySpace {
     types: Vec<SqlType>,
     /// Whether the packed bytes of the columns are already canonical.
     plain: bool,
+    has_labels: bool,
     /// By column, the value in stored rows that do not have it.
     added: Vec<Option<Row>>,
     /// In so many leading columns, NULL is a value like any other: NULLS NOT DISTINCT.
@@ -44,6 +45,7 @@ impl KeySpace {
                     columns: vec![first, first + 1],
                     types: vec![SqlType::Text, SqlType::Int32],
                     plain: true,
+                    has_labels: false,
                     added: vec![],
                     nullable: 0,
                     tree_key: TreeKey::ordered_by(&[first, first + 1], &Layout::default()),
@@ -61,6 +63,7 @@ impl KeySpace {
             columns: key.columns.clone(),
             tree_key: tree_key(&key.columns, &types, &Layout::default()),
             plain: !types.iter().any(SqlType::needs_key_canonical),
+            has_labels: types.iter().any(|ty| !ty.enums().is_empty()),
             types,
             added: vec![],
             nullable: if key.kind.nulls_are_equal() {
@@ -86,7 +89,7 @@ impl KeySpace {
     /// Whether keys contain enum labels. Those of the tree do not, so after RENAME VALUE one key of
     /// the tree stands for several keys here.
     pub(crate) fn has_labels(&self) -> bool {
-        self.types.iter().any(|ty| !ty.enums().is_empty())
+        self.has_labels
     }
 
     /// Apart from labels, rows that have keys here have equal ones exactly if they have in the tree.

@@ -29,10 +29,10 @@ pub type KeepRunning<'a> = &'a dyn Fn() -> bool;
 
 /// The orders of a batch that queries have requested.
 #[derive(Debug, Default)]
-pub(super) struct Orders(Mutex<Vec<Arc<Lazy>>>);
+pub(super) struct Orders(Mutex<Vec<Arc<LazyOrder>>>);
 
 #[derive(Debug)]
-struct Lazy {
+struct LazyOrder {
     columns: Vec<usize>,
     order: OnceLock<Order>,
     /// Held while the rows are being sorted.
@@ -51,12 +51,12 @@ struct Order {
 }
 
 impl Orders {
-    fn get(&self, columns: &[usize]) -> Arc<Lazy> {
+    fn get(&self, columns: &[usize]) -> Arc<LazyOrder> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(found) = all.iter().find(|lazy| lazy.columns == columns) {
             return Arc::clone(found);
         }
-        let lazy = Arc::new(Lazy {
+        let lazy = Arc::new(LazyOrder {
             columns: columns.to_vec(),
             order: OnceLock::new(),
             making: Mutex::new(()),
@@ -86,7 +86,7 @@ impl Orders {
     }
 }
 
-impl Lazy {
+impl LazyOrder {
     /// Sorts the rows unless that was already done. Returns false if the query no longer waits.
     fn make(&self, batch: &Batch, layout: &Layout, go_on: KeepRunning<'_>) -> bool {
         if self.order.get().is_some() {
@@ -195,7 +195,7 @@ fn compare_columns(
 /// One batch in the requested order.
 struct Run {
     batch: Arc<Batch>,
-    lazy: Arc<Lazy>,
+    lazy: Arc<LazyOrder>,
     layout: Layout,
 }
 

@@ -18,7 +18,7 @@ use crate::table::LoadWriter;
 pub const PARTS_LEVEL: Level = Level(2);
 
 /// The parts that an entry has named.
-type Named = Result<Vec<Arc<Part>>, Outcome>;
+type AddedParts = Result<Vec<Arc<Part>>, Outcome>;
 
 fn other_content() -> Outcome {
     Outcome::Invalid {
@@ -121,7 +121,7 @@ impl State {
         Ok(LoadWriter::new(self.store.get()?, shard, &keys, truncates))
     }
 
-    pub(super) fn part_op(&mut self, op: &PartOp) -> Named {
+    pub(super) fn part_op(&mut self, op: &PartOp) -> AddedParts {
         match op {
             PartOp::Seal { shard } => self.seal(*shard)?,
             PartOp::Flush {
@@ -215,7 +215,13 @@ impl State {
         Ok(())
     }
 
-    fn flush(&mut self, id: ShardId, sealed_at: u64, forest: &Forest, holders: &Holders) -> Named {
+    fn flush(
+        &mut self,
+        id: ShardId,
+        sealed_at: u64,
+        forest: &Forest,
+        holders: &Holders,
+    ) -> AddedParts {
         let seal = self
             .shard_if(id, |shard| shard.forest().accepts(forest))?
             .header()
@@ -251,7 +257,7 @@ impl State {
         inputs: &[u64],
         outputs: &[Run],
         holders: &Holders,
-    ) -> Named {
+    ) -> AddedParts {
         let mut forest = self.shard_if(id, Shard::has_parts)?.forest().clone();
         let tree = forest
             .trees
@@ -304,7 +310,7 @@ impl State {
         inputs: &[u64],
         built: &Forest,
         holders: &Holders,
-    ) -> Named {
+    ) -> AddedParts {
         let shard = self.shard_if(id, |shard| {
             shard
                 .forest()

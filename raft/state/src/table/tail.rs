@@ -11,11 +11,11 @@ const BLOCK_BYTES: usize = 256 << 20;
 /// Sorting more updates would hold up the other tasks of a thread.
 const INLINE_UPDATES_MAX: usize = 10_000;
 
-type Lazy = Arc<OnceLock<Vec<Arc<Block>>>>;
+type LazyBlocks = Arc<OnceLock<Vec<Arc<Block>>>>;
 
 /// The copies of one batch. Each is made by its first reader.
 #[derive(Debug, Default)]
-pub(crate) struct SortedTails(Mutex<Vec<(Projection, Lazy)>>);
+pub(crate) struct SortedTails(Mutex<Vec<(Projection, LazyBlocks)>>);
 
 /// A batch is cloned only to be changed.
 impl Clone for SortedTails {
@@ -25,17 +25,17 @@ impl Clone for SortedTails {
 }
 
 impl SortedTails {
-    fn lock(&self) -> MutexGuard<'_, Vec<(Projection, Lazy)>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<(Projection, LazyBlocks)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn get(&self, projection: &Projection) -> Lazy {
+    fn get(&self, projection: &Projection) -> LazyBlocks {
         let mut all = self.lock();
         let at = all
             .iter()
             .position(|(of, _)| of == projection)
             .unwrap_or_else(|| {
-                all.push((projection.clone(), Lazy::default()));
+                all.push((projection.clone(), LazyBlocks::default()));
                 all.len() - 1
             });
         Arc::clone(&all[at].1)

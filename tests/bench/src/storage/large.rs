@@ -39,7 +39,7 @@ pub async fn run(options: &Options, goals: &mut Goals) -> Result<()> {
     Ok(())
 }
 
-async fn clusterd(options: &Options, goals: &mut Goals) -> Result<Figures> {
+async fn clusterd(options: &Options, goals: &mut Goals) -> Result<Measurements> {
     let mut subject = Subject::clusterd(options).await?;
     let figures = Workload::new(&subject, options).run().await?;
     let apply = subject.longest_apply_ms()?;
@@ -86,7 +86,7 @@ async fn clusterd(options: &Options, goals: &mut Goals) -> Result<Figures> {
     Ok(figures)
 }
 
-struct Figures {
+struct Measurements {
     point: Phase,
     range: Phase,
     /// Rates of INSERT, as multiples of those with an empty table.
@@ -110,7 +110,7 @@ impl<'a> Workload<'a> {
         }
     }
 
-    async fn run(&self) -> Result<Figures> {
+    async fn run(&self) -> Result<Measurements> {
         let Workload { subject, rows, .. } = *self;
         let sql = &subject.sql;
         print_header();
@@ -151,7 +151,7 @@ impl<'a> Workload<'a> {
                 .phase("GROUP BY view up to date", sums.check(sql, VIEW))
                 .await?;
         }
-        Ok(Figures {
+        Ok(Measurements {
             point,
             range,
             ascending,

@@ -34,7 +34,7 @@ pub(super) fn change_in_block(
         0
     };
     let bytes = bulk.bytes.saturating_sub(replaced);
-    session.memory.hold(&mut bulk.share, bytes)?;
+    session.memory.hold(&mut bulk.reservation, bytes)?;
     // Deletions first: a key may move from one row to another.
     for mut chunks in [
         Chunks::of_old_rows(&bulk, CHUNK_BYTES),

@@ -2,7 +2,7 @@
 
 use crate::registry::CancelHandle;
 use crate::statement::output::{RowSet, gather};
-use plan::memory::{Pool, Share};
+use plan::memory::{Pool, Reservation};
 use plan::scalar::catalog_fns::CatalogFns;
 use repr::error::Result;
 use repr::{RelationDesc, Row};
@@ -16,7 +16,7 @@ pub struct Scroll {
     /// The number of the current row. Before the first it is 0, after the last one more than there
     /// are.
     at: usize,
-    _share: Option<Share>,
+    _reservation: Option<Reservation>,
 }
 
 /// The rows that a FETCH returns, by their numbers.
@@ -38,14 +38,14 @@ impl Scroll {
         let (desc, names) = (Arc::clone(&rows.desc), rows.names.clone());
         let rows = gather(rows.rest(), cancel, memory)?;
         let bytes = rows.iter().map(|row| row.byte_len() + size_of::<Row>());
-        let mut share = None;
-        memory.hold(&mut share, bytes.sum())?;
+        let mut reservation = None;
+        memory.hold(&mut reservation, bytes.sum())?;
         Ok(Scroll {
             desc,
             names,
             rows,
             at: 0,
-            _share: share,
+            _reservation: reservation,
         })
     }
 

@@ -5,7 +5,7 @@
 
 use crate::statement::compiled::DmlKind;
 use crate::transaction::ROW_BYTES;
-use plan::memory::{Pool, Share};
+use plan::memory::{Pool, Reservation};
 use repr::{Datum, Diff, Row, RowPacker, RowRef, SqlError};
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -27,7 +27,7 @@ pub struct MatchedRows {
     /// Size of the changed values.
     value_bytes: usize,
     pool: Arc<Pool>,
-    share: Option<Share>,
+    reservation: Option<Reservation>,
 }
 
 enum Rows {
@@ -48,7 +48,7 @@ impl MatchedRows {
             },
             value_bytes: 0,
             pool: Arc::clone(pool),
-            share: None,
+            reservation: None,
         }
     }
 
@@ -82,7 +82,7 @@ impl MatchedRows {
         }
         // A growing table exists twice for a moment.
         let bytes = count.next_power_of_two() * 2 * entry_bytes + self.value_bytes;
-        self.pool.hold(&mut self.share, bytes)
+        self.pool.hold(&mut self.reservation, bytes)
     }
 
     /// What the statement makes of a row: see `RowChange::evaluate`.

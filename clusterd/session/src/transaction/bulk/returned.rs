@@ -6,7 +6,7 @@ use crate::statement::new_rows::NewRows;
 use crate::statement::output::{RESULT_BYTES_MAX, result_too_large};
 use host::block_in_place;
 use plan::ScalarExpr;
-use plan::memory::{Pool, Share};
+use plan::memory::{Pool, Reservation};
 use plan::scalar::EvalCtx;
 use repr::SqlError;
 use repr::error::Result;
@@ -71,7 +71,7 @@ pub struct Answer {
     is_repeatable: bool,
     is_left_out: bool,
     pool: Arc<Pool>,
-    share: Option<Share>,
+    reservation: Option<Reservation>,
 }
 
 impl Answer {
@@ -83,7 +83,7 @@ impl Answer {
             is_repeatable,
             is_left_out: false,
             pool: Arc::clone(pool),
-            share: None,
+            reservation: None,
         }
     }
 
@@ -95,7 +95,7 @@ impl Answer {
             .bytes
             .saturating_add(held_bytes(returned.as_ref()).saturating_mul(copies));
         if self.is_repeatable && self.bytes > COLLECTED_BYTES_MAX {
-            (self.rows, self.share, self.is_left_out) = (vec![], None, true);
+            (self.rows, self.reservation, self.is_left_out) = (vec![], None, true);
         }
         if self.is_left_out {
             return Ok(());
@@ -103,15 +103,15 @@ impl Answer {
         if self.bytes as u64 > RESULT_BYTES_MAX {
             return Err(result_too_large());
         }
-        self.pool.hold(&mut self.share, self.bytes)?;
+        self.pool.hold(&mut self.reservation, self.bytes)?;
         self.rows.extend(std::iter::repeat_n(returned, copies));
         Ok(())
     }
 
     /// The collected rows, and their part of the memory for queries. `None`: they are to be
     /// computed while they are sent.
-    pub fn collected(&mut self) -> Option<(Vec<Row>, Option<Share>)> {
-        (!self.is_left_out).then(|| (std::mem::take(&mut self.rows), self.share.take()))
+    pub fn collected(&mut self) -> Option<(Vec<Row>, Option<Reservation>)> {
+        (!self.is_left_out).then(|| (std::mem::take(&mut self.rows), self.reservation.take()))
     }
 }
 

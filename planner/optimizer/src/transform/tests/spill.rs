@@ -3,7 +3,7 @@
 use super::{PLANS, for_random_plans};
 use crate::transform::pipeline::optimize;
 use crate::transform::random::{Dice, Relations, random_constant, random_window};
-use once::{Answer, Demand, Spill, TempFile, TempFiles};
+use once::{Answer, OutputSpec, Spill, TempFile, TempFiles};
 use plan::explain::{NoNames, explain_mir};
 use plan::mir::ColumnOrder;
 use plan::{Finishing, Mir};
@@ -67,7 +67,7 @@ impl MemoryFile {
             threshold_bytes,
             files,
         };
-        let demand = Demand {
+        let demand = OutputSpec {
             held_bytes_max: None,
             rows: None,
             finishing: Some(finishing),
