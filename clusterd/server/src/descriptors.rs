@@ -9,18 +9,20 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use session::registry::SESSIONS_MAX;
 
 /// Enough for all sessions and everything else. A higher limit is not changed.
-const WANTED: u64 = 8_192;
+const WANTED: u64 = 16_384;
 /// With fewer descriptors a node could not work.
 const LEAST: u64 = 64;
-/// Reserved for 64 open parts, and a few dozen for the log, snapshots, the mesh and the runtime.
+/// Reserved for open parts, temporary files, the log, snapshots, the mesh and the runtime.
 const RESERVE: usize = 192;
+/// Parts get a third of the reserve, and half of what clients cannot use, up to this.
+const OPEN_PARTS_MAX: usize = 65_536;
 /// Connections of the SQL port whose clients have not logged in yet.
 const PRE_AUTH_MAX: usize = 1_000;
 /// Connections of the HTTP port: probes, metrics, and as many statements as one node runs at a
 /// time.
 const HTTP_MAX: usize = 256;
 
-/// Maximum numbers of client connections.
+/// Maximum numbers of client connections, and what they leave for parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ConnectionLimits {
     /// Sessions of the SQL port.
@@ -28,6 +30,7 @@ pub(super) struct ConnectionLimits {
     /// Its connections before there is a session.
     pub pre_auth: usize,
     pub http: usize,
+    pub open_parts: usize,
 }
 
 impl ConnectionLimits {
@@ -54,13 +57,17 @@ impl ConnectionLimits {
     }
 
     fn within(limit: usize) -> ConnectionLimits {
-        let left = limit - RESERVE.min(limit / 2);
+        let reserve = RESERVE.min(limit / 2);
+        let left = limit - reserve;
         let http = HTTP_MAX.min(left / 4);
         let pre_auth = PRE_AUTH_MAX.min(left / 8);
+        let sql = SESSIONS_MAX.min(left - http - pre_auth);
+        let unused = left - http - pre_auth - sql;
         ConnectionLimits {
-            sql: SESSIONS_MAX.min(left - http - pre_auth),
+            sql,
             pre_auth,
             http,
+            open_parts: OPEN_PARTS_MAX.min(reserve / 3 + unused / 2),
         }
     }
 }
@@ -93,13 +100,14 @@ mod tests {
                 sql,
                 pre_auth,
                 http,
+                open_parts,
             } = ConnectionLimits::within(limit);
-            (sql, pre_auth, http)
+            ((sql, pre_auth, http), open_parts)
         };
-        assert_eq!(within(64), (20, 4, 8));
-        assert_eq!(within(1_024), (520, 104, 208));
+        assert_eq!(within(64), ((20, 4, 8), 10));
+        assert_eq!(within(1_024), ((520, 104, 208), 64));
         let all = (SESSIONS_MAX, PRE_AUTH_MAX, HTTP_MAX);
-        assert_eq!(within(WANTED as usize), all);
-        assert_eq!(within(usize::MAX), all);
+        assert_eq!(within(WANTED as usize), (all, 5_032));
+        assert_eq!(within(usize::MAX), (all, OPEN_PARTS_MAX));
     }
 }

@@ -48,7 +48,7 @@ pub(super) struct Place {
     pub version: String,
 }
 
-fn storage_config(config: &Config) -> Result<StorageConfig> {
+fn storage_config(config: &Config, open_files: usize) -> Result<StorageConfig> {
     let limit = config
         .memory_limit_bytes()
         .or_else(|| node::replica::memory::default_limit(&host::Memory::of_this_machine()));
@@ -58,6 +58,7 @@ fn storage_config(config: &Config) -> Result<StorageConfig> {
         cache_bytes: cache.unwrap_or(default.cache_bytes),
         tail_bytes: tail.map_or(default.tail_bytes, |bytes| bytes as usize),
         everywhere_bytes: everywhere.unwrap_or(default.everywhere_bytes),
+        open_files,
         interrupt: || plan::effort::current().map_or(Ok(()), |interrupt| interrupt.check()),
         ..default
     })
@@ -70,6 +71,7 @@ pub(super) async fn open(
     serving: &Serving,
     member: &Member,
     (transport, groups): (&Arc<dyn Transport>, &Groups),
+    open_parts: usize,
 ) -> Result<(Arc<Wal>, Arc<Env>)> {
     let data_dir = &member.data_dir;
     serving.works(|| "reading the log".to_owned());
@@ -86,7 +88,7 @@ pub(super) async fn open(
             transport.set_peer(*node, &peer.address);
         }
     }
-    let files = PartFiles::open(host, data_dir.parts(), storage_config(config)?)
+    let files = PartFiles::open(host, data_dir.parts(), storage_config(config, open_parts)?)
         .context("cannot open the directory of parts")?;
     let (machine, state, storage) = Machine::new(&files);
     let marks = machine.marks();

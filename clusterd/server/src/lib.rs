@@ -110,11 +110,12 @@ impl Server {
         let first_password = passwords::read(&config)?;
         let sockets = Socket::open(config.socket_dir.as_deref(), sql.local_addr()?.port()).await?;
         let socket_dir = sockets.first().map(|socket| socket.dir().to_owned());
+        let places = ConnectionLimits::take()?;
         let ports = Ports {
             sockets,
             sql,
             http,
-            places: ConnectionLimits::take()?,
+            places,
             http_hosts: config.http_hosts.clone(),
             proxies: config.proxy_protocol_from.clone().into(),
             tls: Arc::clone(&tls),
@@ -139,8 +140,15 @@ impl Server {
             incarnation: member.data_dir.starts(),
         };
         let groups = Arc::new(Groups::default());
-        let (wal, env) =
-            environment::open(&config, &host, &serving, &member, (&transport, &groups)).await?;
+        let (wal, env) = environment::open(
+            &config,
+            &host,
+            &serving,
+            &member,
+            (&transport, &groups),
+            places.open_parts,
+        )
+        .await?;
         if config.trust_clock {
             env.clocks().trust_own();
         }

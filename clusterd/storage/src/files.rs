@@ -33,6 +33,8 @@ pub struct StorageConfig {
     /// A table in memory is flushed at this size. All other sizes follow from it.
     pub tail_bytes: usize,
     pub cache_bytes: u64,
+    /// So many parts are kept open.
+    pub open_files: usize,
     /// See [`state::command::CopyPolicy`].
     pub everywhere_bytes: u64,
     /// The copies of a node are replaced when it has been silent for this long.
@@ -47,6 +49,7 @@ impl StorageConfig {
         StorageConfig {
             tail_bytes: (limit_bytes / 16).min(128 << 20) as usize,
             cache_bytes: (limit_bytes / 4).min(1 << 40),
+            open_files: 64,
             everywhere_bytes: 4 << 30,
             absent_after: Duration::from_secs(60),
             interrupt: || Ok(()),
@@ -101,7 +104,7 @@ impl PartFiles {
             dir,
             config,
             pins: Pins::default(),
-            caches: read::Caches::new(config.cache_bytes),
+            caches: read::Caches::new(config.cache_bytes, config.open_files),
             remote: OnceLock::new(),
             damaged: Mutex::default(),
             remote_damage: Mutex::default(),

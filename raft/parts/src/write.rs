@@ -10,8 +10,9 @@ use crate::{
     Store, Sums,
 };
 
-/// An index block has a quarter of a data block's size, which keeps the filter of its section small.
-const INDEX_FRACTION: usize = 4;
+/// A section ends when its index fills a block, or its filter two. The fewer there are, the sooner
+/// the cache has them all.
+const FILTER_BLOCKS: usize = 2;
 const BUFFER_BYTES: usize = 1 << 20;
 /// A part also ends when its entries have this many times its size before compression.
 const COMPRESSION_MAX: usize = 8;
@@ -70,9 +71,12 @@ impl RunWriter {
             key.clone_into(self.last_key.get_or_insert_default());
             if open.data.data_bytes() >= self.sizes.block_bytes {
                 open.end_block()?;
-                if open.index.len() > 1
-                    && open.index.data_bytes() >= self.sizes.block_bytes / INDEX_FRACTION
-                {
+                // A filter takes about a byte for each key.
+                let section_bytes = open
+                    .index
+                    .data_bytes()
+                    .max(open.hashes.len() / FILTER_BLOCKS);
+                if open.index.len() > 1 && section_bytes >= self.sizes.block_bytes {
                     open.end_section()?;
                 }
                 if (open.file.len as usize).max(open.raw_bytes / COMPRESSION_MAX)

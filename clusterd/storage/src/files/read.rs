@@ -13,7 +13,6 @@ use repr::{NodeId, SqlState};
 use super::{PIECE_BYTES, PartFiles, file_error};
 use crate::listen::lock;
 
-const OPEN_FILES_MAX: usize = 64;
 /// A scan of a part on another node fetches so many bytes at a time.
 const WINDOW_BYTES: u32 = 256 << 10;
 const WINDOWS_MAX: usize = 64;
@@ -77,7 +76,7 @@ pub(super) struct Caches {
 }
 
 impl Caches {
-    pub fn new(bytes: u64) -> Caches {
+    pub fn new(bytes: u64, open_files: usize) -> Caches {
         let reads = counter_vec(
             "clusterd_part_block_reads_total",
             "Blocks of parts that were read, by where they came from.",
@@ -89,7 +88,7 @@ impl Caches {
                 bytes,
                 BlockBytes,
             ),
-            files: cache(OPEN_FILES_MAX, OPEN_FILES_MAX as u64, UnitWeighter),
+            files: cache(open_files, open_files as u64, UnitWeighter),
             windows: cache(WINDOWS_MAX, WINDOWS_MAX as u64, UnitWeighter),
             hits: reads.with_label_values(&["cache"]),
             disk_reads: reads.with_label_values(&["disk"]),
