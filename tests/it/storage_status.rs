@@ -44,10 +44,12 @@ fn sizes_are_those_of_the_files_and_damage_is_shown() {
         assert_eq!(column(&sql, reads).await, "t|t|t|0");
 
         std::fs::remove_file(&files[1]).expect("removed");
-        assert_eq!(
-            column(&sql, &format!("{trees} where damaged_node_ids = node_ids")).await,
-            "u"
-        );
+        soon(
+            &sql,
+            &format!("{trees} where damaged_node_ids = node_ids"),
+            "u",
+        )
+        .await;
     });
 }
 

@@ -88,6 +88,9 @@ fn check_settled(sim: &Sim) -> Result<()> {
     check_merged(sim, &state)?;
     let running: BTreeSet<_> = sim.running().iter().map(|(id, _)| NodeId(*id)).collect();
     let placement = state.part_placement();
+    if placement.balanced_overrides() != state.copy_policy().overrides {
+        return Err("parts are about to move".into());
+    }
     for listed in state.parts().values() {
         let holders = &listed.holders & &running;
         if holders.len() != running.len().min(3)

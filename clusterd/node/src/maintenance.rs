@@ -7,6 +7,7 @@ mod collect;
 mod copies;
 mod flush;
 mod merge;
+mod policy;
 pub mod status;
 
 use std::sync::Arc;
@@ -75,6 +76,7 @@ pub fn start(env: &Arc<Env>, host: &Host, gateway: Gateway) {
         "collect-parts",
         Box::pin(collect::run(
             Arc::clone(env),
+            gateway,
             first,
             pacer("deletion", second),
         )),

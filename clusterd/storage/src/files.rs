@@ -90,6 +90,8 @@ pub struct PartFiles {
     remote: OnceLock<Box<dyn RemoteParts>>,
     /// Local files that have failed a read, and have not been replaced since.
     damaged: Mutex<BTreeSet<PartId>>,
+    /// Files that this node should have, and that the last listing lacked.
+    missing: Mutex<BTreeSet<PartId>>,
     /// Copies on other nodes that have failed a read. Only the reader checks a block.
     remote_damage: Mutex<BTreeSet<(PartId, NodeId)>>,
     written_bytes: IntCounter,
@@ -107,6 +109,7 @@ impl PartFiles {
             caches: read::Caches::new(config.cache_bytes, config.open_files),
             remote: OnceLock::new(),
             damaged: Mutex::default(),
+            missing: Mutex::default(),
             remote_damage: Mutex::default(),
             written_bytes: counter(
                 "clusterd_part_written_bytes_total",
@@ -176,8 +179,13 @@ impl PartFiles {
         removed.map_err(|error| file_error("remove", id, &error))
     }
 
+    pub fn set_missing(&self, parts: BTreeSet<PartId>) {
+        *lock(&self.missing) = parts;
+    }
+
+    /// Including the missing ones.
     pub fn damaged(&self) -> BTreeSet<PartId> {
-        lock(&self.damaged).clone()
+        &*lock(&self.damaged) | &*lock(&self.missing)
     }
 
     pub fn take_remote_damage(&self) -> BTreeSet<(PartId, NodeId)> {
@@ -195,6 +203,7 @@ impl PartFiles {
     fn forget_file(&self, id: PartId) {
         self.caches.close(id);
         lock(&self.damaged).remove(&id);
+        lock(&self.missing).remove(&id);
     }
 
     /// Reads the local file, and succeeds if it is intact and durable.

@@ -193,6 +193,8 @@ pub enum NodeOp {
     SetStatus { node: NodeId, status: NodeStatus },
     /// Adds a one-time join token.
     Token { hash: TokenHash, expires_us: u64 },
+    /// From feature level 2 on: removes a node, unless it has the only copy of some rows.
+    RemoveIfCopied { node: NodeId },
 }
 
 /// Identifies one attempt to write. A retry after an unknown outcome uses the same token, so that

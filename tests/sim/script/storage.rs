@@ -53,13 +53,13 @@ impl Script {
                 self.id(args.next_pos())?,
                 number(args.next_pos())?,
             )?,
-            // fill NODE, free NODE: its disk has no room for parts, or has again.
-            "fill" | "free" => {
+            // fill NODE, low NODE, free NODE: see `Space`.
+            "fill" | "low" | "free" => {
                 let id = self.id(args.next_pos())?;
-                *self.sim.node(id)?.space.lock() = if verb == "fill" {
-                    Space::Full
-                } else {
-                    Space::Unlimited
+                *self.sim.node(id)?.space.lock() = match verb {
+                    "fill" => Space::Full,
+                    "low" => Space::Low,
+                    _ => Space::Unlimited,
                 };
             }
             // sweep load | flush | merge power | full NODE

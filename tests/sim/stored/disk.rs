@@ -13,7 +13,10 @@ pub enum Space {
     Unlimited,
     /// For so many more calls that need some.
     Calls(u64),
+    /// Writes fail without a warning.
     Full,
+    /// It reports that nothing is free.
+    Low,
 }
 
 #[derive(Clone)]
@@ -35,7 +38,7 @@ impl PartDisk {
     fn allocate(&self) -> io::Result<&SimDisk> {
         let mut space = self.space.lock();
         match *space {
-            Space::Unlimited => {}
+            Space::Unlimited | Space::Low => {}
             Space::Calls(0) | Space::Full => {
                 *space = Space::Full;
                 return Err(io::ErrorKind::StorageFull.into());
@@ -87,6 +90,9 @@ impl Disk for PartDisk {
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
+        if *self.space.lock() == Space::Low {
+            return Ok(0);
+        }
         self.live()?.free_bytes(dir)
     }
 

@@ -20,6 +20,7 @@ use session::registry::CancelHandle;
 use session::statement::output::{Output, RowSet};
 use state::command::NodeOp;
 use state::keys::KeyOp;
+use state::state::PARTS_LEVEL;
 use state::{Command, Node, NodeStatus, Outcome, State};
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,12 +74,13 @@ pub(crate) async fn change_node(
         NodeStatus::Draining => note_what_stays(session, &point.state, id),
         NodeStatus::Active => {}
     }
-    change_nodes(
-        &session.adapter,
-        &session.cancel,
-        NodeOp::SetStatus { node: id, status },
-    )
-    .await?;
+    let may_have_parts = session.adapter.env.storage().view().catalog().level >= PARTS_LEVEL;
+    let op = if status == NodeStatus::Removed && may_have_parts {
+        NodeOp::RemoveIfCopied { node: id }
+    } else {
+        NodeOp::SetStatus { node: id, status }
+    };
+    change_nodes(&session.adapter, &session.cancel, op).await?;
     let (action, details) = match status {
         NodeStatus::Removed => ("drop", ""),
         NodeStatus::Draining => ("alter", "drain"),

@@ -231,6 +231,7 @@ async fn replicate_once(
         holders.retain(|node| status(node) != Some(NodeStatus::Removed));
         let mut others = sources(env, part.id);
         others.retain(|node| !holders.contains(node) && status(node) == Some(NodeStatus::Active));
+        others.sort_by_key(|node| (env.is_silent(*node), state.full_nodes().contains(node)));
         (state.durable_copies(), others)
     };
     let store = PartCall::Store(Arc::clone(part));

@@ -17,14 +17,14 @@ use protocol::part_files::{MESSAGE_BYTES_MAX, PARTS_MAX, PartCall};
 use state::command::PartOp;
 use state::{NodeStatus, State};
 
-use super::{Pacer, copies, propose};
+use super::{Pacer, policy, propose};
 use crate::env::Env;
 use crate::env::transfer::{blocking, call};
 
 /// Unless its table lacks a tree, a derived run is given up when it has not been used for between one and two of these.
 const DERIVED_KEPT: Duration = Duration::from_secs(60);
 
-pub(super) async fn run(env: Arc<Env>, first: PartId, mut pacer: Pacer) {
+pub(super) async fn run(env: Arc<Env>, gateway: Gateway, first: PartId, mut pacer: Pacer) {
     let (mut abandoned, mut swept) = ((first.number, BTreeSet::new()), pacer.host.clock.now());
     loop {
         let now = pacer.host.clock.now();
@@ -37,23 +37,40 @@ pub(super) async fn run(env: Arc<Env>, first: PartId, mut pacer: Pacer) {
             swept = now;
         }
         let round = async {
-            let files = Arc::clone(env.files());
-            let present = blocking(&env, move || files.list()).await?;
+            let present = list_files(&env).await?;
             // In this loop, because it never waits for long.
-            if env.group().is_leader()
-                && !(present.is_empty() && env.storage().view().parts().is_empty())
-            {
-                copies::set_policy(&env, now).await?;
+            if !(present.is_empty() && env.storage().view().parts().is_empty()) {
+                policy::update(&env, gateway, now).await?;
             }
-            abandon(&env, &mut abandoned).await?;
+            abandon(&env, gateway, &mut abandoned).await?;
             delete(&env, &present).await.map(|()| false)
         };
         pacer.after(round.await).await;
     }
 }
 
+/// Also notes the files that are missing, so that they are reported and replaced.
+async fn list_files(env: &Env) -> Result<BTreeSet<PartId>> {
+    // The state comes first: a file is there before a state lists it.
+    let (state, files, node) = (env.storage().view(), Arc::clone(env.files()), env.node());
+    blocking(env, move || {
+        let present = files.list()?;
+        let held = state
+            .parts()
+            .iter()
+            .filter(|(_, listed)| listed.holders.contains(&node));
+        files.set_missing(
+            held.map(|(id, _)| *id)
+                .filter(|id| !present.contains(id))
+                .collect(),
+        );
+        Ok(present)
+    })
+    .await
+}
+
 /// Tells ENV which of its parts this process may still propose.
-async fn abandon(env: &Env, known: &mut (u64, BTreeSet<u64>)) -> Result<()> {
+async fn abandon(env: &Env, gateway: Gateway, known: &mut (u64, BTreeSet<u64>)) -> Result<()> {
     let Some((next, in_use)) = env.files().pins().own() else {
         return Ok(());
     };
@@ -67,10 +84,6 @@ async fn abandon(env: &Env, known: &mut (u64, BTreeSet<u64>)) -> Result<()> {
             .collect(),
     );
     if new != *known {
-        let gateway = Gateway {
-            node: next.node,
-            incarnation: next.incarnation,
-        };
         propose(
             env,
             PartOp::Abandon {
@@ -90,8 +103,7 @@ fn garbage(env: &Env, state: &State, present: &BTreeSet<PartId>) -> (Vec<PartId>
     let placement = std::cell::LazyCell::new(|| state.part_placement());
     let is_garbage = |id: &&PartId| match state.parts().get(*id) {
         Some(listed) => {
-            !listed.holders.contains(&env.node())
-                && state.is_spare_copy(&placement, listed, env.node())
+            !listed.holders.contains(&env.node()) && placement.is_spare_copy(listed, env.node())
         }
         None => {
             !state.may_name(**id) && (!env.files().pins().is_in_use(**id) || planted::is("h63"))

@@ -1,14 +1,14 @@
 //! Keeps on this node an intact copy of each part that it should have, and gives up the others.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::session::Gateway;
-use host::Instant;
+use futures::future::try_join_all;
 use parts::{Part, PartId, Result};
 use protocol::Lane;
 use protocol::part_files::PartCall;
-use state::command::{CopyPolicy, PartOp};
+use repr::NodeId;
+use state::command::PartOp;
 
 use super::{Pacer, propose};
 use crate::env::Env;
@@ -38,33 +38,6 @@ pub(super) async fn run(env: Arc<Env>, gateway: Gateway, mut pacer: Pacer) {
         };
         pacer.after(round.await).await;
     }
-}
-
-/// For ENV's leader. A new one takes over what the last one knew of silent nodes.
-pub(super) async fn set_policy(env: &Env, now: Instant) -> Result<()> {
-    let old = env.storage().view().copy_policy().clone();
-    let absent_after = env.files().config().absent_after;
-    let is_absent =
-        |node, since: Instant| old.absent.contains(&node) || now.since(since) >= absent_after;
-    let absent = env
-        .neighbours
-        .lock()
-        .iter()
-        .filter(|(node, of)| {
-            of.silent_since
-                .is_some_and(|since| is_absent(**node, since))
-        })
-        .map(|(node, _)| *node)
-        .collect();
-    let policy = CopyPolicy {
-        absent,
-        everywhere_bytes: env.files().config().everywhere_bytes,
-    };
-    if policy != old {
-        env.propose_as_leader(&state::Command::Parts(PartOp::SetPolicy(policy)))
-            .await?;
-    }
-    Ok(())
 }
 
 async fn scrub(env: &Env, from_us: u64, to_us: u64) {
@@ -98,12 +71,12 @@ async fn request_repairs(env: &Env) {
 }
 
 /// Those with the fewest copies come first.
-fn lacking(env: &Env, present: &BTreeSet<PartId>) -> Vec<Arc<Part>> {
+fn lacking(env: &Env) -> Vec<Arc<Part>> {
     let (state, damaged) = (env.storage().view(), env.files().damaged());
     let placement = state.part_placement();
     let lacking = state.parts().values().filter(|listed| {
         if listed.holders.contains(&env.node()) {
-            !present.contains(&listed.part.id) || damaged.contains(&listed.part.id)
+            damaged.contains(&listed.part.id)
         } else {
             placement.nodes_for(listed).contains(&env.node())
         }
@@ -117,12 +90,55 @@ fn lacking(env: &Env, present: &BTreeSet<PartId>) -> Vec<Arc<Part>> {
 }
 
 async fn add_copies(env: &Env, gateway: Gateway) -> Result<bool> {
-    let files = Arc::clone(env.files());
-    let present = blocking(env, move || files.list()).await?;
+    let copy = |part: Arc<Part>| async move { fetch(env, &part).await.map(|()| part.id) };
+    round(env, lacking(env), copy, |parts| PartOp::AddCopies {
+        gateway,
+        parts,
+    })
+    .await
+}
+
+/// The other holders first read their copies: this one may be the last that is intact.
+async fn drop_copies(env: &Env, gateway: Gateway) -> Result<bool> {
+    let spare: Vec<_> = {
+        let state = env.storage().view();
+        let placement = state.part_placement();
+        let spare = state.parts().values().filter(|listed| {
+            listed.holders.contains(&gateway.node) && placement.is_spare_copy(listed, gateway.node)
+        });
+        let spare = spare.map(|listed| (Arc::clone(&listed.part), placement.nodes_for(listed)));
+        spare
+            .filter(|(_, nodes)| !nodes.iter().any(|node| env.is_silent(*node)))
+            .collect()
+    };
+    let verify = |(part, nodes): (Arc<Part>, Vec<NodeId>)| async move {
+        let (id, store) = (part.id, PartCall::Store(part));
+        try_join_all(
+            nodes
+                .into_iter()
+                .map(|node| call(env, node, Lane::Bulk, &store)),
+        )
+        .await
+        .map(|_| id)
+    };
+    round(env, spare, verify, |parts| PartOp::DropCopies {
+        gateway,
+        parts,
+    })
+    .await
+}
+
+/// Proposes the parts whose job has succeeded. It fails only if all jobs have.
+async fn round<Job, Done: Future<Output = Result<PartId>>>(
+    env: &Env,
+    jobs: Vec<Job>,
+    work: impl Fn(Job) -> Done,
+    op: impl FnOnce(Vec<PartId>) -> PartOp,
+) -> Result<bool> {
     let (mut parts, mut idle) = (vec![], Ok(false));
-    for part in lacking(env, &present) {
-        match fetch(env, &part).await {
-            Ok(()) => parts.push(part.id),
+    for job in jobs {
+        match work(job).await {
+            Ok(id) => parts.push(id),
             Err(error) => idle = Err(error),
         }
         if parts.len() == ROUND_PARTS
@@ -134,44 +150,6 @@ async fn add_copies(env: &Env, gateway: Gateway) -> Result<bool> {
     if parts.is_empty() {
         idle
     } else {
-        propose(env, PartOp::AddCopies { gateway, parts }).await
-    }
-}
-
-/// The other holders first read their copies: this one may be the last that is intact.
-async fn drop_copies(env: &Env, gateway: Gateway) -> Result<bool> {
-    let spare: Vec<_> = {
-        let state = env.storage().view();
-        let placement = state.part_placement();
-        let spare = state.parts().values().filter(|listed| {
-            listed.holders.contains(&gateway.node)
-                && state.is_spare_copy(&placement, listed, gateway.node)
-        });
-        let spare = spare.map(|listed| (Arc::clone(&listed.part), placement.nodes_for(listed)));
-        spare
-            .filter(|(_, nodes)| !nodes.iter().any(|node| env.is_silent(*node)))
-            .collect()
-    };
-    let (mut parts, mut idle) = (vec![], Ok(false));
-    for (part, nodes) in spare {
-        let (id, store) = (part.id, PartCall::Store(part));
-        match futures::future::try_join_all(
-            nodes
-                .into_iter()
-                .map(|node| call(env, node, Lane::Bulk, &store)),
-        )
-        .await
-        {
-            Ok(_) => parts.push(id),
-            Err(error) => idle = Err(error),
-        }
-        if parts.len() == ROUND_PARTS {
-            break;
-        }
-    }
-    if parts.is_empty() {
-        idle
-    } else {
-        propose(env, PartOp::DropCopies { gateway, parts }).await
+        propose(env, op(parts)).await
     }
 }

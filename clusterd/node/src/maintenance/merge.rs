@@ -186,14 +186,18 @@ impl Merger {
     }
 }
 
-/// By rendezvous hashing over the nodes that answer. Nodes may disagree for a moment.
+/// By rendezvous hashing over the nodes that answer, full ones last. Nodes may disagree for a moment.
 fn is_own(env: &Env, state: &State, shard: ShardId) -> bool {
     let nodes = state
         .nodes()
         .values()
         .filter(|node| node.status == NodeStatus::Active && !env.is_silent(node.id));
-    let rank =
-        |node: &repr::NodeId| xxhash_rust::xxh3::xxh3_64_with_seed(&shard.0.to_le_bytes(), node.0);
+    let rank = |node: &repr::NodeId| {
+        (
+            state.full_nodes().contains(node),
+            xxhash_rust::xxh3::xxh3_64_with_seed(&shard.0.to_le_bytes(), node.0),
+        )
+    };
     env.leader().is_some() && nodes.map(|node| node.id).min_by_key(rank) == Some(env.node())
 }
 

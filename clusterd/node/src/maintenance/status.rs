@@ -93,13 +93,12 @@ pub fn of_node(env: &Env) -> StorageReport {
         .filter(|listed| listed.holders.contains(&env.node()))
         .map(|listed| &listed.part)
         .collect();
-    let mut damaged: Vec<_> = held.iter().map(|part| part.id).collect();
-    if !held.is_empty() {
-        let (failed, present) = (files.damaged(), host::block_in_place(|| files.list()));
-        damaged.retain(|id| {
-            failed.contains(id) || present.as_ref().is_ok_and(|all| !all.contains(id))
-        });
-    }
+    let failed = files.damaged();
+    let damaged = held
+        .iter()
+        .map(|part| part.id)
+        .filter(|id| failed.contains(id))
+        .collect();
     let cache = files.cache_stats();
     StorageReport {
         parts: held.len() as u64,

@@ -64,6 +64,8 @@ pub enum PartOp {
     },
     /// Proposed by ENV's leader.
     SetPolicy(CopyPolicy),
+    /// The node is short of disk space, or no longer.
+    SetFull { gateway: Gateway, is_full: bool },
 }
 
 /// Decides, with the members, which nodes should have a part.
@@ -73,6 +75,8 @@ pub struct CopyPolicy {
     pub absent: BTreeSet<NodeId>,
     /// The smallest tables, up to this size in total, are on all nodes.
     pub everywhere_bytes: u64,
+    /// For these parts, these nodes come before those that hashing chooses.
+    pub overrides: BTreeMap<PartId, Vec<NodeId>>,
 }
 
 /// What a gateway has found when it checked a transaction's writes against all rows of a table.

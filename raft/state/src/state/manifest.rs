@@ -1,4 +1,4 @@
-//! Which parts exist, which nodes have them, and which should.
+//! Which parts exist, and which nodes have them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,6 +27,7 @@ pub(super) struct ManifestRules {
     pub policy: CopyPolicy,
     /// What the newest process of each node has abandoned.
     writers: BTreeMap<NodeId, Abandoned>,
+    pub full: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -105,30 +106,6 @@ impl Manifest {
     }
 }
 
-/// Places parts by rendezvous hashing, so a node that joins or leaves moves only its own share.
-pub struct PartPlacement {
-    candidates: Vec<NodeId>,
-    everywhere: BTreeSet<ShardId>,
-}
-
-impl PartPlacement {
-    /// The nodes that take parts, in the order in which they take this one.
-    pub fn ranking(&self, part: PartId) -> Vec<NodeId> {
-        let mut nodes = self.candidates.clone();
-        nodes.sort_by_key(|node| part.hash_with(node.0));
-        nodes
-    }
-
-    /// The nodes that should have a copy.
-    pub fn nodes_for(&self, listed: &ListedPart) -> Vec<NodeId> {
-        let mut nodes = self.ranking(listed.part.id);
-        if !self.everywhere.contains(&listed.shard) {
-            nodes.truncate(COPIES);
-        }
-        nodes
-    }
-}
-
 impl State {
     pub fn parts(&self) -> &OrdMap<PartId, ListedPart> {
         &self.manifest.parts
@@ -143,7 +120,7 @@ impl State {
         &self.manifest.rules.policy
     }
 
-    fn active_nodes(&self) -> impl Iterator<Item = NodeId> {
+    pub(super) fn active_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.present()
             .filter(|node| node.status == NodeStatus::Active)
             .map(|node| node.id)
@@ -154,31 +131,18 @@ impl State {
         self.active_nodes().count().div_ceil(2).clamp(1, COPIES)
     }
 
-    pub fn part_placement(&self) -> PartPlacement {
-        let policy = self.copy_policy();
-        let sizes = self.shards().map(|shard| {
-            (
-                shard
-                    .parts()
-                    .map(|part| part.bytes)
-                    .fold(0, u64::saturating_add),
-                shard.id,
-            )
-        });
-        let mut total = 0u64;
-        let smallest = BTreeSet::from_iter(sizes)
-            .into_iter()
-            .take_while(|(bytes, _)| {
-                total = total.saturating_add(*bytes);
-                total <= policy.everywhere_bytes
-            });
-        PartPlacement {
-            candidates: self
-                .active_nodes()
-                .filter(|node| !policy.absent.contains(node))
-                .collect(),
-            everywhere: smallest.map(|(_, shard)| shard).collect(),
-        }
+    /// The nodes that are short of disk space.
+    pub fn full_nodes(&self) -> &BTreeSet<NodeId> {
+        &self.manifest.rules.full
+    }
+
+    /// Whether a table would lose rows with this node. Truncated rows do not count.
+    pub(super) fn has_only_copy(&self, node: NodeId) -> bool {
+        let is_other = |holder: &NodeId| *holder != node && self.present_node(*holder).is_ok();
+        let current = self.shards().flat_map(|shard| shard.forest().parts());
+        current
+            .filter_map(|part| self.parts().get(&part.id))
+            .any(|listed| listed.holders.contains(&node) && !listed.holders.iter().any(is_other))
     }
 
     /// The holders that are neither removed nor absent.
@@ -186,20 +150,6 @@ impl State {
         listed.holders.iter().copied().filter(|node| {
             self.present_node(*node).is_ok() && !self.copy_policy().absent.contains(node)
         })
-    }
-
-    /// Whether the part has all its copies without that of this node.
-    pub fn is_spare_copy(
-        &self,
-        placement: &PartPlacement,
-        listed: &ListedPart,
-        node: NodeId,
-    ) -> bool {
-        let wanted = placement.nodes_for(listed);
-        wanted.len() >= self.durable_copies()
-            && wanted
-                .iter()
-                .all(|wanted| *wanted != node && listed.holders.contains(wanted))
     }
 
     /// Whether a later entry may still name this part for the first time.

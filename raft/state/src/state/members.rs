@@ -204,6 +204,11 @@ impl State {
             }),
             NodeOp::SetStatus { node, status } => self.set_status(*node, *status),
             NodeOp::Token { hash, expires_us } => self.add_token(*hash, *expires_us),
+            NodeOp::RemoveIfCopied { node } if self.has_only_copy(*node) => Err(format!(
+                "node {} has the only copy of rows that were just written; try again",
+                node.0
+            )),
+            NodeOp::RemoveIfCopied { node } => self.set_status(*node, NodeStatus::Removed),
         };
         match done {
             Ok(()) => Outcome::Committed { ts: self.last_ts },

@@ -156,14 +156,13 @@ impl State {
             PartOp::DropCopies { gateway, parts } => {
                 self.check_running(*gateway)?;
                 let placement = self.part_placement();
-                for id in parts {
-                    if self
-                        .parts()
-                        .get(id)
-                        .is_some_and(|listed| self.is_spare_copy(&placement, listed, gateway.node))
-                    {
-                        self.manifest.parts[id].holders.remove(&gateway.node);
-                    }
+                let listed = parts.iter().filter_map(|id| self.parts().get(id));
+                let spare: Vec<_> = listed
+                    .filter(|listed| placement.is_spare_copy(listed, gateway.node))
+                    .map(|listed| listed.part.id)
+                    .collect();
+                for id in &spare {
+                    self.manifest.parts[id].holders.remove(&gateway.node);
                 }
             }
             PartOp::Abandon {
@@ -177,6 +176,15 @@ impl State {
             PartOp::SetPolicy(policy) => Arc::make_mut(&mut self.manifest.rules)
                 .policy
                 .clone_from(policy),
+            PartOp::SetFull { gateway, is_full } => {
+                self.check_running(*gateway)?;
+                let full = &mut Arc::make_mut(&mut self.manifest.rules).full;
+                if *is_full {
+                    full.insert(gateway.node);
+                } else {
+                    full.remove(&gateway.node);
+                }
+            }
         }
         Ok(vec![])
     }

@@ -429,6 +429,38 @@ fn proofs_and_parts_give_the_outcomes_and_rows_of_memory() {
     }
 }
 
+#[test]
+fn the_node_with_the_only_copy_is_not_removed() {
+    let mut twins = Twins::new(0);
+    while !twins.flushed.shard(TABLES[0]).unwrap().has_parts() {
+        twins.transact(TABLES[0]);
+        twins.maintain(TABLES[0]);
+    }
+    let (hash, node) = ([1; 32], NodeId(2));
+    twins.apply(&Command::Node(NodeOp::Token {
+        hash,
+        expires_us: u64::MAX,
+    }));
+    twins.apply(&admit(node, "b", Some(1), 0));
+    let remove = Command::Node(NodeOp::RemoveIfCopied { node: NodeId(1) });
+    assert!(matches!(
+        twins.apply(&remove),
+        Some(Outcome::Invalid { .. })
+    ));
+    let (gateway, parts) = (
+        catalog::session::Gateway {
+            node,
+            incarnation: 1,
+        },
+        twins.flushed.parts().keys().copied().collect(),
+    );
+    twins.propose("copies", PartOp::AddCopies { gateway, parts });
+    assert!(matches!(
+        twins.apply(&remove),
+        Some(Outcome::Committed { .. })
+    ));
+}
+
 /// The entries and the snapshot are kept, because they depend on the libraries that write parts.
 #[test]
 fn golden_entries_of_parts_give_the_golden_snapshot() {

@@ -6,6 +6,7 @@
 
 use super::change_nodes;
 use super::departure::Departure;
+use futures::future::try_join_all;
 use node::backup::size_text;
 use node::env::transfer;
 use node::named::qualified_table;
@@ -14,7 +15,7 @@ use protocol::part_files::PartCall;
 use repr::error::Result;
 use repr::{NodeId, SqlError, SqlState};
 use state::command::NodeOp;
-use state::state::COPIES;
+use state::state::{COPIES, ListedPart};
 use state::{NodeStatus, State};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -113,21 +114,22 @@ async fn verify_copies(departure: &Departure<'_>, id: NodeId) -> Result<()> {
         env.storage().view().for_backup(),
         answering(departure, &env.storage().view(), id),
     );
-    let held: Vec<_> = state
-        .parts()
-        .values()
-        .filter(|listed| listed.holders.contains(&id))
-        .collect();
-    for listed in held {
-        departure.cancel.check()?;
-        if let Some(other) = listed.holders.intersection(&others).next() {
-            let stored = transfer::call(
-                env,
-                *other,
-                Lane::Bulk,
-                &PartCall::Store(listed.part.clone()),
-            )
-            .await;
+    let verifier = |listed: &ListedPart| {
+        listed
+            .holders
+            .intersection(&others)
+            .copied()
+            .min_by_key(|node| listed.part.id.hash_with(node.0))
+    };
+    let (state, verifier) = (&state, &verifier);
+    let verify_on = |other: NodeId| async move {
+        for listed in state.parts().values() {
+            if !listed.holders.contains(&id) || verifier(listed) != Some(other) {
+                continue;
+            }
+            departure.cancel.check()?;
+            let store = PartCall::Store(listed.part.clone());
+            let stored = transfer::call(env, other, Lane::Bulk, &store).await;
             stored.map_err(|error| {
                 let table = qualified_table(state.catalog(), listed.shard);
                 error.with_detail(format!(
@@ -136,8 +138,11 @@ async fn verify_copies(departure: &Departure<'_>, id: NodeId) -> Result<()> {
                 ))
             })?;
         }
-    }
-    departure.cancel.check()
+        departure.cancel.check()
+    };
+    try_join_all(others.iter().copied().map(verify_on))
+        .await
+        .map(drop)
 }
 
 /// What the other nodes have yet to copy from a draining node.

@@ -1,0 +1,60 @@
+//! Tells ENV what the placement of parts depends on: which nodes are full or silent, and which parts
+//! have to move for balance.
+
+use std::collections::BTreeSet;
+
+use catalog::session::Gateway;
+use host::Instant;
+use parts::{Result, Store};
+use repr::NodeId;
+use state::Command;
+use state::command::{CopyPolicy, PartOp};
+
+use super::propose;
+use crate::env::Env;
+use crate::env::transfer::blocking;
+
+/// A node with room for fewer parts is full, and keeps the rest for flushes and merges. It takes
+/// copies again when it has twice as much.
+const RESERVED_PARTS: u64 = 32;
+
+pub(super) async fn update(env: &Env, gateway: Gateway, now: Instant) -> Result<()> {
+    let was_full = env.storage().view().full_nodes().contains(&gateway.node);
+    let reserve = RESERVED_PARTS * env.files().sizes().part_bytes as u64;
+    let is_full = !env
+        .files()
+        .has_room_for(if was_full { 2 * reserve } else { reserve });
+    if is_full != was_full {
+        if is_full {
+            tracing::warn!("the disk is nearly full; new parts go to other nodes where possible");
+        }
+        propose(env, PartOp::SetFull { gateway, is_full }).await?;
+    }
+    if !env.group().is_leader() {
+        return Ok(());
+    }
+    let state = env.storage().view();
+    let old = state.copy_policy().clone();
+    let policy = CopyPolicy {
+        absent: absent_nodes(env, &old.absent, now),
+        everywhere_bytes: env.files().config().everywhere_bytes,
+        overrides: blocking(env, move || Ok(state.part_placement().balanced_overrides())).await?,
+    };
+    if policy != old {
+        env.propose_as_leader(&Command::Parts(PartOp::SetPolicy(policy)))
+            .await?;
+    }
+    Ok(())
+}
+
+/// A new leader takes over what the last one knew of silent nodes.
+fn absent_nodes(env: &Env, known: &BTreeSet<NodeId>, now: Instant) -> BTreeSet<NodeId> {
+    let (neighbours, absent_after) = (env.neighbours.lock(), env.files().config().absent_after);
+    let silent = neighbours
+        .iter()
+        .filter_map(|(node, of)| Some((*node, of.silent_since?)));
+    silent
+        .filter(|(node, since)| known.contains(node) || now.since(*since) >= absent_after)
+        .map(|(node, _)| node)
+        .collect()
+}

@@ -1,0 +1,205 @@
+//! Which nodes should have a part.
+//!
+//! Rendezvous hashing ranks the nodes for each part, so a node that joins or leaves moves only its
+//! own share. That is even only for many parts of a similar size. So ENV's leader overrides it for
+//! a few: it moves a part from the node with the most bytes of a table to the one with the fewest,
+//! until none is far above the mean. An override lasts as long as its part, so nothing moves back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use parts::PartId;
+use repr::{NodeId, ShardId};
+
+use super::{COPIES, ListedPart, State};
+
+/// A node may have this much more of a table than the mean.
+const TOLERANCE_PERCENT: u64 = 5;
+/// For one call of [`PartPlacement::balanced_overrides`].
+const MOVES_MAX: usize = 64;
+/// All overrides are in one log entry.
+const OVERRIDES_MAX: usize = 10_000;
+
+pub struct PartPlacement<'a> {
+    candidates: Vec<NodeId>,
+    everywhere: BTreeSet<ShardId>,
+    state: &'a State,
+}
+
+impl State {
+    pub fn part_placement(&self) -> PartPlacement<'_> {
+        let policy = self.copy_policy();
+        let sizes = self.shards().map(|shard| {
+            (
+                shard
+                    .parts()
+                    .map(|part| part.bytes)
+                    .fold(0, u64::saturating_add),
+                shard.id,
+            )
+        });
+        let mut total = 0u64;
+        let smallest = BTreeSet::from_iter(sizes)
+            .into_iter()
+            .take_while(|(bytes, _)| {
+                total = total.saturating_add(*bytes);
+                total <= policy.everywhere_bytes
+            });
+        PartPlacement {
+            candidates: self
+                .active_nodes()
+                .filter(|node| !policy.absent.contains(node))
+                .collect(),
+            everywhere: smallest.map(|(_, shard)| shard).collect(),
+            state: self,
+        }
+    }
+}
+
+impl PartPlacement<'_> {
+    /// The nodes that should have a copy. A full node gets one only if there are too few others.
+    pub fn nodes_for(&self, listed: &ListedPart) -> Vec<NodeId> {
+        let preferred = self.state.copy_policy().overrides.get(&listed.part.id);
+        let lacks_room = |node: &NodeId| {
+            self.state.full_nodes().contains(node) && !listed.holders.contains(node)
+        };
+        let mut nodes = self.candidates.clone();
+        nodes.sort_by_key(|node| {
+            let is_preferred = preferred.is_some_and(|nodes| nodes.contains(node));
+            (
+                lacks_room(node),
+                !is_preferred,
+                listed.part.id.hash_with(node.0),
+            )
+        });
+        if self.everywhere.contains(&listed.shard) {
+            nodes.truncate(COPIES.max(nodes.partition_point(|node| !lacks_room(node))));
+        } else {
+            nodes.truncate(COPIES);
+        }
+        nodes
+    }
+
+    /// Whether the part has all its copies without that of this node.
+    pub fn is_spare_copy(&self, listed: &ListedPart, node: NodeId) -> bool {
+        let wanted = self.nodes_for(listed);
+        wanted.len() >= self.state.durable_copies()
+            && wanted
+                .iter()
+                .all(|wanted| *wanted != node && listed.holders.contains(wanted))
+    }
+
+    /// The next [`crate::command::CopyPolicy::overrides`]. Repeated calls reach a fixed point.
+    pub fn balanced_overrides(&self) -> BTreeMap<PartId, Vec<NodeId>> {
+        let mut overrides = self.state.copy_policy().overrides.clone();
+        overrides.retain(|id, _| self.state.parts().contains_key(id));
+        if self.candidates.len() <= COPIES {
+            return overrides;
+        }
+        let mut tables: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for listed in self
+            .state
+            .parts()
+            .values()
+            .filter(|listed| !self.everywhere.contains(&listed.shard))
+        {
+            tables.entry(listed.shard).or_default().push(Assignment {
+                id: listed.part.id,
+                bytes: listed.part.bytes,
+                nodes: self.nodes_for(listed),
+            });
+        }
+        let mut with_room = self.candidates.clone();
+        with_room.retain(|node| !self.state.full_nodes().contains(node));
+        let moves = tables
+            .values_mut()
+            .flat_map(|parts| balance(parts, &with_room));
+        overrides.extend(moves.take(MOVES_MAX.min(OVERRIDES_MAX.saturating_sub(overrides.len()))));
+        overrides
+    }
+}
+
+struct Assignment {
+    id: PartId,
+    bytes: u64,
+    nodes: Vec<NodeId>,
+}
+
+/// Moves parts between these nodes, and yields each with its new nodes. A move lowers the sum of
+/// the squares of the loads, so there is a last one.
+fn balance(
+    parts: &mut [Assignment],
+    nodes: &[NodeId],
+) -> impl Iterator<Item = (PartId, Vec<NodeId>)> {
+    let load = |node| {
+        parts
+            .iter()
+            .filter(|part| part.nodes.contains(node))
+            .map(|part| part.bytes)
+            .sum()
+    };
+    let mut loads: Vec<(u64, NodeId)> = nodes.iter().map(|node| (load(node), *node)).collect();
+    let mean = loads.iter().map(|(bytes, _)| bytes).sum::<u64>() / nodes.len().max(1) as u64;
+    std::iter::from_fn(move || {
+        loads.sort_unstable();
+        let [(least, to), .., (most, from)] = &mut loads[..] else {
+            return None;
+        };
+        if *most <= mean + mean * TOLERANCE_PERCENT / 100 {
+            return None;
+        }
+        let gap = *most - *least;
+        let movable = parts.iter_mut().filter(|part| {
+            part.bytes < gap && part.nodes.contains(from) && !part.nodes.contains(to)
+        });
+        let part = movable.min_by_key(|part| part.bytes.abs_diff(gap / 2))?;
+        part.nodes.retain(|node| node != from);
+        part.nodes.push(*to);
+        *most -= part.bytes;
+        *least += part.bytes;
+        Some((part.id, part.nodes.clone()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_few_moves_even_out_parts_of_any_sizes() {
+        let six = Vec::from_iter((1..=6).map(NodeId));
+        for count in 30..300 {
+            let hashed = |number| {
+                let id = PartId {
+                    era: count,
+                    node: six[0],
+                    incarnation: 1,
+                    number,
+                };
+                let mut nodes = six.clone();
+                nodes.sort_by_key(|node| id.hash_with(node.0));
+                nodes.truncate(COPIES);
+                Assignment {
+                    id,
+                    bytes: 1 + id.hash_with(0) % (64 << 20),
+                    nodes,
+                }
+            };
+            let mut parts = Vec::from_iter((0..count).map(hashed));
+            assert!(balance(&mut parts, &six).count() < 20, "{count} parts");
+            assert_eq!(balance(&mut parts, &six).count(), 0);
+            assert!(
+                parts
+                    .iter()
+                    .all(|part| BTreeSet::from_iter(&part.nodes).len() == COPIES)
+            );
+            let all: u64 = parts.iter().map(|part| part.bytes).sum();
+            for node in &six {
+                let held = parts.iter().filter(|part| part.nodes.contains(node));
+                assert!(
+                    held.map(|part| part.bytes).sum::<u64>() <= all * 55 / 100,
+                    "{count} parts"
+                );
+            }
+        }
+    }
+}
