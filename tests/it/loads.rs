@@ -1,6 +1,6 @@
 //! Large writes and tables on disk, together with other features.
 
-use crate::node::{Node, all, run};
+use crate::node::{Node, all, column, run};
 
 fn on_disk() -> Node {
     Node::start_with(|launch| launch.args(&["--tail-bytes", "8kB", "--memory-limit", "512MB"]))
@@ -86,6 +86,62 @@ fn loads_have_the_effects_of_writes_in_memory() {
         }
     });
     assert_eq!(nodes.map(|node| block_reads(&node) > 0.0), [false, true]);
+}
+
+/// The keys are so long that the rows are several chunks, and the touched keys go to disk.
+#[test]
+fn upserts_and_merges_remember_the_keys_of_earlier_chunks() {
+    let node = on_disk();
+    run(async {
+        let sql = node.sql_after("create table t (k text primary key, v int);
+                 create view once as select lpad(g::text, 2000) as k, g as v from generate_series(1, 600) g;
+                 create view twice as table once union all select k, 1000 from once where v = 1").await;
+        let update = "order by v on conflict (k) do update set";
+        let merge = "s on s.k = t.k when matched then update set v = 2 when not matched then insert values (k, 1)";
+        for (statement, state, sums) in [
+            (
+                format!("insert into t select * from twice {update} v = 0"),
+                "21000",
+                "0|NULL",
+            ),
+            (
+                "insert into t select * from twice order by v on conflict do nothing".into(),
+                "00000",
+                "600|180300",
+            ),
+            (
+                format!("insert into t select * from twice {update} v = 0"),
+                "21000",
+                "600|180300",
+            ),
+            // The first row frees the key that the last one takes.
+            (
+                format!("insert into t select * from twice {update} k = t.k || '.', v = 0"),
+                "00000",
+                "601|1000",
+            ),
+            (
+                format!("merge into t using once {merge}"),
+                "00000",
+                "1200|601",
+            ),
+            (
+                format!("merge into t using twice {merge}"),
+                "21000",
+                "1200|601",
+            ),
+        ] {
+            let written = || node.server.metrics().unwrap()["clusterd_part_written_bytes_total"];
+            let before = written();
+            assert_eq!(sql.state(&statement).await, state, "{statement}");
+            assert!(written() > before, "{statement} is no load");
+            assert_eq!(
+                column(&sql, "select count(*), sum(v) from t").await,
+                sums,
+                "{statement}"
+            );
+        }
+    });
 }
 
 #[test]

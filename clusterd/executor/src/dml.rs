@@ -14,6 +14,7 @@ use bulk::{Changes, change_many, delete_all};
 use catalog::{Catalog, Item, ItemKind};
 use merge::merge_rows;
 use optimizer::optimize::looks_into_catalog;
+use parts::SpillingCounts;
 use plan::Finishing;
 use plan::memory::Pool;
 use planner::plans::Returning;
@@ -94,7 +95,7 @@ pub async fn dml(
         // Their keys count as read since they were locked.
         session.txn.reads.restore_scans(table.shard, before);
     }
-    let changed = changes_of(session, dml, item, rows, params, point).await?;
+    let changed = changes_of(session, dml, item, rows, params, point, None).await?;
     if session.txn.undo.is_some() && !write_locks::are_supported(&session.txn) {
         Box::pin(lock_changed_rows(session, table.shard, &changed.updates)).await?;
     }
@@ -138,6 +139,7 @@ async fn changes_of(
     rows: Vec<(Row, Diff)>,
     params: &Params,
     point: &ReadPoint,
+    touched: Option<SpillingCounts>,
 ) -> Result<DmlChanges, Failure> {
     let catalog = Arc::clone(session.txn.view(point).0.catalog());
     let shard = item.shard().ok_or(Failure::CatalogMoved)?;
@@ -168,6 +170,7 @@ async fn changes_of(
         returns: dml.returning.is_some(),
         tells_updated: (dml.conflict.as_ref()).is_some_and(|on| on.update.is_some()),
         returned: vec![],
+        touched,
     };
     match &dml.conflict {
         None if dml.kind == DmlKind::Merge => {
@@ -290,6 +293,8 @@ pub(super) struct DmlChanges {
     tells_updated: bool,
     /// The rows for RETURNING.
     returned: Vec<(Row, Diff)>,
+    /// For a load, what its chunks so far have changed: the rows of a MERGE, or the keys of ON CONFLICT.
+    touched: Option<SpillingCounts>,
 }
 
 impl DmlChanges {

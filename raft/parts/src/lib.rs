@@ -15,6 +15,7 @@
 
 mod block;
 mod compact;
+mod counts;
 mod index;
 mod memory;
 mod merge;
@@ -26,6 +27,7 @@ mod write;
 
 pub use block::{Block, Entry};
 pub use compact::{Compaction, runs_to_merge};
+pub use counts::SpillingCounts;
 pub use memory::MemoryStore;
 pub use merge::{Group, Merge, Scan, consolidate};
 pub use part::{Checksum, Extent, Part, PartId, PartRef, Run, Stats, Sums};

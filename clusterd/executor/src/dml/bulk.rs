@@ -78,10 +78,8 @@ pub(super) async fn changes(
     if let Some(changes) = find_joined_rows(session, dml, item, params, point)? {
         return Ok(changes);
     }
-    // The others compare their rows with each other.
-    let is_row_by_row = dml.kind != DmlKind::Merge
-        && dml.conflict.is_none()
-        && !dml.finds_locked
+    // The others need all their rows at once.
+    let is_row_by_row = !dml.finds_locked
         && session.txn.pending.is_none()
         && !matches!(session.txn.queued, Queued::InRound { .. });
     let bytes_max = item

@@ -1,14 +1,14 @@
-//! INSERT, UPDATE and DELETE of more rows than fit into memory: chunk by chunk into a load.
+//! INSERT, UPDATE, DELETE and MERGE of more rows than fit into memory: chunk by chunk into a load.
 
 use std::sync::Arc;
 
 use catalog::Item;
-use parts::{Group, Merge, RunWriter, Scan};
+use parts::{Group, Merge, RunWriter, Scan, SpillingCounts};
 use repr::error::Result;
 use repr::{Row, ShardId, SqlError};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
-use session::statement::compiled::CompiledDml;
+use session::statement::compiled::{CompiledDml, DmlKind};
 use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
@@ -16,6 +16,7 @@ use session::transaction::failure::Failure;
 use super::{changes_of, output, returning_rows};
 use crate::query::written::RowStream;
 use crate::transaction::load;
+use crate::transaction::write_locks::{WriteKind, claim};
 
 pub(super) async fn write_stream(
     session: &mut Session,
@@ -34,8 +35,14 @@ pub(super) async fn write_stream(
     // The rows of RETURNING wait in parts that no table gets, with their numbers as keys.
     let store = session.adapter.env.files().store();
     let (mut returned, mut numbers, mut count) = (RunWriter::new(&store), 0u64.., 0);
+    let mut touched = Some(SpillingCounts::new(&store));
+    if dml.conflict.is_some() || dml.kind == DmlKind::Merge {
+        // Even if it only inserts, it relies on the absence of more keys than can be locked.
+        claim(session, point, item, &[], WriteKind::Replace);
+    }
     while let Some(chunk) = load::next_chunk(&mut rows)? {
-        let changed = changes_of(session, dml, item, chunk, params, point).await?;
+        let mut changed = changes_of(session, dml, item, chunk, params, point, touched).await?;
+        touched = changed.touched.take();
         count += changed.count;
         load::push(session, point, item, &mut writer, &changed.updates)?;
         if let Some(returning) = &returning {
@@ -55,7 +62,7 @@ pub(super) async fn write_stream(
         }
         tokio::task::yield_now().await;
     }
-    drop(rows);
+    drop((rows, touched));
     let mut returned = Merge::new(
         &store,
         &[host::block_in_place(|| returned.finish())?],

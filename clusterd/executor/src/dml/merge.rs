@@ -40,10 +40,18 @@ pub(super) fn merge_rows(
             inserted[number].push((new, diff));
             continue;
         }
-        let hit = hits.entry(old.clone()).or_default();
-        *hit += diff;
+        let hit = match &mut changed.touched {
+            Some(hits) => {
+                hits.add(old.as_bytes(), diff)?;
+                hits.get(old.as_bytes())?
+            }
+            None => *hits
+                .entry(old.clone())
+                .and_modify(|hit| *hit += diff)
+                .or_insert(diff),
+        };
         let pending = session.txn.pending.as_ref();
-        if *hit > 1 && *hit > table.table().copies_of(old.as_ref())?
+        if hit > 1 && hit > table.table().copies_of(old.as_ref())?
             || pending.is_some_and(|pending| pending.has_changed(table.id(), &old))
         {
             return Err(affected_twice());

@@ -5,6 +5,8 @@
 //! conditions of the commit, also those that were not found. So if two statements insert the same
 //! key at the same time, one of them is retried, and then finds the row of the other.
 
+mod touched;
+
 use crate::dml::DmlChanges;
 use crate::prepare::block_in_place_if;
 use crate::query::{self, check_queues, prepared_block};
@@ -25,14 +27,11 @@ use session::statement::params::Params;
 use session::transaction::Transaction;
 use session::transaction::failure::Failure;
 use state::shard::Shard;
-use std::collections::HashMap;
 use std::sync::Arc;
+use touched::{Key, Touched, TouchedKeys};
 
 /// With more rows, the lookups take about a millisecond and block their thread.
 const INLINE_ROWS_MAX: usize = 1000;
-
-/// A key space of the table, and a key in it.
-type Key = (u32, Row);
 
 /// Adds the changes that an INSERT ... ON CONFLICT makes to its table.
 pub(super) async fn resolve_conflicts(
@@ -48,7 +47,7 @@ pub(super) async fn resolve_conflicts(
     let state = Arc::clone(state);
     let shard = item.shard().ok_or(Failure::CatalogMoved)?;
     let table = state.shard(shard).ok_or(Failure::CatalogMoved)?;
-    let mut touched = HashMap::new();
+    let mut touched = TouchedKeys::new(changed.touched.take());
     if let Some(pending) = &session.txn.pending {
         let updates = pending.updates(shard);
         touch_all(&mut touched, &conflict.arbiters, table, updates);
@@ -60,11 +59,15 @@ pub(super) async fn resolve_conflicts(
             rows,
             table,
             ts,
-            &touched,
+            &mut touched,
         )
     })?;
     if !session.txn.read_committed {
-        remember_keys(&mut session.txn, conflict, shard, &rows, point);
+        if touched.is_load() {
+            session.txn.reads.shards.insert(shard);
+        } else {
+            remember_keys(&mut session.txn, conflict, shard, &rows, point);
+        }
     }
     check_queues(&session.adapter, &session.txn)?;
     if let Some(update) = &conflict.update {
@@ -97,15 +100,6 @@ struct Proposed {
     new: Option<Row>,
 }
 
-/// What the statement itself has done to a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Touched {
-    /// It has inserted or updated the row with this key.
-    Taken,
-    /// The row that had the key now has another one.
-    Free,
-}
-
 /// Whether the key of a proposed row is taken.
 enum Found {
     New,
@@ -121,7 +115,7 @@ fn look_up(
     rows: Vec<(Row, Diff)>,
     table: &Shard,
     ts: Timestamp,
-    touched: &HashMap<Key, Touched>,
+    touched: &mut TouchedKeys,
 ) -> Result<Vec<Proposed>> {
     let mut proposed = Vec::with_capacity(rows.len());
     let each = rows.into_iter().flat_map(|(row, count)| {
@@ -230,7 +224,7 @@ impl Proposed {
         arbiters: &[u32],
         table: &Shard,
         ts: Timestamp,
-        touched: &HashMap<Key, Touched>,
+        touched: &mut TouchedKeys,
     ) -> Result<Proposed> {
         let (mut keys, mut stored) = (vec![], None);
         for space in arbiters {
@@ -239,7 +233,7 @@ impl Proposed {
                 continue;
             };
             let key = (*space, key);
-            if !touched.contains_key(&key) {
+            if touched.fetch(&key)?.is_none() {
                 table
                     .table()
                     .lookup(*space as usize, key.1.as_ref(), ts, |found, _| {
@@ -264,14 +258,14 @@ impl Proposed {
 struct Writer<'a> {
     table: &'a Shard,
     conflict: &'a CompiledConflict,
-    touched: HashMap<Key, Touched>,
+    touched: TouchedKeys,
     changed: &'a mut DmlChanges,
 }
 
 impl Writer<'_> {
     fn write(mut self, rows: Vec<Proposed>) -> Result<()> {
-        // Nobody sees what the last row does to the keys.
-        let mut later = rows.len();
+        // Only another chunk sees what the last row does to the keys.
+        let mut later = rows.len() + usize::from(self.touched.is_load());
         for mut row in rows {
             later -= 1;
             let found = self.find(&mut row);
@@ -279,8 +273,9 @@ impl Writer<'_> {
             match (found, &self.conflict.update) {
                 (Found::New, _) => {
                     if later > 0 {
-                        let keys = keys.into_iter().map(|key| (key, Touched::Taken));
-                        self.touched.extend(keys);
+                        for key in keys {
+                            self.touched.set(key, Touched::Taken);
+                        }
                     }
                     self.changed.insert(row, 1);
                 }
@@ -297,11 +292,12 @@ impl Writer<'_> {
                 }
             }
         }
+        self.changed.touched = self.touched.finish()?;
         Ok(())
     }
 
     fn find(&self, row: &mut Proposed) -> Found {
-        let touched = |key: &Key| self.touched.get(key).copied();
+        let touched = |key: &Key| self.touched.get(key);
         if row.keys.iter().any(|k| touched(k) == Some(Touched::Taken)) {
             return Found::Own;
         }
@@ -322,27 +318,16 @@ impl Writer<'_> {
     }
 }
 
-fn touch(
-    touched: &mut HashMap<Key, Touched>,
-    arbiters: &[u32],
-    table: &Shard,
-    row: &Row,
-    how: Touched,
-) {
+fn touch(touched: &mut TouchedKeys, arbiters: &[u32], table: &Shard, row: &Row, how: Touched) {
     for space in arbiters {
         if let Some(key) = table.key_spaces()[*space as usize].key(row.as_ref()) {
-            touched.insert((*space, key), how);
+            touched.set((*space, key), how);
         }
     }
 }
 
 /// Notes what these updates do to the keys.
-fn touch_all(
-    touched: &mut HashMap<Key, Touched>,
-    arbiters: &[u32],
-    table: &Shard,
-    updates: &[(Row, Diff)],
-) {
+fn touch_all(touched: &mut TouchedKeys, arbiters: &[u32], table: &Shard, updates: &[(Row, Diff)]) {
     let updates = updates.iter().filter(|(_, diff)| *diff != 0);
     let (gone, new): (Vec<_>, Vec<_>) = updates.partition(|(_, diff)| *diff < 0);
     for (rows, how) in [(gone, Touched::Free), (new, Touched::Taken)] {
