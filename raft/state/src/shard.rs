@@ -37,6 +37,7 @@ pub(crate) use merge::BATCH_BYTES_MAX;
 pub use merge::{MergeDone, MergeJob};
 pub(crate) use order::Ordered;
 pub use order::{KeepRunning, Range};
+pub use overlay::RebaseError;
 pub(crate) use pieces::BatchPieces;
 pub use rekey::Uniqueness;
 pub(crate) use stored::{Seal, StoreHandle, StoredHeader};

@@ -84,6 +84,7 @@ pub(super) fn at_statement(session: &Session, shard: ShardId, why: RefreshError)
     let read = match why {
         RefreshError::Read(check) => ConflictKind::of(&check),
         RefreshError::Catalog => return Failure::CatalogMoved.into_error(),
+        RefreshError::Storage(error) => return error,
         RefreshError::Other => None,
     };
     let (shard, kind) = read.unwrap_or((shard, ConflictKind::Write));

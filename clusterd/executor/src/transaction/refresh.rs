@@ -13,6 +13,7 @@ use session::adapter::read_point::{ReadPoint, latest_state};
 use session::rights::rights_check;
 use session::transaction::Transaction;
 use state::command::Check;
+use state::shard::RebaseError;
 use std::sync::Arc;
 
 /// Why a block keeps its read point.
@@ -23,6 +24,8 @@ pub enum RefreshError {
     Catalog,
     /// Its writes do not apply to the later state, or it has not recorded its reads.
     Other,
+    /// A part cannot be read.
+    Storage(SqlError),
 }
 
 /// Moves to the latest state of this node.
@@ -38,7 +41,9 @@ pub async fn refresh_if_read_committed(session: &mut Session) -> Result<()> {
     if session.txn.read_committed {
         let point = session.adapter.read_points.join().await?;
         // After concurrent DDL or a failover the block may have to stay. Its commit decides.
-        let _ = move_to(session, point);
+        if let Err(RefreshError::Storage(error)) = move_to(session, point) {
+            return Err(error);
+        }
     }
     Ok(())
 }
@@ -89,7 +94,10 @@ fn move_to(session: &mut Session, mut new: ReadPoint) -> Result<(), RefreshError
         } else {
             rebase()
         };
-        *scratch = Arc::new(rebased.ok_or(RefreshError::Other)?);
+        *scratch = Arc::new(rebased.map_err(|error| match error {
+            RebaseError::Conflict => RefreshError::Other,
+            RebaseError::Storage(error) => RefreshError::Storage(error),
+        })?);
     }
     if is_other_catalog && !txn.read_committed && !txn.history.use_nothing() {
         // If the block comes to depend on the whole catalog, COMMIT plans its statements again.
@@ -104,11 +112,10 @@ pub(super) fn rebase_restored(txn: &mut Transaction) -> Result<()> {
     if txn.has_moved
         && let (Some(scratch), Some(point)) = (&mut txn.scratch, &txn.read_point)
     {
-        *scratch = Arc::new(
-            scratch
-                .rebased(&point.state)
-                .ok_or_else(SqlError::conflict)?,
-        );
+        *scratch = Arc::new(scratch.rebased(&point.state).map_err(|error| match error {
+            RebaseError::Conflict => SqlError::conflict(),
+            RebaseError::Storage(error) => error,
+        })?);
     }
     Ok(())
 }

@@ -3,11 +3,27 @@
 //! The writes are batches after those of the committed shard, and are never merged with them. To
 //! move them onto a later version of the shard takes copies of pointers, however many they are.
 
-use repr::{RowRef, Timestamp};
+use repr::{RowRef, SqlError, Timestamp};
 
+use self::RebaseError::Conflict;
 use super::Shard;
 use super::{Forest, StoreHandle, TreeKey};
 use crate::table::{DerivedRuns, ForestWriter, Validation, conform};
+
+/// Why a transaction's writes cannot be moved onto a later state.
+#[derive(Debug)]
+pub enum RebaseError {
+    /// They conflict with the commits in between.
+    Conflict,
+    /// A part cannot be read or written.
+    Storage(SqlError),
+}
+
+impl From<SqlError> for RebaseError {
+    fn from(error: SqlError) -> RebaseError {
+        RebaseError::Storage(error)
+    }
+}
 
 /// The committed shard below a transaction's writes.
 #[derive(Clone, Debug)]
@@ -63,26 +79,26 @@ impl Shard {
 
     /// This private copy with the commits of `newer`. Its own writes count as made at `ts`.
     ///
-    /// `None` if they no longer apply: a row that they delete is gone, or a key that they insert is
-    /// taken in one of `spaces`. Also if a part cannot be read.
+    /// They conflict if a row that they delete is gone, or a key that they insert is taken in one of
+    /// `spaces`.
     pub(crate) fn rebased(
         &self,
         newer: &Shard,
         ts: Timestamp,
         spaces: Vec<usize>,
         store: &StoreHandle,
-    ) -> Option<Shard> {
+    ) -> Result<Shard, RebaseError> {
         if self.last_commit() == newer.last_write {
-            return Some(self.clone());
+            return Ok(self.clone());
         }
         if !self.is_defined_like(newer) {
-            return None;
+            return Err(Conflict);
         }
         let Some(old) = &self.base else {
-            return Some(newer.clone());
+            return Ok(newer.clone());
         };
         if old.is_hidden {
-            return Some(Shard {
+            return Ok(Shard {
                 last_write: ts,
                 ..self.clone()
             });
@@ -92,8 +108,12 @@ impl Shard {
         shard.begin_overlay(false);
         shard.batches.extend_from_slice(own);
         shard.last_write = ts;
-        shard.rows = (newer.rows + self.rows).checked_sub(old.rows)?;
-        shard.bytes = (newer.bytes + self.bytes).checked_sub(old.bytes)?;
+        shard.rows = (newer.rows + self.rows)
+            .checked_sub(old.rows)
+            .ok_or(Conflict)?;
+        shard.bytes = (newer.bytes + self.bytes)
+            .checked_sub(old.bytes)
+            .ok_or(Conflict)?;
         shard.content = (newer.content.wrapping_add(self.content)).wrapping_sub(old.content);
 
         if newer.stored.is_some() || !old.loads.is_empty() {
@@ -107,7 +127,7 @@ impl Shard {
                 } else {
                     load.keys()
                 };
-                let load = conform(store.get().ok()?, load, &keys, &DerivedRuns::default()).ok()?;
+                let load = conform(store.get()?, load, &keys, &DerivedRuns::default())?;
                 shard.add_load(&load, ts, store);
                 writes.add_load(&load, ts, store);
             }
@@ -116,9 +136,8 @@ impl Shard {
                 writes: &writes,
                 spaces,
             }
-            .since(old.last_write)
-            .ok()?;
-            return refusal.is_none().then_some(shard);
+            .since(old.last_write)?;
+            return refusal.is_none().then_some(shard).ok_or(Conflict);
         }
         // Only a row or a key that both sides have written can be wrong, so one side is enough.
         let is_valid = |row: RowRef<'_>| shard.is_valid_at(row, &spaces);
@@ -129,7 +148,7 @@ impl Shard {
         } else {
             (own.iter()).all(|batch| (0..batch.rows()).all(|row| is_valid(batch.row(row))))
         };
-        applies.then_some(shard)
+        applies.then_some(shard).ok_or(Conflict)
     }
 
     /// Moves the transaction's own batches into parts.

@@ -8,6 +8,7 @@ use repr::ShardId;
 use super::State;
 use super::apply::Effects;
 use crate::command::{Outcome, Txn};
+use crate::shard::RebaseError;
 
 /// What distinguishes a private copy from the committed state. Empty in that.
 #[derive(Clone, Debug, Default)]
@@ -91,9 +92,8 @@ impl State {
         state
     }
 
-    /// This private copy, moved onto a later committed state. `None` if its changes conflict with
-    /// the commits in between.
-    pub fn rebased(&self, newer: &State) -> Option<State> {
+    /// This private copy, moved onto a later committed state.
+    pub fn rebased(&self, newer: &State) -> Result<State, RebaseError> {
         let (mut state, moved) = match self.private.catalog_from {
             None => (newer.clone(), self.private.written.clone()),
             Some(version) if version == newer.catalog.version => {
@@ -103,18 +103,25 @@ impl State {
                     .filter(|id| newer.shards.contains_key(*id));
                 (self.clone(), committed.copied().collect())
             }
-            Some(_) => return None,
+            Some(_) => return Err(RebaseError::Conflict),
         };
         state.private = self.private.clone();
         state.last_ts = self.last_ts.max(newer.last_ts + 1);
         for id in moved {
-            let spaces = self.private.checked_spaces(self.shard(id)?);
-            let shard =
-                self.shard(id)?
-                    .rebased(newer.shard(id)?, state.last_ts, spaces, &self.store)?;
+            let (own, committed) = self
+                .shard(id)
+                .zip(newer.shard(id))
+                .ok_or(RebaseError::Conflict)?;
+            let shard = own.rebased(
+                committed,
+                state.last_ts,
+                self.private.checked_spaces(own),
+                &self.store,
+            )?;
             state.stored_bytes += shard.stored_bytes();
-            state.stored_bytes -= state.shards.insert(id, Arc::new(shard))?.stored_bytes();
+            state.stored_bytes -=
+                std::mem::replace(&mut state.shards[&id], Arc::new(shard)).stored_bytes();
         }
-        Some(state)
+        Ok(state)
     }
 }

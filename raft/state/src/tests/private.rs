@@ -51,7 +51,7 @@ fn it_equals_a_commit_of_its_writes_or_fails_like_that() {
                 .rebased(&new)
                 .and_then(|moved| moved.rebased(&newest));
             assert_eq!(
-                moved.map(contents),
+                moved.ok().map(contents),
                 committed(&newest, own).map(contents),
                 "{own:?} {other:?}"
             );
