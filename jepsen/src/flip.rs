@@ -46,8 +46,7 @@ const QUESTIONS: [&str; 7] = [
 
 /// The directory of parts.
 const PARTS: &str = "parts";
-/// The server deletes unused parts once a second.
-const DELETED_WITHIN: Duration = Duration::from_millis(1200);
+const POLL: Duration = Duration::from_millis(50);
 /// The newest bytes of a file that get flips of their own.
 const NEWEST_BYTES: u64 = 2048;
 /// Longest start over a damaged copy, and longest query after it.
@@ -254,7 +253,7 @@ async fn write(launch: &Launch, options: &Options, rng: &mut StdRng) -> Result<V
     }
     write_rows(&sql, half..options.writes, rng).await?;
     if options.parts.enabled {
-        wait_for_deletions(&server).await?;
+        wait_for_deletions(&server, &sql).await?;
     }
     let right = answers(&sql).await?;
     // The last acknowledged bytes belong to this one.
@@ -267,16 +266,20 @@ async fn write(launch: &Launch, options: &Options, rng: &mut StdRng) -> Result<V
 }
 
 /// Nobody reads the inputs of finished merges, so flips in them would show nothing.
-async fn wait_for_deletions(server: &Server) -> Result<()> {
+async fn wait_for_deletions(server: &Server, sql: &Sql) -> Result<()> {
     let count = || std::fs::read_dir(server.data_dir().join(PARTS)).map(Iterator::count);
     let began = Instant::now();
     loop {
-        let before = count()?;
-        tokio::time::sleep(DELETED_WITHIN).await;
-        if count()? == before {
+        let listed =
+            "select sum(parts), sum(pending_merge_bytes) from mz_internal.mz_table_storage";
+        if sql.rows(listed).await?.line() == format!("{}|0", count()?) {
             return Ok(());
         }
-        ensure!(began.elapsed() < READY_WITHIN, "the parts keep changing");
+        ensure!(
+            began.elapsed() < READY_WITHIN,
+            "unused parts are not deleted"
+        );
+        tokio::time::sleep(POLL).await;
     }
 }
 

@@ -9,7 +9,7 @@ use connect::{Ended, TargetError};
 use host::BoxFuture;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
@@ -111,21 +111,32 @@ enum Fault {
     Freeze(oneshot::Sender<()>),
 }
 
+/// Takes the one fault of a runner. With a common queue, a fault that comes just when its runner is
+/// replaced would be taken for the successor's.
+type FaultSlot = Arc<Mutex<Option<oneshot::Sender<Fault>>>>;
+
 /// Causes faults at random steps, until there were enough.
 struct Nemesis {
     rng: Mutex<StdRng>,
     left: AtomicU32,
-    faults: mpsc::UnboundedSender<Fault>,
     database: Weak<Database>,
 }
 
 impl Nemesis {
-    fn hook(self: &Arc<Self>) -> Hook {
-        let nemesis = self.clone();
-        Arc::new(move |step| nemesis.clone().step(step))
+    fn hook(self: &Arc<Self>) -> (Hook, oneshot::Receiver<Fault>) {
+        let (nemesis, (sender, receiver)) = (self.clone(), oneshot::channel());
+        let slot = Arc::new(Mutex::new(Some(sender)));
+        (
+            Arc::new(move |step| nemesis.clone().step(step, slot.clone())),
+            receiver,
+        )
     }
 
-    fn step(self: Arc<Self>, step: Step) -> BoxFuture<'static, Result<(), TargetError>> {
+    fn step(
+        self: Arc<Self>,
+        step: Step,
+        slot: FaultSlot,
+    ) -> BoxFuture<'static, Result<(), TargetError>> {
         if step == Step::Committed {
             self.check_whole_transactions();
         }
@@ -137,6 +148,10 @@ impl Nemesis {
                     .left
                     .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
                     .is_err();
+            let report = |fault| {
+                let sender = slot.lock().expect("no panic").take();
+                sender.is_some_and(|sender| sender.send(fault).is_ok())
+            };
             match chosen {
                 _ if is_over => Ok(()),
                 0 if step != Step::Committed => {
@@ -145,14 +160,12 @@ impl Nemesis {
                 // A frozen claim would be the later one.
                 1 if step != Step::Claim => {
                     let (thaw, thawed) = oneshot::channel();
-                    self.faults.send(Fault::Freeze(thaw)).expect("a receiver");
+                    report(Fault::Freeze(thaw));
                     let _ = thawed.await;
                     Ok(())
                 }
-                _ => {
-                    self.faults.send(Fault::Kill).expect("a receiver");
-                    std::future::pending().await
-                }
+                _ if report(Fault::Kill) => std::future::pending().await,
+                _ => Ok(()),
             }
         })
     }
@@ -195,11 +208,9 @@ async fn random_faults_lose_and_repeat_nothing() {
     write(&client, &mut rng, 50).await;
     let source = source(&server).await;
     let database = crate::database_of(&source);
-    let (faults, mut happened) = mpsc::unbounded_channel();
     let nemesis = Arc::new(Nemesis {
         rng: Mutex::new(StdRng::seed_from_u64(seed.wrapping_add(1))),
         left: AtomicU32::new(30),
-        faults,
         database: Arc::downgrade(&database),
     });
     let mut early = source.clone();
@@ -207,19 +218,23 @@ async fn random_faults_lose_and_repeat_nothing() {
     let start = || {
         let is_early = nemesis.left.load(Ordering::Relaxed) > 15;
         let source = if is_early { &early } else { &source };
-        Runner::start(source, database.access_with(nemesis.hook()), clock())
+        let (hook, fault) = nemesis.hook();
+        (
+            Runner::start(source, database.access_with(hook), clock()),
+            fault,
+        )
     };
     let mut frozen = vec![];
     let replace = async {
-        let mut runner = start();
+        let (mut runner, mut happened) = start();
         while nemesis.left.load(Ordering::Relaxed) > 0 {
             // Most of what a runner does is outside of the database, so it may also end at any
             // other time.
             let milliseconds = nemesis.random(20..600);
-            let fault = timeout(Duration::from_millis(milliseconds), happened.recv()).await;
-            let successor = start();
-            let old = std::mem::replace(&mut runner, successor);
-            if let Ok(Some(Fault::Freeze(thaw))) = fault {
+            let fault = timeout(Duration::from_millis(milliseconds), happened).await;
+            let old = runner;
+            (runner, happened) = start();
+            if let Ok(Ok(Fault::Freeze(thaw))) = fault {
                 frozen.push((old, thaw));
             }
         }
