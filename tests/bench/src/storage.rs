@@ -1,12 +1,14 @@
 //! Tables larger than memory, beside PostgreSQL 15.
 //!
 //! Each section runs once, on one server at a time, so that the disk holds only one's data. Figures
-//! are printed as they come. Neither server is kept from using the system's page cache.
+//! are printed as they come. Both servers use the system's page cache unless a phase says otherwise.
 
 mod amplification;
 mod large;
 mod loads;
+mod manifest;
 mod rows;
+mod spill;
 mod subject;
 
 use std::path::PathBuf;
@@ -52,6 +54,10 @@ enum Section {
     Amplification,
     /// A source's first copy against `pg_dump | psql`.
     Source,
+    /// Queries and upserts that outgrow their memory.
+    Spill,
+    /// A start with as many parts as 10 TB have, whatever `--gigabytes` says.
+    Manifest,
 }
 
 impl Options {
@@ -83,6 +89,8 @@ pub async fn run(options: &Options) -> Result<()> {
             Section::Lineitem => loads::lineitem(options, &mut goals).await,
             Section::Amplification => amplification::run(options, &mut goals).await,
             Section::Source => loads::source(options, &mut goals).await,
+            Section::Spill => spill::run(options).await,
+            Section::Manifest => manifest::run(options, &mut goals).await,
         };
         if let Err(error) = done {
             let goal = goals.holds(&format!("{section:?} without an error"), false);

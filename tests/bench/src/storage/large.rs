@@ -34,6 +34,8 @@ pub async fn run(options: &Options, goals: &mut Goals) -> Result<()> {
         0.7,
         "x",
     );
+    let cold = ours.cold_point.rows_per_second / theirs.cold_point.rows_per_second;
+    at_least(goals, "the same without the page cache", cold, 0.7, "x");
     let range = theirs.range.rows_per_second / ours.range.rows_per_second;
     at_most(goals, "key range, time against PostgreSQL", range, 1.5, "x");
     Ok(())
@@ -88,6 +90,7 @@ async fn clusterd(options: &Options, goals: &mut Goals) -> Result<Measurements> 
 
 struct Measurements {
     point: Phase,
+    cold_point: Phase,
     range: Phase,
     /// Rates of INSERT, as multiples of those with an empty table.
     ascending: f64,
@@ -117,10 +120,13 @@ impl<'a> Workload<'a> {
         self.load().await?;
         let mut sums = Sums::of(rows::keys(rows));
         let point = subject
-            .phase("point SELECT", self.lookups("id", |id| id))
+            .phase("point SELECT", self.lookups("id", "id", |id| id))
             .await?;
         subject
-            .phase("SELECT by the second index", self.lookups("tag", hash))
+            .phase(
+                "SELECT by the second index",
+                self.lookups("tag", "tag", hash),
+            )
             .await?;
         let range = subject
             .phase("ranges of 10,000 keys", self.ranges())
@@ -151,8 +157,16 @@ impl<'a> Workload<'a> {
                 .phase("GROUP BY view up to date", sums.check(sql, VIEW))
                 .await?;
         }
+        subject.empty_page_cache()?;
+        let cold_point = subject
+            .phase(
+                "point SELECT, empty page cache",
+                self.lookups("cold", "id", |id| id),
+            )
+            .await?;
         Ok(Measurements {
             point,
+            cold_point,
             range,
             ascending,
             random,
@@ -195,13 +209,13 @@ impl<'a> Workload<'a> {
         self.steps().map(move |n| 2 * (hash(seed ^ n) % self.rows))
     }
 
-    async fn lookups(&self, column: &str, value: fn(i64) -> i64) -> Result<u64> {
+    async fn lookups(&self, seed: &str, column: &str, value: fn(i64) -> i64) -> Result<u64> {
         let readers = (0..READERS).map(|reader| async move {
             let sql = self.subject.target.connect().await?;
             let query = format!("select id, body from big where {column} = $1");
             let statement = sql.client().prepare(&query).await?;
             let mut done = 0;
-            for id in self.random_keys(&format!("{column} {reader}")) {
+            for id in self.random_keys(&format!("{seed} {reader}")) {
                 let row = sql.client().query_one(&statement, &[&value(id)]).await?;
                 ensure!(row.get::<_, i64>(0) == id, "another row than {id}");
                 done += 1;

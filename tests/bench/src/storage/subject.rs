@@ -1,6 +1,8 @@
 //! The server that is measured, and the table of its phases.
 
+use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -23,7 +25,7 @@ pub struct Subject {
     pub sql: Sql,
     pub target: Target,
     process: Process,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 enum Process {
@@ -47,9 +49,14 @@ pub fn print_header() {
 
 impl Subject {
     pub async fn clusterd(options: &Options) -> Result<Subject> {
+        Subject::clusterd_with(options, &[]).await
+    }
+
+    pub async fn clusterd_with(options: &Options, flags: &[&str]) -> Result<Subject> {
         let dir = tempfile::tempdir()?;
         let server = Launch::new(&options.binary, dir.path().join("data"))
             .args(&["--memory-limit", &options.memory_limit])
+            .args(flags)
             .start()?;
         Subject::connect(server.target(), Process::Clusterd(Box::new(server)), dir).await
     }
@@ -67,7 +74,7 @@ impl Subject {
             sql: target.connect().await?,
             target,
             process,
-            _dir: dir,
+            dir,
         })
     }
 
@@ -111,6 +118,11 @@ impl Subject {
         let sizes =
             std::fs::read_dir(dir)?.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
         Ok(sizes.collect())
+    }
+
+    /// Has the next reads go to the disk, as if the machine had little memory.
+    pub fn empty_page_cache(&self) -> Result<()> {
+        evict(self.dir.path())
     }
 
     /// Waits for the work that writes have left behind.
@@ -169,4 +181,15 @@ impl Subject {
             blocks_per_row,
         })
     }
+}
+
+fn evict(path: &Path) -> Result<()> {
+    if path.is_dir() {
+        return std::fs::read_dir(path)?.try_for_each(|entry| evict(&entry?.path()));
+    }
+    // It may be a socket, or just have been deleted.
+    if let Ok(file) = File::open(path) {
+        rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
+    }
+    Ok(())
 }
