@@ -90,7 +90,9 @@ pub async fn all(mesh: &mut Mesh) -> Result<String> {
                 "one node has {known}, place {place} has {found}"
             );
         }
-        if serving * 2 > mesh.count() {
+        // Nodes without a vote may end as well, so those that serve need not be a majority of all.
+        let alive = (0..mesh.count()).filter(|place| mesh.node_mut(*place).is_alive());
+        if serving * 2 > alive.count() {
             compared.get_or_insert_with(Instant::now);
         }
         if compared.is_none() && spawned.elapsed() > READY_WITHIN {
