@@ -15,7 +15,7 @@ pub enum Space {
     Calls(u64),
     /// Writes fail without a warning.
     Full,
-    /// It reports that nothing is free.
+    /// It reports room for only a few parts.
     Low,
 }
 
@@ -91,7 +91,7 @@ impl Disk for PartDisk {
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
         if *self.space.lock() == Space::Low {
-            return Ok(0);
+            return Ok(258 << 20);
         }
         self.live()?.free_bytes(dir)
     }

@@ -231,7 +231,7 @@ async fn replicate_once(
         holders.retain(|node| status(node) != Some(NodeStatus::Removed));
         let mut others = sources(env, part.id);
         others.retain(|node| !holders.contains(node) && status(node) == Some(NodeStatus::Active));
-        others.sort_by_key(|node| (env.is_silent(*node), state.full_nodes().contains(node)));
+        others.sort_by_key(|node| (env.is_silent(*node), state.full_nodes().contains_key(node)));
         (state.durable_copies(), others)
     };
     let store = PartCall::Store(Arc::clone(part));

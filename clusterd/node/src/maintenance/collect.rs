@@ -123,6 +123,8 @@ async fn delete(env: &Env, present: &BTreeSet<PartId>) -> Result<()> {
     env.read_index().await?;
     let state = env.storage().view();
     let (spare, mut unused) = garbage(env, &state, present);
+    // At once, because the placement may want them again.
+    remove(env, spare).await?;
     for node in state.nodes().values() {
         if unused.is_empty()
             || node.status == NodeStatus::Removed
@@ -148,12 +150,13 @@ async fn delete(env: &Env, present: &BTreeSet<PartId>) -> Result<()> {
             .unwrap_or_default();
         unused.retain(|id| agreed.contains(id));
     }
+    remove(env, unused).await
+}
+
+async fn remove(env: &Env, parts: Vec<PartId>) -> Result<()> {
     let files = Arc::clone(env.files());
     blocking(env, move || {
-        spare
-            .into_iter()
-            .chain(unused)
-            .try_for_each(|id| files.remove(id))
+        parts.into_iter().try_for_each(|id| files.remove(id))
     })
     .await
 }

@@ -10,14 +10,14 @@ use protocol::part_files::PartCall;
 use repr::NodeId;
 use state::command::PartOp;
 
-use super::{Pacer, propose};
+use super::{Pacer, policy, propose};
 use crate::env::Env;
 use crate::env::transfer::{blocking, call, fetch};
 
 /// Each copy is read once in this time, at a moment that follows from its id.
 const SCRUB_EVERY_US: u64 = 14 * 24 * 3_600_000_000;
 /// Copies that are made, or given up, before the state is looked at again.
-const ROUND_PARTS: usize = 16;
+const ROUND_PARTS: usize = 8;
 
 pub(super) async fn run(env: Arc<Env>, gateway: Gateway, mut pacer: Pacer) {
     let clock = Arc::clone(&pacer.host.clock);
@@ -74,11 +74,13 @@ async fn request_repairs(env: &Env) {
 fn lacking(env: &Env) -> Vec<Arc<Part>> {
     let (state, damaged) = (env.storage().view(), env.files().damaged());
     let placement = state.part_placement();
+    let has_room = policy::has_room_for_copies(env);
     let lacking = state.parts().values().filter(|listed| {
         if listed.holders.contains(&env.node()) {
             damaged.contains(&listed.part.id)
         } else {
-            placement.nodes_for(listed).contains(&env.node())
+            (has_room || state.live_holders(listed).count() < state.durable_copies())
+                && placement.nodes_for(listed).contains(&env.node())
         }
     });
     let mut lacking: Vec<_> = lacking.collect();

@@ -194,7 +194,7 @@ fn is_own(env: &Env, state: &State, shard: ShardId) -> bool {
         .filter(|node| node.status == NodeStatus::Active && !env.is_silent(node.id));
     let rank = |node: &repr::NodeId| {
         (
-            state.full_nodes().contains(node),
+            state.full_nodes().contains_key(node),
             xxhash_rust::xxh3::xxh3_64_with_seed(&shard.0.to_le_bytes(), node.0),
         )
     };

@@ -19,16 +19,23 @@ use crate::env::transfer::blocking;
 const RESERVED_PARTS: u64 = 32;
 
 pub(super) async fn update(env: &Env, gateway: Gateway, now: Instant) -> Result<()> {
-    let was_full = env.storage().view().full_nodes().contains(&gateway.node);
-    let reserve = RESERVED_PARTS * env.files().sizes().part_bytes as u64;
-    let is_full = !env
-        .files()
-        .has_room_for(if was_full { 2 * reserve } else { reserve });
+    let was_full = env
+        .storage()
+        .view()
+        .full_nodes()
+        .contains_key(&gateway.node);
+    let is_full = !has_room_for(env, RESERVED_PARTS * if was_full { 2 } else { 1 });
     if is_full != was_full {
         if is_full {
             tracing::warn!("the disk is nearly full; new parts go to other nodes where possible");
         }
-        propose(env, PartOp::SetFull { gateway, is_full }).await?;
+        let since = env
+            .files()
+            .pins()
+            .own()
+            .map(|(next, _)| next)
+            .filter(|_| is_full);
+        propose(env, PartOp::SetFull { gateway, since }).await?;
     }
     if !env.group().is_leader() {
         return Ok(());
@@ -45,6 +52,16 @@ pub(super) async fn update(env: &Env, gateway: Gateway, now: Instant) -> Result<
             .await?;
     }
     Ok(())
+}
+
+/// A full node stands in for missing ones with half of its reserve.
+pub(super) fn has_room_for_copies(env: &Env) -> bool {
+    has_room_for(env, RESERVED_PARTS / 2)
+}
+
+fn has_room_for(env: &Env, parts: u64) -> bool {
+    env.files()
+        .has_room_for(parts * env.files().sizes().part_bytes as u64)
 }
 
 /// A new leader takes over what the last one knew of silent nodes.

@@ -132,6 +132,15 @@ pub fn update_metrics(env: &Env) {
         node.damaged.len() as u64,
     );
     set(
+        "clusterd_part_disk_full",
+        "1 while this node is too short of disk space to take its share of parts.",
+        env.storage()
+            .view()
+            .full_nodes()
+            .contains_key(&env.node())
+            .into(),
+    );
+    set(
         "clusterd_part_cache_bytes",
         "Bytes of blocks in the cache.",
         node.cache_bytes,

@@ -64,8 +64,11 @@ pub enum PartOp {
     },
     /// Proposed by ENV's leader.
     SetPolicy(CopyPolicy),
-    /// The node is short of disk space, or no longer.
-    SetFull { gateway: Gateway, is_full: bool },
+    /// The node is short of disk space since before it wrote this part; `None`: no longer.
+    SetFull {
+        gateway: Gateway,
+        since: Option<PartId>,
+    },
 }
 
 /// Decides, with the members, which nodes should have a part.

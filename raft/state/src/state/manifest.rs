@@ -27,7 +27,7 @@ pub(super) struct ManifestRules {
     pub policy: CopyPolicy,
     /// What the newest process of each node has abandoned.
     writers: BTreeMap<NodeId, Abandoned>,
-    pub full: BTreeSet<NodeId>,
+    pub full: BTreeMap<NodeId, PartId>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -131,8 +131,8 @@ impl State {
         self.active_nodes().count().div_ceil(2).clamp(1, COPIES)
     }
 
-    /// The nodes that are short of disk space.
-    pub fn full_nodes(&self) -> &BTreeSet<NodeId> {
+    /// The nodes that are short of disk space, each with the first part that it has written since.
+    pub fn full_nodes(&self) -> &BTreeMap<NodeId, PartId> {
         &self.manifest.rules.full
     }
 

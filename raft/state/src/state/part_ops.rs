@@ -176,11 +176,11 @@ impl State {
             PartOp::SetPolicy(policy) => Arc::make_mut(&mut self.manifest.rules)
                 .policy
                 .clone_from(policy),
-            PartOp::SetFull { gateway, is_full } => {
+            PartOp::SetFull { gateway, since } => {
                 self.check_running(*gateway)?;
                 let full = &mut Arc::make_mut(&mut self.manifest.rules).full;
-                if *is_full {
-                    full.insert(gateway.node);
+                if let Some(since) = since {
+                    full.insert(gateway.node, *since);
                 } else {
                     full.remove(&gateway.node);
                 }

@@ -60,7 +60,12 @@ impl PartPlacement<'_> {
     pub fn nodes_for(&self, listed: &ListedPart) -> Vec<NodeId> {
         let preferred = self.state.copy_policy().overrides.get(&listed.part.id);
         let lacks_room = |node: &NodeId| {
-            self.state.full_nodes().contains(node) && !listed.holders.contains(node)
+            self.state.full_nodes().get(node).is_some_and(|since| {
+                // It has what it writes itself only until others do.
+                let id = listed.part.id;
+                !listed.holders.contains(node)
+                    || (id.era, id.node) == (since.era, *node) && id >= *since
+            })
         };
         let mut nodes = self.candidates.clone();
         nodes.sort_by_key(|node| {
@@ -109,11 +114,15 @@ impl PartPlacement<'_> {
             });
         }
         let mut with_room = self.candidates.clone();
-        with_room.retain(|node| !self.state.full_nodes().contains(node));
+        with_room.retain(|node| !self.state.full_nodes().contains_key(node));
         let moves = tables
             .values_mut()
             .flat_map(|parts| balance(parts, &with_room));
-        overrides.extend(moves.take(MOVES_MAX.min(OVERRIDES_MAX.saturating_sub(overrides.len()))));
+        for (id, nodes) in moves.take(MOVES_MAX) {
+            if overrides.len() < OVERRIDES_MAX || overrides.contains_key(&id) {
+                overrides.insert(id, nodes);
+            }
+        }
         overrides
     }
 }
