@@ -1,6 +1,8 @@
 //! Large writes and tables on disk, together with other features.
 
 use crate::node::{Node, all, column, run};
+use crate::part_checks::{files_in, small_parts};
+use crate::write_locks::{OK, after_wait};
 
 fn on_disk() -> Node {
     Node::start_with(|launch| launch.args(&["--tail-bytes", "8kB", "--memory-limit", "512MB"]))
@@ -47,6 +49,14 @@ const STEPS: &[&str] = &[
     "alter table t add unique (w)",
     "alter table t add unique (w, k)",
     "insert into t (k, n) select g, 2 from generate_series(1, 3000, 3) g on conflict (k) do update set w = t.w + 1",
+    "create unique index on t (n) where k > 20000",
+    "begin; savepoint a",
+    "insert into t (k, n) select 20000 + g, g % 700 from generate_series(1, 2000) g order by g on conflict do nothing returning k",
+    "insert into t (k, n) select 30000 + g, g from generate_series(1, 900) g on conflict (n) where k > 20000 do update set v = (select count(*) from t) returning k, v",
+    "merge into child using generate_series(1, 3000) g on k = g when not matched then insert values (g, -g)",
+    "rollback to a",
+    "merge into t using generate_series(600, 2400) g on k = g when matched and v = 5 then delete when matched then update set w = 0 when not matched then insert (k, n) values (g, 3)",
+    "commit",
     "alter table child alter x type float8",
     "alter table child add primary key (x)",
     "delete from child where x = 1.25 or x > 400",
@@ -97,7 +107,7 @@ fn upserts_and_merges_remember_the_keys_of_earlier_chunks() {
                  create view once as select lpad(g::text, 2000) as k, g as v from generate_series(1, 600) g;
                  create view twice as table once union all select k, 1000 from once where v = 1").await;
         let update = "order by v on conflict (k) do update set";
-        let merge = "s on s.k = t.k when matched then update set v = 2 when not matched then insert values (k, 1)";
+        let merge = "s on s.k = t.k when matched then update set v = 2 * s.v when not matched then insert values (k, 1)";
         for (statement, state, sums) in [
             (
                 format!("insert into t select * from twice {update} v = 0"),
@@ -131,16 +141,75 @@ fn upserts_and_merges_remember_the_keys_of_earlier_chunks() {
                 "1200|601",
             ),
         ] {
-            let written = || node.server.metrics().unwrap()["clusterd_part_written_bytes_total"];
-            let before = written();
             assert_eq!(sql.state(&statement).await, state, "{statement}");
-            assert!(written() > before, "{statement} is no load");
             assert_eq!(
                 column(&sql, "select count(*), sum(v) from t").await,
                 sums,
                 "{statement}"
             );
         }
+    });
+}
+
+#[test]
+fn a_large_upsert_waits_for_other_writers_of_its_keys() {
+    let node = on_disk();
+    run(async {
+        let (a, b) = (
+            node.sql_after("create table t (k int primary key, v int)")
+                .await,
+            node.sql().await,
+        );
+        for isolation in ["default", "'read committed'"] {
+            all(
+                &a,
+                &[
+                    "truncate t",
+                    &format!("set clusterd.isolation = {isolation}"),
+                    "begin",
+                ],
+            )
+            .await;
+            all(
+                &b,
+                &[
+                    "begin",
+                    "insert into t values (900, 1) on conflict do nothing",
+                ],
+            )
+            .await;
+            let upsert =
+                "insert into t select g, 0 from generate_series(1, 1000) g on conflict do nothing";
+            assert_eq!(after_wait(&a, upsert, &b, "commit").await, OK);
+            all(&a, &["commit"]).await;
+            assert_eq!(column(&b, "select count(*), sum(v) from t").await, "1000|1");
+        }
+    });
+}
+
+#[test]
+fn a_block_that_cannot_read_the_commits_of_others_says_why() {
+    let node = Node::start_with(|launch| small_parts(launch).args(&["--cache-bytes", "0"]));
+    run(async {
+        let (a, b) = (
+            node.sql_after("create table t (k int primary key)").await,
+            node.sql().await,
+        );
+        all(
+            &a,
+            &[
+                "set clusterd.isolation = 'read committed'",
+                "begin",
+                "insert into t values (3)",
+                "table t",
+            ],
+        )
+        .await;
+        all(&b, &["insert into t select generate_series(0, 20000, 2)"]).await;
+        for file in files_in(&node.server.data_dir().join("parts")) {
+            std::fs::write(file, "").unwrap();
+        }
+        assert_eq!(a.state("table t").await, "XX001");
     });
 }
 

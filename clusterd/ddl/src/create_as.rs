@@ -51,7 +51,7 @@ pub(crate) async fn create_table_as(
         Some(WrittenRows::Few(rows)) => rows,
         Some(WrittenRows::Many(mut rows)) => {
             let (mut writer, mut count) = (load::begin(session, point, shard, false)?, 0);
-            while let Some(chunk) = load::next_chunk(&mut rows)? {
+            while let Some(chunk) = load::next_chunk(&mut rows, load::CHUNK_BYTES)? {
                 count += chunk.len();
                 load::push(session, point, item, &mut writer, &chunk)?;
             }

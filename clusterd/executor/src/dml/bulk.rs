@@ -20,7 +20,6 @@ use crate::dml::returning_rows;
 use crate::query::written::{WrittenRows, read_written};
 use crate::query::{self, bind_reads, prepared_block, show_rows};
 use crate::transaction::commit::{CHUNK_BYTES, send_transaction};
-use crate::transaction::load;
 use crate::transaction::places::Places;
 use crate::transaction::scratch::{self, check_level};
 use crate::transaction::write_locks::lock_table;
@@ -85,7 +84,7 @@ pub(super) async fn changes(
     let bytes_max = item
         .shard()
         .filter(|_| is_row_by_row)
-        .and_then(|shard| load::threshold(session, point, shard));
+        .and_then(|shard| super::load::threshold(session, dml, point, shard));
     Ok(
         match read_written(session, &dml.exec, &dml.order_by, params, point, bytes_max).await? {
             WrittenRows::Few(rows) => Changes::Few(rows),

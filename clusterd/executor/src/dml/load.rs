@@ -8,7 +8,7 @@ use repr::error::Result;
 use repr::{Row, ShardId, SqlError};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
-use session::statement::compiled::{CompiledDml, DmlKind};
+use session::statement::compiled::{CompiledDml, DmlKind, UpdatedRows};
 use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
@@ -17,6 +17,37 @@ use super::{changes_of, output, returning_rows};
 use crate::query::written::RowStream;
 use crate::transaction::load;
 use crate::transaction::write_locks::{WriteKind, claim};
+
+/// Even if these only insert, they rely on the absence of more keys than can be locked.
+fn locks_table(dml: &CompiledDml) -> bool {
+    dml.conflict.is_some() || dml.kind == DmlKind::Merge
+}
+
+/// The size from which on the statement's rows are a load.
+pub(super) fn threshold(
+    session: &Session,
+    dml: &CompiledDml,
+    point: &ReadPoint,
+    shard: ShardId,
+) -> Option<usize> {
+    let bytes = load::threshold(session, point, shard)?;
+    Some(if locks_table(dml) {
+        session.adapter.env.files().config().tail_bytes
+    } else {
+        bytes
+    })
+}
+
+fn chunk_bytes(session: &Session, dml: &CompiledDml) -> usize {
+    let tail_bytes = session.adapter.env.files().config().tail_bytes;
+    match dml.conflict.as_ref().and_then(|on| on.update.as_ref()) {
+        // Its subqueries run again for each chunk.
+        Some(UpdatedRows::Query(_)) => load::CHUNK_BYTES
+            .max(tail_bytes / 2)
+            .min(session.memory.bytes_max() / 8),
+        Some(UpdatedRows::Block(_)) | None => load::CHUNK_BYTES.min(tail_bytes),
+    }
+}
 
 pub(super) async fn write_stream(
     session: &mut Session,
@@ -36,11 +67,10 @@ pub(super) async fn write_stream(
     let store = session.adapter.env.files().store();
     let (mut returned, mut numbers, mut count) = (RunWriter::new(&store), 0u64.., 0);
     let mut touched = Some(SpillingCounts::new(&store));
-    if dml.conflict.is_some() || dml.kind == DmlKind::Merge {
-        // Even if it only inserts, it relies on the absence of more keys than can be locked.
+    if locks_table(dml) {
         claim(session, point, item, &[], WriteKind::Replace);
     }
-    while let Some(chunk) = load::next_chunk(&mut rows)? {
+    while let Some(chunk) = load::next_chunk(&mut rows, chunk_bytes(session, dml))? {
         let mut changed = changes_of(session, dml, item, chunk, params, point, touched).await?;
         touched = changed.touched.take();
         count += changed.count;

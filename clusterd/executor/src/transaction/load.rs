@@ -279,10 +279,13 @@ pub(super) fn take_loads(session: &mut Session) -> Result<Vec<Check>> {
 }
 
 /// The next chunk of rows; `None` at their end.
-pub fn next_chunk(rows: &mut dyn Iterator<Item = Result<Row>>) -> Result<Option<Vec<(Row, Diff)>>> {
+pub fn next_chunk(
+    rows: &mut dyn Iterator<Item = Result<Row>>,
+    bytes_max: usize,
+) -> Result<Option<Vec<(Row, Diff)>>> {
     block_in_place(|| {
         let (mut chunk, mut bytes) = (vec![], 0);
-        while bytes < CHUNK_BYTES
+        while bytes <= bytes_max
             && let Some(row) = rows.next().transpose()?
         {
             bytes += row.byte_len() + ROW_BYTES;
