@@ -23,24 +23,32 @@ set_up() { # host
     auctions=$(sql "$1" <(echo "select count(*) from auctions"))
   done
 }
-pack() { # directory
+stop() {
   jobs -p | xargs -r kill -9
   wait || true
+}
+pack() { # directory
+  stop
   tar -S --owner=0 --group=0 --mtime=2026-01-01 --sort=name -C "$scratch" -cf - "$1" | zstd -q -19 -f -o "$version/$1.tar.zst"
 }
-start one 1
+# From feature level 2 on, this puts most tables into parts.
+CLUSTERD_TAIL_BYTES=4kB start one 1
 ready 1
 set_up 127.0.47.1
 sql 127.0.47.1 <(cat queries.sql "$version/queries.sql") >"$version/answers"
 mkdir "$scratch/backup"
 "$binary" backup --sql-addr 127.0.47.1:6875 --out "$scratch/backup/file"
+# These rows have to go through the log.
+stop
+start one 1
+ready 1
 sql 127.0.47.1 snapshot.sql
 until ls "$scratch"/one/node1/snapshots/env/*.snap >/dev/null 2>&1; do sleep 0.2; done
 sql 127.0.47.1 <(echo "insert into sales.nothing values (7)")
 pack one
 pack backup
 token=$("$binary" token new | head -n 1)
-for node in 1 2 3; do start three "$node" --join 127.0.47.1:2100,127.0.47.2:2100,127.0.47.3:2100 --bootstrap-expect 3 --join-token "$token"; done
+for node in 1 2 3; do CLUSTERD_TAIL_BYTES=4kB start three "$node" --join 127.0.47.1:2100,127.0.47.2:2100,127.0.47.3:2100 --bootstrap-expect 3 --join-token "$token"; done
 for node in 1 2 3; do ready "$node"; done
 set_up 127.0.47.2
 pack three

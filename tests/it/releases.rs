@@ -35,6 +35,15 @@ const V0_2_0: Release = Release {
     answers: include_str!("../data/0.2.0/answers"),
 };
 
+/// Its tables are in parts.
+const V0_3_0: Release = Release {
+    version: "0.3.0",
+    level: 2,
+    queries: include_str!("../data/0.3.0/queries.sql"),
+    answers: include_str!("../data/0.3.0/answers"),
+};
+
+/// Those of earlier feature levels.
 pub const RELEASES: [Release; 2] = [
     Release {
         version: "0.1.0",
@@ -119,7 +128,7 @@ async fn session(server: &Server) -> Sql {
 #[ignore = "slow"]
 fn the_data_of_a_single_node_open_whole() {
     run(async {
-        for release in RELEASES {
+        for release in RELEASES.into_iter().chain([V0_3_0]) {
             let dir = release.unpack("one");
             let launch = Launch::new(binary(), dir.path().join("one/node1"));
             let mut server = launch.start().expect("ready");
@@ -148,7 +157,7 @@ fn the_data_of_a_single_node_open_whole() {
 fn the_data_of_three_nodes_open_whole() {
     let _addresses = take_addresses();
     run(async {
-        for release in RELEASES {
+        for release in RELEASES.into_iter().chain([V0_3_0]) {
             let dir = release.unpack("three");
             let start = |number| one_of_three(dir.path(), number).spawn().expect("a process");
             let mut servers = [1, 2, 3].map(start);
@@ -191,21 +200,23 @@ fn a_directory_stays_open_to_release_0_2_0_until_the_level_rises() {
 }
 
 #[test]
-fn a_backup_of_release_0_2_0_comes_back_with_its_rules() {
+fn backups_of_releases_come_back_with_their_rules() {
     run(async {
-        let dir = V0_2_0.unpack("backup");
-        let path = |name: &str| dir.path().join(name).display().to_string();
-        let (file, data_dir) = (path("backup/file"), path("restored"));
-        printed(&[
-            "restore",
-            &file,
-            "--data-dir",
-            &data_dir,
-            "--without-secrets",
-        ]);
-        let server = Launch::new(binary(), &data_dir).start().expect("ready");
-        V0_2_0.compare(&server).await;
-        rules_hold(&session(&server).await).await;
+        for release in [V0_2_0, V0_3_0] {
+            let dir = release.unpack("backup");
+            let path = |name: &str| dir.path().join(name).display().to_string();
+            let (file, data_dir) = (path("backup/file"), path("restored"));
+            printed(&[
+                "restore",
+                &file,
+                "--data-dir",
+                &data_dir,
+                "--without-secrets",
+            ]);
+            let server = Launch::new(binary(), &data_dir).start().expect("ready");
+            release.compare(&server).await;
+            rules_hold(&session(&server).await).await;
+        }
     });
 }
 
