@@ -1,6 +1,9 @@
 //! A repository of backups in S3.
 
+use std::io::{Read, copy};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
+use std::thread::spawn;
 
 use harness::Launch;
 use harness::s3::{ACCESS_KEY, S3, SECRET_KEY};
@@ -9,16 +12,35 @@ use crate::command::failure;
 use crate::node::{Node, all, binary, run};
 use crate::part_checks::{assert_loaded, load, small_parts, text};
 
+/// A proxy that stops forwarding in the middle of a part, and keeps the connection open.
+fn stalling_proxy(server: SocketAddr) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address");
+    spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let mut server = TcpStream::connect(server).expect("S3 listens");
+            let [from, mut to] =
+                [&client, &server].map(|stream| stream.try_clone().expect("a descriptor"));
+            spawn(move || copy(&mut from.take(30_000), &mut to));
+            spawn(move || {
+                copy(&mut server, &mut client)
+                    .and_then(|_| client.shutdown(std::net::Shutdown::Both))
+            });
+        }
+    });
+    address
+}
+
 #[test]
 fn backups_go_to_s3_and_come_back() {
     const URL: &str = "s3://data/nightly";
     run(async {
         let (s3, node) = (S3::start(), Node::start_with(small_parts));
-        let clusterd = |args: &[&str]| {
+        let through = |endpoint: SocketAddr, args: &[&str]| {
             Command::new(binary())
                 .args(args)
                 .env_clear()
-                .env("AWS_ENDPOINT_URL", format!("http://{}", s3.address))
+                .env("AWS_ENDPOINT_URL", format!("http://{endpoint}"))
                 .envs([
                     ("AWS_ACCESS_KEY_ID", ACCESS_KEY),
                     ("AWS_SECRET_ACCESS_KEY", SECRET_KEY),
@@ -26,6 +48,7 @@ fn backups_go_to_s3_and_come_back() {
                 .output()
                 .expect("the binary runs")
         };
+        let clusterd = |args: &[&str]| through(s3.address, args);
         let prints = |args: &[&str], words| {
             let output = clusterd(args);
             let said = String::from_utf8_lossy(&output.stdout);
@@ -38,6 +61,9 @@ fn backups_go_to_s3_and_come_back() {
         let backup = ["backup", "--sql-addr", &addr, "--to", URL, "--keep", "1"];
         load(&sql, "t").await;
         load(&sql, "u").await;
+        let impatient = [&backup[..], &["--s3-timeout", "2s"]].concat();
+        let error = failure(&through(stalling_proxy(s3.address), &impatient));
+        assert!(error.contains("S3 did not answer within 2s"), "{error}");
         prints(&backup, "2 of 2 parts");
         all(&sql, &["drop table u"]).await;
         prints(&backup, "0 of 1 parts");

@@ -17,6 +17,7 @@ use tokio_postgres::Client;
 
 use crate::command::back_up;
 use crate::node::{Node, all, binary, column, refusal, run};
+use crate::part_checks::small_parts;
 use crate::source_checks::{refused, status};
 use crate::wait::{soon, until};
 
@@ -60,6 +61,25 @@ const SHOP: &str = "create table customers (id int primary key, name text);
   insert into orders select g, g % 20 + 1, g, repeat('x', g % 30) from generate_series(1, 3000) g;
   create publication shop for all tables";
 const SUMS: &str = "select count(*) || ' ' || sum(total) || ' ' || sum(length(note)) from orders";
+
+#[test]
+fn a_large_first_copy_is_a_load_that_later_changes_apply_to() {
+    run(async {
+        let (server, mut node) = (Postgres::start(""), Node::start_with(small_parts));
+        let upstream = server.client().await;
+        change(&upstream, SHOP).await;
+        let sql = node.sql_after(&connection("pg", &server)).await;
+        all(&sql, &["create source shop from postgres connection pg (publication 'shop') for tables (orders)"]).await;
+        soon(&sql, &status("status", "shop"), "running").await;
+        assert_ne!(
+            column(&sql, "select count(*) from mz_internal.mz_parts").await,
+            "0"
+        );
+        node.crash();
+        change(&upstream, "update orders set id = -id, total = 0 where id % 2 = 0; delete from orders where id = 7").await;
+        soon_equal(&node.sql().await, &upstream, SUMS).await;
+    });
+}
 
 #[test]
 fn tables_follow_those_of_a_publication() {
