@@ -3,20 +3,20 @@
 //! It is a private LSM tree: a buffer, and runs that are merged by size. A key's count is the sum of
 //! its entries in all of them. Its parts are in no table, so they are deleted when it is dropped.
 
-use std::collections::BTreeMap;
-use std::mem::take;
 use std::sync::Arc;
 
+use hashbrown::HashMap;
 use repr::Diff;
 
+use crate::block::prefix;
 use crate::{Compaction, Group, Result, Run, RunWriter, Store, find, runs_to_merge};
 
 /// Memory of an entry of the buffer, besides the bytes of its key.
-const ENTRY_BYTES: usize = 64;
+const ENTRY_BYTES: usize = 96;
 
 pub struct SpillingCounts {
     store: Arc<dyn Store>,
-    buffer: BTreeMap<Box<[u8]>, Diff>,
+    buffer: HashMap<Box<[u8]>, Diff>,
     buffer_bytes: usize,
     runs: Vec<Run>,
 }
@@ -25,7 +25,7 @@ impl SpillingCounts {
     pub fn new(store: &Arc<dyn Store>) -> SpillingCounts {
         SpillingCounts {
             store: Arc::clone(store),
-            buffer: BTreeMap::new(),
+            buffer: HashMap::new(),
             buffer_bytes: 0,
             runs: vec![],
         }
@@ -52,7 +52,13 @@ impl SpillingCounts {
 
     fn spill(&mut self) -> Result<()> {
         let mut writer = RunWriter::new(&self.store);
-        for (key, diff) in take(&mut self.buffer) {
+        let mut entries = Vec::from_iter(
+            self.buffer
+                .drain()
+                .map(|(key, diff)| (prefix(&key), key, diff)),
+        );
+        entries.sort_unstable();
+        for (_, key, diff) in entries {
             writer.push(Group {
                 key: &key,
                 value: &[],

@@ -237,7 +237,10 @@ impl Line {
         self.text.clear();
         self.values.clear();
         let line = data.strip_suffix(b"\n").unwrap_or(data);
-        for value in line.split(|byte| *byte == b'\t') {
+        let mut next = 0;
+        for end in memchr::memchr_iter(b'\t', line).chain([line.len()]) {
+            let value = &line[next..end];
+            next = end + 1;
             let start = self.text.len();
             if value == b"\\N" {
                 self.values.push(None);

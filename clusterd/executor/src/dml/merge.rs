@@ -42,8 +42,11 @@ pub(super) fn merge_rows(
         }
         let hit = match &mut changed.touched {
             Some(hits) => {
-                hits.add(old.as_bytes(), diff)?;
-                hits.get(old.as_bytes())?
+                // A collision could only refuse the statement.
+                let key = xxhash_rust::xxh3::xxh3_128(old.as_bytes()).to_le_bytes();
+                let hit = hits.get(&key)? + diff;
+                hits.add(&key, diff)?;
+                hit
             }
             None => *hits
                 .entry(old.clone())
