@@ -128,7 +128,7 @@ async fn run_statements(
 
 fn take_notices(session: &mut Session) -> Vec<Reply> {
     session.messages.take_parameter_changes();
-    let mut notices = session.messages.take_notices();
+    let mut notices = session.messages.take_notices(&session.context.settings);
     if notices.len() > NOTICES_MAX {
         let more = notices.drain(NOTICES_MAX..).len();
         notices.push(Notice::warning(

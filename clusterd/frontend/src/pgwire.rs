@@ -513,7 +513,11 @@ impl Connection {
 
     fn send_notices(&mut self) -> std::io::Result<()> {
         self.writer.encoding = self.session.settings().client_encoding();
-        for notice in self.session.messages.take_notices() {
+        for notice in self
+            .session
+            .messages
+            .take_notices(&self.session.context.settings)
+        {
             self.writer.notice(&notice)?;
         }
         for (name, value) in self.session.messages.take_parameter_changes() {

@@ -1,6 +1,7 @@
 //! What the client is told besides results: notices, and settings that have changed. It is sent
 //! with the next result or error.
 
+use crate::settings::Settings;
 use plan::memory::Charge;
 use repr::Notice;
 
@@ -42,8 +43,15 @@ impl Messages {
         self.notices.truncate(keep);
     }
 
-    pub fn take_notices(&mut self) -> Vec<Notice> {
+    /// Those that `client_min_messages` lets through, which INFO always is.
+    pub fn take_notices(&mut self, settings: &Settings) -> Vec<Notice> {
         self.memory = vec![];
+        self.notices.retain(|notice| {
+            !matches!(
+                (notice.severity, settings.known("client_min_messages")),
+                ("NOTICE", "warning" | "error") | ("WARNING", "error")
+            )
+        });
         std::mem::take(&mut self.notices)
     }
 
@@ -64,5 +72,33 @@ impl Messages {
 
     pub fn take_parameter_changes(&mut self) -> Vec<(&'static str, String)> {
         std::mem::take(&mut self.parameter_changes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_min_messages_hides_lower_levels_except_info() {
+        for (level, sent) in [
+            ("log", "INFO NOTICE WARNING"),
+            ("warning", "INFO WARNING"),
+            ("error", "INFO"),
+        ] {
+            let (mut messages, mut settings) = (Messages::default(), Settings::new("role"));
+            settings.set("client_min_messages", level, false).unwrap();
+            for severity in ["INFO", "NOTICE", "WARNING"] {
+                messages.notice(Notice {
+                    severity,
+                    ..Notice::plain(String::new())
+                });
+            }
+            let taken = messages.take_notices(&settings);
+            assert_eq!(
+                Vec::from_iter(taken.iter().map(|notice| notice.severity)).join(" "),
+                sent
+            );
+        }
     }
 }
