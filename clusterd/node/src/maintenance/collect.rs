@@ -39,7 +39,7 @@ pub(super) async fn run(env: Arc<Env>, gateway: Gateway, first: PartId, mut pace
         let round = async {
             let present = list_files(&env).await?;
             // In this loop, because it never waits for long.
-            if !(present.is_empty() && env.storage().view().parts().is_empty()) {
+            if !present.is_empty() || policy::is_needed(&env.storage().view()) {
                 policy::update(&env, gateway, now).await?;
             }
             abandon(&env, gateway, &mut abandoned).await?;

@@ -7,8 +7,8 @@ use catalog::session::Gateway;
 use host::Instant;
 use parts::{Result, Store};
 use repr::NodeId;
-use state::Command;
 use state::command::{CopyPolicy, PartOp};
+use state::{Command, State};
 
 use super::propose;
 use crate::env::Env;
@@ -17,6 +17,11 @@ use crate::env::transfer::blocking;
 /// A node with room for fewer parts is full, and keeps the rest for flushes and merges. It takes
 /// copies again when it has twice as much.
 const RESERVED_PARTS: u64 = 32;
+
+/// A node may get room just because the last parts are gone.
+pub(super) fn is_needed(state: &State) -> bool {
+    !state.parts().is_empty() || !state.full_nodes().is_empty()
+}
 
 pub(super) async fn update(env: &Env, gateway: Gateway, now: Instant) -> Result<()> {
     let was_full = env
