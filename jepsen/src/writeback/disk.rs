@@ -70,6 +70,8 @@ impl Disk {
             "mkfs.ext4",
             &[&sizes[..], &["-E", options, &image]].concat(),
         )?;
+        // mkfs zeroes the journal by punching a hole, and writes there would be refused, too.
+        disk.fill()?;
         disk.mount()?;
         Ok(disk)
     }
