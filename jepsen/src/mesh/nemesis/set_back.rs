@@ -74,7 +74,7 @@ pub async fn all(mesh: &mut Mesh) -> Result<String> {
         mesh.spawn(place)?;
     }
     let spawned = Instant::now();
-    let (mut answers, mut compared) = (0, None);
+    let (mut answers, mut unreadable, mut compared) = (0, 0, None);
     while compared.is_none_or(|since: Instant| since.elapsed() < COMPARE_FOR) {
         let mut content = None;
         let mut serving = 0;
@@ -83,6 +83,10 @@ pub async fn all(mesh: &mut Mesh) -> Result<String> {
                 continue;
             };
             serving += 1;
+            let Answer::Rows(found) = found else {
+                unreadable += 1;
+                continue;
+            };
             answers += 1;
             let known = content.get_or_insert_with(|| found.clone());
             ensure!(
@@ -115,16 +119,29 @@ pub async fn all(mesh: &mut Mesh) -> Result<String> {
         }
     }
     Ok(format!(
-        "set all disks back: {answers} answers, all alike; {kept} nodes had more than the others, and keep it"
+        "set all disks back: {answers} answers, all alike; {unreadable} reads lacked a part; {kept} nodes had more than the others, and keep it"
     ))
 }
 
+enum Answer {
+    Rows(String),
+    /// A part that one copy of a disk lists may be too new for the earlier ones, and merged away in
+    /// the later ones.
+    MissingPart,
+}
+
 /// What a node answers, if it serves.
-async fn ask(mesh: &Mesh, place: usize) -> Option<String> {
+async fn ask(mesh: &Mesh, place: usize) -> Option<Answer> {
     let asked = async {
         let sql = mesh.sql(place).await.ok()?;
-        let answer = sql.rows(CONTENT).await.ok()?;
-        Some(format!("{:?}", answer.rows()))
+        match sql.rows(CONTENT).await {
+            Ok(answer) => Some(Answer::Rows(format!("{:?}", answer.rows()))),
+            Err(error) => {
+                let text = harness::sql::error_text(&error);
+                (text.starts_with("58P01") || text.contains("which stores rows of the table"))
+                    .then_some(Answer::MissingPart)
+            }
+        }
     };
     tokio::time::timeout(super::TRY_WITHIN, asked).await.ok()?
 }
