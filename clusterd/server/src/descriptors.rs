@@ -24,7 +24,7 @@ const HTTP_MAX: usize = 256;
 
 /// Maximum numbers of client connections, and what they leave for parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ConnectionLimits {
+pub(super) struct DescriptorBudget {
     /// Sessions of the SQL port.
     pub sql: usize,
     /// Its connections before there is a session.
@@ -33,19 +33,19 @@ pub(super) struct ConnectionLimits {
     pub open_parts: usize,
 }
 
-impl ConnectionLimits {
+impl DescriptorBudget {
     /// Raises the limit of open files to what this process needs, if the system allows that, and
     /// divides it.
     ///
     /// # Errors
     /// If the limit is too low for a node.
-    pub fn take() -> Result<ConnectionLimits> {
+    pub fn take() -> Result<DescriptorBudget> {
         let limit = raise().context("reading the limit of open files")?;
         ensure!(
             limit >= LEAST,
             "this process may open only {limit} files, and a node needs {LEAST} at least: raise the limit (ulimit -n)"
         );
-        let places = ConnectionLimits::within(usize::try_from(limit).unwrap_or(usize::MAX));
+        let places = DescriptorBudget::within(usize::try_from(limit).unwrap_or(usize::MAX));
         if places.sql < SESSIONS_MAX {
             tracing::warn!(
                 limit,
@@ -56,14 +56,14 @@ impl ConnectionLimits {
         Ok(places)
     }
 
-    fn within(limit: usize) -> ConnectionLimits {
+    fn within(limit: usize) -> DescriptorBudget {
         let reserve = RESERVE.min(limit / 2);
         let left = limit - reserve;
         let http = HTTP_MAX.min(left / 4);
         let pre_auth = PRE_AUTH_MAX.min(left / 8);
         let sql = SESSIONS_MAX.min(left - http - pre_auth);
         let unused = left - http - pre_auth - sql;
-        ConnectionLimits {
+        DescriptorBudget {
             sql,
             pre_auth,
             http,
@@ -96,12 +96,12 @@ mod tests {
     #[test]
     fn clients_leave_enough_for_the_node_itself() {
         let within = |limit| {
-            let ConnectionLimits {
+            let DescriptorBudget {
                 sql,
                 pre_auth,
                 http,
                 open_parts,
-            } = ConnectionLimits::within(limit);
+            } = DescriptorBudget::within(limit);
             ((sql, pre_auth, http), open_parts)
         };
         assert_eq!(within(64), ((20, 4, 8), 10));

@@ -4,7 +4,7 @@
 //! get the error that the node is starting, as from Postgres, and HTTP probes get 503, instead of
 //! waiting in the listen backlog.
 
-use super::descriptors::ConnectionLimits;
+use super::descriptors::DescriptorBudget;
 use super::socket::{self, Socket};
 use frontend::pgwire::{self, Arrival, Via};
 use host::Host;
@@ -36,7 +36,7 @@ pub(super) struct Ports {
     pub sql: TcpListener,
     pub sockets: Vec<Socket>,
     pub http: TcpListener,
-    pub places: ConnectionLimits,
+    pub places: DescriptorBudget,
     /// See [`web::Site::new`].
     pub http_hosts: Vec<String>,
     /// Load balancers that tell the addresses of their clients.

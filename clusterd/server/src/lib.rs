@@ -15,7 +15,7 @@ use anyhow::{Context, Result, anyhow};
 use bootstrap::{DataDir, Invitation, Member, MemberJoinHandler, PrintHook};
 use catalog::session::Gateway;
 use config::Config;
-use descriptors::ConnectionLimits;
+use descriptors::DescriptorBudget;
 use environment::Introduction;
 use front::{Front, Ports};
 use host::Host;
@@ -110,7 +110,7 @@ impl Server {
         let first_password = passwords::read(&config)?;
         let sockets = Socket::open(config.socket_dir.as_deref(), sql.local_addr()?.port()).await?;
         let socket_dir = sockets.first().map(|socket| socket.dir().to_owned());
-        let places = ConnectionLimits::take()?;
+        let places = DescriptorBudget::take()?;
         let ports = Ports {
             sockets,
             sql,

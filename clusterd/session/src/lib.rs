@@ -50,7 +50,7 @@ use monitoring::reports::Reports;
 use monitoring::statements::SessionEntries;
 use numbers::SessionNumbers;
 pub use pgwire::messages::response::TransactionStatus;
-use plan::memory::{Account, Pool};
+use plan::memory::{MemoryAccount, Pool};
 use planner::statement::rights::Authorizer;
 use protocol::write_locks::LockCommand;
 use registry::{CancelHandle, Registration, SessionKey};
@@ -101,7 +101,7 @@ pub struct Session {
     /// What its statements hold.
     pub memory: Arc<Pool>,
     /// What it keeps between statements, in that pool: settings, prepared statements, portals.
-    pub kept: Arc<Account>,
+    pub kept: Arc<MemoryAccount>,
     pub temp_space: Arc<TempSpace>,
 }
 
@@ -212,7 +212,7 @@ impl Session {
         settings.set_notification_hub(Arc::clone(&adapter.notification_hub), key.number);
         settings.node_started_at = adapter.started_at;
         let memory = adapter.memory.part();
-        let kept = Account::new(&memory);
+        let kept = MemoryAccount::new(&memory);
         settings.charge_to(Arc::clone(&kept));
         cancel.attach(Arc::clone(&memory), start.socket);
         let session = catalog::session::Session {

@@ -5,7 +5,7 @@ mod value;
 
 use crate::adapter::notification_hub::NotificationHub;
 use parking_lot::Mutex;
-use plan::memory::{Account, Charge};
+use plan::memory::{Charge, MemoryAccount};
 use planner::session::display_name;
 use repr::error::Result;
 use repr::{Encoding, PgTimestamp, SqlError, SqlState};
@@ -641,7 +641,7 @@ pub struct Settings {
     /// share them.
     asked: Arc<Mutex<Vec<ChargedChange>>>,
     /// Counts the memory of values.
-    account: Option<Arc<Account>>,
+    account: Option<Arc<MemoryAccount>>,
 }
 
 /// A change with the memory that it takes.
@@ -755,7 +755,7 @@ impl Settings {
     }
 
     /// From now on, values count towards the session's memory.
-    pub fn charge_to(&mut self, account: Arc<Account>) {
+    pub fn charge_to(&mut self, account: Arc<MemoryAccount>) {
         self.account = Some(account);
     }
 

@@ -13,7 +13,7 @@ const UNCOUNTED_MAX: usize = 64 * 1024;
 /// What is taken from a pool at a time: less than that is not counted.
 pub(crate) const PIECE: usize = 1 << 20;
 
-/// What an [`Account`] holds without asking its pool: ordinary sessions go on working while a query
+/// What an [`MemoryAccount`] holds without asking its pool: ordinary sessions go on working while a query
 /// has all of it.
 const UNCHARGED_MAX: usize = 8 << 20;
 
@@ -146,18 +146,18 @@ impl Drop for Reservation {
 /// Adds up many small things that a session keeps between statements, and holds their sum in a
 /// pool.
 #[derive(Debug)]
-pub struct Account(Mutex<(usize, Reservation)>);
+pub struct MemoryAccount(Mutex<(usize, Reservation)>);
 
-/// An entry of an [`Account`]: given back when this is dropped.
+/// An entry of a [`MemoryAccount`]: given back when this is dropped.
 #[derive(Debug)]
 pub struct Charge {
-    of: Arc<Account>,
+    of: Arc<MemoryAccount>,
     bytes: usize,
 }
 
-impl Account {
-    pub fn new(pool: &Arc<Pool>) -> Arc<Account> {
-        Arc::new(Account(Mutex::new((0, Reservation::new(pool)))))
+impl MemoryAccount {
+    pub fn new(pool: &Arc<Pool>) -> Arc<MemoryAccount> {
+        Arc::new(MemoryAccount(Mutex::new((0, Reservation::new(pool)))))
     }
 
     /// # Errors

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use repr::Diff;
 
-use crate::block::prefix;
-use crate::{Compaction, Group, Result, Run, RunWriter, Store, find, runs_to_merge};
+use crate::{Compaction, Entry, Result, Run, Sorter, Store, find, runs_to_merge};
 
 /// Memory of an entry of the buffer, besides the bytes of its key.
 const ENTRY_BYTES: usize = 96;
@@ -51,22 +50,18 @@ impl SpillingCounts {
     }
 
     fn spill(&mut self) -> Result<()> {
-        let mut writer = RunWriter::new(&self.store);
-        let mut entries = Vec::from_iter(
-            self.buffer
-                .drain()
-                .map(|(key, diff)| (prefix(&key), key, diff)),
-        );
-        entries.sort_unstable();
-        for (_, key, diff) in entries {
-            writer.push(Group {
+        // It has room for all entries, so their order in the map has no effect on the parts.
+        let mut sorter = Sorter::new(&self.store, usize::MAX);
+        for (key, diff) in self.buffer.drain() {
+            sorter.push(Entry {
                 key: &key,
                 value: &[],
-                updates: &[(0, diff)],
+                time: 0,
+                diff,
             })?;
         }
         self.buffer_bytes = 0;
-        self.runs.push(writer.finish()?);
+        self.runs.push(sorter.finish()?);
         let inputs = runs_to_merge(&self.runs, 0);
         self.runs.retain(|run| !inputs.contains(run));
         let merged = Compaction::new(&self.store, inputs, 0).finish()?;

@@ -53,7 +53,7 @@ pub use manifest::{COPIES, ListedPart};
 use members::Members;
 pub use members::{FIRST_NODE, NODES_MAX, SYSTEM_NODE, TOKENS_MAX};
 pub use part_ops::PARTS_LEVEL;
-pub use part_placement::PartPlacement;
+pub use part_placement::{BalanceInputs, PartPlacement};
 pub use sequences::{ReservedNumbers, SequenceValue};
 use sessions::Sessions;
 pub use snapshot::SnapshotError;

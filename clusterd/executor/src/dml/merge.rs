@@ -8,7 +8,7 @@ use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::CompiledDml;
 use state::shard::Shard;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Adds the changes that the rows of a MERGE stand for: see [`planner::plans::MergePlan`].
@@ -23,7 +23,7 @@ pub(super) fn merge_rows(
 ) -> Result<()> {
     let (state, _) = session.txn.view(point);
     let mut inserted: Vec<Vec<(Row, Diff)>> = vec![vec![]; dml.clauses.len()];
-    let mut hits: HashMap<Row, Diff> = HashMap::new();
+    let mut hits = BTreeMap::new();
     for (row, diff) in rows {
         let mut columns = row.iter();
         let number = match columns.next() {
@@ -40,19 +40,15 @@ pub(super) fn merge_rows(
             inserted[number].push((new, diff));
             continue;
         }
-        let hit = match &mut changed.touched {
-            Some(hits) => {
-                // A collision could only refuse the statement.
-                let key = xxhash_rust::xxh3::xxh3_128(old.as_bytes()).to_le_bytes();
-                let hit = hits.get(&key)? + diff;
-                hits.add(&key, diff)?;
-                hit
-            }
-            None => *hits
-                .entry(old.clone())
-                .and_modify(|hit| *hit += diff)
-                .or_insert(diff),
-        };
+        // A collision could only refuse the statement.
+        let key = xxhash_rust::xxh3::xxh3_128(old.as_bytes()).to_le_bytes();
+        let in_chunk: &mut Diff = hits.entry(key).or_default();
+        *in_chunk += diff;
+        let hit = *in_chunk
+            + changed
+                .touched
+                .as_ref()
+                .map_or(Ok(0), |earlier| earlier.get(&key))?;
         let pending = session.txn.pending.as_ref();
         if hit > 1 && hit > table.table().copies_of(old.as_ref())?
             || pending.is_some_and(|pending| pending.has_changed(table.id(), &old))
@@ -67,6 +63,10 @@ pub(super) fn merge_rows(
             MergeKind::Delete => changed.delete(old, diff),
             MergeKind::Insert | MergeKind::Nothing => return Err(unknown()),
         }
+    }
+    if let Some(earlier) = &mut changed.touched {
+        hits.iter()
+            .try_for_each(|(key, hit)| earlier.add(key, *hit))?;
     }
     for (clause, rows) in dml.clauses.iter().zip(inserted) {
         let catalog = Arc::clone(state.catalog());

@@ -28,7 +28,7 @@ use session::transaction::Transaction;
 use session::transaction::failure::Failure;
 use state::shard::Shard;
 use std::sync::Arc;
-use touched::{Key, Touched, TouchedKeys};
+use touched::{ArbiterKey, KeyState, TouchedKeys};
 
 /// With more rows, the lookups take about a millisecond and block their thread.
 const INLINE_ROWS_MAX: usize = 1000;
@@ -93,7 +93,7 @@ pub(super) async fn resolve_conflicts(
 struct Proposed {
     row: Row,
     /// Its keys, up to the first one that is taken.
-    keys: Vec<Key>,
+    keys: Vec<ArbiterKey>,
     /// The stored row that has the last of these keys.
     stored: Option<Row>,
     /// What DO UPDATE makes of the stored row. `None` if its WHERE refuses that.
@@ -274,7 +274,7 @@ impl Writer<'_> {
                 (Found::New, _) => {
                     if later > 0 {
                         for key in keys {
-                            self.touched.set(key, Touched::Taken);
+                            self.touched.set(key, KeyState::Taken);
                         }
                     }
                     self.changed.insert(row, 1);
@@ -285,8 +285,8 @@ impl Writer<'_> {
                     let Some(new) = new else { continue };
                     let new = self.changed.new_rows.pass(new)?;
                     if later > 0 {
-                        self.touch(&old, Touched::Free);
-                        self.touch(&new, Touched::Taken);
+                        self.touch(&old, KeyState::Free);
+                        self.touch(&new, KeyState::Taken);
                     }
                     self.changed.update(old, new, 1);
                 }
@@ -297,8 +297,8 @@ impl Writer<'_> {
     }
 
     fn find(&self, row: &mut Proposed) -> Found {
-        let touched = |key: &Key| self.touched.get(key);
-        if row.keys.iter().any(|k| touched(k) == Some(Touched::Taken)) {
+        let touched = |key: &ArbiterKey| self.touched.get(key);
+        if row.keys.iter().any(|k| touched(k) == Some(KeyState::Taken)) {
             return Found::Own;
         }
         match (row.stored.take(), row.keys.last()) {
@@ -307,7 +307,7 @@ impl Writer<'_> {
         }
     }
 
-    fn touch(&mut self, row: &Row, how: Touched) {
+    fn touch(&mut self, row: &Row, how: KeyState) {
         touch(
             &mut self.touched,
             &self.conflict.arbiters,
@@ -318,7 +318,7 @@ impl Writer<'_> {
     }
 }
 
-fn touch(touched: &mut TouchedKeys, arbiters: &[u32], table: &Shard, row: &Row, how: Touched) {
+fn touch(touched: &mut TouchedKeys, arbiters: &[u32], table: &Shard, row: &Row, how: KeyState) {
     for space in arbiters {
         if let Some(key) = table.key_spaces()[*space as usize].key(row.as_ref()) {
             touched.set((*space, key), how);
@@ -330,7 +330,7 @@ fn touch(touched: &mut TouchedKeys, arbiters: &[u32], table: &Shard, row: &Row, 
 fn touch_all(touched: &mut TouchedKeys, arbiters: &[u32], table: &Shard, updates: &[(Row, Diff)]) {
     let updates = updates.iter().filter(|(_, diff)| *diff != 0);
     let (gone, new): (Vec<_>, Vec<_>) = updates.partition(|(_, diff)| *diff < 0);
-    for (rows, how) in [(gone, Touched::Free), (new, Touched::Taken)] {
+    for (rows, how) in [(gone, KeyState::Free), (new, KeyState::Taken)] {
         rows.iter()
             .for_each(|(row, _)| touch(touched, arbiters, table, row, how));
     }

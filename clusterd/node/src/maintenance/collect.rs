@@ -26,6 +26,7 @@ const DERIVED_KEPT: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(env: Arc<Env>, gateway: Gateway, first: PartId, mut pacer: Pacer) {
     let (mut abandoned, mut swept) = ((first.number, BTreeSet::new()), pacer.host.clock.now());
+    let mut balanced = None;
     loop {
         let now = pacer.host.clock.now();
         if now.since(swept) >= DERIVED_KEPT {
@@ -40,7 +41,7 @@ pub(super) async fn run(env: Arc<Env>, gateway: Gateway, first: PartId, mut pace
             let present = list_files(&env).await?;
             // In this loop, because it never waits for long.
             if !present.is_empty() || policy::is_needed(&env.storage().view()) {
-                policy::update(&env, gateway, now).await?;
+                policy::update(&env, gateway, now, &mut balanced).await?;
             }
             abandon(&env, gateway, &mut abandoned).await?;
             delete(&env, &present).await.map(|()| false)

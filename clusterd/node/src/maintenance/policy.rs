@@ -8,6 +8,7 @@ use host::Instant;
 use parts::{Result, Store};
 use repr::NodeId;
 use state::command::{CopyPolicy, PartOp};
+use state::state::BalanceInputs;
 use state::{Command, State};
 
 use super::propose;
@@ -23,7 +24,13 @@ pub(super) fn is_needed(state: &State) -> bool {
     !state.parts().is_empty() || !state.full_nodes().is_empty()
 }
 
-pub(super) async fn update(env: &Env, gateway: Gateway, now: Instant) -> Result<()> {
+/// `balanced`: the inputs for which the last call has found nothing to move.
+pub(super) async fn update(
+    env: &Env,
+    gateway: Gateway,
+    now: Instant,
+    balanced: &mut Option<BalanceInputs>,
+) -> Result<()> {
     let was_full = env
         .storage()
         .view()
@@ -47,10 +54,17 @@ pub(super) async fn update(env: &Env, gateway: Gateway, now: Instant) -> Result<
     }
     let state = env.storage().view();
     let old = state.copy_policy().clone();
+    let inputs = Some(state.balance_inputs());
+    let overrides = if inputs == *balanced {
+        old.overrides.clone()
+    } else {
+        blocking(env, move || Ok(state.part_placement().balanced_overrides())).await?
+    };
+    *balanced = inputs.filter(|_| overrides == old.overrides);
     let policy = CopyPolicy {
         absent: absent_nodes(env, &old.absent, now),
         everywhere_bytes: env.files().config().everywhere_bytes,
-        overrides: blocking(env, move || Ok(state.part_placement().balanced_overrides())).await?,
+        overrides,
     };
     if policy != old {
         env.propose_as_leader(&Command::Parts(PartOp::SetPolicy(policy)))

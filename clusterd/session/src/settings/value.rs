@@ -1,6 +1,6 @@
 //! The value of a setting, and the memory that it takes.
 
-use plan::memory::{Account, Charge};
+use plan::memory::{Charge, MemoryAccount};
 use repr::error::Result;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -14,7 +14,11 @@ pub(super) struct Value(Arc<(String, Option<Charge>)>);
 
 impl Value {
     /// A value that a client has given.
-    pub fn charged(name: &str, text: String, account: Option<&Arc<Account>>) -> Result<Value> {
+    pub fn charged(
+        name: &str,
+        text: String,
+        account: Option<&Arc<MemoryAccount>>,
+    ) -> Result<Value> {
         let charge = account.map(|account| account.charge(ENTRY_BYTES + name.len() + text.len()));
         Ok(Value(Arc::new((text, charge.transpose()?))))
     }

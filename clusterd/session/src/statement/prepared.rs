@@ -4,7 +4,7 @@ use crate::secrecy;
 use crate::statement::compiled::Compiled;
 use crate::transaction::Transaction;
 use catalog::Catalog;
-use plan::memory::{Account, Charge, Reservation};
+use plan::memory::{Charge, MemoryAccount, Reservation};
 use planner::Variable;
 use planner::statement::rights::Needs;
 use repr::error::Result;
@@ -212,7 +212,7 @@ impl Statements {
         name: String,
         prepared: Arc<Prepared>,
         made: StatementOrigin,
-        account: &Arc<Account>,
+        account: &Arc<MemoryAccount>,
     ) -> Result<()> {
         let Source {
             text, statement, ..

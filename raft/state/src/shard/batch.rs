@@ -7,7 +7,7 @@ use repr::{Diff, RowRef, Timestamp};
 
 use super::index::KeyIndex;
 use super::keys::{KeyList, KeySpace, hash_key};
-use super::order::Orders;
+use super::order::SortOrderCache;
 use crate::table::SortedTails;
 
 /// Updates (row, time, diff) sorted by row and then time, and consolidated: each (row, time) occurs
@@ -56,7 +56,7 @@ struct Contents {
     deletes: bool,
     /// Indexes for keys that the table is about to get.
     prepared: Mutex<Vec<(KeySpace, LazyIndex)>>,
-    orders: Orders,
+    orders: SortOrderCache,
     /// Rows whose count in this batch is negative at some time, because the batch deletes copies
     /// that are in other batches.
     falls: OnceLock<Box<[u32]>>,
@@ -138,7 +138,7 @@ impl Batch {
             + self.sorted.heap_bytes()
     }
 
-    pub(super) fn orders(&self) -> &Orders {
+    pub(super) fn orders(&self) -> &SortOrderCache {
         &self.contents.orders
     }
 
@@ -531,7 +531,7 @@ impl BatchBuilder {
             deletes: self.diffs.iter().any(|diff| *diff < 0),
             diffs: Values::from_vec(self.diffs),
             prepared: Mutex::default(),
-            orders: Orders::default(),
+            orders: SortOrderCache::default(),
             falls: OnceLock::new(),
         };
         let mut batch = Batch {

@@ -29,7 +29,7 @@ pub type KeepRunning<'a> = &'a dyn Fn() -> bool;
 
 /// The orders of a batch that queries have requested.
 #[derive(Debug, Default)]
-pub(super) struct Orders(Mutex<Vec<Arc<LazyOrder>>>);
+pub(super) struct SortOrderCache(Mutex<Vec<Arc<LazyOrder>>>);
 
 #[derive(Debug)]
 struct LazyOrder {
@@ -50,7 +50,7 @@ struct Order {
     rows: Box<[u32]>,
 }
 
-impl Orders {
+impl SortOrderCache {
     fn get(&self, columns: &[usize]) -> Arc<LazyOrder> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(found) = all.iter().find(|lazy| lazy.columns == columns) {

@@ -355,6 +355,7 @@ impl State {
                 incarnation: u64::MAX,
             });
             self.forget_keys_of(id);
+            Arc::make_mut(&mut self.manifest.rules).full.remove(&id);
         }
         Ok(())
     }

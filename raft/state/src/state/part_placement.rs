@@ -6,10 +6,12 @@
 //! until none is far above the mean. An override lasts as long as its part, so nothing moves back.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use parts::PartId;
 use repr::{NodeId, ShardId};
 
+use super::manifest::ManifestRules;
 use super::{COPIES, ListedPart, State};
 
 /// A node may have this much more of a table than the mean.
@@ -25,7 +27,27 @@ pub struct PartPlacement<'a> {
     state: &'a State,
 }
 
+/// What [`PartPlacement::balanced_overrides`] depends on. It names parts without keeping them alive.
+#[derive(PartialEq)]
+pub struct BalanceInputs {
+    parts_hash: u64,
+    rules: Arc<ManifestRules>,
+    nodes: Vec<NodeId>,
+}
+
 impl State {
+    pub fn balance_inputs(&self) -> BalanceInputs {
+        let hashes = self
+            .parts()
+            .iter()
+            .map(|(id, listed)| id.hash_with(listed.holders.len() as u64));
+        BalanceInputs {
+            parts_hash: hashes.fold(0, u64::wrapping_add),
+            rules: Arc::clone(&self.manifest.rules),
+            nodes: self.active_nodes().collect(),
+        }
+    }
+
     pub fn part_placement(&self) -> PartPlacement<'_> {
         let policy = self.copy_policy();
         let sizes = self.shards().map(|shard| {
@@ -107,7 +129,7 @@ impl PartPlacement<'_> {
             .values()
             .filter(|listed| !self.everywhere.contains(&listed.shard))
         {
-            tables.entry(listed.shard).or_default().push(Assignment {
+            tables.entry(listed.shard).or_default().push(PlacedPart {
                 id: listed.part.id,
                 bytes: listed.part.bytes,
                 nodes: self.nodes_for(listed),
@@ -127,7 +149,7 @@ impl PartPlacement<'_> {
     }
 }
 
-struct Assignment {
+struct PlacedPart {
     id: PartId,
     bytes: u64,
     nodes: Vec<NodeId>,
@@ -136,7 +158,7 @@ struct Assignment {
 /// Moves parts between these nodes, and yields each with its new nodes. A move lowers the sum of
 /// the squares of the loads, so there is a last one.
 fn balance(
-    parts: &mut [Assignment],
+    parts: &mut [PlacedPart],
     nodes: &[NodeId],
 ) -> impl Iterator<Item = (PartId, Vec<NodeId>)> {
     let load = |node| {
@@ -187,7 +209,7 @@ mod tests {
                 let mut nodes = six.clone();
                 nodes.sort_by_key(|node| id.hash_with(node.0));
                 nodes.truncate(COPIES);
-                Assignment {
+                PlacedPart {
                     id,
                     bytes: 1 + id.hash_with(0) % (64 << 20),
                     nodes,

@@ -17,7 +17,7 @@ use repr::{NodeId, SqlError, SqlState};
 use state::command::NodeOp;
 use state::state::{COPIES, ListedPart};
 use state::{NodeStatus, State};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -114,19 +114,20 @@ async fn verify_copies(departure: &Departure<'_>, id: NodeId) -> Result<()> {
         env.storage().view().for_backup(),
         answering(departure, &env.storage().view(), id),
     );
-    let verifier = |listed: &ListedPart| {
-        listed
-            .holders
-            .intersection(&others)
-            .copied()
-            .min_by_key(|node| listed.part.id.hash_with(node.0))
-    };
-    let (state, verifier) = (&state, &verifier);
-    let verify_on = |other: NodeId| async move {
-        for listed in state.parts().values() {
-            if !listed.holders.contains(&id) || verifier(listed) != Some(other) {
-                continue;
-            }
+    let mut by_verifier: BTreeMap<NodeId, Vec<&ListedPart>> = BTreeMap::new();
+    for listed in state
+        .parts()
+        .values()
+        .filter(|listed| listed.holders.contains(&id))
+    {
+        let holders = listed.holders.intersection(&others);
+        if let Some(verifier) = holders.min_by_key(|node| listed.part.id.hash_with(node.0)) {
+            by_verifier.entry(*verifier).or_default().push(listed);
+        }
+    }
+    let state = &state;
+    let verifications = by_verifier.into_iter().map(|(other, parts)| async move {
+        for listed in parts {
             departure.cancel.check()?;
             let store = PartCall::Store(listed.part.clone());
             let stored = transfer::call(env, other, Lane::Bulk, &store).await;
@@ -139,10 +140,8 @@ async fn verify_copies(departure: &Departure<'_>, id: NodeId) -> Result<()> {
             })?;
         }
         departure.cancel.check()
-    };
-    try_join_all(others.iter().copied().map(verify_on))
-        .await
-        .map(drop)
+    });
+    try_join_all(verifications).await.map(drop)
 }
 
 /// What the other nodes have yet to copy from a draining node.

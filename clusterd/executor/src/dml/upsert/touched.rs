@@ -7,10 +7,10 @@ use repr::error::Result;
 use repr::{Diff, Row};
 
 /// A key space of the table, and a key in it.
-pub(super) type Key = (u32, Row);
+pub(super) type ArbiterKey = (u32, Row);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Touched {
+pub(super) enum KeyState {
     /// The row that had the key now has another one.
     Free = 1,
     /// The statement has inserted or updated the row with this key.
@@ -18,9 +18,11 @@ pub(super) enum Touched {
 }
 
 pub(super) struct TouchedKeys {
-    current: HashMap<Key, Touched>,
-    /// Those of the earlier chunks of a load, each with its [`Touched`] as its count.
+    current: HashMap<ArbiterKey, KeyState>,
+    /// Those of the earlier chunks of a load, each with its [`KeyState`] as its count.
     earlier: Option<SpillingCounts>,
+    /// The counts that were read from `earlier`.
+    fetched: HashMap<ArbiterKey, Diff>,
 }
 
 impl TouchedKeys {
@@ -28,6 +30,7 @@ impl TouchedKeys {
         TouchedKeys {
             current: HashMap::new(),
             earlier,
+            fetched: HashMap::new(),
         }
     }
 
@@ -36,10 +39,11 @@ impl TouchedKeys {
     }
 
     /// Must be called for a key before [`TouchedKeys::get`].
-    pub fn fetch(&mut self, key: &Key) -> Result<Option<Touched>> {
+    pub fn fetch(&mut self, key: &ArbiterKey) -> Result<Option<KeyState>> {
         if let Some(earlier) = &self.earlier {
             let count = earlier.get(&encode(key))?;
-            if let Some(how) = [Touched::Free, Touched::Taken]
+            self.fetched.insert(key.clone(), count);
+            if let Some(how) = [KeyState::Free, KeyState::Taken]
                 .into_iter()
                 .find(|how| *how as Diff == count)
             {
@@ -49,11 +53,11 @@ impl TouchedKeys {
         Ok(self.get(key))
     }
 
-    pub fn get(&self, key: &Key) -> Option<Touched> {
+    pub fn get(&self, key: &ArbiterKey) -> Option<KeyState> {
         self.current.get(key).copied()
     }
 
-    pub fn set(&mut self, key: Key, how: Touched) {
+    pub fn set(&mut self, key: ArbiterKey, how: KeyState) {
         self.current.insert(key, how);
     }
 
@@ -64,17 +68,18 @@ impl TouchedKeys {
             let mut keys = Vec::from_iter(
                 self.current
                     .iter()
-                    .map(|(key, how)| (encode(key), *how as Diff)),
+                    .map(|(key, how)| (encode(key), *how as Diff, self.fetched.get(key).copied())),
             );
             keys.sort_unstable();
-            for (key, how) in keys {
-                all.add(&key, how - all.get(&key)?)?;
+            for (key, how, fetched) in keys {
+                let count = fetched.map_or_else(|| all.get(&key), Ok)?;
+                all.add(&key, how - count)?;
             }
         }
         Ok(self.earlier)
     }
 }
 
-fn encode((space, key): &Key) -> Vec<u8> {
+fn encode((space, key): &ArbiterKey) -> Vec<u8> {
     [&space.to_be_bytes(), key.as_bytes()].concat()
 }
