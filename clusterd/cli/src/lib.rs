@@ -28,8 +28,8 @@ mod restore;
 use anyhow::{Context, Result};
 use args::{Cli, CliCommand, ConfigCommand};
 use clap::Parser;
-use config::StartArgs;
-use server::{Banner, Server, log};
+use config::{OnRemoval, StartArgs};
+use server::{Banner, Removed, Server, log};
 use std::io::IsTerminal;
 use std::process::ExitCode;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -98,6 +98,16 @@ fn start(args: StartArgs) -> Result<()> {
     host::log_caught_panics_once(plan::is_guarded);
     #[cfg(target_os = "linux")]
     huge_pages::configure(config.memory_limit_bytes());
+    match run_to_end(serve(config.clone())) {
+        Err(error) if config.on_removal == OnRemoval::Wait && error.is::<Removed>() => {
+            run_to_end(serve_refusal(&config, &error.to_string()))
+        }
+        served => served,
+    }
+}
+
+/// Runs in a runtime of its own, so that all its tasks end with it.
+fn run_to_end(serve: impl Future<Output = Result<()>>) -> Result<()> {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -106,7 +116,7 @@ fn start(args: StartArgs) -> Result<()> {
         .thread_stack_size(host::STACK_BYTES)
         .build()
         .context("starting the runtime")?;
-    let served = runtime.block_on(serve(config));
+    let served = runtime.block_on(serve);
     // Sessions that have not ended by now are aborted.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
     served
@@ -135,6 +145,16 @@ async fn serve(config: config::Config) -> Result<()> {
     }
     server.stop().await;
     removed.map_or(Ok(()), Err)
+}
+
+async fn serve_refusal(config: &config::Config, reason: &str) -> Result<()> {
+    let mut ends = StopSignals::listen()?;
+    eprintln!("clusterd: {reason}");
+    tokio::select! {
+        biased;
+        () = ends.asked() => Ok(()),
+        failed = server::serve_refusal(config, reason) => failed,
+    }
 }
 
 /// Waits for `--drain-seconds`, so that load balancers notice that this node stops, or for a second

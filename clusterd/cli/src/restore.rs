@@ -184,7 +184,12 @@ fn restore(host: Host, args: &RestoreArgs, mut source: Source<'_>) -> Result<()>
         );
     }
     for cluster in state.catalog().clusters.values() {
-        if let Some(processes) = state.catalog().processes.get(&cluster.id) {
+        if state.catalog().pool_size(cluster.id).is_some() {
+            println!(
+                "Cluster \"{}\" waits for an --orchestrator, or until its SIZE is set again without one.",
+                cluster.name
+            );
+        } else if let Some(processes) = state.catalog().processes.get(&cluster.id) {
             println!(
                 "Cluster \"{}\" waits until there are {processes} nodes, or until it has fewer PROCESSES.",
                 cluster.name

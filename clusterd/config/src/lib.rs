@@ -8,13 +8,18 @@
 
 #![forbid(unsafe_code)]
 
+mod size;
+
+pub use size::SizeFlag;
+
 use anyhow::{Context, Result, bail, ensure};
-use clap::Args;
+use catalog::size::ReplicaSize;
+use clap::{Args, ValueEnum};
 use repr::{Level, Network};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::net::ToSocketAddrs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use tls::issue;
 
 /// The default of `--log-filter`. `raft_inner` logs an error when openraft is called while its node
@@ -62,9 +67,37 @@ pub struct StartArgs {
     /// A token printed by `clusterd token new`.
     #[arg(long, env = "CLUSTERD_JOIN_TOKEN", hide_env_values = true)]
     pub join_token: Option<String>,
-    /// A file with the token. Unlike a flag it is not visible to other users of the machine.
+    /// A file with the token. Unlike a flag it is not visible to other users of the machine. A new
+    /// node waits for the file, and tries again when it changes.
     #[arg(long, env = "CLUSTERD_JOIN_TOKEN_FILE")]
     pub join_token_file: Option<PathBuf>,
+    /// What a node does that was removed from its environment, or whose --join-token-file is refused:
+    /// exit, or wait and tell the reason at /readyz, so that it is not restarted in a loop.
+    #[arg(long, env = "CLUSTERD_ON_REMOVAL")]
+    pub on_removal: Option<OnRemoval>,
+    /// What starts the nodes of CLUSTERs that have a SIZE: none, process or kubernetes. Give all core
+    /// nodes the same.
+    #[arg(long, env = "CLUSTERD_ORCHESTRATOR")]
+    pub orchestrator: Option<OrchestratorKind>,
+    /// Where `--orchestrator process` keeps its nodes, the same for all core nodes. By default,
+    /// clusterd-pool beside the data directory.
+    #[arg(long, env = "CLUSTERD_ORCHESTRATOR_DIR")]
+    pub orchestrator_dir: Option<PathBuf>,
+    /// A further label of the objects that `--orchestrator kubernetes` creates: KEY=VALUE. May be repeated.
+    #[arg(long, env = "CLUSTERD_ORCHESTRATOR_LABEL", value_delimiter = ',')]
+    pub orchestrator_label: Option<Vec<String>>,
+    /// A SIZE for CLUSTERs, such as `big:memory=8GB,workers=4,cpu=4,disk=20GB,processes=1`. May be
+    /// repeated, or separated by semicolons. Replaces the default sizes.
+    #[arg(long, env = "CLUSTERD_REPLICA_SIZE", value_delimiter = ';')]
+    pub replica_size: Option<Vec<SizeFlag>>,
+    /// How many pool nodes the replicas of all CLUSTERs may have, at most 100. Those that are being
+    /// replaced come on top.
+    #[arg(long, env = "CLUSTERD_POOL_NODES_MAX")]
+    pub pool_nodes_max: Option<u32>,
+    /// Set by `--orchestrator process` for the nodes that it starts.
+    #[arg(long, env = "CLUSTERD_SERVICE_DIR", hide = true)]
+    #[serde(skip)]
+    pub service_dir: Option<PathBuf>,
     /// Certificate of the SQL and HTTP ports in PEM form, followed by those of intermediate
     /// authorities. Read again when it changes. By default, the node uses one that it has issued
     /// with the environment's authority, which `clusterd ca export` prints.
@@ -156,6 +189,21 @@ pub struct StartArgs {
     pub config: Option<PathBuf>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OrchestratorKind {
+    None,
+    Process,
+    Kubernetes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OnRemoval {
+    Exit,
+    Wait,
+}
+
 /// Parses an address to listen on: `127.0.0.1:6875`, or a name of this host such as
 /// `localhost:6875`.
 fn listen_addr(text: &str) -> Result<SocketAddr, String> {
@@ -195,6 +243,19 @@ pub struct Config {
     /// Not shown, because it is a secret.
     #[serde(skip)]
     pub join_token: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub join_token_file: Option<PathBuf>,
+    pub on_removal: OnRemoval,
+    pub orchestrator: OrchestratorKind,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub orchestrator_dir: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub orchestrator_label: Vec<String>,
+    #[serde(skip_serializing_if = "size::are_default")]
+    pub replica_size: Vec<SizeFlag>,
+    pub pool_nodes_max: u32,
+    #[serde(skip)]
+    pub service_dir: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_cert: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -245,6 +306,8 @@ const MEMORY_LIMIT_BYTES_MIN: u64 = 64 << 20;
 const DRAIN_SECONDS_MAX: u32 = 3600;
 /// Maximum number of founders of an environment; more nodes can join later.
 const FOUNDERS_MAX: u32 = 16;
+/// During a resize there are twice as many, and an environment has at most 256 nodes.
+const POOL_NODES_MAX: u32 = 100;
 /// Maximum number of addresses in --join.
 const JOIN_MAX: usize = 64;
 
@@ -262,12 +325,13 @@ impl StartArgs {
         let data_dir = self.data_dir.or(file.data_dir);
         let data_dir = data_dir.unwrap_or_else(|| PathBuf::from("./clusterd-data"));
         // What the command line says about the token wins as a whole.
-        let token = if self.join_token.is_some() || self.join_token_file.is_some() {
-            (self.join_token, self.join_token_file)
-        } else {
-            (file.join_token, file.join_token_file)
-        };
-        let join_token = join_token(token, &data_dir)?;
+        let (join_token, join_token_file) =
+            if self.join_token.is_some() || self.join_token_file.is_some() {
+                (self.join_token, self.join_token_file)
+            } else {
+                (file.join_token, file.join_token_file)
+            };
+
         let config = Config {
             data_dir,
             sql_addr: self
@@ -287,6 +351,26 @@ impl StartArgs {
             join: self.join.or(file.join).unwrap_or_default(),
             bootstrap_expect: self.bootstrap_expect.or(file.bootstrap_expect),
             join_token,
+            join_token_file,
+            on_removal: self
+                .on_removal
+                .or(file.on_removal)
+                .unwrap_or(OnRemoval::Exit),
+            orchestrator: self
+                .orchestrator
+                .or(file.orchestrator)
+                .unwrap_or(OrchestratorKind::None),
+            orchestrator_dir: self.orchestrator_dir.or(file.orchestrator_dir),
+            orchestrator_label: self
+                .orchestrator_label
+                .or(file.orchestrator_label)
+                .unwrap_or_default(),
+            replica_size: self
+                .replica_size
+                .or(file.replica_size)
+                .unwrap_or_else(size::defaults),
+            pool_nodes_max: self.pool_nodes_max.or(file.pool_nodes_max).unwrap_or(16),
+            service_dir: self.service_dir,
             tls_cert: self.tls_cert.or(file.tls_cert),
             tls_key: self.tls_key.or(file.tls_key),
             tls_client_ca: self.tls_client_ca.or(file.tls_client_ca),
@@ -327,28 +411,15 @@ impl StartArgs {
     }
 }
 
-/// The token itself, or the one in a file. A member of an environment needs none any more, so its
-/// file may be gone.
-fn join_token(
-    (token, file): (Option<String>, Option<PathBuf>),
-    data_dir: &Path,
-) -> Result<Option<String>> {
-    let Some(path) = file else {
-        return Ok(token);
-    };
-    ensure!(
-        token.is_none(),
-        "give either --join-token or --join-token-file"
-    );
-    if !path.exists() && data_dir.join(bootstrap::IDENTITY).exists() {
-        return Ok(None);
-    }
-    let text = std::fs::read_to_string(&path);
-    let text = text.with_context(|| format!("reading --join-token-file {}", path.display()))?;
-    Ok(Some(text.trim().to_owned()))
-}
-
 impl Config {
+    pub fn replica_sizes(&self) -> impl Iterator<Item = &ReplicaSize> {
+        self.replica_size.iter().map(|flag| &flag.0)
+    }
+
+    pub fn has_orchestrator(&self) -> bool {
+        self.orchestrator != OrchestratorKind::None
+    }
+
     /// The address at which other nodes reach this one. `bound` is the address on which its mesh
     /// listens; it contains the actual port if port 0 was requested.
     pub fn advertised(&self, bound: SocketAddr) -> String {
@@ -426,9 +497,16 @@ impl Config {
             self.join.len() <= JOIN_MAX,
             "--join takes {JOIN_MAX} addresses at most"
         );
+        ensure!(
+            self.join_token.is_none() || self.join_token_file.is_none(),
+            "give either --join-token or --join-token-file"
+        );
+        // A member needs no token any more.
+        let reads_token =
+            self.join_token_file.is_some() && !self.data_dir.join(bootstrap::IDENTITY).exists();
         if self.join.is_empty() {
             ensure!(
-                self.bootstrap_expect.is_none() && self.join_token.is_none(),
+                self.bootstrap_expect.is_none() && self.join_token.is_none() && !reads_token,
                 "--bootstrap-expect and --join-token belong to --join, which says where the other nodes are"
             );
             return Ok(());
@@ -465,7 +543,32 @@ impl Config {
         Ok(())
     }
 
+    fn check_orchestrator(&self) -> Result<()> {
+        ensure!(
+            self.pool_nodes_max <= POOL_NODES_MAX,
+            "--pool-nodes-max must be at most {POOL_NODES_MAX}"
+        );
+        for label in &self.orchestrator_label {
+            ensure!(
+                label
+                    .split_once('=')
+                    .is_some_and(|(key, _)| !key.is_empty()),
+                "--orchestrator-label must be KEY=VALUE, not {label:?}"
+            );
+        }
+        let mut names = std::collections::BTreeSet::new();
+        for size in self.replica_sizes() {
+            ensure!(
+                names.insert(&size.name),
+                "--replica-size defines {} twice",
+                size.name
+            );
+        }
+        Ok(())
+    }
+
     fn check(&self) -> Result<()> {
+        self.check_orchestrator()?;
         self.check_mesh()?;
         self.check_tls()?;
         if let Some(dir) = &self.files_dir {
@@ -624,7 +727,7 @@ mod tests {
     fn a_join_token_may_be_in_a_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("token");
-        std::fs::write(&path, "join_x\n").unwrap();
+
         let args = StartArgs {
             join: Some(vec!["a:1".to_owned()]),
             join_token_file: Some(path.clone()),
@@ -632,13 +735,13 @@ mod tests {
             ..Default::default()
         };
         let config = args.clone().resolve().unwrap();
-        assert_eq!(config.join_token.as_deref(), Some("join_x"));
+        assert_eq!(config.join_token_file, Some(path));
         let both = StartArgs {
             join_token: Some("join_y".to_owned()),
             ..args.clone()
         };
         assert!(both.resolve().is_err());
-        std::fs::remove_file(path).unwrap();
+        let args = StartArgs { join: None, ..args };
         assert!(args.clone().resolve().is_err());
         std::fs::write(dir.path().join(bootstrap::IDENTITY), "").unwrap();
         assert_eq!(args.resolve().unwrap().join_token, None);

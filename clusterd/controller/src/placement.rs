@@ -29,7 +29,7 @@ use catalog::Cluster;
 use repr::{ClusterId, NodeId, ReplicaId};
 use state::{Command, Placement, State};
 
-pub use leaving::{Handovers, PATIENCE, ReplicaReport};
+pub use leaving::{Handovers, PATIENCE, ReplicaReport, replace_replica};
 pub use unled::LeaderlessGroups;
 
 use nodes::Nodes;

@@ -1,16 +1,20 @@
 //! CREATE CLUSTER and ALTER CLUSTER. ENV's leader decides which node runs a replica
 //! (`controller::placement`), not this module.
 
+mod settings;
+pub(super) mod wait;
+
 use crate::admin::nodes::find_node;
 use catalog::{Catalog, Cluster, DEFAULT_ROLE, Item, Subject};
 use planner::plans::{AlterClusterPlan, CreateClusterPlan};
 use repr::error::Result;
-use repr::{ClusterId, Level, NodeId, Notice, ReplicaId, SqlError};
+use repr::{ClusterId, Level, NodeId, Notice, ReplicaId, SqlError, SqlState};
 use session::Session;
 use session::adapter::Adapter;
 use session::messages::Messages;
+use settings::{ClusterSettings, ResourceOptions};
+use state::State;
 use state::command::CatalogOp;
-use state::{NodeStatus, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -21,46 +25,44 @@ pub(super) fn create_cluster(
 ) -> Result<Vec<CatalogOp>> {
     let state = session.adapter.env.storage().view();
     check_nodes(&state, &create.placement)?;
-    let id = catalog.next_id;
-    let replicas = u64::from(create.replication_factor.unwrap_or(1));
-    let cluster = Cluster {
-        id: ClusterId(id),
-        name: create.name.clone(),
-        incarnation: 1,
-        workers: create.workers.unwrap_or(session.adapter.config.workers),
-        memory_limit_bytes: create.memory_limit_bytes,
-        replicas: (id + 1..=id + replicas).map(ReplicaId).collect(),
+    let id = ClusterId(catalog.next_id);
+    let old = ClusterSettings::empty(session.adapter.config.workers);
+    let options = ResourceOptions {
+        size: create.size.as_deref().map(Some),
+        processes: create.processes,
+        workers: create.workers,
+        memory_limit_bytes: create.memory_limit_bytes.map(Some),
     };
-    let processes = create.processes.unwrap_or(1);
-    let shape = (cluster.replicas.len(), processes);
+    let new = ClusterSettings {
+        replicas: create.replication_factor.unwrap_or(1) as usize,
+        placement: create.placement.clone(),
+        ..old.with_resources(&options, &session.adapter)?
+    };
+    new.check_pool(&old, &session.adapter, catalog)?;
     note_waiting_replicas(
         &mut session.messages,
-        &cluster.name,
-        shape,
+        &create.name,
+        new.replicas,
+        &new,
         &state,
-        &create.placement,
     );
-    let spread = (processes > 1).then_some(CatalogOp::SetProcesses {
-        cluster: cluster.id,
-        processes,
-    });
-    let allow = (!create.placement.is_empty()).then(|| CatalogOp::AllowNodes {
-        cluster: cluster.id,
-        nodes: create.placement.clone(),
-    });
+    let mut ops = vec![CatalogOp::CreateCluster(Cluster {
+        id,
+        name: create.name.clone(),
+        incarnation: 1,
+        workers: new.workers,
+        memory_limit_bytes: new.memory_limit_bytes,
+        replicas: (id.0 + 1..).take(new.replicas).map(ReplicaId).collect(),
+    })];
+    ops.extend(new.ops_beside_cluster(&old, id));
     // Usually it is the first superuser's, and older nodes know nothing else.
     let owner = catalog.role_by_name(session.context.role());
     let owner = owner.filter(|o| o.id != DEFAULT_ROLE && catalog.level >= Level(1));
-    let give = owner.map(|owner| CatalogOp::SetOwner {
-        on: Subject::Cluster(cluster.id),
+    ops.extend(owner.map(|owner| CatalogOp::SetOwner {
+        on: Subject::Cluster(id),
         owner: owner.id,
-    });
-    let create = CatalogOp::CreateCluster(cluster);
-    Ok(std::iter::once(create)
-        .chain(spread)
-        .chain(allow)
-        .chain(give)
-        .collect())
+    }));
+    Ok(ops)
 }
 
 pub(super) fn alter_cluster(
@@ -69,95 +71,74 @@ pub(super) fn alter_cluster(
     alter: &AlterClusterPlan,
     catalog: &Catalog,
 ) -> Result<Vec<CatalogOp>> {
-    let AlterClusterPlan {
-        id,
-        processes,
-        workers,
-        memory_limit_bytes,
-        replication_factor,
-        placement,
-    } = alter;
-    let known = cluster(catalog, *id)?;
+    let known = cluster(catalog, alter.id)?;
     let state = adapter.env.storage().view();
-    if let Some(nodes) = placement {
+    if let Some(nodes) = &alter.placement {
         check_nodes(&state, nodes)?;
     }
-    let named = placement.as_ref().or(catalog.allowed_nodes.get(id));
-    let named = named.cloned().unwrap_or_default();
-    let mut altered = Cluster {
-        memory_limit_bytes: memory_limit_bytes.unwrap_or(known.memory_limit_bytes),
-        ..Cluster::clone(known)
-    };
-    let mut next = (catalog.next_id..).map(ReplicaId);
-    if let Some(wanted) = replication_factor {
-        let wanted = *wanted as usize;
-        let replicas = &mut altered.replicas;
-        if wanted < replicas.len() {
-            keep_best(&state, *id, replicas, wanted, &named);
-        } else {
-            let missing = wanted - replicas.len();
-            replicas.extend(next.by_ref().take(missing));
-        }
-    }
-    let is_resized = altered.replicas.len() != known.replicas.len();
-    let is_sized_by_nodes = replication_factor.is_none() && state.is_sized_by_nodes(*id);
-    let processes = processes.unwrap_or(catalog.processes_of(*id));
-    let spread = (processes != catalog.processes_of(*id)).then_some(CatalogOp::SetProcesses {
-        cluster: *id,
-        processes,
-    });
-    if is_resized
-        || spread.is_some()
-        || placement.is_some() && (!is_sized_by_nodes || processes > 1)
-    {
-        let replicas = if is_sized_by_nodes {
-            1
-        } else {
-            altered.replicas.len()
-        };
-        note_waiting_replicas(
-            messages,
-            &altered.name,
-            (replicas, processes),
-            &state,
-            &named,
-        );
-    }
-    altered.workers = workers.unwrap_or(known.workers);
-    if altered.workers != known.workers || spread.is_some() {
-        // The processes and workers of a replica are fixed, so all replicas are replaced. The old
-        // ones serve until the new ones can.
-        let count = altered.replicas.len();
-        altered.replicas = next.take(count).collect();
-    }
+    let old = ClusterSettings::of(catalog, known);
+    let new = old.altered(alter, adapter)?;
+    new.check_pool(&old, adapter, catalog)?;
     // Recorded even if the number stays the same: from now on it is the user's choice, and does
     // not follow the number of nodes.
-    let keep = replication_factor.map(|_| CatalogOp::KeepReplicas(*id));
-    let update = (keep.is_some() || altered != **known).then_some(altered);
-    let update = update.map(CatalogOp::UpdateCluster);
-    let allow = placement.clone().map(|nodes| CatalogOp::AllowNodes {
-        cluster: *id,
-        nodes,
-    });
-    Ok(update
+    let keeps_replicas = alter.replication_factor.is_some() || new.pool_size().is_some();
+    let is_sized_by_nodes = !keeps_replicas && state.is_sized_by_nodes(alter.id);
+    if (new.replicas, new.processes, new.pool_size())
+        != (old.replicas, old.processes, old.pool_size())
+        || alter.placement.is_some() && (!is_sized_by_nodes || new.processes > 1)
+    {
+        let replicas = if is_sized_by_nodes { 1 } else { new.replicas };
+        note_waiting_replicas(messages, &known.name, replicas, &new, &state);
+    }
+    let mut ops = change_ops(&state, catalog, known, &new);
+    ops.extend(keeps_replicas.then_some(CatalogOp::KeepReplicas(alter.id)));
+    Ok(ops)
+}
+
+/// Gives a CLUSTER these settings.
+fn change_ops(
+    state: &State,
+    catalog: &Catalog,
+    known: &Cluster,
+    new: &ClusterSettings,
+) -> Vec<CatalogOp> {
+    let old = ClusterSettings::of(catalog, known);
+    let mut replicas = known.replicas.clone();
+    if (new.workers, new.processes, new.pool_size())
+        != (old.workers, old.processes, old.pool_size())
+    {
+        // These are fixed for a replica, so all are replaced. The old ones serve until the new ones can.
+        replicas.clear();
+    } else if new.replicas < replicas.len() {
+        keep_best(state, known.id, &mut replicas, new.replicas, &new.placement);
+    }
+    let missing = new.replicas - replicas.len();
+    replicas.extend((catalog.next_id..).take(missing).map(ReplicaId));
+    let altered = Cluster {
+        workers: new.workers,
+        memory_limit_bytes: new.memory_limit_bytes,
+        replicas,
+        ..known.clone()
+    };
+    let update =
+        (altered != *known || new.size != old.size).then_some(CatalogOp::UpdateCluster(altered));
+    update
         .into_iter()
-        .chain(spread)
-        .chain(keep)
-        .chain(allow)
-        .collect())
+        .chain(new.ops_beside_cluster(&old, known.id))
+        .collect()
 }
 
 /// Sends a notice if a CLUSTER gets more processes than there are nodes to run them.
 fn note_waiting_replicas(
     messages: &mut Messages,
     name: &str,
-    (wanted, processes): (usize, u32),
+    wanted: usize,
+    settings: &ClusterSettings,
     state: &State,
-    placement: &BTreeSet<NodeId>,
 ) {
+    let (placement, processes) = (&settings.placement, settings.processes as usize);
     let nodes = active_nodes(state, placement);
-    let processes = processes as usize;
-    if wanted * processes <= nodes {
+    if settings.pool_size().is_some() || wanted * processes <= nodes {
         return;
     }
     let are = if nodes == 1 { "is" } else { "are" };
@@ -186,6 +167,13 @@ fn note_waiting_replicas(
 }
 
 fn check_nodes(state: &State, placement: &BTreeSet<NodeId>) -> Result<()> {
+    if let Some(node) = placement.iter().find(|node| state.is_pool_node(**node)) {
+        let message = format!(
+            "node {} is a pool node, which runs only its own replica",
+            node.0
+        );
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
     let mut nodes = placement.iter();
     nodes.try_for_each(|node| find_node(state, *node).map(drop))
 }
@@ -218,9 +206,9 @@ fn keep_best(
 /// Number of nodes that accept replicas of a CLUSTER with this PLACEMENT. An environment that was
 /// created by an older version does not list its only node until that has restarted.
 fn active_nodes(state: &State, placement: &BTreeSet<NodeId>) -> usize {
-    let nodes = state.nodes().values();
-    let active =
-        nodes.filter(|node| node.status == NodeStatus::Active && allows(placement, node.id));
+    let active = state
+        .active_core_nodes()
+        .filter(|node| allows(placement, *node));
     active.count().max(usize::from(state.nodes().is_empty()))
 }
 

@@ -31,12 +31,14 @@ fn table_bytes(state: &State, index: &Index) -> Option<u64> {
         .map(|shard| shard.bytes())
 }
 
-/// The nodes of its CLUSTER are taken to have as much memory as this one.
+/// Core nodes are taken to have as much memory as this one.
 fn cannot_fit(adapter: &Adapter, state: &State, index: &Index) -> bool {
     let processes = u64::from(state.catalog().processes_of(index.plan.cluster));
-    table_bytes(state, index).is_some_and(|bytes| {
-        bytes / processes > adapter.clusters.memory_limit_bytes() / MEMORY_FACTOR
-    })
+    let size = state.catalog().pool_size(index.plan.cluster);
+    let limit = size.map_or(adapter.clusters.memory_limit_bytes(), |size| {
+        size.node_memory_limit_bytes()
+    });
+    table_bytes(state, index).is_some_and(|bytes| bytes / processes > limit / MEMORY_FACTOR)
 }
 
 /// `item` has a plan. One without shards marks it: see [`optimizer::access::catalog::is_unarranged`].

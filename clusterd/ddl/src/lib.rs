@@ -96,6 +96,9 @@ pub fn run_ddl<'a>(
             DdlPlan::ReplaceMaterializedView(replace) => {
                 Box::pin(replacement::replace(session, replace, point)).await
             }
+            DdlPlan::AlterCluster(alter) if alter.wait.is_some() => {
+                Box::pin(cluster::wait::alter_and_wait(session, alter, point)).await
+            }
             DdlPlan::Ingest(ingest) => {
                 let before = function::StatementStart::of(session, point);
                 let output = Box::pin(ingest::ingest(session, ingest, point)).await?;

@@ -105,6 +105,7 @@ fn node_rows(
         "mz_frontiers" => frontier_rows(&session.adapter, catalog, view, &mut table),
         "mz_node_liveness" => node::liveness(&session.adapter, &view.state, &mut table),
         "mz_groups" => node::groups(&session.adapter, catalog, &mut table),
+        "mz_cluster_replica_sizes" => node::replica_sizes(&session.adapter, &mut table),
         "mz_cluster_leaders" => node::cluster_leaders(&session.adapter, &mut table),
         "mz_replica_statuses" => node::replica_statuses(&session.adapter, &view.state, &mut table),
         "mz_cluster_replica_processes" => node::processes(&session.adapter, catalog, &mut table),

@@ -7,14 +7,19 @@
 //! state, and applies the service with a join token. When the replica has ended and its node is
 //! removed, the leader deletes the service.
 //!
-//! What this is not: it decides nothing (`controller::provision`), and has no implementation.
+//! What this is not: it decides nothing (crate `provisioner`). The implementations are [`process`]
+//! and crate `kubernetes`.
 //!
 //! Caveats: any call may fail after it has taken effect, be repeated, or come from a deposed leader.
 //! So all calls are idempotent, and the ids of services are never reused.
 
 #![forbid(unsafe_code)]
 
-use repr::{ClusterId, ReplicaId};
+pub mod process;
+
+pub use catalog::size::ServiceId;
+
+use repr::ClusterId;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
@@ -44,31 +49,6 @@ pub struct Error {
     /// Such as "list pods".
     pub action: String,
     pub source: Box<dyn std::error::Error + Send + Sync>,
-}
-
-/// One process of one replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ServiceId {
-    pub replica: ReplicaId,
-    pub process: u32,
-}
-
-impl ServiceId {
-    /// The inverse of `Display`.
-    pub fn parse(text: &str) -> Option<ServiceId> {
-        let (replica, process) = text.strip_prefix('r')?.split_once("-p")?;
-        let id = ServiceId {
-            replica: ReplicaId(replica.parse().ok()?),
-            process: process.parse().ok()?,
-        };
-        (id.to_string() == text).then_some(id)
-    }
-}
-
-impl fmt::Display for ServiceId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "r{}-p{}", self.replica.0, self.process)
-    }
 }
 
 /// A join or bootstrap token, as in `--join-token-file`.

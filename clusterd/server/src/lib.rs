@@ -9,10 +9,9 @@
 //!
 //! What this is not: no command line and no handling of stop signals (crate `cli`).
 
-use crate::log::printable;
 use admission::EnvAdmission;
 use anyhow::{Context, Result, anyhow};
-use bootstrap::{DataDir, Invitation, Member, MemberJoinHandler, PrintHook};
+use bootstrap::{DataDir, Member, MemberJoinHandler};
 use catalog::session::Gateway;
 use config::Config;
 use descriptors::DescriptorBudget;
@@ -54,11 +53,15 @@ mod descriptors;
 mod environment;
 mod front;
 pub mod generator;
+mod join;
 pub mod log;
 mod passwords;
+mod provision;
 mod removal;
 pub mod replan;
 mod socket;
+
+pub use removal::Removed;
 
 /// Time for sessions to end after SIGTERM.
 const DRAIN: Duration = Duration::from_secs(5);
@@ -98,6 +101,9 @@ impl Server {
     }
 
     async fn start_parts(config: Config) -> Result<(Server, Banner)> {
+        if let Some(dir) = &config.service_dir {
+            orchestrator::process::attach(dir).context("--service-dir")?;
+        }
         let mut host = Host::real();
         let faults = config
             .fault_injection
@@ -105,29 +111,19 @@ impl Server {
         // Ports come first: a port in use is the most frequent mistake, and should be found before
         // a long recovery.
         let mesh_socket = bind_mesh(&config)?;
-        let (sql, http) = bind_ports(&config).await?;
-        let tls = Arc::new(certificate::open(&config, &host)?);
+        let ports = open_ports(&config, &host, faults.clone()).await?;
+        let (tls, places) = (Arc::clone(&ports.tls), ports.places);
+        let socket_dir = ports.sockets.first().map(|socket| socket.dir().to_owned());
         let first_password = passwords::read(&config)?;
-        let sockets = Socket::open(config.socket_dir.as_deref(), sql.local_addr()?.port()).await?;
-        let socket_dir = sockets.first().map(|socket| socket.dir().to_owned());
-        let places = DescriptorBudget::take()?;
-        let ports = Ports {
-            sockets,
-            sql,
-            http,
-            places,
-            http_hosts: config.http_hosts.clone(),
-            proxies: config.proxy_protocol_from.clone().into(),
-            tls: Arc::clone(&tls),
-            faults: faults.clone(),
-        };
         let serving = Serving::default();
         let tell = serving.clone().log_progress(host.clone());
         drop(host.spawn.spawn("tell-start", Box::pin(tell)));
         let (stop, stopping) = watch::channel(false);
         let front = Front::open(&host, ports, serving.clone(), stopping.clone())?;
         let advertised = config.advertised(mesh_socket.local_addr()?);
-        let mut member = join(&config, &host, &serving, &mesh_socket, &advertised).await?;
+        let mut member = join::join(&config, &host, &serving, &mesh_socket, &advertised).await?;
+        let orchestrator =
+            provision::open_orchestrator(&config, member.data_dir.identity().environment_id())?;
         let transport = start_mesh(&config, &host, &member, mesh_socket)?;
         // Other founders may need this node to join before ENV has a majority.
         let join_handler = MemberJoinHandler::new(&host, &member.data_dir)?;
@@ -274,6 +270,10 @@ impl Server {
         let end_leases = leases::run(Arc::clone(&env), host.clone(), neighbours);
         spawn("leases", Box::pin(end_leases));
         spawn("placement", Box::pin(place));
+        spawn(
+            "provision",
+            Box::pin(provision::run(Arc::clone(&adapter), orchestrator)),
+        );
         adapter.serve(&*transport);
         spawn(
             "monitoring",
@@ -399,31 +399,18 @@ impl Server {
     }
 }
 
-/// Opens the data directory. If it is empty and the configuration says so, forms or joins an
-/// environment with other nodes.
-async fn join(
-    config: &Config,
-    host: &Host,
-    serving: &Serving,
-    socket: &UdpSocket,
-    advertised: &str,
-) -> Result<Member> {
-    serving.waits("opening the data directory");
-    let invitation = Invitation {
-        addresses: config.join.clone(),
-        expect: config.bootstrap_expect,
-        token: config.join_token.clone(),
-        advertise: advertised.to_owned(),
-        held_at: config.hold_level.map(repr::Level),
-    };
-    let serving = serving.clone();
-    let say: PrintHook = Arc::new(move |text: &str| {
-        // It may contain what other nodes have sent.
-        let text = printable(text);
-        host::print::err(format_args!("clusterd: {text}\n"));
-        serving.waits(&text);
-    });
-    Ok(Member::join(host, &config.data_dir, socket, invitation, say).await?)
+/// Keeps only the ports for clients open, to tell why this node does not serve. Never returns `Ok`.
+pub async fn serve_refusal(config: &Config, reason: &str) -> Result<()> {
+    let (host, serving) = (Host::real(), Serving::default());
+    serving.waits(reason);
+    let (_stop, stopping) = watch::channel(false);
+    Front::open(
+        &host,
+        open_ports(config, &host, None).await?,
+        serving,
+        stopping,
+    )?;
+    std::future::pending().await
 }
 
 /// Opens this node's UDP port.
@@ -481,10 +468,19 @@ fn with_detours(
     Arc::new(DetourTransport::new(transport, host.clone(), patience))
 }
 
-async fn bind_ports(config: &Config) -> Result<(TcpListener, TcpListener)> {
+async fn open_ports(config: &Config, host: &Host, faults: Option<FaultInjectors>) -> Result<Ports> {
     let sql = bind("--sql-addr", config.sql_addr).await?;
     let http = bind("--http-addr", config.http_addr).await?;
-    Ok((sql, http))
+    Ok(Ports {
+        tls: Arc::new(certificate::open(config, host)?),
+        sockets: Socket::open(config.socket_dir.as_deref(), sql.local_addr()?.port()).await?,
+        sql,
+        http,
+        places: DescriptorBudget::take()?,
+        http_hosts: config.http_hosts.clone(),
+        proxies: config.proxy_protocol_from.clone().into(),
+        faults,
+    })
 }
 
 async fn bind(flag: &str, addr: SocketAddr) -> Result<TcpListener> {

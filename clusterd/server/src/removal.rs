@@ -1,7 +1,6 @@
 //! Detects that this node was removed, or that its environment was recovered without it. It must
 //! then stop answering from its old state.
 
-use anyhow::anyhow;
 use host::Host;
 use node::env::Env;
 use state::NodeStatus;
@@ -50,16 +49,23 @@ impl Removal {
             why = refusal => why,
             () = own => "according to the environment's log".to_owned(),
         };
-        advice(self.env.node(), &why)
+        Removed {
+            node: self.env.node(),
+            why,
+        }
+        .into()
     }
 }
 
 /// The advice for the user of a removed node.
-pub(super) fn advice(node: repr::NodeId, why: &str) -> anyhow::Error {
-    anyhow!(
-        "node {node} is no longer part of its environment and has stopped serving ({why}). \
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "node {node} is no longer part of its environment and has stopped serving ({why}). \
          Its data directory is useless now: empty it, and let it join as a new node with a new token (clusterd token new --sql-addr, of another node)"
-    )
+)]
+pub struct Removed {
+    node: repr::NodeId,
+    why: String,
 }
 
 /// Whether this node's own state shows that it was removed. While it is still a member of ENV's

@@ -574,6 +574,7 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::KeepReplicas(_)
         | CatalogOp::AllowNodes { .. }
         | CatalogOp::SetProcesses { .. }
+        | CatalogOp::SetSize { .. }
         | CatalogOp::ChangeTable { .. }
         | CatalogOp::UpdateSchema(_)
         | CatalogOp::UpdateDatabase(_)

@@ -318,8 +318,8 @@ impl Adapter {
         }
         let state = self.env.storage().view();
         let Some(node) = state
-            .nodes()
-            .keys()
+            .core_nodes()
+            .map(|node| &node.id)
             .find(|node| registry::slot_of_node(**node) == slot)
         else {
             return;

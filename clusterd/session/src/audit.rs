@@ -440,6 +440,7 @@ impl Names<'_> {
             // Done by the system, for one session, or beside an operation that is recorded.
             CatalogOp::KeepReplicas(_)
             | CatalogOp::SetProcesses { .. }
+            | CatalogOp::SetSize { .. }
             | CatalogOp::WantReplans { .. }
             | CatalogOp::BeginReplan { .. }
             | CatalogOp::EndReplan { .. }

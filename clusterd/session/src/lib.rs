@@ -118,6 +118,17 @@ impl Session {
         let role = login.role(&start.user)?;
         let details = catalog.access.of(role.id);
         let is_client = login.proof != login::Proof::Node;
+        if is_client
+            && adapter
+                .env
+                .storage()
+                .view()
+                .is_pool_node(adapter.env.node())
+        {
+            let error =
+                SqlError::fatal(SqlState::CANNOT_CONNECT_NOW, "a pool node takes no clients");
+            return Err(error.with_hint("Connect to a core node."));
+        }
         if is_client && !start.is_polling {
             login::check_may_enter(&adapter, &start.user, &details)
                 .map_err(|error| login.refusal(error))?;

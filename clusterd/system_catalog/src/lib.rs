@@ -99,7 +99,7 @@ pub fn rows(id: GlobalId, ctx: &BuiltinCtx<'_>) -> Option<Vec<Row>> {
     let mut table = Table::new(relation);
     match (relation.schema, relation.name) {
         (PG_CATALOG, name) if of_session(name) => return None,
-        (MZ_CATALOG, "mz_frontiers") => return None,
+        (MZ_CATALOG, "mz_frontiers" | "mz_cluster_replica_sizes") => return None,
         (MZ_INTERNAL, "mz_comments") => mz_relations::comments(ctx, &mut table),
         (MZ_INTERNAL, name) if !mz_internal::fill(name, ctx, &mut table) => return None,
         (MZ_INTERNAL, _) => {}

@@ -9,8 +9,8 @@ use planner::statement::connector::external::options::system_name;
 use planner::statement::connector::external::{connection_sql, kind_of as external_kind};
 use planner::statement::create_sql;
 use repr::{Datum, PgTimestamp, RowArena};
-use state::Node;
 use state::audit::AuditEvent;
+use state::{Node, NodeStatus};
 
 pub(super) fn fill(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
     match name {
@@ -51,6 +51,13 @@ fn clusters(ctx: &BuiltinCtx<'_>, table: &mut Table) {
         table.add(&[
             ("id", number(cluster.id.0)),
             ("name", Datum::String(&cluster.name)),
+            (
+                "size",
+                ctx.catalog
+                    .sizes
+                    .get(&cluster.id)
+                    .map_or(Datum::Null, |of| Datum::String(&of.size.name)),
+            ),
             (
                 "workers",
                 Datum::Int32(i32::try_from(cluster.workers).unwrap_or(i32::MAX)),
@@ -123,7 +130,14 @@ fn optional_text(text: &str) -> Datum<'_> {
 }
 
 fn nodes(ctx: &BuiltinCtx<'_>, table: &mut Table) {
-    for node in ctx.state.iter().flat_map(|state| state.nodes().values()) {
+    let Some(state) = ctx.state else { return };
+    for node in state.nodes().values() {
+        let is_pool = state.is_pool_node(node.id);
+        // Each resize leaves some behind.
+        if is_pool && node.status == NodeStatus::Removed {
+            continue;
+        }
+        let for_clients = |address| node.client_address(address);
         let Node {
             id,
             mesh_addr,
@@ -137,11 +151,12 @@ fn nodes(ctx: &BuiltinCtx<'_>, table: &mut Table) {
         table.add(&[
             ("id", number(id.0)),
             ("mesh_addr", Datum::String(mesh_addr)),
-            ("sql_addr", Datum::String(sql_addr)),
-            ("http_addr", Datum::String(http_addr)),
+            ("sql_addr", Datum::String(&for_clients(sql_addr))),
+            ("http_addr", Datum::String(&for_clients(http_addr))),
             ("status", Datum::String(status.name())),
             ("incarnation", number(*incarnation)),
             ("version", Datum::String(version)),
+            ("kind", Datum::String(if is_pool { "pool" } else { "core" })),
         ]);
     }
 }

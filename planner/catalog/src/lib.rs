@@ -31,6 +31,7 @@ mod sequence;
 pub mod session;
 pub mod settings;
 pub mod sink;
+pub mod size;
 pub mod source;
 pub mod temporary;
 pub mod topic;
@@ -89,6 +90,9 @@ pub struct Catalog {
     /// The PROCESSES of each CLUSTER that has more than one. A separate part of snapshots.
     #[serde(skip)]
     pub processes: BTreeMap<ClusterId, u32>,
+    /// The SIZE of each CLUSTER that has one. A separate part of snapshots.
+    #[serde(skip)]
+    pub sizes: BTreeMap<ClusterId, size::ClusterSize>,
     /// The feature level in use, which every member supports: see [`Level`]. A separate part of
     /// snapshots.
     #[serde(skip)]

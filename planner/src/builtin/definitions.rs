@@ -475,7 +475,7 @@ pub(super) const INFORMATION_SCHEMA: &str = "
 
 pub(super) const MZ_CATALOG: &str = "
 12201 r mz_clusters
-    id int8, name text, workers int4, memory_limit_bytes int8?, placement _int8?, processes int4
+    id int8, name text, workers int4, memory_limit_bytes int8?, placement _int8?, processes int4, size text?
 12202 r mz_cluster_replicas
     id int8, cluster_id int8, name text, node_id int8?
 12203 r mz_objects
@@ -505,7 +505,9 @@ pub(super) const MZ_CATALOG: &str = "
 12207 r mz_frontiers
     object_id text, cluster_id int8?, read_frontier mz_timestamp?, write_frontier mz_timestamp?
 12208 r mz_nodes
-    id int8, mesh_addr text, sql_addr text, http_addr text, status text, incarnation int8, version text
+    id int8, mesh_addr text, sql_addr text, http_addr text, status text, incarnation int8, version text, kind text
+12220 r mz_cluster_replica_sizes
+    size text, processes int8, workers int8, cpu_nano_cores int8, memory_bytes int8, disk_bytes int8
 12209 r mz_audit_events
     id int8, occurred_at timestamptz?, user name, client_addr text?, event_type text, object_type text, object_name text?, details text?
 12230 r mz_access_tokens

@@ -194,6 +194,8 @@ pub struct CreateIndexPlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateClusterPlan {
     pub name: String,
+    /// Excludes processes, workers and a memory limit.
+    pub size: Option<String>,
     pub processes: Option<u32>,
     pub workers: Option<u32>,
     pub memory_limit_bytes: Option<u64>,
@@ -206,6 +208,8 @@ pub struct CreateClusterPlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterClusterPlan {
     pub id: ClusterId,
+    /// `Some(None)`: RESET (SIZE).
+    pub size: Option<Option<String>>,
     pub processes: Option<u32>,
     pub workers: Option<u32>,
     /// `Some(None)`: from now on there is no limit.
@@ -213,6 +217,14 @@ pub struct AlterClusterPlan {
     pub replication_factor: Option<u32>,
     /// As in [`CreateClusterPlan`].
     pub placement: Option<BTreeSet<NodeId>>,
+    pub wait: Option<WaitUntilReady>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct WaitUntilReady {
+    pub timeout_us: Option<u64>,
+    /// ON TIMEOUT 'ROLLBACK'
+    pub rolls_back: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -107,12 +107,16 @@ fn show_create(
         ObjectKind::Cluster => {
             let cluster = session.cluster(Some(&name.name))?;
             let mut sql = format!("CREATE CLUSTER {} (", quote(&cluster.name));
-            if let Some(processes) = session.catalog.processes.get(&cluster.id) {
-                sql.push_str(&format!("PROCESSES {processes}, "));
-            }
-            sql.push_str(&format!("WORKERS {}", cluster.workers));
-            if let Some(limit) = cluster.memory_limit_bytes {
-                sql.push_str(&format!(", MEMORY LIMIT '{limit}B'"));
+            if let Some(of) = session.catalog.sizes.get(&cluster.id) {
+                sql.push_str(&format!("SIZE '{}'", of.size.name));
+            } else {
+                if let Some(processes) = session.catalog.processes.get(&cluster.id) {
+                    sql.push_str(&format!("PROCESSES {processes}, "));
+                }
+                sql.push_str(&format!("WORKERS {}", cluster.workers));
+                if let Some(limit) = cluster.memory_limit_bytes {
+                    sql.push_str(&format!(", MEMORY LIMIT '{limit}B'"));
+                }
             }
             sql.push_str(&format!(", REPLICATION FACTOR {}", cluster.replicas.len()));
             if let Some(nodes) = session.catalog.allowed_nodes.get(&cluster.id) {
@@ -240,9 +244,12 @@ fn list_objects(session: &SessionView<'_>, show: &ShowObjects) -> Result<List, S
                 .clusters
                 .values()
                 .map(|c| {
-                    let size = match catalog.processes_of(c.id) {
-                        1 => format!("{} workers", c.workers),
-                        processes => format!("{processes} processes of {} workers", c.workers),
+                    let size = match (catalog.sizes.get(&c.id), catalog.processes_of(c.id)) {
+                        (Some(of), _) => of.size.name.clone(),
+                        (None, 1) => format!("{} workers", c.workers),
+                        (None, processes) => {
+                            format!("{processes} processes of {} workers", c.workers)
+                        }
                     };
                     let replicas: Vec<String> = (1..=c.replicas.len())
                         .map(|n| format!("r{n} ({size})"))

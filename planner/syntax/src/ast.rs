@@ -365,8 +365,11 @@ pub enum OptionValue {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClusterChange {
-    /// `SET (option value, ...)`.
-    Set(Vec<WithOption>),
+    /// `SET (option value, ...) [WITH (WAIT UNTIL READY [(option, ...)])]`.
+    Set {
+        options: Vec<WithOption>,
+        wait: Option<Vec<WithOption>>,
+    },
     /// `RESET (option, ...)`.
     Reset(Vec<WithOption>),
 }

@@ -22,6 +22,7 @@ use catalog::replan::NextPlan;
 use catalog::rules::Rule;
 use catalog::session::{Gateway, Session};
 use catalog::settings::{SettingsOf, Values};
+use catalog::size::{ClusterSize, ServiceId};
 use catalog::temporary::OnCommit;
 use catalog::types::UserType;
 use catalog::{Cluster, Database, Item, Role, Schema, SequencePosition, Subject};
@@ -195,6 +196,18 @@ pub enum NodeOp {
     Token { hash: TokenHash, expires_us: u64 },
     /// From feature level 2 on: removes a node, unless it has the only copy of some rows.
     RemoveIfCopied { node: NodeId },
+    /// Replaces the token with which the node of a service joins. Refused if the service has a node, or
+    /// its replica is not in the catalog. From feature level 2 on, like the next.
+    ServiceToken {
+        service: ServiceId,
+        hash: TokenHash,
+        expires_us: u64,
+    },
+    /// Records why the node of a service does not run.
+    ServiceProblem {
+        service: ServiceId,
+        problem: Option<String>,
+    },
 }
 
 /// Identifies one attempt to write. A retry after an unknown outcome uses the same token, so that
@@ -514,6 +527,12 @@ pub enum CatalogOp {
     SetProcesses {
         cluster: ClusterId,
         processes: u32,
+    },
+    /// Sets or removes the SIZE. Its workers and processes are set by other operations, and so are new
+    /// replicas if the old or the new size is pooled.
+    SetSize {
+        cluster: ClusterId,
+        size: Option<ClusterSize>,
     },
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::SocketAddr;
 
 use repr::{NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,19 @@ pub struct Node {
     pub incarnation: u64,
     /// Version of the release that it runs.
     pub version: String,
+}
+
+impl Node {
+    /// Where clients reach one of its ports. If it listens on all addresses, that is the host which it
+    /// advertises to other nodes.
+    pub fn client_address(&self, bound: &str) -> String {
+        match (bound.parse::<SocketAddr>(), self.mesh_addr.rsplit_once(':')) {
+            (Ok(at), Some((host, _))) if at.ip().is_unspecified() => {
+                format!("{host}:{}", at.port())
+            }
+            _ => bound.to_owned(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -86,7 +86,7 @@ impl Place {
         let binary = binary.map_or("clusterd".to_owned(), |path| path.display().to_string());
         let limit = memory_limit(nodes).map(|limit| format!(" --memory-limit {limit}"));
         format!(
-            "{binary} --data-dir {} --sql-addr {} --http-addr {} --mesh-addr {}{}",
+            "{binary} --data-dir {} --sql-addr {} --http-addr {} --mesh-addr {} --orchestrator process{}",
             self.data_dir.display(),
             self.sql,
             self.http,
@@ -265,6 +265,7 @@ fn start(place: &Place, all: &[Place], token: &str) -> Result<Node> {
         .args(["--mesh-addr", &place.mesh.to_string()])
         .args(["--join", &addresses.join(",")])
         .args(["--bootstrap-expect", &all.len().to_string()])
+        .args(["--orchestrator", "process"])
         .env("CLUSTERD_JOIN_TOKEN", token)
         .envs(memory_limit(all.len()).map(|limit| (MEMORY_LIMIT, limit)))
         .stdin(Stdio::null())

@@ -93,7 +93,12 @@ impl Handovers {
             let has_successor = said
                 .is_some_and(|said| placement.replicas.keys().any(|id| said.ready.contains(id)));
             // Processes on running nodes may never connect, for example if their builds differ.
-            if state.catalog().processes_of(*cluster) > 1 && !has_successor {
+            let catalog = state.catalog();
+            // The time in which pool nodes do not come is not the fault of a build either.
+            let lacks_nodes = catalog
+                .services_of(*cluster)
+                .any(|id| !placement.replicas.contains_key(&id.replica));
+            if catalog.processes_of(*cluster) > 1 && !has_successor || lacks_nodes {
                 self.waited.extend(
                     state
                         .leaving(*cluster)
@@ -148,6 +153,9 @@ impl Handovers {
 /// A replica of several processes cannot move, so a lost node counts like a draining one for it, and
 /// a removed node like one that is not allowed. Its successor may use its other nodes.
 pub(super) fn replace(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option<Command> {
+    if nodes.is_pooled(cluster.id) {
+        return None;
+    }
     let placement = state.placements().get(&cluster.id)?;
     let is_spread = nodes.is_spread(cluster.id);
     let some_wait = placement.replicas.len() < cluster.replicas.len();
@@ -170,16 +178,17 @@ pub(super) fn replace(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option
             Availability::Gone => is_spread,
         })
     };
-    let mut replicas = cluster.replicas.clone();
-    let replaced = replicas.iter_mut().find(|replica| goes(replica))?;
-    *replaced = ReplicaId(state.catalog().next_id);
-    Some(update(
-        state,
-        Cluster {
-            replicas,
-            ..cluster.clone()
-        },
-    ))
+    let replaced = cluster.replicas.iter().find(|replica| goes(replica))?;
+    Some(replace_replica(state, cluster, *replaced))
+}
+
+/// Gives a replica a successor, unless the catalog has changed since this state.
+pub fn replace_replica(state: &State, cluster: &Cluster, replica: ReplicaId) -> Command {
+    let mut cluster = cluster.clone();
+    for id in cluster.replicas.iter_mut().filter(|id| **id == replica) {
+        *id = ReplicaId(state.catalog().next_id);
+    }
+    update(state, cluster)
 }
 
 /// Ends the leaving replicas if the others can take over, or if they have waited long enough.
@@ -191,11 +200,27 @@ pub(super) fn dismiss(
 ) -> Option<Command> {
     let there = successors(state, cluster, nodes);
     let is_gone = |node: &NodeId| nodes.availability(*node) == Availability::Gone;
-    let all_level = there.iter().all(|replica| liveness.level.contains(replica));
+    // The nodes of a pooled replica are on their way, so it is waited for, too.
+    let awaited = if nodes.is_pooled(cluster.id) {
+        &cluster.replicas
+    } else {
+        &there
+    };
+    let all_level = awaited
+        .iter()
+        .all(|replica| liveness.level.contains(replica));
     let superseded = superseded(state, cluster, liveness);
     let is_over = |(replica, _): &(ReplicaId, Leaving)| {
         let waited = liveness.waited.get(replica).copied().unwrap_or_default();
-        let served = !there.is_empty() && (all_level || waited >= PATIENCE);
+        // Its pool nodes would stay for ever if each successor is lost, too.
+        let is_lost = |node: &NodeId| {
+            state.is_pool_node(*node) && nodes.availability(*node) == Availability::Lost
+        };
+        let is_useless = state
+            .replica_nodes(cluster.id, *replica)
+            .iter()
+            .any(is_lost);
+        let served = !there.is_empty() && (all_level || is_useless || waited >= PATIENCE);
         served
             || superseded.contains(replica)
             || cluster.replicas.is_empty()

@@ -1,9 +1,10 @@
 //! Availability and load of the nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use catalog::Catalog;
+use catalog::size::ServiceId;
 use repr::{ClusterId, NodeId, ReplicaId};
 use state::{NodeStatus, Placement, ProcessNodes, State};
 
@@ -28,6 +29,8 @@ pub(super) enum Availability {
 pub(super) struct Nodes {
     catalog: Arc<Catalog>,
     availability: BTreeMap<NodeId, Availability>,
+    core: BTreeSet<NodeId>,
+    services: BTreeMap<ServiceId, NodeId>,
     /// Includes the replicas that are being placed.
     processes: ProcessNodes,
     replicas: BTreeMap<NodeId, usize>,
@@ -50,6 +53,12 @@ impl Nodes {
         let mut nodes = Nodes {
             catalog: Arc::clone(state.catalog()),
             availability: availability.collect(),
+            core: state.core_nodes().map(|node| node.id).collect(),
+            services: state
+                .services()
+                .iter()
+                .filter_map(|(id, of)| Some((*id, of.node?)))
+                .collect(),
             processes: state.process_nodes().clone(),
             replicas: BTreeMap::new(),
             votes: BTreeMap::new(),
@@ -75,10 +84,30 @@ impl Nodes {
             .unwrap_or(Availability::Gone)
     }
 
-    pub(super) fn ready(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let availability = self.availability.iter();
-        let ready = availability.filter(|(_, availability)| **availability == Availability::Ready);
-        ready.map(|(node, _)| *node)
+    /// Without pool nodes.
+    fn ready(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.core
+            .iter()
+            .copied()
+            .filter(|node| self.availability(*node) == Availability::Ready)
+    }
+
+    /// The replicas of such a CLUSTER never move. Crate `provisioner` replaces them.
+    pub(super) fn is_pooled(&self, cluster: ClusterId) -> bool {
+        self.catalog.pool_size(cluster).is_some()
+    }
+
+    /// The pool nodes of a replica, once all of them are ready.
+    pub(super) fn of_services(
+        &self,
+        cluster: ClusterId,
+        replica: ReplicaId,
+    ) -> Option<Vec<NodeId>> {
+        let ready = |process| {
+            let node = *self.services.get(&ServiceId { replica, process })?;
+            (self.availability(node) == Availability::Ready).then_some(node)
+        };
+        (0..self.catalog.processes_of(cluster)).map(ready).collect()
     }
 
     /// Whether the CLUSTER may run on the node according to its PLACEMENT, if it has one.

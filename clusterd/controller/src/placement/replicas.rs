@@ -19,9 +19,12 @@ pub(super) fn place_waiting(
         if placement.replicas.contains_key(replica) {
             continue;
         }
-        let Some(hosts) = nodes.for_replica(cluster.id, placement) else {
-            break;
+        let hosts = if nodes.is_pooled(cluster.id) {
+            nodes.of_services(cluster.id, *replica)
+        } else {
+            nodes.for_replica(cluster.id, placement)
         };
+        let Some(hosts) = hosts else { continue };
         placement.replicas.insert(*replica, hosts[0]);
         nodes.assign(*replica, &hosts);
         if hosts.len() > 1 {
@@ -34,7 +37,7 @@ pub(super) fn place_waiting(
 /// Moves one replica from a removed or lost node to another node. If no node is free, a replica of
 /// a removed node is left without one, and waits. Replicas of several processes never move.
 pub(super) fn move_one(placement: &mut Placement, cluster: ClusterId, nodes: &mut Nodes) -> bool {
-    if nodes.is_spread(cluster) {
+    if nodes.is_spread(cluster) || nodes.is_pooled(cluster) {
         return false;
     }
     let need = |availability| match availability {

@@ -17,7 +17,7 @@ pub(super) fn adjust(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option<
     if !state.is_sized_by_nodes(cluster.id) {
         return None;
     }
-    let members = state.nodes().values();
+    let members = state.core_nodes();
     let active = members.filter(|node| {
         node.status == NodeStatus::Active
             && node.incarnation > 0

@@ -318,12 +318,14 @@ fn check_enough_remain(state: &State, id: NodeId) -> Result<()> {
         let mut replicas = cluster.replicas.iter().copied().chain(leaving);
         let is_host =
             replicas.any(|replica| state.replica_nodes(cluster.id, replica).contains(&id));
-        let others = state.nodes().values().filter(|node| {
-            node.id != id
-                && node.status != NodeStatus::Removed
-                && catalog.allows(cluster.id, node.id)
-        });
-        if processes > 1 && is_host && others.count() < processes {
+        let others = state
+            .core_nodes()
+            .filter(|node| node.id != id && catalog.allows(cluster.id, node.id));
+        if processes > 1
+            && is_host
+            && catalog.pool_size(cluster.id).is_none()
+            && others.count() < processes
+        {
             let message = format!(
                 "without node {}, cluster \"{}\" has too few nodes for {processes} processes",
                 id.0, cluster.name

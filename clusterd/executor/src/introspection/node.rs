@@ -219,6 +219,23 @@ pub(super) fn server_authority(adapter: &Adapter, state: &State, table: &mut Tab
     }
 }
 
+/// The sizes that this node offers.
+pub(super) fn replica_sizes(adapter: &Adapter, table: &mut Table) {
+    for size in adapter.config.replica_sizes() {
+        table.add(&[
+            ("size", Datum::String(&size.name)),
+            ("processes", number(size.processes.into())),
+            ("workers", number(size.workers.into())),
+            (
+                "cpu_nano_cores",
+                number(u64::from(size.cpu_millis) * 1_000_000),
+            ),
+            ("memory_bytes", number(size.memory_bytes)),
+            ("disk_bytes", number(size.disk_bytes)),
+        ]);
+    }
+}
+
 fn group_row(
     name: &str,
     status: &GroupStatus,

@@ -227,10 +227,11 @@ async fn replicate_once(
 ) -> Result<()> {
     let (copies, mut others) = {
         let state = env.storage.view();
-        let status = |node: &NodeId| state.nodes().get(node).map(|node| node.status);
-        holders.retain(|node| status(node) != Some(NodeStatus::Removed));
+        holders.retain(|node| state.counts_as_holder(*node));
         let mut others = sources(env, part.id);
-        others.retain(|node| !holders.contains(node) && status(node) == Some(NodeStatus::Active));
+        others.retain(|node| {
+            !holders.contains(node) && state.active_core_nodes().any(|active| active == *node)
+        });
         others.sort_by_key(|node| (env.is_silent(*node), state.full_nodes().contains_key(node)));
         (state.durable_copies(), others)
     };

@@ -124,11 +124,28 @@ impl Lead {
         seen.ready && (seen.catalog_version >= version || planted::is("h10"))
     }
 
+    /// With REPLICATION FACTOR 0 there is nothing to wait for. An older catalog than the reader's does
+    /// not tell.
+    fn check_has_replicas(&self, version: u64) -> LeaderResult<()> {
+        let state = self.shared.env.storage().view();
+        match state.catalog().clusters.get(&self.cluster) {
+            Some(cluster) if cluster.replicas.is_empty() && state.catalog().version >= version => {
+                let message = format!("cluster \"{}\" has no replicas", cluster.name);
+                let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+                Err(error
+                    .with_hint("ALTER CLUSTER can SET a REPLICATION FACTOR above 0.")
+                    .into())
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
     /// Waits until the controller has acted on a catalog version and a replica is ready.
     async fn wait_for(&self, version: u64) -> LeaderResult<()> {
         if self.is_ready(version) {
             return Ok(());
         }
+        self.check_has_replicas(version)?;
         let mut seen = self.seen.clone();
         let reached = seen.wait_for(|seen| seen.ready && seen.catalog_version >= version);
         tokio::select! {

@@ -3,11 +3,12 @@
 
 use super::site::{Site, Wanted};
 use super::{Clusters, Shared};
+use catalog::size::ServiceId;
 use futures::future::join_all;
 use protocol::Kind;
 use protocol::cluster::{BuildProgress, NodeProcesses, ProcessStatus};
 use repr::{ClusterId, Level, NodeId, ReplicaId, SqlError, SqlState};
-use state::{NodeStatus, ProcessNodes, State};
+use state::{ProcessNodes, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One process of a replica that is in the catalog or leaving.
@@ -24,13 +25,13 @@ pub struct ProcessReport {
 #[derive(Clone, Debug)]
 pub enum ProcessState {
     /// Its replica needs more nodes than are free.
-    Unplaced {
-        needed: u32,
-        free: usize,
-    },
+    Unplaced { needed: u32, free: usize },
+    /// Its replica waits for pool nodes, with the problem of this one.
+    Provisioning(Option<String>),
     /// Other nodes are not asked below feature level 2.
     Unknown,
-    Unreachable(NodeId),
+    /// With the problem of a pool node.
+    Unreachable(NodeId, Option<String>),
     /// Its node answers, but does not run it.
     NotStarted(NodeId),
     Started {
@@ -43,9 +44,9 @@ impl ProcessState {
     /// As system relations show it.
     pub fn name(&self) -> &'static str {
         match self {
-            ProcessState::Unplaced { .. } => "unplaced",
+            ProcessState::Unplaced { .. } | ProcessState::Provisioning(_) => "unplaced",
             ProcessState::Unknown => "unknown",
-            ProcessState::Unreachable(_) => "unreachable",
+            ProcessState::Unreachable(..) => "unreachable",
             ProcessState::Started { status, .. } if status.waiting.is_none() => "running",
             ProcessState::NotStarted(_) | ProcessState::Started { .. } => "waiting",
         }
@@ -59,7 +60,14 @@ impl ProcessState {
             }
             ProcessState::Unplaced { .. } => Some("waiting for free nodes to answer".to_owned()),
             ProcessState::Unknown => None,
-            ProcessState::Unreachable(node) => Some(format!("node {} does not answer", node.0)),
+            ProcessState::Provisioning(None) => Some("waiting for its nodes to start".to_owned()),
+            ProcessState::Provisioning(Some(problem)) => Some(problem.clone()),
+            ProcessState::Unreachable(node, Some(problem)) => {
+                Some(format!("node {} does not answer: {problem}", node.0))
+            }
+            ProcessState::Unreachable(node, None) => {
+                Some(format!("node {} does not answer", node.0))
+            }
             ProcessState::NotStarted(node) => {
                 Some(format!("node {} has not started its process", node.0))
             }
@@ -158,7 +166,19 @@ impl Shared {
         answers.insert(self.node, Some(here));
         let mut reports = vec![];
         for (cluster, replica) in replicas {
+            let problem = |process| {
+                state
+                    .services()
+                    .get(&ServiceId { replica, process })?
+                    .problem
+                    .clone()
+            };
             let states = match state.replica_nodes(cluster, replica) {
+                [] if state.catalog().pool_size(cluster).is_some() => {
+                    (0..state.catalog().processes_of(cluster))
+                        .map(|process| (None, ProcessState::Provisioning(problem(process))))
+                        .collect()
+                }
                 [] => {
                     let needed = state.catalog().processes_of(cluster);
                     let free = free_nodes(state, cluster);
@@ -166,7 +186,13 @@ impl Shared {
                 }
                 nodes => nodes
                     .iter()
-                    .map(|node| (Some(*node), state_on(*node, replica, &answers)))
+                    .zip(0..)
+                    .map(|(node, process)| {
+                        (
+                            Some(*node),
+                            state_on(*node, replica, &answers, problem(process)),
+                        )
+                    })
                     .collect(),
             };
             for (process, (node, state)) in (0..).zip(states) {
@@ -206,19 +232,21 @@ fn free_nodes(state: &State, cluster: ClusterId) -> usize {
     let taken: BTreeSet<&NodeId> = placed
         .flat_map(|replica| state.replica_nodes(cluster, *replica))
         .collect();
-    let active = state
-        .nodes()
-        .values()
-        .filter(|node| node.status == NodeStatus::Active);
-    active
-        .filter(|node| state.catalog().allows(cluster, node.id) && !taken.contains(&node.id))
+    state
+        .active_core_nodes()
+        .filter(|node| state.catalog().allows(cluster, *node) && !taken.contains(node))
         .count()
 }
 
-fn state_on(node: NodeId, replica: ReplicaId, answers: &Answers) -> ProcessState {
+fn state_on(
+    node: NodeId,
+    replica: ReplicaId,
+    answers: &Answers,
+    problem: Option<String>,
+) -> ProcessState {
     match answers.get(&node) {
         None => ProcessState::Unknown,
-        Some(None) => ProcessState::Unreachable(node),
+        Some(None) => ProcessState::Unreachable(node, problem),
         Some(Some(answer)) => match answer.processes.iter().find(|(id, _)| *id == replica) {
             None => ProcessState::NotStarted(node),
             Some((_, status)) => ProcessState::Started {

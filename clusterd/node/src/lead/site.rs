@@ -118,7 +118,9 @@ impl Wanted {
                 // A node runs only one replica of a CLUSTER: the others have to wait for their
                 // placement.
                 .take(usize::from(
-                    alone && state.catalog().processes_of(cluster.id) == 1,
+                    alone
+                        && state.catalog().processes_of(cluster.id) == 1
+                        && state.catalog().pool_size(cluster.id).is_none(),
                 ))
                 .map(here)
                 .collect(),

@@ -10,7 +10,7 @@ use parts::{Compaction, Result, Run, Store};
 use repr::{ShardId, Timestamp};
 use state::command::{Holders, PartOp};
 use state::shard::TreeKey;
-use state::{NodeStatus, Shard, State};
+use state::{Shard, State};
 
 use super::{FAILURE_PAUSE_MAX, Pacer, propose};
 use crate::env::Env;
@@ -189,16 +189,15 @@ impl Merger {
 /// By rendezvous hashing over the nodes that answer, full ones last. Nodes may disagree for a moment.
 fn is_own(env: &Env, state: &State, shard: ShardId) -> bool {
     let nodes = state
-        .nodes()
-        .values()
-        .filter(|node| node.status == NodeStatus::Active && !env.is_silent(node.id));
+        .active_core_nodes()
+        .filter(|node| !env.is_silent(*node));
     let rank = |node: &repr::NodeId| {
         (
             state.full_nodes().contains_key(node),
             xxhash_rust::xxh3::xxh3_64_with_seed(&shard.0.to_le_bytes(), node.0),
         )
     };
-    env.leader().is_some() && nodes.map(|node| node.id).min_by_key(rank) == Some(env.node())
+    env.leader().is_some() && nodes.min_by_key(rank) == Some(env.node())
 }
 
 /// A merge of the rows would have a build start again.

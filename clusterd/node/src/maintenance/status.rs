@@ -7,7 +7,7 @@ use parts::Run;
 use protocol::monitoring::StorageReport;
 use repr::ShardId;
 use state::state::{COPIES, ListedPart};
-use state::{NodeStatus, Shard, State};
+use state::{Shard, State};
 
 use crate::env::Env;
 
@@ -33,11 +33,7 @@ pub fn of_tables(env: &Env, state: &State) -> BTreeMap<ShardId, TableStatus> {
         .map(|shard| (shard.id, of_trees(state, shard)))
         .collect();
     // Placement skips absent nodes, so it would be content with fewer copies.
-    let active = state
-        .nodes()
-        .values()
-        .filter(|node| node.status == NodeStatus::Active);
-    let wanted = active.count().clamp(1, COPIES) as u64;
+    let wanted = state.active_core_nodes().count().clamp(1, COPIES) as u64;
     for listed in state.parts().values() {
         let (table, copies) = (
             tables.entry(listed.shard).or_default(),

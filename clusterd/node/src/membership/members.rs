@@ -44,6 +44,8 @@ enum Fitness {
     Unfit,
     /// Its disk was reset to an older copy: it must not vote until it has caught up.
     Older,
+    /// A pool node is always a learner.
+    Pool,
 }
 
 /// The next change, if one is needed. `nodes`: the nodes that should be members.
@@ -68,7 +70,7 @@ fn next_change(
         &|id| good(id),
         &|id| voter(id) && nodes[id] != Fitness::Older,
     ];
-    let wanted = env_voters(nodes.len());
+    let wanted = env_voters(nodes.values().filter(|of| **of != Fitness::Pool).count());
     for rank in by_rank {
         for id in nodes.keys().filter(|id| rank(id)) {
             if chosen.len() < wanted {
@@ -133,7 +135,7 @@ fn with_leader(change: Change, status: &GroupStatus, me: NodeId) -> Change {
 fn weigh(env: &Env, status: &GroupStatus, nodes: &mut BTreeMap<NodeId, Fitness>) {
     let older = env.group().older_disks();
     for (node, fitness) in nodes {
-        if older.contains(&node.0) {
+        if older.contains(&node.0) && *fitness != Fitness::Pool {
             *fitness = Fitness::Older;
         } else if *fitness == Fitness::Good
             && !status.voters.contains(&node.0)
@@ -158,6 +160,9 @@ fn wanted(
         Some(_) => Fitness::Unfit,
     };
     let member = |(id, node): (&NodeId, &Arc<Node>)| match node.status {
+        NodeStatus::Active | NodeStatus::Draining if state.is_pool_node(*id) => {
+            Some((*id, Fitness::Pool))
+        }
         NodeStatus::Active => Some((*id, fitness(*id))),
         NodeStatus::Draining => Some((*id, Fitness::Unfit)),
         NodeStatus::Removed => None,

@@ -165,6 +165,10 @@ impl<'a> AccessMode<'a> {
                 ..writes("CREATE DATABASE")
             },
             DdlPlan::CreateCluster(_) => writes("CREATE CLUSTER"),
+            DdlPlan::AlterCluster(alter) if alter.wait.is_some() => AccessMode {
+                alone: Some("ALTER CLUSTER ... WAIT UNTIL READY"),
+                ..writes("ALTER CLUSTER")
+            },
             DdlPlan::AlterCluster(_) | DdlPlan::RenameCluster { .. } => writes("ALTER CLUSTER"),
             // DROP DATABASE cannot run in a block either. It checks that later, because the client
             // first gets the notices of IF EXISTS.

@@ -1,9 +1,9 @@
 //! CREATE CLUSTER, ALTER CLUSTER.
 
-use super::create::{count, taken};
+use super::create::{count, nonnegative_us, taken};
 use super::drop::skipping;
 use crate::mir::level::not_yet;
-use crate::plans::{AlterClusterPlan, CreateClusterPlan, DdlPlan, Plan};
+use crate::plans::{AlterClusterPlan, CreateClusterPlan, DdlPlan, Plan, WaitUntilReady};
 use crate::session::SessionView;
 use catalog::{Cluster, Item, PROCESSES_MAX};
 use repr::{Level, NodeId, SqlError, SqlState};
@@ -28,6 +28,7 @@ const MEMORY_LIMIT_BYTES_MIN: u64 = 1 << 20;
 /// What was said about a CLUSTER.
 #[derive(Default)]
 struct Options {
+    size: Option<String>,
     processes: Option<u32>,
     workers: Option<u32>,
     memory_limit_bytes: Option<u64>,
@@ -51,6 +52,7 @@ pub(crate) fn create_cluster(
         );
     }
     let Options {
+        size,
         processes,
         workers,
         memory_limit_bytes,
@@ -59,6 +61,7 @@ pub(crate) fn create_cluster(
     } = options(session, &create.name, &create.options)?;
     Ok(Plan::Ddl(DdlPlan::CreateCluster(CreateClusterPlan {
         name,
+        size,
         processes,
         workers,
         memory_limit_bytes,
@@ -84,8 +87,12 @@ pub(crate) fn alter_cluster(
     }
     let id = session.cluster(Some(&folded))?.id;
     let plan = match change {
-        ClusterChange::Set(given) => {
+        ClusterChange::Set {
+            options: given,
+            wait,
+        } => {
             let Options {
+                size,
                 processes,
                 workers,
                 memory_limit_bytes,
@@ -94,6 +101,11 @@ pub(crate) fn alter_cluster(
             } = options(session, name, given)?;
             AlterClusterPlan {
                 id,
+                size: size.map(Some),
+                wait: wait
+                    .as_deref()
+                    .map(|options| wait_until_ready(session, options))
+                    .transpose()?,
                 processes,
                 workers,
                 memory_limit_bytes: memory_limit_bytes.map(Some),
@@ -106,6 +118,8 @@ pub(crate) fn alter_cluster(
             let has = |name| given.iter().any(|option| option.name == name);
             AlterClusterPlan {
                 id,
+                size: has("size").then_some(None),
+                wait: None,
                 processes: has("processes").then_some(1),
                 workers: None,
                 memory_limit_bytes: has("memory limit").then_some(None),
@@ -153,11 +167,11 @@ pub(super) fn rename_cluster(
     }))
 }
 
-/// Only PROCESSES, MEMORY LIMIT and PLACEMENT have a fixed default to go back to.
+/// Only SIZE, PROCESSES, MEMORY LIMIT and PLACEMENT have a fixed default to go back to.
 fn check_reset(name: &Ident, given: &[WithOption]) -> Result<(), SqlError> {
     for option in given {
         let what = option.name.to_uppercase();
-        if !["processes", "memory limit", "placement"].contains(&option.name.as_str()) {
+        if !["size", "processes", "memory limit", "placement"].contains(&option.name.as_str()) {
             let error = unsupported_feature(format!("RESET of the option {what} of a CLUSTER"));
             return Err(error
                 .at(position(name.span))
@@ -192,34 +206,71 @@ fn options(
         match option.name.as_str() {
             "processes" => options.processes = Some(processes(option, session.catalog.level)?),
             "workers" => options.workers = Some(workers(option)?),
-            "replication factor" => options.replication_factor = Some(replicas(option)?),
+            "replication factor" => {
+                options.replication_factor = Some(replicas(option, session.catalog.level)?)
+            }
             "memory limit" => options.memory_limit_bytes = Some(bytes(option)?),
             "placement" => options.placement = Some(nodes(option)?),
+            "size" if session.catalog.level < Level(2) => return Err(not_yet("SIZE")),
+            "size" => options.size = Some(text(option)?.to_owned()),
+            // Tools for Materialize send these. They ask for what every CLUSTER does.
+            "introspection interval" => drop(nonnegative_us(session, text(option)?)?),
+            "introspection debugging" if option.as_bool() == Some(false) => {}
+            "managed" | "disk" if option.as_bool() == Some(true) => {}
+            "schedule" if text(option)? == "manual" => {}
             other => {
                 let other = other.to_uppercase();
                 let error = unsupported_feature(format!("the option {other} of a CLUSTER"));
+                let known = "The options are SIZE, PROCESSES, WORKERS, MEMORY LIMIT, REPLICATION FACTOR and PLACEMENT.";
                 return Err(error
                     .at(position(name.span))
-                    .with_detail(
-                        "The options are PROCESSES, WORKERS, MEMORY LIMIT, REPLICATION FACTOR and PLACEMENT.",
-                    )
-                    .with_hint(match other.as_str() {
-                        // Sizes of other systems name machines.
-                        "SIZE" => "A replica has PROCESSES, WORKERS and a MEMORY LIMIT instead.",
-                        _ => "Leave the option out.",
-                    }));
+                    .with_detail(known)
+                    .with_hint("Leave the option out."));
             }
         }
     }
     Ok(options)
 }
 
-fn replicas(option: &WithOption) -> Result<u32, SqlError> {
+fn wait_until_ready(
+    session: &SessionView<'_>,
+    options: &[WithOption],
+) -> Result<WaitUntilReady, SqlError> {
+    let invalid = |message: &str| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
+    let mut wait = WaitUntilReady::default();
+    for option in options {
+        match (option.name.as_str(), text(option)?.to_uppercase().as_str()) {
+            ("timeout", interval) => {
+                let us = nonnegative_us(session, interval)?;
+                wait.timeout_us = Some(us.ok_or_else(|| invalid("TIMEOUT must not be negative"))?);
+            }
+            ("on timeout", "COMMIT") => wait.rolls_back = false,
+            ("on timeout", "ROLLBACK") => wait.rolls_back = true,
+            ("on timeout", _) => return Err(invalid("ON TIMEOUT must be 'COMMIT' or 'ROLLBACK'")),
+            _ => return Err(invalid("WAIT UNTIL READY takes TIMEOUT and ON TIMEOUT")),
+        }
+    }
+    Ok(wait)
+}
+
+fn text(option: &WithOption) -> Result<&str, SqlError> {
+    option
+        .value
+        .as_ref()
+        .and_then(OptionValue::as_str)
+        .ok_or_else(|| {
+            let message = format!("{} must be a string", option.name.to_uppercase());
+            SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+        })
+}
+
+fn replicas(option: &WithOption, level: Level) -> Result<u32, SqlError> {
     match count(option)? {
-        n @ 1..=REPLICATION_FACTOR_MAX => Ok(n),
+        0 if level < Level(2) => Err(not_yet("REPLICATION FACTOR 0")),
+        n @ 0..=REPLICATION_FACTOR_MAX => Ok(n),
         _ => Err(SqlError::new(
             SqlState::INVALID_PARAMETER_VALUE,
-            format!("REPLICATION FACTOR must be between 1 and {REPLICATION_FACTOR_MAX}"),
+            format!("REPLICATION FACTOR must be between 0 and {REPLICATION_FACTOR_MAX}"),
         )),
     }
 }

@@ -178,6 +178,20 @@ pub(crate) fn duration_us(
     what: &str,
     text: &str,
 ) -> Result<u64, SqlError> {
+    let us = nonnegative_us(session, text)?.filter(|us| *us >= 1000);
+    us.ok_or_else(|| {
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("{what} must be an interval of at least 1 millisecond"),
+        )
+    })
+}
+
+/// An interval in microseconds, unless it is negative.
+pub(super) fn nonnegative_us(
+    session: &SessionView<'_>,
+    text: &str,
+) -> Result<Option<u64>, SqlError> {
     let planner = QueryContext::new(session, ParamTypes::forbidden());
     let literal = HirScalar::literal(Datum::String(text), SqlType::Unknown);
     let interval = planner.coercer().coerce(
@@ -185,17 +199,10 @@ pub(crate) fn duration_us(
         &SqlType::Interval,
         CastContext::Explicit,
     )?;
-    let us = match interval.as_literal() {
-        Some(Datum::Interval(interval)) => interval.justified_usecs(),
-        _ => 0,
-    };
-    match u64::try_from(us) {
-        Ok(us) if us >= 1000 => Ok(us),
-        _ => Err(SqlError::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            format!("{what} must be an interval of at least 1 millisecond"),
-        )),
-    }
+    Ok(match interval.as_literal() {
+        Some(Datum::Interval(interval)) => u64::try_from(interval.justified_usecs()).ok(),
+        _ => None,
+    })
 }
 
 /// The name exists: an error, or nothing to do.

@@ -21,7 +21,7 @@ pub(super) fn listing_of(kind: ShowKind) -> Option<Listing> {
     match kind {
         ShowKind::ClusterReplicas => Some(Listing {
             query: "SELECT cluster, replica, size, node, ready, hydrated, processes, nodes, reason FROM (\
-               SELECT r.id, c.name, r.name, c.workers::text || ' workers', r.node_id, s.ready, s.hydrated \
+               SELECT r.id, c.name, r.name, coalesce(c.size, c.workers::text || ' workers'), r.node_id, s.ready, s.hydrated \
                FROM mz_catalog.mz_cluster_replicas r JOIN mz_catalog.mz_clusters c ON r.cluster_id = c.id \
                LEFT JOIN mz_internal.mz_replica_statuses s ON s.replica_id = r.id \
                UNION ALL SELECT s.replica_id, c.name, 'leaving', s.workers::text || ' workers', s.node_id, s.ready, s.hydrated \
@@ -34,7 +34,7 @@ pub(super) fn listing_of(kind: ShowKind) -> Option<Listing> {
             like: "cluster",
         }),
         ShowKind::Nodes => Some(Listing {
-            query: "SELECT n.id AS node, n.status, l.role, l.reachable, n.sql_addr, n.http_addr, n.mesh_addr, n.version \
+            query: "SELECT n.id AS node, n.status, l.role, l.reachable, n.sql_addr, n.http_addr, n.mesh_addr, n.version, n.kind \
              FROM mz_catalog.mz_nodes n LEFT JOIN mz_internal.mz_node_liveness l ON n.id = l.node_id",
             like: "n.sql_addr",
         }),

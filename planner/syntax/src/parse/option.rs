@@ -2,6 +2,7 @@
 
 use super::{Parse, StatementParser};
 use crate::ast::{OptionValue, WithOption};
+use crate::error::unsupported_feature;
 use sqlparser::tokenizer::Token;
 
 /// Option names of several words. Longer ones come before those that they begin with.
@@ -21,6 +22,7 @@ const PHRASES: &[&[&str]] = &[
     &["TEXT", "COLUMNS"],
     &["EXCLUDE", "COLUMNS"],
     &["UP", "TO"],
+    &["ON", "TIMEOUT"],
     &["SECURITY", "PROTOCOL"],
     &["SASL", "MECHANISMS"],
     &["SASL", "USERNAME"],
@@ -36,6 +38,19 @@ const PHRASES: &[&[&str]] = &[
     &["SESSION", "TOKEN"],
     &["AWS", "CONNECTION"],
     &["MAX", "FILE", "SIZE"],
+];
+
+/// Options of Materialize's CLUSTERs whose values have a grammar of their own, each with a hint.
+const UNSUPPORTED: &[(&[&str], &str)] = &[
+    (
+        &["REPLICAS"],
+        "Give the cluster a SIZE and a REPLICATION FACTOR.",
+    ),
+    (&["AVAILABILITY", "ZONES"], "Leave the option out."),
+    (
+        &["AUTO", "SCALING", "STRATEGY"],
+        "Change the SIZE with ALTER CLUSTER.",
+    ),
 ];
 
 /// `(option, ...)`.
@@ -58,12 +73,23 @@ pub(super) fn options(parser: &mut StatementParser<'_>) -> Parse<Vec<WithOption>
 }
 
 fn option(parser: &mut StatementParser<'_>) -> Parse<WithOption> {
+    if let Some((words, hint)) = UNSUPPORTED
+        .iter()
+        .find(|(words, _)| parser.peek_words(words))
+    {
+        return Err(
+            unsupported_feature(format!("the option {}", words.join(" "))).with_hint(*hint),
+        );
+    }
     let phrase = PHRASES.iter().find(|words| parser.accept(words));
     let name = match phrase {
         Some(words) => words.join(" ").to_lowercase(),
         None => super::fold(&parser.ident()?).to_lowercase(),
     };
     let equals = parser.accept_token(&Token::Eq);
+    if name == "schedule" && parser.peek_words(&["ON"]) {
+        return Err(unsupported_feature("SCHEDULE ON REFRESH").with_hint("Leave the option out."));
+    }
     let ends = matches!(
         parser.sqlparser.peek_token_ref().token,
         Token::Comma | Token::RParen | Token::EOF

@@ -147,6 +147,7 @@ impl State {
                 gone.ok_or(Outcome::CatalogMoved)?;
                 catalog.allowed_nodes.remove(id);
                 catalog.processes.remove(id);
+                catalog.sizes.remove(id);
                 self.forget_cluster(*id);
                 Ok(())
             }
@@ -189,6 +190,7 @@ impl State {
                 self.create_temporary_schema(schema, *session, ids)
             }
             CatalogOp::OnCommit { table, action } => self.set_on_commit(*table, *action),
+            CatalogOp::SetSize { cluster, size } => self.set_size(*cluster, size.as_ref()),
             CatalogOp::SetProcesses { cluster, processes } => {
                 self.set_processes(*cluster, *processes)
             }
@@ -488,6 +490,7 @@ impl State {
             hold.incarnation = hold.incarnation.max(cluster.incarnation);
         }
         self.release_replicas(cluster.id, workers);
+        self.forget_ended_services();
         Ok(())
     }
 

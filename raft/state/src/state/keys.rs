@@ -48,13 +48,17 @@ impl State {
     /// have the newest key for secrets, which shows that none is off and would hold it up half-way.
     pub fn authority_is_due(&self) -> bool {
         let keys = self.keys();
-        let is_open =
-            |token: &JoinToken| token.used_by.is_none() && token.expires_us > self.last_ts;
+        // A service gets a new token by itself.
+        let is_open = |(hash, token): (_, &JoinToken)| {
+            token.used_by.is_none()
+                && token.expires_us > self.last_ts
+                && !self.is_service_token(hash)
+        };
         let has_newest = |node: NodeId| keys.of(node).secrets == keys.newest();
         keys.renew_authority
             && !keys.renew_secrets
             && keys.authorities.len() == 1
-            && !self.tokens().values().any(is_open)
+            && !self.tokens().iter().any(is_open)
             && self.present().all(|node| has_newest(node.id))
     }
 
@@ -175,15 +179,17 @@ impl State {
         Ok(())
     }
 
-    /// A removed node may keep its copies of all keys.
+    /// A removed node may keep its copies of all keys. The volume of a pool node is deleted, and new
+    /// keys after each resize would make saved copies useless.
     pub(super) fn forget_keys_of(&mut self, node: NodeId) {
         if self.keys().secrets.is_empty() {
             return;
         }
+        let is_core = !self.is_pool_node(node);
         let keys = self.keys_mut();
         keys.nodes.remove(&node);
-        keys.renew_secrets = true;
-        keys.renew_authority = true;
+        keys.renew_secrets |= is_core;
+        keys.renew_authority |= is_core;
         self.settle_keys();
     }
 
@@ -193,8 +199,11 @@ impl State {
         let keys = self.keys();
         let (newest, authority) = (keys.newest(), keys.newest_authority());
         let nodes: Vec<NodeKeys> = self.present().map(|node| keys.of(node.id)).collect();
-        let have_newest = nodes.iter().filter(|node| node.secrets >= newest);
-        let is_spread = newest > keys.current && 2 * have_newest.count() > nodes.len();
+        let have_newest = self
+            .core_nodes()
+            .filter(|node| keys.of(node.id).secrets >= newest)
+            .count();
+        let is_spread = newest > keys.current && 2 * have_newest > self.core_nodes().count();
         let is_ready = |node: &NodeKeys| node.certificate.min(node.trusts) >= authority;
         let is_replaced = keys.authorities.len() > 1 && nodes.iter().all(is_ready);
         if is_spread {

@@ -120,15 +120,12 @@ impl State {
         &self.manifest.rules.policy
     }
 
-    pub(super) fn active_nodes(&self) -> impl Iterator<Item = NodeId> {
-        self.present()
-            .filter(|node| node.status == NodeStatus::Active)
-            .map(|node| node.id)
-    }
-
     /// A new part must survive the loss of as many nodes as a log entry does.
     pub fn durable_copies(&self) -> usize {
-        self.active_nodes().count().div_ceil(2).clamp(1, COPIES)
+        self.active_core_nodes()
+            .count()
+            .div_ceil(2)
+            .clamp(1, COPIES)
     }
 
     /// The nodes that are short of disk space, each with the first part that it has written since.
@@ -138,17 +135,26 @@ impl State {
 
     /// Whether a table would lose rows with this node. Truncated rows do not count.
     pub(super) fn has_only_copy(&self, node: NodeId) -> bool {
-        let is_other = |holder: &NodeId| *holder != node && self.present_node(*holder).is_ok();
+        let is_other = |holder: &NodeId| *holder != node && self.counts_as_holder(*holder);
         let current = self.shards().flat_map(|shard| shard.forest().parts());
         current
             .filter_map(|part| self.parts().get(&part.id))
             .any(|listed| listed.holders.contains(&node) && !listed.holders.iter().any(is_other))
     }
 
-    /// The holders that are neither removed nor absent.
+    /// Whether a copy on this node makes a part more durable.
+    pub fn counts_as_holder(&self, node: NodeId) -> bool {
+        !self.is_pool_node(node)
+            && self
+                .nodes()
+                .get(&node)
+                .is_none_or(|node| node.status != NodeStatus::Removed)
+    }
+
+    /// The holders that count and are not absent.
     pub fn live_holders(&self, listed: &ListedPart) -> impl Iterator<Item = NodeId> {
         listed.holders.iter().copied().filter(|node| {
-            self.present_node(*node).is_ok() && !self.copy_policy().absent.contains(node)
+            self.counts_as_holder(*node) && !self.copy_policy().absent.contains(node)
         })
     }
 
@@ -177,11 +183,6 @@ impl State {
         parts: impl IntoIterator<Item = &'p Arc<Part>>,
         holders: &Holders,
     ) -> Result<(), Outcome> {
-        let is_member = |id: &&NodeId| {
-            self.nodes()
-                .get(id)
-                .is_none_or(|node| node.status != NodeStatus::Removed)
-        };
         parts.into_iter().try_for_each(|part| {
             if !self.may_name(part.id) {
                 return Err(Outcome::Invalid {
@@ -192,7 +193,7 @@ impl State {
                 .get(&part.id)
                 .into_iter()
                 .flatten()
-                .filter(is_member)
+                .filter(|node| self.counts_as_holder(**node))
                 .count();
             if copies < self.durable_copies() {
                 Err(self.stale())

@@ -1,6 +1,7 @@
 //! Nodes, join tokens and placements: the members of the environment, and what runs where.
 
 use super::State;
+use super::pool::Pool;
 use crate::command::{NodeOp, Outcome};
 use crate::keys::Keys;
 use crate::node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement, ProcessNodes};
@@ -51,6 +52,9 @@ pub(super) struct Members {
     /// A separate part of snapshots.
     #[serde(skip)]
     pub(super) keys: Keys,
+    /// A separate part of snapshots.
+    #[serde(skip)]
+    pub(super) pool: Pool,
 }
 
 /// By CLUSTER. A CLUSTER without leaving replicas has no entry.
@@ -209,6 +213,14 @@ impl State {
                 node.0
             )),
             NodeOp::RemoveIfCopied { node } => self.set_status(*node, NodeStatus::Removed),
+            NodeOp::ServiceToken {
+                service,
+                hash,
+                expires_us,
+            } => self.set_service_token(*service, *hash, *expires_us),
+            NodeOp::ServiceProblem { service, problem } => {
+                self.set_service_problem(*service, problem.clone())
+            }
         };
         match done {
             Ok(()) => Outcome::Committed { ts: self.last_ts },
@@ -257,8 +269,11 @@ impl State {
         }
         let members = self.members_mut();
         members.nodes.insert(id, Arc::new(node));
-        if let Some(token) = token_hash.and_then(|hash| members.tokens.get_mut(hash)) {
+        if let Some(hash) = token_hash
+            && let Some(token) = members.tokens.get_mut(hash)
+        {
             token.used_by = Some(id);
+            members.pool.admit(id, hash);
         }
         Ok(())
     }
@@ -343,8 +358,7 @@ impl State {
             return Ok(());
         }
         let mut node = Node::clone(self.present_node(id)?);
-        let active = |node: &&Arc<Node>| node.status == NodeStatus::Active && node.id != id;
-        if status != NodeStatus::Active && self.present().find(active).is_none() {
+        if status != NodeStatus::Active && self.active_core_nodes().all(|active| active == id) {
             return Err(format!("no other node than {id} is active"));
         }
         node.status = status;
@@ -360,7 +374,7 @@ impl State {
         Ok(())
     }
 
-    fn add_token(&mut self, hash: TokenHash, expires_us: u64) -> Result<(), Refusal> {
+    pub(super) fn add_token(&mut self, hash: TokenHash, expires_us: u64) -> Result<(), Refusal> {
         if self.members.tokens.contains_key(&hash) {
             return Ok(());
         }
@@ -446,6 +460,7 @@ impl State {
             members.leaving.remove(&id);
             members.forget_ended_processes();
         }
+        self.forget_ended_services();
     }
 
     /// Handles a change of a CLUSTER's replicas in the catalog. Placed replicas that are no longer
@@ -491,6 +506,7 @@ impl State {
         }
         all.retain(|_, leaving| !leaving.is_empty());
         self.members_mut().forget_ended_processes();
+        self.forget_ended_services();
     }
 
     pub(super) fn keep_replicas(&mut self, id: ClusterId) -> Result<(), Outcome> {

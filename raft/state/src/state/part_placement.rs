@@ -44,7 +44,7 @@ impl State {
         BalanceInputs {
             parts_hash: hashes.fold(0, u64::wrapping_add),
             rules: Arc::clone(&self.manifest.rules),
-            nodes: self.active_nodes().collect(),
+            nodes: self.active_core_nodes().collect(),
         }
     }
 
@@ -68,7 +68,7 @@ impl State {
             });
         PartPlacement {
             candidates: self
-                .active_nodes()
+                .active_core_nodes()
                 .filter(|node| !policy.absent.contains(node))
                 .collect(),
             everywhere: smallest.map(|(_, shard)| shard).collect(),

@@ -13,6 +13,7 @@ use super::key_uses::{KeyUse, TableUse};
 use super::locks::{Owner, Waiting};
 use super::manifest::ManifestRules;
 use super::members::{LeavingReplicas, Members};
+use super::pool::Pool;
 use super::{SequenceValue, State};
 use crate::audit::AuditEvent;
 use crate::command::{Outcome, Write as RowWrite};
@@ -30,6 +31,7 @@ use catalog::replan::Replans;
 use catalog::rules::Rule;
 use catalog::session::{Gateway, Session};
 use catalog::settings::SessionSettings;
+use catalog::size::ClusterSize;
 use catalog::temporary::Temporary;
 use catalog::types::UserType;
 use catalog::{Catalog, Item, Items, Retention, Subject};
@@ -189,6 +191,10 @@ enum Frame {
     },
     /// The shard's rows so far are sealed. The others follow.
     Sealed,
+    /// [`Catalog::sizes`], if there are any.
+    Sizes(BTreeMap<ClusterId, ClusterSize>),
+    /// If there ever was a service. Comes after [`Frame::Members`].
+    Pool(Pool),
 }
 
 /// How many events one frame has.
@@ -304,6 +310,12 @@ impl State {
         }
         if !self.members.processes.is_empty() {
             frames.put(&Frame::ProcessNodes(self.members.processes.clone()))?;
+        }
+        if !self.catalog.sizes.is_empty() {
+            frames.put(&Frame::Sizes(self.catalog.sizes.clone()))?;
+        }
+        if self.members.pool != Pool::default() {
+            frames.put(&Frame::Pool(self.members.pool.clone()))?;
         }
         if let Some(authority) = self.server_authority() {
             frames.put(&Frame::ServerAuthority(authority.clone()))?;

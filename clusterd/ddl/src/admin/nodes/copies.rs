@@ -151,13 +151,10 @@ pub(super) fn pending(departure: &Departure<'_>, state: &State, id: NodeId) -> O
     shortfall(state, id, &takers, takers.len().clamp(1, COPIES))
 }
 
-/// The other members that answer.
+/// The other core nodes that answer.
 fn answering(departure: &Departure<'_>, state: &State, id: NodeId) -> BTreeSet<NodeId> {
-    let members = state
-        .nodes()
-        .values()
-        .filter(|node| node.status != NodeStatus::Removed);
-    members
+    state
+        .core_nodes()
         .map(|node| node.id)
         .filter(|node| *node != id && departure.answers(*node))
         .collect()

@@ -102,7 +102,7 @@ impl Departure<'_> {
             let is_free = replica_on(state, cluster, *node).is_none_or(|other| other == replica);
             *node != id && is_free && self.answers(*node)
         });
-        free.count() >= processes(state, cluster)
+        state.is_pool_node(id) || free.count() >= processes(state, cluster)
     }
 
     pub(super) fn answers(&self, id: NodeId) -> bool {
@@ -202,7 +202,7 @@ impl Departure<'_> {
 
 /// The nodes that accept replicas of the CLUSTER, whether or not they answer.
 fn takers<'a>(state: &'a State, cluster: &'a Cluster) -> impl Iterator<Item = NodeId> + 'a {
-    let nodes = state.nodes().values().filter(|node| {
+    let nodes = state.core_nodes().filter(|node| {
         let active = node.status == NodeStatus::Active && node.incarnation > 0;
         active && state.catalog().allows(cluster.id, node.id)
     });

@@ -64,6 +64,7 @@ impl Lead {
         if self.is_over() {
             return Err(LeaderError::NotLeader(None));
         }
+        self.check_has_replicas(request.catalog_version)?;
         let error = match refusal {
             Refusal::HoldLost => {
                 let ts = request.ts;

@@ -3,7 +3,7 @@
 use super::sequence::{sequence_option, sequence_options};
 use crate::ast::{
     Alter, AlterAction, Change, ClusterChange, ConstraintNotes, ObjectKind, Rename, Replan,
-    Statement, position,
+    Statement, WithOption, position,
 };
 use crate::parse;
 use crate::parse::access::grant::default_privileges;
@@ -141,12 +141,35 @@ pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 
 fn cluster_change(parser: &mut StatementParser<'_>) -> Parse<Option<ClusterChange>> {
     if parser.accept(&["SET"]) {
-        return Ok(Some(ClusterChange::Set(parenthesized_options(parser)?)));
+        let options = parenthesized_options(parser)?;
+        let wait = parser
+            .accept(&["WITH"])
+            .then(|| wait_until_ready(parser))
+            .transpose()?;
+        return Ok(Some(ClusterChange::Set { options, wait }));
     }
     if parser.accept(&["RESET"]) {
         return Ok(Some(ClusterChange::Reset(parenthesized_options(parser)?)));
     }
     Ok(None)
+}
+
+fn wait_until_ready(parser: &mut StatementParser<'_>) -> Parse<Vec<WithOption>> {
+    parser.expect_token(&Token::LParen)?;
+    parser.expect("WAIT")?;
+    if parser.peek_words(&["FOR"]) {
+        return Err(crate::error::unsupported_feature("WAIT FOR")
+            .with_hint("Use WAIT UNTIL READY (TIMEOUT '...')."));
+    }
+    parser.expect("UNTIL")?;
+    parser.expect("READY")?;
+    let options = if parser.peek_is(&Token::LParen) {
+        parenthesized_options(parser)?
+    } else {
+        vec![]
+    };
+    parser.expect_token(&Token::RParen)?;
+    Ok(options)
 }
 
 /// `None`: this kind of object cannot be changed like this.

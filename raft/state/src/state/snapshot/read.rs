@@ -81,6 +81,8 @@ impl State {
                 Frame::Keys(keys) => loader.members.keys = *keys,
                 Frame::AllowedNodes(allowed) => loader.catalog.allowed_nodes = allowed,
                 Frame::Processes(processes) => loader.catalog.processes = processes,
+                Frame::Sizes(sizes) => loader.catalog.sizes = sizes,
+                Frame::Pool(pool) => loader.members.pool = pool,
                 Frame::ProcessNodes(nodes) => loader.members.processes = nodes,
                 Frame::Level(level) => loader.catalog.level = level,
                 Frame::Replans(replans) => loader.catalog.replans = replans,

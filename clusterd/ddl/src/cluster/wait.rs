@@ -1,0 +1,160 @@
+//! ALTER CLUSTER ... WITH (WAIT UNTIL READY): commits the change, then waits for its replicas. The
+//! change does not depend on the session, so it goes on if the wait is cancelled.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use executor::transaction::block::reset_transaction;
+use executor::transaction::commit::send_transaction;
+use executor::transaction::snapshot::statement_read_point;
+use planner::plans::AlterClusterPlan;
+use repr::error::Result;
+use repr::{ClusterId, Notice, SqlError, SqlState};
+use session::Session;
+use session::adapter::Adapter;
+use session::adapter::read_point::ReadPoint;
+use session::statement::output::Output;
+use session::transaction::failure::Failure;
+use state::command::CatalogOp;
+
+use super::settings::ClusterSettings;
+use super::{alter_cluster, change_ops, cluster};
+
+const POLL_EVERY: Duration = Duration::from_millis(100);
+const STAYS: &str = "The change stays in effect. SHOW CLUSTER REPLICAS shows its progress.";
+
+pub(crate) async fn alter_and_wait(
+    session: &mut Session,
+    alter: &AlterClusterPlan,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    let (adapter, catalog) = (Arc::clone(&session.adapter), point.state.catalog());
+    let known = cluster(catalog, alter.id)?;
+    let old = ClusterSettings::of(catalog, known);
+    let ops = alter_cluster(&adapter, &mut session.messages, alter, catalog)?;
+    // A cancel must not drop this future: its error has to say that the change stays.
+    let _waiting = session.cancel.commit();
+    commit(session, ops).await?;
+    let wait = alter.wait.unwrap_or_default();
+    let is_ready = tokio::select! {
+        biased;
+        reason = session.cancel.ended_early() => Err(reason.with_hint(STAYS)),
+        is_ready = await_ready(&adapter, alter.id, wait.timeout_us) => is_ready,
+    };
+    if !is_ready.map_err(Failure::Final)? {
+        let message = format!(
+            "cluster \"{}\" is not ready: {}",
+            known.name,
+            reasons(&adapter, alter.id).await
+        );
+        let sqlstate = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+        if wait.rolls_back {
+            let detail =
+                if roll_back(session, alter.id, &old, &old.altered(alter, &adapter)?).await? {
+                    "The change was rolled back."
+                } else {
+                    "The change was not rolled back, because another one has followed."
+                };
+            return Err(Failure::Final(
+                SqlError::new(sqlstate, message).with_detail(detail),
+            ));
+        }
+        session
+            .messages
+            .notice(Notice::warning(sqlstate, format!("{message}. {STAYS}")));
+    }
+    // A later COMMIT of the pipeline cannot plan this statement again.
+    session.txn.history.complete = false;
+    Ok(Output::Complete("ALTER CLUSTER".to_owned()))
+}
+
+/// Also ends the lease of the read point.
+async fn commit(session: &mut Session, ops: Vec<CatalogOp>) -> Result<(), Failure> {
+    if !ops.is_empty() {
+        session.txn.catalog_ops = ops;
+        send_transaction(session).await?;
+    }
+    reset_transaction(session, session.txn.block);
+    Ok(())
+}
+
+/// Returns false after the time-out.
+async fn await_ready(adapter: &Adapter, id: ClusterId, timeout_us: Option<u64>) -> Result<bool> {
+    let clock = &adapter.host.clock;
+    let began = clock.now();
+    while !is_ready(adapter, id).await? {
+        if timeout_us.is_some_and(|us| clock.now().since(began) >= Duration::from_micros(us)) {
+            return Ok(false);
+        }
+        clock.sleep(POLL_EVERY).await;
+    }
+    Ok(true)
+}
+
+/// Whether all replicas have built all dataflows, and none is leaving.
+async fn is_ready(adapter: &Adapter, id: ClusterId) -> Result<bool> {
+    if adapter.env.read_index().await.is_err() {
+        return Ok(false);
+    }
+    let state = adapter.env.storage().view();
+    let dropped = || SqlError::new(SqlState::UNDEFINED_OBJECT, "the cluster was dropped");
+    let cluster = state.catalog().clusters.get(&id).ok_or_else(dropped)?;
+    let others = state
+        .core_nodes()
+        .map(|node| node.id)
+        .filter(|node| *node != adapter.env.node());
+    let led = adapter
+        .clusters
+        .progress(others.collect())
+        .await
+        .remove(&id);
+    let led = led.filter(|led| led.catalog_version >= state.catalog().version);
+    let replicas = led.into_iter().flat_map(|led| led.replicas);
+    let built = BTreeSet::from_iter(
+        replicas
+            .filter(|of| of.ready && of.hydrated == of.dataflows)
+            .map(|of| of.replica),
+    );
+    Ok(state.leaving(id).next().is_none()
+        && cluster
+            .replicas
+            .iter()
+            .all(|replica| built.contains(replica)))
+}
+
+async fn reasons(adapter: &Adapter, id: ClusterId) -> String {
+    adapter.clusters.refresh_process_reports().await;
+    let processes = adapter.clusters.reported_processes().into_iter();
+    let reasons = BTreeSet::from_iter(
+        processes
+            .filter(|of| of.cluster == id)
+            .filter_map(|of| of.state.reason()),
+    );
+    if reasons.is_empty() {
+        return "its replicas are being built".to_owned();
+    }
+    Vec::from_iter(reasons).join("; ")
+}
+
+/// Restores the `old` settings, if the CLUSTER still has the `new` ones.
+async fn roll_back(
+    session: &mut Session,
+    id: ClusterId,
+    old: &ClusterSettings,
+    new: &ClusterSettings,
+) -> Result<bool, Failure> {
+    loop {
+        let state = statement_read_point(session).await?.state;
+        let catalog = state.catalog();
+        let known = catalog.clusters.get(&id);
+        let Some(known) = known.filter(|known| ClusterSettings::of(catalog, known) == *new) else {
+            return Ok(false);
+        };
+        match commit(session, change_ops(&state, catalog, known, old)).await {
+            Err(Failure::Conflict(_) | Failure::CatalogMoved) => session.cancel.check()?,
+            done => return done.map(|()| true),
+        }
+        reset_transaction(session, session.txn.block);
+    }
+}

@@ -1,0 +1,224 @@
+//! Runs crate `provisioner` while this node leads ENV.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use config::{Config, OrchestratorKind};
+use host::BoxFuture;
+use orchestrator::Orchestrator;
+use orchestrator::process::ProcessOrchestrator;
+use parking_lot::Mutex;
+use provisioner::{Health, Leader, Provisioner};
+use repr::NodeId;
+use repr::error::Result;
+use session::adapter::{Adapter, SessionStart};
+use session::login::Proof;
+use state::{Command, State};
+
+use crate::passwords::first_superuser;
+
+/// The shortest pause between rounds. One follows each change of nodes or replicas.
+const TICK: Duration = Duration::from_millis(200);
+/// The longest pause while something is pending or a node is silent, and otherwise.
+const PENDING_EVERY: Duration = Duration::from_secs(2);
+const IDLE_EVERY: Duration = Duration::from_secs(10);
+
+pub(super) fn open_orchestrator(
+    config: &Config,
+    environment: u128,
+) -> anyhow::Result<Option<Arc<dyn Orchestrator>>> {
+    Ok(match config.orchestrator {
+        OrchestratorKind::None => None,
+        OrchestratorKind::Process => Some(Arc::new(process_orchestrator(config, environment)?)),
+        OrchestratorKind::Kubernetes => {
+            anyhow::bail!("this build has no orchestrator for Kubernetes")
+        }
+    })
+}
+
+fn process_orchestrator(config: &Config, environment: u128) -> anyhow::Result<ProcessOrchestrator> {
+    let beside = config
+        .data_dir
+        .canonicalize()?
+        .with_file_name("clusterd-pool");
+    let dir = config.orchestrator_dir.as_ref().unwrap_or(&beside);
+    let ip = Some(config.mesh_addr.ip()).filter(|ip| !ip.is_unspecified());
+    let mesh_addr = SocketAddr::new(ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), 0);
+    let args = vec![
+        format!("--mesh-addr={mesh_addr}"),
+        format!("--election={}", config.election),
+        format!("--log-filter={}", config.log_filter),
+    ];
+    ProcessOrchestrator::new(
+        &dir.join(format!("{environment:032x}")),
+        args,
+        config.announced_version(),
+    )
+    .with_context(|| format!("cannot use --orchestrator-dir {}", dir.display()))
+}
+
+pub(super) async fn run(adapter: Arc<Adapter>, orchestrator: Option<Arc<dyn Orchestrator>>) {
+    let Adapter {
+        env, host, config, ..
+    } = &*adapter;
+    let leader = Arc::new(EnvLeader {
+        adapter: Arc::clone(&adapter),
+        drops: Arc::default(),
+    });
+    let mut provisioner = Provisioner::new(host.clone(), leader.clone(), orchestrator);
+    let (mut last, mut is_pending) = (None, false);
+    loop {
+        host.clock.sleep(TICK).await;
+        let state = env.storage().view();
+        let has_pool = || {
+            state.catalog().sizes.values().any(|of| of.is_pooled)
+                || state.pool_nodes().next().is_some()
+        };
+        if !env.group().is_leader() || !(config.has_orchestrator() || has_pool()) {
+            last = None;
+            continue;
+        }
+        let inputs = (
+            state.catalog().clusters.clone(),
+            Vec::from_iter(state.services().keys().copied()),
+            Vec::from_iter(state.nodes().values().map(|node| node.status)),
+        );
+        drop(state);
+        let pause = if is_pending || !leader.health().silent.is_empty() {
+            PENDING_EVERY
+        } else {
+            IDLE_EVERY
+        };
+        if last
+            .as_ref()
+            .is_some_and(|(at, seen)| *seen == inputs && host.clock.now().since(*at) < pause)
+        {
+            continue;
+        }
+        is_pending = provisioner.round().await.unwrap_or_else(|error| {
+            tracing::debug!(%error, "a round of provisioning has failed");
+            true
+        });
+        last = Some((host.clock.now(), inputs));
+    }
+}
+
+struct EnvLeader {
+    adapter: Arc<Adapter>,
+    drops: Arc<Mutex<DropProgress>>,
+}
+
+#[derive(Clone, Default)]
+struct DropProgress {
+    nodes: Vec<NodeId>,
+    error: Option<String>,
+}
+
+impl Leader for EnvLeader {
+    fn read(&self) -> BoxFuture<'_, Result<Arc<State>>> {
+        let env = &self.adapter.env;
+        Box::pin(async { env.read_index().await.map(|()| env.storage().view()) })
+    }
+
+    fn health(&self) -> Health {
+        let Adapter {
+            env,
+            host,
+            neighbours,
+            ..
+        } = &*self.adapter;
+        let DropProgress { nodes, error } = self.drops.lock().clone();
+        let mut health = Health {
+            answering: [env.node()].into(),
+            dropping: nodes,
+            drop_error: error,
+            ..Health::default()
+        };
+        let (known, now) = (neighbours.known(), host.clock.now());
+        let members = env.group().status().borrow().members.clone();
+        for node in members
+            .into_keys()
+            .map(NodeId)
+            .filter(|node| *node != env.node())
+        {
+            match known.get(&node).map_or(Some(now), |of| of.silent_since) {
+                Some(since) => _ = health.silent.insert(node, now.since(since)),
+                None => _ = health.answering.insert(node),
+            }
+        }
+        health
+    }
+
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move { self.adapter.env.propose_as_leader(&command).await })
+    }
+
+    fn drop_nodes(&self, nodes: Vec<NodeId>) {
+        // A leader that drains hands over its leadership, and its successor drops all of them.
+        let env = &self.adapter.env;
+        if nodes.contains(&env.node()) || !env.group().is_leader() {
+            return;
+        }
+        self.drops.lock().nodes.clone_from(&nodes);
+        let (adapter, drops) = (Arc::clone(&self.adapter), Arc::clone(&self.drops));
+        let task = async move {
+            let mut error = None;
+            for node in nodes {
+                if let Err(failure) = drop_node(&adapter, node).await {
+                    let lines = [
+                        Some(&failure.message),
+                        failure.detail.as_ref(),
+                        failure.hint.as_ref(),
+                    ];
+                    error = Some(
+                        Vec::from_iter(
+                            lines
+                                .into_iter()
+                                .flatten()
+                                .map(|line| line.trim_end_matches('.')),
+                        )
+                        .join(". "),
+                    );
+                }
+            }
+            let mut drops = drops.lock();
+            if error.is_some() && error != drops.error {
+                tracing::warn!(error, "cannot remove a core node");
+            }
+            *drops = DropProgress {
+                nodes: vec![],
+                error,
+            };
+        };
+        drop(self.adapter.host.spawn.spawn("drop-nodes", Box::pin(task)));
+    }
+}
+
+/// As a statement, so that it has the same checks and audit event as a user's.
+async fn drop_node(adapter: &Arc<Adapter>, node: NodeId) -> Result<()> {
+    let mut login = adapter.login().await?;
+    login.proof = Proof::Node;
+    let settings = [
+        ("statement_timeout", "0"),
+        ("default_transaction_read_only", "off"),
+    ];
+    let start = SessionStart {
+        user: first_superuser(&login.catalog).to_owned(),
+        database: login
+            .catalog
+            .databases
+            .values()
+            .next()
+            .map(|of| of.name.clone()),
+        settings: settings
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into(),
+        ..SessionStart::default()
+    };
+    let sql = format!("DROP NODE IF EXISTS {}", node.0);
+    frontend::script::run_request(adapter, login, start, &sql)
+        .await
+        .map(drop)
+}

@@ -1,0 +1,183 @@
+//! Pool nodes: each runs one process of one replica, and goes with it. They vote in no group, and
+//! their copies of parts and keys do not count, so all of them can be deleted at any moment.
+//!
+//! A node becomes a pool node by joining with the token of a service. That token is void as soon as
+//! the replica has ended, so an ended service never gets a node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use catalog::logins::TokenHash;
+use catalog::size::{ClusterSize, ReplicaSize, ServiceId};
+use repr::{ClusterId, NodeId, ReplicaId};
+use serde::{Deserialize, Serialize};
+
+use super::State;
+use super::members::Refusal;
+use crate::command::Outcome;
+use crate::node::{Node, NodeStatus};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Pool {
+    /// Includes removed ones.
+    nodes: BTreeSet<NodeId>,
+    services: BTreeMap<ServiceId, PoolService>,
+}
+
+/// Kept from a service's first token or problem until its replica has ended.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PoolService {
+    pub cluster: ClusterId,
+    /// A leaving replica keeps its size.
+    pub size: ReplicaSize,
+    pub token: Option<TokenHash>,
+    /// Set once. If the node is removed, the replica has to be replaced.
+    pub node: Option<NodeId>,
+    pub problem: Option<String>,
+}
+
+impl State {
+    pub fn is_pool_node(&self, node: NodeId) -> bool {
+        self.members.pool.nodes.contains(&node)
+    }
+
+    /// Without removed ones.
+    pub fn pool_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.present().filter(|node| self.is_pool_node(node.id))
+    }
+
+    /// Without removed ones.
+    pub fn core_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.present().filter(|node| !self.is_pool_node(node.id))
+    }
+
+    /// The nodes that take votes, parts, and the replicas of CLUSTERs that are not pooled.
+    pub fn active_core_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.core_nodes()
+            .filter(|node| node.status == NodeStatus::Active)
+            .map(|node| node.id)
+    }
+
+    pub fn services(&self) -> &BTreeMap<ServiceId, PoolService> {
+        &self.members.pool.services
+    }
+
+    /// Whether the replica is neither in the catalog nor leaving, and never will be. One that this
+    /// state does not know yet has not ended.
+    pub fn has_ended(&self, replica: ReplicaId) -> bool {
+        replica.0 < self.catalog.next_id
+            && !self
+                .catalog
+                .clusters
+                .values()
+                .any(|of| of.replicas.contains(&replica))
+            && !self
+                .members
+                .leaving
+                .values()
+                .any(|of| of.contains_key(&replica))
+    }
+
+    pub(super) fn set_size(
+        &mut self,
+        id: ClusterId,
+        size: Option<&ClusterSize>,
+    ) -> Result<(), Outcome> {
+        if !self.catalog.clusters.contains_key(&id) {
+            return Err(Outcome::CatalogMoved);
+        }
+        let sizes = &mut self.catalog_mut().sizes;
+        match size {
+            Some(size) => sizes.insert(id, size.clone()),
+            None => sizes.remove(&id),
+        };
+        Ok(())
+    }
+
+    pub(super) fn set_service_token(
+        &mut self,
+        id: ServiceId,
+        hash: TokenHash,
+        expires_us: u64,
+    ) -> Result<(), Refusal> {
+        let mut service = self.service(id)?;
+        if let Some(node) = service.node {
+            return Err(format!("{node} has joined for {id}"));
+        }
+        self.add_token(hash, expires_us)?;
+        let members = self.members_mut();
+        if let Some(old) = service.token.replace(hash).filter(|old| *old != hash) {
+            members.tokens.remove(&old);
+        }
+        members.pool.services.insert(id, service);
+        Ok(())
+    }
+
+    pub(super) fn set_service_problem(
+        &mut self,
+        id: ServiceId,
+        problem: Option<String>,
+    ) -> Result<(), Refusal> {
+        let service = PoolService {
+            problem,
+            ..self.service(id)?
+        };
+        self.members_mut().pool.services.insert(id, service);
+        Ok(())
+    }
+
+    /// The record of a service, or a new one.
+    fn service(&self, id: ServiceId) -> Result<PoolService, Refusal> {
+        let new = || {
+            let mut clusters = self.catalog.sizes.keys().copied();
+            let cluster =
+                clusters.find(|of| self.catalog.services_of(*of).any(|other| other == id))?;
+            Some(PoolService {
+                cluster,
+                size: self.catalog.pool_size(cluster)?.clone(),
+                token: None,
+                node: None,
+                problem: None,
+            })
+        };
+        self.services()
+            .get(&id)
+            .cloned()
+            .or_else(new)
+            .ok_or_else(|| format!("there is no service {id}"))
+    }
+
+    pub(super) fn is_service_token(&self, hash: &TokenHash) -> bool {
+        self.services()
+            .values()
+            .any(|of| of.token.as_ref() == Some(hash))
+    }
+
+    /// Called whenever replicas may have ended.
+    pub(super) fn forget_ended_services(&mut self) {
+        let ended = self
+            .services()
+            .keys()
+            .filter(|id| self.has_ended(id.replica));
+        for id in Vec::from_iter(ended.copied()) {
+            let members = self.members_mut();
+            if let Some(token) = members.pool.services.remove(&id).and_then(|of| of.token) {
+                members.tokens.remove(&token);
+            }
+        }
+    }
+}
+
+impl Pool {
+    /// Has no effect if the token is not that of a service.
+    pub fn admit(&mut self, node: NodeId, token: &TokenHash) {
+        if let Some(service) = self
+            .services
+            .values_mut()
+            .find(|of| of.token.as_ref() == Some(token))
+        {
+            service.node = Some(node);
+            self.nodes.insert(node);
+        }
+    }
+}
