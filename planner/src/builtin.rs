@@ -5,6 +5,7 @@
 mod definitions;
 pub mod functions;
 pub(crate) mod keywords;
+pub mod terraform;
 pub mod types;
 
 use crate::session::{INFORMATION_SCHEMA, MZ_CATALOG, MZ_INTERNAL, PG_CATALOG};
@@ -89,6 +90,7 @@ fn registry() -> &'static Registry {
             (INFORMATION_SCHEMA, definitions::INFORMATION_SCHEMA),
             (MZ_CATALOG, definitions::MZ_CATALOG),
             (MZ_INTERNAL, definitions::MZ_INTERNAL),
+            (MZ_INTERNAL, terraform::DEFINITIONS),
         ];
         let relations: Vec<BuiltinRelation> = schemas
             .into_iter()

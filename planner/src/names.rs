@@ -9,6 +9,7 @@ use crate::types::missing::unsupported_relation;
 use catalog::{Catalog, Item, ItemKind, Schema, is_dropped};
 use repr::{ColumnType, GlobalId, RelationDesc, SchemaId, SqlError, SqlState};
 use std::sync::Arc;
+use syntax::error::unsupported_feature;
 use syntax::name::{Name, quote};
 use syntax::similar::closest_of_many;
 
@@ -104,15 +105,47 @@ impl<'a> SessionView<'a> {
             .collect()
     }
 
-    fn check_database(&self, name: &Name) -> Result<(), SqlError> {
+    pub(crate) fn check_database(&self, name: &Name) -> Result<(), SqlError> {
         match &name.database {
             Some(database) if database != self.database => {
                 let message =
                     format!("cross-database references are not implemented: \"{database}.{name}\"");
-                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(name.position))
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .at(name.position)
+                    .with_hint("Connect to that database."))
             }
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// Checks that `[database.]schema` is in this database.
+    pub(crate) fn check_schema_name(&self, name: &Name) -> Result<(), SqlError> {
+        match self.other_database_of_schema(name)? {
+            Some(_) => Err(schema_in_other_database(name)),
+            None => Ok(()),
+        }
+    }
+
+    /// The database of `[database.]schema`, unless it is this one.
+    pub(crate) fn other_database_of_schema<'n>(
+        &self,
+        name: &'n Name,
+    ) -> Result<Option<&'n str>, SqlError> {
+        if let Some(first) = &name.database {
+            let message =
+                format!("improper qualified name (too many dotted names): {first}.{name}");
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(name.position));
+        }
+        Ok(name
+            .schema
+            .as_deref()
+            .filter(|database| *database != self.database))
+    }
+
+    /// The user's schema that `[database.]schema` means.
+    pub(crate) fn schema_named(&self, name: &Name) -> Result<&'a Arc<Schema>, SqlError> {
+        self.check_schema_name(name)?;
+        self.schema(&name.name)
     }
 
     /// A user's schema of this database.
@@ -288,6 +321,10 @@ impl<'a> SessionView<'a> {
         let schema = schema.map_or("?", |s| s.name.as_str());
         format!("{}.{}", quote(schema), quote(&item.name))
     }
+}
+
+pub(crate) fn schema_in_other_database(name: &Name) -> SqlError {
+    unsupported_feature("a schema in another database").at(name.position)
 }
 
 fn system_schema_is_closed(schema: &str, name: &str) -> SqlError {

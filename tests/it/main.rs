@@ -103,6 +103,7 @@ mod strangers;
 mod subscribe;
 mod temporal_filters;
 mod temporary;
+mod terraform;
 mod tls;
 mod transactions;
 mod types;

@@ -34,12 +34,19 @@ fn the_examples_of_the_readme_and_the_guides_run() {
         "README.md",
         "docs/getting-started.md",
         "docs/guides/live-results.md",
+        "docs/guides/terraform.md",
     ]);
     let guides = files(&root().join("docs/guides"));
     let names = guides.iter().filter_map(|path| path.file_name()?.to_str());
     assert_eq!(
         names.collect::<Vec<_>>(),
-        ["console.md", "kafka.md", "live-results.md", "postgres.md"],
+        [
+            "console.md",
+            "kafka.md",
+            "live-results.md",
+            "postgres.md",
+            "terraform.md"
+        ],
         "run a new guide here, or in tests/servers/node/guides.rs if it needs another server"
     );
 }

@@ -35,6 +35,7 @@ pub mod sequence;
 pub mod size;
 mod sql_text;
 pub mod table;
+mod terraform;
 mod type_info;
 mod usage;
 mod user_function;
@@ -101,6 +102,9 @@ pub fn rows(id: GlobalId, ctx: &BuiltinCtx<'_>) -> Option<Vec<Row>> {
         (PG_CATALOG, name) if of_session(name) => return None,
         (MZ_CATALOG, "mz_frontiers") => return None,
         (MZ_INTERNAL, "mz_comments") => mz_relations::comments(ctx, &mut table),
+        (MZ_INTERNAL, name) if name.starts_with(planner::builtin::terraform::PREFIX) => {
+            terraform::fill(name, ctx, &mut table);
+        }
         (MZ_INTERNAL, name) if !mz_internal::fill(name, ctx, &mut table) => return None,
         (MZ_INTERNAL, _) => {}
         (PG_CATALOG, name) => pg_catalog(name, ctx, &mut table),

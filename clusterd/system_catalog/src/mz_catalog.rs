@@ -197,7 +197,9 @@ fn objects(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 }
 
 /// The secrets and connections in the database, with their schemas' OIDs.
-fn externals_here<'a>(ctx: &BuiltinCtx<'a>) -> impl Iterator<Item = (u32, &'a External)> + use<'a> {
+pub(super) fn externals_here<'a>(
+    ctx: &BuiltinCtx<'a>,
+) -> impl Iterator<Item = (u32, &'a External)> + use<'a> {
     let catalog = ctx.catalog;
     let database = catalog.database_by_name(ctx.database).map(|d| d.id);
     catalog.externals.iter().filter_map(move |external| {

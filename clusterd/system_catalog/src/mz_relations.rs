@@ -8,6 +8,7 @@ use super::table::{Table, attribute_number};
 use catalog::access::predefined_roles;
 use catalog::{DEFAULT_ROLE, Item, Subject, is_dropped};
 use planner::names::is_system_schema;
+use planner::statement::connector::external::kind_of as external_kind;
 use repr::{Datum, GlobalId};
 
 pub(super) fn databases(ctx: &BuiltinCtx<'_>, table: &mut Table) {
@@ -127,20 +128,39 @@ pub(super) fn columns(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 
 pub(super) fn comments(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for (subject, text) in ctx.catalog.comments.iter() {
-        let (id, position) = match *subject {
-            Subject::Item(id) => (id, Datum::Null),
-            Subject::Column { of, column } => {
-                (of, Datum::Int32(attribute_number(column as usize).into()))
-            }
-            _ => continue,
+        let Some((id, kind)) = id_and_type(ctx, *subject) else {
+            continue;
         };
-        if let Some((_, item)) = ctx.item(id) {
-            table.add(&[
-                ("id", Datum::String(&id.to_string())),
-                ("object_type", Datum::String(kind_of(&Kind::Item(item)))),
-                ("object_sub_id", position),
-                ("comment", Datum::String(text)),
-            ]);
+        let position = if let Subject::Column { column, .. } = *subject {
+            Datum::Int32(attribute_number(column as usize).into())
+        } else {
+            Datum::Null
+        };
+        table.add(&[
+            ("id", Datum::String(&id)),
+            ("object_type", Datum::String(kind)),
+            ("object_sub_id", position),
+            ("comment", Datum::String(text)),
+        ]);
+    }
+}
+
+/// `None` for an object that is in another database, or that mz_catalog does not list.
+fn id_and_type(ctx: &BuiltinCtx<'_>, subject: Subject) -> Option<(String, &'static str)> {
+    let is_here = |id| ctx.schemas().any(|schema| schema.id == id);
+    match subject {
+        Subject::Item(id) | Subject::Column { of: id, .. } => {
+            let (_, item) = ctx.item(id)?;
+            Some((id.to_string(), kind_of(&Kind::Item(item))))
         }
+        Subject::External(id) => {
+            let external = ctx.catalog.externals.get(id)?;
+            is_here(external.schema).then(|| (id.to_string(), external_kind(external).name()))
+        }
+        Subject::Schema(id) => is_here(id).then(|| (id.0.to_string(), "schema")),
+        Subject::Database(id) => Some((database_oid(id).to_string(), "database")),
+        Subject::Role(id) => Some((id.0.to_string(), "role")),
+        Subject::Cluster(id) => Some((id.0.to_string(), "cluster")),
+        Subject::Constraint(_) | Subject::Type(_) | Subject::Function(_) | Subject::System => None,
     }
 }

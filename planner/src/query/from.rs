@@ -6,6 +6,7 @@ pub(super) mod rows_from;
 
 use super::order::view_order;
 use super::{Ctx, Env, NameUse, Nearest, QueryContext};
+use crate::builtin::terraform;
 use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
 use crate::names::Relation;
 use crate::query::expr::plan_expr;
@@ -516,6 +517,15 @@ pub(super) fn named_relation(
     }
     if let Some(found) = statement_cte(qcx, name)? {
         return Ok(found);
+    }
+    // The definition of a view must mean the same in every session.
+    if qcx.rewritten.is_none()
+        && !qcx.stored
+        && let Some(builtin) = terraform::substitute(qcx.session, name)?
+    {
+        note_read(qcx, builtin.id);
+        let (hir, _) = relation_hir(&Relation::Builtin(builtin), builtin.schema)?;
+        return Ok((hir, desc_scope(&builtin.desc, None, &name.name)));
     }
     let relation = needs::names(qcx).resolve(name)?;
     // A view depends on what it reads, but a sequence is read through a system relation.

@@ -136,7 +136,7 @@ fn show_create(
 /// The schema that a list is about.
 fn list_schema(session: &SessionView<'_>, show: &ShowObjects) -> Result<Arc<Schema>, SqlError> {
     match &show.from {
-        Some(name) => Ok(session.schema(&Name::new(name)?.name)?.clone()),
+        Some(name) => Ok(session.schema_named(&Name::new(name)?)?.clone()),
         None => Ok(session.first_user_schema()?.clone()),
     }
 }
@@ -217,6 +217,11 @@ fn list_objects(session: &SessionView<'_>, show: &ShowObjects) -> Result<List, S
         ShowKind::Indexes => indexes(session, show)?,
         ShowKind::Columns => list_columns(session, show)?,
         ShowKind::Schemas => {
+            if let Some(from) = show.from.as_ref().map(Name::new).transpose()?
+                && from.name != session.database
+            {
+                return Err(crate::names::schema_in_other_database(&from));
+            }
             let database = session.database()?.id;
             let user = catalog
                 .schemas

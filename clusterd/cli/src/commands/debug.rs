@@ -19,11 +19,13 @@ use tokio_postgres::{Client, Column, SimpleQueryMessage};
 /// With `serializable`, a node answers also without a majority.
 const SETTINGS: &str =
     "SET default_transaction_isolation = 'serializable'; SET statement_timeout = '30s'";
-/// The relations to save. Those left out are about credentials, or have only values of users.
+/// The relations to save. Those left out are about credentials, have only values of users, or
+/// repeat others.
 const RELATIONS: &str = "
     SELECT nspname || '.' || relname FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
     WHERE nspname IN ('mz_catalog', 'mz_internal')
         AND relname NOT IN ('mz_access_tokens', 'mz_join_tokens', 'mz_server_authority', 'mz_sequence_values', 'mz_comments')
+        AND relname NOT LIKE 'mz_terraform%'
     OR nspname = 'pg_catalog'
         AND relname IN ('pg_stat_activity', 'pg_stat_progress_copy', 'pg_stat_statements', 'pg_stat_user_tables', 'pg_locks', 'pg_indexes')";
 /// Columns of text that hold only names and the server's own words.

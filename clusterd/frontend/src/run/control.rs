@@ -194,7 +194,9 @@ fn reset_variable(session: &mut Session, name: Option<&str>) -> Result<Output> {
 }
 
 fn show_variable(context: &Context, name: &str, prepared: &Prepared) -> Result<Output> {
-    let Some(value) = context.settings.get(name) else {
+    // As in Materialize. It is no setting here: a session cannot change its database.
+    let database = (name == "database").then_some(context.database.as_str());
+    let Some(value) = database.or_else(|| context.settings.get(name)) else {
         return Err(settings::unknown(name));
     };
     let desc = prepared

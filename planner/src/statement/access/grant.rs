@@ -1,6 +1,7 @@
 //! GRANT and REVOKE of privileges on objects, and ALTER DEFAULT PRIVILEGES.
 
 use super::role::RolePlan;
+use crate::builtin::terraform::is_provider;
 use crate::names::Relation;
 use crate::session::SessionView;
 use crate::statement::access::owned::{drop_owned, reassign_owned};
@@ -12,7 +13,7 @@ use catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges, add, usual_for
 use catalog::{Item, Subject};
 use repr::{Notice, RoleId, SqlError, SqlState};
 use syntax::ast::sql::{Ident, ObjectName};
-use syntax::ast::{GrantStatement, GrantTerms, GrantedOn, ObjectKind, TypeKeyword, position};
+use syntax::ast::{GrantStatement, GrantTerms, GrantedOn, ObjectKind, TypeKeyword};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
@@ -43,6 +44,10 @@ pub(super) fn grant_statement(
     statement: &GrantStatement,
 ) -> Result<RolePlan, SqlError> {
     match statement {
+        GrantStatement::Objects {
+            terms,
+            on: on @ GrantedOn::Databases(_),
+        } if is_provider(session) => grant_on_objects(session, &usage_as_connect(terms), on),
         GrantStatement::Objects { terms, on } => grant_on_objects(session, terms, on),
         GrantStatement::Defaults {
             terms,
@@ -53,6 +58,15 @@ pub(super) fn grant_statement(
         GrantStatement::Reassign { from, to } => reassign_owned(session, from, to),
         GrantStatement::DropOwned { by, cascade } => drop_owned(session, by, *cascade),
     }
+}
+
+/// Materialize's Terraform provider knows CONNECT as USAGE on a database.
+fn usage_as_connect(terms: &GrantTerms) -> GrantTerms {
+    let mut terms = terms.clone();
+    for name in terms.privileges.iter_mut().filter(|name| *name == "USAGE") {
+        "CONNECT".clone_into(name);
+    }
+    terms
 }
 
 fn receivers(
@@ -196,7 +210,10 @@ fn granted_objects(session: &SessionView<'_>, on: &GrantedOn) -> Result<Vec<Subj
             schemas.try_for_each(|schema| session.schema(&fold(schema)).map(drop))?;
             Ok(vec![])
         }
-        GrantedOn::Schemas(names) => named(ObjectKind::Schema, names),
+        GrantedOn::Schemas(names) => {
+            let schema = |name| comment::object(session, ObjectKind::Schema, &Name::new(name)?);
+            names.iter().map(schema).collect()
+        }
         GrantedOn::Databases(names) => named(ObjectKind::Database, names),
         GrantedOn::Clusters(names) => named(ObjectKind::Cluster, names),
         GrantedOn::Types(names) => {
@@ -240,7 +257,7 @@ fn default_privileges(
     session: &SessionView<'_>,
     terms: &GrantTerms,
     creators: &[Ident],
-    schemas: &[Ident],
+    schemas: &[ObjectName],
     kind: DefaultsFor,
 ) -> Result<RolePlan, SqlError> {
     let catalog = session.catalog;
@@ -259,8 +276,9 @@ fn default_privileges(
     }
     let mut places = vec![];
     for name in schemas {
-        let schema = session.schema(&fold(name));
-        places.push(Some(schema.map_err(|e| e.at(position(name.span)))?.id));
+        let name = Name::new(name)?;
+        let schema = session.schema_named(&name);
+        places.push(Some(schema.map_err(|e| e.at(name.position))?.id));
     }
     if places.is_empty() {
         places.push(None);

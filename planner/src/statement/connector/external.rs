@@ -142,7 +142,9 @@ fn alter_external(
         ObjectKind::Connection => "ALTER CONNECTION",
         _ => "ALTER SECRET",
     };
-    let old = match external_named(scx.session, kind, &Name::new(name)?) {
+    let name = Name::new(name)?;
+    scx.session.check_database(&name)?;
+    let old = match external_named(scx.session, kind, &name) {
         Ok(external) => external,
         Err(missing) if if_exists => return Ok(skipping(tag, &missing)),
         Err(missing) => return Err(missing),
@@ -266,6 +268,7 @@ pub(crate) fn external_named<'a>(
     kind: ObjectKind,
     name: &Name,
 ) -> Result<&'a Arc<External>, SqlError> {
+    session.check_database(name)?;
     let externals = &session.catalog.externals;
     let found = match &name.schema {
         Some(schema) if is_system_schema(schema) => None,

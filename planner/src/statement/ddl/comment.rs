@@ -21,8 +21,11 @@ pub(crate) fn comment(session: &SessionView<'_>, comment: &Comment) -> Result<Pl
     let on = match &comment.on {
         CommentOn::Object(kind, name) => {
             let object = object(session, *kind, &Name::new(name)?);
-            // The hint is about DROP.
-            object.map_err(|error| error.with_optional_hint(None))?
+            object.map_err(|error| match error.sqlstate {
+                SqlState::FEATURE_NOT_SUPPORTED => error,
+                // The hint is about DROP.
+                _ => error.with_optional_hint(None),
+            })?
         }
         CommentOn::Function(name) => Subject::Function(session.function(name)?.id),
         CommentOn::Column(name) => column_named(session, name)?,
@@ -64,7 +67,7 @@ pub(crate) fn object(
         ObjectKind::Secret | ObjectKind::Connection => {
             Some(Subject::External(external_named(session, kind, name)?.id))
         }
-        ObjectKind::Schema => Some(Subject::Schema(session.schema(&name.name)?.id)),
+        ObjectKind::Schema => Some(Subject::Schema(session.schema_named(name)?.id)),
         ObjectKind::Database => {
             let database = catalog.database_by_name(&name.name);
             database.map(|database| Subject::Database(database.id))

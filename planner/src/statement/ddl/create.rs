@@ -17,7 +17,6 @@ use repr::{Datum, GlobalId, Notice, ShardId, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
 use syntax::ast::sql::{Ident, ObjectName};
 use syntax::ast::{CreateSchema, CreateSource, OptionValue, WithOption};
-use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
 
@@ -37,11 +36,7 @@ pub(crate) fn create_schema(
             Name::new(&ObjectName::from(vec![Ident::with_quote('"', owner)]))?
         }
     };
-    if let Some(database) = &name.schema
-        && database != session.database
-    {
-        return Err(unsupported_feature("a schema in another database").at(name.position));
-    }
+    session.check_schema_name(&name)?;
     if is_system_schema(&name.name) || name.name.starts_with("pg_") {
         let message = format!("unacceptable schema name \"{}\"", name.name);
         return Err(SqlError::new(SqlState::RESERVED_NAME, message)

@@ -3,7 +3,7 @@
 use super::function::callers::object_name;
 use super::function::cascade::Cascade;
 use super::temporary::check_permanent;
-use crate::names::Relation;
+use crate::names::{Relation, schema_in_other_database};
 use crate::plans::{DdlPlan, DropPlan, Plan};
 use crate::session::SessionView;
 use crate::statement::access::login::{check_rules_of_database, check_rules_of_members};
@@ -18,7 +18,7 @@ use crate::statement::rights::name_of;
 use catalog::grants::Grant;
 use catalog::item::keys_of;
 use catalog::types::UserType;
-use catalog::{DEFAULT_ROLE, Item, ItemKind, Role, Subject};
+use catalog::{DEFAULT_ROLE, Item, ItemKind, Role, Schema, Subject};
 use repr::{ClusterId, DatabaseId, GlobalId, Notice, SchemaId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -83,6 +83,7 @@ pub(crate) fn plan_drop(session: &SessionView<'_>, drop: &Drop) -> Result<Plan, 
                 }
             },
             ObjectKind::Secret | ObjectKind::Connection => {
+                session.check_database(&name)?;
                 match external_named(session, drop.kind, &name) {
                     Ok(external) => {
                         let schema = Subject::Schema(external.schema);
@@ -97,14 +98,14 @@ pub(crate) fn plan_drop(session: &SessionView<'_>, drop: &Drop) -> Result<Plan, 
                     Err(e) => return Err(e),
                 }
             }
-            ObjectKind::Schema => match session.schema(&name.name) {
-                Ok(schema) => {
+            ObjectKind::Schema => match dropped_schema(session, &name)? {
+                Some(schema) => {
                     guard.check_owner(Subject::Schema(schema.id))?;
                     check_permanent(schema)?;
                     plan.schemas.push(schema.id);
                 }
-                Err(_) if drop.if_exists => plan.notices.push(skipping(drop.kind, &name.name)),
-                Err(e) => return Err(e),
+                None if drop.if_exists => plan.notices.push(skipping(drop.kind, &name.name)),
+                None => return Err(SqlError::schema_not_found(&name.name)),
             },
             ObjectKind::Database => {
                 let found = session.catalog.database_by_name(&name.name);
@@ -137,6 +138,28 @@ pub(crate) fn plan_drop(session: &SessionView<'_>, drop: &Drop) -> Result<Plan, 
         }
     }
     drop_all(session, drop, plan, wanted, &keys).map(|drop| Plan::Ddl(DdlPlan::Drop(drop)))
+}
+
+/// The schema that DROP SCHEMA names, if it exists. The owner of another database may drop an empty
+/// schema there: Materialize's Terraform provider drops `public` of each database that it creates.
+fn dropped_schema<'a>(
+    session: &SessionView<'a>,
+    name: &Name,
+) -> Result<Option<&'a Arc<Schema>>, SqlError> {
+    let Some(other) = session.other_database_of_schema(name)? else {
+        return Ok(session.schema(&name.name).ok());
+    };
+    let Some(database) = session.catalog.database_by_name(other) else {
+        return Ok(None);
+    };
+    session
+        .guard()?
+        .check_owner(Subject::Database(database.id))?;
+    let schema = session.catalog.schema_by_name(database.id, &name.name);
+    if schema.is_some_and(|schema| !contents_of(session, schema.id, &[]).is_empty()) {
+        return Err(schema_in_other_database(name));
+    }
+    Ok(schema)
 }
 
 /// Drops what is named, with what depends on it.

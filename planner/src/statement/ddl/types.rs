@@ -184,6 +184,7 @@ pub(crate) fn named_type<'a>(
     kind: TypeKeyword,
     name: &Name,
 ) -> Result<&'a Arc<UserType>, SqlError> {
+    session.check_database(name)?;
     let Some(ty) = session.find_type(name)? else {
         return Err(SqlError::type_not_found(&name.to_string()));
     };

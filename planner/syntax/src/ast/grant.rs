@@ -15,7 +15,7 @@ pub enum GrantStatement {
     Defaults {
         terms: GrantTerms,
         creators: Vec<Ident>,
-        schemas: Vec<Ident>,
+        schemas: Vec<ObjectName>,
         kind: DefaultsFor,
     },
     /// REASSIGN OWNED
@@ -54,7 +54,7 @@ pub enum GrantedOn {
     AllFunctionsIn(Vec<Ident>),
     /// There are none.
     AllProceduresIn(Vec<Ident>),
-    Schemas(Vec<Ident>),
+    Schemas(Vec<ObjectName>),
     Databases(Vec<Ident>),
     Clusters(Vec<Ident>),
     Types(Vec<ObjectName>),

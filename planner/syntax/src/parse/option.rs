@@ -36,6 +36,7 @@ const PHRASES: &[&[&str]] = &[
     &["SESSION", "TOKEN"],
     &["AWS", "CONNECTION"],
     &["MAX", "FILE", "SIZE"],
+    &["ASSERT", "NOT", "NULL"],
 ];
 
 /// `(option, ...)`.

@@ -61,7 +61,7 @@ pub(super) fn give_schema(
     name: &Name,
     actions: &[AlterAction],
 ) -> Result<Plan, SqlError> {
-    let schema = session.schema(&name.name)?;
+    let schema = session.schema_named(name)?;
     check_permanent(schema)?;
     let owner = owner_among(session, actions)?.unwrap_or(schema.owner);
     Ok(Plan::Ddl(DdlPlan::AlterSchema {

@@ -95,6 +95,7 @@ fn check_name_free(session: &SessionView<'_>, item: &Item, to: &str) -> Result<(
 
 /// The table with a key constraint of this name.
 pub(crate) fn table_of_key<'a>(session: &'a SessionView<'_>, name: &Name) -> Option<&'a Arc<Item>> {
+    session.check_database(name).ok()?;
     let schemas = match &name.schema {
         Some(schema) => vec![session.schema(schema).ok()?.id],
         None => {
@@ -220,7 +221,7 @@ fn redefined(
 }
 
 fn rename_schema(session: &SessionView<'_>, name: &Name, to: &Ident) -> Result<Plan, SqlError> {
-    let schema = session.schema(&name.name)?;
+    let schema = session.schema_named(name)?;
     check_permanent(schema)?;
     let (new, at) = (fold(to), position(to.span));
     if is_system_schema(&new) || new.starts_with("pg_") {

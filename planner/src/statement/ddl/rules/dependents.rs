@@ -34,6 +34,7 @@ fn key_named<'a>(
     session: &'a SessionView<'_>,
     name: &Name,
 ) -> Option<(&'a Arc<Item>, &'a KeyConstraint)> {
+    session.check_database(name).ok()?;
     let catalog = session.catalog;
     schemas_of(session, name).into_iter().find_map(|schema| {
         let tables = catalog.items.with_key(&name.name);

@@ -136,7 +136,7 @@ fn granted_on(parser: &mut StatementParser<'_>) -> Parse<Option<GrantedOn>> {
     } else if !is_name_alone(parser) && function_keyword(parser) {
         GrantedOn::Functions(function_names(parser)?)
     } else if parser.accept(&["SCHEMA"]) {
-        GrantedOn::Schemas(role_names(parser)?)
+        GrantedOn::Schemas(parser.object_names()?)
     } else if parser.accept(&["DATABASE"]) {
         GrantedOn::Databases(role_names(parser)?)
     } else if parser.accept(&["CLUSTER"]) {
@@ -187,7 +187,15 @@ pub(crate) fn default_privileges(parser: &mut StatementParser<'_>) -> Parse<Stat
         if parser.accept(&["FOR", "ROLE"]) || parser.accept(&["FOR", "USER"]) {
             creators = role_names(parser)?;
         } else if parser.accept(&["IN", "SCHEMA"]) {
-            schemas = role_names(parser)?;
+            schemas = parser.object_names()?;
+        } else if parser.accept(&["FOR", "ALL", "ROLES"]) {
+            let what = "ALTER DEFAULT PRIVILEGES FOR ALL ROLES";
+            let hint = "Name the roles that create the objects, with FOR ROLE.";
+            return Ok(unsupported_with(parser, what, hint));
+        } else if parser.accept(&["IN", "DATABASE"]) {
+            let what = "ALTER DEFAULT PRIVILEGES IN DATABASE";
+            let hint = "Leave the database out: the statement applies to the current one.";
+            return Ok(unsupported_with(parser, what, hint));
         } else {
             break;
         }
@@ -204,6 +212,11 @@ pub(crate) fn default_privileges(parser: &mut StatementParser<'_>) -> Parse<Stat
         Some("FUNCTIONS" | "ROUTINES") => DefaultsFor::Functions,
         Some("TYPES") => DefaultsFor::Types,
         Some("SCHEMAS") => DefaultsFor::Schemas,
+        Some(kind @ ("CLUSTERS" | "CONNECTIONS" | "DATABASES" | "SECRETS")) => {
+            let what = format!("ALTER DEFAULT PRIVILEGES ON {kind}");
+            let hint = "Grant the privilege on each object.";
+            return Ok(unsupported_with(parser, &what, hint));
+        }
         _ => return Err(parser.unexpected()),
     };
     parser.sqlparser.advance_token();

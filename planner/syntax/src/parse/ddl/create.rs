@@ -428,6 +428,12 @@ pub(crate) fn idents(parser: &mut StatementParser<'_>) -> Parse<Vec<Ident>> {
 fn refused_option(options: &[WithOption], materialized: bool) -> Parse<Option<Statement>> {
     for option in options {
         let name = option.name.as_str();
+        if materialized && name == "assert not null" {
+            return Ok(Some(Statement::Unsupported {
+                what: "ASSERT NOT NULL".to_owned(),
+                hint: Some("Leave it out, or filter the rows with IS NOT NULL.".to_owned()),
+            }));
+        }
         let hint = match name {
             "security_barrier" => {
                 "Errors of a query's conditions can show values of rows that a view leaves out. Those of a materialized view cannot: it holds only its own rows."
