@@ -38,6 +38,7 @@ const PHRASES: &[&[&str]] = &[
     &["SESSION", "TOKEN"],
     &["AWS", "CONNECTION"],
     &["MAX", "FILE", "SIZE"],
+    &["ASSERT", "NOT", "NULL"],
 ];
 
 /// Options of Materialize's CLUSTERs whose values have a grammar of their own, each with a hint.
