@@ -1,6 +1,8 @@
 //! The subcommands. The flags of a node are in crate `config`.
 
-use crate::commands::{BackupArgs, CaCommand, DebugCommand, DemoArgs, NodeCommand, TokenCommand};
+use crate::commands::{
+    BackupArgs, CaCommand, DebugCommand, DemoArgs, HelmHookArgs, NodeCommand, TokenCommand,
+};
 use crate::restore::RestoreArgs;
 use clap::{Args, Parser, Subcommand};
 use config::StartArgs;
@@ -51,6 +53,9 @@ pub enum CliCommand {
         #[command(subcommand)]
         command: DebugCommand,
     },
+    /// Prepare an install or upgrade on Kubernetes. Only the Helm chart runs this.
+    #[command(hide = true)]
+    HelmHook(HelmHookArgs),
     /// Show the effective configuration.
     Config {
         #[command(subcommand)]

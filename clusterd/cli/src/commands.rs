@@ -8,6 +8,7 @@ mod ca;
 mod client;
 mod debug;
 mod demo;
+mod helm_hook;
 mod node;
 mod password;
 mod token;
@@ -16,6 +17,7 @@ pub use backup::BackupArgs;
 pub use ca::CaCommand;
 pub use debug::DebugCommand;
 pub use demo::DemoArgs;
+pub use helm_hook::HelmHookArgs;
 pub use node::NodeCommand;
 pub use token::TokenCommand;
 
@@ -45,6 +47,10 @@ pub fn run_debug(command: DebugCommand) -> Result<()> {
 
 pub fn run_demo(args: DemoArgs) -> Result<()> {
     runtime()?.block_on(demo::run(args))
+}
+
+pub fn run_helm_hook(args: HelmHookArgs) -> Result<()> {
+    runtime()?.block_on(helm_hook::run(args))
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime> {

@@ -48,6 +48,7 @@ pub fn run() -> ExitCode {
         Some(CliCommand::Config {
             command: ConfigCommand::Show(args),
         }) => show(args),
+        Some(CliCommand::HelmHook(args)) => commands::run_helm_hook(args),
         Some(CliCommand::Backup(args)) => commands::run_backup(args),
         Some(CliCommand::Restore(args)) => restore::run(&args),
         Some(CliCommand::Recover { command }) => recover::run(command),
