@@ -35,3 +35,8 @@ librdkafka_needs() {
   apt_install pkg-config pkg-config
   pkg-config --exists openssl || apt_install /usr/include/openssl/ssl.h libssl-dev
 }
+
+helm_needs() {
+  cached helm-4 micromamba create -q -y -c conda-forge kubernetes-helm=4.2 -p
+  PATH=$cache/helm-4/bin:$PATH
+}

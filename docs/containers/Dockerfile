@@ -1,11 +1,14 @@
 # From the root of the repository: docker build -f docs/containers/Dockerfile -t clusterd .
-FROM rust:1.95-slim-trixie AS build
+ARG BUILD_IMAGE=docker.io/library/rust:1.95-slim-trixie
+ARG RUNTIME_IMAGE=docker.io/library/debian:trixie-slim
+
+FROM ${BUILD_IMAGE} AS build
 RUN apt-get update && apt-get install -y --no-install-recommends g++ make pkg-config libssl-dev
 WORKDIR /src
 COPY . .
 RUN cargo build --locked --profile dist -p clusterd --features connectors && strip target/dist/clusterd
 
-FROM debian:trixie-slim
+FROM ${RUNTIME_IMAGE}
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libssl3t64 && rm -rf /var/lib/apt/lists/*
 RUN useradd --uid 10001 --home-dir /data --create-home clusterd
 COPY --from=build /src/target/dist/clusterd /usr/local/bin/clusterd

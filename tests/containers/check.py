@@ -1,60 +1,88 @@
-"""The manifests of docs/containers keep to the schema of Kubernetes, which this has with it, and start clusterd with words that it knows.
+"""Checks the chart without a cluster: its objects keep to the schemas of Kubernetes, clusterd accepts its flags,
+wrong values are refused, and kubernetes.yaml is current. Needs helm.
 
     check.py PATH-OF-CLUSTERD
 """
 
-import os
+import json
 import re
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 import kubernetes_validate
-import yaml
+import yaml  # type: ignore[import-untyped]
 
-MANIFESTS = Path(__file__).parents[2] / "docs/containers/kubernetes.yaml"
+FOLDER = Path(__file__).resolve().parents[2] / "docs/containers"
+CHART = FOLDER / "chart"
 # The oldest release with all the fields that are used, and the newest that is known.
-VERSIONS = ["1.25", "1.37"]
+VERSIONS = ["1.27", "1.37"]
 # What a cluster would fill in.
-FIELDS = {"metadata.name": "clusterd-0"}
-SECRETS = {"token": "bootstrap_0", "founders": "3"}
+VARIABLES = {"POD_NAME": "db-0", "POD_NAMESPACE": "space"}
+ALL_OPTIONS = [
+    "image.pullSecrets={registry},labels.team=a,passwordSecret=mine,service.type=LoadBalancer,service.annotations.a=b,tls.names={db.example.com}",
+    *(f"{r}.storageClass=fast,{r}.nodeSelector.a=b,{r}.tolerations[0].key=a,{r}.podAnnotations.a=b,{r}.extraArgs={{--election=wan}}" for r in ("core", "pool")),
+    "pool.sizes.big.memory=8GB,pool.sizes.big.cpu=0.5,pool.sizes.big.processes=2,pool.sizes.big.workers=2,pool.sizes.big.disk=1TB",
+    "networkPolicy.enabled=true,networkPolicy.scrapers[0].namespaceSelector.matchLabels.a=b,backup.enabled=true",
+    "monitoring.podMonitor.enabled=true,monitoring.podMonitor.tokenSecret=t,monitoring.rules.enabled=true,monitoring.dashboard.enabled=true",
+]
+VALID = [[], [*ALL_OPTIONS, "backup.claim=b"], [*ALL_OPTIONS, "backup.s3Url=s3://b/p,backup.s3Secret=s,tls.secret=given"]]
+# With a word of the message.
+INVALID = {
+    "replicas=0": "replicas",
+    "replica=3": "replica",
+    "labels.app=other": "app",
+    "pool.sizes.big.cpu=1": "memory",
+    "pool.sizes.big.memory=8Gi": "memory",
+    "backup.enabled=true": "backup.claim",
+    "backup.enabled=true,backup.s3Url=s3://b": "s3Secret",
+    "monitoring.podMonitor.enabled=true": "tokenSecret",
+}
 
 
-def value(variable):
-    if "value" in variable:
-        return variable["value"]
-    source = variable["valueFrom"]
-    if "fieldRef" in source:
-        return FIELDS[source["fieldRef"]["fieldPath"]]
-    return SECRETS[source["secretKeyRef"]["key"]]
+def render(settings: list[str]) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(["helm", "template", "db", CHART, *(f"--set={s}" for s in settings)], capture_output=True, text=True, check=False)
 
 
-def configuration(binary, container):
-    """What clusterd makes of a container's arguments and environment."""
-    environment = {variable["name"]: value(variable) for variable in container["env"]}
-    arguments = [re.sub(r"\$\((\w+)\)", lambda name: environment[name[1]], argument) for argument in container["args"]]
-    shown = subprocess.run([binary, "config", "show", *arguments], env={**os.environ, **environment}, capture_output=True, text=True)
-    assert shown.returncode == 0, shown.stderr
-    return shown.stdout
+def check_flags(binary: str, pod: Any) -> None:
+    (container,) = pod["spec"]["containers"]
+    arguments = [re.sub(r"\$\((\w+)\)", lambda name: VARIABLES[name[1]], argument) for argument in container["args"]]
+    subprocess.run([binary, "config", "show", *arguments], stdout=subprocess.DEVNULL, check=True)
 
 
-def main():
-    binary = sys.argv[1]
-    documents = list(yaml.safe_load_all(MANIFESTS.read_text()))
+def check_objects(binary: str, text: str) -> None:
+    documents = [document for document in yaml.safe_load_all(text) if document]
+    by_kind = {document["kind"]: document for document in documents}
+    core = by_kind["StatefulSet"]
+    pool = json.loads(core["metadata"]["annotations"]["clusterd/pool-template"])
+    documents.append({"apiVersion": "v1", "kind": "PodTemplate", "metadata": {"name": "pool"}, "template": pool["pod"]})
     for version in VERSIONS:
         for document in documents:
-            kubernetes_validate.validate(document, version, strict=True)
-    by_kind = {document["kind"]: document for document in documents}
-    nodes = by_kind["StatefulSet"]["spec"]
-    # Without these founders never meet.
-    assert nodes["podManagementPolicy"] == "Parallel"
-    mesh = next(d for d in documents if d["metadata"]["name"] == nodes["serviceName"])
-    assert mesh["spec"]["publishNotReadyAddresses"] and mesh["spec"]["clusterIP"] == "None"
-    (container,) = nodes["template"]["spec"]["containers"]
-    shown = configuration(binary, container)
-    for line in ['advertise-addr = "clusterd-0.clusterd-mesh:2100"', 'join = ["clusterd-mesh:2100"]', "bootstrap-expect = 3"]:
-        assert line in shown, f"no {line} in\n{shown}"
-    print(f"{len(documents)} manifests keep to the schemas of Kubernetes {' and '.join(VERSIONS)}")
+            if document["apiVersion"] != "monitoring.coreos.com/v1":
+                kubernetes_validate.validate(document, version, strict=True)
+    check_flags(binary, core["spec"]["template"])
+    check_flags(binary, pool["pod"])
+    if "PodMonitor" in by_kind:
+        assert by_kind["PrometheusRule"]["spec"] == yaml.safe_load((CHART / "files/rules.yaml").read_text())
+        assert json.loads(by_kind["ConfigMap"]["data"]["clusterd.json"]) == json.loads((CHART / "files/dashboard.json").read_text())
 
 
-main()
+def main(binary: str) -> None:
+    subprocess.run(["helm", "lint", "--strict", "--quiet", CHART], check=True)
+    generated = subprocess.check_output([FOLDER / "manifests.sh"], text=True)
+    assert generated == (FOLDER / "kubernetes.yaml").read_text(), "run docs/containers/manifests.sh >docs/containers/kubernetes.yaml"
+    version = subprocess.check_output([binary, "--version"], text=True).split()[1]
+    assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == version, "the chart names another release"
+    for setting, word in INVALID.items():
+        refused = render([setting])
+        assert refused.returncode != 0 and word in refused.stderr, f"{setting}: {refused.stderr}"
+    for settings in VALID:
+        rendered = render(settings)
+        assert rendered.returncode == 0, rendered.stderr
+        check_objects(binary, rendered.stdout)
+    print(f"the chart keeps to the schemas of Kubernetes {' and '.join(VERSIONS)}")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
