@@ -312,7 +312,8 @@ spec:
   # A second attempt could remove nodes after Helm has given up.
   backoffLimit: 0
   activeDeadlineSeconds: 540
-  ttlSecondsAfterFinished: 600
+  # With plain manifests nothing else deletes it, and a Job cannot be changed.
+  ttlSecondsAfterFinished: 60
   template:
     metadata:
       labels:

@@ -120,6 +120,11 @@ class Namespace:
         objects = [o for o in self.get(kinds, "-l", selector) if o["metadata"]["name"] not in ("default", "kube-root-ca.crt")]
         return {f"{o['kind']}/{o['metadata']['name']}": o["metadata"]["uid"] for o in objects}
 
+    def create_claim(self, name: str, **labels: str) -> None:
+        spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+        claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name, "labels": labels}, "spec": spec}
+        self.kubectl("create", "-f-", stdin=json.dumps(claim))
+
     def volume(self, claim: str) -> Path:
         return RUN / "volumes" / self.get("pvc", claim)["spec"]["volumeName"]
 

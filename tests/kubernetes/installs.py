@@ -1,5 +1,6 @@
 """Ways to get and to end an environment. Each scenario gets an empty namespace."""
 
+import json
 import re
 
 from cluster import HERE, SOURCE, Namespace, timed, wait
@@ -28,6 +29,27 @@ def uninstall(namespace: Namespace) -> None:
         namespace.kubectl("scale", "statefulset/db", "--replicas=3")
         release.wait_for_core(3)
         assert [node["node"] for node in release.core_nodes()] == members
+
+
+def restore(namespace: Namespace) -> None:
+    old, new = Release(namespace, "old"), Release(namespace, "new")
+    namespace.create_claim("backups")
+    old.install("--set=backup.enabled=true,backup.claim=backups,backup.schedule=0 0 29 2 *", replicas=1)
+    old.sql("create table kept (id int); insert into kept values (7)")
+    old.back_up()
+    namespace.create_claim("data-new-0", app="new")
+    # It has the image, the security context and the backups.
+    pod = namespace.get("cronjob/old-backup")["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    pod["volumes"].append({"name": "data", "persistentVolumeClaim": {"claimName": "data-new-0"}})
+    pod["containers"][0]["volumeMounts"].append({"name": "data", "mountPath": "/data"})
+    pod["containers"][0]["args"] = ["restore", "/backups/old"]
+    namespace.kubectl("create", "-f-", stdin=json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "restore"}, "spec": pod}))
+    namespace.kubectl("wait", "pod/restore", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=120s")
+    new.password = old.password
+    new.install("--set=passwordSecret=old-password", replicas=1)
+    new.upgrade("replicas=3")
+    new.wait_for_core(3)
+    assert new.sql("select id from kept") == [{"id": 7}]
 
 
 def all_volumes_lost(namespace: Namespace) -> None:
@@ -129,4 +151,4 @@ def check_adopted(release: Release, claims: dict[str, str], size: str) -> None:
         expect_answers(release)
 
 
-SCENARIOS = [uninstall, all_volumes_lost, two_environments, manifests, adoption_by_helm, adoption_by_manifests]
+SCENARIOS = [uninstall, restore, all_volumes_lost, two_environments, manifests, adoption_by_helm, adoption_by_manifests]

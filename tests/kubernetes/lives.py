@@ -148,23 +148,16 @@ def api_outage(release: Release) -> None:
 
 def backup_and_tls(release: Release) -> None:
     namespace, kubectl = release.namespace, release.namespace.kubectl
-    spec = "{accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}"
-    kubectl("create", "-f-", stdin=f"apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: backups}}\nspec: {spec}")
-
-    def back_up() -> None:
-        kubectl("create", "job", "now", f"--from=cronjob/{release.name}-backup")
-        kubectl("wait", "--for=condition=Complete", "job/now", "--timeout=120s")
-        kubectl("delete", "job/now")
-
+    namespace.create_claim("backups")
     release.upgrade("backup.enabled=true", "backup.claim=backups", "backup.schedule=0 0 29 2 *", "networkPolicy.enabled=true")
-    back_up()
+    release.back_up()
     certificate, key = RUN / "given.crt", RUN / "given.key"
     run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", key, "-out", certificate, "-subj", f"/CN={release.host}")
     kubectl("create", "secret", "tls", "given", "--cert", certificate, "--key", key)
     release.upgrade("tls.secret=given")
     release.wait_for_core(3)
     release.sql("select 1", sslmode="verify-full", sslrootcert=certificate)
-    back_up()
+    release.back_up()
     assert len(list(namespace.volume("backups").glob(f"{release.name}/backups/*.backup"))) == 2
     release.helm("rollback", "1", "--force-conflicts")
     release.wait_for_core(3)

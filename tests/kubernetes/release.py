@@ -29,6 +29,11 @@ class Release:
     def upgrade(self, *settings: str, status: int = 0) -> str:
         return self.helm("upgrade", CHART, "--reuse-values", "--force-conflicts", *(f"--set={s}" for s in settings), status=status)
 
+    def back_up(self) -> None:
+        self.namespace.kubectl("create", "job", "now", f"--from=cronjob/{self.name}-backup")
+        self.namespace.kubectl("wait", "--for=condition=Complete", "job/now", "--timeout=120s")
+        self.namespace.kubectl("delete", "job/now")
+
     @cached_property
     def password(self) -> str:
         return base64.b64decode(self.namespace.get("secret", f"{self.name}-password")["data"]["password"]).decode()
