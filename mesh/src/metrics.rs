@@ -2,10 +2,15 @@
 
 use host::metrics::{IntCounterVec, counter_vec, gauge_f64_vec, gauge_vec};
 
+use parking_lot::Mutex;
+
 use crate::LinkStats;
 
 /// Labels of every metric here.
 const LABELS: &[&str] = &["peer", "lane"];
+
+/// The links that have series.
+static PUBLISHED: Mutex<Vec<LinkStats>> = Mutex::new(vec![]);
 
 /// Updates the process's metrics from the transport, of which a process has one. To be called
 /// before the metrics are read.
@@ -35,6 +40,23 @@ pub fn publish(links: &[LinkStats]) {
         "bytes that wait to be sent to the peer",
         LABELS,
     );
+    let mut published = PUBLISHED.lock();
+    // Pool nodes come and go.
+    for gone in published
+        .iter()
+        .filter(|old| !links.iter().any(|link| link.peer == old.peer))
+    {
+        let peer = gone.peer.0.to_string();
+        let labels = &[peer.as_str(), gone.lane.name()];
+        for gauge in [&connected, &detour, &in_flight, &queued] {
+            let _ = gauge.remove_label_values(labels);
+        }
+        let _ = rtt.remove_label_values(labels);
+        for (counter, _) in totals(gone) {
+            let _ = counter.remove_label_values(labels);
+        }
+    }
+    *published = links.to_vec();
     for link in links {
         let peer = link.peer.0.to_string();
         let labels = &[peer.as_str(), link.lane.name()];
@@ -53,11 +75,13 @@ pub fn publish(links: &[LinkStats]) {
         queued
             .with_label_values(labels)
             .set(gauge(link.queued_bytes));
-        publish_totals(link, labels);
+        for (counter, total) in totals(link) {
+            raise(&counter, labels, total);
+        }
     }
 }
 
-fn publish_totals(link: &LinkStats, labels: &[&str]) {
+fn totals(link: &LinkStats) -> [(IntCounterVec, u64); 6] {
     let LinkStats {
         peer: _,
         lane: _,
@@ -106,9 +130,7 @@ fn publish_totals(link: &LinkStats, labels: &[&str]) {
             connects,
         ),
     ];
-    for (name, help, total) in totals {
-        raise(&counter_vec(name, help, LABELS), labels, *total);
-    }
+    totals.map(|(name, help, total)| (counter_vec(name, help, LABELS), *total))
 }
 
 /// Raises a counter to `total`. Correct as long as only one transport writes it.
@@ -140,5 +162,7 @@ mod tests {
         ] {
             assert!(text.contains(line), "{line}\n{text}");
         }
+        publish(&[]);
+        assert!(!host::metrics::render().contains("peer=\"7\""));
     }
 }

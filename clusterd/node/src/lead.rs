@@ -77,7 +77,6 @@ use raft::{Election, Wal};
 use repr::error::Result;
 use repr::{ClusterId, Diff, GlobalId, NodeId, Row, SqlError, SqlState, Timestamp};
 use site::{Site, Wanted};
-use state::{Node, NodeStatus};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bootstrap::Token;
+use host::metrics::{IntCounter, counter};
 use host::{BoxFuture, Host};
 use orchestrator::{Call, CoreChange, Orchestrator, Service, ServiceId, TokenText};
 use repr::error::Result;
@@ -42,6 +43,7 @@ pub struct Provisioner {
     apply_errors: BTreeMap<ServiceId, String>,
     /// The errors of the last round, which are not logged again.
     logged: BTreeSet<String>,
+    failures: IntCounter,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -64,6 +66,10 @@ impl Provisioner {
             tokens: BTreeMap::new(),
             apply_errors: BTreeMap::new(),
             logged: BTreeSet::new(),
+            failures: counter(
+                "clusterd_orchestrator_failed_rounds_total",
+                "rounds of ENV's leader in which a call of the orchestrator failed",
+            ),
         }
     }
 
@@ -103,6 +109,7 @@ impl Provisioner {
         for error in errors.difference(&self.logged) {
             tracing::warn!(error, "a call of the orchestrator failed");
         }
+        self.failures.inc_by(u64::from(!errors.is_empty()));
         self.logged = errors;
         Ok(is_pending)
     }

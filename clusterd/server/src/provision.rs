@@ -68,10 +68,21 @@ pub(super) async fn run(adapter: Arc<Adapter>, orchestrator: Option<Arc<dyn Orch
         drops: Arc::default(),
     });
     let mut provisioner = Provisioner::new(host.clone(), leader.clone(), orchestrator);
+    let problems = host::metrics::gauge(
+        "clusterd_pool_problems",
+        "pool nodes that do not run, for a reason that SHOW CLUSTER REPLICAS gives",
+    );
     let (mut last, mut is_pending) = (None, false);
     loop {
         host.clock.sleep(TICK).await;
         let state = env.storage().view();
+        problems.set(
+            state
+                .services()
+                .values()
+                .filter(|of| of.problem.is_some())
+                .count() as i64,
+        );
         let has_pool = || {
             state.catalog().sizes.values().any(|of| of.is_pooled)
                 || state.pool_nodes().next().is_some()

@@ -62,6 +62,13 @@ fn clusters(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("id", text(&cluster.id.0, &arena)),
             ("name", Datum::String(&cluster.name)),
             ("managed", Datum::Bool(true)),
+            (
+                "size",
+                ctx.catalog
+                    .sizes
+                    .get(&cluster.id)
+                    .map_or(Datum::Null, |of| Datum::String(&of.size.name)),
+            ),
             ("replication_factor", number(cluster.replicas.len() as u64)),
         ];
         // Unlike the privileges on other objects, these are not public in pg_catalog.
