@@ -2,7 +2,7 @@
 
 use host::metrics::{IntCounterVec, counter_vec, gauge_f64_vec, gauge_vec};
 
-use parking_lot::Mutex;
+use std::sync::{Mutex, PoisonError};
 
 use crate::LinkStats;
 
@@ -40,7 +40,7 @@ pub fn publish(links: &[LinkStats]) {
         "bytes that wait to be sent to the peer",
         LABELS,
     );
-    let mut published = PUBLISHED.lock();
+    let mut published = PUBLISHED.lock().unwrap_or_else(PoisonError::into_inner);
     // Pool nodes come and go.
     for gone in published
         .iter()

@@ -33,7 +33,15 @@ pub(super) fn open_orchestrator(
         OrchestratorKind::None => None,
         OrchestratorKind::Process => Some(Arc::new(process_orchestrator(config, environment)?)),
         OrchestratorKind::Kubernetes => {
-            anyhow::bail!("this build has no orchestrator for Kubernetes")
+            let labels = config
+                .orchestrator_label
+                .iter()
+                .filter_map(|label| label.split_once('='));
+            let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
+            Some(Arc::new(kubernetes::Kubernetes::new(
+                environment,
+                labels.collect(),
+            )?))
         }
     })
 }
