@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use harness::files::copy_dir;
 use harness::mesh::Mesh;
+use harness::sqlstate;
 use rand::seq::SliceRandom;
 
 use super::{Field, READY_WITHIN, shown};
@@ -17,8 +18,12 @@ const APART: Duration = Duration::from_secs(1);
 const COMPARE_FOR: Duration = Duration::from_secs(5);
 /// What a node says that has more than the others and keeps it.
 const KEEPS: &str = "is committed on this node";
-/// What every node must answer alike.
-const CONTENT: &str = "select count(*), max(n) from pulse";
+/// A strict read that needs no part, because its table is empty: every node that serves answers it.
+const CATALOG: &str =
+    "select count(*), obj_description('marker'::regclass, 'pg_class') from marker";
+const ROWS: &str = "select count(*), max(n) from pulse";
+/// The SQLSTATEs of a part that no node has, or only a node that has ended.
+const MISSING_PART: [&str; 2] = ["58P01", "57P03"];
 
 impl Field<'_> {
     /// Copies the disks of a minority, lets the clients work on, and sets those disks back: the
@@ -55,13 +60,20 @@ impl Field<'_> {
 /// acknowledged since is lost, so this comes after everything else was judged: whoever serves must
 /// answer the same as the others, or keep what it has and say so.
 pub async fn all(mesh: &mut Mesh) -> Result<String> {
+    mesh.sql(0)
+        .await?
+        .run("create table marker (n int)")
+        .await?;
+    let mut writes = 0;
     for place in 0..mesh.count() {
         copy(mesh, place)?;
         let begun = Instant::now();
         let sql = mesh.sql(place).await?;
         while begun.elapsed() < APART {
-            let written = sql.run("insert into pulse values (1000000)").await;
-            written.map_err(|error| anyhow::anyhow!(harness::sql::error_text(&error)))?;
+            writes += 1;
+            sql.run("insert into pulse values (1000000)").await?;
+            sql.run(&format!("comment on table marker is '{writes}'"))
+                .await?;
         }
     }
     for place in 0..mesh.count() {
@@ -74,29 +86,17 @@ pub async fn all(mesh: &mut Mesh) -> Result<String> {
         mesh.spawn(place)?;
     }
     let spawned = Instant::now();
-    let (mut answers, mut unreadable, mut compared) = (0, 0, None);
+    let (mut catalogs, mut rows, mut compared) = (0, 0, None);
     while compared.is_none_or(|since: Instant| since.elapsed() < COMPARE_FOR) {
-        let mut content = None;
-        let mut serving = 0;
+        let mut serving = Vec::new();
         for place in 0..mesh.count() {
-            let Some(found) = ask(mesh, place).await else {
-                continue;
-            };
-            serving += 1;
-            let Answer::Rows(found) = found else {
-                unreadable += 1;
-                continue;
-            };
-            answers += 1;
-            let known = content.get_or_insert_with(|| found.clone());
-            ensure!(
-                *known == found,
-                "one node has {known}, place {place} has {found}"
-            );
+            serving.extend(read(mesh, place).await);
         }
+        catalogs += compare(serving.iter().map(|node| &node.catalog))?;
+        rows += compare(serving.iter().filter_map(|node| node.rows.as_ref()))?;
         // Nodes without a vote may end as well, so those that serve need not be a majority of all.
         let alive = (0..mesh.count()).filter(|place| mesh.node_mut(*place).is_alive());
-        if serving * 2 > alive.count() {
+        if serving.len() * 2 > alive.count() {
             compared.get_or_insert_with(Instant::now);
         }
         if compared.is_none() && spawned.elapsed() > READY_WITHIN {
@@ -106,7 +106,7 @@ pub async fn all(mesh: &mut Mesh) -> Result<String> {
     let mut kept = 0;
     for place in 0..mesh.count() {
         if mesh.node_mut(place).is_alive() {
-            let waits = ask(mesh, place).await.is_none();
+            let waits = read(mesh, place).await.is_none();
             ensure!(!waits, "place {place} neither serves nor ends");
         } else {
             let output = mesh.node(place).output();
@@ -118,30 +118,47 @@ pub async fn all(mesh: &mut Mesh) -> Result<String> {
             kept += 1;
         }
     }
+    ensure!(
+        catalogs > 0,
+        "no two nodes served together after all disks were set back: nothing was compared"
+    );
+    let rows = match rows {
+        0 => "NO ROWS COMPARED, because parts are missing".to_owned(),
+        _ => format!("rows equal in {rows}"),
+    };
     Ok(format!(
-        "set all disks back: {answers} answers, all alike; {unreadable} reads lacked a part; {kept} nodes had more than the others, and keep it"
+        "set all disks back: catalogs equal in {catalogs} comparisons; {rows}; {kept} nodes had more than the others, and keep it"
     ))
 }
 
-enum Answer {
-    Rows(String),
-    /// A part that one copy of a disk lists may be too new for the earlier ones, and merged away in
-    /// the later ones.
-    MissingPart,
+/// Fails unless all answers are equal. Returns the number of comparisons.
+fn compare<'a>(answers: impl Iterator<Item = &'a String>) -> Result<usize> {
+    let answers: Vec<_> = answers.collect();
+    ensure!(
+        answers.windows(2).all(|pair| pair[0] == pair[1]),
+        "the nodes differ: {answers:?}"
+    );
+    Ok(answers.len().saturating_sub(1))
 }
 
-/// What a node answers, if it serves.
-async fn ask(mesh: &Mesh, place: usize) -> Option<Answer> {
+struct NodeContent {
+    catalog: String,
+    /// `None` if a part is missing. One that a copy of a disk lists may be too new for the earlier
+    /// copies, and merged away in the later ones.
+    rows: Option<String>,
+}
+
+/// What a node holds, if it serves.
+async fn read(mesh: &Mesh, place: usize) -> Option<NodeContent> {
     let asked = async {
         let sql = mesh.sql(place).await.ok()?;
-        match sql.rows(CONTENT).await {
-            Ok(answer) => Some(Answer::Rows(format!("{:?}", answer.rows()))),
-            Err(error) => {
-                let text = harness::sql::error_text(&error);
-                (text.starts_with("58P01") || text.contains("which stores rows of the table"))
-                    .then_some(Answer::MissingPart)
-            }
-        }
+        let catalog = sql.rows(CATALOG).await.ok()?.line();
+        let rows = match sql.rows(ROWS).await {
+            Ok(answer) => Some(answer.line()),
+            Err(error) if MISSING_PART.contains(&sqlstate(&error).as_str()) => None,
+            Err(_) => return None,
+        };
+        Some(NodeContent { catalog, rows })
     };
     tokio::time::timeout(super::TRY_WITHIN, asked).await.ok()?
 }
