@@ -18,7 +18,7 @@ use harness::mesh::Mesh;
 use harness::mesh::roles::Roles;
 use harness::sql::error_text;
 
-use crate::mesh::entries::Entries;
+use crate::workloads::entries::Entries;
 use probe::{Probes, Seen};
 use report::Report;
 

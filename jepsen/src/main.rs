@@ -4,27 +4,43 @@
 //! show. `kill9` kills the process under load, `flip` damages its files, `writeback` lets its disk
 //! fail, `random` compares its ways of answering; `mesh`, `failover` and `cancel` do the same to
 //! several nodes; `upgrade` brings them to another release while they serve; `source` breaks them
-//! while they follow a PostgreSQL server. What this is not: a part of the server; it links none of
-//! it.
+//! while they follow a PostgreSQL server. `run` tests a deployment that it did not start, and
+//! `check` and `plant` work on saved histories. What this is not: a part of the server; it links
+//! none of it.
 //!
 //! Every run prints its seed and the arguments that replay it, and ends with exit status 0 only if
 //! everything was checked and held.
 
+/// `println!` that survives a closed output. Ctrl-C also ends the `tee` of `jepsen run | tee`, and a
+/// panic then would leave the fault unhealed.
+macro_rules! say {
+    ($($argument:tt)*) => {{
+        let line = format!($($argument)*) + "\n";
+        let _ = std::io::Write::write_all(&mut std::io::stdout(), line.as_bytes());
+    }};
+}
+
 mod cancel;
+mod deployment;
+mod endpoint;
 mod failover;
 mod flip;
+mod history;
 mod kill9;
 mod mesh;
 mod parts;
 mod random;
 mod source;
 mod upgrade;
+mod workloads;
 mod writeback;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+
+use history::check::Verdict;
 
 #[derive(Parser)]
 struct Arguments {
@@ -34,6 +50,13 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Tests a running deployment for strict serializability, with your commands as faults. Exit
+    /// status: 0 valid, 1 invalid, 2 unknown.
+    Run(deployment::Options),
+    /// Judges a saved history, with the same exit status.
+    Check(history::commands::CheckOptions),
+    /// Copies a saved history and makes one read stale, so that a checker has to reject it.
+    Plant(history::commands::PlantOptions),
     /// SIGKILL at random moments under write load; nothing acknowledged may be lost, doubled or
     /// halved.
     Kill9(kill9::Options),
@@ -62,17 +85,35 @@ enum Command {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    match run(Arguments::parse().command).await {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("FAILED: {error:#}");
-            ExitCode::FAILURE
+    let command = match Arguments::try_parse() {
+        Ok(arguments) => arguments.command,
+        Err(error) if error.use_stderr() => {
+            // It quotes the argument that it did not expect.
+            eprint!("{}", endpoint::redact_urls(&error.to_string()));
+            return Verdict::Unknown.into();
         }
-    }
+        Err(help) => help.exit(),
+    };
+    // Where there is a verdict, an error must not look like "invalid".
+    let failure = if matches!(
+        command,
+        Command::Run(_) | Command::Check(_) | Command::Plant(_)
+    ) {
+        Verdict::Unknown.into()
+    } else {
+        ExitCode::FAILURE
+    };
+    run(command).await.unwrap_or_else(|error| {
+        eprintln!("FAILED: {error:#}");
+        failure
+    })
 }
 
-async fn run(command: Command) -> Result<()> {
+async fn run(command: Command) -> Result<ExitCode> {
     match command {
+        Command::Run(options) => return Ok(deployment::run(&options).await?.into()),
+        Command::Check(options) => return Ok(history::commands::check(&options)?.into()),
+        Command::Plant(options) => history::commands::plant(&options),
         Command::Kill9(options) => kill9::run(&options).await,
         Command::Flip(options) => flip::run(&options).await,
         Command::Writeback(options) => writeback::run(&options).await,
@@ -82,5 +123,6 @@ async fn run(command: Command) -> Result<()> {
         Command::Upgrade(options) => upgrade::run(&options).await,
         Command::Source(options) => source::run(&options).await,
         Command::Random(options) => random::run(&options).await,
-    }
+    }?;
+    Ok(ExitCode::SUCCESS)
 }

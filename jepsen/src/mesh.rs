@@ -4,38 +4,25 @@
 //! comes, or at the end as one history. Between faults every node must answer again; at the end
 //! every node must show all that was acknowledged, and hold nothing for statements that have ended.
 
-mod append;
-mod bank;
-mod client;
-mod contended;
-mod ddl;
-pub mod entries;
-mod families;
-mod follow;
-mod guarded;
-mod history;
 mod nemesis;
-mod orders;
-mod ranges;
-mod register;
-mod rights;
-mod views;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use adya::Workload;
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use harness::mesh::{Mesh, MeshError};
-use harness::sql::error_text;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
+use crate::endpoint::Endpoint;
+use crate::history;
+use crate::history::check::{Verdict, analyze};
 use crate::parts::Parts;
-use client::Shared;
+use crate::workloads::client::{Policy, Shared};
+use crate::workloads::{Workload, Workloads, contended};
 use nemesis::{Field, Nemesis, processes};
 
 /// Pause between two faults.
@@ -90,6 +77,9 @@ pub struct Options {
     /// not given.
     #[arg(long)]
     dir: Option<PathBuf>,
+    /// A new or empty directory for the history, its exports and the report.
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
     #[arg(long)]
     seed: Option<u64>,
     #[command(flatten)]
@@ -131,18 +121,6 @@ enum Network {
     TryNamespaces,
 }
 
-/// The workloads' own state.
-#[derive(Clone, Default)]
-struct Workloads {
-    lists: Arc<append::Lists>,
-    registers: Arc<register::Registers>,
-    entries: Arc<entries::Entries>,
-    orders: Arc<orders::Orders>,
-    guarded: Arc<guarded::Guarded>,
-    counter: Arc<contended::Counter>,
-    rights: Arc<rights::Rights>,
-}
-
 pub async fn run(options: &Options) -> Result<()> {
     ensure!(
         options.nodes() >= 3,
@@ -152,6 +130,11 @@ pub async fn run(options: &Options) -> Result<()> {
         options.nodes() >= processes::REPLICAS * options.processes.unwrap_or(1),
         "too few nodes for two replicas"
     );
+    options
+        .out
+        .as_deref()
+        .map(history::create_dir)
+        .transpose()?;
     let seed = options.seed.unwrap_or_else(rand::random);
     println!(
         "jepsen mesh: {} nodes, seed {seed} (replay with --seed {seed}; the faults follow it, the interleaving does not)",
@@ -206,145 +189,89 @@ async fn clients_and_faults(
     if let Some(count) = options.processes {
         processes::set_up(mesh, count).await?;
     }
-    set_up(mesh).await?;
-    let shared = Shared::new(mesh.targets());
-    let workloads = Workloads::default();
-    let mut clients = start(&shared, &workloads, options.clients, &mut rng);
-    if options.processes.is_some() {
-        clients.push(tokio::spawn(views::run(Arc::clone(&shared))));
+    for statement in ["create table pulse (n bigint)", "create role guest"] {
+        mesh.sql(0).await?.run(statement).await.context(statement)?;
     }
+    let mut chosen = Workload::value_variants().to_vec();
+    chosen.retain(|workload| *workload != Workload::Views || options.processes.is_some());
+    let workloads = Workloads::new(&chosen, "guest", seed);
+    let nodes = mesh
+        .targets()
+        .iter()
+        .map(Endpoint::local)
+        .collect::<Result<Vec<_>>>()?;
+    workloads.set_up(&nodes).await?;
+    let shared = Shared::new(workloads.recorder(&nodes), nodes, Policy::OWN_NODES);
+    let clients = workloads.start(&shared, options.clients);
     let faults = faults(options, mesh, &shared, dir, &mut rng).await;
-    shared.stop();
-    for client in clients {
-        client.await.context("a client task")?;
-    }
+    workloads.stop(&shared, clients).await?;
     println!("operations: {}", shared.show_counts());
-    let faults = faults?;
+    let checked = match faults {
+        Ok(()) => final_checks(options, mesh, &shared, &workloads).await,
+        failed => failed,
+    };
+    if let Err(error) = &checked {
+        shared.history.gap(format!("{error:#}"));
+    }
+
+    let history = shared.history.snapshot();
+    let analysis = analyze(&history);
+    analysis.print(&history);
+    let is_valid = analysis.verdict() == Verdict::Valid;
+    if options.out.is_some() || !is_valid {
+        history.save(
+            &analysis,
+            options.out.as_deref().unwrap_or(&dir.join("history")),
+        )?;
+    }
+    checked?;
+    ensure!(is_valid, analysis.summary());
+    if options.sets_back() {
+        println!("{}", nemesis::set_back::all(mesh).await?);
+    }
+    let faults = history.faults.len();
+    println!("OK: {faults} faults, nothing lost, nothing stale, nobody hung; seed {seed}");
+    Ok(())
+}
+
+/// What must hold when all is over.
+async fn final_checks(
+    options: &Options,
+    mesh: &mut Mesh,
+    shared: &Shared,
+    workloads: &Workloads,
+) -> Result<()> {
     nemesis::check_alive(mesh)?;
-    judge(mesh, &shared, &workloads, dir).await?;
+    for place in 0..mesh.count() {
+        workloads
+            .check(shared, place)
+            .await
+            .with_context(|| format!("place {place}"))?;
+    }
+    nothing_left_behind(mesh).await?;
     options.parts.observe_mesh(mesh);
     options.parts.check()?;
-    ensure!(
-        options.processes.is_none() || shared.counted("comparison of a view", "ok") > 0,
-        "no view was compared during the faults"
-    );
     let conflicts = contended::OPERATIONS.map(|what| shared.counted(what, "40001"));
     ensure!(
         !options.peace || conflicts == [0, 0],
         "contended blocks have failed instead of waiting"
     );
-    if options.sets_back() {
-        println!("{}", nemesis::set_back::all(mesh).await?);
-    }
-    let findings = shared.findings();
-    ensure!(
-        findings.is_empty(),
-        "{} findings, the first: {}",
-        findings.len(),
-        findings[0]
-    );
-    println!("OK: {faults} faults, nothing lost, nothing stale, nobody hung; seed {seed}");
     Ok(())
 }
 
-fn setup_statements() -> impl Iterator<Item = &'static str> {
-    let setups = [
-        "create table pulse (n bigint)",
-        append::SETUP,
-        register::SETUP,
-        bank::SETUP,
-        entries::SETUP,
-        orders::SETUP,
-        families::SETUP,
-        guarded::SETUP,
-        contended::SETUP,
-        ranges::SETUP,
-        rights::SETUP,
-    ];
-    setups.into_iter().flat_map(|setup| setup.split(';'))
-}
-
-async fn set_up(mesh: &Mesh) -> Result<()> {
-    for (number, statement) in setup_statements().enumerate() {
-        let sql = mesh.sql(number % mesh.count()).await?;
-        let done = sql.run(statement).await;
-        done.map_err(|error| anyhow::anyhow!("{statement}: {}", error_text(&error)))?;
-    }
-    Ok(())
-}
-
-fn start(
-    shared: &Arc<Shared>,
-    workloads: &Workloads,
-    clients: usize,
-    rng: &mut StdRng,
-) -> Vec<tokio::task::JoinHandle<()>> {
-    let mut tasks = Vec::new();
-    for number in 0..clients {
-        let shared = || Arc::clone(shared);
-        let (lists, registers) = (workloads.lists.clone(), workloads.registers.clone());
-        tasks.push(tokio::spawn(append::run(
-            shared(),
-            lists,
-            number,
-            rng.random(),
-        )));
-        tasks.push(tokio::spawn(register::run(
-            shared(),
-            registers,
-            number,
-            rng.random(),
-        )));
-        tasks.push(tokio::spawn(bank::run(shared(), number, rng.random())));
-        tasks.push(tokio::spawn(entries::run(
-            shared(),
-            workloads.entries.clone(),
-            number,
-        )));
-        tasks.push(tokio::spawn(orders::run(
-            shared(),
-            workloads.orders.clone(),
-            number,
-            rng.random(),
-        )));
-        tasks.push(tokio::spawn(families::run(shared(), number, rng.random())));
-        tasks.push(tokio::spawn(ranges::run(shared(), number, rng.random())));
-        let counter = workloads.counter.clone();
-        tasks.push(tokio::spawn(contended::run(shared(), counter, number)));
-        tasks.push(tokio::spawn(guarded::run(
-            shared(),
-            workloads.guarded.clone(),
-            number,
-        )));
-    }
-    for number in 0..shared.targets.len() {
-        let rights = workloads.rights.clone();
-        tasks.push(tokio::spawn(rights::run(
-            Arc::clone(shared),
-            rights,
-            number,
-        )));
-    }
-    let rights = workloads.rights.clone();
-    tasks.push(tokio::spawn(rights::change(Arc::clone(shared), rights)));
-    tasks.push(tokio::spawn(ddl::run(Arc::clone(shared), 0)));
-    tasks.push(tokio::spawn(follow::run(Arc::clone(shared), 0)));
-    tasks
-}
-
-/// Faults one after the other; how many.
+/// Faults one after the other.
 async fn faults(
     options: &Options,
     mesh: &mut Mesh,
     shared: &Arc<Shared>,
     dir: &Path,
     rng: &mut StdRng,
-) -> Result<usize> {
+) -> Result<()> {
     let time = Duration::from_secs(options.seconds);
     let begun = Instant::now();
     if options.peace {
         tokio::time::sleep(time).await;
-        return Ok(0);
+        return Ok(());
     }
     let all = options.kinds();
     let mut other_build = options.other_binary.clone();
@@ -380,64 +307,20 @@ async fn faults(
         };
         tokio::time::sleep(SETTLE / field.time_divisor).await;
         options.parts.observe_mesh(field.mesh);
-        let done = field
-            .strike(nemesis)
-            .await
-            .with_context(|| format!("{nemesis:?}"))?;
+        field.wait_recovered().await?;
+        let (name, since) = (format!("{nemesis:?}"), shared.history.now());
+        let done = field.strike(nemesis).await;
+        shared.history.fault(
+            &name,
+            since,
+            done.as_ref()
+                .map_or_else(ToString::to_string, String::clone),
+        );
+        let done = done.context(name)?;
         println!("{:4} s: {done}", begun.elapsed().as_secs());
         faults += 1;
     }
-    field.wait_recovered().await?;
-    Ok(faults)
-}
-
-/// What must hold when all is over.
-async fn judge(mesh: &mut Mesh, shared: &Shared, workloads: &Workloads, dir: &Path) -> Result<()> {
-    for place in 0..mesh.count() {
-        let sql = mesh.sql(place).await?;
-        let held = workloads
-            .entries
-            .check(&sql)
-            .await
-            .with_context(|| format!("place {place}"))?;
-        let read = workloads.lists.read_all(&sql).await;
-        read.map_err(|error| {
-            anyhow::anyhow!("reading the lists at place {place}: {}", error_text(&error))
-        })?;
-        let orders = workloads.orders.check(&sql).await;
-        let orders = orders.with_context(|| format!("place {place}"))?;
-        let families = families::check(shared, &sql).await;
-        families.with_context(|| format!("place {place}"))?;
-        let guarded = workloads.guarded.check(&sql).await;
-        guarded.with_context(|| format!("place {place}"))?;
-        let counter = workloads.counter.check(&sql).await;
-        counter.with_context(|| format!("place {place}"))?;
-        let ranges = ranges::check(&sql).await;
-        ranges.with_context(|| format!("place {place}"))?;
-        let views = views::check(shared, &sql).await;
-        views.with_context(|| format!("place {place}"))?;
-        println!("place {place} holds: {held}; {orders}");
-    }
-    let lists = workloads
-        .lists
-        .history
-        .check(Workload::ListAppend, &dir.join("append.jsonl"));
-    println!("append: {}", lists.context("append")?);
-    let registers = workloads
-        .registers
-        .history
-        .check(Workload::RwRegister, &dir.join("register.jsonl"));
-    println!("register: {}", registers.context("register")?);
-    ensure!(
-        shared.counted("insert of a guest", "42501") > 0
-            && shared.counted("insert of a guest", "ok") > 0,
-        "the guest was never refused, or always: the run shows nothing about privileges"
-    );
-    ensure!(
-        shared.counted("comparison of a subscription", "ok") > 0,
-        "no subscription was compared: the run shows nothing about them"
-    );
-    nothing_left_behind(mesh).await
+    field.wait_recovered().await
 }
 
 /// Holds and peeks end with their statements.

@@ -18,8 +18,8 @@ use tokio::task::block_in_place;
 
 use crate::failover::probe::Probes;
 use crate::failover::{Clients, report, set_up};
-use crate::mesh::entries::Entries;
 use crate::parts::Parts;
+use crate::workloads::entries::Entries;
 
 const READY_WITHIN: Duration = Duration::from_secs(120);
 /// Load before a node stops, and after it is back.

@@ -11,7 +11,7 @@ use harness::{Sql, sqlstate};
 use tokio::task::JoinHandle;
 
 use super::Clients;
-use crate::mesh::entries::{Entries, WriteOutcome};
+use crate::workloads::entries::{Entries, WriteOutcome};
 
 /// No operation may take longer.
 const HUNG_AFTER: Duration = Duration::from_secs(30);

@@ -19,7 +19,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
-use super::client::Shared;
+use crate::workloads::client::Shared;
 
 /// The CLUSTER that serves this view is the one whose leader is hit.
 const VIEW: &str = "account_view";
@@ -140,13 +140,13 @@ pub struct Field<'a> {
 }
 
 impl Field<'_> {
-    /// One fault from its beginning to its end; in words what was done.
+    /// One fault from its beginning to its end, after [`Field::wait_recovered`]; in
+    /// words what was done.
     ///
     /// # Errors
     /// If a node does not start again or does not end as it should, or no leader is found: the run
     /// cannot go on.
     pub async fn strike(&mut self, nemesis: Nemesis) -> Result<String> {
-        self.wait_recovered().await?;
         let (env, cluster) = self.leaders().await?;
         let any = self.rng.random_range(0..self.mesh.count());
         match nemesis {
@@ -307,7 +307,7 @@ impl Field<'_> {
     /// A node without a majority refuses strict statements with a reason, lets clients in, and
     /// still answers `serializable` reads. How long the refusal took.
     async fn minority_says_so(&self, place: usize, limit: Duration) -> Duration {
-        let target = &self.shared.targets[place];
+        let target = &self.mesh.node(place).target();
         let asked = Instant::now();
         let refused = tokio::time::timeout(limit, strict_refusal(target)).await;
         let took = asked.elapsed();
@@ -342,7 +342,8 @@ impl Field<'_> {
     /// that it cannot.
     async fn answers_or_says_so(&self, place: usize) {
         const WHAT: &str = "strict statement of a node that does not see all";
-        let asked = strict_read(&self.shared.targets[place]);
+        let target = self.mesh.node(place).target();
+        let asked = strict_read(&target);
         match tokio::time::timeout(REFUSED_WITHIN, asked).await {
             Ok(Ok(())) => self.shared.count(WHAT, "ok"),
             Ok(Err((state, _))) if state == "57P03" => self.shared.count(WHAT, &state),
@@ -518,7 +519,7 @@ impl Field<'_> {
         let mut longest = Duration::ZERO;
         let pulses = places.iter().map(|place| {
             self.pulses += 1;
-            let (target, number) = (self.shared.targets[*place].clone(), self.pulses);
+            let (target, number) = (self.mesh.node(*place).target(), self.pulses);
             tokio::spawn(tokio::time::timeout(
                 limit,
                 pulse_until_done(target, number, !self.views_may_stall, since),

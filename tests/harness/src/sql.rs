@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinHandle;
-use tokio_postgres::{CancelToken, Client, Config, Error, NoTls, SimpleQueryMessage};
+use tokio_postgres::tls::MakeTlsConnect;
+use tokio_postgres::{CancelToken, Client, Config, Error, NoTls, SimpleQueryMessage, Socket};
 
 use crate::answer::{Answer, TextRow};
 
@@ -79,11 +80,7 @@ impl Target {
         if let Some(password) = password {
             config.password(password);
         }
-        let (client, connection) = config.connect(NoTls).await?;
-        let driver = tokio::spawn(async move {
-            let _ = connection.await;
-        });
-        Ok(Sql { client, driver })
+        Sql::connect(&config, NoTls).await
     }
 }
 
@@ -94,6 +91,18 @@ pub struct Sql {
 }
 
 impl Sql {
+    /// Opens a session with settings that a [`Target`] does not have.
+    pub async fn connect(
+        config: &Config,
+        tls: impl MakeTlsConnect<Socket, Stream: Send + 'static>,
+    ) -> Result<Sql, Error> {
+        let (client, connection) = config.connect(tls).await?;
+        let driver = tokio::spawn(async move {
+            let _ = connection.await;
+        });
+        Ok(Sql { client, driver })
+    }
+
     /// Runs statements and forgets their rows.
     pub async fn run(&self, sql: &str) -> Result<(), Error> {
         answered(sql, self.client.batch_execute(sql)).await

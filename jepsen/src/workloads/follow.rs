@@ -38,7 +38,7 @@ pub async fn run(shared: Arc<Shared>, number: usize) {
         if let Some(sql) = hopper.hop().await {
             if let Err(reason) = follow(&shared, &sql, &mut checker, &mut followed).await {
                 shared.count("subscription ended", &reason);
-                if !may_end(&reason) {
+                if !may_end(&reason) && !shared.policy.excuses(&reason) {
                     shared.finding(format!("a subscription ended with {reason}"));
                 }
                 // History that is gone cannot be had again: begin with the content.
@@ -122,9 +122,9 @@ async fn compare(shared: &Shared, checker: &mut Hopper, followed: &Followed) {
     };
     shared.count("comparison of a subscription", "ok");
     if let Some(difference) = followed.rows().difference(&answer) {
-        let place = checker.place();
+        let node = checker.node();
         shared.finding(format!(
-            "a subscription (<) is at {time} not what place {place} says (>): {difference}"
+            "a subscription (<) is at {time} not what {node} says (>): {difference}"
         ));
     }
 }

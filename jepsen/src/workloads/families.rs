@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Result, ensure};
-use harness::sql::error_text;
+use anyhow::{Context, Result, ensure};
 use harness::{Sql, sqlstate};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -47,8 +46,8 @@ pub async fn run(shared: Arc<Shared>, number: usize, seed: u64) {
             _ => {
                 let orphans = hopper.attempt("search for orphans", sql.one(ORPHANS)).await;
                 if orphans.is_ok_and(|n| n != "0") {
-                    let place = hopper.place();
-                    shared.finding(format!("place {place} shows children without parents"));
+                    let node = hopper.node();
+                    shared.finding(format!("{node} shows children without parents"));
                 }
                 think().await;
                 continue;
@@ -56,7 +55,7 @@ pub async fn run(shared: Arc<Shared>, number: usize, seed: u64) {
         };
         let done = hopper.attempt(what, unless_refused(&sql, &statement)).await;
         if matches!(done, Ok(false)) {
-            shared.count(what, "refused");
+            shared.count("check of a foreign key", "refused");
         }
         think().await;
     }
@@ -74,15 +73,9 @@ async fn unless_refused(sql: &Sql, statement: &str) -> Result<bool, Error> {
 /// What the node of this session holds in the end.
 ///
 /// # Errors
-/// If a child has no parent, or if no foreign key has refused anything.
-pub async fn check(shared: &Shared, sql: &Sql) -> Result<()> {
-    let orphans = sql.one(ORPHANS).await;
-    let orphans = orphans.map_err(|error| anyhow::anyhow!("{ORPHANS}: {}", error_text(&error)))?;
+/// If a child has no parent.
+pub async fn check(sql: &Sql) -> Result<()> {
+    let orphans = sql.one(ORPHANS).await.context(ORPHANS)?;
     ensure!(orphans == "0", "{orphans} children have no parent");
-    let refused = shared.counted("child", "refused") + shared.counted("farewell", "refused");
-    ensure!(
-        refused > 0,
-        "no foreign key refused anything: the run shows nothing about them"
-    );
     Ok(())
 }

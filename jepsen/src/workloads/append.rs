@@ -3,16 +3,15 @@
 //! whatever node is next.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU32, Ordering};
 
 use harness::Sql;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use serde_json::{Value, json};
 use tokio_postgres::Error;
 
 use super::client::{DEADLOCK, Failure, Hopper, Shared, think};
-use super::history::{End, Recorder};
+use crate::history::{Operation, Outcome, Recorder, parse_value};
 
 pub const SETUP: &str = "
     create table lists (k int primary key, v text not null);
@@ -20,44 +19,44 @@ pub const SETUP: &str = "
     create materialized view lists_view as select k, v from lists";
 
 /// Keys that exist; as many as `SETUP` makes.
-const KEYS: u64 = 12_000;
+const KEYS: u32 = 12_000;
 /// Keys in use at a time.
-const KEYS_HOT: u64 = 6;
+const KEYS_HOT: u32 = 6;
 /// After so many transactions other keys are used, so that lists stay short.
-const TRANSACTIONS_PER_KEYS: u64 = 150;
+const TRANSACTIONS_PER_KEYS: u32 = 150;
 const OPERATIONS_MAX: usize = 4;
 
 /// What the clients share.
 #[derive(Default)]
 pub struct Lists {
-    pub history: Recorder,
-    transactions: AtomicU64,
-    values: AtomicU64,
+    transactions: AtomicU32,
+    values: AtomicI64,
 }
 
 #[derive(Clone, Debug)]
 enum Step {
-    Append { key: u64, value: u64 },
-    Read { key: u64, from: &'static str },
+    Append { key: u32, value: i64 },
+    Read { key: u32, from: &'static str },
 }
 
 /// Runs transactions until the run is stopped.
 pub async fn run(shared: Arc<Shared>, lists: Arc<Lists>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut hopper = Hopper::new(&shared, number);
-    let mut process = lists.history.process();
+    let mut process = shared.history.process();
     while shared.is_running() {
         let Some(sql) = hopper.hop().await else {
             think().await;
             continue;
         };
         let steps = lists.transaction(&mut rng);
-        lists.history.invoke(process, &asked(&steps));
-        let (end, value) = match transaction(&mut hopper, &sql, &steps).await {
-            Ok(read) => (End::Ok, answered(&steps, read)),
-            Err(end) => (end, asked(&steps)),
-        };
-        process = lists.history.complete(process, end, &value);
+        let invocation = shared
+            .history
+            .invoke(&mut process, hopper.node(), asked(&steps));
+        match transaction(&mut hopper, &sql, &steps).await {
+            Ok(read) => invocation.ok(answered(&steps, read)),
+            Err((outcome, failure)) => invocation.error(outcome, failure.state),
+        }
         think().await;
     }
 }
@@ -93,23 +92,22 @@ impl Lists {
     ///
     /// # Errors
     /// If a read fails: nothing is broken any more.
-    pub async fn read_all(&self, sql: &Sql) -> Result<(), Error> {
+    pub async fn read_all(&self, history: &Recorder, sql: &Sql, node: &str) -> Result<(), Error> {
         let number = self.transactions.load(Ordering::Relaxed);
         let last = ((number / TRANSACTIONS_PER_KEYS + 1) * KEYS_HOT).min(KEYS);
-        let process = self.history.process();
+        let mut process = history.process();
         for first in (0..last).step_by(KEYS_HOT as usize) {
             let steps: Vec<Step> = (first..first + KEYS_HOT)
                 .map(|key| Step::Read { key, from: "lists" })
                 .collect();
-            self.history.invoke(process, &asked(&steps));
+            let invocation = history.invoke(&mut process, node, asked(&steps));
             let query = format!(
                 "select v from lists where k >= {first} and k < {} order by k",
                 first + KEYS_HOT
             );
             let rows = sql.rows(&query).await?;
             let read = rows.rows().iter().map(|row| row[0].clone()).collect();
-            self.history
-                .complete(process, End::Ok, &answered(&steps, read));
+            invocation.ok(answered(&steps, read));
         }
         Ok(())
     }
@@ -118,52 +116,47 @@ impl Lists {
 /// What every step read; `None` for an append.
 type Read = Vec<Option<String>>;
 
-async fn transaction(hopper: &mut Hopper, sql: &Sql, steps: &[Step]) -> Result<Read, End> {
+async fn transaction(
+    hopper: &mut Hopper,
+    sql: &Sql,
+    steps: &[Step],
+) -> Result<Read, (Outcome, Failure)> {
+    let writes = steps.iter().any(|step| matches!(step, Step::Append { .. }));
+    let at_commit = |failure: Failure| {
+        (
+            if writes {
+                failure.outcome()
+            } else {
+                Outcome::Fail
+            },
+            failure,
+        )
+    };
     if let [step] = steps {
         let done = hopper.attempt(step.name(), step.run(sql)).await;
-        return done.map(|read| vec![read]).map_err(|failure| match step {
-            Step::Append { .. } => ended(&failure),
-            Step::Read { .. } => End::Fail,
-        });
+        return done.map(|read| vec![read]).map_err(at_commit);
     }
     let mut read = Vec::new();
     let begun = hopper.attempt("begin", sql.run("begin")).await;
-    begun.map_err(|_| End::Fail)?;
+    begun.map_err(|failure| (Outcome::Fail, failure))?;
     for step in steps {
         match hopper
             .attempt_or(step.name(), DEADLOCK, step.run(sql))
             .await
         {
             Ok(value) => read.push(value),
-            Err(_) => {
+            Err(failure) => {
                 // Nothing commits without COMMIT.
-                if hopper
-                    .attempt("rollback", sql.run("rollback"))
-                    .await
-                    .is_err()
-                {
-                    hopper.leave();
-                }
-                return Err(End::Fail);
+                hopper.roll_back(sql).await;
+                return Err((Outcome::Fail, failure));
             }
         }
     }
-    match hopper.attempt("commit", sql.run("commit")).await {
-        Ok(()) => Ok(read),
-        Err(failure) if steps.iter().all(|step| matches!(step, Step::Read { .. })) => {
-            let _ = failure;
-            Err(End::Fail)
-        }
-        Err(failure) => Err(ended(&failure)),
-    }
-}
-
-fn ended(failure: &Failure) -> End {
-    if failure.is_unknown() {
-        End::Info
-    } else {
-        End::Fail
-    }
+    hopper
+        .attempt("commit", sql.run("commit"))
+        .await
+        .map_err(at_commit)?;
+    Ok(read)
 }
 
 impl Step {
@@ -192,23 +185,22 @@ impl Step {
     }
 }
 
-fn asked(steps: &[Step]) -> Value {
-    let steps = steps.iter().map(|step| match step {
-        Step::Append { key, value } => json!(["append", key, value]),
-        Step::Read { key, .. } => json!(["r", key, null]),
+fn asked(steps: &[Step]) -> Vec<Operation> {
+    let steps = steps.iter().map(|step| match *step {
+        Step::Append { key, value } => Operation::Append { key, value },
+        Step::Read { key, .. } => Operation::ReadList { key, result: None },
     });
     steps.collect()
 }
 
-fn answered(steps: &[Step], read: Read) -> Value {
-    let steps = steps.iter().zip(read).map(|(step, read)| match step {
-        Step::Append { key, value } => json!(["append", key, value]),
-        Step::Read { key, .. } => {
-            let text = read.unwrap_or_default();
+fn answered(steps: &[Step], read: Read) -> Vec<Operation> {
+    let (mut operations, mut read) = (asked(steps), read.into_iter());
+    for operation in &mut operations {
+        let text = read.next().flatten().unwrap_or_default();
+        if let Operation::ReadList { result, .. } = operation {
             let values = text.split(',').filter(|value| !value.is_empty());
-            let values: Vec<u64> = values.map(|v| v.parse().unwrap_or(u64::MAX)).collect();
-            json!(["r", key, values])
+            *result = Some(values.map(parse_value).collect());
         }
-    });
-    steps.collect()
+    }
+    operations
 }

@@ -54,13 +54,8 @@ async fn or_rollback<T>(
     sql: &Sql,
     result: Result<T, Failure>,
 ) -> Result<T, Failure> {
-    if result.is_err()
-        && hopper
-            .attempt("rollback", sql.run("rollback"))
-            .await
-            .is_err()
-    {
-        hopper.leave();
+    if result.is_err() {
+        hopper.roll_back(sql).await;
     }
     result
 }
@@ -87,15 +82,17 @@ async fn transfer(
     };
     let done = hopper.attempt_or("transfer", DEADLOCK, steps).await;
     or_rollback(hopper, sql, done).await?;
-    hopper.attempt("commit", sql.run("commit")).await
+    hopper
+        .attempt("commit of a transfer", sql.run("commit"))
+        .await
 }
 
 async fn total(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(), Failure> {
     let read = sql.rows("select total, n from account_total");
     let answer = hopper.attempt("read of a view", read).await?;
     if answer.rows() != [vec![Some(TOTAL.to_string()), Some(ACCOUNTS.to_string())]] {
-        let place = hopper.place();
-        shared.finding(format!("account_total at place {place} is\n{answer}"));
+        let node = hopper.node();
+        shared.finding(format!("account_total at {node} is\n{answer}"));
     }
     Ok(())
 }
@@ -104,8 +101,8 @@ async fn balances(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(),
     let read = sql.one("select sum(balance) from account");
     let sum = hopper.attempt("read", read).await?;
     if sum != TOTAL.to_string() {
-        let place = hopper.place();
-        shared.finding(format!("the balances at place {place} are {sum} together"));
+        let node = hopper.node();
+        shared.finding(format!("the balances at {node} are {sum} together"));
     }
     Ok(())
 }
@@ -116,9 +113,9 @@ async fn moved(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(), Fa
         sql.rows("select id, balance, moved from account_view where balance <> 1000 + moved");
     let torn = hopper.attempt("read of a view", read).await?;
     if !torn.is_empty() {
-        let place = hopper.place();
+        let node = hopper.node();
         shared.finding(format!(
-            "account_view at place {place} shows a torn transfer:\n{torn}"
+            "account_view at {node} shows a torn transfer:\n{torn}"
         ));
     }
     Ok(())
@@ -137,9 +134,9 @@ async fn compare(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(), 
     let read = hopper.attempt("comparison of a view", steps).await;
     let (view, definition) = or_rollback(hopper, sql, read).await?;
     if let Some(difference) = view.difference(&definition) {
-        let place = hopper.place();
+        let node = hopper.node();
         shared.finding(format!(
-            "account_view (<) at place {place} is not its definition (>): {difference}"
+            "account_view (<) at {node} is not its definition (>): {difference}"
         ));
     }
     hopper.attempt("end of a read", sql.run("commit")).await

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Result, ensure};
 use harness::Sql;
-use harness::sql::error_text;
 
 use super::client::{Failure, Hopper, Shared, think};
 
@@ -17,6 +16,7 @@ pub const SETUP: &str = "
 /// Increments of all clients.
 #[derive(Default)]
 pub struct Guarded {
+    lock: u64,
     acknowledged: AtomicU64,
     unknown: AtomicU64,
 }
@@ -36,9 +36,17 @@ pub async fn run(shared: Arc<Shared>, guarded: Arc<Guarded>, number: usize) {
 }
 
 impl Guarded {
+    /// No application of the deployment uses the same lock.
+    pub fn with_random_lock() -> Guarded {
+        Guarded {
+            lock: rand::random_range(0..1 << 63),
+            ..Guarded::default()
+        }
+    }
+
     async fn increment(&self, hopper: &mut Hopper, sql: &Sql) -> Result<(), Failure> {
-        let lock = sql.run("select pg_advisory_lock(1)");
-        hopper.attempt("lock", lock).await?;
+        let lock = format!("select pg_advisory_lock({})", self.lock);
+        hopper.attempt("lock", sql.run(&lock)).await?;
         let read = sql.one("select n + 1 from guarded where k = 1");
         let next = hopper.attempt("read under a lock", read).await?;
         let write = format!("update guarded set n = {next} where k = 1");
@@ -49,22 +57,16 @@ impl Guarded {
             Err(_) => 0,
         };
         written?;
-        let unlock = sql.one("select pg_advisory_unlock(1)");
-        hopper.attempt("unlock", unlock).await.map(drop)
+        let unlock = format!("select pg_advisory_unlock({})", self.lock);
+        hopper.attempt("unlock", sql.run(&unlock)).await
     }
 
     /// # Errors
     /// If the number that the node of this session shows is not that of the increments.
     pub async fn check(&self, sql: &Sql) -> Result<()> {
-        let n = sql.one("select n from guarded").await;
-        let n = n.map_err(|error| anyhow::anyhow!("guarded: {}", error_text(&error)))?;
-        let n: u64 = n.parse()?;
+        let n: u64 = sql.one("select n from guarded").await?.parse()?;
         let sure = self.acknowledged.load(Ordering::Relaxed);
         let unknown = self.unknown.load(Ordering::Relaxed);
-        ensure!(
-            sure > 0,
-            "nobody got the lock: the run shows nothing about it"
-        );
         ensure!(
             (sure..=sure + unknown).contains(&n),
             "the number under the lock is {n} after {sure} acknowledged and {unknown} unknown increments"

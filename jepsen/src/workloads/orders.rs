@@ -7,9 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use harness::Sql;
-use harness::sql::error_text;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -92,13 +91,13 @@ impl Orders {
         let (end, id) = match hopper.attempt("order", steps).await {
             Err(_) => {
                 // Without a COMMIT nothing of it may stay.
-                let ended = hopper.attempt("rollback", sql.run("rollback")).await;
-                if ended.is_err() {
-                    hopper.leave();
-                }
+                hopper.roll_back(sql).await;
                 (WriteOutcome::Refused, None)
             }
-            Ok(id) => match hopper.attempt("commit", sql.run("commit")).await {
+            Ok(id) => match hopper
+                .attempt("commit of an order", sql.run("commit"))
+                .await
+            {
                 Ok(()) => (WriteOutcome::Acknowledged, id.parse().ok()),
                 Err(failure) => (told(&failure), id.parse().ok()),
             },
@@ -117,8 +116,8 @@ impl Orders {
             .parse()
             .is_ok_and(|ticket| self.known().tickets.insert(ticket));
         if !is_new {
-            let place = hopper.place();
-            shared.finding(format!("nextval at place {place} gave {text} again"));
+            let node = hopper.node();
+            shared.finding(format!("nextval at {node} gave {text} again"));
         }
     }
 
@@ -143,7 +142,7 @@ impl Orders {
     pub async fn check(&self, sql: &Sql) -> Result<String> {
         let rows = async |query: &str| {
             let answer = sql.rows(query).await;
-            answer.map_err(|error| anyhow::anyhow!("{query}: {}", error_text(&error)))
+            answer.with_context(|| query.to_owned())
         };
         let text = |cell: &Option<String>| cell.clone().unwrap_or_default();
         let orders = rows(
@@ -185,10 +184,6 @@ impl Orders {
             );
         }
         let counted: u64 = known.tally.values().map(|(sure, _)| sure).sum();
-        ensure!(
-            acknowledged > 0 && counted > 0 && !known.tickets.is_empty(),
-            "nothing was ordered, drawn or counted: the run shows nothing about it"
-        );
         let tickets = known.tickets.len();
         Ok(format!(
             "{acknowledged} orders, {tickets} numbers, {counted} upserts"

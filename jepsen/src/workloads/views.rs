@@ -8,24 +8,25 @@ use harness::Sql;
 use tokio_postgres::Error;
 
 use super::client::{Hopper, Shared};
-use super::setup_statements;
 
 /// A definition is computed from scratch, which must leave time for the other clients.
 const COMPARE_EVERY: Duration = Duration::from_millis(200);
 
-/// Names and definitions.
-fn all() -> Vec<(&'static str, &'static str)> {
-    let views = setup_statements().filter_map(|statement| {
-        let view = statement.trim().strip_prefix("create materialized view ")?;
+/// Name and definition.
+pub type View = (&'static str, &'static str);
+
+/// The views that these statements create.
+pub fn among(statements: impl Iterator<Item = &'static str>) -> Vec<View> {
+    let views = statements.filter_map(|statement| {
+        let view = statement.strip_prefix("create materialized view ")?;
         view.split_once(" as ")
     });
     views.collect()
 }
 
 /// Compares views until the run is stopped.
-pub async fn run(shared: Arc<Shared>) {
+pub async fn run(shared: Arc<Shared>, views: Vec<View>) {
     let mut hopper = Hopper::new(&shared, 0);
-    let views = all();
     while shared.is_running() {
         let view = views[rand::random_range(0..views.len())];
         if let Some(sql) = hopper.hop().await {
@@ -43,18 +44,14 @@ pub async fn run(shared: Arc<Shared>) {
 }
 
 /// Compares each view once.
-pub async fn check(shared: &Shared, sql: &Sql) -> Result<(), Error> {
-    for view in all() {
+pub async fn check(shared: &Shared, sql: &Sql, views: &[View]) -> Result<(), Error> {
+    for &view in views {
         compare(shared, sql, view).await?;
     }
     Ok(())
 }
 
-async fn compare(
-    shared: &Shared,
-    sql: &Sql,
-    (name, definition): (&str, &str),
-) -> Result<(), Error> {
+async fn compare(shared: &Shared, sql: &Sql, (name, definition): View) -> Result<(), Error> {
     sql.run("begin").await?;
     let view = sql.rows(&format!("select * from {name}")).await?;
     if let Some(difference) = view.difference(&sql.rows(definition).await?) {

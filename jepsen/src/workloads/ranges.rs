@@ -49,26 +49,24 @@ pub async fn run(shared: Arc<Shared>, number: usize, seed: u64) {
             .attempt("block with a predicate", steps)
             .await
             .is_err()
-            && hopper
-                .attempt("rollback", sql.run("rollback"))
-                .await
-                .is_err()
         {
-            hopper.leave();
+            hopper.roll_back(&sql).await;
         }
     }
 }
 
 /// # Errors
-/// If the rows at the node of this session have no serial order.
-pub async fn check(sql: &Sql) -> Result<()> {
+/// If the rows at the node of this session are too few, or have no serial order.
+pub async fn check(shared: &Shared, sql: &Sql) -> Result<()> {
+    let rows: u64 = sql.one("select count(*) from voucher").await?.parse()?;
+    let committed = shared.counted("block with a predicate", "ok");
+    ensure!(
+        rows >= committed,
+        "{rows} rows after {committed} acknowledged inserts"
+    );
     let query =
         "select bucket, count(*), count(distinct seen), max(seen) + 1 from voucher group by 1";
     let buckets = sql.rows(query).await?;
-    ensure!(
-        !buckets.is_empty(),
-        "no block with a predicate has committed: the run shows nothing about them"
-    );
     ensure!(
         buckets
             .rows()

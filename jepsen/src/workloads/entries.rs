@@ -4,9 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use harness::Sql;
-use harness::sql::error_text;
 
 use super::client::{Hopper, Shared, think};
 
@@ -60,7 +59,7 @@ impl Entries {
     pub async fn check(&self, sql: &Sql) -> Result<String> {
         let query = "select client, seq, count(*) from entry group by client, seq";
         let answer = sql.rows(query).await;
-        let answer = answer.map_err(|error| anyhow::anyhow!("{query}: {}", error_text(&error)))?;
+        let answer = answer.with_context(|| query.to_owned())?;
         let mut there = BTreeMap::new();
         for row in answer.rows() {
             let cell = |n: usize| row[n].as_deref().unwrap_or_default().parse::<u64>();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use harness::Sql;
 
-use super::client::{Failure, Hopper, Shared, is_fault};
+use super::client::{Failure, Hopper, Shared};
 
 /// A client's own objects come and go until the run is stopped.
 pub async fn run(shared: Arc<Shared>, number: usize) {
@@ -57,18 +57,17 @@ impl Life<'_> {
 
     /// A step that only a fault can keep from succeeding.
     async fn done(&self, hopper: &mut Hopper, statement: &str) -> Result<(), Failure> {
-        let sql = next(hopper).await;
+        let sql = next(self.shared, hopper).await?;
         hopper.attempt("ddl", sql.run(statement)).await
     }
 
     async fn answer(&self, hopper: &mut Hopper, query: &str, wanted: &str) -> Result<(), Failure> {
-        let sql = next(hopper).await;
+        let sql = next(self.shared, hopper).await?;
         let answer = hopper.attempt("read after ddl", sql.one(query)).await?;
         if answer != wanted {
-            let place = hopper.place();
-            self.shared.finding(format!(
-                "{query} at place {place} is {answer}, not {wanted}"
-            ));
+            let node = hopper.node();
+            self.shared
+                .finding(format!("{query} at {node} is {answer}, not {wanted}"));
         }
         Ok(())
     }
@@ -79,24 +78,28 @@ impl Life<'_> {
         statement: &str,
         state: &str,
     ) -> Result<(), Failure> {
-        let sql = next(hopper).await;
-        let statement_state = async { Ok(sql.state(statement).await) };
-        let found = hopper.attempt("read after drop", statement_state).await?;
-        if found != state && !is_fault(&found) {
-            let place = hopper.place();
+        let sql = next(self.shared, hopper).await?;
+        let found = hopper
+            .attempt_or("read after drop", state, sql.run(statement))
+            .await;
+        if found.is_ok() {
+            let node = hopper.node();
             self.shared.finding(format!(
-                "{statement} at place {place} ends with {found} after the drop, {state} was due"
+                "{statement} at {node} succeeds after the drop, {state} was due"
             ));
         }
         Ok(())
     }
 }
 
-async fn next(hopper: &mut Hopper) -> Arc<Sql> {
-    loop {
-        match hopper.hop().await {
-            Some(sql) => return sql,
-            None => super::client::think().await,
+async fn next(shared: &Shared, hopper: &mut Hopper) -> Result<Arc<Sql>, Failure> {
+    while shared.is_running() {
+        if let Some(sql) = hopper.hop().await {
+            return Ok(sql);
         }
     }
+    Err(Failure {
+        state: "connection".to_owned(),
+        text: "the run has stopped".to_owned(),
+    })
 }

@@ -1,0 +1,278 @@
+//! The clients of `jepsen mesh` and `jepsen run`. They know the nodes only by SQL.
+//!
+//! `append` and `register` record their transactions, which are judged later as one history. The
+//! others check each answer as it comes, and the content of their tables at the end.
+
+mod append;
+mod bank;
+pub mod client;
+pub mod contended;
+mod ddl;
+pub mod entries;
+mod families;
+mod follow;
+mod guarded;
+mod orders;
+mod ranges;
+mod register;
+mod rights;
+mod views;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use anyhow::{Context, Result};
+use clap::ValueEnum;
+use harness::Sql;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use tokio::task::JoinSet;
+
+use crate::endpoint::Endpoint;
+use crate::history::{Recorder, Run};
+use client::Shared;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Workload {
+    Append,
+    Register,
+    Bank,
+    Entries,
+    Orders,
+    Families,
+    Contended,
+    Ranges,
+    Guarded,
+    Rights,
+    Ddl,
+    Follow,
+    Views,
+}
+
+impl Workload {
+    fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    fn setup(self) -> &'static str {
+        match self {
+            Workload::Append => append::SETUP,
+            Workload::Register => register::SETUP,
+            Workload::Bank => bank::SETUP,
+            Workload::Entries => entries::SETUP,
+            Workload::Orders => orders::SETUP,
+            Workload::Families => families::SETUP,
+            Workload::Contended => contended::SETUP,
+            Workload::Ranges => ranges::SETUP,
+            Workload::Guarded => guarded::SETUP,
+            Workload::Rights => rights::SETUP,
+            Workload::Ddl | Workload::Follow | Workload::Views => "",
+        }
+    }
+
+    /// Requests and their ends. Without each of them, the workload has tested nothing.
+    fn evidence(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Workload::Append => &[("append", "ok")],
+            Workload::Register => &[("write", "ok")],
+            Workload::Bank => &[("commit of a transfer", "ok")],
+            Workload::Entries => &[("insert", "ok")],
+            Workload::Orders => &[
+                ("commit of an order", "ok"),
+                ("nextval", "ok"),
+                ("upsert", "ok"),
+            ],
+            Workload::Families => &[("check of a foreign key", "refused")],
+            Workload::Contended => &[("contended commit", "ok")],
+            Workload::Ranges => &[("block with a predicate", "ok")],
+            Workload::Guarded => &[("write under a lock", "ok")],
+            Workload::Rights => &[("insert of a guest", "ok"), ("insert of a guest", "42501")],
+            Workload::Ddl => &[("read after ddl", "ok")],
+            Workload::Follow => &[("comparison of a subscription", "ok")],
+            Workload::Views => &[("comparison of a view", "ok")],
+        }
+    }
+}
+
+/// The workloads of a run, and what their clients know.
+pub struct Workloads {
+    chosen: BTreeSet<Workload>,
+    seed: u64,
+    lists: Arc<append::Lists>,
+    registers: Arc<register::Registers>,
+    entries: Arc<entries::Entries>,
+    orders: Arc<orders::Orders>,
+    guarded: Arc<guarded::Guarded>,
+    counter: Arc<contended::Counter>,
+    rights: Arc<rights::Rights>,
+}
+
+impl Workloads {
+    /// `guest` is the role that `rights` changes to. The caller creates it.
+    pub fn new(chosen: &[Workload], guest: &str, seed: u64) -> Workloads {
+        let mut chosen: BTreeSet<_> = chosen.iter().copied().collect();
+        for (reader, writer) in [
+            (Workload::Follow, Workload::Entries),
+            (Workload::Views, Workload::Bank),
+        ] {
+            if chosen.contains(&reader) {
+                chosen.insert(writer);
+            }
+        }
+        Workloads {
+            chosen,
+            seed,
+            lists: Arc::default(),
+            registers: Arc::default(),
+            entries: Arc::default(),
+            orders: Arc::default(),
+            guarded: Arc::new(guarded::Guarded::with_random_lock()),
+            counter: Arc::default(),
+            rights: Arc::new(rights::Rights::new(guest)),
+        }
+    }
+
+    fn setup_statements(&self) -> impl Iterator<Item = &'static str> {
+        self.chosen
+            .iter()
+            .flat_map(|workload| workload.setup().split_terminator(';'))
+            .map(str::trim)
+    }
+
+    /// Creates the tables and views, each through the next node.
+    pub async fn set_up(&self, nodes: &[Endpoint]) -> Result<()> {
+        let mut sessions = Vec::new();
+        for node in nodes {
+            sessions.push(node.connect().await.with_context(|| node.to_string())?);
+        }
+        for (statement, sql) in self.setup_statements().zip(sessions.iter().cycle()) {
+            sql.run(statement).await.context(statement)?;
+        }
+        Ok(())
+    }
+
+    /// A history that begins now.
+    pub fn recorder(&self, nodes: &[Endpoint]) -> Recorder {
+        Recorder::new(Run {
+            started: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
+            seed: self.seed,
+            nodes: nodes.iter().map(Endpoint::to_string).collect(),
+            workloads: self.chosen.iter().map(|workload| workload.name()).collect(),
+            planted: Vec::new(),
+        })
+    }
+
+    /// Starts so many clients of each workload. Dropping the result aborts them.
+    pub fn start(&self, shared: &Arc<Shared>, clients: usize) -> JoinSet<()> {
+        let mut rng = StdRng::seed_from_u64(self.seed);
+        let mut tasks = JoinSet::new();
+        for workload in &self.chosen {
+            let count = if *workload == Workload::Rights {
+                1 + shared.sessions_per_client()
+            } else {
+                clients
+            };
+            for number in 0..count {
+                let (shared, seed) = (Arc::clone(shared), rng.random());
+                match workload {
+                    Workload::Append => {
+                        tasks.spawn(append::run(shared, self.lists.clone(), number, seed))
+                    }
+                    Workload::Register => {
+                        tasks.spawn(register::run(shared, self.registers.clone(), number, seed))
+                    }
+                    Workload::Bank => tasks.spawn(bank::run(shared, number, seed)),
+                    Workload::Entries => {
+                        tasks.spawn(entries::run(shared, self.entries.clone(), number))
+                    }
+                    Workload::Orders => {
+                        tasks.spawn(orders::run(shared, self.orders.clone(), number, seed))
+                    }
+                    Workload::Families => tasks.spawn(families::run(shared, number, seed)),
+                    Workload::Contended => {
+                        tasks.spawn(contended::run(shared, self.counter.clone(), number))
+                    }
+                    Workload::Ranges => tasks.spawn(ranges::run(shared, number, seed)),
+                    Workload::Guarded => {
+                        tasks.spawn(guarded::run(shared, self.guarded.clone(), number))
+                    }
+                    Workload::Rights if number == 0 => {
+                        tasks.spawn(rights::change(shared, self.rights.clone()))
+                    }
+                    Workload::Rights => {
+                        tasks.spawn(rights::run(shared, self.rights.clone(), number))
+                    }
+                    Workload::Ddl | Workload::Follow | Workload::Views if number > 0 => break,
+                    Workload::Ddl => tasks.spawn(ddl::run(shared, number)),
+                    Workload::Follow => tasks.spawn(follow::run(shared, number)),
+                    Workload::Views => {
+                        tasks.spawn(views::run(shared, views::among(self.setup_statements())))
+                    }
+                };
+            }
+        }
+        tasks
+    }
+
+    /// Lets the clients finish their operations, and notes which workloads have tested nothing.
+    pub async fn stop(&self, shared: &Shared, mut clients: JoinSet<()>) -> Result<()> {
+        shared.stop();
+        while let Some(ended) = clients.join_next().await {
+            ended.context("a client task")?;
+        }
+        for workload in &self.chosen {
+            for (what, end) in workload.evidence() {
+                if shared.counted(what, end) == 0 {
+                    shared.history.gap(format!(
+                        "{}: no {what} ended with \"{end}\"",
+                        workload.name()
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// After the clients have stopped, compares what a node holds with what they were told.
+    /// Differences are findings.
+    ///
+    /// # Errors
+    /// If the node does not answer.
+    pub async fn check(&self, shared: &Shared, place: usize) -> Result<()> {
+        let (sql, node) = shared.connect(place).await?;
+        for workload in &self.chosen {
+            match self.check_workload(*workload, shared, &sql, &node).await {
+                Ok(()) => {}
+                Err(error) if error.is::<tokio_postgres::Error>() => return Err(error),
+                Err(error) => shared.finding(format!("{} at {node}: {error:#}", workload.name())),
+            }
+        }
+        Ok(views::check(shared, &sql, &views::among(self.setup_statements())).await?)
+    }
+
+    async fn check_workload(
+        &self,
+        workload: Workload,
+        shared: &Shared,
+        sql: &Sql,
+        node: &str,
+    ) -> Result<()> {
+        match workload {
+            Workload::Append => self.lists.read_all(&shared.history, sql, node).await?,
+            Workload::Register => self.registers.read_all(&shared.history, sql, node).await?,
+            Workload::Entries => say!("{node} holds entries: {}", self.entries.check(sql).await?),
+            Workload::Orders => say!("{node} holds {}", self.orders.check(sql).await?),
+            Workload::Families => families::check(sql).await?,
+            Workload::Contended => self.counter.check(sql).await?,
+            Workload::Ranges => ranges::check(shared, sql).await?,
+            Workload::Guarded => self.guarded.check(sql).await?,
+            Workload::Bank
+            | Workload::Rights
+            | Workload::Ddl
+            | Workload::Follow
+            | Workload::Views => {}
+        }
+        Ok(())
+    }
+}
