@@ -18,8 +18,18 @@ const HEAVY: &[(&str, &[&str])] = &[
     (
         "rustls",
         &[
-            "mesh", "tls", "frontend", "clusterd", "connect", "kafka", "mysql", "objects",
+            "mesh",
+            "tls",
+            "frontend",
+            "clusterd",
+            "connect",
+            "kafka",
+            "mysql",
+            "objects",
             "servers",
+            "kubernetes",
+            "harness",
+            "jepsen",
         ],
     ),
     // Tests produce messages.

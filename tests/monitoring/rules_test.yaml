@@ -396,6 +396,30 @@ tests:
         exp_samples:
           - {labels: '{alertname="ClusterdViewsBehind", clusterd_environment="bad"}', value: 1}
 
+  - name: a pool node cannot start
+    interval: 30s
+    input_series:
+      - {series: 'clusterd_pool_problems{clusterd_environment="bad", instance="n1"}', values: 1x20}
+      - {series: 'clusterd_pool_problems{clusterd_environment="good", instance="n1"}', values: 0x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="ClusterdPoolNodeWaits", clusterd_environment="bad"}', value: 1}
+
+  - name: the orchestrator keeps failing
+    interval: 30s
+    input_series:
+      - {series: 'clusterd_orchestrator_failed_rounds_total{clusterd_environment="bad", instance="n1"}', values: 0+10x20}
+      - {series: 'clusterd_orchestrator_failed_rounds_total{clusterd_environment="good", instance="n1"}', values: 0 10x19}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="ClusterdOrchestratorFails", clusterd_environment="bad"}', value: 1}
+
   - name: a clock is behind
     interval: 30s
     input_series:

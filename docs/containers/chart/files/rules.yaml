@@ -210,6 +210,22 @@ groups:
           summary: "{{ $labels.instance }} of {{ $labels.clusterd_environment }} has met a bug"
           description: Report it, with the node's log.
 
+      - alert: ClusterdPoolNodeWaits
+        expr: min by (clusterd_environment) (clusterd_pool_problems) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A pool node of {{ $labels.clusterd_environment }} cannot start"
+          description: SHOW CLUSTER REPLICAS has the reason.
+
+      - alert: ClusterdOrchestratorFails
+        expr: sum by (clusterd_environment) (rate(clusterd_orchestrator_failed_rounds_total[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The orchestrator of {{ $labels.clusterd_environment }} keeps failing"
+          description: The log of ENV's leader has the error.
+
       - alert: ClusterdClockWrong
         expr: abs(clusterd_clock_error_seconds) > 1 or clusterd_clocks_disagree == 1
         for: 2m

@@ -418,6 +418,70 @@ fn allowed_nodes_keep_their_bytes() {
 }
 
 #[test]
+fn the_pool_keeps_its_bytes() {
+    use catalog::size::{ClusterSize, ReplicaSize, ServiceId};
+    let (cluster, replica) = (DEFAULT_CLUSTER, crate::state::DEFAULT_REPLICA);
+    let (service, hash) = (
+        ServiceId {
+            replica,
+            process: 0,
+        },
+        [7; 32],
+    );
+    let size = ReplicaSize {
+        name: "s".into(),
+        processes: 1,
+        workers: 2,
+        cpu_millis: 3,
+        memory_bytes: 4,
+        disk_bytes: 5,
+    };
+    let mut set = txn(token(1, 1, 1));
+    set.catalog_ops = vec![CatalogOp::SetSize {
+        cluster,
+        size: Some(ClusterSize {
+            size: size.clone(),
+            is_pooled: true,
+        }),
+    }];
+    let commands = [
+        init(),
+        admit(NodeId(1), "a", None, 5),
+        batch(2000, vec![set]),
+        Command::Node(NodeOp::ServiceToken {
+            service,
+            hash,
+            expires_us: 9000,
+        }),
+        Command::Node(NodeOp::ServiceProblem {
+            service,
+            problem: Some("p".into()),
+        }),
+        Command::Node(NodeOp::Admit {
+            node: NodeId(2),
+            public_key: vec![2],
+            mesh_addr: "b:2100".into(),
+            token_hash: Some(hash),
+            wall_us: 5,
+        }),
+    ];
+    let mut state = State::new();
+    for (command, index) in commands.iter().zip(1..) {
+        state.apply(index, command);
+    }
+    let mut bytes = vec![];
+    state.write_snapshot(&mut bytes).unwrap();
+    let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
+    assert_eq!(restored.services(), state.services());
+    assert!(restored.is_pool_node(NodeId(2)) && !restored.counts_as_holder(NodeId(2)));
+    let elsewhere = restored.for_new_environment(2, 1, 3000);
+    assert_eq!(elsewhere.catalog().pool_size(cluster), Some(&size));
+    assert!(elsewhere.services().is_empty() && !elsewhere.is_pool_node(NodeId(2)));
+    let log = Vec::from_iter(commands[2..].iter().flat_map(Command::encode));
+    assert_eq!((xxh3_64(&log), xxh3_64(&bytes)), (111, 222));
+}
+
+#[test]
 fn processes_keep_their_bytes() {
     let (cluster, replica) = (DEFAULT_CLUSTER, crate::state::DEFAULT_REPLICA);
     let mut set = txn(token(1, 1, 1));
