@@ -7,7 +7,7 @@ use harness::sql::error_text;
 use harness::{Launch, Server, Sql};
 
 use crate::mesh::form;
-use crate::node::{binary, column, run};
+use crate::node::{binary, column, refusal, run};
 use crate::wait::soon;
 
 async fn must(sql: &Sql, statement: &str) {
@@ -137,5 +137,52 @@ fn clusters_follow_the_nodes() {
         must(&sql, "insert into t values (4)").await;
         assert_eq!(column(&on_fourth, "select s from m").await, "7");
         assert_eq!(column(&sql, "select n from q").await, "3");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn drop_node_fails_before_a_lost_majority_and_after_undrain() {
+    run(async {
+        let (mut mesh, _dir) = form(5).await;
+        let sql = mesh.sql(mesh.place(1).unwrap()).await.unwrap();
+        must(&sql, "create cluster d (placement (4))").await;
+        soon(&sql, &hosts("d"), "{4}|1").await;
+        soon(
+            &sql,
+            "select count(*) from mz_internal.mz_node_liveness where role <> 'learner'",
+            "5",
+        )
+        .await;
+        for id in [2, 3] {
+            mesh.node_mut(mesh.place(id).unwrap()).kill9();
+        }
+        soon(
+            &sql,
+            "select count(*) from mz_internal.mz_node_liveness where reachable",
+            "3",
+        )
+        .await;
+        // The successor of the replica on node 4 finds no node, so DROP NODE waits.
+        for statement in [
+            "alter cluster quickstart set (replication factor 0)",
+            "alter cluster d set (placement (3))",
+            "alter node 4 drain",
+            "alter node 5 drain",
+        ] {
+            must(&sql, statement).await;
+        }
+        assert!(
+            refusal(&sql, "drop node 5")
+                .await
+                .contains("could lose its majority")
+        );
+        let other = mesh.sql(mesh.place(1).unwrap()).await.unwrap();
+        let undrain = async {
+            soon(&other, "select count(*) from pg_stat_activity where query = 'drop node 4' and now() > query_start + interval '1s'", "1").await;
+            must(&other, "alter node 4 undrain").await;
+        };
+        let (error, ()) = tokio::join!(refusal(&sql, "drop node 4"), undrain);
+        assert!(error.contains("was undrained"), "{error}");
     });
 }

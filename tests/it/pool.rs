@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use harness::mesh::Mesh;
 use harness::{Launch, Sql, Target};
@@ -235,5 +236,40 @@ fn without_an_orchestrator_a_size_is_workers_and_memory() {
             column(&sql, "show create cluster c").await,
             "c|CREATE CLUSTER c (SIZE 'medium', REPLICATION FACTOR 1)"
         );
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_read_waits_for_a_killed_pool_node_which_cannot_be_recovered() {
+    run(async {
+        let mut node = Node::start_with(orchestrated);
+        let sql = node.sql_after("create cluster c (size 'one')").await;
+        all(&sql, &VIEW).await;
+        alter(&sql, "size 'one'").await;
+        let service = services(&node.beside("clusterd-pool")).remove(0);
+        let kill = format!(
+            "kill -9 {}",
+            fs::read_to_string(service.join("pid")).unwrap()
+        );
+        assert!(
+            Command::new("sh")
+                .args(["-c", &kill])
+                .status()
+                .unwrap()
+                .success()
+        );
+        assert_eq!(column(&sql, "table m").await, "1000");
+        node.server.kill9();
+        until("the pool node ends", async || !is_running(&service)).await;
+        until("recover refuses it", async || {
+            let plan = Command::new(binary())
+                .args(["recover", "plan", "--data-dir"])
+                .arg(service.join("data"))
+                .output()
+                .unwrap();
+            String::from_utf8_lossy(&plan.stderr).contains("this is a pool node")
+        })
+        .await;
     });
 }

@@ -66,7 +66,7 @@ fn open(args: &RecoverArgs) -> Result<Opened> {
 /// Prints the tables of which this node lacks an intact part, and returns whether there are any.
 ///
 /// Files count, not the holders in the state: a starting node registers the files that were copied
-/// into its directory.
+/// into its directory. Fails for a pool node.
 fn report_missing_parts(opened: &Opened) -> Result<bool> {
     let Opened {
         host, member, wal, ..
@@ -78,6 +78,12 @@ fn report_missing_parts(opened: &Opened) -> Result<bool> {
     drop(host.spawn.spawn("merge", Box::pin(merge)));
     let snapshots = member.data_dir.snapshots().join("env");
     raft::replay(host, wal, ENV_GROUP, &snapshots, &mut machine).context("replaying the log")?;
+    if storage
+        .view()
+        .is_pool_node(member.data_dir.identity().node_id())
+    {
+        bail!("this is a pool node, which cannot vote: recover a core node, or restore a backup");
+    }
     // Without history and temporary tables.
     let state = storage.view().for_backup();
     let mut tables = BTreeMap::<String, (usize, usize)>::new();

@@ -545,6 +545,13 @@ impl Config {
 
     fn check_orchestrator(&self) -> Result<()> {
         ensure!(
+            !self.has_orchestrator()
+                || self.advertise_addr.is_some()
+                || !self.mesh_addr.ip().is_unspecified(),
+            "pool nodes cannot connect to --mesh-addr {}: set --advertise-addr",
+            self.mesh_addr
+        );
+        ensure!(
             self.pool_nodes_max <= POOL_NODES_MAX,
             "--pool-nodes-max must be at most {POOL_NODES_MAX}"
         );

@@ -76,7 +76,7 @@ impl FromStr for SizeFlag {
         }
         ensure!(
             size.node_memory_limit_bytes() >= MEMORY_LIMIT_BYTES_MIN,
-            "a node cannot run with so little memory"
+            "a node cannot run with so little memory: give it at least 80MB"
         );
         Ok(SizeFlag(size))
     }

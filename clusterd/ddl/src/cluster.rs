@@ -54,7 +54,7 @@ pub(super) fn create_cluster(
         memory_limit_bytes: new.memory_limit_bytes,
         replicas: (id.0 + 1..).take(new.replicas).map(ReplicaId).collect(),
     })];
-    ops.extend(new.ops_beside_cluster(&old, id));
+    ops.extend(new.option_ops(&old, id));
     // Usually it is the first superuser's, and older nodes know nothing else.
     let owner = catalog.role_by_name(session.context.role());
     let owner = owner.filter(|o| o.id != DEFAULT_ROLE && catalog.level >= Level(1));
@@ -90,14 +90,14 @@ pub(super) fn alter_cluster(
         let replicas = if is_sized_by_nodes { 1 } else { new.replicas };
         note_waiting_replicas(messages, &known.name, replicas, &new, &state);
     }
-    let mut ops = change_ops(&state, catalog, known, &new);
+    let mut ops = change_ops(adapter, catalog, known, &new);
     ops.extend(keeps_replicas.then_some(CatalogOp::KeepReplicas(alter.id)));
     Ok(ops)
 }
 
 /// Gives a CLUSTER these settings.
 fn change_ops(
-    state: &State,
+    adapter: &Adapter,
     catalog: &Catalog,
     known: &Cluster,
     new: &ClusterSettings,
@@ -110,7 +110,13 @@ fn change_ops(
         // These are fixed for a replica, so all are replaced. The old ones serve until the new ones can.
         replicas.clear();
     } else if new.replicas < replicas.len() {
-        keep_best(state, known.id, &mut replicas, new.replicas, &new.placement);
+        keep_best(
+            adapter,
+            known.id,
+            &mut replicas,
+            new.replicas,
+            &new.placement,
+        );
     }
     let missing = new.replicas - replicas.len();
     replicas.extend((catalog.next_id..).take(missing).map(ReplicaId));
@@ -124,7 +130,7 @@ fn change_ops(
         (altered != *known || new.size != old.size).then_some(CatalogOp::UpdateCluster(altered));
     update
         .into_iter()
-        .chain(new.ops_beside_cluster(&old, known.id))
+        .chain(new.option_ops(&old, known.id))
         .collect()
 }
 
@@ -184,16 +190,22 @@ fn allows(placement: &BTreeSet<NodeId>, node: NodeId) -> bool {
     placement.is_empty() || placement.contains(&node)
 }
 
-/// Keeps `count` replicas. Those without a node or on a node outside the PLACEMENT are removed
-/// first, then the youngest.
+/// Keeps `count` replicas. Those without a node, on a silent one or outside the PLACEMENT are
+/// removed first, then the youngest.
 fn keep_best(
-    state: &State,
+    adapter: &Adapter,
     id: ClusterId,
     replicas: &mut Vec<ReplicaId>,
     count: usize,
     placement: &BTreeSet<NodeId>,
 ) {
-    let stays = |node: &NodeId| allows(placement, *node);
+    let (state, neighbours) = (adapter.env.storage().view(), adapter.neighbours.known());
+    let stays = |node: &NodeId| {
+        allows(placement, *node)
+            && neighbours
+                .get(node)
+                .is_none_or(|of| of.silent_since.is_none())
+    };
     let goes = |replica: &ReplicaId| {
         let hosts = state.replica_nodes(id, *replica);
         hosts.is_empty() || !hosts.iter().all(stays)

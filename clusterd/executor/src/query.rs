@@ -734,7 +734,12 @@ async fn rows_within(
                 // The index's dataflow was given up or no longer runs. Plan again without the
                 // index: the table has the same rows.
                 Err(error)
-                    if (error.kind().is_not_there() || error.kind() == ErrorKind::OutOfMemory)
+                    if (error.kind().is_not_there()
+                        || error.kind() == ErrorKind::OutOfMemory
+                        || catalog
+                            .clusters
+                            .get(&cluster)
+                            .is_some_and(|of| of.replicas.is_empty()))
                         && session.adapter.clusters.lose_index(export) =>
                 {
                     Err(Failure::PlanOutdated(with_object_names(error, catalog)))

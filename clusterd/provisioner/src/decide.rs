@@ -18,8 +18,8 @@ pub struct Health {
     pub answering: BTreeSet<NodeId>,
     /// The other members, and for how long they have been silent.
     pub silent: BTreeMap<NodeId, Duration>,
-    /// The nodes for which DROP NODE is running.
-    pub dropping: Vec<NodeId>,
+    /// The node for which DROP NODE is running.
+    pub dropping: Option<NodeId>,
     /// Why it has last failed.
     pub drop_error: Option<String>,
 }
@@ -33,7 +33,7 @@ impl Health {
     pub(crate) fn is_member(&self, node: NodeId) -> bool {
         self.answering.contains(&node)
             || self.silent.contains_key(&node)
-            || self.dropping.contains(&node)
+            || self.dropping == Some(node)
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) enum Step {
     InviteSlot(String),
     ChangeCore(CoreChange),
     /// DROP NODE, with all its checks and waits.
-    DropNodes(Vec<NodeId>),
+    DropNode(NodeId),
 }
 
 impl Step {
@@ -67,10 +67,15 @@ impl Step {
 }
 
 /// The next steps. They do not depend on each other, so any of them may fail.
-pub(crate) fn decide(seen: &Observation<'_>) -> Vec<Step> {
-    let core = seen.listing.ok().and_then(|listing| listing.core.as_ref());
-    let mut steps = core.map_or(vec![], |core| slots::steps(core, seen.state, seen.health));
-    steps.extend(pool::steps(seen));
+pub(crate) fn decide(observed: &Observation<'_>) -> Vec<Step> {
+    let core = observed
+        .listing
+        .ok()
+        .and_then(|listing| listing.core.as_ref());
+    let mut steps = core.map_or(vec![], |core| {
+        slots::steps(core, observed.state, observed.health)
+    });
+    steps.extend(pool::steps(observed));
     steps
 }
 

@@ -31,7 +31,7 @@ pub trait Leader: Send + Sync {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<()>>;
 
     /// Returns at once. [`Health`] has the progress.
-    fn drop_nodes(&self, nodes: Vec<NodeId>);
+    fn drop_node(&self, node: NodeId);
 }
 
 pub struct Provisioner {
@@ -95,7 +95,7 @@ impl Provisioner {
             .flat_map(|core| core.slots.values());
         let is_pending = !steps.is_empty()
             || listing.is_err()
-            || !health.dropping.is_empty()
+            || health.dropping.is_some()
             || slots.any(slots::is_pending)
             || pool::wanted_services(&state)
                 .keys()
@@ -135,8 +135,8 @@ impl Provisioner {
                     .await
             }
             Step::ChangeCore(change) => self.change_core(&change).await,
-            Step::DropNodes(nodes) => {
-                self.leader.drop_nodes(nodes);
+            Step::DropNode(node) => {
+                self.leader.drop_node(node);
                 None
             }
         })

@@ -25,27 +25,27 @@ use crate::decide::{Observation, Step, usable_hash};
 /// A problem is part of the state.
 const PROBLEM_CHARS_MAX: usize = 500;
 
-pub(crate) fn steps(seen: &Observation<'_>) -> Vec<Step> {
-    let state = seen.state;
+pub(crate) fn steps(observed: &Observation<'_>) -> Vec<Step> {
+    let state = observed.state;
     let in_use = BTreeSet::from_iter(state.services().values().filter_map(|of| of.node));
     let unused = state.pool_nodes().filter(|node| !in_use.contains(&node.id));
     let mut steps =
         Vec::from_iter(unused.map(|node| Step::set_status(node.id, NodeStatus::Removed)));
-    let are_removed = steps.is_empty();
+    let may_delete = steps.is_empty();
     let wanted = wanted_services(state);
-    steps.extend(wanted.keys().filter_map(|id| report_problem(seen, *id)));
-    let Ok(listing) = seen.listing else {
+    steps.extend(wanted.keys().filter_map(|id| report_problem(observed, *id)));
+    let Ok(listing) = observed.listing else {
         return steps;
     };
     let ended = listing
         .services
         .keys()
-        .filter(|id| are_removed && state.has_ended(id.replica));
+        .filter(|id| may_delete && state.has_ended(id.replica));
     steps.extend(ended.copied().map(Step::Delete));
     // One, because it needs an unchanged catalog.
     steps.extend(state.catalog().clusters.values().find_map(|cluster| {
-        let replica =
-            failed_replica(seen, cluster).or_else(|| outdated_replica(state, listing, cluster))?;
+        let replica = failed_replica(observed, cluster)
+            .or_else(|| outdated_replica(state, listing, cluster))?;
         Some(Step::Propose(replace_replica(state, cluster, replica)))
     }));
     steps.extend(wanted.into_iter().filter_map(|(id, (cluster, size))| {
@@ -109,19 +109,19 @@ fn start(state: &State, listing: &Listing, service: Service) -> Option<Step> {
     }
 }
 
-fn report_problem(seen: &Observation<'_>, service: ServiceId) -> Option<Step> {
-    let runs =
-        node_of(seen.state, service).is_some_and(|node| seen.health.answering.contains(&node));
-    let problem = match seen.listing {
+fn report_problem(observed: &Observation<'_>, service: ServiceId) -> Option<Step> {
+    let runs = node_of(observed.state, service)
+        .is_some_and(|node| observed.health.answering.contains(&node));
+    let problem = match observed.listing {
         _ if runs => None,
         Err(error) => Some(error),
-        Ok(listing) => seen
+        Ok(listing) => observed
             .errors
             .get(&service)
             .or_else(|| listing.services.get(&service)?.problem.as_ref()),
     };
     let problem = problem.map(|text| text.chars().take(PROBLEM_CHARS_MAX).collect());
-    let known = seen
+    let known = observed
         .state
         .services()
         .get(&service)
@@ -132,20 +132,20 @@ fn report_problem(seen: &Observation<'_>, service: ServiceId) -> Option<Step> {
     })))
 }
 
-fn failed_replica(seen: &Observation<'_>, cluster: &Cluster) -> Option<ReplicaId> {
+fn failed_replica(observed: &Observation<'_>, cluster: &Cluster) -> Option<ReplicaId> {
     let has_failed = |id: NodeId| {
-        let node = &seen.state.nodes()[&id];
+        let node = &observed.state.nodes()[&id];
         // A new node is silent until it has received the state.
         let grace = if node.incarnation == 0 {
             PATIENCE
         } else {
             GRACE
         };
-        node.status != NodeStatus::Active || seen.health.is_silent_for(id, grace)
+        node.status != NodeStatus::Active || observed.health.is_silent_for(id, grace)
     };
-    let mut services = seen.state.catalog().services_of(cluster.id);
+    let mut services = observed.state.catalog().services_of(cluster.id);
     services
-        .find(|id| node_of(seen.state, *id).is_some_and(has_failed))
+        .find(|id| node_of(observed.state, *id).is_some_and(has_failed))
         .map(|id| id.replica)
 }
 

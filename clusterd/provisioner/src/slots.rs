@@ -5,13 +5,14 @@
 //!
 //! A volume is marked with the node that answers from it, and is deleted only when that node was
 //! removed. The mark has the generation, so the volumes of nodes that `clusterd recover` has given
-//! up are kept.
+//! up are kept. So is that of a node which is removed in the seconds between its join and the mark.
 
 use std::time::Duration;
 
 use controller::placement::PATIENCE;
 use orchestrator::{Core, CoreChange, CoreStatus, Slot, SlotTarget};
 use repr::NodeId;
+use state::state::COPIES;
 use state::{Node, NodeStatus, State};
 
 use crate::decide::{Health, Step, usable_hash};
@@ -25,6 +26,22 @@ const DECOMMISSIONING: &str = ".decommissioning";
 
 pub(crate) fn steps(core: &Core, state: &State, health: &Health) -> Vec<Step> {
     let (mut steps, mut surplus, mut members) = (vec![], vec![], vec![]);
+    let is_up = |slot: &Slot| {
+        state.core_nodes().any(|node| {
+            slot.addresses.contains(&node.mesh_addr) && health.answering.contains(&node.id)
+        })
+    };
+    let down = core
+        .slots
+        .iter()
+        .find(|(_, slot)| slot.target == SlotTarget::Run && !is_up(slot));
+    let shrinks = core
+        .slots
+        .values()
+        .any(|slot| slot.target == SlotTarget::Decommission);
+    let obstacle = down
+        .filter(|_| shrinks)
+        .map(|(name, _)| format!("{name} is to stay, but does not answer"));
     for (name, slot) in &core.slots {
         let nodes = state
             .nodes()
@@ -35,6 +52,7 @@ pub(crate) fn steps(core: &Core, state: &State, health: &Health) -> Vec<Step> {
             slot,
             state,
             health,
+            may_shrink: down.is_none(),
             nodes: nodes.map(|node| &**node).collect(),
         };
         steps.extend(
@@ -48,7 +66,7 @@ pub(crate) fn steps(core: &Core, state: &State, health: &Health) -> Vec<Step> {
     let authority = state.keys().server.as_ref();
     let status = CoreStatus {
         members,
-        problem: health.drop_error.clone().filter(|_| !surplus.is_empty()),
+        problem: obstacle.or(health.drop_error.clone().filter(|_| !surplus.is_empty())),
         authority_pem: authority
             .map(|of| mesh::ca::certificate_to_pem(&of.certificate))
             .unwrap_or_default(),
@@ -56,9 +74,13 @@ pub(crate) fn steps(core: &Core, state: &State, health: &Health) -> Vec<Step> {
     if core.published.as_ref() != Some(&status) {
         steps.push(Step::ChangeCore(CoreChange::Publish(status)));
     }
-    if !surplus.is_empty() && health.dropping.is_empty() {
-        steps.push(Step::DropNodes(surplus));
-    }
+    // One at a time, because the user may withdraw the request meanwhile.
+    steps.extend(
+        surplus
+            .pop()
+            .filter(|_| health.dropping.is_none())
+            .map(Step::DropNode),
+    );
     steps
 }
 
@@ -72,6 +94,8 @@ struct SlotView<'a> {
     slot: &'a Slot,
     state: &'a State,
     health: &'a Health,
+    /// All slots that stay have a node that answers.
+    may_shrink: bool,
     /// All that it ever had, the newest last.
     nodes: Vec<&'a Node>,
 }
@@ -131,7 +155,8 @@ impl SlotView<'_> {
             }
             SlotTarget::Run => mark(running),
             SlotTarget::Decommission => mark(leaving).or_else(|| {
-                (!is_draining).then(|| Step::set_status(node.id, NodeStatus::Draining))
+                (self.may_shrink && !is_draining)
+                    .then(|| Step::set_status(node.id, NodeStatus::Draining))
             }),
             SlotTarget::Stopped => None,
         }
@@ -141,11 +166,10 @@ impl SlotView<'_> {
         let is_unused = self.slot.target != SlotTarget::Decommission
             && self.slot.token.is_none()
             && !self.has_member();
-        let volume = self
-            .slot
-            .volume
-            .as_ref()
-            .filter(|_| is_unused && self.is_volume_abandoned())?;
+        let volume =
+            self.slot.volume.as_ref().filter(|_| {
+                is_unused && self.is_volume_abandoned() && self.are_parts_replicated()
+            })?;
         Some(Step::ChangeCore(CoreChange::DeleteVolume {
             slot: self.name.clone(),
             uid: volume.uid.clone(),
@@ -159,7 +183,9 @@ impl SlotView<'_> {
                 SlotTarget::Run => {
                     !self.answers(node) && self.current().is_some_and(|newer| self.answers(newer))
                 }
-                SlotTarget::Decommission => is_down || node.status == NodeStatus::Draining,
+                SlotTarget::Decommission => {
+                    is_down || self.may_shrink && node.status == NodeStatus::Draining
+                }
                 SlotTarget::Stopped => is_down,
             }
         };
@@ -183,6 +209,18 @@ impl SlotView<'_> {
 
     fn has_member(&self) -> bool {
         self.current().is_some() || self.nodes.iter().any(|node| self.health.is_member(node.id))
+    }
+
+    /// A silent node is removed if its parts have one other copy, which may be damaged.
+    fn are_parts_replicated(&self) -> bool {
+        let copies = self.state.active_core_nodes().count().min(COPIES);
+        let parts = self.state.parts().values();
+        let mut own = parts.filter(|part| {
+            self.nodes
+                .iter()
+                .any(|node| part.holders.contains(&node.id))
+        });
+        own.all(|part| self.state.live_holders(part).count() >= copies)
     }
 
     /// Whether the volume is marked with a removed node.

@@ -128,6 +128,24 @@ async fn the_leader_may_stop_at_every_step_and_go_on_much_later() {
     }
 }
 
+#[tokio::test]
+async fn nothing_is_drained_while_a_slot_that_stays_is_down() {
+    let mut run = Simulation::new(World::new(0));
+    run.settle();
+    run.world.lock().cause(Event::LoseCoreVolume);
+    run.world.lock().cause(Event::Scale(2, Decommission));
+    while run.world.lock().state.nodes().len() == 3 {
+        assert_eq!(run.world.lock().state.active_core_nodes().count(), 3);
+        let published = run.world.lock().platform.core.published.clone();
+        if published.is_some_and(|status| status.problem.is_some()) {
+            run.settle();
+            return;
+        }
+        run.tick();
+    }
+    panic!("the obstacle was not published");
+}
+
 /// `SEEDS=10000` runs more.
 #[tokio::test]
 async fn calls_may_fail_repeat_and_arrive_late() {
@@ -148,6 +166,9 @@ async fn calls_may_fail_repeat_and_arrive_late() {
             }
         }
         run.world.lock().has_faults = false;
+        // Lets a removal finish that has been decided.
+        (0..50).for_each(|_| run.tick());
+        run.world.lock().delete_unmarked_volumes_of_removed_nodes();
         run.settle();
         while run.world.lock().deliver_late_request() {}
         run.settle();

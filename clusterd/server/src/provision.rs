@@ -131,7 +131,7 @@ struct EnvLeader {
 
 #[derive(Clone, Default)]
 struct DropProgress {
-    nodes: Vec<NodeId>,
+    node: Option<NodeId>,
     error: Option<String>,
 }
 
@@ -148,10 +148,10 @@ impl Leader for EnvLeader {
             neighbours,
             ..
         } = &*self.adapter;
-        let DropProgress { nodes, error } = self.drops.lock().clone();
+        let DropProgress { node, error } = self.drops.lock().clone();
         let mut health = Health {
             answering: [env.node()].into(),
-            dropping: nodes,
+            dropping: node,
             drop_error: error,
             ..Health::default()
         };
@@ -174,44 +174,36 @@ impl Leader for EnvLeader {
         Box::pin(async move { self.adapter.env.propose_as_leader(&command).await })
     }
 
-    fn drop_nodes(&self, nodes: Vec<NodeId>) {
-        // A leader that drains hands over its leadership, and its successor drops all of them.
+    fn drop_node(&self, node: NodeId) {
+        // A leader that drains hands over its leadership, and its successor drops it.
         let env = &self.adapter.env;
-        if nodes.contains(&env.node()) || !env.group().is_leader() {
+        if node == env.node() || !env.group().is_leader() {
             return;
         }
-        self.drops.lock().nodes.clone_from(&nodes);
+        self.drops.lock().node = Some(node);
         let (adapter, drops) = (Arc::clone(&self.adapter), Arc::clone(&self.drops));
         let task = async move {
-            let mut error = None;
-            for node in nodes {
-                if let Err(failure) = drop_node(&adapter, node).await {
-                    let lines = [
-                        Some(&failure.message),
-                        failure.detail.as_ref(),
-                        failure.hint.as_ref(),
-                    ];
-                    error = Some(
-                        Vec::from_iter(
-                            lines
-                                .into_iter()
-                                .flatten()
-                                .map(|line| line.trim_end_matches('.')),
-                        )
-                        .join(". "),
-                    );
-                }
-            }
+            let error = drop_node(&adapter, node).await.err().map(|failure| {
+                let lines = [
+                    Some(&failure.message),
+                    failure.detail.as_ref(),
+                    failure.hint.as_ref(),
+                ];
+                Vec::from_iter(
+                    lines
+                        .into_iter()
+                        .flatten()
+                        .map(|line| line.trim_end_matches('.')),
+                )
+                .join(". ")
+            });
             let mut drops = drops.lock();
             if error.is_some() && error != drops.error {
                 tracing::warn!(error, "cannot remove a core node");
             }
-            *drops = DropProgress {
-                nodes: vec![],
-                error,
-            };
+            *drops = DropProgress { node: None, error };
         };
-        drop(self.adapter.host.spawn.spawn("drop-nodes", Box::pin(task)));
+        drop(self.adapter.host.spawn.spawn("drop-node", Box::pin(task)));
     }
 }
 

@@ -248,10 +248,12 @@ impl Leader {
         if upper_of(&info, next.dataflow).is_none_or(|upper| upper < needed) {
             return false;
         }
-        // A dataflow that still serves stays until the new one has the history that is retained.
+        // A dataflow that serves, or is being built, stays until the new one has the history that is retained.
         let serves = old.is_some_and(|old| old.saturating_add(BEHIND_US) > closed);
-        let retained = state.retained_from(item).filter(|_| serves);
-        if retained.is_some_and(|from| from < next.plan.as_of) {
+        let lacks_history = state
+            .retained_from(item)
+            .is_some_and(|from| from < next.plan.as_of);
+        if lacks_history && (serves || !self.is_old_stopped(state, item, next).await) {
             if let Some(build) = self.seen.builds.get_mut(&next.dataflow)
                 && !std::mem::replace(&mut build.awaits_history, true)
             {
@@ -288,6 +290,19 @@ impl Leader {
         lagging.iter().all(|builds| {
             !builds.contains_key(&old) && builds.get(&next.dataflow).is_some_and(|built| *built)
         })
+    }
+
+    /// Whether replicas report that they run the new dataflow, but not the old one.
+    async fn is_old_stopped(&self, state: &State, item: GlobalId, next: &NextPlan) -> bool {
+        let lagging = self
+            .lagging(state, next.plan.cluster)
+            .await
+            .unwrap_or_default();
+        let old = state.catalog().dataflow_of(item);
+        !lagging.is_empty()
+            && lagging
+                .iter()
+                .all(|builds| builds.contains_key(&next.dataflow) && !builds.contains_key(&old))
     }
 
     /// Whether a reachable replica has stopped maintaining an object, for lack of memory for

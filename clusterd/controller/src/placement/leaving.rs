@@ -21,9 +21,9 @@ use protocol::compute::Epoch;
 use repr::{ClusterId, GlobalId, NodeId, ReplicaId};
 use state::{Command, Leaving, Placement, State};
 
-use super::Liveness;
 use super::nodes::{Availability, Nodes};
 use super::size::update;
+use super::{GRACE, Liveness};
 
 /// How long leaving replicas continue to serve while the replicas that stay are not level and make
 /// no progress.
@@ -92,12 +92,12 @@ impl Handovers {
             });
             let has_successor = said
                 .is_some_and(|said| placement.replicas.keys().any(|id| said.ready.contains(id)));
-            // Processes on running nodes may never connect, for example if their builds differ.
             let catalog = state.catalog();
-            // The time in which pool nodes do not come is not the fault of a build either.
+            // The time in which pool nodes do not come is not the fault of a build.
             let lacks_nodes = catalog
                 .services_of(*cluster)
                 .any(|id| !placement.replicas.contains_key(&id.replica));
+            // Processes on running nodes may never connect, for example if their builds differ.
             if catalog.processes_of(*cluster) > 1 && !has_successor || lacks_nodes {
                 self.waited.extend(
                     state
@@ -212,16 +212,17 @@ pub(super) fn dismiss(
     let superseded = superseded(state, cluster, liveness);
     let is_over = |(replica, _): &(ReplicaId, Leaving)| {
         let waited = liveness.waited.get(replica).copied().unwrap_or_default();
-        // Its pool nodes would stay for ever if each successor is lost, too.
+        // A lost pool node may hold the resources that its successor needs.
+        let patience = if there.is_empty() { PATIENCE } else { GRACE };
         let is_lost = |node: &NodeId| {
-            state.is_pool_node(*node) && nodes.availability(*node) == Availability::Lost
+            state.is_pool_node(*node) && liveness.unreachable.get(node) >= Some(&patience)
         };
-        let is_useless = state
-            .replica_nodes(cluster.id, *replica)
-            .iter()
-            .any(is_lost);
-        let served = !there.is_empty() && (all_level || is_useless || waited >= PATIENCE);
+        let served = !there.is_empty() && (all_level || waited >= PATIENCE);
         served
+            || state
+                .replica_nodes(cluster.id, *replica)
+                .iter()
+                .any(is_lost)
             || superseded.contains(replica)
             || cluster.replicas.is_empty()
             || state

@@ -98,7 +98,7 @@ impl Nodes {
     }
 
     /// The pool nodes of a replica, once all of them are ready.
-    pub(super) fn of_services(
+    pub(super) fn ready_pool_nodes(
         &self,
         cluster: ClusterId,
         replica: ReplicaId,

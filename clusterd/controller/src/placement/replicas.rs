@@ -20,7 +20,7 @@ pub(super) fn place_waiting(
             continue;
         }
         let hosts = if nodes.is_pooled(cluster.id) {
-            nodes.of_services(cluster.id, *replica)
+            nodes.ready_pool_nodes(cluster.id, *replica)
         } else {
             nodes.for_replica(cluster.id, placement)
         };

@@ -67,9 +67,13 @@ pub(crate) async fn change_node(
         NodeStatus::Removed => {
             check_removable(&session.adapter, &mut session.messages, known, &point.state)?;
             departure(session).await_handover(id).await?;
+            if known.status == NodeStatus::Draining {
+                departure(session).check_not_undrained(id)?;
+            }
             copies::await_copies(&departure(session), id).await?;
             // Check again: the wait may take minutes, and a PLACEMENT may have changed.
             check_not_alone(&session.adapter.env.storage().view(), id)?;
+            departure(session).check_majority_remains(id)?;
         }
         NodeStatus::Draining => note_what_stays(session, &point.state, id),
         NodeStatus::Active => {}

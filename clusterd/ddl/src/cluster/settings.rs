@@ -177,7 +177,7 @@ impl ClusterSettings {
     }
 
     /// Sets what is no field of [`Cluster`].
-    pub fn ops_beside_cluster(
+    pub fn option_ops(
         &self,
         old: &ClusterSettings,
         cluster: ClusterId,

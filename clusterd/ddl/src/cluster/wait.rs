@@ -151,7 +151,7 @@ async fn roll_back(
         let Some(known) = known.filter(|known| ClusterSettings::of(catalog, known) == *new) else {
             return Ok(false);
         };
-        match commit(session, change_ops(&state, catalog, known, old)).await {
+        match commit(session, change_ops(&session.adapter, catalog, known, old)).await {
             Err(Failure::Conflict(_) | Failure::CatalogMoved) => session.cancel.check()?,
             done => return done.map(|()| true),
         }

@@ -12,8 +12,7 @@ use state::progress::{Progress, SourceProgress};
 use std::sync::Arc;
 use system_catalog::table::Table;
 
-const PAUSED_HINT: &str =
-    "Its CLUSTER has no replica on any node. Give the CLUSTER a PLACEMENT with an active node.";
+const PAUSED_HINT: &str = "Its CLUSTER has no replica on any node. Check its REPLICATION FACTOR, its PLACEMENT and SHOW CLUSTER REPLICAS.";
 
 /// What is known of a source or a sink.
 struct ConnectorState {

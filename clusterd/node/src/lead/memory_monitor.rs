@@ -237,7 +237,7 @@ impl MemoryMonitor {
         } else {
             format!("The machine has {available} bytes left.")
         };
-        let hint = "Give the node more memory (--memory-limit) or the cluster more PROCESSES, or drop views and indexes.";
+        let hint = "Give the node more memory (--memory-limit) or the cluster more PROCESSES or a larger SIZE, or drop views and indexes.";
         process.handle.give_up(of.id, detail, hint);
         true
     }

@@ -61,11 +61,12 @@ fn next_change(
     }
     let good = |id: &NodeId| nodes[id] == Fitness::Good;
     let mut chosen: BTreeSet<u64> = BTreeSet::new();
-    // Preference: the leader, other current voters, other nodes; unfit voters only if there are no
+    // Preference: the leader, other current voters (first those that answer), other nodes; unfit voters only if there are no
     // better candidates.
     let fit = |id: &NodeId| matches!(nodes[id], Fitness::Good | Fitness::Doubtful);
-    let by_rank: [&dyn Fn(&NodeId) -> bool; 4] = [
+    let by_rank: [&dyn Fn(&NodeId) -> bool; 5] = [
         &|id| *id == me && fit(id),
+        &|id| voter(id) && good(id),
         &|id| voter(id) && fit(id),
         &|id| good(id),
         &|id| voter(id) && nodes[id] != Fitness::Older,
@@ -365,6 +366,15 @@ mod tests {
         );
         let instead = with_leader(Change::Voters(BTreeSet::from([2])), &lone, NodeId(1));
         assert_eq!(Some(instead), voters(&[1, 2]));
+    }
+
+    #[test]
+    fn fewer_voters_are_first_those_that_answer() {
+        let four = [(1, Good), (2, Doubtful), (3, Doubtful), (5, Good)];
+        assert_eq!(
+            next(&four, &[1, 2, 3, 4, 5], &[1, 2, 3, 4, 5]),
+            voters(&[1, 2, 5])
+        );
     }
 
     #[test]

@@ -186,10 +186,10 @@ impl Leader for SimClient {
         })
     }
 
-    fn drop_nodes(&self, nodes: Vec<NodeId>) {
+    fn drop_node(&self, node: NodeId) {
         let mut world = self.world.lock();
         if self.check_term(&world).is_ok() {
-            world.health.dropping = nodes;
+            world.health.dropping = Some(node);
         }
     }
 }

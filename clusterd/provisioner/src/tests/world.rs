@@ -87,7 +87,7 @@ impl World {
     }
 
     pub fn next_term(&mut self) -> u64 {
-        self.health.dropping.clear();
+        self.health.dropping = None;
         self.term += 1;
         self.term
     }
@@ -153,7 +153,7 @@ impl World {
         if self.fault() && self.fault() {
             self.deliver_late_request();
         }
-        if let Some(node) = self.health.dropping.pop() {
+        if let Some(node) = self.health.dropping.take() {
             assert!(
                 self.expendable.contains(&node),
                 "{node} is dropped without a reason"
@@ -210,6 +210,19 @@ impl World {
             .swap_remove(self.rng.next_u64() as usize % self.late.len());
         self.platform.handle(request, true, &self.state);
         true
+    }
+
+    /// The one manual step: the leader keeps the volume of a node that was removed before it was marked.
+    pub fn delete_unmarked_volumes_of_removed_nodes(&mut self) {
+        let Platform { core, data, .. } = &mut self.platform;
+        for (name, slot) in &mut core.slots {
+            let is_removed = data
+                .get(name)
+                .is_some_and(|node| self.state.nodes()[node].status == NodeStatus::Removed);
+            if is_removed && slot.volume.take_if(|of| of.owner.is_none()).is_some() {
+                data.remove(name);
+            }
+        }
     }
 
     /// Whether all that is wanted runs, and nothing else exists.

@@ -478,7 +478,10 @@ fn the_pool_keeps_its_bytes() {
     assert_eq!(elsewhere.catalog().pool_size(cluster), Some(&size));
     assert!(elsewhere.services().is_empty() && !elsewhere.is_pool_node(NodeId(2)));
     let log = Vec::from_iter(commands[2..].iter().flat_map(Command::encode));
-    assert_eq!((xxh3_64(&log), xxh3_64(&bytes)), (111, 222));
+    assert_eq!(
+        (xxh3_64(&log), xxh3_64(&bytes)),
+        (471226436843130114, 587060406135550598)
+    );
 }
 
 #[test]

@@ -62,16 +62,26 @@ pub(super) async fn await_copies(departure: &Departure<'_>, id: NodeId) -> Resul
         .parts()
         .values()
         .any(|listed| listed.holders.contains(&id));
-    if has_parts && departure.answers(id) {
+    let drains = has_parts && departure.answers(id);
+    if drains {
         let status = NodeStatus::Draining;
         change_nodes(adapter, cancel, NodeOp::SetStatus { node: id, status }).await?;
         departure.await_votes(id).await;
         adapter.env.read_index().await?;
     }
     let (mut fewest, mut progressed) = (usize::MAX, clock.now());
+    let check_not_undrained = || {
+        if drains {
+            departure.check_not_undrained(id)
+        } else {
+            Ok(())
+        }
+    };
     while departure.answers(id) {
+        check_not_undrained()?;
         let Some(pending) = pending(departure, &storage.view(), id) else {
-            return verify_copies(departure, id).await;
+            verify_copies(departure, id).await?;
+            return check_not_undrained();
         };
         if pending.parts < fewest {
             (fewest, progressed) = (pending.parts, clock.now());

@@ -62,6 +62,50 @@ impl Departure<'_> {
         }
     }
 
+    /// UNDRAIN ends the waits, and must not let the removal go ahead.
+    pub(super) fn check_not_undrained(&self, id: NodeId) -> Result<()> {
+        if self.adapter.env.storage().view().nodes()[&id].status != NodeStatus::Active {
+            return Ok(());
+        }
+        let message = format!("node {} was undrained, and is not removed", id.0);
+        Err(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            message,
+        ))
+    }
+
+    /// Refuses a removal after which most voters of ENV could be silent nodes.
+    pub(super) fn check_majority_remains(&self, id: NodeId) -> Result<()> {
+        let state = self.adapter.env.storage().view();
+        let others = || {
+            state
+                .core_nodes()
+                .map(|node| node.id)
+                .filter(|node| *node != id)
+        };
+        let majority = bootstrap::env_voters(others().count()) / 2 + 1;
+        let silent = Vec::from_iter(
+            others()
+                .filter(|node| !self.answers(*node))
+                .map(|node| node.0.to_string()),
+        );
+        let fit = state
+            .active_core_nodes()
+            .filter(|node| *node != id && self.answers(*node));
+        if silent.len() < majority || fit.count() >= majority {
+            return Ok(());
+        }
+        let message = format!(
+            "without node {}, the environment could lose its majority",
+            id.0
+        );
+        let hint = format!(
+            "First start or drop the nodes that do not answer: {}.",
+            silent.join(", ")
+        );
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).with_hint(hint))
+    }
+
     /// Gives the groups of CLUSTERs a moment to leave a draining node. If it stopped while a group's
     /// only vote moves, that group would have to be replaced.
     pub(super) async fn await_votes(&self, id: NodeId) {

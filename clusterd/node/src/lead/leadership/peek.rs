@@ -91,8 +91,8 @@ impl Lead {
         let now = self.shared.host.clock.now();
         let known = self.failures.lock().contains_key(&request.export);
         // A replica that has lost a process stays connected for a while, so the read has not waited for a
-        // ready one. A single process that does not answer is reported soon.
-        let may_lack_process = refusal != Refusal::UnknownId && self.has_several_processes();
+        // ready one. A core node that does not answer is reported soon.
+        let may_lack_process = refusal != Refusal::UnknownId && self.expects_restarts();
         let patience = if may_lack_process {
             PLACED_WITHIN
         } else {
@@ -104,12 +104,14 @@ impl Lead {
         Ok(())
     }
 
-    fn has_several_processes(&self) -> bool {
+    /// Whether a replica has several processes, or one that an orchestrator starts again.
+    fn expects_restarts(&self) -> bool {
         let state = self.shared.env.storage().view();
         self.placed
             .lock()
             .keys()
-            .any(|replica| state.replica_nodes(self.cluster, *replica).len() > 1)
+            .map(|replica| state.replica_nodes(self.cluster, *replica))
+            .any(|nodes| nodes.len() > 1 || nodes.iter().any(|node| state.is_pool_node(*node)))
     }
 
     /// Sends the peek to one replica, and to the others if it is slow or refuses. The first rows or
