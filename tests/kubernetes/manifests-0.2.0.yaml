@@ -1,4 +1,4 @@
-# Three nodes of one environment. docs/containers.md says how to start, grow and upgrade them.
+# docs/containers/kubernetes.yaml of release 0.2.0.
 
 # Where the nodes find each other: one name for all of them, and one for each.
 apiVersion: v1
