@@ -77,7 +77,6 @@ use raft::{Election, Wal};
 use repr::error::Result;
 use repr::{ClusterId, Diff, GlobalId, NodeId, Row, SqlError, SqlState, Timestamp};
 use site::{Site, Wanted};
-use state::{Node, NodeStatus};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -412,8 +411,7 @@ impl Clusters {
         let Some(began) = *forming else { return true };
         let sites = self.all_sites();
         let state = self.shared.env.storage().view();
-        let active = |node: &&Arc<Node>| node.status == NodeStatus::Active;
-        let active = state.nodes().values().filter(active).count();
+        let active = state.active_core_nodes().count();
         // Nodes that have been admitted but have not started yet will vote, too.
         let voters_min = controller::placement::voters_among(active);
         let formed = !sites.is_empty() && sites.iter().all(|site| site.is_formed(voters_min));

@@ -50,7 +50,7 @@ use monitoring::reports::Reports;
 use monitoring::statements::SessionEntries;
 use numbers::SessionNumbers;
 pub use pgwire::messages::response::TransactionStatus;
-use plan::memory::{Account, Pool};
+use plan::memory::{MemoryAccount, Pool};
 use planner::statement::rights::Authorizer;
 use protocol::write_locks::LockCommand;
 use registry::{CancelHandle, Registration, SessionKey};
@@ -101,7 +101,7 @@ pub struct Session {
     /// What its statements hold.
     pub memory: Arc<Pool>,
     /// What it keeps between statements, in that pool: settings, prepared statements, portals.
-    pub kept: Arc<Account>,
+    pub kept: Arc<MemoryAccount>,
     pub temp_space: Arc<TempSpace>,
 }
 
@@ -118,6 +118,17 @@ impl Session {
         let role = login.role(&start.user)?;
         let details = catalog.access.of(role.id);
         let is_client = login.proof != login::Proof::Node;
+        if is_client
+            && adapter
+                .env
+                .storage()
+                .view()
+                .is_pool_node(adapter.env.node())
+        {
+            let error =
+                SqlError::fatal(SqlState::CANNOT_CONNECT_NOW, "a pool node takes no clients");
+            return Err(error.with_hint("Connect to a core node."));
+        }
         if is_client && !start.is_polling {
             login::check_may_enter(&adapter, &start.user, &details)
                 .map_err(|error| login.refusal(error))?;
@@ -212,7 +223,7 @@ impl Session {
         settings.set_notification_hub(Arc::clone(&adapter.notification_hub), key.number);
         settings.node_started_at = adapter.started_at;
         let memory = adapter.memory.part();
-        let kept = Account::new(&memory);
+        let kept = MemoryAccount::new(&memory);
         settings.charge_to(Arc::clone(&kept));
         cancel.attach(Arc::clone(&memory), start.socket);
         let session = catalog::session::Session {

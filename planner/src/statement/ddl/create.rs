@@ -17,7 +17,6 @@ use repr::{Datum, GlobalId, Notice, ShardId, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
 use syntax::ast::sql::{Ident, ObjectName};
 use syntax::ast::{CreateSchema, CreateSource, OptionValue, WithOption};
-use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
 
@@ -37,11 +36,7 @@ pub(crate) fn create_schema(
             Name::new(&ObjectName::from(vec![Ident::with_quote('"', owner)]))?
         }
     };
-    if let Some(database) = &name.schema
-        && database != session.database
-    {
-        return Err(unsupported_feature("a schema in another database").at(name.position));
-    }
+    session.check_schema_name(&name)?;
     if is_system_schema(&name.name) || name.name.starts_with("pg_") {
         let message = format!("unacceptable schema name \"{}\"", name.name);
         return Err(SqlError::new(SqlState::RESERVED_NAME, message)
@@ -178,6 +173,20 @@ pub(crate) fn duration_us(
     what: &str,
     text: &str,
 ) -> Result<u64, SqlError> {
+    let us = nonnegative_us(session, text)?.filter(|us| *us >= 1000);
+    us.ok_or_else(|| {
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("{what} must be an interval of at least 1 millisecond"),
+        )
+    })
+}
+
+/// An interval in microseconds, unless it is negative.
+pub(super) fn nonnegative_us(
+    session: &SessionView<'_>,
+    text: &str,
+) -> Result<Option<u64>, SqlError> {
     let planner = QueryContext::new(session, ParamTypes::forbidden());
     let literal = HirScalar::literal(Datum::String(text), SqlType::Unknown);
     let interval = planner.coercer().coerce(
@@ -185,17 +194,10 @@ pub(crate) fn duration_us(
         &SqlType::Interval,
         CastContext::Explicit,
     )?;
-    let us = match interval.as_literal() {
-        Some(Datum::Interval(interval)) => interval.justified_usecs(),
-        _ => 0,
-    };
-    match u64::try_from(us) {
-        Ok(us) if us >= 1000 => Ok(us),
-        _ => Err(SqlError::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            format!("{what} must be an interval of at least 1 millisecond"),
-        )),
-    }
+    Ok(match interval.as_literal() {
+        Some(Datum::Interval(interval)) => u64::try_from(interval.justified_usecs()).ok(),
+        _ => None,
+    })
 }
 
 /// The name exists: an error, or nothing to do.
