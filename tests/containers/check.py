@@ -41,8 +41,8 @@ INVALID = {
 }
 
 
-def render(settings: list[str]) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(["helm", "template", "db", CHART, *(f"--set={s}" for s in settings)], capture_output=True, text=True, check=False)
+def render(settings: list[str], release: str = "db") -> subprocess.CompletedProcess[str]:
+    return subprocess.run(["helm", "template", release, CHART, *(f"--set={s}" for s in settings)], capture_output=True, text=True, check=False)
 
 
 def check_flags(binary: str, pod: Any) -> None:
@@ -77,6 +77,8 @@ def main(binary: str) -> None:
     for setting, word in INVALID.items():
         refused = render([setting])
         assert refused.returncode != 0 and word in refused.stderr, f"{setting}: {refused.stderr}"
+    for release in ("a" * 31, "a.b", "db-hook"):
+        assert "the name of the release" in render([], release).stderr, release
     for settings in VALID:
         rendered = render(settings)
         assert rendered.returncode == 0, rendered.stderr

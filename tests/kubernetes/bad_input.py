@@ -5,9 +5,9 @@ import json
 import subprocess
 
 import psycopg
-from cluster import RUN, wait
+from cluster import HERE, RUN, mounted_volumes, wait
 from load import expect_answers, load, sized_cluster
-from release import Release
+from release import CHART, Release
 
 
 def bad_size(release: Release) -> None:
@@ -50,10 +50,8 @@ def missing_permission(release: Release) -> None:
 
 def expired_token(release: Release) -> None:
     pods = release.core_pods()
-    files = [file for uid in pods.values() for file in RUN.glob(f"node*/kubelet/pods/{uid}")]
-    # Projected volumes are mounted only in the mount namespace of their host.
-    roots = [f"/proc/{(folder.parents[2] / 'kubelet.pid').read_text().strip()}/root{folder}" for folder in files]
-    tokens = {file: file.read_text() for root in roots for file in (RUN / root).glob("volumes/*projected/*/token")}
+    files = [file for pod in release.namespace.get("pods") for file in mounted_volumes(pod).glob("*projected/*/token")]
+    tokens = {file: file.read_text() for file in files}
     assert len(tokens) == 3
 
     def is_reported() -> bool:
@@ -114,4 +112,34 @@ def refused_scale_down(release: Release) -> None:
     assert release.core_pods() == pods
 
 
-SCENARIOS = [bad_size, bad_image, quota, missing_permission, expired_token, foreign_objects, refused_scale_down]
+def interrupted_scale_down(release: Release) -> None:
+    """The hook removes two nodes, among them the leader, but Helm never changes the StatefulSet."""
+    namespace, first = release.namespace, f"{release.name}-0"
+    while release.leader() == first:
+        namespace.kubectl("delete", "pod", first)
+        release.wait_for_core(3)
+    hook = release.helm("template", CHART, "-f", HERE / "values.yaml", "--set=replicas=1", "--show-only=templates/hook.yaml")
+    namespace.kubectl("apply", "-f-", stdin=hook)
+    wait("members", lambda: [node["pod"] for node in release.nodes()], [first])
+    for pod in (f"{release.name}-1", f"{release.name}-2"):
+        namespace.kubectl("wait", "pod", pod, "--for=condition=Ready=false", "--timeout=60s")
+        assert "removed" in namespace.kubectl("logs", pod)
+        assert namespace.get("pod", pod)["status"]["containerStatuses"][0]["restartCount"] == 0
+    release.upgrade()
+    release.wait_for_core(3)
+
+
+def deleted_objects(release: Release) -> None:
+    """The leader creates again what it has created."""
+    namespace = release.namespace
+    with sized_cluster(release):
+        release.wait_for_pool(1)
+        names, nodes = sorted(namespace.uids()), [node["node"] for node in release.nodes()]
+        namespace.kubectl("delete", f"secret/{release.name}-tokens", f"configmap/{release.name}-status")
+        namespace.kubectl("delete", "secrets,pdb,statefulsets", "-l", release.pool_selector, "--cascade=foreground")
+        wait("objects", lambda: sorted(namespace.uids()), names)
+        expect_answers(release)
+        assert [node["node"] for node in release.nodes()] == nodes
+
+
+SCENARIOS = [bad_size, bad_image, quota, missing_permission, expired_token, foreign_objects, refused_scale_down, interrupted_scale_down, deleted_objects]

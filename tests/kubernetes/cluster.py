@@ -79,6 +79,13 @@ def provide_volumes() -> None:
     run("kubectl", "apply", "-f-", stdin="\n".join(map(json.dumps, objects)))
 
 
+def mounted_volumes(pod: Any) -> Path:
+    """Through the kubelet's root, because each host has a mount namespace."""
+    host = RUN / pod["spec"]["nodeName"]
+    kubelet = int((host / "kubelet.pid").read_text())
+    return Path(f"/proc/{kubelet}/root{host}/kubelet/pods/{pod['metadata']['uid']}/volumes")
+
+
 @contextmanager
 def api_server_stopped() -> Iterator[None]:
     os.kill(int((RUN / "kube-apiserver.pid").read_text()), signal.SIGKILL)
@@ -124,6 +131,30 @@ class Namespace:
         spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
         claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name, "labels": labels}, "spec": spec}
         self.kubectl("create", "-f-", stdin=json.dumps(claim))
+
+    def run_clusterd(self, *arguments: str, tag: str = "current", **claims: str) -> str:
+        """Returns the output of a command in a pod. `data="x"` mounts the claim x at /data."""
+        container = {
+            "name": "command",
+            "image": f"localhost/clusterd:{tag}",
+            "args": arguments,
+            "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
+            "volumeMounts": [{"name": name, "mountPath": f"/{name}"} for name in claims],
+        }
+        group = {"fsGroup": 10001, "fsGroupChangePolicy": "OnRootMismatch"}
+        spec = {
+            "restartPolicy": "Never",
+            "enableServiceLinks": False,
+            "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}, **group},
+            "containers": [container],
+            "volumes": [{"name": name, "persistentVolumeClaim": {"claimName": claim}} for name, claim in claims.items()],
+        }
+        self.kubectl("wait", "serviceaccount/default", "--for=create")
+        self.kubectl("create", "-f-", stdin=json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "command"}, "spec": spec}))
+        self.kubectl("wait", "pod/command", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=120s")
+        output = self.kubectl("logs", "command")
+        self.kubectl("delete", "pod/command")
+        return output.strip()
 
     def volume(self, claim: str) -> Path:
         return RUN / "volumes" / self.get("pvc", claim)["spec"]["volumeName"]

@@ -1,6 +1,5 @@
 """Ways to get and to end an environment. Each scenario gets an empty namespace."""
 
-import json
 import re
 
 from cluster import HERE, SOURCE, Namespace, timed, wait
@@ -38,18 +37,32 @@ def restore(namespace: Namespace) -> None:
     old.sql("create table kept (id int); insert into kept values (7)")
     old.back_up()
     namespace.create_claim("data-new-0", app="new")
-    # It has the image, the security context and the backups.
-    pod = namespace.get("cronjob/old-backup")["spec"]["jobTemplate"]["spec"]["template"]["spec"]
-    pod["volumes"].append({"name": "data", "persistentVolumeClaim": {"claimName": "data-new-0"}})
-    pod["containers"][0]["volumeMounts"].append({"name": "data", "mountPath": "/data"})
-    pod["containers"][0]["args"] = ["restore", "/backups/old"]
-    namespace.kubectl("create", "-f-", stdin=json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "restore"}, "spec": pod}))
-    namespace.kubectl("wait", "pod/restore", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=120s")
+    namespace.run_clusterd("restore", "/backups/old", backups="backups", data="data-new-0")
     new.password = old.password
     new.install("--set=passwordSecret=old-password", replicas=1)
     new.upgrade("replicas=3")
     new.wait_for_core(3)
     assert new.sql("select id from kept") == [{"id": 7}]
+
+
+def recovery(namespace: Namespace) -> None:
+    """Two of three volumes are lost."""
+    release = Release(namespace, "db")
+    release.install()
+    with sized_cluster(release):
+        release.sql("create table kept (id int); insert into kept values (7)")
+        release.wait_for_pool(1)
+        namespace.kubectl("scale", "statefulset/db", "--replicas=0")
+        wait("pods", release.core_pods, {})
+        namespace.kubectl("delete", "pvc", "data-db-0", "data-db-2")
+        (environment,) = re.findall(r"--confirm (\w+)", namespace.run_clusterd("recover", "plan", data="data-db-1"))
+        namespace.run_clusterd("recover", "apply", f"--confirm={environment}", data="data-db-1")
+        with timed("from the recovered node to three, and the pool"):
+            namespace.kubectl("scale", "statefulset/db", "--replicas=3")
+            release.wait_for_core(3)
+            expect_answers(release)
+            release.wait_for_pool(1)
+        assert release.sql("select id from kept") == [{"id": 7}]
 
 
 def all_volumes_lost(namespace: Namespace) -> None:
@@ -128,12 +141,9 @@ def deploy_released(namespace: Namespace) -> Release:
     """As the manual of 0.2.0 says."""
     release, image, kubectl = Release(namespace, "clusterd"), "localhost/clusterd:0.2.0", namespace.kubectl
     namespace.enforce("baseline")
-    kubectl("wait", "serviceaccount/default", "--for=create")
-    kubectl("run", "token", f"--image={image}", "--restart=Never", "--", "token", "new")
-    kubectl("wait", "pod/token", "--for=jsonpath={.status.phase}=Succeeded", "--timeout=120s")
-    kubectl("create", "secret", "generic", "clusterd", f"--from-literal=token={kubectl('logs', 'token').strip()}", "--from-literal=founders=3")
+    token = namespace.run_clusterd("token", "new", tag="0.2.0")
+    kubectl("create", "secret", "generic", "clusterd", f"--from-literal=token={token}", "--from-literal=founders=3")
     kubectl("create", "secret", "generic", "clusterd-password", "--from-literal=password=from the old manual")
-    kubectl("delete", "pod/token")
     kubectl("apply", "-f-", stdin=(HERE / "manifests-0.2.0.yaml").read_text().replace("image: clusterd", f"image: {image}"))
     release.wait_for_rollout()
     wait("versions", lambda: [node["version"] for node in release.nodes()], ["0.2.0"] * 3)
@@ -151,4 +161,4 @@ def check_adopted(release: Release, claims: dict[str, str], size: str) -> None:
         expect_answers(release)
 
 
-SCENARIOS = [uninstall, restore, all_volumes_lost, two_environments, manifests, adoption_by_helm, adoption_by_manifests]
+SCENARIOS = [uninstall, restore, recovery, all_volumes_lost, two_environments, manifests, adoption_by_helm, adoption_by_manifests]

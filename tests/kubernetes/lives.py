@@ -68,7 +68,7 @@ def size(release: Release) -> None:
             assert pod["metadata"]["labels"]["team"] == "test"
             assert pod["spec"]["containers"][0]["resources"]["requests"] == {"cpu": "50m", "memory": str(2**30)}
             assert [volume["name"] for volume in pod["spec"]["volumes"]] == ["data", "token"], "it has a service account token"
-        assert [node["role"] for node in release.nodes() if "-pool." in node["mesh_addr"]] == ["learner"] * 2
+        assert [node["role"] for node in release.nodes() if node["kind"] == "pool"] == ["learner"] * 2
         with load(release, "c", pause_seconds_max=5) as reader:
             release.sql("alter cluster c set (replication factor 1)")
             release.wait_for_pool(1)

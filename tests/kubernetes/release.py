@@ -59,7 +59,7 @@ class Release:
         return [node | {"pod": node["mesh_addr"].split(".")[0]} for node in self.sql("show nodes") if node["status"] != "removed"]
 
     def core_nodes(self) -> list[dict[str, Any]]:
-        return [node for node in self.nodes() if f".{self.name}-mesh" in node["mesh_addr"]]
+        return [node for node in self.nodes() if node["kind"] == "core"]
 
     def leader(self) -> str:
         return next(node["pod"] for node in self.nodes() if node["role"] == "leader")
@@ -89,7 +89,7 @@ class Release:
         """So many pool nodes of one CLUSTER are ready, and there is nothing of any other."""
         kinds = ["PersistentVolumeClaim", "Pod", "Secret", "StatefulSet"] * count + ["PodDisruptionBudget"] * min(count, 1)
         wait("pool objects", lambda: sorted(n.split("/")[0] for n in self.namespace.uids(selector=self.pool_selector)), sorted(kinds))
-        wait("pool nodes", lambda: [n["reachable"] for n in self.nodes() if f".{self.name}-pool." in n["mesh_addr"]], [True] * count)
+        wait("pool nodes", lambda: [n["reachable"] for n in self.nodes() if n["kind"] == "pool"], [True] * count)
         wait("pool pods", lambda: [c["ready"] for p in self.pool_pods() for c in p["status"].get("containerStatuses", [])], [True] * count)
 
     def wait_for_reason(self, cluster: str, text: str) -> None:

@@ -13,8 +13,8 @@ use tokio::{net::TcpStream, task::JoinSet};
 
 const ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Admission webhooks may take 10 s by default.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// More than the 10 s of an admission webhook, less than the leader's limit for a whole call.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 /// A list of several thousand pods.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 

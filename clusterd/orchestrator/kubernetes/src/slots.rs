@@ -45,7 +45,7 @@ impl Slots {
                 ],
                 target: target(core, ordinal),
                 token: tokens.as_ref().and_then(|tokens| tokens.token(&name)),
-                volume: claims.get(&ordinal).map(|claim| self.volume(claim)),
+                volume: claims.get(&ordinal).map(volume),
             };
             (name, slot)
         });
@@ -115,17 +115,12 @@ impl Slots {
         api.ensure(Kind::Secret, json!({"metadata": metadata, "data": data}))
             .await
     }
+}
 
-    fn volume(&self, claim: &Object) -> Volume {
-        // An earlier environment of the same release had the same node numbers.
-        let is_ours = claim.label(label::ENVIRONMENT) == Some(self.environment.as_str());
-        Volume {
-            uid: claim.uid().to_owned(),
-            owner: claim
-                .annotation(OWNER)
-                .filter(|_| is_ours)
-                .map(str::to_owned),
-        }
+fn volume(claim: &Object) -> Volume {
+    Volume {
+        uid: claim.uid().to_owned(),
+        owner: claim.annotation(OWNER).map(str::to_owned),
     }
 }
 
@@ -175,18 +170,5 @@ mod tests {
     #[test]
     fn scaling_to_zero_removes_no_node() {
         assert_eq!(targets(0, ""), [Run; 3]);
-    }
-
-    #[test]
-    fn the_mark_of_another_environment_names_no_owner() {
-        let claim = Object(json!({
-            "metadata": {"labels": {label::ENVIRONMENT: "a"}, "annotations": {OWNER: "n1"}},
-        }));
-        let owner = |id: &str| {
-            Slots::new(Release("db".into()), id.into())
-                .volume(&claim)
-                .owner
-        };
-        assert_eq!((owner("a"), owner("b")), (Some("n1".to_owned()), None));
     }
 }

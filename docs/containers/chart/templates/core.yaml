@@ -2,6 +2,9 @@
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,29}$" $name) }}
 {{- fail "the name of the release must be a letter and at most 29 letters, digits or hyphens: it begins the names of pods" }}
 {{- end }}
+{{- if regexMatch "-(hook|mesh|pool)$" $name }}
+{{- fail "the name of the release must not end in -hook, -mesh or -pool: objects of other releases do" }}
+{{- end }}
 {{- $core := .Values.core }}
 {{- $pool := include "clusterd.pool" . | fromYaml -}}
 apiVersion: apps/v1
