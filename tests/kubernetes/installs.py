@@ -2,7 +2,7 @@
 
 import re
 
-from cluster import HERE, SOURCE, Namespace, timed, wait
+from cluster import HERE, SOURCE, Namespace, cordoned, timed, wait
 from load import expect_answers, load, sized_cluster
 from release import CHART, Release
 
@@ -18,6 +18,8 @@ def uninstall(namespace: Namespace) -> None:
         with timed("uninstall"):
             release.helm("uninstall")
             wait("what is left", lambda: sorted(namespace.uids()), kept)
+        assert "set replicas=3" in release.helm("install", CHART, "-f", HERE / "values.yaml", "--set=replicas=2", status=1)
+        release.helm("uninstall")
         with timed("an install on the kept claims"):
             release.install()
     release.wait_for_pool(1)
@@ -52,13 +54,18 @@ def recovery(namespace: Namespace) -> None:
     with sized_cluster(release):
         release.sql("create table kept (id int); insert into kept values (7)")
         release.wait_for_pool(1)
+        host = namespace.get("pod", "db-1")["spec"]["nodeName"]
         namespace.kubectl("scale", "statefulset/db", "--replicas=0")
         wait("pods", release.core_pods, {})
         namespace.kubectl("delete", "pvc", "data-db-0", "data-db-2")
+        namespace.kubectl("delete", "statefulsets,pvc,secrets", "-l", release.pool_selector)
         (environment,) = re.findall(r"--confirm (\w+)", namespace.run_clusterd("recover", "plan", data="data-db-1"))
         namespace.run_clusterd("recover", "apply", f"--confirm={environment}", data="data-db-1")
         with timed("from the recovered node to three, and the pool"):
-            namespace.kubectl("scale", "statefulset/db", "--replicas=3")
+            # Or the empty db-0 could take the only host on which db-1 can run.
+            with cordoned(host):
+                namespace.kubectl("scale", "statefulset/db", "--replicas=3")
+                wait("scheduled pods", lambda: ["nodeName" in pod["spec"] for pod in namespace.get("pods", "-l", "app=db")], [True, False, True])
             release.wait_for_core(3)
             expect_answers(release)
             release.wait_for_pool(1)

@@ -7,7 +7,7 @@
 use crate::api::{Api, Connection};
 use crate::object::{Kind, Object, secret_value};
 use crate::release::{FOUNDERS_KEY, Release, annotation, founders, replicas};
-use crate::{Cause, Result, error};
+use crate::{Cause, Result, error, slots};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -72,10 +72,19 @@ impl Hook {
     async fn create_tokens(&self, api: &mut Connection, release: &Release) -> Result<bool> {
         let name = release.tokens_name();
         // Before the StatefulSet, which plain manifests may create between the two requests.
-        let claims: Vec<Object> = release.claims(api).await?.into_values().collect();
+        let claims = release.claims(api).await?;
         let core = api.get(Kind::StatefulSet, &release.0).await?;
         let secret = api.get(Kind::Secret, &name).await?;
         let has_started = secret.is_some() || release.status(api).await?.is_some();
+        // The leader would take an install with fewer pods for a scale-down, and delete their claims.
+        let mut surplus = claims.range(self.replicas..);
+        if (core.is_none() || !has_started)
+            && let Some((last, _)) =
+                surplus.rfind(|(_, claim)| claim.annotation(slots::OWNER).is_some())
+        {
+            return Err(error("install", Cause::MoreClaims(last.saturating_add(1))));
+        }
+        let claims: Vec<Object> = claims.into_values().collect();
         let is_new = is_new(core.as_ref(), &claims, has_started);
         let mut data = json!({});
         if is_new {

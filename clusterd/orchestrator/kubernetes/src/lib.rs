@@ -24,7 +24,7 @@ mod slots;
 
 use api::Api;
 use orchestrator::{Call, CoreChange, Error, Listing, Orchestrator, Service, ServiceId};
-use pool::Pool;
+use pool::PoolObjects;
 use release::Release;
 use slots::Slots;
 
@@ -34,7 +34,7 @@ type Result<T> = std::result::Result<T, Error>;
 pub struct Kubernetes {
     api: Api,
     release: Release,
-    pool: Pool,
+    pool: PoolObjects,
     slots: Slots,
 }
 
@@ -48,7 +48,7 @@ impl Kubernetes {
         let release = Release::of_this_pod()?;
         let environment = format!("{environment:032x}");
         Ok(Kubernetes {
-            pool: Pool::new(release.clone(), environment.clone(), labels),
+            pool: PoolObjects::new(release.clone(), environment.clone(), labels),
             slots: Slots::new(release.clone(), environment),
             api,
             release,
@@ -111,6 +111,8 @@ enum Cause {
     Template,
     #[error("no leader has reported the members; upgrade with {0} replicas first")]
     NoStatus(u64),
+    #[error("an earlier deployment has left the claims of {0} nodes; set replicas={0}")]
+    MoreClaims(u64),
     #[error("the leader has not removed {members} in time: {problem}")]
     StillMembers { members: String, problem: String },
 }

@@ -15,15 +15,19 @@ const TOKEN_KEY: &str = "token";
 /// Of the environment's id, in names. The name of a StatefulSet may have only 52 characters.
 const ID_DIGITS: usize = 6;
 
-pub struct Pool {
+pub struct PoolObjects {
     release: Release,
     environment: String,
     labels: Vec<(String, String)>,
 }
 
-impl Pool {
-    pub fn new(release: Release, environment: String, labels: Vec<(String, String)>) -> Pool {
-        Pool {
+impl PoolObjects {
+    pub fn new(
+        release: Release,
+        environment: String,
+        labels: Vec<(String, String)>,
+    ) -> PoolObjects {
+        PoolObjects {
             release,
             environment,
             labels,

@@ -9,7 +9,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 
 /// The annotation of a claim with the node that has its data there.
-const OWNER: &str = "clusterd/node";
+pub const OWNER: &str = "clusterd/node";
 
 pub struct Slots {
     release: Release,
