@@ -48,10 +48,11 @@ pub struct Options {
     #[command(flatten)]
     schedule: faults::Schedule,
     /// A client gives up a request after this time. Its outcome is then unknown.
-    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = parse_limit)]
+    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = parse_sql_limit)]
     request_timeout: Duration,
-    /// Limit for the setup, for the final reads of each node, and for dropping the database.
-    #[arg(long, value_name = "SECONDS", default_value = "120", value_parser = parse_limit)]
+    /// Limit for the setup, for progress after the last fault, for the final reads of each node,
+    /// and for dropping the database.
+    #[arg(long, value_name = "SECONDS", default_value = "120", value_parser = parse_sql_limit)]
     recover_timeout: Duration,
     /// A new or empty directory for the history, its exports and the report.
     #[arg(long, value_name = "DIR")]
@@ -75,6 +76,14 @@ fn parse_limit(text: &str) -> Result<Duration, &'static str> {
     Some(parse_seconds(text)?)
         .filter(|limit| !limit.is_zero())
         .ok_or("it must be more than 0")
+}
+
+/// [`harness::Sql`] panics when a statement takes 600 s, so these limits must end it earlier.
+fn parse_sql_limit(text: &str) -> Result<Duration, &'static str> {
+    parse_limit(text)
+        .ok()
+        .filter(|limit| *limit <= Duration::from_secs(540))
+        .ok_or("expected seconds, more than 0 and at most 540")
 }
 
 pub async fn run(options: &Options) -> Result<Verdict> {
@@ -106,7 +115,7 @@ pub async fn run(options: &Options) -> Result<Verdict> {
     let removal = retry(options.recover_timeout, async || scratch.remove().await);
     let removed = interrupt.or(removal).await.flatten();
     if removed.is_err() {
-        say!("NOT REMOVED. Run: {}", scratch.removal());
+        say!("NOT REMOVED. Run: {}", scratch.drop_statements());
     }
     let verdict = history::commands::conclude(&history?, options.out.as_deref())?;
     if verdict != Verdict::Invalid {
@@ -154,6 +163,11 @@ async fn exercise(
 ) -> Result<()> {
     let clients = workloads.start(shared, options.clients.get().into());
     options.schedule.run(shared, seed, interrupt).await?;
+    if options.schedule.has_faults() {
+        interrupt
+            .or(workloads.wait_for_progress(shared, options.recover_timeout))
+            .await?;
+    }
     interrupt.or(workloads.stop(shared, clients)).await??;
     for place in 0..shared.sessions_per_client() {
         let check = retry(options.recover_timeout, async || {

@@ -17,6 +17,8 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 const URL_FORM: &str = "expected postgres://USER:PASSWORD@HOST:PORT/DATABASE with one host, and with special characters percent-encoded; sslmode may be disable, prefer or require, and --tls-ca verifies the nodes";
 
+const DEFAULT_PORT: u16 = 6875;
+
 /// A node, or a load balancer.
 #[derive(Clone)]
 pub struct Endpoint {
@@ -41,7 +43,10 @@ impl Endpoint {
             .is_some_and(|(login, _)| login.contains(['@', '?']));
         ensure!(!is_ambiguous, URL_FORM);
         // The driver's errors quote their input.
-        let mut config: Config = url.parse().ok().context(URL_FORM)?;
+        let mut config: Config = with_port(url).parse().ok().context(URL_FORM)?;
+        if config.get_ports().is_empty() {
+            config.port(DEFAULT_PORT);
+        }
         if config.get_user().is_none() {
             config.user("clusterd");
         }
@@ -104,6 +109,22 @@ impl Endpoint {
     }
 }
 
+/// Adds the default port to a host without one, where the driver would add PostgreSQL's.
+fn with_port(url: &str) -> String {
+    let Some(scheme) = url.find("://") else {
+        return url.to_owned();
+    };
+    let start = url.find('@').map_or(scheme + 3, |at| at + 1);
+    let end = url[start..]
+        .find(['/', '?'])
+        .map_or(url.len(), |at| start + at);
+    let host = url[start..end].trim_end_matches(':');
+    if host.is_empty() || (host.contains(':') && !host.ends_with(']')) {
+        return url.to_owned();
+    }
+    format!("{}{host}:{DEFAULT_PORT}{}", &url[..start], &url[end..])
+}
+
 /// Removes the words of a text that may be URLs with passwords.
 pub fn redact_urls(text: &str) -> String {
     let redact = |word: &str| {
@@ -140,6 +161,20 @@ impl fmt::Display for Endpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn default_port_is_that_of_clusterd() -> Result<()> {
+        for (url, address) in [
+            ("postgres://db", "db:6875"),
+            ("postgres://u:p@db:/d", "db:6875"),
+            ("postgres://[::1]?user=u", "[::1]:6875"),
+            ("postgres:///d?host=db", "db:6875"),
+            ("postgres://db:5432/d", "db:5432"),
+        ] {
+            assert_eq!(Endpoint::parse(url, None, None)?.to_string(), address);
+        }
+        Ok(())
+    }
 
     #[test]
     fn no_url_shows_its_password() {

@@ -7,6 +7,7 @@ pub mod check;
 pub mod commands;
 mod export;
 mod file;
+mod linearizability;
 mod plant;
 mod recorder;
 mod report;

@@ -31,6 +31,8 @@ const SETTLE: Duration = Duration::from_millis(700);
 const TURNS_PER_UPGRADE: usize = 5;
 /// How long what ended statements have left behind may stay.
 const QUIET_WITHIN: Duration = Duration::from_secs(20);
+/// How long the workloads may take to succeed again after the last fault.
+const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
 /// What must be zero on every node when no statement runs.
 const LEFT_BEHIND: [&str; 2] = ["clusterd_read_holds", "clusterd_pending_peeks"];
 /// With `--parts`. The tables of the workloads are small.
@@ -204,6 +206,9 @@ async fn clients_and_faults(
     let shared = Shared::new(workloads.recorder(&nodes), nodes, Policy::OWN_NODES);
     let clients = workloads.start(&shared, options.clients);
     let faults = faults(options, mesh, &shared, dir, &mut rng).await;
+    if faults.is_ok() && !options.peace {
+        workloads.wait_for_progress(&shared, PROGRESS_WITHIN).await;
+    }
     workloads.stop(&shared, clients).await?;
     println!("operations: {}", shared.show_counts());
     let checked = match faults {

@@ -20,11 +20,11 @@ mod views;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
-use harness::Sql;
+use harness::{Sql, sqlstate};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
@@ -32,6 +32,8 @@ use tokio::task::JoinSet;
 use crate::endpoint::Endpoint;
 use crate::history::{Recorder, Run};
 use client::Shared;
+
+const POLL_EVERY: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Workload {
@@ -74,7 +76,7 @@ impl Workload {
     /// Requests and their ends. Without each of them, the workload has tested nothing.
     fn evidence(self) -> &'static [(&'static str, &'static str)] {
         match self {
-            Workload::Append => &[("append", "ok")],
+            Workload::Append => &[("commit of an append", "ok")],
             Workload::Register => &[("write", "ok")],
             Workload::Bank => &[("commit of a transfer", "ok")],
             Workload::Entries => &[("insert", "ok")],
@@ -102,6 +104,7 @@ pub struct Workloads {
     lists: Arc<append::Lists>,
     registers: Arc<register::Registers>,
     entries: Arc<entries::Entries>,
+    transfers: Arc<entries::Entries>,
     orders: Arc<orders::Orders>,
     guarded: Arc<guarded::Guarded>,
     counter: Arc<contended::Counter>,
@@ -126,6 +129,7 @@ impl Workloads {
             lists: Arc::default(),
             registers: Arc::default(),
             entries: Arc::default(),
+            transfers: Arc::default(),
             orders: Arc::default(),
             guarded: Arc::new(guarded::Guarded::with_random_lock()),
             counter: Arc::default(),
@@ -182,7 +186,9 @@ impl Workloads {
                     Workload::Register => {
                         tasks.spawn(register::run(shared, self.registers.clone(), number, seed))
                     }
-                    Workload::Bank => tasks.spawn(bank::run(shared, number, seed)),
+                    Workload::Bank => {
+                        tasks.spawn(bank::run(shared, self.transfers.clone(), number, seed))
+                    }
                     Workload::Entries => {
                         tasks.spawn(entries::run(shared, self.entries.clone(), number))
                     }
@@ -206,13 +212,35 @@ impl Workloads {
                     Workload::Ddl | Workload::Follow | Workload::Views if number > 0 => break,
                     Workload::Ddl => tasks.spawn(ddl::run(shared, number)),
                     Workload::Follow => tasks.spawn(follow::run(shared, number)),
-                    Workload::Views => {
-                        tasks.spawn(views::run(shared, views::among(self.setup_statements())))
-                    }
+                    Workload::Views => tasks.spawn(views::run(
+                        shared,
+                        views::created_by(self.setup_statements()),
+                    )),
                 };
             }
         }
         tasks
+    }
+
+    /// After the last fault, waits until every workload has succeeded again. One that does not is a
+    /// gap: its successes may all be older than the first fault.
+    pub async fn wait_for_progress(&self, shared: &Shared, limit: Duration) {
+        let mut missing = Vec::new();
+        for workload in &self.chosen {
+            for (what, end) in workload.evidence() {
+                missing.push((workload.name(), what, end, shared.counted(what, end)));
+            }
+        }
+        let begun = Instant::now();
+        while !missing.is_empty() && begun.elapsed() < limit {
+            tokio::time::sleep(POLL_EVERY).await;
+            missing.retain(|(_, what, end, before)| shared.counted(what, end) == *before);
+        }
+        for (name, what, end, _) in missing {
+            shared.history.gap(format!(
+                "{name}: no {what} ended with \"{end}\" after the last fault"
+            ));
+        }
     }
 
     /// Lets the clients finish their operations, and notes which workloads have tested nothing.
@@ -235,20 +263,30 @@ impl Workloads {
     }
 
     /// After the clients have stopped, compares what a node holds with what they were told.
-    /// Differences are findings.
+    /// Differences are findings, and so are errors that no fault explains.
     ///
     /// # Errors
     /// If the node does not answer.
     pub async fn check(&self, shared: &Shared, place: usize) -> Result<()> {
         let (sql, node) = shared.connect(place).await?;
-        for workload in &self.chosen {
-            match self.check_workload(*workload, shared, &sql, &node).await {
-                Ok(()) => {}
-                Err(error) if error.is::<tokio_postgres::Error>() => return Err(error),
-                Err(error) => shared.finding(format!("{} at {node}: {error:#}", workload.name())),
+        let classify = |workload: Workload, checked: Result<()>| {
+            let Err(error) = checked else { return Ok(()) };
+            let state = error.downcast_ref().map(sqlstate);
+            if state.is_some_and(|state| shared.policy.allows(&state)) {
+                return Err(error);
             }
+            shared.finding(format!("{} at {node}: {error:#}", workload.name()));
+            Ok(())
+        };
+        for &workload in &self.chosen {
+            classify(
+                workload,
+                self.check_workload(workload, shared, &sql, &node).await,
+            )?;
         }
-        Ok(views::check(shared, &sql, &views::among(self.setup_statements())).await?)
+        let compared =
+            views::check(shared, &sql, &views::created_by(self.setup_statements())).await;
+        classify(Workload::Views, compared.map_err(Into::into))
     }
 
     async fn check_workload(
@@ -267,11 +305,8 @@ impl Workloads {
             Workload::Contended => self.counter.check(sql).await?,
             Workload::Ranges => ranges::check(shared, sql).await?,
             Workload::Guarded => self.guarded.check(sql).await?,
-            Workload::Bank
-            | Workload::Rights
-            | Workload::Ddl
-            | Workload::Follow
-            | Workload::Views => {}
+            Workload::Bank => bank::check(sql, &self.transfers).await?,
+            Workload::Rights | Workload::Ddl | Workload::Follow | Workload::Views => {}
         }
         Ok(())
     }

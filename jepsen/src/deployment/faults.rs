@@ -40,6 +40,10 @@ pub struct Schedule {
 }
 
 impl Schedule {
+    pub fn has_faults(&self) -> bool {
+        !self.fault.is_empty()
+    }
+
     /// Returns when the clients have worked long enough, or at the first command that fails.
     pub async fn run(&self, shared: &Shared, seed: u64, interrupt: &mut Interrupt) -> Result<()> {
         let (faults, _) = self.fault.as_chunks::<3>();

@@ -9,11 +9,10 @@ pub struct Interrupt(Vec<Signal>);
 
 impl Interrupt {
     pub fn listen() -> Result<Interrupt> {
-        let kinds = [
-            SignalKind::interrupt(),
-            SignalKind::terminate(),
-            SignalKind::hangup(),
-        ];
+        let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
+        if !is_hangup_ignored() {
+            kinds.push(SignalKind::hangup());
+        }
         Ok(Interrupt(
             kinds.into_iter().map(signal).collect::<Result<_, _>>()?,
         ))
@@ -36,5 +35,15 @@ impl Interrupt {
         for signal in &mut self.0 {
             signal.recv().now_or_never();
         }
+    }
+}
+
+/// As under `nohup`. A handler would undo that.
+fn is_hangup_ignored() -> bool {
+    // SAFETY: zeros are a valid `sigaction`, and without a new action the call only writes to it.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
     }
 }

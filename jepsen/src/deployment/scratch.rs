@@ -84,7 +84,7 @@ impl Scratch {
     }
 
     /// What to run by hand if [`Scratch::remove`] has failed.
-    pub fn removal(&self) -> String {
+    pub fn drop_statements(&self) -> String {
         self.drops.join("; ") + ";"
     }
 }

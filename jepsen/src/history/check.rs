@@ -1,8 +1,8 @@
 //! The verdict on a history.
 //!
-//! adya infers which transaction must precede which, from the values that they read and wrote and
-//! from real time; a cycle contradicts strict serializability. Registers are checked one by one,
-//! which suffices because linearizability is a local property.
+//! For lists, adya infers which transaction must precede which, from their values and from real
+//! time; a cycle contradicts strict serializability. Registers are decided one by one, which
+//! suffices because linearizability is a local property.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::export::{Event, events};
-use super::{History, INITIAL, Model, Numbered, Operation, Outcome, seconds};
+use super::{History, INITIAL, Model, Numbered, Operation, Outcome, linearizability, seconds};
 
 /// Longest search for a cycle in one component of the graph.
 const SEARCH_MAX: Duration = Duration::from_secs(60);
@@ -45,9 +45,11 @@ pub fn analyze(history: &History) -> Analysis {
         anomalies: Vec::new(),
         gaps: history.gaps.clone(),
     };
-    analysis.check(history, Model::Append, &history.of(Model::Append));
+    analysis.check_lists(history, &history.of(Model::Append));
     for transactions in history.registers().values() {
-        analysis.check(history, Model::Register, transactions);
+        analysis
+            .anomalies
+            .extend(linearizability::check(transactions).err());
     }
     analysis
         .anomalies
@@ -142,55 +144,40 @@ impl Analysis {
         say!("{}: {}", self.verdict(), self.summary());
     }
 
-    fn check(&mut self, history: &History, model: Model, transactions: &[Numbered]) {
-        self.anomalies.extend(garbage_read(model, transactions));
+    fn check_lists(&mut self, history: &History, transactions: &[Numbered]) {
+        self.anomalies.extend(garbage_read(transactions));
         let encode = |event: &Event| json!({"index": event.number, "type": event.kind(), "process": event.txn.process, "value": event.micro_operations()});
         let input: Value = events(transactions).iter().map(encode).collect();
         let input = adya::History::from_json(&input.to_string()).expect("adya's own format");
         let options = adya::Opts {
             timeout: SEARCH_MAX,
-            linearizable_keys: true,
-            wfr_keys: true,
             ..adya::Opts::default()
         };
-        let workload = match model {
-            Model::Append => adya::Workload::ListAppend,
-            Model::Register => adya::Workload::RwRegister,
-        };
-        let found = adya::check(&input, workload, &options).anomalies;
-        let has_cycle = found
-            .values()
-            .flatten()
-            .any(|anomaly| anomaly.detail["steps"].is_array());
+        let found = adya::check(&input, adya::Workload::ListAppend, &options).anomalies;
         for anomaly in found.values().flatten() {
             match anomaly.kind.as_str() {
-                // One key may well be unused. `analyze` checks that the workload did something.
+                // `analyze` checks that the workload did something.
                 "empty-transaction-graph" => {}
                 "cycle-search-timeout" => self.gaps.push(anomaly.explanation.clone()),
-                // A cycle of transactions on this register is the shorter proof.
-                "cyclic-versions" if has_cycle => {}
-                "cyclic-versions" => self.anomalies.push(explain_versions(anomaly, transactions)),
-                _ => self.anomalies.push(explain(history, model, anomaly)),
+                _ => self.anomalies.push(explain(history, anomaly)),
             }
         }
     }
 }
 
 /// The first read of a value that nobody wrote. It has no dependencies, so it is in no cycle.
-fn garbage_read(model: Model, transactions: &[Numbered]) -> Option<Anomaly> {
+fn garbage_read(transactions: &[Numbered]) -> Option<Anomaly> {
     let written: HashSet<_> = operations(transactions)
         .filter_map(|(_, operation)| Some((operation.key(), operation.written()?)))
         .collect();
     operations(transactions).find_map(|(number, operation)| {
         let key = operation.key();
-        let is_known =
-            |value| written.contains(&(key, value)) || (model, value) == (Model::Register, INITIAL);
         let value = operation
             .observed()?
             .iter()
-            .find(|value| !is_known(**value))?;
+            .find(|value| !written.contains(&(key, **value)))?;
         Some(Anomaly {
-            title: format!("Garbage read ({})", model.name()),
+            title: "Garbage read (append)".to_owned(),
             transactions: vec![number],
             explanation: vec![format!(
                 "T{number} found {value} in key {key}, but nobody wrote it there."
@@ -199,7 +186,7 @@ fn garbage_read(model: Model, transactions: &[Numbered]) -> Option<Anomaly> {
     })
 }
 
-fn explain(history: &History, model: Model, anomaly: &adya::Anomaly) -> Anomaly {
+fn explain(history: &History, anomaly: &adya::Anomaly) -> Anomaly {
     let mut transactions: Vec<_> = anomaly.ops.iter().map(|number| *number as usize).collect();
     let (mut kind, mut explanation) = (anomaly.kind.as_str(), Vec::new());
     if let Some(edges) = anomaly.detail["steps"].as_array() {
@@ -221,7 +208,7 @@ fn explain(history: &History, model: Model, anomaly: &adya::Anomaly) -> Anomaly 
             let gap =
                 seconds(history.transactions[to].start) - seconds(history.transactions[from].end);
             let why = match edge.and_then(|edge| edge["why"].as_str()) {
-                Some(reason) => reason.replace("= nil", &format!("= {INITIAL}")),
+                Some(reason) => reason.to_owned(),
                 None => format!(
                     "T{from} was acknowledged {:.3} ms before T{to} began",
                     gap * 1e3
@@ -244,7 +231,7 @@ fn explain(history: &History, model: Model, anomaly: &adya::Anomaly) -> Anomaly 
         _ => "Contradicting transactions",
     };
     Anomaly {
-        title: format!("{name} ({}, {kind})", model.name()),
+        title: format!("{name} (append, {kind})"),
         transactions,
         explanation,
     }
@@ -272,36 +259,6 @@ fn shorten<'a>(history: &History, mut cycle: Cycle<'a>) -> Cycle<'a> {
         }
     }
     cycle
-}
-
-/// adya names only the values of a register that have no order; this adds who wrote and read them.
-fn explain_versions(anomaly: &adya::Anomaly, transactions: &[Numbered]) -> Anomaly {
-    let values = anomaly.detail["scc"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str);
-    let mut values: Vec<i64> = values
-        .map(|value| value.parse().unwrap_or(INITIAL))
-        .collect();
-    values.sort_unstable();
-    let involved = operations(transactions).filter(|(_, operation)| {
-        let observed = operation.observed().unwrap_or_default().iter().copied();
-        observed
-            .chain(operation.written())
-            .any(|value| values.contains(&value))
-    });
-    Anomaly {
-        title: format!(
-            "An overwritten value came back (register, {})",
-            anomaly.kind
-        ),
-        transactions: involved.map(|(number, _)| number).collect(),
-        explanation: vec![format!(
-            "Each value is written once. But by the times of these transactions, register {} had each of {values:?} both before and after the others.",
-            anomaly.detail["key"]
-        )],
-    }
 }
 
 impl fmt::Display for Verdict {

@@ -54,7 +54,7 @@ fn planted_read_is_explained_by_its_transaction_and_the_missed_write() -> Result
 #[test]
 fn wrong_answers_are_anomalies_with_transactions() -> Result<()> {
     for (from, to, title) in [
-        (r#"0,"result":2"#, r#"0,"result":1"#, "An overwritten value"),
+        (r#"0,"result":2"#, r#"0,"result":1"#, "Stale read"),
         (r#"0,"result":2"#, r#"0,"result":99"#, "Garbage read"),
         (r#"3,"result":2"#, r#"3,"result":0"#, "Stale read"),
         (

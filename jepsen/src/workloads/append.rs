@@ -54,7 +54,12 @@ pub async fn run(shared: Arc<Shared>, lists: Arc<Lists>, number: usize, seed: u6
             .history
             .invoke(&mut process, hopper.node(), asked(&steps));
         match transaction(&mut hopper, &sql, &steps).await {
-            Ok(read) => invocation.ok(answered(&steps, read)),
+            Ok(read) => {
+                invocation.ok(answered(&steps, read));
+                if steps.iter().any(|step| matches!(step, Step::Append { .. })) {
+                    shared.count("commit of an append", "ok");
+                }
+            }
             Err((outcome, failure)) => invocation.error(outcome, failure.state),
         }
         think().await;

@@ -1,15 +1,17 @@
 //! Money moves between accounts. Every read of every node, of the table or of a view, sees all of
 //! each transfer or nothing of it, and a view equals its definition over the tables at the same
-//! timestamp.
+//! timestamp. At the end, every acknowledged transfer is there once.
 
 use std::sync::Arc;
 
+use anyhow::ensure;
 use harness::Sql;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio_postgres::Error;
 
 use super::client::{DEADLOCK, Failure, Hopper, Shared, think};
+use super::entries::{Entries, WriteOutcome};
 
 pub const SETUP: &str = "
     create table account (id int primary key, balance bigint not null);
@@ -26,7 +28,7 @@ const DEFINITION: &str = "select a.id, a.balance, coalesce(sum(l.amount), 0) as 
 const READS_PER_COMPARISON: u64 = 20;
 
 /// Transfers and reads until the run is stopped.
-pub async fn run(shared: Arc<Shared>, number: usize, seed: u64) {
+pub async fn run(shared: Arc<Shared>, transfers: Arc<Entries>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut hopper = Hopper::new(&shared, number);
     let mut seq = 0;
@@ -38,7 +40,7 @@ pub async fn run(shared: Arc<Shared>, number: usize, seed: u64) {
         seq += 1;
         // A failure has been judged and counted where it came up.
         let _ = match rng.random_range(0..4) {
-            0 => transfer(&mut hopper, &sql, &mut rng, (number, seq)).await,
+            0 => transfer(&mut hopper, &sql, &transfers, &mut rng, (number, seq)).await,
             1 => total(&shared, &mut hopper, &sql).await,
             2 => balances(&shared, &mut hopper, &sql).await,
             _ if seq % READS_PER_COMPARISON == 0 => compare(&shared, &mut hopper, &sql).await,
@@ -46,6 +48,21 @@ pub async fn run(shared: Arc<Shared>, number: usize, seed: u64) {
         };
         think().await;
     }
+}
+
+/// Compares the legs with what the clients were told, and the balances with the legs.
+pub async fn check(sql: &Sql, transfers: &Entries) -> anyhow::Result<()> {
+    for side in ["amount < 0", "amount > 0"] {
+        let legs = format!("select client, seq, count(*) from leg where {side} group by 1, 2");
+        transfers.check_query(sql, &legs).await?;
+    }
+    let query = format!("select count(*) from ({DEFINITION}) a where balance = 1000 + moved");
+    let right = sql.one(&query).await?;
+    ensure!(
+        right == ACCOUNTS.to_string(),
+        "{right} of {ACCOUNTS} balances agree with their transfers"
+    );
+    Ok(())
 }
 
 /// Rolls back what did not come to its end; nothing of it may stay.
@@ -63,6 +80,7 @@ async fn or_rollback<T>(
 async fn transfer(
     hopper: &mut Hopper,
     sql: &Sql,
+    transfers: &Entries,
     rng: &mut StdRng,
     (client, seq): (usize, u64),
 ) -> Result<(), Failure> {
@@ -82,9 +100,11 @@ async fn transfer(
     };
     let done = hopper.attempt_or("transfer", DEADLOCK, steps).await;
     or_rollback(hopper, sql, done).await?;
-    hopper
+    let commit = hopper
         .attempt("commit of a transfer", sql.run("commit"))
-        .await
+        .await;
+    transfers.tell(client as u64, seq, WriteOutcome::of(&commit));
+    commit
 }
 
 async fn total(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(), Failure> {
@@ -131,7 +151,7 @@ async fn compare(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(), 
         let definition = sql.rows(DEFINITION).await?;
         Ok::<_, Error>((view, definition))
     };
-    let read = hopper.attempt("comparison of a view", steps).await;
+    let read = hopper.attempt("comparison of accounts", steps).await;
     let (view, definition) = or_rollback(hopper, sql, read).await?;
     if let Some(difference) = view.difference(&definition) {
         let node = hopper.node();

@@ -68,6 +68,11 @@ impl Policy {
         }
     }
 
+    /// Whether a request may end so. Everything else is a finding.
+    pub fn allows(&self, state: &str) -> bool {
+        STATES_ALLOWED.contains(&state) || self.excuses(state)
+    }
+
     /// Whether a fault of unknown kind and length explains this end of a request: silence, or an
     /// error of connections, resources, operators, the system or a time limit.
     pub fn excuses(&self, state: &str) -> bool {
@@ -335,7 +340,7 @@ impl Hopper {
         } else {
             Err(found)
         });
-        if found != state && !STATES_ALLOWED.contains(&found) && !shared.policy.excuses(found) {
+        if found != state && !shared.policy.allows(found) {
             shared.finding(format!("{what} at {}: {}", self.node, failure.text));
         }
         if failure.ends_session() {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use anyhow::{Context, Result, bail, ensure};
 use harness::Sql;
 
-use super::client::{Hopper, Shared, think};
+use super::client::{Failure, Hopper, Shared, think};
 
 pub const SETUP: &str = "
     create table entry (client int, seq bigint);
@@ -19,6 +19,16 @@ pub enum WriteOutcome {
     Acknowledged,
     Refused,
     Unknown,
+}
+
+impl WriteOutcome {
+    pub fn of(commit: &Result<(), Failure>) -> WriteOutcome {
+        match commit {
+            Ok(()) => WriteOutcome::Acknowledged,
+            Err(failure) if failure.is_unknown() => WriteOutcome::Unknown,
+            Err(_) => WriteOutcome::Refused,
+        }
+    }
 }
 
 /// What all clients were told, by client and number.
@@ -35,11 +45,7 @@ pub async fn run(shared: Arc<Shared>, entries: Arc<Entries>, number: usize) {
         }
         if let Some(sql) = hopper.hop().await {
             let text = format!("insert into entry values ({client}, {seq})");
-            let told = match hopper.attempt("insert", sql.run(&text)).await {
-                Ok(()) => WriteOutcome::Acknowledged,
-                Err(failure) if failure.is_unknown() => WriteOutcome::Unknown,
-                Err(_) => WriteOutcome::Refused,
-            };
+            let told = WriteOutcome::of(&hopper.attempt("insert", sql.run(&text)).await);
             entries.tell(client, seq, told);
         }
         think().await;
@@ -58,6 +64,11 @@ impl Entries {
     /// At the first row that is missing, doubled, or there although refused.
     pub async fn check(&self, sql: &Sql) -> Result<String> {
         let query = "select client, seq, count(*) from entry group by client, seq";
+        self.check_query(sql, query).await
+    }
+
+    /// The same for the rows of a query: client, number, and how often that write is there.
+    pub async fn check_query(&self, sql: &Sql, query: &str) -> Result<String> {
         let answer = sql.rows(query).await;
         let answer = answer.with_context(|| query.to_owned())?;
         let mut there = BTreeMap::new();

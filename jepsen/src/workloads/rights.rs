@@ -62,13 +62,13 @@ pub async fn change(shared: Arc<Shared>, rights: Arc<Rights>) {
             }
             continue;
         }
-        let (what, preposition, then) = if grants {
-            ("grant", "to", GRANTED)
+        let (what, privileges, preposition, then) = if grants {
+            ("grant", "select, insert", "to", GRANTED)
         } else {
-            ("revoke", "from", REVOKED)
+            ("revoke", "all", "from", REVOKED)
         };
         let statement = format!(
-            "{what} select, insert on entrusted_{table} {preposition} {}",
+            "{what} {privileges} on entrusted_{table} {preposition} {}",
             rights.guest
         );
         match hopper.attempt(what, sql.run(&statement)).await {

@@ -16,7 +16,7 @@ const COMPARE_EVERY: Duration = Duration::from_millis(200);
 pub type View = (&'static str, &'static str);
 
 /// The views that these statements create.
-pub fn among(statements: impl Iterator<Item = &'static str>) -> Vec<View> {
+pub fn created_by(statements: impl Iterator<Item = &'static str>) -> Vec<View> {
     let views = statements.filter_map(|statement| {
         let view = statement.strip_prefix("create materialized view ")?;
         view.split_once(" as ")

@@ -22,7 +22,8 @@ const KEEPS: &str = "is committed on this node";
 const CATALOG: &str =
     "select count(*), obj_description('marker'::regclass, 'pg_class') from marker";
 const ROWS: &str = "select count(*), max(n) from pulse";
-/// The SQLSTATEs of a part that no node has, or only a node that has ended.
+/// The SQLSTATEs of a part that no node has, or only a node that has ended. A node that cannot
+/// serve at all says 57P03 too.
 const MISSING_PART: [&str; 2] = ["58P01", "57P03"];
 
 impl Field<'_> {
@@ -155,7 +156,11 @@ async fn read(mesh: &Mesh, place: usize) -> Option<NodeContent> {
         let catalog = sql.rows(CATALOG).await.ok()?.line();
         let rows = match sql.rows(ROWS).await {
             Ok(answer) => Some(answer.line()),
-            Err(error) if MISSING_PART.contains(&sqlstate(&error).as_str()) => None,
+            Err(error) if MISSING_PART.contains(&sqlstate(&error).as_str()) => {
+                // It is the part and not the node only if strict reads succeed before and after.
+                sql.run(CATALOG).await.ok()?;
+                None
+            }
             Err(_) => return None,
         };
         Some(NodeContent { catalog, rows })
