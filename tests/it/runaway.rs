@@ -252,7 +252,7 @@ fn replan_brings_back_a_view_that_was_disabled() {
             "create table t (a int primary key, w text);
                 insert into t select g, repeat(g::text, 20) from generate_series(1, 50000) g;
                 create cluster c (workers 1, memory limit '1MB');
-                create materialized view v in cluster c as select a, w || 'x' as w from t;
+                create materialized view v in cluster c with (retain history for '1h') as select a, w || 'x' as w from t;
                 create index i in cluster c on t (w)",
         )
         .await;

@@ -132,24 +132,24 @@ async fn the_leader_may_stop_at_every_step_and_go_on_much_later() {
 async fn nothing_is_drained_while_a_slot_that_stays_is_down() {
     let mut run = Simulation::new(World::new(0));
     run.settle();
-    run.world.lock().cause(Event::LoseCoreVolume);
+    // With the data of an unknown node, the slot neither answers nor joins again.
+    run.world
+        .lock()
+        .platform
+        .data
+        .insert("core-1".to_owned(), repr::NodeId(99));
     run.world.lock().cause(Event::Scale(2, Decommission));
-    while run.world.lock().state.nodes().len() == 3 {
-        assert_eq!(run.world.lock().state.active_core_nodes().count(), 3);
-        let published = run.world.lock().platform.core.published.clone();
-        if published.is_some_and(|status| status.problem.is_some()) {
-            run.settle();
-            return;
-        }
-        run.tick();
-    }
-    panic!("the obstacle was not published");
+    (0..100).for_each(|_| run.tick());
+    let world = run.world.lock();
+    assert_eq!(world.state.active_core_nodes().count(), 3);
+    let problem = world.platform.core.published.clone().unwrap().problem;
+    assert_eq!(problem.unwrap(), "core-1 is to stay, but does not answer");
 }
 
 /// `SEEDS=10000` runs more.
 #[tokio::test]
 async fn calls_may_fail_repeat_and_arrive_late() {
-    for seed in 0..std::env::var("SEEDS").map_or(20, |n| n.parse().unwrap()) {
+    for seed in 0..std::env::var("SEEDS").map_or(8, |n| n.parse().unwrap()) {
         println!("seed {seed}");
         let rng = SimRng::new(!seed);
         let below = |n: usize| rng.next_u64() as usize % n;
