@@ -13,6 +13,10 @@
 //! are shared with the chart, also with that of the next version during an upgrade.
 
 #![forbid(unsafe_code)]
+#![allow(
+    clippy::disallowed_methods,
+    reason = "it waits for a real API server; simulations replace the whole crate"
+)]
 
 mod api;
 pub mod hook;
