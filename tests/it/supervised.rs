@@ -46,5 +46,17 @@ fn a_node_waits_for_its_token_and_after_its_removal() {
             "no longer part of its environment",
         )
         .await;
+
+        // One that has been told to stop does not begin to wait.
+        std::fs::write(&file, column(&sql, "create join token").await).unwrap();
+        let mut third = launch
+            .over(first.beside("third"))
+            .arg("--drain-seconds=600")
+            .start()
+            .unwrap();
+        third.signal(libc::SIGTERM);
+        is_unready_because(&third, "draining").await;
+        all(&sql, &["drop node 3"]).await;
+        until("it exits", async || !third.is_alive()).await;
     });
 }

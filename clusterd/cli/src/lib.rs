@@ -99,32 +99,33 @@ fn start(args: StartArgs) -> Result<()> {
     host::log_caught_panics_once(plan::is_guarded);
     #[cfg(target_os = "linux")]
     huge_pages::configure(config.memory_limit_bytes());
-    match run_to_end(serve(config.clone())) {
-        Err(error) if config.on_removal == OnRemoval::Wait && error.is::<Removed>() => {
-            run_to_end(serve_refusal(&config, &error.to_string()))
+    let runtime = new_runtime()?;
+    // Kept for the second runtime, so that no signal in between is lost.
+    let mut ends = runtime.block_on(async { StopSignals::listen() })?;
+    let served = runtime.block_on(serve(config.clone(), &mut ends));
+    // Sessions that have not ended by now are aborted.
+    runtime.shutdown_timeout(std::time::Duration::from_secs(1));
+    let waits = config.on_removal == OnRemoval::Wait && !ends.was_asked;
+    match served {
+        Err(error) if waits && error.is::<Removed>() => {
+            new_runtime()?.block_on(serve_refusal(&config, &error.to_string(), &mut ends))
         }
         served => served,
     }
 }
 
-/// Runs in a runtime of its own, so that all its tasks end with it.
-fn run_to_end(serve: impl Future<Output = Result<()>>) -> Result<()> {
+fn new_runtime() -> Result<tokio::runtime::Runtime> {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+    tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         // Reading a snapshot blocks a thread for long; probes must still be answered meanwhile.
         .worker_threads(processors.max(2))
         .thread_stack_size(host::STACK_BYTES)
         .build()
-        .context("starting the runtime")?;
-    let served = runtime.block_on(serve);
-    // Sessions that have not ended by now are aborted.
-    runtime.shutdown_timeout(std::time::Duration::from_secs(1));
-    served
+        .context("starting the runtime")
 }
 
-async fn serve(config: config::Config) -> Result<()> {
-    let mut ends = StopSignals::listen()?;
+async fn serve(config: config::Config, ends: &mut StopSignals) -> Result<()> {
     let (server, banner) = tokio::select! {
         biased;
         () = ends.asked() => {
@@ -138,7 +139,7 @@ async fn serve(config: config::Config) -> Result<()> {
     print_banner(&banner);
     let removed = tokio::select! {
         biased;
-        () = ends.asked() => drained(&server, &mut ends).await,
+        () = ends.asked() => drained(&server, ends).await,
         error = server.removed() => Some(error),
     };
     if let Some(error) = &removed {
@@ -148,8 +149,11 @@ async fn serve(config: config::Config) -> Result<()> {
     removed.map_or(Ok(()), Err)
 }
 
-async fn serve_refusal(config: &config::Config, reason: &str) -> Result<()> {
-    let mut ends = StopSignals::listen()?;
+async fn serve_refusal(
+    config: &config::Config,
+    reason: &str,
+    ends: &mut StopSignals,
+) -> Result<()> {
     eprintln!("clusterd: {reason}");
     tokio::select! {
         biased;
@@ -176,6 +180,7 @@ struct StopSignals {
     /// SIGHUP is received, so that closing the terminal does not stop the process. The server then
     /// reads its certificates again.
     _hang_up: Signal,
+    was_asked: bool,
 }
 
 impl StopSignals {
@@ -184,6 +189,7 @@ impl StopSignals {
             terminate: signal(SignalKind::terminate()).context("waiting for SIGTERM")?,
             interrupt: signal(SignalKind::interrupt()).context("waiting for SIGINT")?,
             _hang_up: signal(SignalKind::hangup()).context("waiting for SIGHUP")?,
+            was_asked: false,
         })
     }
 
@@ -192,6 +198,7 @@ impl StopSignals {
             _ = self.terminate.recv() => {}
             _ = self.interrupt.recv() => {}
         }
+        self.was_asked = true;
     }
 }
 
