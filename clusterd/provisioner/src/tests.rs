@@ -132,6 +132,8 @@ async fn the_leader_may_stop_at_every_step_and_go_on_much_later() {
 async fn nothing_is_drained_while_a_slot_that_stays_is_down() {
     let mut run = Simulation::new(World::new(0));
     run.settle();
+    // Lets the leader publish the members, or the last slot would stop at once.
+    (0..20).for_each(|_| run.tick());
     // With the data of an unknown node, the slot neither answers nor joins again.
     run.world
         .lock()
