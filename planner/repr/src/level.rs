@@ -21,10 +21,11 @@ use std::fmt;
 pub struct Level(pub u32);
 
 /// The first release of each level.
-const RELEASES: [((u64, u64, u64), Level); 3] = [
+const RELEASES: [((u64, u64, u64), Level); 4] = [
     ((0, 1, 0), Level(0)),
     ((0, 2, 0), Level(1)),
     ((0, 3, 0), Level(2)),
+    ((0, 4, 0), Level(3)),
 ];
 
 /// Between a version and the level at which the node was told to stay.
@@ -32,7 +33,7 @@ const HELD_AT: &str = "+level.";
 
 impl Level {
     /// The highest level that this binary knows.
-    pub const NEWEST: Level = Level(2);
+    pub const NEWEST: Level = Level(3);
 
     /// The highest level that a node understands, by the version it announces. A release newer than
     /// this one counts as [`Level::NEWEST`]; no version, or one that cannot be read, as level 0.
@@ -86,7 +87,9 @@ mod tests {
             ("0.2.0+level.7", 1),
             ("0.3.0", 2),
             ("0.3.0+level.1", 1),
-            ("1.0.0", 2),
+            ("0.4.0", 3),
+            ("0.4.0+level.2", 2),
+            ("1.0.0", 3),
             ("nonsense", 0),
         ] {
             assert_eq!(Level::of_version(version), Level(level), "{version:?}");
