@@ -5,7 +5,7 @@ use crate::job::JobContext;
 use crate::protocol::{Query, Reply, RequestId};
 use crate::results::{ResultReader, shorten};
 use executor::prepare::parse_held;
-use executor::transaction::locks::settle_locks;
+use executor::transaction::durable_locks::settle_locks;
 use frontend::pgwire::errors::count_error;
 use frontend::script::{end_request, run_simple, run_with, streams_result};
 use repr::error::Result;

@@ -4,6 +4,7 @@
 //! get other values (`rewrite`). Whatever relies on what a table no longer guarantees is updated.
 
 mod checks;
+mod concurrent;
 mod references;
 mod rewrite;
 
@@ -19,9 +20,10 @@ use executor::transaction::catalog_ops::{
     add_ops, check_keeps_history, check_keeps_sinks, has_other_dataflow, show_ops,
     warn_of_lost_history,
 };
+use executor::transaction::locks::{has_table_locks, release_unused};
 use executor::transaction::scratch::write_unlinked;
 use host::block_in_place;
-use planner::plans::{AlterPlan, SequenceChanges};
+use planner::plans::{AlterLocking, AlterPlan, SequenceChanges};
 use references::ChangedReferences;
 use repr::error::Result;
 use repr::{Datum, Diff, GlobalId, Level, Row, RowArena};
@@ -33,8 +35,11 @@ use session::statement::params::Params;
 use session::statement::subscription::dependencies::guarantees_less;
 use session::statement::values::with_values;
 use session::transaction::failure::Failure;
+use session::transaction::reads::Read;
+use session::transaction::reads::UncheckedRead;
 use session::transaction::{Block, Transaction};
 use state::command::CatalogOp;
+use state::lock::LockMode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -57,12 +62,10 @@ pub(super) async fn alter(
         alter_sequence(&session.adapter, &mut session.txn, sequence).await?;
     }
     let (plan, looked_up) = with_statement_values(session, plan, point, catalog);
-    session.txn.reads.catalog |= looked_up;
+    session.txn.read_catalog_if(looked_up);
     let columns = Columns {
         added: added_values(&session.context, &session.txn, &plan, catalog)?,
-        fills: !plan.retyped.is_empty()
-            || !plan.passes.changes_nothing()
-            || plan.added.iter().any(|column| column.differs),
+        fills: rewrites(&plan),
     };
     let references = columns.fills.then(|| ChangedReferences::of(&plan, catalog));
     let mut ops = block_in_place(|| alter_ops(session, &plan, &columns, catalog))?;
@@ -80,6 +83,12 @@ pub(super) async fn alter(
     let numbered = numbers_used(&session.txn, &plan, point, catalog);
     if let Some(references) = references {
         references.add_to(&mut session.txn)?;
+        // Before the first row is looked at, because an error tells the client about the rows, too.
+        if !planted::is("h70") {
+            session
+                .txn
+                .read_tables(catalog.item(plan.id).and_then(|table| table.shard()));
+        }
         let mut rewrite = Rewrite::new(
             session,
             &plan,
@@ -112,29 +121,111 @@ pub(super) async fn alter(
         let rows = block_in_place(|| rewrite.rows(session))?;
         add_ops(session, ops, point, has_new_dataflow)?;
         session.txn.sequences.start_all(numbered);
-        session.txn.reads.shards.insert(rewrite.shard());
+
         let (item, shard) = (rewrite.item(), rewrite.shard());
         return Ok(write_unlinked(session, point, item, shard, rows, true)?);
     }
-    if session.txn.block == Block::Auto && checks.is_some() {
-        show_ops(&session.context, &mut session.txn, &ops, point)?;
-    }
-    add_ops(session, ops, point, has_new_dataflow)?;
-    if let Some(checks) = &checks {
-        block_in_place(|| checks::check_rows(session, checks, point))?;
-        let own = session.txn.view(point).0;
-        if let Some(shard) = catalog
-            .item(plan.id)
-            .and_then(|item| own.shard(item.shard()?))
-            .filter(|shard| shard.has_parts())
-        {
-            node::maintenance::add_trees(&session.adapter.env, shard.id, &own.wanted_trees(shard))
-                .await?;
+    let Some(checks) = checks else {
+        return Ok(add_ops(session, ops, point, has_new_dataflow)?);
+    };
+    let locking = locking(session, &plan, point);
+    if locking == AlterLocking::ForLastPass {
+        let point = concurrent::check_in_passes(session, &ops, &checks, point).await?;
+        add_ops(session, ops, &point, has_new_dataflow)?;
+    } else {
+        if session.txn.block == Block::Auto {
+            show_ops(&session.context, &mut session.txn, &ops, point)?;
+        }
+        add_ops(session, ops, point, has_new_dataflow)?;
+        if locking == AlterLocking::AfterValidation {
+            validate(session, &checks, point).await?;
+        } else {
+            check_rows(session, &checks, point).await?;
         }
     }
     if session.txn.block == Block::Auto {
         session.txn.scratch = None;
     }
+    Ok(())
+}
+
+/// Whether all rows are written anew.
+fn rewrites(plan: &AlterPlan) -> bool {
+    !plan.retyped.is_empty()
+        || !plan.passes.changes_nothing()
+        || plan.added.iter().any(|column| column.differs)
+}
+
+/// The tables at the other end of the foreign keys that a rewrite checks.
+pub(super) fn linked_tables(plan: &AlterPlan, catalog: &Catalog) -> BTreeSet<GlobalId> {
+    if rewrites(plan) {
+        ChangedReferences::of(plan, catalog).other_tables()
+    } else {
+        BTreeSet::new()
+    }
+}
+
+/// How the statement locks its table in this transaction.
+pub(super) fn locking(session: &Session, plan: &AlterPlan, point: &ReadPoint) -> AlterLocking {
+    // Other writers keep only the constraints that are committed.
+    let are_enforced = || {
+        let (committed, table) = (
+            point.state.catalog().rules.of(plan.id),
+            point.state.catalog().item(plan.id),
+        );
+        let is_committed = |id| {
+            committed
+                .iter()
+                .any(|rule| rule.constraint().is_some_and(|(known, _)| known == id))
+        };
+        table
+            .and_then(|table| session.txn.committed_shard(point, table.shard()?))
+            .is_some()
+            && plan
+                .rules
+                .iter()
+                .flatten()
+                .filter_map(|rule| rule.constraint())
+                .all(|(id, _)| is_committed(id))
+    };
+    let is_possible = match plan.locking {
+        AlterLocking::First(_) => return plan.locking,
+        AlterLocking::ForLastPass => session.txn.block == Block::Auto,
+        AlterLocking::AfterValidation => are_enforced(),
+    };
+    if is_possible && has_table_locks(&session.adapter) {
+        plan.locking
+    } else {
+        AlterLocking::First(LockMode::Exclusive)
+    }
+}
+
+/// Checks the rows for the constraints that the transaction's own state has, and builds the trees of new keys.
+async fn check_rows(session: &mut Session, checks: &RowChecks, point: &ReadPoint) -> Result<()> {
+    block_in_place(|| checks::check_rows(session, checks, point))?;
+    let own = session.txn.view(point).0;
+    let shard = own
+        .catalog()
+        .item(checks.table)
+        .and_then(|item| own.shard(item.shard()?));
+    if let Some(shard) = shard.filter(|shard| shard.has_parts()) {
+        node::maintenance::add_trees(&session.adapter.env, shard.id, &own.wanted_trees(shard))
+            .await?;
+    }
+    Ok(())
+}
+
+/// VALIDATE CONSTRAINT. If the rows of the snapshot are valid, so are all later ones.
+async fn validate(session: &mut Session, checks: &RowChecks, point: &ReadPoint) -> Result<()> {
+    // An earlier attempt may have locked the table.
+    release_unused(session);
+    let scope = session.txn.reads.open_scope();
+    check_rows(session, checks, point).await?;
+    let reads = session.txn.reads.close_scope(scope);
+    session
+        .txn
+        .reads
+        .add(reads.without_rows(UncheckedRead::EnforcedConstraint));
     Ok(())
 }
 
@@ -257,7 +348,7 @@ fn alter_ops(
         };
         // What the transaction has read of the table's keys means something else now.
         if old.keys != new.keys && session.txn.block != Block::Auto {
-            session.txn.reads.shards.insert(new.shard);
+            session.txn.read(Read::Table(new.shard));
         }
         let item = Arc::new(item.clone());
         ops.push(table_op(catalog, &item, (&old, new), columns)?);

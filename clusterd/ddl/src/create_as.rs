@@ -92,7 +92,7 @@ pub(crate) async fn create_table_from_prepared(
     let source = Source::new(statement.into_shared(), &prepared.source.text, types);
     let (planned, _) = prepare::preparer(session).plan(point, source, Sources::Any)?;
     check_still_allowed(session, &planned.needs, point)?;
-    session.txn.reads.catalog |= planned.reads_catalog;
+    session.txn.read_catalog_if(planned.reads_catalog);
     let values = &*named_params(&session.context, &mut session.txn, &values, point)?;
     match planned.compiled.plan() {
         Some(Plan::Ddl(plan @ DdlPlan::CreateTableAs(new))) => {

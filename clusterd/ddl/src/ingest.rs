@@ -21,6 +21,7 @@ use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
 use session::statement::output::Output;
+use session::transaction::reads::Read;
 use state::command::CatalogOp;
 use std::sync::Arc;
 
@@ -139,7 +140,7 @@ fn add_upstream_ops(
     tag: &str,
 ) -> Result<Output> {
     session.txn.writing = true;
-    session.txn.reads.catalog = true;
+    session.txn.read(Read::Catalog);
     // Planning it again would not show whether it makes the same tables.
     session.txn.history.complete = false;
     add_ops(session, ops, point, |_| false)?;

@@ -23,6 +23,7 @@ mod replace;
 mod replacement;
 pub(crate) mod retain;
 mod role;
+mod table_locks;
 mod types;
 mod unique;
 
@@ -39,7 +40,8 @@ use executor::query::check_queues;
 use executor::sequence::sequence_position;
 use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other_dataflow};
 use executor::transaction::scratch;
-use executor::transaction::write_locks::exclude_writers;
+use session::transaction::reads::Read;
+
 use host::BoxFuture;
 use ingest::create_sink;
 use optimizer::optimize::{
@@ -49,9 +51,7 @@ use plan::{Dataflow, Mir, ScalarExpr};
 use planner::plans::{CreateItemPlan, DdlPlan, DropPlan};
 use planner::statement::{AlterSequencePlan, TypeStep, check_restart};
 use repr::error::Result;
-use repr::{
-    ClusterId, ColumnType, DatabaseId, GlobalId, Level, Row, SchemaId, ShardId, SqlError, SqlState,
-};
+use repr::{ClusterId, ColumnType, DatabaseId, GlobalId, Level, Row, SchemaId, SqlError, SqlState};
 use retain::retain_created;
 use session::Session;
 use session::adapter::Adapter;
@@ -79,35 +79,51 @@ pub fn run_ddl<'a>(
     point: &'a ReadPoint,
 ) -> BoxFuture<'a, Result<Output, Failure>> {
     Box::pin(async move {
-        match plan {
-            DdlPlan::CreateTableAs(create) => {
-                create_table_as(session, plan, create, params, point).await
-            }
-            DdlPlan::CreateTableFromPrepared { create, name, args } => {
-                create_table_from_prepared(session, create, name, args, params, point).await
-            }
-            DdlPlan::CreateRetaining { create, for_us } => {
-                let first = session.txn.catalog_ops.len();
-                let output = run_ddl(session, create, params, point).await?;
-                retain_created(session, first, *for_us, point)?;
-                Ok(output)
-            }
-            DdlPlan::CreateSink(sink) => Ok(Box::pin(create_sink(session, sink, point)).await?),
-            DdlPlan::ReplaceMaterializedView(replace) => {
-                Box::pin(replacement::replace(session, replace, point)).await
-            }
-            DdlPlan::AlterCluster(alter) if alter.wait.is_some() => {
-                Box::pin(cluster::wait::alter_and_wait(session, alter, point)).await
-            }
-            DdlPlan::Ingest(ingest) => {
-                let before = function::StatementStart::of(session, point);
-                let output = Box::pin(ingest::ingest(session, ingest, point)).await?;
-                function::keep_callers(session, plan, &before, point)?;
-                Ok(output)
-            }
-            plan => change_catalog(session, plan, point).await,
-        }
+        table_locks::lock_before(session, plan, point).await?;
+        let (before, first) = (
+            Arc::clone(session.txn.view(point).0),
+            session.txn.catalog_ops.len(),
+        );
+        let output = run_locked(session, plan, params, point).await?;
+        table_locks::lock_changed(session, plan, &before, first, point).await?;
+        Ok(output)
     })
+}
+
+async fn run_locked(
+    session: &mut Session,
+    plan: &DdlPlan,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    match plan {
+        DdlPlan::CreateTableAs(create) => {
+            create_table_as(session, plan, create, params, point).await
+        }
+        DdlPlan::CreateTableFromPrepared { create, name, args } => {
+            create_table_from_prepared(session, create, name, args, params, point).await
+        }
+        DdlPlan::CreateRetaining { create, for_us } => {
+            let first = session.txn.catalog_ops.len();
+            let output = run_ddl(session, create, params, point).await?;
+            retain_created(session, first, *for_us, point)?;
+            Ok(output)
+        }
+        DdlPlan::CreateSink(sink) => Ok(Box::pin(create_sink(session, sink, point)).await?),
+        DdlPlan::ReplaceMaterializedView(replace) => {
+            Box::pin(replacement::replace(session, replace, point)).await
+        }
+        DdlPlan::AlterCluster(alter) if alter.wait.is_some() => {
+            Box::pin(cluster::wait::alter_and_wait(session, alter, point)).await
+        }
+        DdlPlan::Ingest(ingest) => {
+            let before = function::StatementStart::of(session, point);
+            let output = Box::pin(ingest::ingest(session, ingest, point)).await?;
+            function::keep_callers(session, plan, &before, point)?;
+            Ok(output)
+        }
+        plan => change_catalog(session, plan, point).await,
+    }
 }
 
 /// Runs a statement again that only changes the catalog. Boxed like [`run_ddl`].
@@ -142,10 +158,6 @@ async fn add_changes(
             notices,
             restart,
         } => {
-            if session.txn.read_committed {
-                // No check would notice the rows that others commit before this block does.
-                exclude_writers(session, point, &shards_of(&catalog, tables), false).await?;
-            }
             session.messages.planner_notices(notices);
             let output = truncate(session, tables, point, &catalog)?;
             for id in restart {
@@ -157,9 +169,9 @@ async fn add_changes(
         }
         DdlPlan::Lock {
             tables,
-            excludes_writers,
+            mode,
             nowait,
-        } => return lock(session, tables, *excludes_writers, *nowait, point).await,
+        } => return table_locks::lock_table(session, tables, *mode, *nowait, point).await,
         plan => AccessMode::of_ddl(plan)
             .writes
             .ok_or_else(|| SqlError::internal(format!("{plan:?} is not a catalog statement")))?,
@@ -169,7 +181,7 @@ async fn add_changes(
     }
     if session.txn.block == Block::Auto {
         session.txn.writing = true;
-        session.txn.reads.catalog = true;
+        session.txn.read(Read::Catalog);
         check_queues(&session.adapter, &session.txn)?;
     }
     if let DdlPlan::AlterSequence(alter) = plan {
@@ -524,37 +536,6 @@ async fn alter_sequence(
     check_restart(sequence, position.last_value)?;
     txn.sequences.redefine(id);
     Ok(())
-}
-
-/// LOCK TABLE. The block cannot commit if somebody else has changed a table that it wanted for
-/// itself. Under `read committed` they wait instead.
-async fn lock(
-    session: &mut Session,
-    tables: &[GlobalId],
-    excludes_writers: bool,
-    nowait: bool,
-    point: &ReadPoint,
-) -> Result<Output, Failure> {
-    if session.txn.block == Block::Auto {
-        let message = "LOCK TABLE can only be used in transaction blocks";
-        return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message).into());
-    }
-    if excludes_writers {
-        let catalog = session.txn.view(point).0.catalog();
-        let tables = shards_of(catalog, tables);
-        if session.txn.read_committed {
-            exclude_writers(session, point, &tables, nowait).await?;
-        }
-        session.txn.reads.shards.extend(tables);
-    }
-    Ok(Output::Complete("LOCK TABLE".to_owned()))
-}
-
-fn shards_of(catalog: &Catalog, tables: &[GlobalId]) -> Vec<ShardId> {
-    tables
-        .iter()
-        .filter_map(|id| catalog.item(*id)?.shard())
-        .collect()
 }
 
 fn truncate(

@@ -21,6 +21,7 @@ use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
 use session::statement::values::with_values;
 use session::transaction::Transaction;
+use session::transaction::reads::Read;
 use state::command::CatalogOp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -72,7 +73,7 @@ fn alter_type(
     })?;
     for (item, rows) in changed {
         if let Some(shard) = item.shard() {
-            session.txn.reads.shards.insert(shard);
+            session.txn.read(Read::Table(shard));
             scratch::write(session, point, &item, shard, rows, false)?;
         }
     }
@@ -182,7 +183,7 @@ fn scan_domain(
         values.put_into_scalar(&mut condition);
         condition.fix_time(point.ts);
     });
-    session.txn.reads.catalog |= looked_up;
+    session.txn.read_catalog_if(looked_up);
     let ctx = session.context.eval_context(catalog);
     let (state, ts) = session.txn.view(point);
     let state = Arc::clone(state);
@@ -191,7 +192,7 @@ fn scan_domain(
         let shard = item.shard().and_then(|shard| state.shard(shard));
         let shard = shard.ok_or_else(SqlError::conflict)?;
         // The commit fails if rows have changed since.
-        session.txn.reads.shards.insert(shard.id());
+        session.txn.read(Read::Table(shard.id()));
         let (mut cursor, mut count) = (shard.table().cursor(ts)?, 0usize);
         while let Some((row, _)) = cursor.next_row()? {
             count += 1;

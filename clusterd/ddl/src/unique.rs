@@ -20,6 +20,7 @@ use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::Compiled;
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
+use session::transaction::reads::UncheckedRead;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -114,11 +115,14 @@ pub(super) async fn check_rows(
     else {
         return Err(SqlError::internal("a query was not compiled").into());
     };
-    // Writes until the commit need not conflict with it: the dataflow finds their duplicates.
-    let reads = session.txn.reads.clone();
+    let scope = session.txn.reads.open_scope();
     match select_rows(session, &select, &Params::default(), point).await {
         Ok(_) => {
-            session.txn.reads = reads;
+            let reads = session.txn.reads.close_scope(scope);
+            session
+                .txn
+                .reads
+                .add(reads.without_rows(UncheckedRead::UniqueIndexOfView));
             Ok(())
         }
         Err(Failure::Sql(error)) if error.sqlstate == SqlState::UNIQUE_VIOLATION => {

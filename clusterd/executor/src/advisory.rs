@@ -4,12 +4,16 @@
 //! statement ends.
 
 use crate::notify::own_database;
-use crate::transaction::locks::{self, LockReply, refused, release_locks, request_locks};
-use catalog::lock_mode::LockMode;
+use crate::transaction::durable_locks::{
+    LockReply, identity, refused, release_locks, request_locks,
+};
+use crate::transaction::locks::{self, lock_or_retry};
+use catalog::lock_mode::RowLockMode;
 use plan::scalar::sequence_calls::{LockAction, LockCall, LockFunction, SequenceCall};
 use repr::{Notice, SqlError, SqlState};
 use session::Session;
 use session::transaction::failure::{Failure, LockRetry};
+use state::lock::Lock;
 use state::lock::{
     AdvisoryKey, IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Unlock,
 };
@@ -20,7 +24,7 @@ pub(crate) async fn advisory_lock(
     call: LockCall,
 ) -> Result<Option<i64>, Failure> {
     let whole = SequenceCall::Lock(call);
-    if let Some(answer) = session.locks.answered(&whole) {
+    if let Some(answer) = session.durable_locks.answered(&whole) {
         return Ok(answer);
     }
     let LockFunction {
@@ -36,14 +40,14 @@ pub(crate) async fn advisory_lock(
         (_, false) => lock_for_session(session, object, mode, action).await?,
     };
     let answer = Some(i64::from(done));
-    session.locks.remember(whole, answer);
+    session.durable_locks.remember(whole, answer);
     Ok(answer)
 }
 
 /// Releases the locks that earlier attempts at the statement took for rows that the last attempt
 /// did not have.
 pub async fn release_unused_locks(session: &mut Session) -> Result<(), SqlError> {
-    for (call, answer) in session.locks.take_void() {
+    for (call, answer) in session.durable_locks.take_void() {
         let SequenceCall::Lock(LockCall { function, key }) = call else {
             continue;
         };
@@ -73,16 +77,20 @@ fn advisory_object(session: &Session, key: (i64, Option<i32>)) -> Result<LockObj
 async fn lock_for_session(
     session: &mut Session,
     object: LockObject,
-    mode: LockMode,
+    mode: RowLockMode,
     action: LockAction,
 ) -> Result<bool, Failure> {
-    let is_new = !session.locks.counts.contains_key(&(object, mode));
+    let is_new = !session.durable_locks.counts.contains_key(&(object, mode));
     let scope = LockScope::Session;
     if is_new && !lock_one(session, object, mode, scope, action).await? {
         return Ok(false);
     }
-    session.locks.asked = None;
-    *session.locks.counts.entry((object, mode)).or_default() += 1;
+    session.durable_locks.asked = None;
+    *session
+        .durable_locks
+        .counts
+        .entry((object, mode))
+        .or_default() += 1;
     Ok(true)
 }
 
@@ -90,20 +98,18 @@ async fn lock_for_session(
 async fn lock_one(
     session: &mut Session,
     object: LockObject,
-    mode: LockMode,
+    mode: RowLockMode,
     scope: LockScope,
     action: LockAction,
 ) -> Result<bool, Failure> {
     let is_held = {
         let view = session.adapter.env.storage().view();
-        let asked = scope == LockScope::Transaction || session.locks.asked == Some((object, mode));
-        asked
-            && view
-                .locks()
-                .holds(&locks::identity(session), &object, mode, scope)
+        let asked =
+            scope == LockScope::Transaction || session.durable_locks.asked == Some((object, mode));
+        asked && view.locks().holds(&identity(session), &object, mode, scope)
     };
     if is_held {
-        session.locks.is_newer = true;
+        session.durable_locks.is_newer = true;
         return Ok(true);
     }
     let target = LockTarget {
@@ -112,12 +118,17 @@ async fn lock_one(
         read: None,
     };
     // A queue may have many jobs that others have locked. Asking for each would be a write.
-    if action == LockAction::TryLock && session.locks.are_known {
+    if action == LockAction::TryLock && session.durable_locks.are_known {
         let view = session.adapter.env.storage().view();
-        if !view.locks().free_for(&locks::identity(session))(&target) {
+        if !view.locks().free_for(&identity(session))(&target) {
             return Ok(false);
         }
     }
+    let granted = Lock::of_durable(object, mode);
+    match lock_or_retry(session, granted.clone().into()).await {
+        Err(Failure::Locking(_)) if action == LockAction::TryLock => return Ok(false),
+        locked => locked?,
+    };
     let request = LockRequest {
         pid: session.key.pid,
         scope,
@@ -127,12 +138,15 @@ async fn lock_one(
             LockAction::Lock | LockAction::Unlock => IfLocked::Wait,
         },
     };
-    match request_locks(session, request).await? {
+    let reply = request_locks(session, request).await;
+    // From now on the manager follows the log.
+    locks::release(session, &granted);
+    match reply? {
         LockReply::Locked => {
-            session.locks.is_newer = true;
+            session.durable_locks.is_newer = true;
             Ok(true)
         }
-        LockReply::Waits => Err(Failure::Unlocked(LockRetry::Waits)),
+        LockReply::Waits => Err(Failure::Locking(LockRetry::WaitsInLog)),
         LockReply::Refused(NotLocked::Taken) => Ok(false),
         LockReply::Refused(why) => Err(refused(why).into()),
     }
@@ -141,11 +155,11 @@ async fn lock_one(
 async fn unlock(
     session: &mut Session,
     object: LockObject,
-    mode: LockMode,
+    mode: RowLockMode,
 ) -> Result<bool, SqlError> {
-    let Some(count) = session.locks.counts.get_mut(&(object, mode)) else {
+    let Some(count) = session.durable_locks.counts.get_mut(&(object, mode)) else {
         let name = match mode {
-            LockMode::Share => "ShareLock",
+            RowLockMode::Share => "ShareLock",
             _ => "ExclusiveLock",
         };
         let message = format!("you don't own a lock of type {name}");
@@ -156,7 +170,7 @@ async fn unlock(
     };
     *count -= 1;
     if *count == 0 {
-        session.locks.counts.remove(&(object, mode));
+        session.durable_locks.counts.remove(&(object, mode));
         release_locks(session, Unlock::One(object, mode)).await?;
     }
     Ok(true)
@@ -164,17 +178,17 @@ async fn unlock(
 
 /// `pg_advisory_unlock_all()`
 pub async fn unlock_all(session: &mut Session) -> Result<(), Failure> {
-    if !session.locks.counts.is_empty() {
-        session.locks.counts.clear();
+    if !session.durable_locks.counts.is_empty() {
+        session.durable_locks.counts.clear();
         release_locks(session, Unlock::Session).await?;
     }
     Ok(())
 }
 
-fn mode_of(function: LockFunction) -> LockMode {
+fn mode_of(function: LockFunction) -> RowLockMode {
     if function.shared {
-        LockMode::Share
+        RowLockMode::Share
     } else {
-        LockMode::Update
+        RowLockMode::Update
     }
 }

@@ -8,8 +8,9 @@ pub mod with;
 
 use crate::prepare::block_in_place_if;
 use crate::sequence::written_numbers;
-use crate::transaction::locks::lock_changed_rows;
-use crate::transaction::{scratch, write_locks};
+use crate::transaction::claims::claim_table;
+use crate::transaction::legacy_locks::lock_changed_rows;
+use crate::transaction::scratch;
 use bulk::{Changes, change_many, delete_all};
 use catalog::{Catalog, Item, ItemKind};
 use merge::merge_rows;
@@ -32,8 +33,10 @@ use session::statement::output::{Output, RowSet, gather};
 use session::statement::params::Params;
 use session::statement::values::statement_time;
 use session::transaction::bulk::returned::ReturningRows;
+use session::transaction::claims::ClaimTarget;
 use session::transaction::failure::Failure;
 use session::transaction::gap;
+use session::transaction::reads::UncheckedRead;
 use std::sync::Arc;
 use upsert::resolve_conflicts;
 
@@ -64,10 +67,14 @@ pub async fn dml(
         )
         .into());
     };
+    if session.txn.are_writes_protected() {
+        // DDL waits for the transaction even if the statement finds no rows.
+        claim_table(&mut session.txn, point, item, ClaimTarget::NewRows);
+    }
     if let Some(count) = delete_all(session, dml, item, params, point).await? {
         return Ok(Output::Complete(format!("{name} {count}")));
     }
-    let before = dml.finds_locked.then(|| session.txn.reads.clone());
+    let scope = dml.finds_locked.then(|| session.txn.reads.open_scope());
     let rows = match bulk::changes(session, dml, item, params, point).await? {
         Changes::Few(rows) => rows,
         Changes::Stream(rows) => {
@@ -91,12 +98,13 @@ pub async fn dml(
             return Ok(output(dml.kind, count, returned));
         }
     };
-    if let Some(before) = &before {
-        // Their keys count as read since they were locked.
-        session.txn.reads.restore_scans(table.shard, before);
+    if let Some(scope) = scope {
+        let mut reads = session.txn.reads.close_scope(scope);
+        reads.omit_table(table.shard, UncheckedRead::KeysOfLockedRows);
+        session.txn.reads.add(reads);
     }
     let changed = changes_of(session, dml, item, rows, params, point, None).await?;
-    if session.txn.undo.is_some() && !write_locks::are_supported(&session.txn) {
+    if session.txn.are_writes_protected() && catalog.level < node::env::locks::SINCE {
         Box::pin(lock_changed_rows(session, table.shard, &changed.updates)).await?;
     }
     let count = changed.count;

@@ -159,8 +159,12 @@ fn node_rows(
         "mz_sequence_values" => sequence_rows(session, catalog, &mut table),
         "pg_locks" => {
             // Locks do not wait for commits: the transaction's own snapshot has old ones.
-            locks::pg_locks(&session.adapter.env.storage().view(), catalog, &mut table);
-            locks::write_locks(&session.reports.locks, catalog, &mut table);
+            locks::pg_locks(
+                &session.adapter.env.storage().view(),
+                &session.reports.locks,
+                catalog,
+                &mut table,
+            );
         }
         "mz_lock_waits" => locks::waits(
             &session.adapter.env.storage().view(),

@@ -4,7 +4,7 @@
 //! sessions that listen there ([`session::adapter::notification_hub`]). So they arrive in the order
 //! of the commits.
 
-use crate::transaction::locks;
+use crate::transaction::durable_locks;
 use crate::transaction::snapshot::known_point;
 use repr::error::Result;
 use repr::{DatabaseId, SqlError, SqlState};
@@ -85,7 +85,7 @@ pub async fn begin_to_listen(session: &mut Session, changes: &[Listening]) -> Re
     // What was committed before is not for this session, and this node has applied it now.
     session.adapter.read_points.join().await?;
     let database = own_database(session)?;
-    locks::inbox(session);
+    durable_locks::inbox(session);
     for channel in &new {
         notification_hub.listen(session.key.number, database, channel);
     }

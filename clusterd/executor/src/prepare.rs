@@ -398,7 +398,7 @@ fn replan(session: &Session, prepared: &Prepared, point: &ReadPoint) -> Result<A
 /// Compiles and authorizes the query of a cursor or a COPY.
 pub fn compile_part(session: &mut Session, plan: Plan, point: &ReadPoint) -> Result<Compiled> {
     let (compiled, looked_up) = preparer(session).compile(plan, point)?;
-    session.txn.reads.catalog |= looked_up;
+    session.txn.read_catalog_if(looked_up);
     let catalog = session.txn.view(point).0.catalog();
     (session.context).with_view(catalog, |view| check_cluster(&compiled, view))?;
     preparer(session).check_transaction(&compiled, &[], point, Occasion::Run)?;

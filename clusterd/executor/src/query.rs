@@ -1,6 +1,7 @@
 //! Executes one-shot queries: reads their rows from tables, replicas or a temporary dataflow, and
 //! sorts, limits and projects them.
 
+pub mod advance;
 pub mod analyze;
 mod first;
 mod index_reads;
@@ -321,8 +322,7 @@ async fn budgeted_answer(
     point: &ReadPoint,
     budget: &Budget,
 ) -> Result<Answer<Vec<Row>>, Failure> {
-    // A retry of the statement must not repeat its side effects, such as `pg_sleep`.
-    if !std::mem::replace(&mut session.txn.effects_done, true) {
+    if session.running.begin_effects() {
         for effect in &select.effects {
             run_effect(session, effect, params, point.ts).await?;
         }
@@ -414,7 +414,7 @@ async fn finished_rows(
     ts: Option<Timestamp>,
     budget: &Budget,
 ) -> Result<Answer<Vec<Row>>, Failure> {
-    // What a failed statement has asked for is void.
+    // Discard the changes of settings that a failed statement has asked for.
     session.context.settings.take_asked();
     let rows = rows_within(session, exec, finishing, params, point, ts, budget).await?;
     if let Some(recorder) = &budget.recorder {
@@ -423,6 +423,16 @@ async fn finished_rows(
     for asked in session.context.settings.take_asked() {
         set_and_report(session, &asked.name, &asked.value, asked.local)?;
     }
+    Ok(finish(session, exec, finishing, rows)?)
+}
+
+/// Sorts, limits and projects the rows of a plan.
+fn finish(
+    session: &Session,
+    exec: &SelectExec,
+    finishing: &Finishing,
+    rows: Answer,
+) -> Result<Answer<Vec<Row>>> {
     let rows = match rows {
         Answer::Memory(rows) => rows,
         Answer::Disk(finished) => return Ok(Answer::Disk(finished)),
@@ -626,7 +636,7 @@ async fn rows_within(
     as_of: Option<Timestamp>,
     budget: &Budget,
 ) -> Result<Answer, Failure> {
-    let read_before = &exec.shards & &session.txn.reads.shards;
+    let read_before = read_set::whole_tables(&session.txn, exec);
     let bound = bind_reads(session, exec, params, point, as_of)?;
     let view = match as_of {
         Some(ts) => {

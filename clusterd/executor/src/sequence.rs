@@ -9,7 +9,7 @@ use crate::advisory::{advisory_lock, unlock_all};
 use crate::introspection::{sessions, statements};
 use crate::notify;
 use crate::transaction::commit::next_token;
-use crate::transaction::locks::locks_held;
+use crate::transaction::durable_locks::locks_held;
 use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
 use catalog::grants::Privileges;
@@ -97,7 +97,7 @@ pub(super) async fn catch_up(session: &mut Session) -> Result<(), Failure> {
     if !is_new && !is_only_node(&session.adapter) {
         session.adapter.read_points.join().await?;
     }
-    session.locks.are_known = true;
+    session.durable_locks.are_known = true;
     Ok(())
 }
 

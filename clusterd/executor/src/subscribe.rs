@@ -57,7 +57,7 @@ pub async fn subscribe(
             values.put_into_scalar(time);
         });
     });
-    session.txn.reads.catalog |= looked_up;
+    session.txn.read_catalog_if(looked_up);
     let as_of = match &plan.as_of {
         Some(as_of) => as_of_time(&session.context, as_of, params, point)?,
         None => point.ts,
@@ -170,7 +170,7 @@ pub async fn subscribe(
     let (planned, looked_up) = with_values(session, &catalog, |values| {
         host::block_in_place(|| prepare::preparer(session).limited(|| query.plan(values)))
     });
-    session.txn.reads.catalog |= looked_up;
+    session.txn.read_catalog_if(looked_up);
     let planned = planned??;
     let begin = planned.begin(as_of, point);
     subscription.begin = begin;

@@ -5,7 +5,8 @@
 //! - Own changes: [`scratch`] collects writes and shows them to later statements, [`catalog_ops`]
 //!   does so for DDL. [`references`] checks what the writes owe to foreign keys. [`unapplied`]
 //!   keeps inserts out of the scratch state until a statement may read them.
-//! - Locks: [`locks`] asks ENV for those that the client wants, [`write_locks`] orders writers.
+//! - Locks: [`locks`] asks the lock manager and waits, [`claims`] locks the rows that were written, and
+//!   [`durable_locks`] enters the client's own locks in the log. `legacy_locks` serves upgrades.
 //! - Commit: [`commit`] sends the transaction, [`stage`] and [`bulk`] send a large one in chunks,
 //!   and [`rejection`] has the errors. [`temporary`] does what ON COMMIT says, `slots` drops the
 //!   replication slots of dropped sources.
@@ -13,8 +14,11 @@
 pub mod block;
 pub mod bulk;
 pub mod catalog_ops;
+pub mod claims;
 pub mod commit;
-pub(crate) mod conflict;
+pub mod conflict;
+pub mod durable_locks;
+pub(crate) mod legacy_locks;
 pub mod load;
 pub mod locks;
 pub(crate) mod places;
@@ -29,4 +33,3 @@ pub mod snapshot;
 pub mod stage;
 pub mod temporary;
 pub mod unapplied;
-pub mod write_locks;

@@ -17,6 +17,8 @@
 //! optimization.
 
 #![forbid(unsafe_code)]
+// The future of a statement nests those of all its stages.
+#![recursion_limit = "256"]
 
 pub mod pgwire;
 pub mod proxy;

@@ -26,7 +26,7 @@ use executor::prepare::parse_held;
 use executor::transaction::block::{
     abandon_pipeline, begin_pipeline, fail_transaction, is_between_transactions,
 };
-use executor::transaction::locks::settle_locks;
+use executor::transaction::durable_locks::settle_locks;
 use executor::transaction::rejection::with_domain;
 use frame::{Message, Target};
 use host::{BoxFuture, after};

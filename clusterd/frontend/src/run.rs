@@ -9,8 +9,9 @@ mod do_block;
 mod explain;
 pub(crate) mod portal;
 pub mod replay;
-pub(super) mod retry;
+mod retry;
 mod round;
+pub(super) mod statement;
 mod write;
 
 use copy::transfer::run_copy;
@@ -19,21 +20,21 @@ use executor::advisory;
 use executor::prepare::authorize::Occasion;
 use executor::prepare::params::named_params;
 use executor::prepare::{self, current_plan};
+use executor::query::advance::advance;
 use executor::query::{self, does_without_cluster};
 use executor::transaction::block::{fail_transaction, reset_transaction};
-use executor::transaction::locks::{check_locks, settle_locks};
+use executor::transaction::durable_locks::{check_locks, settle_locks};
+use executor::transaction::locks;
 use executor::transaction::references::{set_constraints, settle_references};
-use executor::transaction::refresh::{refresh, refresh_if_read_committed};
+use executor::transaction::refresh::refresh_if_read_committed;
 use executor::transaction::snapshot::{known_point, local_read_point, statement_read_point};
 use executor::transaction::unapplied::{apply_inserts, only_inserts};
-use executor::transaction::write_locks;
 use planner::Plan;
 use planner::plans::{CopyToSource, DeclareSource, QueryPlan, WritePlan};
 use planner::statement::definition::unique::with_index_name;
 use replay::remember_step;
 use repr::SqlError;
 use repr::error::Result;
-use retry::run_with_retries;
 use session::adapter::fair::Contended;
 use session::adapter::read_point::ReadPoint;
 use session::limits::start_clock;
@@ -47,6 +48,7 @@ use session::statement::prepared::Prepared;
 use session::transaction::failure::Failure;
 use session::transaction::{Block, Queued};
 use session::{Session, limits, secrecy};
+use statement::run_with_retries;
 use std::pin::pin;
 use std::sync::Arc;
 use syntax::ast::Statement;
@@ -97,7 +99,7 @@ async fn run_nested(
         }
     };
     let result = match result {
-        Ok(output) if session.locks.has_void() => {
+        Ok(output) if session.durable_locks.has_void() => {
             let given_back = Box::pin(advisory::release_unused_locks(session)).await;
             given_back.map(|()| output)
         }
@@ -111,7 +113,7 @@ async fn run_nested(
     if result.is_err() {
         fail_transaction(session);
     }
-    write_locks::settle(session);
+    locks::settle(session);
     result
 }
 
@@ -128,9 +130,9 @@ pub(crate) async fn attempt(
         session.txn.read_only = session.context.settings.read_only_by_default();
     }
     if !needs_read_point(&prepared.source.statement) {
-        return Box::pin(attempt_control(session, prepared, params)).await;
+        return boxed_control(session, prepared, params).await;
     }
-    if !session.write_locks.is_rerun {
+    if !session.running.is_retry() {
         refresh_if_read_committed(session).await?;
     }
     let point = if blind {
@@ -143,7 +145,10 @@ pub(crate) async fn attempt(
     if !only_inserts(&current) {
         apply_inserts(session, &point)?;
     }
-    session.txn.reads.catalog |= current.reads_catalog;
+    if session.txn.block != Block::Auto {
+        session.txn.begin_attempt();
+    }
+    session.txn.read_catalog_if(current.reads_catalog);
     session.txn.history.complete &= params.names.is_empty();
     let params = &*named_params(&session.context, &mut session.txn, params, &point)?;
     let params = &*params.relabeled(&current.param_types)?;
@@ -160,6 +165,7 @@ pub(crate) async fn attempt(
     if only_reads(authorized) {
         session.cancel.set_only_reads();
     }
+    write::lock_relations(session, authorized, &point).await?;
     let notices = session.messages.notice_count();
     let mut output = match authorized {
         Compiled::Select(select) => match query::select(session, select, params, &point).await {
@@ -210,13 +216,14 @@ pub(crate) async fn attempt(
     if let Output::Rows(rows) = &mut output {
         let catalog = Arc::clone(session.txn.view(&point).0.catalog());
         rows.names = session.context.names_for(&rows.desc, &catalog);
-        session.txn.reads.catalog |= rows.names.is_some();
+        session.txn.read_catalog_if(rows.names.is_some());
     }
     if session.txn.block != Block::Auto {
+        session.txn.keep_attempt();
         remember_step(session, &current, params, &point, &output, notices);
-        if session.locks.is_newer {
+        if session.durable_locks.is_newer {
             // If it cannot see what the last holder has committed, its commit fails.
-            let _ = refresh(session);
+            let _ = Box::pin(advance(session)).await;
         }
     }
     if session.txn.block == Block::Auto && matches!(output, Output::Subscribe(_)) {
@@ -233,6 +240,15 @@ pub(crate) async fn attempt(
     Ok(output)
 }
 
+/// EXECUTE runs another statement, so the type of this future must not be part of that of an attempt.
+fn boxed_control<'a>(
+    session: &'a mut Session,
+    prepared: &'a Arc<Prepared>,
+    params: &'a Params,
+) -> host::BoxFuture<'a, Result<Output, Failure>> {
+    Box::pin(attempt_control(session, prepared, params))
+}
+
 async fn attempt_control(
     session: &mut Session,
     prepared: &Arc<Prepared>,
@@ -244,7 +260,7 @@ async fn attempt_control(
     }
     let point = statement_read_point(session).await?;
     let current = current_plan(session, prepared, &point)?;
-    session.txn.reads.catalog |= current.reads_catalog;
+    session.txn.read_catalog_if(current.reads_catalog);
     // The values depend on the catalog but are used in another statement, so that planning this
     // one again would not check them.
     session.txn.history.complete = false;

@@ -12,12 +12,12 @@ pub mod clocks;
 pub mod commit;
 mod growth;
 mod leader;
+pub mod locks;
 pub mod reports;
 mod serve;
 pub mod steering;
 mod time;
 pub mod transfer;
-pub mod write_locks;
 
 pub use leader::Applied;
 
@@ -249,7 +249,7 @@ pub struct Env {
     told: AtomicU64,
     /// Commits the transactions of other gateways while this node leads.
     committer: OnceLock<Committer>,
-    write_locks: write_locks::WriteLocks,
+    locks: locks::NodeLocks,
     pub(crate) neighbours: reports::NeighbourTable,
 }
 
@@ -277,7 +277,7 @@ impl Env {
             marks,
             told: AtomicU64::new(0),
             committer: OnceLock::new(),
-            write_locks: write_locks::WriteLocks::new(),
+            locks: locks::NodeLocks::new(),
             neighbours: reports::NeighbourTable::default(),
         });
         // Must be done before any candidate can ask for this node's vote.

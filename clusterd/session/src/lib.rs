@@ -28,12 +28,12 @@ pub mod monitoring;
 pub mod numbers;
 pub mod registry;
 pub mod rights;
+pub mod running;
 pub mod secrecy;
 pub mod settings;
 pub mod socket;
 pub mod statement;
 pub mod transaction;
-pub mod write_locks;
 
 use crate::adapter::{Adapter, SessionStart};
 use activity::Activity;
@@ -43,7 +43,8 @@ use catalog::Subject;
 use catalog::grants::Privileges;
 use catalog::settings::SettingsOf;
 use context::Context;
-use locks::OwnLocks;
+use locks::durable::DurableLocks;
+use locks::held::HeldLocks;
 use login::Login;
 use messages::Messages;
 use monitoring::reports::Reports;
@@ -52,12 +53,13 @@ use numbers::SessionNumbers;
 pub use pgwire::messages::response::TransactionStatus;
 use plan::memory::{MemoryAccount, Pool};
 use planner::statement::rights::Authorizer;
-use protocol::write_locks::LockCommand;
+use protocol::locks::LockCommand;
 use registry::{CancelHandle, Registration, SessionKey};
 use repr::error::{ErrorKind, Result};
 use repr::format::FormatCtx;
 use repr::{Notice, SqlError, SqlState, Timestamp};
 use rights::{is_identity, may_set_role};
+use running::RunningStatement;
 use settings::Settings;
 use statement::compiled::LastBlock;
 use statement::control::ControlPlans;
@@ -67,7 +69,6 @@ use statement::prepared::Statements;
 use std::sync::Arc;
 use std::time::Duration;
 use transaction::{Block, Transaction};
-use write_locks::OwnWriteLocks;
 
 /// The state of one client's session.
 pub struct Session {
@@ -93,8 +94,9 @@ pub struct Session {
     pub cursors: Cursors,
     pub last_block: Option<LastBlock>,
     pub numbers: SessionNumbers,
-    pub locks: OwnLocks,
-    pub write_locks: OwnWriteLocks,
+    pub running: RunningStatement,
+    pub durable_locks: DurableLocks,
+    pub held_locks: HeldLocks,
     /// `None` until it listens or asks for a lock.
     pub inbox: Option<Arc<Inbox>>,
     pub messages: Messages,
@@ -255,8 +257,9 @@ impl Session {
             cursors: Cursors::default(),
             last_block: None,
             numbers: SessionNumbers::default(),
-            locks: OwnLocks::default(),
-            write_locks: OwnWriteLocks::default(),
+            running: RunningStatement::default(),
+            durable_locks: DurableLocks::default(),
+            held_locks: HeldLocks::default(),
             inbox: None,
             messages,
             statistics: SessionEntries::new(!start.is_polling),
@@ -338,7 +341,7 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         self.withdraw_snapshots();
-        self.release_write_locks();
+        self.release_locks();
         self.adapter.leases.close(self.key.number);
         if self.inbox.is_some() {
             self.adapter.notification_hub.close(self.key.number);
@@ -351,12 +354,27 @@ impl Drop for Session {
 }
 
 impl Session {
+    /// Called before the first attempt at a statement.
+    pub fn begin_statement(&mut self) {
+        self.running = RunningStatement::default();
+        self.numbers.begin_statement();
+        self.durable_locks.begin_statement();
+        self.held_locks.begin_statement();
+    }
+
+    /// Called before another attempt, which uses the numbers and locks of the discarded one again.
+    pub fn begin_retry(&mut self) {
+        self.running.count_retry();
+        self.numbers.use_again();
+        self.durable_locks.use_again();
+        self.held_locks.begin_retry();
+    }
+
     /// Called when a transaction ends.
-    pub fn release_write_locks(&mut self) {
-        if self.write_locks.asked {
-            self.write_locks.clear();
+    pub fn release_locks(&mut self) {
+        if self.held_locks.clear() {
             let me = *self.context.session();
-            node::env::write_locks::release(&self.adapter.env, me, LockCommand::ReleaseAll);
+            node::env::locks::release(&self.adapter.env, me, LockCommand::ReleaseAll);
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! What changes it is in `executor::transaction`.
 
+mod attempt;
 pub mod bulk;
 pub mod claims;
 pub mod copied_keys;
@@ -10,16 +11,14 @@ pub mod history;
 pub mod load;
 pub mod notifications;
 pub mod pending;
-mod reads;
+pub mod reads;
 pub mod references;
 pub mod round;
 pub mod savepoint;
 pub mod sequences;
-pub mod undo;
-
-pub use reads::ReadSet;
 
 use crate::adapter::read_point::ReadPoint;
+use attempt::AttemptStart;
 use bulk::Bulk;
 use claims::Claim;
 use copied_keys::CopiedKeys;
@@ -27,6 +26,7 @@ use history::Steps;
 use notifications::{Listening, Notifications};
 use pending::Pending;
 use plan::memory::Reservation;
+use reads::{Read, ReadSet};
 use references::References;
 use repr::error::Result;
 use repr::{Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
@@ -37,7 +37,6 @@ use state::{Shard, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use syntax::ast::{SnapshotId, Statement};
-use undo::StatementUndo;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Block {
@@ -56,8 +55,6 @@ pub enum Queued {
     No,
     /// It is this statement's turn: others that would change the same data wait.
     Alone,
-    /// All other writers to the table that it reads wait.
-    Ahead,
     /// It is this statement's turn within a round. `shared`: earlier statements of the round have
     /// written, or later ones will read what this one writes.
     InRound { shared: bool },
@@ -71,9 +68,6 @@ pub struct Transaction {
     /// Whether the current statement writes. Then its reads must be recorded even in autocommit
     /// mode.
     pub writing: bool,
-    /// Whether the side effects of the current statement (`pg_sleep`) have happened. A retry does
-    /// not repeat them.
-    pub effects_done: bool,
     pub queued: Queued,
     /// Whether the last attempt failed because this node's state was too old.
     pub behind: bool,
@@ -114,10 +108,10 @@ pub struct Transaction {
     /// The origin of the keys that a COPY FROM is writing, for error messages.
     pub copied: Option<CopiedKeys>,
     pub reads: ReadSet,
-    /// What it has written and not yet locked.
+    /// Writes that the transaction has not locked yet.
     pub claims: Vec<Claim>,
-    /// While a statement runs that may be taken back.
-    pub undo: Option<StatementUndo>,
+    /// Set while an attempt runs that may be discarded.
+    attempt: Option<AttemptStart>,
     pub sequences: OwnSequences,
     pub notifications: Notifications,
     /// LISTEN and UNLISTEN, in their order.
@@ -128,8 +122,6 @@ pub struct Transaction {
     /// While the parts of a statement run: their changes, which none of them sees.
     pub pending: Option<Pending>,
     pub references: References,
-    /// Objects that were written to or read through, with their versions at the read point.
-    pub schema: BTreeMap<GlobalId, u64>,
     /// Its snapshots that others may use until it ends.
     pub exported: Vec<SnapshotId>,
     /// Start time of the block; `None` outside of a block.
@@ -177,7 +169,7 @@ impl Transaction {
             failed: false,
             read_only,
             writing: false,
-            effects_done: false,
+
             queued: Queued::No,
             behind: false,
             read_point: None,
@@ -186,7 +178,7 @@ impl Transaction {
             is_retried: false,
             has_moved: false,
             claims: vec![],
-            undo: None,
+            attempt: None,
             catalog_ops: vec![],
             history: Steps::default(),
             replaying: None,
@@ -206,7 +198,7 @@ impl Transaction {
             given: BTreeMap::new(),
             pending: None,
             references: References::default(),
-            schema: BTreeMap::new(),
+
             exported: vec![],
             started: None,
             statements: 0,
@@ -307,18 +299,38 @@ impl Transaction {
         })
     }
 
+    /// Makes the commit depend on something that a statement has learned.
+    pub fn read(&mut self, read: Read) {
+        self.reads.record(read);
+    }
+
+    pub fn read_tables(&mut self, tables: impl IntoIterator<Item = ShardId>) {
+        tables
+            .into_iter()
+            .for_each(|shard| self.read(Read::Table(shard)));
+    }
+
+    pub fn read_catalog_if(&mut self, has_read: bool) {
+        if has_read {
+            self.read(Read::Catalog);
+        }
+    }
+
     /// Makes the commit depend on the version of an object at the read point. Objects that this
     /// transaction has created need no such check.
     pub fn rely_on(&mut self, point: &ReadPoint, id: GlobalId) {
         // S compares the versions before it applies this transaction's own DDL.
         if let Some(found) = point.state.catalog().item(id) {
-            self.schema.insert(found.id, found.version);
+            self.read(Read::Definition {
+                id: found.id,
+                version: found.version,
+            });
         }
     }
 
     /// Whether the commit checks the version of the whole catalog.
     pub fn depends_on_catalog(&self) -> bool {
-        self.reads.catalog && !self.read_committed || !self.catalog_ops.is_empty()
+        self.reads.has_catalog() && !self.read_committed || !self.catalog_ops.is_empty()
     }
 
     /// The catalog version that must be unchanged at commit.
@@ -332,24 +344,19 @@ impl Transaction {
         let Some(point) = &self.read_point else {
             return vec![];
         };
-        let earlier = self.undo.iter().flat_map(|undo| undo.reads.checks(point));
+
         let existed = |shard: &ShardId| point.state.shard(*shard).is_some();
         let references = self.references.checks(existed);
         let catalog = self.depends_on_catalog().then(|| Check::CatalogUnchanged {
             version: self.catalog_version(),
         });
         let numbers = self.sequences.checks();
-        earlier
-            .chain(self.reads.checks(point))
+        self.reads
+            .checks(point)
             .chain(references)
             .chain(catalog)
             .chain(numbers)
             .collect()
-    }
-
-    /// The number of claims, including those before the running statement.
-    pub fn claim_count(&self) -> usize {
-        self.claims.len() + self.undo.as_ref().map_or(0, |undo| undo.claims.len())
     }
 
     /// The committed table, unless this transaction has created it or changed its definition.

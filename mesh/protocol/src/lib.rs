@@ -31,6 +31,7 @@ pub mod compute;
 pub mod detour;
 pub mod env;
 pub mod instance;
+pub mod locks;
 pub mod mesh;
 pub mod monitoring;
 pub mod node;
@@ -38,7 +39,6 @@ pub mod operators;
 pub mod part_files;
 pub mod raft;
 pub mod runners;
-pub mod write_locks;
 
 pub use compute::{
     Command, Epoch, Numbered, Peek, PeekId, PeekResponse, PeekRows, PeekTarget, Refusal, Response,

@@ -160,12 +160,12 @@ impl Kind {
     /// [`ExchangeCall`](crate::instance::ExchangeCall).
     pub const EXCHANGE: Kind = Kind(35);
     /// From a gateway to ENV's leader, on [`Lane::Control`], a stream: frames of
-    /// [`LockCommands`](crate::write_locks::LockCommands) one way and of
-    /// [`LockReplies`](crate::write_locks::LockReplies) the other. The locks end with the stream.
+    /// [`LockCommands`](crate::locks::LockCommands) one way and of
+    /// [`LockReplies`](crate::locks::LockReplies) the other. The locks end with the stream.
     /// Sent from feature level 2 on.
     pub const WRITE_LOCKS: Kind = Kind(32);
     /// To ENV's leader, on [`Lane::Control`]: who holds write locks, and who waits. The answer is a
-    /// [`LockReport`](crate::write_locks::LockReport). Sent from feature level 2 on.
+    /// [`LockReport`](crate::locks::LockReport). Sent from feature level 2 on.
     pub const LOCK_REPORT: Kind = Kind(33);
     /// To any node, on [`Lane::Control`]: the state of its processes of replicas. The answer is a
     /// [`NodeProcesses`](crate::cluster::NodeProcesses). Sent from feature level 2 on.

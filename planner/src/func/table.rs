@@ -856,6 +856,8 @@ pg_advisory_unlock_all() void pg_advisory_unlock_all
 : Releases all advisory locks of the session.
 pg_blocking_pids(int4) _int4 pg_blocking_pids
 : The sessions for whose locks this one waits.
+pg_isolation_test_session_is_blocked(int4,_int4) bool pg_isolation_test_session_is_blocked
+: Whether a session waits for a lock of one of these sessions.
 pg_notify(text,text) void pg_notify
 : The same as NOTIFY, with a channel and a payload.
 pg_notification_queue_usage() float8 pg_notification_queue_usage

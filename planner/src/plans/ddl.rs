@@ -10,6 +10,7 @@ use crate::statement::ddl::rules::RowRules;
 use crate::statement::ddl::sequence::AlterSequencePlan;
 use crate::statement::ddl::temporary::TemporaryPlan;
 use crate::statement::ddl::types::TypePlan;
+use catalog::lock_mode::LockMode;
 use catalog::rules::{ForeignKey, Rule};
 use catalog::{Database, Item, Schema, Subject};
 use plan::{Finishing, Mir, ScalarExpr};
@@ -89,10 +90,10 @@ pub enum DdlPlan {
         on: Subject,
         text: Option<String>,
     },
-    /// Until the end of the block, nobody else is to write to these tables if the mode says so.
+    /// LOCK TABLE.
     Lock {
         tables: Vec<GlobalId>,
-        excludes_writers: bool,
+        mode: LockMode,
         /// NOWAIT.
         nowait: bool,
     },
@@ -291,6 +292,20 @@ pub struct AlterPlan {
     pub drop: Option<DropPlan>,
     pub sequences: SequenceChanges,
     pub notices: Vec<Notice>,
+    pub locking: AlterLocking,
+}
+
+/// How an ALTER of a table locks it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AlterLocking {
+    /// The statement takes this lock before it reads the rows.
+    First(LockMode),
+    /// CREATE UNIQUE INDEX CONCURRENTLY checks the rows, then those that have changed since, and locks
+    /// the table for the last of these passes.
+    ForLastPass,
+    /// VALIDATE CONSTRAINT locks the table after it has checked the rows, because writers already keep
+    /// the constraint.
+    AfterValidation,
 }
 
 /// The sequences that belong to columns of a changed table.

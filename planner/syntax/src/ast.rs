@@ -322,6 +322,7 @@ pub struct CreateIndex {
     pub name: Option<Ident>,
     pub if_not_exists: bool,
     pub unique: bool,
+    pub concurrently: bool,
     pub cluster: Option<Ident>,
     pub on: ObjectName,
     pub method: Option<Ident>,
@@ -627,22 +628,9 @@ pub enum CommentOn {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Lock {
     pub names: Vec<ObjectName>,
-    /// Whether the mode keeps others from writing.
-    pub excludes_writers: bool,
+    pub mode: catalog::lock_mode::LockMode,
     /// NOWAIT.
     pub nowait: bool,
-    pub purpose: LockPurpose,
-}
-
-/// The statements that take a lock of this mode. It needs their privileges.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LockPurpose {
-    /// ACCESS SHARE
-    Select,
-    /// ROW EXCLUSIVE
-    Write,
-    /// All other modes.
-    Change,
 }
 
 /// CREATE TABLE with LIKE among its columns.

@@ -160,6 +160,40 @@ pub const BUGS: &[(&str, &str)] = &[
         "h40",
         "a leader may replace entries that are known to be committed",
     ),
+    ("h70", "the reads of a statement that fails are not checked"),
+    (
+        "h71",
+        "a locking query that does not fill its LIMIT counts as a queue read",
+    ),
+    (
+        "h71v",
+        "the input of a view counts as the locked input of a queue read",
+    ),
+    ("h72", "a repeated query compares only the number of rows"),
+    ("h73", "the notices of a discarded attempt reach the client"),
+    ("h74", "a locking clause locks only one key of a row"),
+    (
+        "h75",
+        "a holder that needs a stronger mode waits behind the other waiters",
+    ),
+    ("h76", "the lock manager does not know the locks in the log"),
+    (
+        "h77",
+        "the lock manager does not recall the table locks that gateways have granted",
+    ),
+    ("h77c", "commits pass the sessions that wait for a lock"),
+    (
+        "h78",
+        "CREATE UNIQUE INDEX CONCURRENTLY skips its last pass",
+    ),
+    (
+        "h79",
+        "a lock whose entry has an unknown outcome is reported as a commit",
+    ),
+    (
+        "lose_locks",
+        "the lock manager loses locks at random; transactions must stay serializable",
+    ),
 ];
 
 /// The active bug. Always none in release builds.

@@ -8,7 +8,7 @@ pub use part_op::{CopyPolicy, Holders, Load, PartOp, Proof};
 
 use crate::audit::AuditEvent;
 use crate::keys::KeyOp;
-use crate::lock::{LockRequest, NotLocked, Notification, Unlock, WriteLock};
+use crate::lock::{Lock, LockRequest, NotLocked, Notification, Unlock};
 use crate::node::{Authority, NodeStatus, Placement, ProcessNodes};
 use crate::state::ReservedNumbers;
 use catalog::access::{Membership, RoleDetails};
@@ -298,11 +298,11 @@ pub enum Check {
         space: u32,
         key: Row,
     },
-    /// ENV's leader takes these write locks for the commit, and removes the check before it
+    /// ENV's leader takes these locks for the commit, and removes the check before it
     /// proposes the transaction. If it is still there, they were not free: it always fails. The
     /// refusal goes through the log because an earlier attempt with the same token may have
     /// committed.
-    WriteLocks(Vec<WriteLock>),
+    Locks(Vec<Lock>),
     /// What [`crate::State::prove`] makes of [`Check::KeyExists`]: a row had the key at `since`.
     KeyKept {
         shard: ShardId,

@@ -1,9 +1,13 @@
 //! Locks as sessions ask for them, and notifications: see `docs/internals/design` for what they
 //! promise.
 
-use catalog::lock_mode::LockMode;
-use repr::{DatabaseId, Row, ShardId, Timestamp};
+pub use catalog::lock_mode::LockMode;
+use catalog::lock_mode::RowLockMode;
+use repr::{DatabaseId, GlobalId, Level, Row, ShardId, Timestamp};
 use serde::{Deserialize, Serialize};
+
+/// The feature level from which all waits are in the lock manager, and DDL takes table locks.
+pub const TABLE_LOCKS_LEVEL: Level = Level(3);
 
 /// What can be locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -20,8 +24,15 @@ pub enum LockObject {
         space: u32,
         key: u64,
     },
-    /// All rows of a table, because it has no key.
-    Rows { shard: ShardId },
+    /// A table. In the log it stands for all rows of a table without a key.
+    Table { shard: ShardId },
+    /// A sequence. This variant and those below exist only in the lock manager, from feature level 3 on.
+    Sequence { id: GlobalId },
+    /// Commits to a table share its gate. A transaction that must not be overtaken again takes it
+    /// exclusively for a short time.
+    CommitGate { shard: ShardId },
+    /// The right to go first among the statements that have conflicted over the same data.
+    Turn { hash: u64 },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -31,79 +42,67 @@ pub enum AdvisoryKey {
 }
 
 impl LockObject {
-    /// The table of a row.
+    /// The table that the object is or belongs to.
     pub fn shard(&self) -> Option<ShardId> {
         match self {
-            LockObject::Row { shard, .. } | LockObject::Rows { shard } => Some(*shard),
-            LockObject::Advisory { .. } => None,
-        }
-    }
-}
-
-/// A lock that orders the writers of a row or a table. It exists only in the memory of ENV's
-/// leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WriteLock {
-    pub object: LockObject,
-    pub mode: WriteMode,
-}
-
-/// Sessions can hold a [`WriteLock`] together if they all have the same mode, and that is not
-/// `Exclusive`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum WriteMode {
-    /// On a table: the session writes or locks some of its rows.
-    Intent,
-    /// The session relies on the row: FOR SHARE, or a foreign key.
-    Share,
-    /// A single statement changes the row. Those need not exclude each other: after a conflict they
-    /// run again, and then share a commit.
-    Autocommit,
-    Exclusive,
-}
-
-impl WriteMode {
-    /// The weakest mode that includes both.
-    pub fn join(self, other: WriteMode) -> WriteMode {
-        if self == other {
-            self
-        } else {
-            WriteMode::Exclusive
-        }
-    }
-
-    pub fn includes(self, other: WriteMode) -> bool {
-        self.join(other) == self
-    }
-
-    pub fn is_compatible(self, other: WriteMode) -> bool {
-        self.join(other) != WriteMode::Exclusive
-    }
-}
-
-impl WriteLock {
-    pub fn intent(shard: ShardId) -> WriteLock {
-        WriteLock {
-            object: LockObject::Rows { shard },
-            mode: WriteMode::Intent,
-        }
-    }
-
-    /// The locks that go with one of FOR UPDATE and its like, in the order in which they are taken.
-    pub fn of_row_lock(object: LockObject, mode: LockMode) -> Vec<WriteLock> {
-        let mode = match mode {
-            // It must not exclude FOR NO KEY UPDATE. Writers wait for it when they commit.
-            LockMode::KeyShare => return vec![],
-            LockMode::Share => WriteMode::Share,
-            LockMode::NoKeyUpdate | LockMode::Update => WriteMode::Exclusive,
-        };
-        match object {
-            LockObject::Row { shard, .. } => {
-                vec![WriteLock::intent(shard), WriteLock { object, mode }]
+            LockObject::Row { shard, .. }
+            | LockObject::Table { shard }
+            | LockObject::CommitGate { shard } => Some(*shard),
+            LockObject::Advisory { .. } | LockObject::Sequence { .. } | LockObject::Turn { .. } => {
+                None
             }
-            LockObject::Rows { .. } => vec![WriteLock { object, mode }],
-            LockObject::Advisory { .. } => vec![],
         }
+    }
+
+    /// Whether this is a table or a sequence.
+    pub fn is_relation(&self) -> bool {
+        matches!(self, LockObject::Table { .. } | LockObject::Sequence { .. })
+    }
+}
+
+/// A lock in the lock manager of ENV's leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Lock {
+    pub object: LockObject,
+    pub mode: LockMode,
+}
+
+impl Lock {
+    pub fn table(shard: ShardId, mode: LockMode) -> Lock {
+        let object = LockObject::Table { shard };
+        Lock { object, mode }
+    }
+
+    /// The manager's locks that stand for a lock in the log, in the order in which they are taken.
+    pub fn of_durable(object: LockObject, mode: RowLockMode) -> Vec<Lock> {
+        // Tables and advisory keys are either shared or exclusive.
+        let whole = match mode {
+            RowLockMode::KeyShare | RowLockMode::Share => LockMode::Share,
+            RowLockMode::NoKeyUpdate | RowLockMode::Update => LockMode::Exclusive,
+        };
+        if let LockObject::Row { shard, .. } = object {
+            let mode = mode.lock_mode();
+            vec![
+                Lock::table(shard, LockMode::RowShare),
+                Lock { object, mode },
+            ]
+        } else {
+            vec![Lock {
+                object,
+                mode: whole,
+            }]
+        }
+    }
+
+    /// Whether this is a writer's lock on a relation. Such locks never conflict with each other, so a
+    /// gateway may grant them on the manager's behalf.
+    pub fn is_delegable(&self) -> bool {
+        self.object.is_relation() && LockMode::RowExclusive.covers(self.mode)
+    }
+
+    /// Whether the lock may conflict with one that a gateway has granted.
+    pub fn needs_recall(&self) -> bool {
+        self.object.is_relation() && self.mode.excludes_writers()
     }
 }
 
@@ -118,7 +117,7 @@ pub enum LockScope {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LockTarget {
     pub object: LockObject,
-    pub mode: LockMode,
+    pub mode: RowLockMode,
     /// For a row with a key: what the session has read. The row is not locked if it has changed
     /// since.
     pub read: Option<ReadRow>,
@@ -159,7 +158,7 @@ pub enum Unlock {
     /// Some locks of its transaction.
     Some(Vec<LockObject>),
     /// A lock that does not end with the transaction, or the request that waits for it.
-    One(LockObject, LockMode),
+    One(LockObject, RowLockMode),
     /// All locks that do not end with the transaction.
     Session,
     /// Only the request that waits.
@@ -198,8 +197,8 @@ mod tests {
     /// The table in PostgreSQL's documentation of row-level locks.
     #[test]
     fn modes_exclude_each_other_as_in_postgres() {
-        let table =
-            LockMode::ALL.map(|mode| LockMode::ALL.map(|other| mode.excludes() & other.bit() != 0));
+        let table = RowLockMode::ALL
+            .map(|mode| RowLockMode::ALL.map(|other| mode.excludes() & other.bit() != 0));
         let (x, o) = (true, false);
         assert_eq!(
             table,

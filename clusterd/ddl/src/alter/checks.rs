@@ -13,6 +13,7 @@ use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::registry::CancelHandle;
 use session::statement::new_rows::new_rows_by;
+use session::transaction::reads::Read;
 use session::transaction::references::violated;
 use state::shard::Shard;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ const CHECK_ROWS: usize = 1 << 12;
 
 /// Constraints that the rows of a table have to satisfy, because it gets them now.
 pub(super) struct RowChecks {
-    table: GlobalId,
+    pub table: GlobalId,
     pub not_null: Vec<usize>,
     /// Numbers of keys.
     pub keys: Vec<usize>,
@@ -84,7 +85,7 @@ pub(super) fn check_rows(
         ));
     };
     // The commit fails if rows have changed since.
-    session.txn.reads.shards.insert(table.shard);
+    session.txn.read(Read::Table(table.shard));
     let shard = state.shard(table.shard).ok_or_else(SqlError::conflict)?;
     if let Some(column) = first_null(shard, ts, &checks.not_null, &session.cancel)? {
         return Err(has_nulls(catalog, item, table, column));
@@ -126,6 +127,39 @@ pub(super) fn check_rows(
         check_references(session, item.id, key, point)?;
     }
     Ok(())
+}
+
+/// Checks the new keys in the rows that have changed after `since`, and returns the number of these rows.
+pub(super) fn check_changed_keys(
+    session: &Session,
+    checks: &RowChecks,
+    point: &ReadPoint,
+    since: Timestamp,
+) -> Result<usize> {
+    let state = session.txn.view(point).0;
+    let catalog = state.catalog();
+    let item = catalog.item(checks.table).ok_or_else(SqlError::conflict)?;
+    let shard = item
+        .shard()
+        .and_then(|shard| state.shard(shard))
+        .ok_or_else(SqlError::conflict)?;
+    let mut changed = 0;
+    for key in &checks.keys {
+        changed = shard
+            .table()
+            .check_unique_since(*key, since)?
+            .map_err(|value| {
+                let table = (&**item, catalog.rules.of(item.id));
+                duplicated(
+                    &session.context,
+                    catalog,
+                    table,
+                    &catalog::item::keys_of(item)[*key],
+                    &value,
+                )
+            })?;
+    }
+    Ok(changed)
 }
 
 /// 23505 for a key that the table does not have yet.

@@ -99,7 +99,7 @@ impl ChangedReferences {
             .other_tables()
             .into_iter()
             .filter_map(|id| self.after.item(id)?.shard());
-        txn.reads.shards.extend(shards);
+        txn.read_tables(shards);
         Ok(())
     }
 
@@ -123,7 +123,7 @@ impl ChangedReferences {
         checks.collect()
     }
 
-    fn other_tables(&self) -> BTreeSet<GlobalId> {
+    pub fn other_tables(&self) -> BTreeSet<GlobalId> {
         let tables = self
             .keys
             .iter()

@@ -27,6 +27,7 @@ use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::statement::new_rows::{NewRows, new_rows_by};
 use session::transaction::failure::Failure;
+use session::transaction::reads::Read;
 use session::transaction::{ROW_BYTES, SentAhead};
 use state::State;
 use state::command::{Command, Write};
@@ -206,7 +207,7 @@ impl Rewrite {
             writer.push(&rows)?;
             session.activity.count_loaded(self.new.id, rows.len());
         }
-        session.txn.reads.shards.insert(self.shard());
+
         load::finish(session, &self.point, &self.new, writer)
     }
 
@@ -376,9 +377,12 @@ pub(super) async fn rewrite_many(session: &mut Session, rewrite: Rewrite) -> Res
         return Err(failure);
     }
     session.txn.sent_ahead = Some(sent);
-    session.txn.reads.shards.insert(rewrite.shard());
+
     let item = rewrite.item();
-    session.txn.schema.insert(item.id, item.version);
+    session.txn.read(Read::Definition {
+        id: item.id,
+        version: item.version,
+    });
     let committed = send_transaction(session).await;
     drop(committing);
     committed

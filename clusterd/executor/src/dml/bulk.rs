@@ -19,10 +19,10 @@ mod block;
 use crate::dml::returning_rows;
 use crate::query::written::{WrittenRows, read_written};
 use crate::query::{self, bind_reads, prepared_block, show_rows};
+use crate::transaction::claims::lock_table;
 use crate::transaction::commit::{CHUNK_BYTES, send_transaction};
 use crate::transaction::places::Places;
 use crate::transaction::scratch::{self, check_level};
-use crate::transaction::write_locks::lock_table;
 use catalog::{Item, ItemKind};
 use host::block_in_place;
 use once::Next;
@@ -42,6 +42,7 @@ use session::transaction::bulk::found::{MatchedRows, held_bytes};
 use session::transaction::bulk::returned::{Answer, returned_row};
 use session::transaction::bulk::{Bulk, ReadLease, RowChange};
 use session::transaction::failure::Failure;
+use session::transaction::reads::Read;
 use session::transaction::{Block, Queued, ROW_BYTES, Transaction, consolidate};
 use state::State;
 use state::shard::Shard;
@@ -397,7 +398,10 @@ pub(super) async fn change_many(
     let write = session.txn.writes.entry(bulk.shard.id()).or_default();
     write.truncate = bulk.deletes_all();
     write.bulk = Some(Arc::new(bulk));
-    session.txn.schema.insert(item.id, item.version);
+    session.txn.read(Read::Definition {
+        id: item.id,
+        version: item.version,
+    });
     send_transaction(session).await
 }
 

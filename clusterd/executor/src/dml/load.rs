@@ -15,8 +15,8 @@ use session::transaction::failure::Failure;
 
 use super::{changes_of, output, returning_rows};
 use crate::query::written::RowStream;
+use crate::transaction::claims::{WriteKind, claim};
 use crate::transaction::load;
-use crate::transaction::write_locks::{WriteKind, claim};
 
 /// Even if these only insert, they rely on the absence of more keys than can be locked.
 fn locks_table(dml: &CompiledDml) -> bool {

@@ -11,7 +11,7 @@ use crate::dml::DmlChanges;
 use crate::prepare::block_in_place_if;
 use crate::query::{self, check_queues, prepared_block};
 use crate::sequence::written_numbers;
-use crate::transaction::write_locks::{self, WriteKind};
+use crate::transaction::claims::{WriteKind, claim};
 use catalog::Item;
 use optimizer::access::lookup::KEYS_MAX;
 use optimizer::optimize::bind_block;
@@ -26,6 +26,7 @@ use session::statement::compiled::{CompiledConflict, UpdatedRows};
 use session::statement::params::Params;
 use session::transaction::Transaction;
 use session::transaction::failure::Failure;
+use session::transaction::reads::Read;
 use state::shard::Shard;
 use std::sync::Arc;
 use touched::{ArbiterKey, KeyState, TouchedKeys};
@@ -64,7 +65,7 @@ pub(super) async fn resolve_conflicts(
     })?;
     if !session.txn.read_committed {
         if touched.is_load() {
-            session.txn.reads.shards.insert(shard);
+            session.txn.read(Read::Table(shard));
         } else {
             remember_keys(&mut session.txn, conflict, shard, &rows, point);
         }
@@ -76,9 +77,10 @@ pub(super) async fn resolve_conflicts(
         // As in PostgreSQL, rows that its WHERE refuses are locked, too.
         let refused = rows.iter().filter(|row| row.new.is_none());
         let refused: Vec<_> = refused
-            .filter_map(|row| Some((row.stored.clone()?, -1)))
+            .filter_map(|row| row.stored.clone())
+            .flat_map(|row| [(row.clone(), -1), (row, 1)])
             .collect();
-        write_locks::claim(session, point, item, &refused, WriteKind::Change);
+        claim(session, point, item, &refused, WriteKind::Change);
     }
     let writer = Writer {
         table,
@@ -143,20 +145,19 @@ fn remember_keys(
     let ignores_rows = conflict.update.is_none() && point.state.catalog().level >= Level(2);
     let committed = txn.committed_shard(point, shard).filter(|_| ignores_rows);
     let keys = rows.iter().flat_map(|row| &row.keys);
-    let reads = &mut txn.reads;
+
     if keys.clone().take(KEYS_MAX + 1).count() > KEYS_MAX {
-        reads.shards.insert(shard);
-        return;
+        return txn.read(Read::Table(shard));
     }
     for (space, key) in keys {
         let is_taken =
             committed.is_some_and(|table| table.table().has_key(*space, key) == Ok(true));
-        let known = if is_taken {
-            &mut reads.taken_keys
+        let (space, key) = (*space, key.clone());
+        txn.read(if is_taken {
+            Read::Existence { shard, space, key }
         } else {
-            &mut reads.keys
-        };
-        known.insert((shard, *space, key.clone()));
+            Read::Key { shard, space, key }
+        });
     }
 }
 

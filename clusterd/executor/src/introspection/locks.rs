@@ -1,117 +1,125 @@
 //! The rows of `pg_locks`: the locks of all nodes' sessions.
 
 use catalog::Catalog;
-use catalog::lock_mode::LockMode;
-use protocol::write_locks::LockReport;
-use repr::{Datum, ShardId};
+use protocol::locks::LockReport;
+use repr::{Datum, GlobalId};
 use state::State;
-use state::lock::{AdvisoryKey, LockObject, WriteMode};
-use state::state::LockEntry;
+use state::lock::{AdvisoryKey, Lock, LockMode, LockObject};
 use system_catalog::environment::database_oid;
 use system_catalog::table::Table;
 
-pub(super) fn pg_locks(state: &State, catalog: &Catalog, table: &mut Table) {
+/// As in PostgreSQL, a writer shows as a lock on its table, and its rows only while they are waited for.
+pub(super) fn pg_locks(state: &State, report: &LockReport, catalog: &Catalog, table: &mut Table) {
     for entry in state.locks().entries() {
-        let LockEntry {
-            session: _,
+        let (kind, mode) = match entry.object {
+            LockObject::Advisory { .. } => (
+                "advisory",
+                Lock::of_durable(entry.object, entry.mode)[0].mode,
+            ),
+            _ => ("tuple", entry.mode.lock_mode()),
+        };
+        add_row(
+            table,
+            catalog,
+            kind,
+            entry.pid,
+            Lock {
+                object: entry.object,
+                mode,
+            },
+            entry.granted,
+        );
+    }
+    for &(pid, shard, mode) in &report.held {
+        add_row(
+            table,
+            catalog,
+            "relation",
             pid,
-            object,
-            mode,
-            granted,
-        } = entry;
-        let mut row = of_session(pid, granted);
-        match object {
-            LockObject::Advisory { database, key } => {
-                // As PostgreSQL divides the keys: 1 is for a bigint, 2 for two integers.
-                let (first, second, kind) = match key {
-                    AdvisoryKey::One(key) => ((key >> 32) as u32, key as u32, 1),
-                    AdvisoryKey::Two(first, second) => (first as u32, second as u32, 2),
-                };
-                let name = match mode {
-                    LockMode::KeyShare | LockMode::Share => "ShareLock",
-                    LockMode::NoKeyUpdate | LockMode::Update => "ExclusiveLock",
-                };
-                row.extend([
-                    ("locktype", Datum::String("advisory")),
-                    ("database", Datum::Oid(database_oid(database))),
-                    ("classid", Datum::Oid(first)),
-                    ("objid", Datum::Oid(second)),
-                    ("objsubid", Datum::Int16(kind)),
-                    ("mode", Datum::String(name)),
-                ]);
-            }
-            LockObject::Row { shard, .. } | LockObject::Rows { shard } => {
-                // PostgreSQL's names for what locks of rows are stored as.
-                let name = match mode {
-                    LockMode::KeyShare => "AccessShareLock",
-                    LockMode::Share => "RowShareLock",
-                    LockMode::NoKeyUpdate => "ExclusiveLock",
-                    LockMode::Update => "AccessExclusiveLock",
-                };
-                row.extend(on_table(catalog, shard, "tuple", name));
-            }
-        }
-        table.add(&row);
+            Lock::table(shard, mode),
+            true,
+        );
+    }
+    for wait in &report.waits {
+        add_row(
+            table,
+            catalog,
+            lock_type(&wait.lock.object),
+            wait.pid,
+            wait.lock,
+            false,
+        );
     }
 }
 
-/// As in PostgreSQL, a writer shows as a lock on its table, and a row only while it is waited for.
-pub(super) fn write_locks(report: &LockReport, catalog: &Catalog, table: &mut Table) {
-    let held = report
-        .held
-        .iter()
-        .map(|&(pid, shard, mode)| (pid, LockObject::Rows { shard }, mode, true));
-    let awaited = report
-        .waits
-        .iter()
-        .map(|w| (w.pid, w.lock.object, w.lock.mode, false));
-    for (pid, object, mode, granted) in held.chain(awaited) {
-        let (shard, kind) = match object {
-            LockObject::Row { shard, .. } => (shard, "tuple"),
-            LockObject::Rows { shard } => (shard, "relation"),
-            LockObject::Advisory { .. } => continue,
-        };
-        let mode = match mode {
-            WriteMode::Intent => "RowExclusiveLock",
-            WriteMode::Share => "ShareLock",
-            WriteMode::Autocommit | WriteMode::Exclusive => "ExclusiveLock",
-        };
-        let mut row = of_session(pid, granted);
-        row.extend(on_table(catalog, shard, kind, mode));
-        table.add(&row);
+/// The `locktype` in `pg_locks`, and the `wait_event` in `pg_stat_activity`.
+pub(super) fn lock_type(object: &LockObject) -> &'static str {
+    match object {
+        LockObject::Advisory { .. } => "advisory",
+        LockObject::Row { .. } => "tuple",
+        LockObject::Table { .. } | LockObject::Sequence { .. } => "relation",
+        LockObject::CommitGate { .. } | LockObject::Turn { .. } => "object",
     }
 }
 
 type Field = (&'static str, Datum<'static>);
 
-fn of_session(pid: i32, granted: bool) -> Vec<Field> {
-    vec![
+fn add_row(
+    table: &mut Table,
+    catalog: &Catalog,
+    kind: &'static str,
+    pid: i32,
+    lock: Lock,
+    granted: bool,
+) {
+    // PostgreSQL stores FOR SHARE in this mode.
+    let mode = if kind == "tuple" && lock.mode == LockMode::Share {
+        LockMode::RowShare
+    } else {
+        lock.mode
+    };
+    let mut row = vec![
+        ("locktype", Datum::String(kind)),
         ("pid", Datum::Int32(pid)),
+        ("mode", Datum::String(mode.name())),
         ("granted", Datum::Bool(granted)),
         ("fastpath", Datum::FALSE),
-    ]
+    ];
+    match lock.object {
+        LockObject::Advisory { database, key } => {
+            // As PostgreSQL divides the keys: 1 is for a bigint, 2 for two integers.
+            let (first, second, kind) = match key {
+                AdvisoryKey::One(key) => ((key >> 32) as u32, key as u32, 1),
+                AdvisoryKey::Two(first, second) => (first as u32, second as u32, 2),
+            };
+            row.extend([
+                ("database", Datum::Oid(database_oid(database))),
+                ("classid", Datum::Oid(first)),
+                ("objid", Datum::Oid(second)),
+                ("objsubid", Datum::Int16(kind)),
+            ]);
+        }
+        LockObject::Row { shard, .. }
+        | LockObject::Table { shard }
+        | LockObject::CommitGate { shard } => {
+            row.extend(of_relation(catalog, catalog.items.owner_of(shard)));
+        }
+        LockObject::Sequence { id } => row.extend(of_relation(catalog, Some(id))),
+        LockObject::Turn { .. } => {}
+    }
+    table.add(&row);
 }
 
-fn on_table(
-    catalog: &Catalog,
-    shard: ShardId,
-    kind: &'static str,
-    mode: &'static str,
-) -> [Field; 4] {
-    let item = catalog
-        .items
-        .owner_of(shard)
-        .and_then(|id| catalog.item(id));
+fn of_relation(catalog: &Catalog, id: Option<GlobalId>) -> [Field; 2] {
+    let item = id.and_then(|id| catalog.item(id));
     let schema = item.and_then(|item| catalog.schemas.get(&item.schema));
     let database = schema.map(|schema| database_oid(schema.database));
     [
-        ("locktype", Datum::String(kind)),
         ("database", database.map_or(Datum::Null, Datum::Oid)),
         (
             "relation",
             item.map_or(Datum::Null, |item| Datum::Oid(item.id.oid())),
         ),
-        ("mode", Datum::String(mode)),
     ]
 }
 

@@ -2,7 +2,7 @@
 //! requested before it.
 
 use host::BoxFuture;
-use node::env::write_locks;
+use node::env::locks;
 use planner::builtin;
 use protocol::monitoring::{MonitorCall, SessionReport, Wait};
 use repr::GlobalId;
@@ -50,7 +50,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         when(reads(&["mz_object_lag"]), request_lags()),
         when(
             activity || reads(&["pg_locks", "mz_lock_waits"]),
-            write_locks::report(&adapter.env)
+            locks::report(&adapter.env)
         ),
         when(
             reads(&["mz_frontiers", "mz_cluster_leaders", "mz_replica_statuses"]),

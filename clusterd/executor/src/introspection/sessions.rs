@@ -130,11 +130,7 @@ fn wait_event(
         Some(Wait::Sleep) => ("Timeout", "PgSleep"),
         Some(Wait::Peek(_)) => ("IPC", "Peek"),
         Some(Wait::Dataflow { .. }) => ("IPC", "Dataflow"),
-        None => match lock? {
-            LockObject::Advisory { .. } => ("Lock", "advisory"),
-            LockObject::Row { .. } => ("Lock", "tuple"),
-            LockObject::Rows { .. } => ("Lock", "relation"),
-        },
+        None => ("Lock", super::locks::lock_type(lock?)),
     })
 }
 

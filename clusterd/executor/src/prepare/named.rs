@@ -115,7 +115,7 @@ pub async fn execute_arguments(
         )));
     }
     let eval = match &session.txn.read_point {
-        Some(point) if session.txn.reads.catalog => session
+        Some(point) if session.txn.reads.has_catalog() => session
             .context
             .eval_context(session.txn.view(point).0.catalog()),
         Some(_) | None => session.context.eval.clone(),

@@ -11,6 +11,7 @@ use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::statement::params::{Params, format_of, text_of_array};
 use session::transaction::Transaction;
+use session::transaction::reads::Read;
 use std::borrow::Cow;
 
 pub fn decode_params(
@@ -86,7 +87,7 @@ pub fn named_params<'p>(
     if params.names.is_empty() {
         return Ok(Cow::Borrowed(params));
     }
-    txn.reads.catalog = true;
+    txn.read(Read::Catalog);
     let functions = context.catalog_functions(txn.view(point).0.catalog());
     let mut values = params.values.clone();
     for (n, name) in &params.names {

@@ -1,33 +1,37 @@
 //! Locks the rows of a query: FOR UPDATE and its like.
 //!
-//! The query runs first, and the rows that it has found are locked by their keys in ENV's state. If
-//! they have changed since, or if the session had to wait for them, the query runs again: the
-//! transaction then has the locks, so the second answer stays true. With SKIP LOCKED, more rows are
-//! read than the client wants, and ENV gives the session the first ones that nobody has.
+//! The query runs first. Then the rows that it has found are locked by their keys: in the lock manager, where
+//! the session waits, and in the log. If the rows have changed since, or if the session had to wait for them, the
+//! query runs again: the transaction then has the locks, so the second answer stays true. With SKIP LOCKED, more
+//! rows are read than the client wants, and the session gets the first ones that nobody has.
 //!
-//! The rows' write locks are taken first, as every writer does, so it is there that sessions wait.
-//!
-//! What a transaction has read is checked at its commit. Of a locked table, only the rows that the
-//! client has got count as read: otherwise two workers of a job queue would always conflict.
+//! [`reads`] decides what the commit checks.
+
+mod reads;
 
 use crate::query::{Budget, finished_rows};
-use crate::transaction::locks::{self, LockReply, refused, request_locks};
-use crate::transaction::write_locks;
+use crate::transaction::claims::relation_lock;
+use crate::transaction::durable_locks::{LockReply, identity, refused, request_locks};
+use crate::transaction::locks::{self, lock_or_retry, lock_relations};
 use catalog::ItemKind;
+use catalog::lock_mode::RowLockMode;
 use optimizer::optimize::SelectExec;
 use plan::Finishing;
 use planner::statement::{LockWait, LockedKey, LockedRows, LockedTable};
+use reads::LockingQuery;
 use repr::{Datum, Row, RowArena, ShardId, SqlError, SqlState, SqlType, Timestamp};
 use session::Session;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
-use session::locks::OwnLocks;
+use session::locks::durable::DurableLocks;
 use session::statement::params::Params;
 use session::transaction::failure::{Failure, LockRetry};
-use session::transaction::{Block, ReadSet, Transaction};
+use session::transaction::reads::{Reads, UncheckedRead};
+use session::transaction::{Block, Transaction};
 use state::State;
+use state::lock::LockMode;
 use state::lock::{
-    IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, ReadRow, WriteLock,
+    IfLocked, Lock, LockObject, LockRequest, LockScope, LockTarget, NotLocked, ReadRow,
 };
 use state::state::LOCKS_MAX;
 use std::collections::BTreeMap;
@@ -42,6 +46,8 @@ const MISSES_MAX: u32 = 3;
 /// A table whose rows are locked.
 struct Table<'a> {
     of: &'a LockedTable,
+    /// The mode of the clause, or a stronger one: see [`reads`].
+    mode: RowLockMode,
     /// Its name in the catalog.
     name: String,
     shard: ShardId,
@@ -65,15 +71,23 @@ pub(super) async fn select_locked(
         .txn
         .check_writable(&format!("SELECT {}", locked.clause))?;
     // A single SELECT ends before anybody could use its locks.
-    let locks = session.txn.block != Block::Auto || session.txn.writing;
-    let tables = if locks {
+    let takes_locks = session.txn.block != Block::Auto || session.txn.writing;
+    let mut tables = if takes_locks {
         tables_to_lock(&session.txn, locked, point)?
     } else {
         vec![]
     };
+    if locks::has_table_locks(&session.adapter) {
+        // NOWAIT and SKIP LOCKED apply only to rows.
+        let on_tables = tables
+            .iter()
+            .filter_map(|table| relation_lock(point, table.of.table, LockMode::RowShare));
+        let on_tables = on_tables.collect();
+        lock_relations(session, point, on_tables).await?;
+    }
     let skips = locked.otherwise == LockWait::Skip && !tables.is_empty();
     let spare = if skips {
-        spare_rows(&session.adapter, &session.locks, &tables)
+        spare_rows(&session.adapter, &session.durable_locks, &tables)
     } else {
         0
     };
@@ -83,26 +97,51 @@ pub(super) async fn select_locked(
         ..finishing.clone()
     };
     let params = params.with(locked.spare, Datum::Int64(spare as i64), SqlType::Int64);
-    let before = session.txn.reads.clone();
+    let scope = session.txn.reads.open_scope();
     let found = finished_rows(session, exec, &wider, &params, point, None, budget);
     let mut rows = found.await?.in_memory()?;
-    if !tables.is_empty() {
-        let done = if skips {
-            let is_all = wider.limit.is_none_or(|limit| (rows.len() as u64) < limit);
-            let wanted = finishing.wanted();
-            lock_free_rows(session, &tables, &mut rows, wanted, is_all, point.ts).await
-        } else {
-            lock_rows(session, &tables, &rows, locked, point.ts).await
-        };
-        if let Err(failure) = done {
-            // The client learns nothing about the rows.
-            session.txn.reads = before;
-            return Err(failure);
-        }
-        if !session.txn.read_committed {
-            remember_locked(session, &tables, &before, &rows, skips, point.ts);
-        }
+    let reads = session.txn.reads.close_scope(scope);
+    let is_filled = wider.limit.is_some_and(|limit| rows.len() as u64 >= limit);
+    let query = LockingQuery::new(
+        &session.txn,
+        exec,
+        &mut tables,
+        &reads,
+        point,
+        skips,
+        is_filled,
+    );
+    let done = if tables.is_empty() {
+        Ok(())
+    } else if skips {
+        lock_free_rows(
+            session,
+            &tables,
+            &mut rows,
+            finishing.wanted(),
+            !is_filled,
+            point,
+        )
+        .await
+    } else {
+        let order = query.is_queue_read().then_some(&reads);
+        lock_rows(session, &tables, &rows, locked, order, point).await
+    };
+    if let Err(failure) = done {
+        session
+            .txn
+            .reads
+            .add(reads.without_rows(UncheckedRead::LockError));
+        return Err(failure);
     }
+    query.record(
+        &mut session.txn,
+        &tables,
+        reads,
+        &rows,
+        (&wider, &params),
+        point,
+    );
     let offset = usize::try_from(finishing.offset).unwrap_or(usize::MAX);
     let answer = rows.iter().skip(offset);
     let answer = answer.map(|row| row.iter().take_packed(locked.arity).to_row());
@@ -137,6 +176,7 @@ fn tables_to_lock<'a>(
         };
         tables.push(Table {
             of,
+            mode: of.mode,
             name: item.name.clone(),
             shard: table.shard,
             key,
@@ -146,7 +186,7 @@ fn tables_to_lock<'a>(
 }
 
 /// How many rows may have to be skipped.
-fn spare_rows(adapter: &Adapter, locks: &OwnLocks, tables: &[Table<'_>]) -> u64 {
+fn spare_rows(adapter: &Adapter, locks: &DurableLocks, tables: &[Table<'_>]) -> u64 {
     let view = adapter.env.storage().view();
     let locked = tables.iter().map(|t| view.locks().rows_of(t.shard) as u64);
     let rows = locked.sum::<u64>() + SPARE_ROWS;
@@ -155,14 +195,17 @@ fn spare_rows(adapter: &Adapter, locks: &OwnLocks, tables: &[Table<'_>]) -> u64 
     rows.unwrap_or(u64::MAX).min(i64::MAX as u64)
 }
 
-/// Locks all rows, and waits for them if others have them.
+/// Locks all rows, and waits for them if others have them. `order` has the reads that show these rows to be the
+/// first ones, if the commit does not check that.
 async fn lock_rows(
     session: &mut Session,
     tables: &[Table<'_>],
     rows: &[Row],
     locked: &LockedRows,
-    since: Timestamp,
+    order: Option<&Reads>,
+    point: &ReadPoint,
 ) -> Result<(), Failure> {
+    let since = point.ts;
     let mut targets = BTreeMap::new();
     for target in rows.iter().flat_map(|row| locks_of(tables, row, since)) {
         targets.insert((target.object, target.mode), target);
@@ -170,19 +213,26 @@ async fn lock_rows(
     if targets.len() > LOCKS_MAX {
         return Err(refused(NotLocked::TooMany).into());
     }
-    if let Err(blocked) =
-        write_locks::lock_or_retry(session, write_locks_of(targets.values())).await
-    {
+    let wanted = manager_locks(&session.txn, targets.values(), point)?;
+    if let Err(blocked) = lock_or_retry(session, wanted.into()).await {
         return Err(match locked.otherwise {
-            LockWait::Refuse => {
+            LockWait::Refuse if matches!(blocked, Failure::Locking(_)) => {
                 not_obtained(session, tables, &Vec::from_iter(targets.into_values())).into()
             }
-            LockWait::Wait | LockWait::Skip => blocked,
+            LockWait::Refuse | LockWait::Wait | LockWait::Skip => blocked,
         });
     }
-    if session.write_locks.are_newer {
+    if session.held_locks.are_newer() {
         // Before the locks in the log, which cost more and last until the transaction ends.
         check_as_read(&session.adapter, tables, targets.values(), since)?;
+        let latest = session.adapter.env.storage().view();
+        if order.is_some_and(|reads| {
+            reads
+                .checks(point)
+                .any(|check| latest.check(&check).is_err())
+        }) {
+            return Err(Failure::Locking(LockRetry::Changed(tables[0].shard)));
+        }
     }
     let missing: Choice = {
         let view = session.adapter.env.storage().view();
@@ -203,14 +253,14 @@ async fn lock_rows(
         };
         match lock_choices(session, vec![missing.clone()], otherwise).await? {
             LockReply::Locked => {}
-            LockReply::Waits => return Err(Failure::Unlocked(LockRetry::Waits)),
+            LockReply::Waits => return Err(Failure::Locking(LockRetry::WaitsInLog)),
             LockReply::Refused(NotLocked::Taken) => {
                 return Err(not_obtained(session, tables, &missing).into());
             }
             LockReply::Refused(why) => return Err(refused(why).into()),
         }
     }
-    session.locks.is_newer = true;
+    session.durable_locks.is_newer = true;
     check_as_read(&session.adapter, tables, targets.values(), since)
 }
 
@@ -222,15 +272,16 @@ async fn lock_free_rows(
     rows: &mut Vec<Row>,
     wanted: Option<u64>,
     is_all: bool,
-    since: Timestamp,
+    point: &ReadPoint,
 ) -> Result<(), Failure> {
+    let since = point.ts;
     let choices = rows.iter().map(|row| locks_of(tables, row, since));
     let choices: Vec<Choice> = choices.collect();
     let wanted = wanted.map_or(usize::MAX, |n| usize::try_from(n).unwrap_or(usize::MAX));
     let (mut free, mut has_changed) = (vec![], false);
     {
         let view = session.adapter.env.storage().view();
-        let me = locks::identity(session);
+        let me = identity(session);
         let is_free = view.locks().free_for(&me);
         for (i, choice) in choices.iter().enumerate() {
             if choice.iter().all(&is_free) {
@@ -242,22 +293,22 @@ async fn lock_free_rows(
             }
         }
     }
-    let may_find_more = !is_all || has_changed && session.locks.misses < MISSES_MAX;
+    let may_find_more = !is_all || has_changed && session.durable_locks.misses < MISSES_MAX;
     if free.len() < wanted && may_find_more {
-        return Err(Failure::Unlocked(LockRetry::Missed));
+        return Err(Failure::Locking(LockRetry::Missed));
     }
     // Writers' locks are not known here, so each miss doubles the offer.
-    let most = wanted.saturating_add((SPARE_ROWS as usize) << session.locks.misses.min(32));
+    let most = wanted.saturating_add((SPARE_ROWS as usize) << session.durable_locks.misses.min(32));
     let mut enough = if is_all && free.len() <= most {
         0
     } else {
         wanted
     };
     free.truncate(most);
-    if write_locks::are_supported(&session.txn) {
-        free = without_writers(session, &choices, &free, wanted).await?;
+    if locks::level(&session.adapter) >= node::env::locks::SINCE {
+        free = without_writers(session, &choices, &free, wanted, point).await?;
         if free.len() < enough {
-            return Err(Failure::Unlocked(LockRetry::Missed));
+            return Err(Failure::Locking(LockRetry::Missed));
         }
         enough = free.len();
     }
@@ -270,7 +321,7 @@ async fn lock_free_rows(
         match lock_choices(session, offered, otherwise).await? {
             LockReply::Locked => {}
             LockReply::Waits | LockReply::Refused(NotLocked::Taken | NotLocked::Changed) => {
-                return Err(Failure::Unlocked(LockRetry::Missed));
+                return Err(Failure::Locking(LockRetry::Missed));
             }
             LockReply::Refused(why) => return Err(refused(why).into()),
         }
@@ -291,28 +342,35 @@ async fn lock_free_rows(
         i += 1;
         mine.next_if(|mine| **mine == i - 1).is_some()
     });
-    session.locks.is_newer = true;
+    session.durable_locks.is_newer = true;
     let locked = free.iter().flat_map(|i| &choices[*i]);
     check_as_read(&session.adapter, tables, locked, since)
 }
 
-/// Takes the write locks of the first `wanted` candidates that no writer has, and returns these.
+/// Locks the first `wanted` candidates that no writer has, and returns these.
 async fn without_writers(
     session: &mut Session,
     choices: &[Choice],
     candidates: &[usize],
     wanted: usize,
+    point: &ReadPoint,
 ) -> Result<Vec<usize>, SqlError> {
-    let mut got = vec![];
+    let (mut got, level) = (vec![], locks::level(&session.adapter));
     for part in candidates.chunks(LOCKS_MAX) {
         if got.len() == wanted {
             break;
         }
-        let offered: Vec<_> = part
+        let of_choice = |i: &usize| {
+            Ok(locks::in_order(
+                manager_locks(&session.txn, choices[*i].iter(), point)?,
+                level,
+            ))
+        };
+        let offered = part
             .iter()
-            .map(|i| write_locks_of(choices[*i].iter()))
-            .collect();
-        let chosen = write_locks::try_lock(session, &offered, wanted - got.len()).await;
+            .map(of_choice)
+            .collect::<Result<Vec<_>, SqlError>>()?;
+        let chosen = locks::try_choices(session, &offered, wanted - got.len()).await?;
         got.extend(chosen.into_iter().map(|at| part[at]));
         if got.len() > LOCKS_MAX {
             return Err(refused(NotLocked::TooMany));
@@ -321,9 +379,38 @@ async fn without_writers(
     Ok(got)
 }
 
-fn write_locks_of<'t>(targets: impl Iterator<Item = &'t LockTarget>) -> Vec<WriteLock> {
-    let locks = targets.flat_map(|target| WriteLock::of_row_lock(target.object, target.mode));
-    write_locks::in_order(locks.collect())
+/// The locks in the manager. They include every key of a row, because a foreign key may refer to any of them.
+fn manager_locks<'t>(
+    txn: &Transaction,
+    targets: impl Iterator<Item = &'t LockTarget>,
+    point: &ReadPoint,
+) -> Result<Vec<Lock>, SqlError> {
+    let ((state, ts), mut locks) = (txn.view(point), vec![]);
+    for target in targets {
+        locks.extend(Lock::of_durable(target.object, target.mode));
+        let (LockObject::Row { shard, space, .. }, Some(read)) = (target.object, &target.read)
+        else {
+            continue;
+        };
+        let Some(table) = state
+            .shard(shard)
+            .filter(|table| table.key_spaces().len() > 1 && !planted::is("h74"))
+        else {
+            continue;
+        };
+        table
+            .table()
+            .lookup(space as usize, read.key.as_ref(), ts, |row, _| {
+                let keys = (0..)
+                    .zip(table.key_spaces())
+                    .filter_map(|(space, keys)| Some((space, keys.key(row)?.hash64())));
+                locks.extend(keys.map(|(space, key)| Lock {
+                    object: LockObject::Row { shard, space, key },
+                    mode: target.mode.lock_mode(),
+                }));
+            })?;
+    }
+    Ok(locks)
 }
 
 async fn lock_choices(
@@ -341,7 +428,7 @@ async fn lock_choices(
 }
 
 fn holds_lock(session: &Session, view: &State, target: &LockTarget) -> bool {
-    let (me, scope) = (locks::identity(session), LockScope::Transaction);
+    let (me, scope) = (identity(session), LockScope::Transaction);
     view.locks().holds(&me, &target.object, target.mode, scope)
 }
 
@@ -368,13 +455,13 @@ fn check_as_read<'t>(
             .shard()
     });
     changed.map_or(Ok(()), |shard| {
-        Err(Failure::Unlocked(LockRetry::Changed(shard)))
+        Err(Failure::Locking(LockRetry::Changed(shard)))
     })
 }
 
 fn not_obtained(session: &Session, tables: &[Table<'_>], wanted: &[LockTarget]) -> SqlError {
     let view = session.adapter.env.storage().view();
-    let me = locks::identity(session);
+    let me = identity(session);
     let is_free = view.locks().free_for(&me);
     let taken = wanted.iter().find(|target| !is_free(target));
     let shard = taken
@@ -386,44 +473,14 @@ fn not_obtained(session: &Session, tables: &[Table<'_>], wanted: &[LockTarget]) 
     SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message)
 }
 
-/// Replaces what the query has read of the locked tables by the rows that the client gets.
-fn remember_locked(
-    session: &mut Session,
-    tables: &[Table<'_>],
-    before: &ReadSet,
-    rows: &[Row],
-    skips: bool,
-    since: Timestamp,
-) {
-    let wants_order = session.context.settings.relaxed_reads();
-    for table in tables {
-        let is_precise =
-            table.key.is_some() && table.of.is_alone && (skips || !rows.is_empty() && !wants_order);
-        if !is_precise {
-            continue;
-        }
-        let shard = table.shard;
-        let reads = &mut session.txn.reads;
-        reads.restore_scans(shard, before);
-        reads
-            .keys
-            .retain(|key| key.0 != shard || before.keys.contains(key));
-    }
-    for target in rows.iter().flat_map(|row| locks_of(tables, row, since)) {
-        if let (LockObject::Row { shard, space, .. }, Some(read)) = (target.object, target.read) {
-            session.txn.reads.keys.insert((shard, space, read.key));
-        }
-    }
-}
-
 fn locks_of(tables: &[Table<'_>], row: &Row, since: Timestamp) -> Choice {
     let (arena, columns) = (RowArena::new(), row.unpack());
     let locks = tables.iter().map(|table| {
-        let mode = table.of.mode;
+        let mode = table.mode;
         let shard = table.shard;
         let Some((key, types)) = &table.key else {
             return LockTarget {
-                object: LockObject::Rows { shard },
+                object: LockObject::Table { shard },
                 mode,
                 read: None,
             };

@@ -7,6 +7,7 @@ use optimizer::optimize::{BoundAccess, BoundPath, CatalogOracle, SelectExec};
 use repr::{Level, ShardId};
 use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
+use session::transaction::reads::Read;
 use session::transaction::{Block, Transaction};
 use std::collections::BTreeSet;
 
@@ -22,7 +23,7 @@ pub(super) fn remember_reads(
     if txn.read_committed || !txn.may_write() || txn.block == Block::Auto && !txn.writing {
         return;
     }
-    txn.reads.catalog |= exec.depends_on.iter().any(|id| id.is_system());
+    txn.read_catalog_if(exec.depends_on.iter().any(|id| id.is_system()));
     remember_definitions(txn, exec);
     match path {
         BoundPath::Table {
@@ -30,8 +31,10 @@ pub(super) fn remember_reads(
             access: BoundAccess::Lookup { space, keys },
             ..
         } => {
-            let keys = keys.iter().map(|key| (*shard, *space, key.clone()));
-            txn.reads.keys.extend(keys);
+            let (shard, space) = (*shard, *space);
+            keys.iter()
+                .cloned()
+                .for_each(|key| txn.read(Read::Key { shard, space, key }));
         }
         BoundPath::Peek { .. } if planted::is("h31v") => {}
         BoundPath::Constant { .. }
@@ -59,13 +62,13 @@ fn remember_footprint(
             .bind(&CatalogOracle::new(catalog, &definitions), params)
     });
     let Some(rows) = rows.flatten() else {
-        return txn.reads.shards.extend(&exec.shards);
+        return txn.read_tables(exec.shards.iter().copied());
     };
     for (shard, predicate) in rows {
         if txn.committed_shard(point, shard).is_some() {
-            txn.reads.add_rows(shard, predicate);
+            txn.read(Read::Rows { shard, predicate });
         } else {
-            txn.reads.shards.insert(shard);
+            txn.read(Read::Table(shard));
         }
         // A predicate means the same only while the columns have their types.
         if let Some(table) = point.state.catalog().items.owner_of(shard) {
@@ -85,9 +88,21 @@ fn remember_definitions(txn: &mut Transaction, exec: &SelectExec) {
         if let Some(item) = catalog.item(*id)
             && is_definition(&item.kind)
         {
-            txn.schema.insert(*id, item.version);
+            txn.reads.record(Read::Definition {
+                id: *id,
+                version: item.version,
+            });
         }
     }
+}
+
+/// The tables of a query that count as read whole.
+pub(super) fn whole_tables(txn: &Transaction, exec: &SelectExec) -> BTreeSet<ShardId> {
+    exec.shards
+        .iter()
+        .copied()
+        .filter(|shard| txn.reads.has_table(*shard))
+        .collect()
 }
 
 /// Watches the tables that count as read whole because of this query, and did not `before`.
@@ -97,7 +112,7 @@ pub(super) fn watch_indexes(
     before: &BTreeSet<ShardId>,
     point: &ReadPoint,
 ) -> Option<IndexReads> {
-    let whole = exec.shards.intersection(&txn.reads.shards).copied();
+    let whole = whole_tables(txn, exec).into_iter();
     let new = whole
         .filter(|shard| !before.contains(shard) && txn.committed_shard(point, *shard).is_some());
     IndexReads::of(new).filter(|_| point.state.catalog().level >= Level(2))
@@ -106,9 +121,6 @@ pub(super) fn watch_indexes(
 /// Replaces the reads of whole tables by what the query has visited.
 pub(super) fn narrow(txn: &mut Transaction, visits: IndexReads) {
     for (shard, predicates) in visits.finish() {
-        txn.reads.shards.remove(&shard);
-        for predicate in predicates {
-            txn.reads.add_rows(shard, predicate);
-        }
+        txn.reads.narrow(shard, predicates);
     }
 }

@@ -9,7 +9,6 @@ use session::context::Context;
 use session::messages::Messages;
 use session::statement::output::Output;
 use session::statement::portal::close_portals;
-use session::transaction::undo::keep_statement;
 use session::transaction::{Block, Transaction};
 use syntax::ast::{IsolationLevel, ONE_PHASE, SnapshotId, TransactionMode, TransactionScope};
 
@@ -65,7 +64,7 @@ pub fn abandon_pipeline(session: &mut Session) {
 
 /// Called after an error. A transaction block stays open, as failed, until it is ended.
 pub fn fail_transaction(session: &mut Session) {
-    keep_statement(&mut session.txn);
+    session.txn.keep_attempt();
     match session.txn.block {
         Block::Auto => reset_transaction(session, Block::Auto),
         Block::Implicit | Block::Explicit => session.txn.failed = true,
@@ -78,7 +77,7 @@ pub fn end_block(session: &mut Session, committed: bool) {
     session.context.settings.end_transaction(committed);
     session.report_changes(&before);
     reset_transaction(session, Block::Auto);
-    session.release_write_locks();
+    session.release_locks();
     close_portals(&mut session.portals);
     session.cursors.end_block(committed);
 }

@@ -2,12 +2,13 @@
 
 use crate::transaction::block::reset_transaction;
 use crate::transaction::bulk::send_bulks;
+use crate::transaction::claims::{commit_locks, locked_by_others};
+use crate::transaction::durable_locks::locks_held;
 use crate::transaction::load;
-use crate::transaction::locks::{locked_by_others, locks_held, wait_for_written_rows};
 use crate::transaction::slots::{drop_slots, slots_of_dropped};
 use crate::transaction::temporary::{created_schema, drop_temporary_tables};
-use crate::transaction::write_locks::{blocked, lock_commit};
 use crate::transaction::{conflict, rejection, stage};
+use crate::transaction::{legacy_locks, locks};
 use catalog::ItemKind;
 use node::env::commit::txn_bytes;
 use node::maintenance::{build_trees, lacking_trees};
@@ -15,11 +16,11 @@ use node::outcome::unknown_outcome;
 use repr::error::Result;
 use repr::{GlobalId, SqlError};
 use repr::{Notice, ShardId};
-use session::adapter::Adapter;
-use session::adapter::fair::Contended;
+use session::registry::Committing;
+
 use session::adapter::notification_hub::lost_locks;
 use session::rights::rights_check;
-use session::transaction::failure::{Failure, ReadConflict};
+use session::transaction::failure::{Failure, LockRetry, ReadConflict, WantedLocks};
 use session::transaction::{Block, Queued, SentAhead, Transaction};
 use session::{Session, audit};
 use state::command::{CatalogOp, Check, Token};
@@ -27,17 +28,12 @@ use state::lock::{NotLocked, Unlock};
 use state::shard::TreeKey;
 use state::{Outcome, Txn};
 use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Larger transactions are staged in chunks of about this size. Applying a chunk takes about a
 /// millisecond, in which nothing else can be applied.
 pub const CHUNK_BYTES: usize = 256 * 1024;
-
-/// How long a transaction waits for a statement with priority on the table. A statement that takes
-/// longer may conflict again.
-const AHEAD_MAX: Duration = Duration::from_secs(1);
 
 /// Attempts to commit once: afterwards either the whole transaction is applied or nothing.
 pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
@@ -45,20 +41,11 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     if session.txn.loads.is_some() {
         Box::pin(load::replicate_loads(session)).await?;
     }
-    wait_for_priority_writers(&session.adapter, &session.txn).await;
-    let must_wait = session.txn.sent_ahead.is_none() && !locked_by_others(session).is_empty();
-    // Write locks come before those in ENV's state, and a large commit is not sent on trial.
-    let is_small = session.txn.write_bytes <= CHUNK_BYTES
-        && session.txn.loads.is_none()
-        && session.txn.writes.values().all(|w| w.bulk.is_none());
-    let unlocked = lock_commit(session, is_small && !must_wait).await?;
-    if must_wait {
-        Box::pin(wait_for_written_rows(session)).await?;
-    }
+    let unlocked = lock_commit(session).await?;
     let depends_on_catalog = session.txn.depends_on_catalog();
     let mut checks = session.txn.checks();
-    if !unlocked.is_empty() {
-        checks.insert(0, Check::WriteLocks(unlocked.clone()));
+    if !unlocked.locks.is_empty() {
+        checks.insert(0, Check::Locks(unlocked.locks.clone()));
     }
     checks.extend(locks_held(session));
     checks.extend(rights_check(&session.context, &session.txn));
@@ -91,7 +78,7 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     let mut catalog_ops = std::mem::take(&mut session.txn.catalog_ops);
     catalog_ops.extend(session.txn.sequences.ops());
     catalog_ops.extend(session.txn.notifications.take_ops());
-    if session.locks.asked_in_transaction {
+    if session.durable_locks.asked_in_transaction {
         catalog_ops.push(CatalogOp::Unlock(Unlock::Transaction));
     }
     catalog_ops.extend(audit::audited(session, &catalog_ops));
@@ -99,11 +86,9 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
         Some(CatalogOp::Audit(events)) => events.clone(),
         _ => vec![],
     };
-    let mut txn = Txn {
+    let txn = Txn {
         token: sent.token,
-        schema: std::mem::take(&mut session.txn.schema)
-            .into_iter()
-            .collect(),
+        schema: session.txn.reads.definitions().into_iter().collect(),
         catalog_ops,
         checks,
         writes,
@@ -117,16 +102,17 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     let indexes = created_indexes(&txn.catalog_ops);
     let temporary_schema = created_schema(&txn.catalog_ops);
     let slots = slots_of_dropped(&session.adapter, &txn.catalog_ops);
-    // From here on the statement cannot be cancelled: its outcome is decided by the log.
-    let committing = session.cancel.commit();
-    if txn_bytes(&txn) > CHUNK_BYTES
-        && let Err(error) = Box::pin(stage::stage(session, &mut txn)).await
-    {
-        Box::pin(stage::unstage(session)).await;
-        return Err(error.into());
+    // A transaction that is not run again keeps a copy, which it sends after it has waited for its locks.
+    let spare = (!session.txn.is_retried && !unlocked.locks.is_empty()).then(|| txn.clone());
+    let (mut outcome, mut committing) = propose(session, txn).await?;
+    if let (Outcome::NotLocked(NotLocked::Taken), Some(mut txn)) = (&outcome, spare) {
+        drop(committing);
+        let locks = unlocked.locks.clone();
+        Box::pin(locks::wait(session, WantedLocks { locks, ..unlocked })).await?;
+        txn.checks.remove(0);
+        txn.token = next_token(session);
+        (outcome, committing) = Box::pin(propose(session, txn)).await?;
     }
-    let sent = session.adapter.committer.commit(txn).await;
-    let outcome = sent.map_err(Failure::Final)?;
     let failed = match outcome {
         Outcome::Committed { ts } => {
             session.last_commit = ts;
@@ -140,8 +126,12 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
             }
             None
         }
-        Outcome::NotLocked(NotLocked::Taken) => Some(blocked(session, unlocked)),
-        Outcome::Conflict { shard: Some(shard) } if session.txn.block != Block::Auto => {
+        Outcome::NotLocked(NotLocked::Taken) => {
+            Some(Failure::Locking(LockRetry::Blocked(unlocked)))
+        }
+        Outcome::Conflict { shard: Some(shard) }
+            if session.txn.block != Block::Auto && session.txn.reads.repeatable_count() == 0 =>
+        {
             Some(Failure::Rejected(conflict::at_commit(session, shard)))
         }
         // No check protects the rows that it changes, so the state has found one of them missing.
@@ -175,17 +165,15 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     };
     if failed.is_none() {
         session.numbers.committed();
-        session.locks.end_transaction();
+        session.durable_locks.end_transaction();
     }
     if session.txn.block == Block::Auto {
         reset_transaction(session, Block::Auto);
     } else {
         // The effects were committed or rejected. The end of the block must not commit them
         // again.
-        session.txn = Transaction {
-            failed: failed.is_some(),
-            ..Transaction::new(session.txn.block, session.txn.read_only)
-        };
+        session.txn = Transaction::new(session.txn.block, session.txn.read_only);
+        session.txn.failed = failed.is_some();
     }
     if let Some(before) = lacking.filter(|_| failed.is_none()) {
         Box::pin(wait_for_trees(session, before)).await;
@@ -223,24 +211,44 @@ async fn wait_for_trees(session: &mut Session, lacked_before: BTreeMap<ShardId, 
     }
 }
 
-/// Waits for statements that have priority on a table because they have conflicted with other
-/// writers repeatedly.
-async fn wait_for_priority_writers(adapter: &Adapter, txn: &Transaction) {
-    let fair = &adapter.fair;
-    if !fair.is_busy() || txn.queued == Queued::Ahead {
-        return;
+/// Waits for the locks that the commit needs, or returns them if they can be sent with it.
+async fn lock_commit(session: &mut Session) -> Result<WantedLocks, Failure> {
+    let (wanted, txn) = (commit_locks(session), &session.txn);
+    // A large commit is not sent on trial, because a refusal would drop its chunks.
+    let is_small = txn.write_bytes <= CHUNK_BYTES
+        && txn.loads.is_none()
+        && txn.sent_ahead.is_none()
+        && txn.writes.values().all(|writes| writes.bulk.is_none());
+    let waits_in_log = !locks::has_table_locks(&session.adapter)
+        && txn.sent_ahead.is_none()
+        && locked_by_others(session).next().is_some();
+    if is_small && !waits_in_log {
+        return Ok(wanted);
     }
-    // A use of a key of another table conflicts with writers of that table, too.
-    let referenced = txn.references.tables();
-    let written = txn.writes.keys().copied().chain(referenced);
-    let written: BTreeSet<Contended> = written.map(Contended::writes).collect();
-    for writes in written.into_iter().filter(|writes| fair.is_queued(*writes)) {
-        tokio::select! {
-            biased;
-            turn = fair.turn(writes) => drop(turn),
-            () = adapter.host.clock.sleep(AHEAD_MAX) => {}
-        }
+    if matches!(txn.queued, Queued::InRound { .. }) {
+        // The other statements of a round must not wait for this one.
+        Box::pin(locks::lock_or_retry(session, wanted)).await?;
+    } else {
+        Box::pin(locks::wait(session, wanted)).await?;
     }
+    if waits_in_log {
+        Box::pin(legacy_locks::wait_for_written_rows(session)).await?;
+    }
+    Ok(vec![].into())
+}
+
+/// Sends the transaction to the log. The statement cannot be cancelled while the returned guard exists, because
+/// the log decides its outcome.
+async fn propose(session: &mut Session, mut txn: Txn) -> Result<(Outcome, Committing), Failure> {
+    let committing = session.cancel.commit();
+    if txn_bytes(&txn) > CHUNK_BYTES
+        && let Err(error) = Box::pin(stage::stage(session, &mut txn)).await
+    {
+        Box::pin(stage::unstage(session)).await;
+        return Err(error.into());
+    }
+    let outcome = session.adapter.committer.commit(txn).await;
+    Ok((outcome.map_err(Failure::Final)?, committing))
 }
 
 /// Creates the token for the next attempt to write.

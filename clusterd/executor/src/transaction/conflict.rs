@@ -1,7 +1,7 @@
 //! The error (40001) for a block that has conflicted over a table.
 
 use crate::transaction::refresh::RefreshError;
-use node::env::write_locks;
+use node::env::locks;
 use repr::{ShardId, SqlError};
 use session::Session;
 use session::transaction::failure::Failure;
@@ -36,7 +36,7 @@ impl ConflictKind {
             | Check::RightsUnchanged { .. }
             | Check::Proven(_)
             | Check::Loaded(_)
-            | Check::WriteLocks(_) => return None,
+            | Check::Locks(_) => return None,
         })
     }
 
@@ -65,7 +65,7 @@ impl ConflictKind {
 }
 
 /// For a commit that was rejected because of this table.
-pub(super) fn at_commit(session: &Session, shard: ShardId) -> SqlError {
+pub fn at_commit(session: &Session, shard: ShardId) -> SqlError {
     let latest = session.adapter.env.storage().view();
     let mut checks = session.txn.checks();
     checks.retain(|check| ConflictKind::of(check).is_some_and(|(of, _)| of == shard));
@@ -80,7 +80,7 @@ pub(super) fn at_commit(session: &Session, shard: ShardId) -> SqlError {
 }
 
 /// For a statement that cannot work on the newest version of rows of this table.
-pub(super) fn at_statement(session: &Session, shard: ShardId, why: RefreshError) -> SqlError {
+pub fn at_statement(session: &Session, shard: ShardId, why: RefreshError) -> SqlError {
     let read = match why {
         RefreshError::Read(check) => ConflictKind::of(&check),
         RefreshError::Catalog => return Failure::CatalogMoved.into_error(),
@@ -94,7 +94,7 @@ pub(super) fn at_statement(session: &Session, shard: ShardId, why: RefreshError)
 fn error(session: &Session, shard: ShardId, kind: ConflictKind) -> SqlError {
     let (env, (label, what)) = (&session.adapter.env, kind.words());
     let state = env.storage().view();
-    write_locks::metrics(env).count_conflict(&state, shard, label);
+    locks::metrics(env).count_conflict(&state, shard, label);
     let table = table_name(&state, shard);
     let error = SqlError::conflict().with_detail(format!(
         "Conflict on table \"{table}\" ({label}): another transaction has {what}."

@@ -5,6 +5,7 @@
 //! Rows that a transaction has gathered in memory become a load when they are many: between two
 //! statements ([`spill_writes`]), or at the commit.
 
+use session::transaction::claims::ClaimTarget;
 use std::sync::Arc;
 
 use catalog::Item;
@@ -25,11 +26,11 @@ use state::state::PARTS_LEVEL;
 use state::table::LoadWriter;
 
 use super::catalog_ops::show_ops;
+use super::claims::claim_table;
 use super::references::note_chunk;
 use super::scratch::{apply_to_scratch, empty_txn, show_writes};
 use super::snapshot::known_point;
 use super::unapplied::apply_inserts;
-use super::write_locks::claim_many;
 
 /// The rows of a load are handed over in chunks of this size, which stay in the processor's cache.
 pub const CHUNK_BYTES: usize = 512 << 10;
@@ -97,7 +98,12 @@ pub fn finish(
     let forest = block_in_place(|| writer.finish())?;
     session.activity.set_load_phase(LoadPhase::Checking);
     apply_inserts(session, point)?;
-    claim_many(session, point, item, truncate || deletes);
+    let target = if truncate || deletes {
+        ClaimTarget::Table
+    } else {
+        ClaimTarget::NewRows
+    };
+    claim_table(&mut session.txn, point, item, target);
     let Session { context, txn, .. } = session;
     if txn.block != Block::Auto {
         txn.references.note_keys(item);
@@ -148,7 +154,7 @@ pub fn spill_writes(session: &mut Session, point: &ReadPoint) -> Result<()> {
         .min(session.memory.bytes_max() / 8);
     if txn.block == Block::Auto
         || txn.write_bytes <= saved_bytes + bytes_max
-        || txn.undo.is_some()
+        || txn.are_writes_protected()
         || point.state.catalog().level < PARTS_LEVEL
     {
         return Ok(());

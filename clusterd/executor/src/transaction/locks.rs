@@ -1,172 +1,313 @@
-//! Locks: requesting them from ENV, waiting, and releasing them.
+//! Requests to the lock manager, and the one place in which a session waits for it.
 //!
-//! Locks are in ENV's state, so each change of them is a log entry, and they end with the session
-//! whatever becomes of this node. A commit of a session with locks is conditional on still having
-//! them, and a read checks it in the state that it reads. So no statement takes effect at a time
-//! when another session had the lock.
+//! A statement first tries to get its locks ([`lock_or_retry`]). If they are not free, its attempt is
+//! discarded, it [waits](wait), and it runs again at a later read point.
 //!
-//! A statement that has to wait ends its attempt and gives its snapshot back. It runs again when it
-//! has the lock.
+//! If no leader answers, a statement goes on without its locks. Its commit then finds a leader and is
+//! checked, or reports that there is none.
 
-use crate::transaction::block::reset_transaction;
-use crate::transaction::commit::next_token;
-use crate::transaction::refresh::refresh;
-use crate::transaction::scratch::empty_txn;
-use crate::transaction::{conflict, rejection, write_locks};
-use catalog::lock_mode::LockMode;
-use node::outcome::unknown_outcome;
+use crate::transaction::conflict::table_name;
+use crate::transaction::durable_locks::refused;
+use crate::transaction::legacy_locks;
+use node::env::locks as manager;
+use protocol::locks::{AcquireRequest, Acquisition, LockAnswer, LockCommand};
 use repr::error::Result;
-use repr::{Diff, Row, ShardId, SqlError, SqlState};
-use session::adapter::fair::Contended;
-use session::adapter::notification_hub::{Inbox, lost_locks};
-use session::transaction::failure::{Failure, LockRetry};
-use session::transaction::{Block, Queued};
+use repr::{Level, ShardId, SqlError, SqlState};
+use session::adapter::Adapter;
+use session::adapter::read_point::ReadPoint;
+use session::context::Context;
+use session::transaction::failure::{Failure, LockRetry, WantedLocks};
 use session::{Session, limits};
-use state::command::{CatalogOp, Check};
-use state::lock::{IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Unlock};
-use state::{Outcome, State, Txn};
-use std::collections::BTreeSet;
+use state::State;
+use state::lock::{Lock, LockMode, LockObject, NotLocked, TABLE_LOCKS_LEVEL};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a session that waits for a lock checks whether its node has lost the majority.
-const CONTACT_EVERY: Duration = Duration::from_secs(10);
+/// After so many requests without an answer, a statement goes on without its locks.
+const REQUESTS_MAX: usize = 3;
+/// A transaction waits this long for a commit gate, and then goes on without it.
+const GATE_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The answer to a request for locks.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum LockReply {
-    Locked,
-    /// See [`wait_for_locks`].
-    Waits,
-    Refused(NotLocked),
+/// The feature level in use, which decides the locks that all nodes understand.
+pub(crate) fn level(adapter: &Adapter) -> Level {
+    adapter.env.storage().view().catalog().level
 }
 
-/// The name of this session in ENV's state.
-pub(crate) fn identity(session: &Session) -> catalog::session::Session {
-    catalog::session::Session {
-        gateway: session.adapter.gateway,
-        number: session.key.number,
+/// Whether DDL takes table locks, and all waits are in the lock manager.
+pub fn has_table_locks(adapter: &Adapter) -> bool {
+    level(adapter) >= TABLE_LOCKS_LEVEL
+}
+
+/// The locks as they are requested: each once, relations first and gates last. All statements use this order,
+/// so that two of them do not deadlock.
+pub(crate) fn in_order(mut locks: Vec<Lock>, level: Level) -> Vec<Lock> {
+    if level < TABLE_LOCKS_LEVEL {
+        locks = legacy_locks::at_level(locks, level);
+    }
+    locks.sort_unstable_by_key(|lock| (!lock.object.is_relation(), *lock));
+    locks.dedup_by(|next, kept| {
+        if next.object == kept.object && next.mode.covers(kept.mode) {
+            kept.mode = next.mode;
+        }
+        next.object == kept.object && kept.mode.covers(next.mode)
+    });
+    locks
+}
+
+/// Those of the locks that the session has to ask for, in order.
+pub(crate) fn missing(session: &mut Session, locks: Vec<Lock>) -> Vec<Lock> {
+    let locks = in_order(locks, level(&session.adapter));
+    session.held_locks.missing(locks)
+}
+
+/// Takes the locks if they are free. Returns whether any of them is new.
+///
+/// # Errors
+/// [`LockRetry::Blocked`]: the statement has to wait for them before its next attempt.
+pub(crate) async fn lock_or_retry(
+    session: &mut Session,
+    mut wanted: WantedLocks,
+) -> Result<bool, Failure> {
+    wanted.locks = missing(session, wanted.locks);
+    if wanted.locks.is_empty() {
+        return Ok(false);
+    }
+    let (me, pid) = (*session.context.session(), session.key.pid);
+    if manager::acquire_delegated(
+        &session.adapter.env,
+        me,
+        pid,
+        session.token_seq,
+        &wanted.locks,
+    ) {
+        session
+            .held_locks
+            .add(&wanted.locks, session.txn.savepoints.count());
+    } else if try_choices(session, std::slice::from_ref(&wanted.locks), 1)
+        .await?
+        .is_empty()
+    {
+        return Err(Failure::Locking(LockRetry::Blocked(wanted)));
+    }
+    Ok(true)
+}
+
+/// Locks tables or sequences before a statement uses them. Returns whether any of the locks is new.
+///
+/// # Errors
+/// [`Failure::Locking`]: the statement has to wait, or to be planned for a table's new definition.
+pub async fn lock_relations(
+    session: &mut Session,
+    point: &ReadPoint,
+    locks: Vec<Lock>,
+) -> Result<bool, Failure> {
+    let tables: Vec<ShardId> = locks
+        .iter()
+        .filter_map(|lock| lock.object.shard())
+        .collect();
+    let is_new = lock_or_retry(session, locks.into()).await?;
+    if session.held_locks.are_newer() {
+        check_definitions(point, &session.adapter.env.storage().view(), tables)?;
+    }
+    Ok(is_new)
+}
+
+/// Fails if DDL has changed one of the tables between the read point and the lock.
+pub(super) fn check_definitions(
+    point: &ReadPoint,
+    latest: &State,
+    tables: impl IntoIterator<Item = ShardId>,
+) -> Result<(), Failure> {
+    let (then, now) = (point.state.catalog(), latest.catalog());
+    let is_changed = |shard: &ShardId| {
+        let table = then.items.owner_of(*shard).and_then(|id| then.item(id));
+        table.is_some_and(|table| {
+            now.item(table.id)
+                .is_none_or(|item| item.version != table.version)
+        })
+    };
+    match tables
+        .into_iter()
+        .find(|shard| then.version != now.version && is_changed(shard))
+    {
+        Some(shard) => Err(Failure::Locking(LockRetry::Changed(shard))),
+        None => Ok(()),
     }
 }
 
-pub(crate) fn inbox(session: &mut Session) -> Arc<Inbox> {
-    let number = session.key.number;
-    let inbox = &mut session.inbox;
-    Arc::clone(inbox.get_or_insert_with(|| session.adapter.notification_hub.inbox(number)))
+/// Takes the first `count` choices of which all locks are free, and returns their positions. The locks of
+/// each choice are [in order](in_order).
+pub(crate) async fn try_choices(
+    session: &mut Session,
+    choices: &[Vec<Lock>],
+    count: usize,
+) -> Result<Vec<usize>> {
+    let wanted = Acquisition::Try {
+        choices: choices.to_vec(),
+        count,
+    };
+    let answer = request(session, wanted, true).await?;
+    session.held_locks.end_request();
+    let Some(LockAnswer::Chosen(mut chosen)) = answer else {
+        return Ok((0..choices.len().min(count)).collect());
+    };
+    chosen.retain(|at| *at < choices.len());
+    for at in &chosen {
+        session
+            .held_locks
+            .add(&choices[*at], session.txn.savepoints.count());
+    }
+    Ok(chosen)
 }
 
-/// Fails if others may have got this session's locks before the state that a statement reads.
-pub fn check_locks(session: &Session, state: &State) -> Result<()> {
-    let Some(since) = session.locks.since else {
+/// Waits for locks in the middle of an attempt, for a statement that does not depend on what their holders do.
+pub async fn lock_and_wait(session: &mut Session, locks: Vec<Lock>) -> Result<()> {
+    let locks = missing(session, locks);
+    wait(session, locks.into()).await
+}
+
+/// As [`lock_and_wait`], but withdraws the request after `limit`. Returns whether the session has the locks.
+pub async fn lock_within(session: &mut Session, locks: Vec<Lock>, limit: Duration) -> Result<bool> {
+    let clock = Arc::clone(&session.adapter.host.clock);
+    tokio::select! {
+        biased;
+        locked = lock_and_wait(session, locks) => return locked.map(|()| true),
+        () = clock.sleep(limit) => {}
+    }
+    release_unused(session);
+    Ok(false)
+}
+
+/// Keeps other transactions from committing to these tables for a short time, and waits for the commits that
+/// are in flight.
+pub async fn close_gates(
+    session: &mut Session,
+    tables: impl IntoIterator<Item = ShardId>,
+) -> Result<()> {
+    // Gates that the session has closed before may have expired.
+    step_aside(session);
+    let gate = |shard| Lock {
+        object: LockObject::CommitGate { shard },
+        mode: LockMode::Exclusive,
+    };
+    lock_within(
+        session,
+        tables.into_iter().map(gate).collect(),
+        GATE_WAIT_MAX,
+    )
+    .await
+    .map(drop)
+}
+
+/// Returns the statement's turn and gates. A holder of the locks that it is about to wait for may need them.
+pub fn step_aside(session: &mut Session) {
+    session.held_locks.set_turn(None);
+    session.held_locks.mark_gates_unused();
+    release_unused(session);
+}
+
+/// Waits until the session has the [missing] locks. `lock_timeout`, `statement_timeout` and a cancel end the wait.
+pub async fn wait(
+    session: &mut Session,
+    WantedLocks {
+        locks,
+        is_escalation,
+    }: WantedLocks,
+) -> Result<()> {
+    if locks.is_empty() {
         return Ok(());
-    };
-    let held = state.locks().since(&identity(session));
-    if state.applied() >= since && held != Some(since) {
-        Err(lost_locks())
-    } else {
-        Ok(())
     }
-}
-
-/// The condition for commits of a session with locks.
-pub(crate) fn locks_held(session: &Session) -> Option<Check> {
-    let since = session.locks.since?;
-    Some(Check::LocksHeld {
-        session: identity(session),
-        since,
-    })
-}
-
-/// Commits changes of the session's locks.
-async fn change_locks(
-    session: &mut Session,
-    ops: Vec<CatalogOp>,
-    checks: Vec<Check>,
-) -> Result<Outcome> {
-    let txn = Txn {
-        token: next_token(session),
-        catalog_ops: ops,
-        checks,
-        ..empty_txn(&session.context)
-    };
-    // Its outcome is decided by the log, so it cannot be cancelled.
-    let committing = session.cancel.commit();
-    let outcome = session.adapter.committer.commit(txn).await;
-    drop(committing);
-    match outcome? {
-        Outcome::NotLocked(NotLocked::Lost) => Err(lost_locks()),
-        Outcome::TokenExpired => Err(unknown_outcome().into_fatal()),
-        outcome => Ok(outcome),
-    }
-}
-
-pub(crate) async fn request_locks(
-    session: &mut Session,
-    request: LockRequest,
-) -> Result<LockReply> {
-    inbox(session);
-    match request.scope {
-        LockScope::Transaction => session.locks.asked_in_transaction = true,
-        LockScope::Session => {
-            let target = request.choices.iter().flatten().next();
-            session.locks.asked = target.map(|target| (target.object, target.mode));
+    step_aside(session);
+    // The end of a pipeline does not run under a guard.
+    let _running = (!session.cancel.is_running()).then(|| limits::mark_sending(session));
+    let is_gate = |lock: &Lock| matches!(lock.object, LockObject::CommitGate { .. });
+    let has_timeout = !locks.iter().all(is_gate);
+    let savepoints = session.txn.savepoints.count();
+    match request(session, Acquisition::Wait(locks.clone()), has_timeout).await? {
+        Some(LockAnswer::Granted) => session.held_locks.add(&locks, savepoints),
+        Some(LockAnswer::Deadlock(object)) => {
+            let whole_table = Lock {
+                object,
+                mode: LockMode::Exclusive,
+            };
+            if !(is_escalation && object.is_relation() && locks.contains(&whole_table)) {
+                return Err(deadlock(&session.adapter, object));
+            }
+            // The table's other writers may well have other rows. If not, a commit fails.
+            session.held_locks.add(&[whole_table], savepoints);
+        }
+        Some(LockAnswer::Chosen(_) | LockAnswer::Delegated(_) | LockAnswer::Recalled(_)) | None => {
         }
     }
-    let request = vec![CatalogOp::Lock(Box::new(request))];
-    let checks = Vec::from_iter(locks_held(session));
-    let ts = match change_locks(session, request, checks).await? {
-        Outcome::Committed { ts } => ts,
-        Outcome::NotLocked(why) => {
-            session.locks.asked = None;
-            return Ok(LockReply::Refused(why));
-        }
-        other => {
-            let state = session.adapter.env.storage().view();
-            return Err(rejection::rejection(
-                &session.context,
-                &session.txn,
-                other,
-                &state,
-            ));
-        }
-    };
-    session.adapter.env.wait_for_time(ts).await?;
-    let waits = {
-        let view = session.adapter.env.storage().view();
-        view.locks().is_waiting(&identity(session))
-    };
-    if waits {
-        session.locks.waits = true;
-        return Ok(LockReply::Waits);
-    }
-    refresh_own_locks(session)?;
-    Ok(LockReply::Locked)
-}
-
-/// Learns from ENV's state which locks the session has.
-fn refresh_own_locks(session: &mut Session) -> Result<()> {
-    let view = session.adapter.env.storage().view();
-    let (locks, me) = (view.locks(), identity(session));
-    let since = locks.since(&me);
-    if since.is_none() && session.locks.since.is_some() && !session.locks.counts.is_empty() {
-        return Err(lost_locks());
-    }
-    session.locks.since = since;
-    session.locks.in_transaction = locks.holds_for_transaction(&me);
+    session.held_locks.end_request();
     Ok(())
 }
 
+fn deadlock(adapter: &Adapter, object: LockObject) -> SqlError {
+    let (state, mut error) = (adapter.env.storage().view(), refused(NotLocked::Deadlock));
+    let what = if object.is_relation() {
+        "table"
+    } else {
+        "rows of table"
+    };
+    error.context = object
+        .shard()
+        .map(|shard| format!("while locking {what} \"{}\"", table_name(&state, shard)));
+    error
+}
+
+/// Returns the manager's answer, or `None` if there is no manager.
+async fn request(
+    session: &mut Session,
+    wanted: Acquisition,
+    has_timeout: bool,
+) -> Result<Option<LockAnswer>> {
+    if level(&session.adapter) < manager::SINCE {
+        return Ok(None);
+    }
+    let timeout = lock_timeout(&session.adapter, &session.context);
+    let cancel = Arc::clone(&session.cancel);
+    let ask = async {
+        for _ in 0..REQUESTS_MAX {
+            let request = AcquireRequest {
+                id: session.held_locks.begin_request(wanted.locks()),
+                pid: session.key.pid,
+                token_seq: session.token_seq,
+                wanted: wanted.clone(),
+            };
+            if let Some(answer) =
+                manager::acquire(&session.adapter.env, *session.context.session(), request).await
+            {
+                return Some(answer);
+            }
+            // This waits for the next leader.
+            session.adapter.read_points.join().await.ok()?;
+        }
+        None
+    };
+    tokio::select! {
+        biased;
+        answer = ask => Ok(answer),
+        error = cancel.ended_early() => Err(error),
+        error = timeout, if has_timeout => Err(error),
+    }
+}
+
 /// Resolves when a wait that begins now has lasted for `lock_timeout`.
-pub(super) fn lock_timeout(session: &Session) -> impl Future<Output = SqlError> + use<> {
-    let clock = Arc::clone(&session.adapter.host.clock);
-    let deadline = session
-        .context
-        .settings
-        .lock_timeout()
-        .map(|limit| clock.now() + limit);
+pub(super) fn lock_timeout(
+    adapter: &Adapter,
+    context: &Context,
+) -> impl Future<Output = SqlError> + use<> {
+    let limit = context.settings.lock_timeout();
+    let deadline = limit.map(|limit| {
+        (
+            Arc::clone(&adapter.host.clock),
+            adapter.host.clock.now() + limit,
+        )
+    });
     async move {
         match deadline {
-            Some(deadline) => clock.sleep_until(deadline).await,
+            Some((clock, deadline)) => clock.sleep_until(deadline).await,
             None => std::future::pending().await,
         }
         SqlError::new(
@@ -176,215 +317,55 @@ pub(super) fn lock_timeout(session: &Session) -> impl Future<Output = SqlError> 
     }
 }
 
-/// Waits until the session has the locks that it has asked for.
-pub(crate) async fn wait_for_locks(session: &mut Session) -> Result<()> {
-    let (inbox, me) = (inbox(session), identity(session));
-    let clock = Arc::clone(&session.adapter.host.clock);
-    let mut late = std::pin::pin!(lock_timeout(session));
-    loop {
-        let waits = {
-            let view = session.adapter.env.storage().view();
-            view.locks().is_waiting(&me)
-        };
-        if !waits {
-            break;
-        }
-        tokio::select! {
-            biased;
-            error = session.cancel.ended_early() => return Err(error),
-            () = inbox.news() => {}
-            error = &mut late => return Err(error),
-            () = clock.sleep(CONTACT_EVERY) => {
-                if let Some(error) = session.adapter.env.cut_off().await {
-                    return Err(error);
-                }
-            }
-        }
-    }
-    session.locks.waits = false;
-    refresh_own_locks(session)?;
-    match session.locks.since {
-        Some(_) => Ok(()),
-        None => Err(lost_locks()),
-    }
-}
-
-/// Prepares the next attempt at a statement that did not get its locks.
-pub async fn try_again(session: &mut Session, why: LockRetry) -> Result<()> {
-    session.numbers.use_again();
-    session.locks.use_again();
-    if session.txn.block == Block::Auto {
-        // The snapshot would keep old rows in memory for as long as the session waits.
-        let (effects_done, queued) = (session.txn.effects_done, session.txn.queued);
-        reset_transaction(session, Block::Auto);
-        (session.txn.effects_done, session.txn.queued) = (effects_done, queued);
-    }
-    match why {
-        LockRetry::Waits => wait_for_locks(session).await?,
-        LockRetry::Missed => {
-            session.locks.misses += 1;
-            // This node may not know yet who has locked the rows.
-            session.adapter.read_points.join().await?;
-        }
-        LockRetry::Blocked => {
-            let wanted = std::mem::take(&mut session.write_locks.wanted);
-            write_locks::wait(session, wanted).await?;
-        }
-        LockRetry::Changed(_) | LockRetry::Outdated => {}
-    }
-    session.cancel.check()?;
-    session.write_locks.use_again();
-    match (refresh(session), why) {
-        (Err(error), LockRetry::Changed(shard)) => {
-            Err(conflict::at_statement(session, shard, error))
-        }
-        // The next attempt finds out whether its rows have changed.
-        (_, _) => Ok(()),
-    }
-}
-
-/// The rows that this transaction changes and others have locked in ENV's state.
-pub(super) fn locked_by_others(session: &Session) -> BTreeSet<LockObject> {
-    let view = session.adapter.env.storage().view();
-    let me = identity(session);
-    let locked = session.txn.writes.iter().flat_map(|(shard, writes)| {
-        let changes_many = writes.truncate
-            || writes.bulk.is_some()
-            || writes.loads.iter().any(state::shard::Forest::has_deletions);
-        view.locks_in_the_way(&me, *shard, changes_many, &writes.updates)
-    });
-    locked.collect()
-}
-
-/// Waits for sessions that have locked rows which this transaction changes.
-pub(crate) async fn wait_for_written_rows(session: &mut Session) -> Result<(), Failure> {
-    loop {
-        let rows = locked_by_others(session);
-        if rows.is_empty() {
-            return Ok(());
-        }
-        // The others in a round must not wait for this one.
-        if matches!(session.txn.queued, Queued::InRound { .. }) {
-            let table = session.txn.writes.keys().next();
-            let of = table.map_or(Contended::CATALOG, |table| Contended::writes(*table));
-            return Err(Failure::LeavesRound(of));
-        }
-        // The end of a pipeline does not run under a guard.
-        let _running = (!session.cancel.is_running()).then(|| limits::mark_sending(session));
-        if request_row_locks(session, rows).await? == LockReply::Waits {
-            // Whoever has the locks may wait for this statement's turn.
-            if session.txn.queued != Queued::No {
-                return Err(Failure::Unlocked(LockRetry::Waits));
-            }
-            wait_for_locks(session).await?;
-        }
-    }
-}
-
-/// Waits in a block for sessions that have locked rows which its statement is about to change.
-/// For feature levels without write locks.
-///
-/// # Errors
-/// After that, the statement runs again, to see what the others have made of the rows.
-pub(crate) async fn lock_changed_rows(
-    session: &mut Session,
-    table: ShardId,
-    updates: &[(Row, Diff)],
-) -> Result<(), Failure> {
-    let rows = {
-        let view = session.adapter.env.storage().view();
-        view.locks_in_the_way(&identity(session), table, false, updates)
+/// Releases the locks that only discarded attempts needed, and withdraws a request that has no answer.
+pub fn release_unused(session: &mut Session) {
+    let Some(unused) = session.held_locks.take_unused() else {
+        return;
     };
-    if rows.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::Unlocked(
-        match request_row_locks(session, rows).await? {
-            LockReply::Waits => LockRetry::Waits,
-            LockReply::Locked | LockReply::Refused(_) => LockRetry::Missed,
-        },
-    ))
-}
-
-async fn request_row_locks(session: &mut Session, rows: BTreeSet<LockObject>) -> Result<LockReply> {
-    let target = |object| LockTarget {
-        object,
-        mode: LockMode::Update,
-        read: None,
-    };
-    let request = LockRequest {
-        pid: session.key.pid,
-        scope: LockScope::Transaction,
-        choices: vec![rows.into_iter().map(target).collect()],
-        otherwise: IfLocked::Wait,
-    };
-    match request_locks(session, request).await? {
-        LockReply::Refused(why) => Err(refused(why)),
-        asked => Ok(asked),
-    }
-}
-
-/// Gives back the locks of a transaction that has ended, and ends requests of statements that have
-/// failed.
-///
-/// # Errors
-/// Fatal ones: ENV cannot be told, so only the end of the session ends its locks.
-pub async fn settle_locks(session: &mut Session) -> Result<()> {
-    write_locks::settle(session);
-    let ends = session.locks.asked_in_transaction && session.txn.has_ended();
-    let mut back = vec![];
-    if session.locks.waits {
-        back.push(Unlock::Request);
-    }
-    if ends {
-        back.push(Unlock::Transaction);
-    }
-    if let Some((object, mode)) = session.locks.asked {
-        back.push(Unlock::One(object, mode));
-    }
-    if back.is_empty() {
-        return Ok(());
-    }
-    let back = back.into_iter().map(CatalogOp::Unlock).collect();
-    let done = Box::pin(change_locks(session, back, vec![])).await;
-    done.map_err(|error| error.into_fatal())?;
-    (session.locks.asked, session.locks.waits) = (None, false);
-    if ends {
-        session.locks.end_transaction()
+    let command = if has_table_locks(&session.adapter) {
+        LockCommand::ReleaseModes(unused)
     } else {
-        session.locks.forget_since()
-    }
-    Ok(())
+        let objects = unused.into_iter().map(|lock| lock.object);
+        LockCommand::Release(
+            objects
+                .filter(|object| !session.held_locks.is_locked(object))
+                .collect(),
+        )
+    };
+    manager::release(&session.adapter.env, *session.context.session(), command);
 }
 
-/// Releases locks that do not end with the transaction.
-///
-/// # Errors
-/// As [`settle_locks`].
-pub(crate) async fn release_locks(session: &mut Session, what: Unlock) -> Result<()> {
-    let done = change_locks(session, vec![CatalogOp::Unlock(what)], vec![]).await;
-    done.map_err(|error| error.into_fatal())?;
-    session.locks.forget_since();
-    Ok(())
+/// Releases locks at once. Unlike [`release_unused`], this keeps those that the attempt may still need.
+pub(crate) fn release(session: &mut Session, locks: &[Lock]) {
+    let held = session.held_locks.remove(locks.iter().copied());
+    if !held.is_empty() {
+        manager::release(
+            &session.adapter.env,
+            *session.context.session(),
+            LockCommand::ReleaseModes(held),
+        );
+    }
 }
 
-/// The error for a request that was refused for another reason than that others have the lock.
-pub(crate) fn refused(why: NotLocked) -> SqlError {
-    match why {
-        NotLocked::Deadlock => SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
-            .with_detail("The session would wait for others that wait for locks of this session.")
-            .with_hint("Take locks in the same order everywhere, and run the transaction again."),
-        NotLocked::TooMany => {
-            let most = state::state::LOCKS_MAX;
-            SqlError::new(
-                SqlState::CONFIGURATION_LIMIT_EXCEEDED,
-                "the session has too many locks",
-            )
-            .with_detail(format!("A session may have {most} locks."))
-            .with_hint("Lock fewer rows at a time, for example with LIMIT.")
-        }
-        NotLocked::Taken => SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "could not obtain lock"),
-        NotLocked::Changed => SqlError::conflict(),
-        NotLocked::Lost => lost_locks(),
+/// ROLLBACK TO the savepoint with this number. Locks that are in the log remain.
+pub(super) fn roll_back(session: &mut Session, savepoint: u64) {
+    session.held_locks.roll_back(savepoint);
+    release_unused(session);
+}
+
+/// Called between statements.
+pub fn settle(session: &mut Session) {
+    if session.txn.has_ended() {
+        return session.release_locks();
     }
+    // The next statement undoes at least this much.
+    if let Some(savepoint) = session
+        .txn
+        .savepoints
+        .newest()
+        .filter(|_| session.txn.failed)
+    {
+        session.held_locks.roll_back(savepoint);
+    }
+    step_aside(session);
 }

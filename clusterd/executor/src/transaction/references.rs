@@ -14,6 +14,7 @@ use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::statement::output::Output;
 use session::transaction::claims::{Claim, ClaimTarget};
+use session::transaction::reads::Read;
 use session::transaction::references::link::{Link, Referred};
 use session::transaction::references::{KEYS_LISTED_MAX, Name, ROWS_PER_CHECK, Side};
 use session::transaction::{Block, Transaction};
@@ -65,7 +66,12 @@ pub(super) fn note_chunk(
             {
                 left.referenced.entry(name).or_default().add(key);
             } else {
-                return Err(dangling(&session.context, &link, &key, Side::Referenced));
+                return Err(missing_parent(
+                    &session.context,
+                    &mut session.txn,
+                    &link,
+                    &key,
+                ));
             }
         }
     }
@@ -96,6 +102,7 @@ pub(super) fn note_chunk(
 
 fn settle(session: &mut Session, point: &ReadPoint) -> Result<()> {
     let mut owed: BTreeMap<(Side, Name), Vec<Row>> = BTreeMap::new();
+    check_own_removals(session, point)?;
     // Actions write rows, which may lead to further actions.
     while session.txn.references.noted.count() > 0 {
         let noted = std::mem::take(&mut session.txn.references.noted);
@@ -161,9 +168,17 @@ fn check_deferred(
 }
 
 /// Checks that the transaction has not left duplicates of these keys, or of any.
-fn check_unchecked(session: &Session, keys: Option<&[GlobalId]>, point: &ReadPoint) -> Result<()> {
+fn check_unchecked(
+    session: &mut Session,
+    keys: Option<&[GlobalId]>,
+    point: &ReadPoint,
+) -> Result<()> {
     let (state, ts) = session.txn.view(point);
-    let deferred = session.txn.references.were_unchecked.iter();
+    let (state, deferred) = (
+        &Arc::clone(state),
+        session.txn.references.were_unchecked.clone(),
+    );
+    let deferred = deferred.iter();
     for (table, key) in deferred.filter(|(_, key)| keys.is_none_or(|keys| keys.contains(key))) {
         // The table or the constraint may have been dropped since.
         let Some(ItemKind::Table(table)) = state.catalog().item(*table).map(|item| &item.kind)
@@ -189,7 +204,15 @@ fn check_unchecked(session: &Session, keys: Option<&[GlobalId]>, point: &ReadPoi
             session.cancel.check()?;
             duplicate = (shard.table().count_key(space, key.as_ref(), ts)? > 1).then_some(key);
         }
+        drop(keys);
         if let Some(key) = duplicate {
+            if !session.txn.read_committed {
+                session.txn.read(Read::Key {
+                    shard: table.shard,
+                    space: space as u32,
+                    key: key.clone(),
+                });
+            }
             let found = Outcome::UniqueViolation {
                 shard: table.shard,
                 space: space as u32,
@@ -260,10 +283,20 @@ fn check_key(
     let state = Arc::clone(state);
     let exists = link.exists(&state, key, ts)?;
     if side == Side::Removed {
-        return if exists || link.rows(&state, key, ts, &session.cancel)?.is_empty() {
-            Ok(())
+        let rows = if exists {
+            vec![]
         } else {
-            Err(dangling(&session.context, link, key, side))
+            link.rows(&state, key, ts, &session.cancel)?
+        };
+        return match rows.first() {
+            None => Ok(()),
+            Some((row, _)) => Err(remaining_child(
+                &session.context,
+                &mut session.txn,
+                link,
+                key,
+                row,
+            )),
         };
     }
     if exists {
@@ -287,7 +320,75 @@ fn check_key(
     }
     // A duplicate key would have been noticed before this.
     show_writes(&session.context, &mut session.txn, point)?;
-    Err(dangling(&session.context, link, key, side))
+    Err(missing_parent(
+        &session.context,
+        &mut session.txn,
+        link,
+        key,
+    ))
+}
+
+/// The error for a key that rows refer to. It tells the client that the key is absent, so that is a read.
+fn missing_parent(
+    context: &Context,
+    txn: &mut Transaction,
+    link: &Link<'_>,
+    key: &Row,
+) -> SqlError {
+    if !txn.read_committed && !planted::is("h70") {
+        let (shard, space) = link.key_space();
+        txn.read(Read::Key {
+            shard,
+            space,
+            key: key.clone(),
+        });
+    }
+    dangling(context, link, key, Side::Referenced)
+}
+
+/// The error for a removed key that `row` refers to. It tells the client that the row exists, so that is a read.
+fn remaining_child(
+    context: &Context,
+    txn: &mut Transaction,
+    link: &Link<'_>,
+    key: &Row,
+    row: &Row,
+) -> SqlError {
+    if !planted::is("h70") {
+        actions::read_children(txn, link, [row]);
+    }
+    dangling(context, link, key, Side::Removed)
+}
+
+/// Refuses rows that refer to a key which their own statement removes. The action of the foreign key would
+/// change or delete them right after they were reported as written.
+fn check_own_removals(session: &Session, point: &ReadPoint) -> Result<()> {
+    let (state, ts) = session.txn.view(point);
+    let (state, references) = (Arc::clone(state), &session.txn.references);
+    for (name, removed) in &references.noted.removed {
+        let (Some(referenced), Some(link)) = (
+            references.noted.referenced.get(name),
+            Link::named(state.catalog(), *name),
+        ) else {
+            continue;
+        };
+        if references.is_deferred(link.key.id, link.key.deferral) {
+            continue;
+        }
+        // As in PostgreSQL, an UPDATE may move a row's key together with the rows that refer to it.
+        let removed = removed
+            .iter()
+            .filter(|removed| removed.new.is_none() || !link.is_to_itself());
+        for key in removed
+            .map(|removed| &removed.key)
+            .filter(|key| referenced.contains(key))
+        {
+            if !link.exists(&state, key, ts)? {
+                return Err(dangling(&session.context, &link, key, Side::Referenced));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Makes the commit depend on a key that exists at `since`.
@@ -300,7 +401,10 @@ fn depend_on(
 ) {
     // The table must still have the same keys.
     if let Some(parent) = point.state.catalog().item(link.parent.id) {
-        txn.schema.insert(parent.id, parent.version);
+        txn.read(Read::Definition {
+            id: parent.id,
+            version: parent.version,
+        });
     }
     if link.is_known(point.state.catalog()) {
         use_key(txn, Side::Referenced, link, key, since);
@@ -308,24 +412,28 @@ fn depend_on(
         // Others do not know the foreign key yet, so they do not tell which keys they remove.
         let (shard, space) = link.key_space();
         if txn.loads.is_some() {
-            txn.reads.shards.insert(shard);
+            txn.read(Read::Table(shard));
         } else {
-            txn.reads.keys.insert((shard, space, key.clone()));
+            txn.read(Read::Key {
+                shard,
+                space,
+                key: key.clone(),
+            });
         }
     }
 }
 
-/// Notes a key that the transaction refers to or removes, for its commit and its write locks.
+/// Notes a key that the transaction refers to or removes, for its commit and its locks.
 fn use_key(txn: &mut Transaction, side: Side, link: &Link<'_>, key: &Row, since: Timestamp) {
     let (shard, constraint) = link.constraint();
     if txn
         .references
-        .keys(side, (shard, constraint))
-        .add(key, since)
+        .use_key(side, (shard, constraint), key, since)
     {
         let target = ClaimTarget::Reference {
             side,
             constraint,
+            space: link.key_space().1,
             key: key.clone(),
             since,
         };
@@ -344,7 +452,7 @@ pub fn check_references(
     let state = Arc::clone(state);
     let link = Link::new(state.catalog(), table, key).ok_or_else(SqlError::conflict)?;
     let shards = [link.child_table.shard, link.parent_table.shard];
-    session.txn.reads.shards.extend(shards);
+    session.txn.read_tables(shards);
     let rows = state.shard(link.child_table.shard);
     let mut rows = rows.ok_or_else(SqlError::conflict)?.table().cursor(ts)?;
     host::block_in_place(|| {

@@ -6,10 +6,11 @@
 //!
 //! The lease stays at the first read point: foreign keys and large changes refer to earlier times.
 
+use catalog::Catalog;
 use repr::SqlError;
 use repr::error::Result;
 use session::Session;
-use session::adapter::read_point::{ReadPoint, latest_state};
+use session::adapter::read_point::ReadPoint;
 use session::rights::rights_check;
 use session::transaction::Transaction;
 use state::command::Check;
@@ -28,11 +29,11 @@ pub enum RefreshError {
     Storage(SqlError),
 }
 
-/// Moves to the latest state of this node.
-pub fn refresh(session: &mut Session) -> Result<(), RefreshError> {
-    session.locks.is_newer = false;
-    move_to(session, latest_state(&session.adapter))?;
-    session.write_locks.are_newer = false;
+/// Moves to a state of this node that includes all grants of the session's locks.
+pub(crate) fn refresh(session: &mut Session, latest: ReadPoint) -> Result<(), RefreshError> {
+    session.durable_locks.is_newer = false;
+    move_to(session, latest)?;
+    session.held_locks.note_advance();
     Ok(())
 }
 
@@ -69,13 +70,9 @@ fn move_to(session: &mut Session, mut new: ReadPoint) -> Result<(), RefreshError
     let catalog = new.state.catalog();
     let is_other_catalog = catalog.version != version;
     if is_other_catalog {
-        let is_same = |(id, version)| catalog.item(id).is_some_and(|item| item.version == version);
         let rights = rights_check(&session.context, txn);
         if txn.depends_on_catalog()
-            || !txn
-                .schema
-                .iter()
-                .all(|(id, version)| is_same((*id, *version)))
+            || !keeps_definitions(txn, catalog)
             || rights.is_some_and(|rights| new.state.check(&rights).is_err())
         {
             return Err(RefreshError::Catalog);
@@ -105,6 +102,12 @@ fn move_to(session: &mut Session, mut new: ReadPoint) -> Result<(), RefreshError
     }
     (txn.read_point, txn.has_moved) = (Some(new), true);
     Ok(())
+}
+
+/// Whether the objects that the transaction has used are the same in this catalog.
+pub(crate) fn keeps_definitions(txn: &Transaction, catalog: &Catalog) -> bool {
+    let is_same = |(id, version)| catalog.item(id).is_some_and(|item| item.version == version);
+    txn.reads.definitions().into_iter().all(is_same)
 }
 
 /// Called after ROLLBACK TO: the savepoint's scratch state may be that of an earlier read point.

@@ -1,6 +1,6 @@
 //! The errors for transactions that the state machine rejects.
 
-use crate::transaction::locks::refused;
+use crate::transaction::durable_locks::refused;
 use catalog::rules::Rule;
 use catalog::{Item, ItemKind, KeyConstraint};
 use node::outcome::unknown_outcome;

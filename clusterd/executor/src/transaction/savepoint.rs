@@ -1,9 +1,9 @@
 //! SAVEPOINT, RELEASE and ROLLBACK TO. [`session::transaction::savepoint`] explains what they keep.
 
 use crate::transaction::block::store_read_only;
+use crate::transaction::locks;
 use crate::transaction::refresh::rebase_restored;
 use crate::transaction::unapplied::apply_inserts;
-use crate::transaction::write_locks;
 use repr::error::Result;
 use session::Session;
 use session::context::Context;
@@ -68,6 +68,6 @@ pub fn undo_subtransaction(session: &mut Session, name: &str) -> Result<()> {
     }
     session.portals.close_since(number);
     session.cursors.close_since(number);
-    write_locks::roll_back(session, number);
+    locks::roll_back(session, number);
     rebase_restored(&mut session.txn)
 }

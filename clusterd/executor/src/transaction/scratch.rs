@@ -1,6 +1,6 @@
 //! A transaction's own writes, and its scratch state, which its later statements read.
 
-use crate::transaction::write_locks::{WriteKind, claim};
+use crate::transaction::claims::{WriteKind, claim};
 use crate::transaction::{rejection, unapplied};
 use catalog::Item;
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
@@ -187,7 +187,7 @@ fn remember_own_keys(
     updates: &[(Row, Diff)],
 ) {
     let has_written = txn.writes.contains_key(&shard) || txn.savepoints.have_writes();
-    if !has_written || txn.read_committed || txn.reads.shards.contains(&shard) {
+    if !has_written || txn.read_committed || txn.reads.has_table(shard) {
         return;
     }
     let committed = txn.committed_shard(point, shard);

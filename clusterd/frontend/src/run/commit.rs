@@ -1,21 +1,26 @@
-//! COMMIT. It is here because a block may have to run its statements again first
-//! ([`super::replay`]).
+//! COMMIT. It is here because a block may have to run statements again first: all of them for a newer catalog
+//! ([`super::replay`]), or its locking queries for newer rows ([`executor::query::advance`]).
 
-use crate::run::replay::commit_with_catalog;
+use crate::run::replay::plan_again;
+use crate::run::retry::{self, QUEUED_RETRIES_MAX, Retry, Retryable};
 use executor::notify::{begin_to_listen, settle_listening};
+use executor::query::advance::advance;
 use executor::transaction::block::{
     begin_chained, check_begun, end_block, modes, reset_transaction, rollback_block,
 };
 use executor::transaction::commit::send_transaction;
+use executor::transaction::conflict;
 use executor::transaction::references::settle_deferred;
 use executor::transaction::temporary::empty_temporary_tables;
-use executor::transaction::write_locks::lock_commit;
+use repr::ShardId;
+use session::adapter::fair::{Contended, Place};
+
 use repr::error::Result;
 use session::Session;
 use session::statement::output::Output;
-use session::transaction::failure::Failure;
-use session::transaction::undo::keep_statement;
-use session::transaction::{Block, ReadSet};
+use session::transaction::failure::{Failure, LockRetry};
+use session::transaction::reads::ReadSet;
+use session::transaction::{Block, Transaction};
 
 /// Commits the implicit transaction, if there is one.
 pub async fn finish_pipeline(session: &mut Session) -> Result<()> {
@@ -62,13 +67,13 @@ pub(crate) async fn commit_block(session: &mut Session, chain: bool) -> Result<O
 /// Proposes the transaction's effects to the log. Without effects there is nothing to commit.
 pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
     if session.txn.block != Block::Auto {
-        keep_statement(&mut session.txn);
+        session.txn.keep_attempt();
         session.txn.end_savepoints();
     }
     if !session.txn.has_effects() && !session.txn.notifications.is_empty() {
         // What the transaction has read does not matter to those who are notified.
         session.txn.reads = ReadSet::default();
-        session.txn.schema.clear();
+
         return send_transaction(session).await;
     }
     if session.txn.has_effects() {
@@ -81,10 +86,85 @@ pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
         return Ok(());
     }
     settle_deferred(session)?;
-    if session.txn.block != Block::Auto && session.txn.depends_on_catalog() {
-        // Now, because it must not wait for writers when it has its turn at the catalog.
-        lock_commit(session, false).await?;
-        return commit_with_catalog(session).await;
+    let txn = &session.txn;
+    if txn.block != Block::Auto && (txn.depends_on_catalog() || txn.reads.repeatable_count() > 0) {
+        let committed = Box::pin(retry::run(session, BlockCommit::default())).await;
+        return committed.map_err(Failure::Final);
     }
     send_transaction(session).await
+}
+
+/// How often a block closes the gates of its tables. Once is enough, unless a gate expires or is lost.
+const GATES_MAX: u32 = 3;
+
+/// The commit of a block whose answers may still hold although a check fails.
+#[derive(Default)]
+struct BlockCommit {
+    /// The transaction as it was sent; `None` if it is too large to be copied.
+    kept: Option<Transaction>,
+    turns: u32,
+    gates: u32,
+    /// The table over which the last attempt has conflicted.
+    changed: Option<ShardId>,
+}
+
+impl Retryable for BlockCommit {
+    type Output = ();
+
+    async fn attempt(&mut self, session: &mut Session, _: Option<Place>) -> Result<(), Failure> {
+        if let Some(shard) = self.changed.take() {
+            let advanced = advance(session).await;
+            advanced.map_err(|why| conflict::at_statement(session, shard, why))?;
+        } else if self.gates == 0
+            && let Some(shard) = outdated_table(session)
+        {
+            return Err(Failure::Locking(LockRetry::Changed(shard)));
+        }
+        if session.txn.depends_on_catalog() {
+            if self.turns == 0 && session.adapter.fair.is_queued(Contended::CATALOG) {
+                return Err(Failure::Queued(Contended::CATALOG));
+            }
+            let version = session.adapter.env.storage().view().catalog().version;
+            if self.turns > 0 || version != session.txn.catalog_version() {
+                plan_again(session).await?;
+            }
+        }
+        self.kept = session.txn.keep();
+        send_transaction(session).await
+    }
+
+    fn discard(&mut self, session: &mut Session, failure: Failure) -> Result<Retry> {
+        let changed = match (failure, self.kept.take()) {
+            (Failure::Queued(_), _) => None,
+            (Failure::Locking(LockRetry::Changed(shard)), _) => Some(shard),
+            (Failure::Conflict(lost), Some(kept)) if self.turns < QUEUED_RETRIES_MAX => {
+                session.txn = kept;
+                lost.table
+            }
+            (failure, _) => return Err(failure.into_error()),
+        };
+        let Some(shard) = changed else {
+            self.turns += 1;
+            return Ok(Retry::Turn {
+                of: Contended::CATALOG,
+                joins_round: false,
+            });
+        };
+        let tables = session.txn.reads.repeatable_tables();
+        if !tables.contains(&shard) || self.gates == GATES_MAX {
+            return Err(conflict::at_commit(session, shard));
+        }
+        (self.gates, self.changed) = (self.gates + 1, Some(shard));
+        Ok(Retry::Gates(tables))
+    }
+}
+
+/// A table of a locking query whose checks already fail on this node, so that sending the commit is of no use.
+fn outdated_table(session: &Session) -> Option<ShardId> {
+    let (point, latest) = (
+        session.txn.read_point.as_ref()?,
+        session.adapter.env.storage().view(),
+    );
+    let outdated = session.txn.reads.outdated_queries(point, &latest);
+    outdated.first()?.exec.shards.first().copied()
 }

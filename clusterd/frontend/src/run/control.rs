@@ -3,7 +3,7 @@
 use crate::run;
 use crate::run::commit::commit_block;
 use crate::run::replay::remember_failure;
-use crate::run::retry::run_with_retries;
+use crate::run::statement::run_with_retries;
 use executor::advisory::unlock_all;
 use executor::notify;
 use executor::prepare::named::execute_arguments;
@@ -235,7 +235,7 @@ async fn execute_named(
 ) -> Result<Output, Failure> {
     let (prepared, values) = execute_arguments(session, name, args, params).await?;
     // Not through `run`, because the EXECUTE statement already runs under a guard.
-    if session.txn.reads.catalog {
+    if session.txn.reads.has_catalog() {
         // The values are valid only at this read point. If the attempt fails, the EXECUTE
         // statement is retried, which evaluates them again.
         let done = Box::pin(run::attempt(session, &prepared, &values, false)).await;

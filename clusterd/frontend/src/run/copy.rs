@@ -58,7 +58,9 @@ pub(crate) fn copy_from(
     }
     // Values of types such as `regclass` are names, which are looked up in the catalog.
     let named = |c: &repr::ColumnType| has_names(&c.ty);
-    session.txn.reads.catalog |= plan.desc.types.iter().any(named);
+    session
+        .txn
+        .read_catalog_if(plan.desc.types.iter().any(named));
     // Errors in the data depend on the table's columns, and a savepoint may survive them.
     session.txn.rely_on(point, item.id);
     let mut plan = plan.clone();
@@ -74,7 +76,7 @@ pub(crate) fn copy_from(
             values.put_into_scalar(expr);
         }
     });
-    session.txn.reads.catalog |= looked_up;
+    session.txn.read_catalog_if(looked_up);
     let calls = plan.sequences.take();
     let rules = std::mem::take(&mut plan.rules);
     // Other rules may look at numbers that the rows do not have yet.
@@ -263,7 +265,7 @@ pub(crate) async fn copy_to(
     let names = session
         .context
         .names_for(&desc, session.txn.view(point).0.catalog());
-    session.txn.reads.catalog |= names.is_some();
+    session.txn.read_catalog_if(names.is_some());
     let mut options = plan.options.clone();
     complete_options(session, &mut options);
     let mut encoder = RowEncoder::new(desc, options, session.format_context());

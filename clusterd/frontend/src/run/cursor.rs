@@ -69,7 +69,7 @@ pub(crate) async fn declare(
             rows.names = session
                 .context
                 .names_for(&rows.desc, session.txn.view(point).0.catalog());
-            session.txn.reads.catalog |= rows.names.is_some();
+            session.txn.read_catalog_if(rows.names.is_some());
             if declare.scroll == Some(true) {
                 Source::Scroll(Scroll::new(rows, &session.cancel, &session.memory)?)
             } else {

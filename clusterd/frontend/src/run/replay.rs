@@ -21,19 +21,19 @@ use ddl::replay_ddl;
 use executor::prepare::authorize::Occasion;
 use executor::prepare::{self, Sources, current_plan};
 use executor::query::{rows_before_calls, select_rows};
-use executor::transaction::commit::send_transaction;
+use session::transaction::reads::Read;
+
 use executor::transaction::snapshot::known_point;
-use host::BoxFuture;
+
 use planner::Plan;
 use planner::plans::{CreateTableAsPlan, DdlPlan};
 use planner::statement::{SequenceCalls, TypeStep};
 use repr::error::Result;
 use repr::{GlobalId, SqlError};
 use session::Session;
-use session::adapter::Adapter;
-use session::adapter::fair::{Contended, QueuePermit};
-use session::adapter::read_point::{ReadPoint, latest_state};
-use session::registry::CancelHandle;
+
+use session::adapter::read_point::ReadPoint;
+
 use session::statement::access::needs_read_point;
 use session::statement::compiled::Compiled;
 use session::statement::output::{Output, no_op};
@@ -47,10 +47,6 @@ use session::transaction::history::{
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tables::Catalogs;
-
-/// How often the statements are planned again. Changes of the catalog are queued, so only other
-/// nodes can cause a conflict in between.
-const REPLAYS_MAX: usize = 100;
 
 /// Number of characters of a statement that an error shows.
 const STATEMENT_CHARS_SHOWN: usize = 200;
@@ -112,7 +108,7 @@ pub(crate) fn remember_failure(session: &mut Session, prepared: &Arc<Prepared>, 
             }));
         }
         None => {
-            session.txn.reads.catalog = true;
+            session.txn.read(Read::Catalog);
             session.txn.history.give_up();
         }
     }
@@ -154,57 +150,19 @@ fn answer_of(
     }
 }
 
-/// Commits a block that depends on the whole catalog.
-pub fn commit_with_catalog(session: &mut Session) -> BoxFuture<'_, Result<(), Failure>> {
-    Box::pin(replay_until_committed(session))
-}
-
-async fn replay_until_committed(session: &mut Session) -> Result<(), Failure> {
-    let mut turn = None;
-    for _ in 0..REPLAYS_MAX {
-        if turn.is_none() && session.adapter.fair.is_queued(Contended::CATALOG) {
-            turn = Some(catalog_turn(&session.adapter, &session.cancel).await?);
-        }
-        let planned_at = session.txn.catalog_version();
-        if latest_state(&session.adapter).state.catalog().version != planned_at {
-            plan_again(session).await?;
-        }
-        let kept = session.txn.keep();
-        match (send_transaction(session).await, kept) {
-            (Err(Failure::Conflict(lost)), Some(kept)) if lost.of == Contended::CATALOG => {
-                session.txn = kept;
-            }
-            (done, _) => return done,
-        }
-        session.adapter.metrics.retries.inc();
-        if turn.is_none() {
-            turn = Some(catalog_turn(&session.adapter, &session.cancel).await?);
-        }
-        plan_again(session).await?;
-    }
-    Err(Failure::Conflict(ReadConflict::CATALOG))
-}
-
-/// Waits for the turn to change the catalog. Cancellation is checked here, because a commit at
-/// the end of a pipeline does not run under a guard.
-async fn catalog_turn(adapter: &Arc<Adapter>, cancel: &Arc<CancelHandle>) -> Result<QueuePermit> {
-    tokio::select! {
-        biased;
-        turn = adapter.turn(Contended::CATALOG) => Ok(turn),
-        error = cancel.ended_early() => Err(error),
-    }
-}
-
 /// Plans the block's statements again with the newest catalog.
 ///
 /// # Errors
 /// 40001 if one of them would have had another answer.
-async fn plan_again(session: &mut Session) -> Result<(), Failure> {
+pub(super) async fn plan_again(session: &mut Session) -> Result<(), Failure> {
+    let point = session.adapter.read_points.join().await?;
+    if point.state.catalog().version == session.txn.catalog_version() {
+        return Ok(());
+    }
     let mut history = std::mem::take(&mut session.txn.history);
     if !history.complete {
         return Err(Failure::Conflict(ReadConflict::CATALOG));
     }
-    let point = session.adapter.read_points.join().await?;
     let old = Arc::clone(
         session
             .txn
@@ -267,7 +225,7 @@ async fn plan_again(session: &mut Session) -> Result<(), Failure> {
         return Err(Failure::Conflict(ReadConflict::CATALOG));
     }
     let writes = made.translate(before.writes);
-    session.txn.reads.shards = made.shards_now(&session.txn.reads.shards);
+    session.txn.reads.renumber(|shard| made.shard_now(shard));
     session
         .txn
         .restore(writes, before.schema, before.write_bytes);

@@ -1,174 +1,130 @@
-//! Retries: a statement that was rejected without any effect runs again at a new read point.
+//! The retry driver: the only loop that runs work again after an attempt without effect.
+//!
+//! Statements, DO and the commit of a block say which failures they retry ([`Retryable`]). The driver takes back
+//! the notices of the failed attempt, waits for what the next one needs, and moves a block to a later read point.
 
-use crate::run;
-use crate::run::replay::remember_failure;
-use crate::run::round::{attempt_in_round, joins_rounds};
-use executor::transaction::block::reset_transaction;
-use executor::transaction::locks::try_again;
+use executor::query::advance::advance;
+use executor::transaction::conflict;
+use executor::transaction::durable_locks::wait_in_log;
+use executor::transaction::locks::{self, close_gates, step_aside};
+use repr::ShardId;
 use repr::error::Result;
 use session::Session;
-use session::adapter::Adapter;
-use session::adapter::fair::{Contended, Place, QueuePermit};
-use session::statement::output::Output;
-use session::statement::params::Params;
-use session::statement::prepared::Prepared;
-use session::transaction::failure::{Failure, ReadConflict};
-use session::transaction::{Block, Queued};
-use std::sync::Arc;
+use session::adapter::fair::{Contended, Place};
+use session::transaction::failure::{Failure, LockRetry};
+use std::collections::BTreeSet;
 
-/// How often a statement that was rejected without any effect is retried at a new read point before
-/// the client gets the error.
+/// How often work that was rejected without any effect is retried at a new read point before the client gets
+/// the error.
 pub(super) const RETRIES_MAX: u32 = 10;
+/// The same for work that has waited for its turn. It can conflict only with work outside of its queue.
+pub(super) const QUEUED_RETRIES_MAX: u32 = 100;
 
-/// The same for a statement that has waited in a queue. It can conflict only with transaction
-/// blocks and with statements of other nodes.
-const QUEUED_RETRIES_MAX: u32 = 100;
+/// Work of which the client sees nothing until an attempt has succeeded.
+pub(super) trait Retryable {
+    type Output;
 
-/// After more conflicts than this, a statement makes all other writers to the table wait for it.
-const LOSSES_MAX: u32 = 2;
+    /// `round` is the place in a round that [`Retry::Turn`] has led to.
+    fn attempt(
+        &mut self,
+        session: &mut Session,
+        round: Option<Place>,
+    ) -> impl Future<Output = Result<Self::Output, Failure>> + Send;
 
-pub(crate) async fn run_with_retries(
-    session: &mut Session,
-    prepared: Arc<Prepared>,
-    params: &Params,
-) -> Result<Output> {
-    let mut line = QueueState::default();
-    // A blind insert is first planned with this node's catalog, which may be outdated. After
-    // any failure it is retried at a regular read point.
-    let mut blind =
-        session.txn.block == Block::Auto && prepared.is_blind_insert() && params.names.is_empty();
-    let mut behind = false;
-    let notices = session.messages.notice_count();
-    session.txn.effects_done = false;
-    session.numbers.begin_statement();
-    session.locks.begin_statement();
-    session.write_locks.begin_statement();
-    let sent = session.txn.notifications.count();
-    let mut attempt = 0;
+    /// Discards a failed attempt and says what has to happen before the next one, or returns the client's error.
+    fn discard(&mut self, session: &mut Session, failure: Failure) -> Result<Retry>;
+}
+
+/// What happens between two attempts.
+pub(super) enum Retry {
+    /// The next attempt only needs a newer read point.
+    Stale,
+    Locking(LockRetry),
+    /// Wait behind the statements that change the same data, and share a commit with them if `joins_round`.
+    Turn {
+        of: Contended,
+        joins_round: bool,
+    },
+    /// Keep others from committing to these tables.
+    Gates(BTreeSet<ShardId>),
+}
+
+pub(super) async fn run<W: Retryable>(session: &mut Session, mut work: W) -> Result<W::Output> {
+    let (notices, mut round) = (session.messages.notice_count(), None);
     loop {
-        let tried = match line.place.take() {
-            Some(place) => attempt_in_round(session, &prepared, params, place).await,
-            None => run::attempt(session, &prepared, params, blind).await,
-        };
-        let failure = match tried {
+        let retry = match work.attempt(session, round.take()).await {
             Ok(output) => return Ok(output),
-            // This is no conflict: a block waits like a single statement.
-            Err(Failure::Unlocked(why)) => {
-                blind = false;
-                session.messages.forget_notices(notices);
-                session.txn.notifications.truncate(sent);
-                line.step_out();
-                session.txn.queued = Queued::No;
-                Box::pin(try_again(session, why)).await?;
-                continue;
-            }
-            Err(failure) => failure,
+            Err(failure) => work.discard(session, failure)?,
         };
-        // A statement of a block is not retried, but the block may go on from a savepoint.
-        remember_failure(session, &prepared, &failure);
-        // Only an autocommit statement can be retried: the client has not seen any result of
-        // it.
-        let again = session.txn.block == Block::Auto && attempt < line.retries_max();
-        let joins = joins_rounds(session, &prepared, params);
-        let queue = match failure {
-            Failure::Final(error) | Failure::Rejected(error) => return Err(error),
-            Failure::Sql(error) if !blind => return Err(error),
-            failure if !again => return Err(failure.into_error()),
-            Failure::Conflict(lost) => {
-                line.losses += 1;
-                Some((lost, joins))
-            }
-            Failure::Queued(of) => Some((ReadConflict { of, table: None }, joins)),
-            Failure::LeavesRound(of) => Some((ReadConflict { of, table: None }, false)),
-            Failure::SnapshotTooOld(_) => {
-                behind = true;
-                None
-            }
-            Failure::Sql(_)
-            | Failure::CatalogMoved
-            | Failure::PlanOutdated(_)
-            | Failure::Unconfirmed
-            | Failure::Unlocked(_) => None,
-        };
-        blind = false;
+        if !planted::is("h73") {
+            session.messages.forget_notices(notices);
+        }
+        round = Box::pin(prepare(session, retry)).await?;
+    }
+}
+
+async fn prepare(session: &mut Session, retry: Retry) -> Result<Option<Place>> {
+    // The commit at the end of a pipeline does not run under a guard.
+    if session.cancel.is_running() {
         session.cancel.check()?;
-        session.messages.forget_notices(notices);
-        session.numbers.use_again();
-        session.locks.use_again();
+    }
+    // A wait for a lock is no conflict.
+    if !matches!(retry, Retry::Locking(_)) {
         session.adapter.metrics.retries.inc();
-        let effects_done = session.txn.effects_done;
-        reset_transaction(session, Block::Auto);
-        if let Some((lost, joins)) = queue {
-            join_queue(&session.adapter, &mut line, lost, joins).await;
+    }
+    match retry {
+        Retry::Stale => {}
+        Retry::Locking(why) => wait_and_advance(session, why).await?,
+        Retry::Turn { of, joins_round } => return take_turn(session, of, joins_round).await,
+        Retry::Gates(tables) => close_gates(session, tables).await?,
+    }
+    Ok(None)
+}
+
+async fn wait_and_advance(session: &mut Session, why: LockRetry) -> Result<()> {
+    let mut changed = None;
+    match why {
+        LockRetry::Blocked(wanted) => locks::wait(session, wanted).await?,
+        LockRetry::WaitsInLog => {
+            step_aside(session);
+            wait_in_log(session).await?;
         }
-        session.txn.effects_done = effects_done;
-        session.txn.queued = line.queued();
-        session.txn.behind = behind;
-        attempt += 1;
+        LockRetry::Missed => {
+            session.durable_locks.misses += 1;
+            // This node may not know yet who has locked the rows.
+            session.adapter.read_points.join().await?;
+        }
+        LockRetry::Changed(shard) => changed = Some(shard),
+        LockRetry::Outdated => {}
+    }
+    match (advance(session).await, changed) {
+        (Err(error), Some(shard)) => Err(conflict::at_statement(session, shard, error)),
+        // The next attempt finds out whether its rows have changed.
+        (_, _) => Ok(()),
     }
 }
 
-/// The state of an autocommit statement that has to queue because of conflicts.
-#[derive(Default)]
-struct QueueState {
-    /// The place in a queue that the next attempt uses: it begins or joins a round.
-    place: Option<Place>,
-    /// Kept during all further attempts.
-    turn: Option<QueuePermit>,
-    /// Whether `turn` makes all other writers to the table wait.
-    ahead: bool,
-    has_queued: bool,
-    losses: u32,
-}
-
-impl QueueState {
-    fn retries_max(&self) -> u32 {
-        if self.has_queued {
-            QUEUED_RETRIES_MAX
-        } else {
-            RETRIES_MAX
+/// Returns a place in a round, or keeps the turn for all further attempts.
+async fn take_turn(
+    session: &mut Session,
+    of: Contended,
+    joins_round: bool,
+) -> Result<Option<Place>> {
+    if session.held_locks.turn() == Some(of) {
+        return Ok(None);
+    }
+    // Release the current turn first: two statements that wait for each other's turns would deadlock.
+    step_aside(session);
+    let place = tokio::select! {
+        biased;
+        place = session.adapter.queue(of, joins_round) => place,
+        error = session.cancel.ended_early() => return Err(error),
+    };
+    Ok(match place {
+        Place::First(turn) if !joins_round => {
+            session.held_locks.set_turn(Some(turn));
+            None
         }
-    }
-
-    /// Gives the turn back before the statement waits for locks: whoever has them may wait for the
-    /// turn.
-    fn step_out(&mut self) {
-        self.turn = None;
-        self.ahead = false;
-    }
-
-    fn queued(&self) -> Queued {
-        match self.turn {
-            Some(_) if self.ahead => Queued::Ahead,
-            Some(_) => Queued::Alone,
-            None => Queued::No,
-        }
-    }
-}
-
-/// Waits in the queue for what the statement has conflicted over.
-async fn join_queue(
-    adapter: &Arc<Adapter>,
-    line: &mut QueueState,
-    lost: ReadConflict,
-    joins: bool,
-) {
-    line.has_queued = true;
-    let ahead = lost.table.filter(|_| line.losses > LOSSES_MAX);
-    let of = ahead.map_or(lost.of, Contended::writes);
-    if line
-        .turn
-        .as_ref()
-        .is_some_and(|turn| turn.of() == of || line.ahead)
-    {
-        return;
-    }
-    // Release the current turn first: two statements that wait for each other's turns would
-    // deadlock.
-    line.turn = None;
-    line.ahead = ahead.is_some();
-    match adapter.queue(of, joins && ahead.is_none()).await {
-        Place::First(turn) if !joins || line.ahead => line.turn = Some(turn),
-        place => line.place = Some(place),
-    }
+        place => Some(place),
+    })
 }

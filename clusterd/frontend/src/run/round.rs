@@ -24,7 +24,7 @@ pub(crate) fn joins_rounds(session: &Session, prepared: &Prepared, params: &Para
             && params.names.is_empty()
             && !session.context.settings.relaxed_reads()
             // The commit depends on the locks of one session.
-            && !session.locks.any()
+            && !session.durable_locks.any()
             && !walks_large_table(&session.adapter, &prepared.compiled)
 }
 
@@ -114,7 +114,7 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
             RoundStatus::Failed(error)
         }
         Err(
-            Failure::Rejected(_) | Failure::Sql(_) | Failure::LeavesRound(_) | Failure::Unlocked(_),
+            Failure::Rejected(_) | Failure::Sql(_) | Failure::LeavesRound(_) | Failure::Locking(_),
         ) => RoundStatus::Refused,
         Err(Failure::Conflict(lost)) => RoundStatus::Conflict(lost.table),
         Err(_) => RoundStatus::Conflict(None),

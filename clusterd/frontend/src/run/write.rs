@@ -1,8 +1,11 @@
 //! Runs a statement that changes rows, and decides when it locks them.
 
 use executor::dml::{self, with};
+use executor::transaction::claims::{lock_before_writing, lock_statement};
 use executor::transaction::references::settle_references;
-use executor::transaction::write_locks::lock_statement;
+use planner::Plan;
+use planner::plans::WritePlan;
+use planner::statement::SequenceCalls;
 use repr::{SqlError, SqlState};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
@@ -10,8 +13,28 @@ use session::statement::compiled::{Compiled, DmlKind};
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
-use session::transaction::undo::{begin_statement, keep_statement, undo_statement};
+
 use session::transaction::{Block, Queued};
+
+/// Takes the locks on tables and sequences that a statement needs before it runs. A single statement does without,
+/// because it can run again; COPY FROM cannot.
+pub(super) async fn lock_relations(
+    session: &mut Session,
+    compiled: &Compiled,
+    point: &ReadPoint,
+) -> Result<(), Failure> {
+    let (inserts_into, copied) = match (compiled, compiled.plan()) {
+        (_, Some(Plan::Write(WritePlan::CopyFrom(copy)))) => {
+            (Some(copy.table), copy.sequences.as_ref())
+        }
+        (_, _) if session.txn.block == Block::Auto => return Ok(()),
+        (Compiled::Dml(dml), _) if is_plain_insert(compiled) => (Some(dml.table), None),
+        (_, _) => (None, None),
+    };
+    let calls = compiled.sequence_calls().chain(copied);
+    let sequences = Vec::from_iter(calls.flat_map(SequenceCalls::sequences));
+    lock_before_writing(session, point, inserts_into, sequences).await
+}
 
 pub(super) async fn run_write(
     session: &mut Session,
@@ -23,25 +46,24 @@ pub(super) async fn run_write(
     let txn = &mut session.txn;
     if txn.block == Block::Auto {
         txn.is_retried = true;
-        // The others are fast enough to get their turn, and can share a commit.
+        // Small writes finish quickly and can share a commit, so they need no locks of their own.
         txn.read_committed = session.context.settings.read_committed()
             && txn.queued == Queued::No
             && !compiled.is_small_write()
             && !compiled.is_blind_insert();
     }
     if txn.read_committed || txn.block != Block::Auto && !is_plain_insert(compiled) {
-        begin_statement(txn);
+        txn.protect_writes();
     }
     let mut done = write_and_lock(session, compiled, params, point).await;
     let is_duplicate =
         matches!(&done, Err(Failure::Sql(error)) if error.sqlstate == SqlState::UNIQUE_VIOLATION);
-    if is_duplicate && session.txn.read_committed && session.txn.undo.is_some() {
+    if is_duplicate && session.txn.read_committed && session.txn.are_writes_protected() {
         // Another transaction may be deleting the row that has the key.
         done = Box::pin(lock_statement(session, point)).await.and(done);
     }
-    match done {
-        Err(Failure::Unlocked(_)) => undo_statement(&mut session.txn),
-        _ => keep_statement(&mut session.txn),
+    if !matches!(done, Err(Failure::Locking(_))) {
+        session.txn.keep_attempt();
     }
     done
 }
@@ -59,7 +81,7 @@ async fn write_and_lock(
             return Err(SqlError::internal("the statement is no write").into());
         }
     };
-    if session.txn.undo.is_some() && session.txn.writing {
+    if session.txn.are_writes_protected() && session.txn.writing {
         // The actions of foreign keys write further rows.
         settle_references(session, point)?;
         Box::pin(lock_statement(session, point)).await?;

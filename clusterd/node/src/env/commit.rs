@@ -15,7 +15,7 @@
 
 mod proofs;
 
-use crate::env::write_locks::CommitLocks;
+use crate::env::locks::CommitLocks;
 use crate::env::{Applied, Env, disk_full};
 use crate::outcome::unknown_outcome;
 use catalog::predicate::Predicate;
@@ -227,7 +227,7 @@ fn check_bytes(check: &Check) -> usize {
             let comparisons = predicates.iter().flat_map(Predicate::comparisons);
             return 48 + comparisons.map(|c| 8 + c.value.byte_len()).sum::<usize>();
         }
-        Check::WriteLocks(locks) => return 24 * locks.len(),
+        Check::Locks(locks) => return 24 * locks.len(),
         Check::Loaded(load) => {
             return load
                 .forest

@@ -25,7 +25,7 @@ impl Env {
         let _ = self.committer.set(committer);
     }
 
-    /// Registers the handlers for proposals, read points and write locks of other nodes.
+    /// Registers the handlers for proposals, read points and locks of other nodes.
     pub fn serve(self: &Arc<Self>) {
         let env = Arc::clone(self);
         let propose = move |request: Request| -> Answer {
@@ -46,7 +46,7 @@ impl Env {
         let transport = &self.transport;
         transport.serve_calls(Lane::Control, Kind::PROPOSE, Arc::new(propose));
         transport.serve_calls(Lane::Control, Kind::READ_POINT, Arc::new(read));
-        super::write_locks::serve(self);
+        super::locks::serve(self);
         super::transfer::serve(self);
     }
 

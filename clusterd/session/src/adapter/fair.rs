@@ -1,19 +1,19 @@
 //! Queues for single statements that write the same data.
 //!
-//! Writes take no locks. If two statements change one row at the same time, one of them fails its
+//! Single statements do not exclude each other. If two statements change one row at the same time, one of them fails its
 //! check at commit and is retried. Before the retry it waits in a queue, and later statements wait
 //! behind it (`frontend::run::retry`). A statement whose turn it is begins a [`Round`] together
 //! with those that are already waiting.
 
+use super::remote_queue::LeaderTurn;
 use crate::transaction::round::Round;
 use host::metrics::{IntGauge, gauge};
-use mesh::Stream;
 use parking_lot::Mutex;
 use repr::{Row, ShardId};
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use tokio::sync::oneshot;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -38,11 +38,6 @@ impl Contended {
     /// All rows of a table.
     pub fn table(shard: ShardId) -> Contended {
         Contended::of(("table", shard))
-    }
-
-    /// The right to write to a table. Any statement may write while this queue does not exist.
-    pub fn writes(shard: ShardId) -> Contended {
-        Contended::of(("writes", shard))
     }
 
     /// From the number sent by another node.
@@ -70,6 +65,8 @@ struct Shared {
     queues: Mutex<BTreeMap<Contended, Queue>>,
     /// Number of queues. While it is zero, statements do not look for their queue.
     count: AtomicUsize,
+    /// Number of turns that were requested from the lock manager.
+    leader_turns: AtomicU64,
     waiting: IntGauge,
 }
 
@@ -102,8 +99,7 @@ pub struct QueuePermit {
     of: Contended,
     /// Statements with lower numbers were waiting when the round began.
     until: u64,
-    /// The turn at ENV's leader. It lasts as long as the stream is open.
-    pub at_leader: Option<Stream>,
+    pub(super) at_leader: Option<LeaderTurn>,
     over: bool,
 }
 
@@ -122,6 +118,7 @@ impl Default for FairQueues {
             shared: Arc::new(Shared {
                 queues: Mutex::default(),
                 count: AtomicUsize::new(0),
+                leader_turns: AtomicU64::new(0),
                 waiting: gauge(
                     "clusterd_conflicting_writers",
                     "Statements that wait for their turn, because others change the same rows or the catalog.",
@@ -162,6 +159,12 @@ impl FairQueues {
             Place::First(turn) => turn,
             Place::Next(_) => unreachable!("only those who join are called into a round"),
         }
+    }
+
+    /// The session number under which the next turn is held in the lock manager. The statements of a round
+    /// hold it together, so the number is that of no client.
+    pub(super) fn next_turn_owner(&self) -> u64 {
+        1 << 62 | self.shared.leader_turns.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Whether any queue exists.

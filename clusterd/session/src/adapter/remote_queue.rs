@@ -1,17 +1,21 @@
 //! Turns among the statements of all nodes, granted by ENV's leader.
 //!
-//! The first statement in a queue of this node opens a stream to the leader, which answers when it
-//! is this node's turn. The turn ends when the stream closes, for whatever reason. If there is no
-//! answer, the statement continues without a turn: turns only reduce conflicts, and the checks at
+//! The first statement in a queue of this node asks the lock manager for the turn. Below feature level 3 it
+//! opens a stream to the leader instead, which lends the turn of its own queue until the stream closes. If
+//! there is no answer, the statement continues without a turn: turns only reduce conflicts, and the checks at
 //! commit ensure correctness.
 
 use crate::adapter::Adapter;
 use crate::adapter::fair::{Contended, Place, QueuePermit};
 use bytes::Bytes;
+use catalog::session::Session;
 use host::BoxFuture;
 use mesh::{Message, Refusal, Request, Stream, Transport};
+use node::env::{Env, locks};
+use protocol::locks::{AcquireRequest, Acquisition, LockCommand};
 use protocol::{Kind, Lane, TurnCall};
 use repr::Level;
+use state::lock::{Lock, LockMode, LockObject, TABLE_LOCKS_LEVEL};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +24,20 @@ const OPEN_WITHIN: Duration = Duration::from_secs(1);
 /// Maximum time that a statement waits for its turn at the leader, and maximum length of a turn: a
 /// gateway that hangs must not block the others.
 const TURN_MAX: Duration = Duration::from_secs(10);
+
+/// A turn at ENV's leader, or the request for one. Dropping it ends either.
+pub(super) enum LeaderTurn {
+    Lock { env: Arc<Env>, owner: Session },
+    Lent { _stream: Stream },
+}
+
+impl Drop for LeaderTurn {
+    fn drop(&mut self) {
+        if let LeaderTurn::Lock { env, owner } = self {
+            locks::release(env, *owner, LockCommand::ReleaseAll);
+        }
+    }
+}
 
 impl Adapter {
     /// Waits in the queue of this node and, if the statement is the first there, in the queue at
@@ -31,19 +49,41 @@ impl Adapter {
         }
     }
 
-    /// Like [`Adapter::queue`], for a statement that does not take part in a round.
-    pub async fn turn(&self, of: Contended) -> QueuePermit {
-        let turn = self.fair.turn(of).await;
-        self.at_leader(turn).await
+    async fn at_leader(&self, mut turn: QueuePermit) -> QueuePermit {
+        let level = self.env.storage().view().catalog().level;
+        if level < TABLE_LOCKS_LEVEL {
+            return self.borrow_turn(turn, level).await;
+        }
+        let owner = Session {
+            gateway: self.gateway,
+            number: self.fair.next_turn_owner(),
+        };
+        turn.at_leader = Some(LeaderTurn::Lock {
+            env: Arc::clone(&self.env),
+            owner,
+        });
+        let lock = Lock {
+            object: LockObject::Turn {
+                hash: turn.of().number(),
+            },
+            mode: LockMode::Exclusive,
+        };
+        let request = AcquireRequest {
+            id: 1,
+            pid: 0,
+            token_seq: 0,
+            wanted: Acquisition::Wait(vec![lock]),
+        };
+        locks::acquire(&self.env, owner, request).await;
+        turn
     }
 
-    async fn at_leader(&self, mut turn: QueuePermit) -> QueuePermit {
-        let understood = self.env.storage().view().catalog().level >= Level(1);
+    async fn borrow_turn(&self, mut turn: QueuePermit, level: Level) -> QueuePermit {
         let leader = self
             .env
             .leader()
             .filter(|leader| *leader != self.env.node());
-        let Some(leader) = leader.filter(|_| understood) else {
+        let Some(leader) = leader.filter(|_| level >= Level(1)) else {
             return turn;
         };
         let of = turn.of().number();
@@ -54,7 +94,7 @@ impl Adapter {
             let answer = stream.receiver.next().await;
             answer
                 .is_some_and(|answer| answer.is_ok())
-                .then_some(stream)
+                .then_some(LeaderTurn::Lent { _stream: stream })
         };
         turn.at_leader = tokio::select! {
             biased;

@@ -8,10 +8,10 @@ use futures::future::join_all;
 use host::BoxFuture;
 use mesh::{Message, Refusal, Request, Transport};
 use protocol::cluster::{CALL_BYTES_MAX, decode, encode};
+use protocol::locks::LockReport;
 use protocol::monitoring::{
     Event, MonitorCall, RoundTrip, Sample, SessionReport, StatementReport, StorageReport,
 };
-use protocol::write_locks::LockReport;
 use protocol::{Kind, Lane};
 use repr::{GlobalId, Level, NodeId};
 use serde::de::DeserializeOwned;

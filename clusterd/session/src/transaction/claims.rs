@@ -1,15 +1,15 @@
-//! What a transaction's writes need write locks for.
+//! The rows and tables that a transaction has written, and the locks that they need.
 
 use crate::adapter::read_point::ReadPoint;
 use crate::transaction::references::Side;
+use catalog::lock_mode::RowLockMode;
 use repr::{Diff, GlobalId, Row, ShardId, Timestamp};
 use state::command::Check;
-use state::lock::{LockObject, WriteLock, WriteMode};
+use state::lock::{Lock, LockMode, LockObject};
 use state::{Shard, State};
 
-/// The key spaces in the locks of rows without a key, and of keys that foreign keys refer to.
+/// The key space in the locks of rows that have no key.
 const WHOLE_ROWS: u32 = u32::MAX;
-const REFERENCED_KEYS: u32 = u32::MAX - 1;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Claim {
@@ -19,81 +19,128 @@ pub struct Claim {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClaimTarget {
-    /// Rows are added. Only those who lock the whole table have to wait.
+    /// Rows may be added. Only sessions that lock the whole table have to wait.
     NewRows,
+    /// More rows change than can be locked one by one.
     Table,
-    /// A row with this key is inserted or deleted.
+    /// The table gets a new version when the transaction commits.
+    Definition,
+    /// A row with this key is inserted, updated or deleted.
     Key {
         space: u32,
         key: Row,
+        is_removed: bool,
     },
     /// A row without any key is deleted.
     Row(Row),
-    /// A key of the table, as it was at `since`, is referred to or removed. This has a lock of its
-    /// own, so that a reference does not exclude changes of the row's other columns.
+    /// A key of the table, as it was at `since`, is referred to or removed.
     Reference {
         side: Side,
         constraint: GlobalId,
+        space: u32,
         key: Row,
         since: Timestamp,
     },
 }
 
+/// Who locks the rows that it changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Writer {
+    Block,
+    /// See [`LockMode::StatementUpdate`].
+    SingleStatement,
+}
+
+impl Writer {
+    pub fn mode(self, removes_key: bool) -> LockMode {
+        match (self, removes_key) {
+            (Writer::Block, false) => LockMode::Exclusive,
+            (Writer::Block, true) => LockMode::AccessExclusive,
+            (Writer::SingleStatement, false) => LockMode::StatementUpdate,
+            (Writer::SingleStatement, true) => LockMode::StatementDelete,
+        }
+    }
+}
+
 impl Claim {
-    /// Adds the claims for changes of single rows.
+    /// Adds the claims for changes of single rows. The new version of an updated row follows the old one.
     pub fn of_updates(table: &Shard, updates: &[(Row, Diff)], claims: &mut Vec<Claim>) {
         let shard = table.id();
-        for (row, diff) in updates.iter().filter(|(_, diff)| *diff != 0) {
-            let keys = (0..).zip(table.key_spaces()).filter_map(|(space, keys)| {
-                Some(ClaimTarget::Key {
+        let mut add = |target| {
+            let claim = Claim { shard, target };
+            if claims.last() != Some(&claim) {
+                claims.push(claim);
+            }
+        };
+        for (at, (row, diff)) in updates
+            .iter()
+            .enumerate()
+            .filter(|(_, (_, diff))| *diff != 0)
+        {
+            let new_version = updates.get(at + 1).filter(|(_, next)| *next > 0);
+            let mut has_key = false;
+            for (space, keys) in (0..).zip(table.key_spaces()) {
+                let Some(key) = keys.key(row.as_ref()) else {
+                    continue;
+                };
+                let is_removed = *diff < 0
+                    && new_version
+                        .is_none_or(|(new, _)| keys.key(new.as_ref()).as_ref() != Some(&key));
+                add(ClaimTarget::Key {
                     space,
-                    key: keys.key(row.as_ref())?,
-                })
-            });
-            let mut keys = keys.peekable();
-            let keyless = keys.peek().is_none().then(|| match diff {
-                ..0 => ClaimTarget::Row(row.clone()),
-                0.. => ClaimTarget::NewRows,
-            });
-            for target in keys.chain(keyless) {
-                let claim = Claim { shard, target };
-                if claims.last() != Some(&claim) {
-                    claims.push(claim);
-                }
+                    key,
+                    is_removed,
+                });
+                has_key = true;
+            }
+            if !has_key {
+                add(if *diff < 0 {
+                    ClaimTarget::Row(row.clone())
+                } else {
+                    ClaimTarget::NewRows
+                });
             }
         }
     }
 
-    /// `changes`: the mode for rows that are changed.
-    pub fn locks(&self, changes: WriteMode) -> [WriteLock; 2] {
+    /// The lock on the table, and the one on the row.
+    pub fn locks(&self, writer: Writer) -> [Lock; 2] {
         let shard = self.shard;
-        let intent = WriteLock::intent(shard);
-        let row = |space, key, mode| WriteLock {
-            object: LockObject::Row { shard, space, key },
+        let table = |mode| Lock::table(shard, mode);
+        let row = |space, key: &Row, mode| Lock {
+            object: LockObject::Row {
+                shard,
+                space,
+                key: key.hash64(),
+            },
             mode,
         };
-        let lock = match &self.target {
-            ClaimTarget::NewRows => intent,
-            ClaimTarget::Table => WriteLock {
-                mode: WriteMode::Exclusive,
-                ..intent
-            },
-            ClaimTarget::Key { space, key } => row(*space, key.hash64(), changes),
-            ClaimTarget::Row(whole) => row(WHOLE_ROWS, whole.hash64(), changes),
+        let writes = table(LockMode::RowExclusive);
+        match &self.target {
+            ClaimTarget::NewRows => [writes; 2],
+            ClaimTarget::Table | ClaimTarget::Definition => [table(LockMode::Exclusive); 2],
+            ClaimTarget::Key {
+                space,
+                key,
+                is_removed,
+            } => [writes, row(*space, key, writer.mode(*is_removed))],
+            ClaimTarget::Row(whole) => [writes, row(WHOLE_ROWS, whole, writer.mode(false))],
             ClaimTarget::Reference {
-                side,
-                constraint,
+                side: Side::Referenced,
+                space,
                 key,
                 ..
-            } => {
-                let mode = match side {
-                    Side::Referenced => WriteMode::Share,
-                    Side::Removed => changes,
-                };
-                row(REFERENCED_KEYS, key.hash64() ^ constraint.0, mode)
-            }
-        };
-        [intent, lock]
+            } => [
+                table(LockMode::RowShare),
+                row(*space, key, RowLockMode::KeyShare.lock_mode()),
+            ],
+            ClaimTarget::Reference {
+                side: Side::Removed,
+                space,
+                key,
+                ..
+            } => [writes, row(*space, key, writer.mode(true))],
+        }
     }
 
     /// Whether the target is in `latest` as it was at `point`.
@@ -103,9 +150,9 @@ impl Claim {
             return false;
         };
         match &self.target {
-            ClaimTarget::NewRows => true,
+            ClaimTarget::NewRows | ClaimTarget::Definition => true,
             ClaimTarget::Table => now.last_write() <= point.ts,
-            ClaimTarget::Key { space, key } => {
+            ClaimTarget::Key { space, key, .. } => {
                 latest.key_is_unchanged(shard, *space, key, point.ts)
             }
             ClaimTarget::Row(row) => {
@@ -115,6 +162,7 @@ impl Claim {
             ClaimTarget::Reference {
                 side,
                 constraint,
+                space: _,
                 key,
                 since,
             } => {
@@ -137,15 +185,4 @@ impl Claim {
             }
         }
     }
-}
-
-/// Whether this is the lock of a [`ClaimTarget::Reference`].
-pub fn is_reference(object: &LockObject) -> bool {
-    matches!(
-        object,
-        LockObject::Row {
-            space: REFERENCED_KEYS,
-            ..
-        }
-    )
 }

@@ -2,6 +2,7 @@
 
 use crate::adapter::fair::Contended;
 use repr::{ShardId, SqlError};
+use state::lock::Lock;
 
 /// Why one attempt at a statement ended.
 #[derive(Debug)]
@@ -30,7 +31,7 @@ pub enum Failure {
     /// nothing.
     Unconfirmed,
     /// The statement did not get its locks. Nothing was sent.
-    Unlocked(LockRetry),
+    Locking(LockRetry),
 }
 
 /// What a transaction has read and another one has changed.
@@ -68,7 +69,7 @@ impl Failure {
             | Failure::LeavesRound(_)
             | Failure::CatalogMoved
             | Failure::Unconfirmed
-            | Failure::Unlocked(_) => None,
+            | Failure::Locking(_) => None,
         }
     }
 
@@ -83,24 +84,43 @@ impl Failure {
             Failure::Queued(_)
             | Failure::LeavesRound(_)
             | Failure::Unconfirmed
-            | Failure::Unlocked(_) => SqlError::conflict(),
+            | Failure::Locking(_) => SqlError::conflict(),
             Failure::Conflict(_) | Failure::CatalogMoved => SqlError::conflict()
                 .with_detail("An object was changed or dropped by another transaction."),
         }
     }
 }
 
-/// Why a statement has to run again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Why a statement that takes locks has to run again.
+#[derive(Debug)]
 pub enum LockRetry {
-    /// It waits for locks.
-    Waits,
-    /// Others have write locks that it needs.
-    Blocked,
-    /// Rows of this table have changed between the read and the lock.
+    /// Other sessions hold locks that the statement needs.
+    Blocked(WantedLocks),
+    /// The statement waits in the log's own queue.
+    WaitsInLog,
+    /// This table has changed between the read and the lock. The statement fails if its block cannot move to
+    /// a later read point.
     Changed(ShardId),
-    /// Other rows that it has read have changed, so its commit would fail.
+    /// Other rows that the statement has read have changed, so its commit would fail.
     Outdated,
-    /// Too many of the rows that it has looked at were locked.
+    /// Too many of the rows that the statement has looked at were locked.
     Missed,
+}
+
+/// Locks that a statement has to wait for.
+#[derive(Debug)]
+pub struct WantedLocks {
+    pub locks: Vec<Lock>,
+    /// Exclusive table locks among them only stand for many rows. The statement goes on without such a lock
+    /// rather than fail with a deadlock.
+    pub is_escalation: bool,
+}
+
+impl From<Vec<Lock>> for WantedLocks {
+    fn from(locks: Vec<Lock>) -> WantedLocks {
+        WantedLocks {
+            locks,
+            is_escalation: false,
+        }
+    }
 }

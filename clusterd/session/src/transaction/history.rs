@@ -7,6 +7,7 @@ use crate::statement::access::AccessMode;
 use crate::statement::compiled::{Compiled, CompiledSelect};
 use crate::statement::params::Params;
 use crate::statement::prepared::{Prepared, Source};
+use crate::transaction::reads::Read;
 use crate::transaction::savepoint::OwnCatalog;
 use crate::transaction::sequences::OwnSequences;
 use crate::transaction::{ShardWrites, Transaction};
@@ -160,7 +161,7 @@ impl PlannedStep {
 /// fail with the same error.
 pub fn remember_refusal(session: &mut Session, source: &Source, error: &SqlError) {
     if survivor(&session.txn, Some(error)).is_some() {
-        session.txn.reads.catalog = true;
+        session.txn.read(Read::Catalog);
         session.txn.history.push(Step::Refused {
             source: source.clone(),
             context: session.context.hash,
@@ -211,7 +212,7 @@ pub struct SavedWrites {
 impl Transaction {
     /// A copy for another attempt; `None` if another attempt is not possible.
     pub fn keep(&self) -> Option<Transaction> {
-        if !self.history.complete || self.write_bytes > KEPT_BYTES_MAX {
+        if self.write_bytes > KEPT_BYTES_MAX {
             return None;
         }
         let mut kept = Transaction::new(self.block, self.read_only);
@@ -225,7 +226,8 @@ impl Transaction {
         kept.write_bytes = self.write_bytes;
         kept.reads.clone_from(&self.reads);
         kept.references.clone_from(&self.references);
-        kept.schema.clone_from(&self.schema);
+        kept.claims.clone_from(&self.claims);
+
         kept.sequences.clone_from(&self.sequences);
         kept.notifications.clone_from(&self.notifications);
         kept.started = self.started;
@@ -255,9 +257,11 @@ impl Transaction {
         self.scratch = None;
         self.unreadable = Arc::default();
         self.catalog_ops.clear();
+        let schema = self.reads.definitions();
+        self.reads.set_definitions(BTreeMap::new());
         SavedWrites {
             writes: std::mem::take(&mut self.writes),
-            schema: std::mem::take(&mut self.schema),
+            schema,
             write_bytes: std::mem::take(&mut self.write_bytes),
             sequences: std::mem::take(&mut self.sequences),
         }
@@ -272,7 +276,7 @@ impl Transaction {
         write_bytes: usize,
     ) {
         self.writes = writes;
-        self.schema = schema;
+        self.reads.set_definitions(schema);
         self.write_bytes = write_bytes;
     }
 }
@@ -303,12 +307,8 @@ impl CreatedIds {
             .collect()
     }
 
-    fn shard_now(&self, shard: ShardId) -> ShardId {
+    pub fn shard_now(&self, shard: ShardId) -> ShardId {
         self.shards.get(&shard).copied().unwrap_or(shard)
-    }
-
-    pub fn shards_now(&self, shards: &BTreeSet<ShardId>) -> BTreeSet<ShardId> {
-        shards.iter().map(|shard| self.shard_now(*shard)).collect()
     }
 
     /// Returns the writes with the new shard ids.

@@ -39,6 +39,8 @@ pub struct References {
     /// Conditions for the commit, by table and key constraint.
     pub referenced: BTreeMap<(ShardId, GlobalId), Keys>,
     pub removed: BTreeMap<(ShardId, GlobalId), Keys>,
+    /// The listed keys of those conditions, in the order in which they were added.
+    uses: Vec<(Side, (ShardId, GlobalId), Row)>,
     /// Whether checks need a state with the transaction's own writes.
     reads_own: bool,
     /// PRIMARY KEY and UNIQUE constraints that are checked at COMMIT.
@@ -83,7 +85,7 @@ impl Default for Keys {
 
 impl Keys {
     /// Returns whether the key is listed now, and was not before.
-    pub fn add(&mut self, key: &Row, since: Timestamp) -> bool {
+    fn add(&mut self, key: &Row, since: Timestamp) -> bool {
         match self {
             Keys::Listed(keys) if keys.contains_key(key) => false,
             Keys::Listed(keys) if keys.len() < KEYS_LISTED_MAX => {
@@ -96,7 +98,7 @@ impl Keys {
         }
     }
 
-    pub(super) fn remove(&mut self, key: &Row) {
+    fn remove(&mut self, key: &Row) {
         if let Keys::Listed(keys) = self {
             keys.remove(key);
         }
@@ -141,8 +143,35 @@ impl References {
         self.reads_own = true;
     }
 
+    /// Makes the commit depend on a key that the transaction refers to or removes. Returns whether the key is
+    /// listed now, and was not before.
+    pub fn use_key(
+        &mut self,
+        side: Side,
+        constraint: (ShardId, GlobalId),
+        key: &Row,
+        since: Timestamp,
+    ) -> bool {
+        let is_new = self.keys(side, constraint).add(key, since);
+        self.uses
+            .extend(is_new.then(|| (side, constraint, key.clone())));
+        is_new
+    }
+
+    pub(super) fn use_count(&self) -> usize {
+        self.uses.len()
+    }
+
+    /// Forgets the keys that were noted, and those that were used after the first `count`.
+    pub(super) fn forget_uses(&mut self, count: usize) {
+        self.noted = KeyChanges::default();
+        for (side, constraint, key) in self.uses.split_off(count.min(self.uses.len())) {
+            self.keys(side, constraint).remove(&key);
+        }
+    }
+
     /// The conditions for the keys of a table's constraint.
-    pub fn keys(&mut self, side: Side, constraint: (ShardId, GlobalId)) -> &mut Keys {
+    fn keys(&mut self, side: Side, constraint: (ShardId, GlobalId)) -> &mut Keys {
         let all = match side {
             Side::Referenced => &mut self.referenced,
             Side::Removed => &mut self.removed,

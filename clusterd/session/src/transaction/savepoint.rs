@@ -15,7 +15,7 @@
 //! - The reads of statements that were undone or have failed (`Transaction::reads`).
 //! - The keys of rows whose INSERT or UPDATE was undone or has failed. A row that is committed
 //!   needs no such check, because S refuses duplicates. For other rows the keys count as read.
-//! - What undone and failed statements have used of the catalog (`Transaction::schema` and
+//! - What undone and failed statements have used of the catalog (`Transaction::reads` and
 //!   `Transaction::history`). If the catalog has changed before COMMIT, `frontend::run::replay`
 //!   plans these statements again, too.
 //!
@@ -23,6 +23,7 @@
 //! answers were true at its read point.
 
 use crate::settings::SavedSettings;
+use crate::transaction::reads::Read;
 use crate::transaction::references::Modes;
 use crate::transaction::sequences::OwnSequences;
 use crate::transaction::{Block, ShardWrites, Transaction};
@@ -70,6 +71,7 @@ pub struct Savepoint {
     /// Whether anything was written before this savepoint.
     has_writes: bool,
     claims: usize,
+    key_uses: usize,
     pub write_bytes: usize,
     /// How many notifications, and LISTEN and UNLISTEN statements there were before it.
     notifications: (usize, usize),
@@ -198,6 +200,7 @@ impl Transaction {
             steps: self.history.count(),
             writes: std::mem::take(&mut self.writes),
             claims: self.claims.len(),
+            key_uses: self.references.use_count(),
             has_writes,
             write_bytes: self.write_bytes,
             notifications: (self.notifications.count(), self.listening.len()),
@@ -253,10 +256,16 @@ impl Transaction {
         let savepoint = &self.savepoints.open[at];
         let catalog = savepoint.catalog.clone();
         self.references.undo(savepoint.constraints.clone());
+        if self.read_committed {
+            // The locks on these keys end now, and the level does not check reads.
+            self.references.forget_uses(savepoint.key_uses);
+        }
         let restored = (savepoint.number, savepoint.settings.clone());
         self.history.undo(savepoint.steps, &catalog);
         // Undone DDL has told the client which names were free or taken.
-        self.reads.catalog |= self.catalog_ops.len() > catalog.ops;
+        if self.catalog_ops.len() > catalog.ops {
+            self.reads.record(Read::Catalog);
+        }
         self.write_bytes = savepoint.write_bytes;
         self.claims.truncate(savepoint.claims);
         let (sent, listening) = savepoint.notifications;
@@ -302,7 +311,7 @@ impl Transaction {
             .as_ref()
             .and_then(|point| point.state.shard(shard));
         if !self.read_committed && existing.is_some_and(|table| !table.key_spaces().is_empty()) {
-            self.reads.shards.insert(shard);
+            self.reads.record(Read::Table(shard));
         }
     }
 
@@ -323,13 +332,13 @@ impl Transaction {
         let now = self.scratch.as_ref().and_then(|state| state.shard(shard));
         let same_keys = now.is_some_and(|now| now.key_spaces() == spaces);
         if !same_keys || updates.len() > KEYS_MAX {
-            self.reads.shards.insert(shard);
+            self.reads.record(Read::Table(shard));
             return;
         }
         for (space, keys) in spaces.iter().enumerate() {
             let keys = added.clone().filter_map(|(row, _)| keys.key(row.as_ref()));
-            let keys = keys.map(|key| (shard, space as u32, key));
-            self.reads.keys.extend(keys);
+            let space = space as u32;
+            keys.for_each(|key| self.reads.record(Read::Key { shard, space, key }));
         }
     }
 

@@ -186,6 +186,12 @@ const DEFINITIONS: &[Definition] = &[
         returns: "_int4",
         body: "coalesce((select array_agg(w.blocked_by) from mz_internal.mz_lock_waits w where w.pid = session), '{}'::int4[])",
     },
+    Definition {
+        name: "pg_isolation_test_session_is_blocked",
+        args: &[("session", "int4"), ("others", "_int4")],
+        returns: "bool",
+        body: "exists (select from mz_internal.mz_lock_waits w where w.pid = session and w.blocked_by = any (others))",
+    },
     // A part of the next one: no definition may call itself.
     Definition {
         name: "_describe_relation",

@@ -9,7 +9,7 @@ use crate::scope::{RelationName, Scope};
 use crate::session::SessionView;
 use crate::statement::{LockWait, LockedKey, LockedRows, LockedTable};
 use crate::types::coerce::Typed;
-use catalog::lock_mode::LockMode;
+use catalog::lock_mode::RowLockMode;
 use catalog::{Item, ItemKind, Table};
 use repr::{SqlError, SqlState};
 use std::collections::BTreeSet;
@@ -36,7 +36,7 @@ pub(crate) enum Locking {
 /// One clause.
 pub(crate) struct Clause {
     kind: &'static str,
-    mode: LockMode,
+    mode: RowLockMode,
     /// Empty: all tables.
     of: Vec<(String, usize)>,
     nowait: bool,

@@ -19,6 +19,7 @@ mod retype;
 use self::names::with_new_texts;
 use crate::hir::HirScalar;
 use crate::names::Relation;
+use crate::plans::AlterLocking;
 use crate::plans::{AddedColumn, AlterPlan, DdlPlan, DropPlan, Plan, SequenceChanges};
 use crate::session::SessionView;
 use crate::statement::ddl::drop::drop_cascade;
@@ -28,6 +29,7 @@ use crate::statement::ddl::temporary::check_defaults_last;
 use crate::statement::definition::declared::change_parameters;
 use crate::statement::query::{item_kind, item_of_kind};
 use crate::statement::{RowRules, StatementContext};
+use catalog::lock_mode::LockMode;
 use catalog::rules::{ForeignKey, Rule};
 use catalog::{Catalog, Item, ItemKind, Table};
 use plan::ScalarExpr;
@@ -67,6 +69,7 @@ struct Draft {
     broken: Vec<(GlobalId, String)>,
     sequences: SequenceChanges,
     notices: Vec<Notice>,
+    locking: AlterLocking,
 }
 
 impl Draft {
@@ -210,12 +213,30 @@ pub(super) fn alter_actions(
         crate::statement::connector::ingest::check_not_upstream(scx.session.catalog, item)?;
     }
     let mut draft = draft(scx.session, item, table);
+    draft.locking = locking_of(actions);
     let mut ordered: Vec<&AlterAction> = actions.iter().collect();
     ordered.sort_by_key(|action| pass(action));
     for action in ordered {
         alter_action(scx, &mut draft, action, notes)?;
     }
     finish_draft(scx.session, draft, kind, None)
+}
+
+/// The lock for these actions. `Exclusive` stands for PostgreSQL's weaker modes: every change of a
+/// table gives it a new version, which would fail the transactions that have locked its rows.
+fn locking_of(actions: &[AlterAction]) -> AlterLocking {
+    let validates = |action: &AlterAction| matches!(action, AlterAction::ValidateConstraint(_));
+    let adds_foreign_key = |action: &AlterAction| matches!(action, AlterAction::AddConstraint { constraint, .. } if matches!(**constraint, TableConstraint::ForeignKey(_)));
+    if actions.iter().all(validates) {
+        AlterLocking::AfterValidation
+    } else if actions
+        .iter()
+        .all(|action| validates(action) || adds_foreign_key(action))
+    {
+        AlterLocking::First(LockMode::Exclusive)
+    } else {
+        AlterLocking::First(LockMode::AccessExclusive)
+    }
 }
 
 fn draft(session: &SessionView<'_>, item: &Item, table: &Table) -> Draft {
@@ -233,6 +254,7 @@ fn draft(session: &SessionView<'_>, item: &Item, table: &Table) -> Draft {
         retyped: vec![],
         typed: BTreeSet::new(),
         has_other_columns: false,
+        locking: AlterLocking::First(LockMode::AccessExclusive),
         broken: vec![],
         sequences: SequenceChanges::default(),
         notices: vec![],
@@ -390,6 +412,7 @@ fn finish_draft(
         broken,
         sequences,
         mut notices,
+        locking,
     } = draft;
     let drop = drop_broken(session, item.id, broken, unlinked)?;
     notices.extend(drop.iter().flat_map(|drop| drop.notices.clone()));
@@ -436,6 +459,7 @@ fn finish_draft(
         drop,
         sequences,
         notices,
+        locking,
         ..AlterPlan::of_items(kind, item.id, updates)
     })))
 }
@@ -531,6 +555,7 @@ impl AlterPlan {
             drop: None,
             sequences: SequenceChanges::default(),
             notices: vec![],
+            locking: AlterLocking::First(LockMode::AccessExclusive),
         }
     }
 }

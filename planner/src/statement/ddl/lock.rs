@@ -5,16 +5,19 @@ use crate::plans::{DdlPlan, Plan};
 use crate::statement::StatementContext;
 use catalog::ItemKind;
 use catalog::grants::Privileges;
+use catalog::lock_mode::LockMode;
 use repr::{SqlError, SqlState};
-use syntax::ast::{Lock, LockPurpose};
+use syntax::ast::Lock;
 use syntax::name::Name;
 
 pub(crate) fn lock(scx: &StatementContext<'_>, lock: &Lock) -> Result<Plan, SqlError> {
     let changes = (Privileges::UPDATE.and(Privileges::DELETE)).and(Privileges::TRUNCATE);
-    let enough = match lock.purpose {
-        LockPurpose::Select => Privileges::SELECT,
-        LockPurpose::Write => changes.and(Privileges::INSERT),
-        LockPurpose::Change => changes,
+    let enough = if lock.mode == LockMode::AccessShare {
+        Privileges::SELECT
+    } else if lock.mode == LockMode::RowExclusive {
+        changes.and(Privileges::INSERT)
+    } else {
+        changes
     };
     let mut tables = vec![];
     for name in &lock.names {
@@ -33,7 +36,7 @@ pub(crate) fn lock(scx: &StatementContext<'_>, lock: &Lock) -> Result<Plan, SqlE
     }
     Ok(Plan::Ddl(DdlPlan::Lock {
         tables,
-        excludes_writers: lock.excludes_writers,
+        mode: lock.mode,
         nowait: lock.nowait,
     }))
 }

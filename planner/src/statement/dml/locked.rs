@@ -5,7 +5,7 @@ use crate::params::ParamTypes;
 use crate::plans::{DeclareSource, Effect, Plan, QueryPlan, SelectPlan, WritePlan};
 use crate::scope::Scope;
 use crate::statement::{StatementContext, is_session_relation};
-use catalog::lock_mode::LockMode;
+use catalog::lock_mode::RowLockMode;
 use catalog::{Item, Table};
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
@@ -32,7 +32,7 @@ pub struct LockedTable {
     pub table: GlobalId,
     /// What the query calls it.
     pub name: String,
-    pub mode: LockMode,
+    pub mode: RowLockMode,
     /// `None`: its rows have none, so they are locked together.
     pub key: Option<LockedKey>,
     /// The query reads the table nowhere else.
@@ -175,8 +175,10 @@ pub(super) fn finds_locked(
             }),
         })
     };
+    // The columns of a key must come from one locked row, not from several.
+    let has_one_input = others.iter().map(|id| reads_of(rows, *id)).sum::<usize>() == 1;
     let mut keys = table.keys.iter();
-    keys.any(|key| key.columns.iter().all(is_locked))
+    keys.any(|key| (has_one_input || key.columns.len() == 1) && key.columns.iter().all(is_locked))
 }
 
 fn equal(condition: &HirScalar) -> Option<(&HirScalar, &HirScalar)> {

@@ -108,7 +108,7 @@ impl<'a> Used<'a> {
             | Check::SequenceUnchanged { .. }
             | Check::RowsUnchanged { .. }
             | Check::KeyExists { .. }
-            | Check::WriteLocks(_)
+            | Check::Locks(_)
             | Check::KeyKept { .. }
             | Check::Proven(_)
             | Check::Loaded(_)

@@ -1,9 +1,13 @@
-//! The locks of sessions: who has them, and who waits for them.
+//! The durable locks of sessions: advisory locks, and those of locking clauses.
+//!
+//! From feature level 3 on, sessions wait in the lock manager, and ask here for what it has granted. The
+//! queue here serves lower levels, and a request that a new leader has granted too early.
 //!
 //! Requests wait in the order of their arrival. A lock that a session already has does not let it
 //! wait behind others who want the same object: they wait for this session. What becomes free is
 //! given away at the end of the log entry that has released it.
 
+use crate::lock::TABLE_LOCKS_LEVEL;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -17,7 +21,7 @@ use crate::lock::{
     AdvisoryKey, IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Unlock,
 };
 use crate::shard::Shard;
-use catalog::lock_mode::LockMode;
+use catalog::lock_mode::RowLockMode;
 use catalog::session::{Gateway, Session};
 
 /// Maximum number of locks of one session.
@@ -96,7 +100,7 @@ pub(super) struct Waiting {
     session: Session,
     pid: i32,
     scope: LockScope,
-    targets: Vec<(LockObject, LockMode)>,
+    targets: Vec<(LockObject, RowLockMode)>,
 }
 
 /// A lock, or a wish for one, for `pg_locks`.
@@ -105,8 +109,16 @@ pub struct LockEntry {
     pub session: Session,
     pub pid: i32,
     pub object: LockObject,
-    pub mode: LockMode,
+    pub mode: RowLockMode,
     pub granted: bool,
+}
+
+/// A transaction's changes of one table.
+pub(super) struct TableChanges<I> {
+    /// Rows are deleted that `updates` does not list.
+    pub deletes_many: bool,
+    pub count: usize,
+    pub updates: I,
 }
 
 /// The modes in which requests want objects, as sets.
@@ -124,7 +136,9 @@ impl LockObject {
                 ..
             } => u64::from((*one ^ *two) as u32),
             LockObject::Row { key, .. } => *key,
-            LockObject::Rows { shard } => shard.0,
+            LockObject::Table { shard } | LockObject::CommitGate { shard } => shard.0,
+            LockObject::Sequence { id } => id.0,
+            LockObject::Turn { hash } => *hash,
         };
         (number % BUCKETS) as usize
     }
@@ -132,9 +146,12 @@ impl LockObject {
     /// The table and the key space of a row.
     fn table(&self) -> Option<(ShardId, Option<u32>)> {
         match self {
-            LockObject::Advisory { .. } => None,
+            LockObject::Advisory { .. }
+            | LockObject::Sequence { .. }
+            | LockObject::CommitGate { .. }
+            | LockObject::Turn { .. } => None,
             LockObject::Row { shard, space, .. } => Some((*shard, Some(*space))),
-            LockObject::Rows { shard } => Some((*shard, None)),
+            LockObject::Table { shard } => Some((*shard, None)),
         }
     }
 }
@@ -150,21 +167,52 @@ impl Locks {
         &self,
         session: &Session,
         object: &LockObject,
-        mode: LockMode,
+        mode: RowLockMode,
         scope: LockScope,
     ) -> bool {
         let held = self.owners.get(session).and_then(|o| o.held.get(object));
         held.is_some_and(|held| held.within(scope) & mode.bit() != 0)
     }
 
-    /// Whether the session has a lock on the object or, if that is a table, on a row of it.
-    pub fn covers(&self, session: &Session, object: &LockObject) -> bool {
-        self.owners.get(session).is_some_and(|owner| match object {
-            LockObject::Rows { shard } => {
-                owner.held.keys().any(|held| held.shard() == Some(*shard))
-            }
-            LockObject::Row { .. } | LockObject::Advisory { .. } => owner.held.contains_key(object),
-        })
+    /// The sessions whose locks are not the same as in `earlier`.
+    pub fn changed_since(&self, earlier: &Locks) -> Vec<Session> {
+        let is_same = |(session, owner): &(&Session, &Arc<Owner>)| {
+            earlier
+                .owners
+                .get(session)
+                .is_some_and(|then| Arc::ptr_eq(then, owner))
+        };
+        let changed = self
+            .owners
+            .iter()
+            .filter(|entry| !is_same(entry))
+            .map(|(session, _)| session);
+        let ended = earlier
+            .owners
+            .keys()
+            .filter(|session| !self.owners.contains_key(session));
+        changed.chain(ended).copied().collect()
+    }
+
+    /// The locks that a session holds.
+    pub fn held_by(&self, session: Session) -> impl Iterator<Item = LockEntry> + '_ {
+        self.owners
+            .get(&session)
+            .into_iter()
+            .flat_map(move |owner| {
+                owner.held.iter().flat_map(move |(object, held)| {
+                    let modes = RowLockMode::ALL
+                        .into_iter()
+                        .filter(|mode| held.all() & mode.bit() != 0);
+                    modes.map(move |mode| LockEntry {
+                        session,
+                        pid: owner.pid,
+                        object: *object,
+                        mode,
+                        granted: true,
+                    })
+                })
+            })
     }
 
     /// Whether the session has any lock that ends with its transaction.
@@ -195,19 +243,10 @@ impl Locks {
 
     /// All locks, and what sessions wait for.
     pub fn entries(&self) -> impl Iterator<Item = LockEntry> + '_ {
-        let held = self.owners.iter().flat_map(|(session, owner)| {
-            owner.held.iter().flat_map(move |(object, held)| {
-                let modes = LockMode::ALL.into_iter();
-                let modes = modes.filter(|mode| held.all() & mode.bit() != 0);
-                modes.map(|mode| LockEntry {
-                    session: *session,
-                    pid: owner.pid,
-                    object: *object,
-                    mode,
-                    granted: true,
-                })
-            })
-        });
+        let held = self
+            .owners
+            .keys()
+            .flat_map(|session| self.held_by(*session));
         let wanted = self.waiting.values().flat_map(|waiting| {
             waiting.targets.iter().map(|(object, mode)| LockEntry {
                 session: waiting.session,
@@ -294,7 +333,7 @@ impl Locks {
         &self,
         session: &Session,
         object: &LockObject,
-        mode: LockMode,
+        mode: RowLockMode,
         wanted: &Wanted,
     ) -> bool {
         let others = self.holders_of(object).filter(|holder| *holder != session);
@@ -314,19 +353,19 @@ impl Locks {
         spaces.map(|((_, space), count)| (*space, *count))
     }
 
-    /// The locks of other sessions that forbid these changes of a table's rows.
+    /// The locks of other sessions that forbid these changes of a table's rows. With `passes_key_share`, a
+    /// row that is locked only FOR KEY SHARE may change if its key remains.
     fn in_the_way<'r>(
         &self,
         session: &Session,
         shard: &Shard,
-        truncates: bool,
-        count: usize,
-        changed: impl Iterator<Item = RowRef<'r>>,
+        changes: TableChanges<impl Iterator<Item = (RowRef<'r>, Diff)>>,
+        passes_key_share: bool,
     ) -> BTreeSet<LockObject> {
         let others = |object: &LockObject| self.is_held_by_others(session, object);
-        let all = LockObject::Rows { shard: shard.id() };
+        let all = LockObject::Table { shard: shard.id() };
         let mut found = BTreeSet::from_iter(others(&all).then_some(all));
-        if truncates || count > COMPARED_ROWS_MAX {
+        if changes.deletes_many || changes.count > COMPARED_ROWS_MAX {
             let held = self.entries().filter(|entry| entry.granted);
             let held = held.map(|entry| entry.object);
             let of_table = held.filter(|o| o.table().is_some_and(|(id, _)| id == shard.id()));
@@ -337,7 +376,12 @@ impl Locks {
             .spaces_of(shard.id())
             .filter_map(|(space, _)| space)
             .collect();
-        for row in changed.filter(|_| !spaces.is_empty()) {
+        // For each locked key, whether a row with it is deleted, and how its number of rows changes.
+        let mut locked: BTreeMap<LockObject, (bool, Diff)> = BTreeMap::new();
+        for (row, diff) in changes
+            .updates
+            .filter(|(_, diff)| *diff != 0 && !spaces.is_empty())
+        {
             for space in &spaces {
                 let keys = shard.key_spaces().get(*space as usize);
                 let Some(key) = keys.and_then(|keys| keys.key(row)) else {
@@ -348,9 +392,20 @@ impl Locks {
                     space: *space,
                     key: key.hash64(),
                 };
-                found.extend(others(&object).then_some(object));
+                if others(&object) {
+                    let (is_deleted, sum) = locked.entry(object).or_default();
+                    (*is_deleted, *sum) = (*is_deleted || diff < 0, sum.saturating_add(diff));
+                }
             }
         }
+        let may_update = |object: &LockObject| {
+            passes_key_share
+                && !self.is_taken(session, object, RowLockMode::NoKeyUpdate, &Wanted::new())
+        };
+        let forbidden = locked
+            .into_iter()
+            .filter(|(object, (is_deleted, sum))| *is_deleted && (*sum < 0 || !may_update(object)));
+        found.extend(forbidden.map(|(object, _)| object));
         found
     }
 
@@ -378,7 +433,7 @@ impl Locks {
         session: Session,
         pid: i32,
         scope: LockScope,
-        targets: &[(LockObject, LockMode)],
+        targets: &[(LockObject, RowLockMode)],
         index: u64,
     ) {
         if targets.is_empty() {
@@ -471,7 +526,7 @@ impl Locks {
             found.extend(excluding);
         }
         for (_, other) in self.waiting.range(..place) {
-            let excludes = |(object, mode): &(LockObject, LockMode)| {
+            let excludes = |(object, mode): &(LockObject, RowLockMode)| {
                 wanted
                     .get(object)
                     .is_some_and(|wanted| wanted.excludes() & mode.bit() != 0)
@@ -506,7 +561,7 @@ impl Locks {
         false
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.owners.is_empty() && self.waiting.is_empty()
     }
 
@@ -543,7 +598,7 @@ impl State {
         &self.audit
     }
 
-    pub fn locks(&self) -> &Locks {
+    pub fn locks(&self) -> &Arc<Locks> {
         &self.locks
     }
 
@@ -561,27 +616,35 @@ impl State {
         if self.locks.rows_of(shard.id()) == 0 {
             return BTreeSet::new();
         }
-        let deleted = updates.iter().filter(|(_, diff)| *diff < 0);
-        let deleted = deleted.map(|(row, _)| row.as_ref());
-        self.locks
-            .in_the_way(session, shard, truncates, updates.len(), deleted)
+        let changes = TableChanges {
+            deletes_many: truncates,
+            count: updates.len(),
+            updates: updates.iter().map(|(row, diff)| (row.as_ref(), *diff)),
+        };
+        self.locks.in_the_way(
+            session,
+            shard,
+            changes,
+            self.catalog.level >= TABLE_LOCKS_LEVEL,
+        )
     }
 
-    /// The same for a transaction that is about to commit. `changed`: the deleted rows.
+    /// The same for a transaction that is about to commit.
     pub(super) fn check_row_locks<'r>(
         &self,
         session: &Session,
         shard: ShardId,
-        truncates: bool,
-        count: usize,
-        changed: impl Iterator<Item = RowRef<'r>>,
+        changes: TableChanges<impl Iterator<Item = (RowRef<'r>, Diff)>>,
     ) -> Result<(), Outcome> {
         let Some(table) = self.shards.get(&shard) else {
             return Ok(());
         };
-        let found = self
-            .locks
-            .in_the_way(session, table, truncates, count, changed);
+        let found = self.locks.in_the_way(
+            session,
+            table,
+            changes,
+            self.catalog.level >= TABLE_LOCKS_LEVEL,
+        );
         if found.is_empty() {
             Ok(())
         } else {
@@ -607,7 +670,7 @@ impl State {
         &self,
         session: &Session,
         request: &LockRequest,
-    ) -> Result<(Vec<(LockObject, LockMode)>, bool), Outcome> {
+    ) -> Result<(Vec<(LockObject, RowLockMode)>, bool), Outcome> {
         let refused = |why| Err(Outcome::NotLocked(why));
         let is_free = self.locks.free_for(session);
         let is_free = |choice: &Vec<LockTarget>| choice.iter().all(&is_free);

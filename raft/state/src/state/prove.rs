@@ -232,7 +232,7 @@ impl State {
             | Check::KeyRemoved { .. }
             | Check::LocksHeld { .. }
             | Check::RightsUnchanged { .. }
-            | Check::WriteLocks(_)
+            | Check::Locks(_)
             | Check::Proven(_)
             | Check::Loaded(_) => return Ok(()),
         };

@@ -1,5 +1,6 @@
 //! Catalog operations that change the rules of tables; see [`catalog::rules`].
 
+use crate::lock::TABLE_LOCKS_LEVEL;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -32,18 +33,27 @@ impl State {
         if !keys.iter().all(|key| self.has_referenced(table, key)) {
             return Err(Outcome::CatalogMoved);
         }
-        // Whoever writes to a referenced table has to know the foreign key.
-        let old: Vec<&ForeignKey> = before.foreign_keys(table).collect();
-        let gone = old.iter().filter(|key| !keys.contains(key));
-        let added = keys.iter().filter(|key| !old.contains(key));
-        let mut concerned: BTreeSet<GlobalId> =
-            gone.chain(added).map(|key| key.references).collect();
-        concerned.insert(table);
-        concerned
+        self.changed_by_rules(table, rules)
             .into_iter()
             .for_each(|id| self.raise_item_version(id));
         self.rules_mut().set(table, rules.to_vec());
         Ok(())
+    }
+
+    /// The relations that get a new version if `table` gets these rules.
+    pub fn changed_by_rules(&self, table: GlobalId, rules: &[Rule]) -> BTreeSet<GlobalId> {
+        let before = self.catalog.rules.of(table);
+        // Whoever writes to a referenced table has to know the foreign key.
+        let gone = before.iter().filter(|rule| !rules.contains(rule));
+        let changed = gone.chain(rules.iter().filter(|rule| !before.contains(rule)));
+        let keys = changed.clone().filter_map(Rule::as_foreign_key);
+        let mut concerned: BTreeSet<GlobalId> = keys.map(|key| key.references).collect();
+        // The writers of a table do not depend on its indexes, so CREATE INDEX need not wait for them.
+        let spares_writers = self.catalog.level >= TABLE_LOCKS_LEVEL
+            && self.table(table).is_some()
+            && changed.clone().all(|rule| rule.index().is_some());
+        concerned.extend((!spares_writers).then_some(table));
+        concerned
     }
 
     /// Removes the rules of dropped items. Refused if a table that is left refers to one of them.

@@ -2,6 +2,7 @@
 
 mod proven;
 
+use super::locks::TableChanges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -285,7 +286,7 @@ impl State {
             | Check::KeyKept {
                 shard, space, key, ..
             } => self.check_shard(*shard, |read| read.has_key(*space, key)),
-            Check::WriteLocks(_) => Err(Outcome::NotLocked(NotLocked::Taken)),
+            Check::Locks(_) => Err(Outcome::NotLocked(NotLocked::Taken)),
             Check::KeyReferenced { .. } | Check::KeyRemoved { .. } => self.check_key_use(check),
             Check::LocksHeld { session, since } => {
                 let held = self.locks.since(session) == Some(*since);
@@ -313,10 +314,8 @@ impl State {
             return Ok(());
         }
         prepared.iter().try_for_each(|part| {
-            let deleted = part.batches.iter().flat_map(|batch| {
-                let deleted = |row: &usize| batch.count_at(*row, Timestamp::MAX) < 0;
-                let deleted = (0..batch.rows()).filter(deleted);
-                deleted.map(|row| batch.row(row))
+            let updates = part.batches.iter().flat_map(|batch| {
+                (0..batch.rows()).map(|row| (batch.row(row), batch.count_at(row, Timestamp::MAX)))
             });
             let count = part.batches.iter().map(|batch| batch.rows()).sum();
             let deletes_many = part.clears
@@ -324,7 +323,15 @@ impl State {
                     .load
                     .as_ref()
                     .is_some_and(|load| load.forest.has_deletions());
-            self.check_row_locks(session, part.shard, deletes_many, count, deleted)
+            self.check_row_locks(
+                session,
+                part.shard,
+                TableChanges {
+                    deletes_many,
+                    count,
+                    updates,
+                },
+            )
         })
     }
 

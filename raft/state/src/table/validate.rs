@@ -195,6 +195,26 @@ fn first_duplicate(
 }
 
 impl Table<'_> {
+    /// As [`Table::check_unique`] for the newest rows, if the keys were distinct at `since`. Returns the
+    /// number of changed rows, or the duplicate key.
+    pub fn check_unique_since(
+        self,
+        space: usize,
+        since: Timestamp,
+    ) -> Result<std::result::Result<usize, Row>> {
+        let (keys, mut changes, mut duplicate) = (&self.at(NOW).spaces[space], 0, None);
+        self.any_change(since, |row| {
+            changes += 1;
+            if let Some(key) = keys.key(row)
+                && self.count_key(space, key.as_ref(), NOW)? > 1
+            {
+                duplicate = Some(key);
+            }
+            Ok(duplicate.is_some())
+        })?;
+        Ok(duplicate.map_or(Ok(changes), Err))
+    }
+
     /// Whether the rows at `ts` have distinct keys in a key space of a transaction's own state. `None`
     /// if the caller no longer waits.
     pub fn check_unique(

@@ -17,7 +17,7 @@ use crate::state::{DEFAULT_DATABASE, DEFAULT_REPLICA, DEFAULT_SCHEMA, ReservedNu
 use catalog::access::{Membership, RoleDetails, Verifier};
 use catalog::external::Sealed;
 use catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges};
-use catalog::lock_mode::LockMode;
+use catalog::lock_mode::RowLockMode;
 use catalog::logins::{AccessToken, ClientOrigin, LoginRule, Method};
 use catalog::rules::{
     Action, Attribute, CheckRule, DeclaredAttribute, Deferral, ForeignKey, GeneratedColumn, Part,
@@ -1386,7 +1386,7 @@ fn locks_and_notifications_keep_their_bytes() {
     };
     let one = advisory(AdvisoryKey::One(-3));
     let two = advisory(AdvisoryKey::Two(1, 2));
-    let rows = LockObject::Rows {
+    let rows = LockObject::Table {
         shard: ShardId(16400),
     };
     let sent = Notification {
@@ -1399,14 +1399,14 @@ fn locks_and_notifications_keep_their_bytes() {
     take.catalog_ops = vec![
         request(
             LockScope::Session,
-            vec![target(one, LockMode::Share, None)],
+            vec![target(one, RowLockMode::Share, None)],
             IfLocked::Refuse,
         ),
         request(
             LockScope::Transaction,
             vec![
-                target(row_lock, LockMode::NoKeyUpdate, Some(read)),
-                target(rows, LockMode::KeyShare, None),
+                target(row_lock, RowLockMode::NoKeyUpdate, Some(read)),
+                target(rows, RowLockMode::KeyShare, None),
             ],
             IfLocked::Skip {
                 wanted: 2,
@@ -1418,7 +1418,7 @@ fn locks_and_notifications_keep_their_bytes() {
     let mut wait = txn(token(3, 1, 2));
     wait.catalog_ops = vec![request(
         LockScope::Session,
-        vec![target(one, LockMode::Update, None)],
+        vec![target(one, RowLockMode::Update, None)],
         IfLocked::Wait,
     )];
     let mut state = with_tables();
@@ -1429,7 +1429,7 @@ fn locks_and_notifications_keep_their_bytes() {
     give.catalog_ops = vec![
         CatalogOp::Unlock(Unlock::Transaction),
         CatalogOp::Unlock(Unlock::Some(vec![row_lock])),
-        CatalogOp::Unlock(Unlock::One(two, LockMode::Update)),
+        CatalogOp::Unlock(Unlock::One(two, RowLockMode::Update)),
         CatalogOp::Unlock(Unlock::Session),
         CatalogOp::Unlock(Unlock::Request),
     ];

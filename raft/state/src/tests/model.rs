@@ -211,7 +211,7 @@ impl Model {
             | Check::KeyRemoved { .. }
             | Check::RowsUnchanged { .. }
             | Check::KeyExists { .. }
-            | Check::WriteLocks(_)
+            | Check::Locks(_)
             | Check::KeyKept { .. }
             | Check::Proven(_)
             | Check::Loaded(_)

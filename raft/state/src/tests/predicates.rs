@@ -6,7 +6,7 @@ use repr::ShardId;
 use super::build::{batch, key, row, token, txn, with_tables, write};
 use crate::State;
 use crate::command::Check;
-use crate::lock::WriteLock;
+use crate::lock::Lock;
 
 const BAG: ShardId = ShardId(16400);
 
@@ -69,7 +69,7 @@ fn checks_keep_their_bytes() {
             space: 1,
             key: key(7),
         },
-        Check::WriteLocks(vec![WriteLock::intent(BAG)]),
+        Check::Locks(vec![Lock::table(BAG, crate::lock::LockMode::RowExclusive)]),
     ];
     assert_eq!(
         repr::codec::encode(1, &checks),

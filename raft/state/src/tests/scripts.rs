@@ -23,7 +23,7 @@ use crate::node::{Authority, Leaving, Node, NodeStatus, Placement};
 use crate::state::{DEFAULT_DATABASE, SequenceValue, Signal, State};
 use catalog::SequencePosition;
 use catalog::external::Sealed;
-use catalog::lock_mode::LockMode;
+use catalog::lock_mode::RowLockMode;
 use catalog::session::{Gateway, Session};
 use catalog::temporary::OnCommit;
 
@@ -384,8 +384,8 @@ impl Runner {
     /// it was at 2000.
     fn target(&self, text: &str) -> Result<LockTarget> {
         let (text, mode) = match text.strip_suffix('s') {
-            Some(text) => (text, LockMode::Share),
-            None => (text, LockMode::Update),
+            Some(text) => (text, RowLockMode::Share),
+            None => (text, RowLockMode::Update),
         };
         let Some((table, row)) = text.split_once(':') else {
             let key = AdvisoryKey::One(text.parse()?);
@@ -419,7 +419,10 @@ impl Runner {
             let what = match entry.object {
                 LockObject::Advisory { key, .. } => format!("{key:?}"),
                 LockObject::Row { shard, .. } => format!("row of {shard}"),
-                LockObject::Rows { shard } => format!("all rows of {shard}"),
+                LockObject::Table { shard } => format!("all rows of {shard}"),
+                LockObject::Sequence { .. }
+                | LockObject::CommitGate { .. }
+                | LockObject::Turn { .. } => unreachable!("only the lock manager has these"),
             };
             let (session, mode) = (show_session(&entry.session), entry.mode);
             let verb = if entry.granted { "has" } else { "wants" };

@@ -12,6 +12,7 @@ use session::adapter::read_point::ReadPoint;
 use session::statement::new_rows::new_rows_by;
 use session::statement::values::with_values;
 use session::transaction::Transaction;
+use session::transaction::reads::Read;
 use session::transaction::references::link::Link;
 use session::transaction::references::noted::RemovedKey;
 use session::transaction::references::{KEYS_LISTED_MAX, Name, Side};
@@ -62,11 +63,12 @@ pub(super) fn run_action(
             continue;
         }
         if action == Action::Restrict {
-            return Err(crate::transaction::references::dangling(
+            return Err(super::remaining_child(
                 &session.context,
+                &mut session.txn,
                 &link,
                 &key,
-                Side::Removed,
+                &rows[0].0,
             ));
         }
         if action == Action::SetDefault
@@ -96,11 +98,12 @@ fn change_referring(
     affected: Vec<ReferencingRows>,
     point: &ReadPoint,
 ) -> Result<()> {
-    if !session.txn.read_committed {
-        depend_on_rows(&mut session.txn, link, &affected);
-    }
+    let children = affected.iter().flat_map(|of| &of.rows).map(|(row, _)| row);
+    read_children(&mut session.txn, link, children);
     let rules = RowRules::new(catalog, link.child, |_| true)?;
-    session.txn.reads.catalog |= rules.exprs().any(looks_into_catalog);
+    session
+        .txn
+        .read_catalog_if(rules.exprs().any(looks_into_catalog));
     let new_rows = new_rows_by(session, rules, link.child, catalog);
     let defaults = if affected.iter().any(|a| a.action == Action::SetDefault) {
         defaults(session, link, catalog, point)?
@@ -126,25 +129,33 @@ fn change_referring(
     scratch::write(session, point, link.child, shard, updates, false)
 }
 
-/// Makes the commit depend on the rows that are about to change.
-fn depend_on_rows(txn: &mut Transaction, link: &Link<'_>, affected: &[ReferencingRows]) {
+/// Makes the commit depend on rows of the referencing table.
+pub(super) fn read_children<'r>(
+    txn: &mut Transaction,
+    link: &Link<'_>,
+    rows: impl IntoIterator<Item = &'r Row>,
+) {
+    if txn.read_committed {
+        return;
+    }
     let shard = link.child_table.shard;
     let spaces = KeySpace::of_table(link.child_table).unwrap_or_default();
     let mut keys = BTreeSet::new();
-    for (row, _) in affected.iter().flat_map(|a| &a.rows) {
+    for row in rows {
         let key = spaces.iter().zip(0..).find_map(|(space, number)| {
             let key = space.key(row.as_ref())?;
-            Some((shard, number, key))
+            Some((number, key))
         });
         match key {
             Some(key) if keys.len() < KEYS_LISTED_MAX => keys.insert(key),
             Some(_) | None => {
-                txn.reads.shards.insert(shard);
+                txn.read(Read::Table(shard));
                 return;
             }
         };
     }
-    txn.reads.keys.extend(keys);
+    keys.into_iter()
+        .for_each(|(space, key)| txn.read(Read::Key { shard, space, key }));
 }
 
 /// The defaults of the foreign key's columns.

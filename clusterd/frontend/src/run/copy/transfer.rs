@@ -5,7 +5,7 @@
 
 use crate::run::commit::finish_pipeline;
 use crate::run::copy::{check_copied, finish_copy, load_copied};
-use crate::run::retry::run_with_retries;
+use crate::run::statement::run_with_retries;
 use copy_format::encode::RowEncoder;
 use copy_format::files::Files;
 use copy_format::objects;

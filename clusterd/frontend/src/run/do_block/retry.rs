@@ -3,14 +3,24 @@
 
 use super::{Frame, run_outermost};
 use crate::run::commit::finish_pipeline;
-use crate::run::retry::RETRIES_MAX;
+use crate::run::retry::{self, RETRIES_MAX, Retry, Retryable};
 use executor::transaction::block::{begin_pipeline, fail_transaction};
-use executor::transaction::locks::settle_locks;
+use executor::transaction::durable_locks::settle_locks;
 use host::Instant;
 use repr::SqlState;
 use repr::error::Result;
 use session::Session;
+use session::adapter::fair::Place;
+use session::transaction::failure::Failure;
 use syntax::ast::{Block, Statement};
+
+struct SingleDo<'a> {
+    block: &'a Block,
+    deadline: Option<Instant>,
+    retries: u32,
+    /// Whether a rollback has undone all that the last attempt did.
+    is_undone: bool,
+}
 
 /// Runs the block in a transaction of its own, and commits that.
 pub(super) async fn run_alone(
@@ -18,31 +28,45 @@ pub(super) async fn run_alone(
     block: &Block,
     deadline: Option<Instant>,
 ) -> Result<()> {
-    let notices = session.messages.notice_count();
-    // Advisory locks of the session outlast a rollback.
-    let locks = session.locks.counts.clone();
-    let mut retries = 0;
-    loop {
+    retry::run(
+        session,
+        SingleDo {
+            block,
+            deadline,
+            retries: 0,
+            is_undone: false,
+        },
+    )
+    .await
+}
+
+impl Retryable for SingleDo<'_> {
+    type Output = ();
+
+    async fn attempt(&mut self, session: &mut Session, _: Option<Place>) -> Result<(), Failure> {
+        settle_locks(session).await?;
+        // Advisory locks of the session outlast a rollback.
+        let locks = session.durable_locks.counts.clone();
         begin_pipeline(session);
         let mut frame = Frame::default();
-        let done = run_outermost(session, block, &mut frame, deadline).await;
-        let may_retry =
-            retries < RETRIES_MAX && !frame.forbids_retry && session.locks.counts == locks;
+        let done = run_outermost(session, self.block, &mut frame, self.deadline).await;
+        self.is_undone = !frame.forbids_retry && session.durable_locks.counts == locks;
         drop(frame);
         if done.is_err() {
             fail_transaction(session);
         }
-        match done.and(finish_pipeline(session).await) {
+        Ok(done.and(finish_pipeline(session).await)?)
+    }
+
+    fn discard(&mut self, _: &mut Session, failure: Failure) -> Result<Retry> {
+        let error = failure.into_error();
+        let is_conflict = error.sqlstate == SqlState::SERIALIZATION_FAILURE && !error.fatal;
+        self.retries += 1;
+        if is_conflict && self.is_undone && self.retries <= RETRIES_MAX {
+            Ok(Retry::Stale)
+        } else {
             Err(error)
-                if may_retry
-                    && error.sqlstate == SqlState::SERIALIZATION_FAILURE
-                    && !error.fatal => {}
-            done => return done,
         }
-        settle_locks(session).await?;
-        session.messages.forget_notices(notices);
-        session.adapter.metrics.retries.inc();
-        retries += 1;
     }
 }
 

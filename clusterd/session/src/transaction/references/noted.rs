@@ -36,6 +36,10 @@ impl FirstUses {
         self.0.entry(key).or_insert(place);
     }
 
+    pub fn contains(&self, key: &Row) -> bool {
+        self.0.contains_key(key)
+    }
+
     pub fn in_order(self) -> impl Iterator<Item = Row> {
         let mut keys: Vec<(Row, usize)> = self.0.into_iter().collect();
         keys.sort_unstable_by_key(|(_, place)| *place);

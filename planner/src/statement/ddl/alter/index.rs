@@ -2,6 +2,7 @@
 
 use super::Draft;
 use crate::names::item_desc;
+use crate::plans::AlterLocking;
 use crate::plans::{AddedColumn, Plan};
 use crate::session::SessionView;
 use crate::statement::ddl::alter::{self, finish_draft};
@@ -10,6 +11,7 @@ use crate::statement::ddl::rules::key::mark;
 use crate::statement::ddl::rules::{check_rules_known, index_predicate, is_immutable};
 use crate::statement::ddl::table::COLUMNS_MAX;
 use crate::statement::definition::declared::index_attributes;
+use catalog::lock_mode::LockMode;
 use catalog::rules::{GeneratedColumn, Rule};
 use catalog::{Column, IndexKey, Item, ItemKind, KeyConstraint, KeyConstraintKind};
 use plan::ScalarExpr;
@@ -67,6 +69,12 @@ pub(crate) fn create_unique_index(
     let desc = item_desc(on).unwrap_or_default();
     let attributes = index_attributes(session, create, id, keys, &desc)?;
     draft.rules.extend(attributes);
+    // Hidden columns need a rewrite, which excludes writers throughout.
+    draft.locking = if create.concurrently && draft.added.is_empty() {
+        AlterLocking::ForLastPass
+    } else {
+        AlterLocking::First(LockMode::Exclusive)
+    };
     draft.table.keys.push(KeyConstraint {
         name,
         id,

@@ -1,40 +1,38 @@
 //! LOCK TABLE.
 
-use crate::ast::{Lock, LockPurpose, Statement};
+use crate::ast::{Lock, Statement};
 use crate::parse;
 use crate::parse::{Parse, StatementParser};
+use catalog::lock_mode::LockMode;
 
-/// The modes, with whether each keeps others from writing.
-const MODES: [(&[&str], bool, LockPurpose); 8] = [
-    (&["ACCESS", "SHARE"], false, LockPurpose::Select),
-    (&["ROW", "SHARE"], false, LockPurpose::Change),
-    (&["ROW", "EXCLUSIVE"], false, LockPurpose::Write),
+const MODES: [(&[&str], LockMode); 8] = [
+    (&["ACCESS", "SHARE"], LockMode::AccessShare),
+    (&["ROW", "SHARE"], LockMode::RowShare),
+    (&["ROW", "EXCLUSIVE"], LockMode::RowExclusive),
     (
         &["SHARE", "UPDATE", "EXCLUSIVE"],
-        false,
-        LockPurpose::Change,
+        LockMode::ShareUpdateExclusive,
     ),
-    (&["SHARE", "ROW", "EXCLUSIVE"], true, LockPurpose::Change),
-    (&["SHARE"], true, LockPurpose::Change),
-    (&["EXCLUSIVE"], true, LockPurpose::Change),
-    (&["ACCESS", "EXCLUSIVE"], true, LockPurpose::Change),
+    (&["SHARE", "ROW", "EXCLUSIVE"], LockMode::ShareRowExclusive),
+    (&["SHARE"], LockMode::Share),
+    (&["EXCLUSIVE"], LockMode::Exclusive),
+    (&["ACCESS", "EXCLUSIVE"], LockMode::AccessExclusive),
 ];
 
 pub(crate) fn lock(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("LOCK")?;
     parser.accept(&["TABLE"]);
     let names = parse::tables(parser)?;
-    let (mut excludes_writers, mut purpose) = (true, LockPurpose::Change);
+    let mut mode = LockMode::AccessExclusive;
     if parser.accept(&["IN"]) {
-        let mode = MODES.iter().find(|(words, ..)| parser.accept(words));
-        (_, excludes_writers, purpose) = *mode.ok_or_else(|| parser.unexpected())?;
+        let named = MODES.iter().find(|(words, _)| parser.accept(words));
+        (_, mode) = *named.ok_or_else(|| parser.unexpected())?;
         parser.expect("MODE")?;
     }
 
     Ok(Statement::Lock(Lock {
         names,
-        excludes_writers,
-        purpose,
+        mode,
         nowait: parser.accept(&["NOWAIT"]),
     }))
 }

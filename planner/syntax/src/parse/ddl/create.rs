@@ -272,7 +272,7 @@ fn create_index(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     let default = parser.accept(&["DEFAULT"]);
     let unique = parser.accept(&["UNIQUE"]);
     parser.expect("INDEX")?;
-    parser.accept(&["CONCURRENTLY"]);
+    let concurrently = parser.accept(&["CONCURRENTLY"]);
     let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
     let named = !parser.peek_words(&["ON"]) && !parser.peek_words(&["IN", "CLUSTER"]);
     let name = if named { Some(parser.ident()?) } else { None };
@@ -322,6 +322,7 @@ fn create_index(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         name,
         if_not_exists,
         unique,
+        concurrently,
         cluster,
         on,
         method,

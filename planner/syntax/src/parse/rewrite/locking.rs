@@ -7,24 +7,24 @@
 
 use crate::ast::sql::{LockClause, NonBlock, ObjectNamePart};
 use crate::parse::lex::{is_significant, keyword};
-use catalog::lock_mode::LockMode;
+use catalog::lock_mode::RowLockMode;
 use sqlparser::ast::Ident;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 /// The clauses as PostgreSQL writes them, and their words after FOR.
-const KINDS: [(&str, &[Keyword], LockMode); 4] = [
-    ("FOR UPDATE", &[Keyword::UPDATE], LockMode::Update),
+const KINDS: [(&str, &[Keyword], RowLockMode); 4] = [
+    ("FOR UPDATE", &[Keyword::UPDATE], RowLockMode::Update),
     (
         "FOR NO KEY UPDATE",
         &[Keyword::NO, Keyword::KEY, Keyword::UPDATE],
-        LockMode::NoKeyUpdate,
+        RowLockMode::NoKeyUpdate,
     ),
-    ("FOR SHARE", &[Keyword::SHARE], LockMode::Share),
+    ("FOR SHARE", &[Keyword::SHARE], RowLockMode::Share),
     (
         "FOR KEY SHARE",
         &[Keyword::KEY, Keyword::SHARE],
-        LockMode::KeyShare,
+        RowLockMode::KeyShare,
     ),
 ];
 
@@ -32,7 +32,7 @@ const KINDS: [(&str, &[Keyword], LockMode); 4] = [
 pub struct WrittenLock<'a> {
     /// For messages.
     pub kind: &'static str,
-    pub mode: LockMode,
+    pub mode: RowLockMode,
     /// The tables after OF; none means all.
     pub of: Vec<&'a Ident>,
     pub nowait: bool,

@@ -1,9 +1,9 @@
-//! Requests for write locks to ENV's leader. Sessions are named by their numbers: the stream tells
+//! Requests to the lock manager of ENV's leader. Sessions are named by their numbers: the stream tells
 //! their gateway.
 
 use repr::ShardId;
 use serde::{Deserialize, Serialize};
-use state::lock::{LockObject, WriteLock, WriteMode};
+use state::lock::{Lock, LockMode, LockObject};
 
 const VERSION: u8 = 1;
 const FRAME_BYTES_MAX: usize = 8 << 20;
@@ -25,8 +25,28 @@ pub enum LockCommand {
     /// Gets one reply, unless the session's next command comes first: every command withdraws the
     /// request that waits.
     Acquire(AcquireRequest),
+    /// Releases the objects in all modes.
     Release(Vec<LockObject>),
     ReleaseAll,
+    /// Releases single modes. This command and those below are sent from feature level 3 on.
+    ReleaseModes(Vec<Lock>),
+    /// Asks for the right to grant [delegable](Lock::is_delegable) locks on a relation. The manager
+    /// answers [`LockAnswer::Delegated`], or nothing if it refuses or has already delegated.
+    Delegate(LockObject),
+    /// Returns that right, and reports the locks that were granted and are still held.
+    Surrender(LockObject, Vec<DelegatedLock>),
+}
+
+/// The session number of commands and answers about delegations. Clients' sessions count up from 1.
+pub const GATEWAY_SESSION: u64 = 0;
+
+/// A lock that a gateway has granted. The fields are as in [`AcquireRequest`].
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DelegatedLock {
+    pub session: u64,
+    pub pid: i32,
+    pub token_seq: u64,
+    pub mode: LockMode,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,11 +62,12 @@ pub struct AcquireRequest {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Acquisition {
-    /// Takes the locks in this order, and waits for each. No object may occur twice.
-    Wait(Vec<WriteLock>),
+    /// Takes the locks in this order, and waits for each. Below feature level 3, no object may occur
+    /// twice.
+    Wait(Vec<Lock>),
     /// Takes the first `count` choices of which all locks are free.
     Try {
-        choices: Vec<Vec<WriteLock>>,
+        choices: Vec<Vec<Lock>>,
         count: usize,
     },
 }
@@ -68,20 +89,35 @@ pub enum LockAnswer {
     Deadlock(LockObject),
     /// To [`Acquisition::Try`]: the positions of the choices that it has got.
     Chosen(Vec<usize>),
+    /// To [`LockCommand::Delegate`]. The gateway must apply the frame's index before it grants a lock.
+    Delegated(LockObject),
+    /// Another session needs the relation. The gateway must answer with [`LockCommand::Surrender`].
+    Recalled(LockObject),
+}
+
+impl Acquisition {
+    pub fn locks(&self) -> impl Iterator<Item = &Lock> {
+        match self {
+            Acquisition::Wait(locks) => std::slice::from_ref(locks),
+            Acquisition::Try { choices, .. } => choices,
+        }
+        .iter()
+        .flatten()
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LockReport {
     /// The locks on tables, by pid. Those on rows are too many.
-    pub held: Vec<(i32, ShardId, WriteMode)>,
+    pub held: Vec<(i32, ShardId, LockMode)>,
     pub waits: Vec<LockWait>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LockWait {
     pub pid: i32,
-    pub lock: WriteLock,
-    /// The session before it in the queue or, for the first, the holders.
+    pub lock: Lock,
+    /// The holders of conflicting modes, and the nearest conflicting waiter before it.
     pub blocked_by: Vec<i32>,
 }
 

@@ -1,14 +1,18 @@
-//! Write locks: they make the writers of a row wait for each other, instead of failing at commit.
+//! The lock manager, in which all sessions wait: for rows, tables, sequences, advisory keys, turns and
+//! commit gates.
 //!
-//! They are in the memory of ENV's leader (`manager`, `table`). Its own sessions call it, and other
-//! gateways have a `stream` to it. Nothing here is needed for correctness: locks end without notice
-//! when the leader changes or a stream breaks, and then the checks at commit decide.
+//! The manager is in the memory of ENV's leader (`manager`, `table`, `queue`). The leader's own sessions
+//! call it, and other gateways have a `stream` to it. Locks only order transactions. They end without
+//! notice when the leader changes or a stream breaks, and the checks at commit still decide. Locks on
+//! which clients rely are also in the log, and the manager follows the log for them.
 //!
-//! A single statement makes no request. Its transaction names its locks, and the leader holds them
-//! while the commit is in flight (`CommitLocks`).
+//! Two kinds of locks need no round trip. A commit names its locks, and the leader holds them while the
+//! commit is in flight (`CommitLocks`). A gateway grants writers' locks on relations itself (`delegated`).
 
+mod delegated;
 mod manager;
 mod metrics;
+mod queue;
 mod stream;
 mod table;
 
@@ -21,35 +25,39 @@ use host::BoxFuture;
 use manager::LockManager;
 use mesh::{Message, Refusal, Request, Stream};
 use parking_lot::Mutex;
-use protocol::write_locks::{AcquireRequest, LockAnswer, LockCommand, LockReport};
+use protocol::locks::{AcquireRequest, DelegatedLock, LockAnswer, LockCommand, LockReport};
 use protocol::{Kind, Lane};
 use repr::Level;
 use state::command::{CatalogOp, Check, Token};
-use state::lock::Unlock;
+use state::lock::{Lock, TABLE_LOCKS_LEVEL, Unlock};
 use state::{Outcome, Txn};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stream::LeaderLink;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
-/// The feature level from which nodes understand write locks.
+/// The feature level from which ENV's leader has a lock manager.
 pub const SINCE: Level = Level(2);
-/// How often the manager looks at the locks in ENV's state, and whether this node still leads.
-const FOLLOW_EVERY: Duration = Duration::from_millis(250);
+/// How often the manager ends expired locks, and checks whether this node still leads.
+const TICK: Duration = Duration::from_millis(250);
 const REPORT_WITHIN: Duration = Duration::from_secs(2);
 
-pub(super) struct WriteLocks {
+/// This node's part of the lock manager.
+pub(super) struct NodeLocks {
     /// While this node leads.
     manager: Mutex<Option<LockManager>>,
     link: Mutex<Option<LeaderLink>>,
+    /// Notified when a session begins to wait while there are locks in the log.
+    waits_for_log: Arc<Notify>,
     metrics: LockMetrics,
 }
 
-impl WriteLocks {
-    pub fn new() -> WriteLocks {
-        WriteLocks {
+impl NodeLocks {
+    pub fn new() -> NodeLocks {
+        NodeLocks {
             manager: Mutex::default(),
             link: Mutex::default(),
+            waits_for_log: Arc::default(),
             metrics: LockMetrics::new(),
         }
     }
@@ -63,37 +71,64 @@ pub async fn acquire(
     session: Session,
     request: AcquireRequest,
 ) -> Option<LockAnswer> {
-    let (leader, command) = (env.leader()?, LockCommand::Acquire(request));
+    let leader = env.leader()?;
     if leader == env.node() {
         let (reply, answer) = oneshot::channel();
         with_manager(env, |manager| {
-            manager.execute(session, command, Some(reply))
+            manager.execute(session, LockCommand::Acquire(request), Some(reply))
         });
         return answer.await.ok();
     }
     let (reply, answer) = oneshot::channel();
     {
-        let mut link = env.write_locks.link.lock();
+        let mut link = env.locks.link.lock();
         link.take_if(|link| !link.reaches(leader));
         let link = link.get_or_insert_with(|| LeaderLink::open(env, session.gateway, leader));
-        link.send(session.number, command, Some(reply));
+        link.send(session.number, LockCommand::Acquire(request), Some(reply));
     }
     let (answer, index) = answer.await.ok()?;
     env.applied_in_time(index).await?.ok()?;
     Some(answer)
 }
 
+/// Grants writers' locks on relations that the manager has delegated to this gateway. Returns false if the
+/// session has to [`acquire`] them.
+pub fn acquire_delegated(
+    env: &Env,
+    session: Session,
+    pid: i32,
+    token_seq: u64,
+    locks: &[Lock],
+) -> bool {
+    let Some(leader) = env.leader().filter(|leader| *leader != env.node()) else {
+        return false;
+    };
+    let state = env.storage.view();
+    let holder = |lock: &Lock| DelegatedLock {
+        session: session.number,
+        pid,
+        token_seq,
+        mode: lock.mode,
+    };
+    let link = env.locks.link.lock();
+    state.catalog().level >= TABLE_LOCKS_LEVEL
+        && locks.iter().all(Lock::is_delegable)
+        && link
+            .as_ref()
+            .is_some_and(|link| link.reaches(leader) && link.grant(locks, state.applied(), holder))
+}
+
 /// Sends a command that has no answer, to wherever the session may have locks.
 pub fn release(env: &Env, session: Session, command: LockCommand) {
-    if let Some(link) = &*env.write_locks.link.lock() {
+    if let Some(link) = &*env.locks.link.lock() {
         link.send(session.number, command.clone(), None);
     }
-    if let Some(manager) = &mut *env.write_locks.manager.lock() {
+    if let Some(manager) = &mut *env.locks.manager.lock() {
         manager.execute(session, command, None);
     }
 }
 
-/// The write locks of all nodes; `None` if the leader does not answer.
+/// The manager's locks and waits; `None` if the leader does not answer.
 pub async fn report(env: &Env) -> Option<LockReport> {
     if env.storage.view().catalog().level < SINCE {
         return None;
@@ -104,17 +139,26 @@ pub async fn report(env: &Env) -> Option<LockReport> {
 }
 
 pub fn metrics(env: &Env) -> &LockMetrics {
-    &env.write_locks.metrics
+    &env.locks.metrics
 }
 
 /// Calls `f` with the manager of this term, if this node leads.
 fn with_manager<T>(env: &Env, f: impl FnOnce(&mut LockManager) -> T) -> Option<T> {
-    let mut manager = env.write_locks.manager.lock();
+    let mut manager = env.locks.manager.lock();
     let term = (env.leader() == Some(env.node())).then(|| env.term());
-    manager.take_if(|manager| Some(manager.term) != term);
+    manager.take_if(|manager| Some(manager.term()) != term);
     let term = term?;
-    let new = || LockManager::new(term, env.storage.clone(), metrics(env).clone());
-    Some(f(manager.get_or_insert_with(new)))
+    let new = || {
+        LockManager::new(
+            term,
+            env.storage.clone(),
+            metrics(env).clone(),
+            Arc::clone(&env.locks.waits_for_log),
+        )
+    };
+    let manager = manager.get_or_insert_with(new);
+    manager.follow_log();
+    Some(f(manager))
 }
 
 /// Registers the handlers for other nodes, and starts the manager's task.
@@ -130,17 +174,36 @@ pub(super) fn serve(env: &Arc<Env>) {
     };
     (env.transport).serve_streams(Lane::Control, Kind::WRITE_LOCKS, Arc::new(open));
     (env.transport).serve_calls(Lane::Control, Kind::LOCK_REPORT, Arc::new(report));
-    (env.host.spawn).spawn("write-locks", Box::pin(follow(Arc::downgrade(env))));
+    (env.host.spawn).spawn("locks-tick", Box::pin(tick(Arc::downgrade(env))));
+    let followed = follow_log(Arc::downgrade(env), Arc::clone(&env.locks.waits_for_log));
+    (env.host.spawn).spawn("locks-log", Box::pin(followed));
 }
 
-async fn follow(env: Weak<Env>) {
+async fn tick(env: Weak<Env>) {
     while let Some(env) = env.upgrade() {
-        if env.write_locks.manager.lock().is_some() {
-            with_manager(&env, |manager| manager.follow(&env.storage.view()));
+        if env.locks.manager.lock().is_some() {
+            with_manager(&env, LockManager::tick);
         }
         let clock = Arc::clone(&env.host.clock);
         drop(env);
-        clock.sleep(FOLLOW_EVERY).await;
+        clock.sleep(TICK).await;
+    }
+}
+
+/// Shows the manager each applied entry while sessions wait. Not only commits end locks in the log, but
+/// also the end of a session or of a node.
+async fn follow_log(env: Weak<Env>, waits_for_log: Arc<Notify>) {
+    let Some(mut applied) = env.upgrade().map(|env| env.storage.watch_applied()) else {
+        return;
+    };
+    while let Some(env) = env.upgrade() {
+        let has_waiters = with_manager(&env, |manager| manager.waits_for_log()) == Some(true);
+        drop(env);
+        if !has_waiters {
+            waits_for_log.notified().await;
+        } else if applied.changed().await.is_err() {
+            return;
+        }
     }
 }
 
@@ -153,21 +216,24 @@ pub(super) struct CommitLocks<'a> {
 }
 
 impl<'a> CommitLocks<'a> {
-    /// If this node leads, takes the locks that the transactions name: see [`Check::WriteLocks`].
+    /// If this node leads, takes the locks that the transactions name: see [`Check::Locks`].
     pub fn take(env: &'a Env, txns: &mut [Txn]) -> CommitLocks<'a> {
         let tokens = with_manager(env, |manager| {
             let admit = |txn: &mut Txn| {
-                if let Some(Check::WriteLocks(locks)) = txn.checks.first()
+                if let Some(Check::Locks(locks)) = txn.checks.first()
                     && manager.begin_commit(txn.token.session, locks)
                 {
                     txn.checks.remove(0);
                 }
-                let unlocks = |op: &CatalogOp| matches!(op, CatalogOp::Unlock(Unlock::Transaction));
+                let ends = |op: &CatalogOp| {
+                    op.changes_catalog() || matches!(op, CatalogOp::Unlock(Unlock::Transaction))
+                };
                 (
                     txn.token,
                     !txn.writes.is_empty()
+                        || txn.staged > 0
                         || txn.loads().next().is_some()
-                        || txn.catalog_ops.iter().any(unlocks),
+                        || txn.catalog_ops.iter().any(ends),
                 )
             };
             txns.iter_mut().map(admit).collect()
@@ -187,7 +253,8 @@ impl<'a> CommitLocks<'a> {
 
 impl Drop for CommitLocks<'_> {
     fn drop(&mut self) {
-        if let Some(manager) = &mut *self.env.write_locks.manager.lock() {
+        if let Some(manager) = &mut *self.env.locks.manager.lock() {
+            manager.follow_log();
             for (token, ends) in &self.tokens {
                 manager.finish_commit(token.session, token.seq, *ends);
             }

@@ -3,17 +3,20 @@
 //! All sessions of a gateway share it, so their commands arrive in order and in batches. Whatever
 //! ends it ends their locks, so a lost message cannot leave a lock behind.
 
+use super::delegated::Delegations;
 use super::with_manager;
 use crate::env::Env;
 use bytes::Bytes;
 use catalog::session::{Gateway, Session};
 use mesh::{Message, Refusal, Request, Stream, StreamReceiver, StreamSender};
 use parking_lot::Mutex;
-use protocol::write_locks::{
-    Acquisition, LockAnswer, LockCommand, LockCommands, LockReplies, LockStreamCall,
+use protocol::locks::{
+    DelegatedLock, GATEWAY_SESSION, LockAnswer, LockCommand, LockCommands, LockReplies,
+    LockStreamCall,
 };
 use protocol::{Kind, Lane};
 use repr::NodeId;
+use state::lock::Lock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -36,16 +39,47 @@ type OpenRequests = Mutex<BTreeMap<u64, (u64, Reply)>>;
 /// The gateway's end. Dropping it ends the stream.
 pub(super) struct LeaderLink {
     leader: NodeId,
-    /// Short, because a session waits for the answer to each request.
+    /// The queue is short, because a session waits for the answer to each request.
     commands: mpsc::UnboundedSender<QueuedCommand>,
+    delegations: Arc<Mutex<Delegations>>,
+}
+
+/// The delegations, as the task of the stream sees them. Commands about them are queued while they are
+/// locked, so that the manager learns of a lock before it learns of its release.
+struct DelegationHandle {
+    delegations: Arc<Mutex<Delegations>>,
+    commands: mpsc::WeakUnboundedSender<QueuedCommand>,
+}
+
+impl DelegationHandle {
+    fn surrender<C: IntoIterator<Item = LockCommand>>(
+        &self,
+        choose: impl FnOnce(&mut Delegations) -> C,
+    ) {
+        let (mut delegations, commands) = (self.delegations.lock(), self.commands.upgrade());
+        for command in choose(&mut delegations) {
+            if let Some(commands) = &commands {
+                let _ = commands.send((GATEWAY_SESSION, command, None));
+            }
+        }
+    }
 }
 
 impl LeaderLink {
     pub fn open(env: &Arc<Env>, gateway: Gateway, leader: NodeId) -> LeaderLink {
         let (commands, queue) = mpsc::unbounded_channel();
-        let link = run_link(Arc::clone(env), gateway, leader, queue);
-        env.host.spawn.spawn("write-locks-link", Box::pin(link));
-        LeaderLink { leader, commands }
+        let delegations = Arc::default();
+        let handle = DelegationHandle {
+            delegations: Arc::clone(&delegations),
+            commands: commands.downgrade(),
+        };
+        let link = run_link(Arc::clone(env), gateway, leader, queue, handle);
+        env.host.spawn.spawn("locks-link", Box::pin(link));
+        LeaderLink {
+            leader,
+            commands,
+            delegations,
+        }
     }
 
     pub fn reaches(&self, leader: NodeId) -> bool {
@@ -54,7 +88,31 @@ impl LeaderLink {
 
     /// If the stream has ended, `reply` is dropped.
     pub fn send(&self, session: u64, command: LockCommand, reply: Option<Reply>) {
+        self.delegations.lock().release(session, &command);
         let _ = self.commands.send((session, command, reply));
+    }
+
+    /// Grants the locks if their relations are delegated. Otherwise asks for the missing delegations, for
+    /// later requests.
+    pub fn grant(
+        &self,
+        locks: &[Lock],
+        applied: u64,
+        holder: impl Fn(&Lock) -> DelegatedLock,
+    ) -> bool {
+        let mut delegations = self.delegations.lock();
+        if delegations.grant(locks, applied, holder) {
+            return true;
+        }
+        for lock in locks
+            .iter()
+            .filter(|lock| !delegations.includes(&lock.object))
+        {
+            let _ = self
+                .commands
+                .send((GATEWAY_SESSION, LockCommand::Delegate(lock.object), None));
+        }
+        false
     }
 }
 
@@ -63,6 +121,7 @@ async fn run_link(
     gateway: Gateway,
     leader: NodeId,
     queue: mpsc::UnboundedReceiver<QueuedCommand>,
+    delegations: DelegationHandle,
 ) {
     let call = LockStreamCall {
         incarnation: gateway.incarnation,
@@ -76,9 +135,9 @@ async fn run_link(
     let mut status = env.group.status();
     tokio::select! {
         biased;
-        () = receive_replies(receiver, &requests, &silence) => {}
+        () = receive_replies(receiver, &requests, &silence, &delegations) => {}
         () = send_commands(queue, &sender, &requests) => {}
-        () = send_heartbeats(&env, &sender, &silence) => {}
+        () = send_heartbeats(&env, &sender, &silence, &delegations) => {}
         _ = status.wait_for(|status| status.leader.is_some_and(|now| now != leader.0)) => {}
     }
 }
@@ -111,12 +170,11 @@ async fn send_commands(
 
 fn lock_count(command: &LockCommand) -> usize {
     match command {
-        LockCommand::Acquire(request) => match &request.wanted {
-            Acquisition::Wait(locks) => locks.len(),
-            Acquisition::Try { choices, .. } => choices.iter().map(Vec::len).sum(),
-        },
+        LockCommand::Acquire(request) => request.wanted.locks().count(),
         LockCommand::Release(objects) => objects.len(),
-        LockCommand::ReleaseAll => 0,
+        LockCommand::ReleaseModes(locks) => locks.len(),
+        LockCommand::Surrender(_, locks) => locks.len(),
+        LockCommand::ReleaseAll | LockCommand::Delegate(_) => 0,
     }
 }
 
@@ -124,6 +182,7 @@ async fn receive_replies(
     mut receiver: StreamReceiver,
     requests: &OpenRequests,
     silence: &AtomicU32,
+    handle: &DelegationHandle,
 ) {
     while let Some(Ok(frame)) = receiver.next().await
         && let Ok(LockReplies { index, replies }) = LockReplies::decode(&frame)
@@ -131,20 +190,32 @@ async fn receive_replies(
         silence.store(0, Ordering::Relaxed);
         let mut requests = requests.lock();
         for (session, id, answer) in replies {
-            // The session may have withdrawn the request, and made another.
-            if requests.get(&session).is_some_and(|(open, _)| *open == id)
-                && let Some((_, reply)) = requests.remove(&session)
-            {
-                let _ = reply.send((answer, index));
+            match answer {
+                LockAnswer::Delegated(relation) => handle.delegations.lock().begin(relation, index),
+                LockAnswer::Recalled(relation) => handle.surrender(|all| all.surrender(relation)),
+                LockAnswer::Granted | LockAnswer::Deadlock(_) | LockAnswer::Chosen(_) => {
+                    // The session may have withdrawn the request, and made another.
+                    if requests.get(&session).is_some_and(|(open, _)| *open == id)
+                        && let Some((_, reply)) = requests.remove(&session)
+                    {
+                        let _ = reply.send((answer, index));
+                    }
+                }
             }
         }
     }
 }
 
 /// Returns when the leader is silent for too long, or this node has lost the majority.
-async fn send_heartbeats(env: &Env, sender: &StreamSender, silence: &AtomicU32) {
+async fn send_heartbeats(
+    env: &Env,
+    sender: &StreamSender,
+    silence: &AtomicU32,
+    handle: &DelegationHandle,
+) {
     loop {
         env.host.clock.sleep(HEARTBEAT_EVERY).await;
+        handle.surrender(Delegations::surrender_idle);
         let missed = silence.fetch_add(1, Ordering::Relaxed);
         // If the window is full, other frames are on their way.
         let _ = sender.try_send(LockCommands::default().encode().into());
@@ -231,13 +302,13 @@ impl ServedGateway<'_> {
         while self.silence.fetch_add(1, Ordering::Relaxed) < SILENT_HEARTBEATS_MAX {
             self.env.host.clock.sleep(HEARTBEAT_EVERY).await;
         }
-        tracing::warn!(node = %self.gateway.node, "ending the write locks of a silent gateway");
+        tracing::warn!(node = %self.gateway.node, "ending the locks of a silent gateway");
     }
 }
 
 impl Drop for ServedGateway<'_> {
     fn drop(&mut self) {
-        if let Some(manager) = &mut *self.env.write_locks.manager.lock()
+        if let Some(manager) = &mut *self.env.locks.manager.lock()
             && self.is_connected()
         {
             manager.disconnect(self.gateway);

@@ -24,7 +24,7 @@ impl LockMetrics {
         LockMetrics {
             waits: counter_vec(
                 "clusterd_lock_waits_total",
-                "Requests that waited for another writer, while this node led ENV.",
+                "Requests that waited for a lock, while this node led ENV.",
                 &["table"],
             ),
             deadlocks: counter_vec(
@@ -42,6 +42,10 @@ impl LockMetrics {
     }
 
     pub(super) fn count_wait(&self, state: &State, object: LockObject) {
+        // Turns have a metric of their own.
+        if let LockObject::Turn { .. } = object {
+            return;
+        }
         let table = self.label(state, object.shard());
         self.waits.with_label_values(&[&table]).inc();
     }

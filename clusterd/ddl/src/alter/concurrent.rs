@@ -1,0 +1,83 @@
+//! CREATE UNIQUE INDEX CONCURRENTLY: checks a new key while writers go on.
+//!
+//! The first pass checks all rows of a snapshot. A duplicate that arises later has a row that was written since, so
+//! each further pass checks only the rows that have changed since the pass before. When these are few, or do not
+//! become fewer, the statement locks the table for a last pass, and commits on condition that nothing was written
+//! after that.
+
+use super::checks::{self, RowChecks};
+use crate::table_locks::BriefLock;
+use executor::transaction::catalog_ops::show_ops;
+use executor::transaction::claims::relation_lock;
+use executor::transaction::locks::release_unused;
+use host::block_in_place;
+use repr::SqlError;
+use repr::error::Result;
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::transaction::bulk::ReadLease;
+use session::transaction::failure::{Failure, ReadConflict};
+use state::command::CatalogOp;
+use state::lock::LockMode;
+use std::sync::Arc;
+
+/// A pass over this many changed rows takes about a millisecond.
+const FEW_CHANGES: usize = 1_000;
+
+/// Moves a single statement's transaction to a read point at which its table is locked and has no duplicates.
+pub(super) async fn check_in_passes(
+    session: &mut Session,
+    ops: &[CatalogOp],
+    checks: &RowChecks,
+    first: &ReadPoint,
+) -> Result<ReadPoint, Failure> {
+    // An earlier attempt may have locked the table.
+    release_unused(session);
+    let _history = ReadLease::new(&session.adapter.leases, session.key.number, first.ts);
+    let shard = first
+        .state
+        .catalog()
+        .item(checks.table)
+        .and_then(|table| table.shard())
+        .ok_or_else(SqlError::conflict)?;
+    let mut lock = BriefLock::new(Vec::from_iter(relation_lock(
+        first,
+        checks.table,
+        LockMode::Exclusive,
+    )));
+    show_ops(&session.context, &mut session.txn, ops, first)?;
+    super::check_rows(session, checks, first).await?;
+    let (mut checked_at, mut changes, mut is_locked) = (first.ts, usize::MAX, false);
+    loop {
+        let latest = session.adapter.env.storage().view();
+        let point = ReadPoint {
+            ts: latest.last_ts(),
+            state: Arc::clone(&latest),
+        };
+        (session.txn.read_point, session.txn.scratch) = (Some(point.clone()), None);
+        if latest.catalog().version != first.state.catalog().version {
+            return Err(Failure::Conflict(ReadConflict::CATALOG));
+        }
+        if is_locked && planted::is("h78") {
+            return Ok(point);
+        }
+        show_ops(&session.context, &mut session.txn, ops, &point)?;
+        let changed = if latest
+            .since(shard)
+            .is_some_and(|readable| readable <= checked_at)
+        {
+            block_in_place(|| checks::check_changed_keys(session, checks, &point, checked_at))?
+        } else {
+            // The lease was lost.
+            super::check_rows(session, checks, &point).await?;
+            usize::MAX
+        };
+        if is_locked {
+            return Ok(point);
+        }
+        if changed <= FEW_CHANGES || changed >= changes {
+            is_locked = lock.try_once(session).await?;
+        }
+        (checked_at, changes) = (point.ts, changed);
+    }
+}

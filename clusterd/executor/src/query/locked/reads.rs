@@ -1,0 +1,216 @@
+//! The reads that a locking query records.
+//!
+//! A locking clause makes a query no less safe: it records what the same query records without the clause.
+//! There is one exception, the *queue read*, which asks for some matching rows rather than for all of them:
+//! a query with SKIP LOCKED, or one with FOR [NO KEY] UPDATE that fills its LIMIT. Of its locked input it records
+//! only the rows that it returns. Otherwise the workers of a job queue would always conflict with each other.
+//!
+//! FOR KEY SHARE lets others change the row's other columns. So it records only that the keys exist, and if the
+//! query uses other columns, it locks as FOR SHARE.
+
+use super::{Table, locks_of};
+use catalog::Catalog;
+use catalog::lock_mode::RowLockMode;
+use optimizer::optimize::{SelectExec, SelectPath, TableAccess};
+use plan::Finishing;
+use planner::statement::is_session_relation;
+use repr::{GlobalId, Row, ShardId};
+use session::adapter::read_point::ReadPoint;
+use session::statement::params::Params;
+use session::transaction::reads::{Read, Reads, RepeatableQuery, UncheckedRead};
+use session::transaction::{Block, Transaction};
+use state::lock::{LockObject, TABLE_LOCKS_LEVEL};
+use std::collections::BTreeSet;
+
+/// A transaction keeps at most this many queries for repeating them.
+const REPEATABLE_MAX: usize = 100;
+
+/// How the reads of a locking query are recorded.
+pub(super) struct LockingQuery<'a> {
+    exec: &'a SelectExec,
+    recording: Recording,
+}
+
+#[derive(PartialEq)]
+enum Recording {
+    /// As without the clause.
+    Plain,
+    /// As without the clause, but the query is repeated if the checks fail.
+    Repeatable,
+    /// The keys that were found only have to go on existing.
+    Existence,
+    /// Of these tables, only the returned rows are recorded.
+    Queue(Vec<ShardId>),
+}
+
+impl<'a> LockingQuery<'a> {
+    /// Also raises the modes of `tables` as far as the reads need it.
+    pub fn new(
+        txn: &Transaction,
+        exec: &'a SelectExec,
+        tables: &mut [Table<'_>],
+        reads: &Reads,
+        point: &ReadPoint,
+        skips: bool,
+        fills_limit: bool,
+    ) -> LockingQuery<'a> {
+        if txn.read_committed || tables.is_empty() {
+            return LockingQuery {
+                exec,
+                recording: Recording::Plain,
+            };
+        }
+        let catalog = txn.view(point).0.catalog();
+        let is_lookup = matches!(&exec.path, SelectPath::Table { access, .. } if !matches!(access, TableAccess::Scan));
+        let takes_first_rows = !is_lookup && (fills_limit || planted::is("h71"));
+        let is_queue = |table: &&Table<'_>| {
+            (skips || takes_first_rows && table.mode >= RowLockMode::NoKeyUpdate)
+                && table.key.is_some()
+                && table.of.is_alone
+                && (planted::is("h71v") || !is_below_view(catalog, exec, table.of.table))
+        };
+        let queues: Vec<ShardId> = tables
+            .iter()
+            .filter(is_queue)
+            .map(|table| table.shard)
+            .collect();
+        // Other parts of a statement may read the rows by the keys that this query returns.
+        let is_whole_statement = txn.pending.is_none();
+        let shares_keys = is_whole_statement
+            && matches!(&*tables, [table] if uses_only_key(catalog, exec, table));
+        let recording = match &*tables {
+            _ if !queues.is_empty() => Recording::Queue(queues),
+            [
+                Table {
+                    shard,
+                    key: Some((key, _)),
+                    ..
+                },
+            ] if is_lookup && shares_keys && reads.are_lookups_in(*shard, key.space) => {
+                Recording::Existence
+            }
+            _ if !is_lookup && !skips && can_repeat(txn, exec, tables, point) => {
+                Recording::Repeatable
+            }
+            _ => Recording::Plain,
+        };
+        // Below level 3, the log keeps others from changing any column of such a row.
+        if !(shares_keys && matches!(recording, Recording::Existence | Recording::Repeatable))
+            && catalog.level >= TABLE_LOCKS_LEVEL
+        {
+            tables
+                .iter_mut()
+                .for_each(|table| table.mode = table.mode.max(RowLockMode::Share));
+        }
+        LockingQuery { exec, recording }
+    }
+
+    pub fn is_queue_read(&self) -> bool {
+        matches!(self.recording, Recording::Queue(_))
+    }
+
+    /// Adds the reads to the transaction, after `rows` have been locked.
+    pub fn record(
+        self,
+        txn: &mut Transaction,
+        tables: &[Table<'_>],
+        mut reads: Reads,
+        rows: &[Row],
+        (finishing, params): (&Finishing, &Params),
+        point: &ReadPoint,
+    ) {
+        match self.recording {
+            Recording::Plain => {}
+            Recording::Repeatable => {
+                let query = RepeatableQuery {
+                    exec: self.exec.clone(),
+                    finishing: finishing.clone(),
+                    params: params.clone(),
+                    answer: rows.to_vec(),
+                };
+                return txn.reads.add_repeatable(query, reads, point.ts);
+            }
+            Recording::Existence => {
+                // The commit checks existence before it applies the transaction's own rows.
+                let committed = txn.committed_shard(point, tables[0].shard);
+                reads.reduce_to_existence(|space, key| {
+                    committed.is_some_and(|table| table.table().has_key(space, key) == Ok(true))
+                });
+            }
+            Recording::Queue(queues) => {
+                queues
+                    .iter()
+                    .for_each(|shard| reads.omit_table(*shard, UncheckedRead::QueueRead));
+                for target in rows.iter().flat_map(|row| locks_of(tables, row, point.ts)) {
+                    if let (LockObject::Row { shard, space, .. }, Some(read)) =
+                        (target.object, target.read)
+                    {
+                        reads.record(Read::Key {
+                            shard,
+                            space,
+                            key: read.key,
+                        });
+                    }
+                }
+            }
+        }
+        txn.reads.add(reads);
+    }
+}
+
+/// Whether the query locks FOR KEY SHARE, and uses no other columns than those of the locked key.
+fn uses_only_key(catalog: &Catalog, exec: &SelectExec, table: &Table<'_>) -> bool {
+    let (SelectPath::Table { mfp, .. }, Some((key, _)), RowLockMode::KeyShare) =
+        (&exec.path, &table.key, table.mode)
+    else {
+        return false;
+    };
+    let constraint = catalog
+        .item(table.of.table)
+        .and_then(|item| catalog::item::keys_of(item).get(key.space as usize));
+    catalog.level >= TABLE_LOCKS_LEVEL
+        && constraint.is_some_and(|key| {
+            mfp.demand()
+                .iter()
+                .all(|column| key.columns.contains(column))
+        })
+}
+
+/// Whether the query also reads the table through a view.
+fn is_below_view(catalog: &Catalog, exec: &SelectExec, table: GlobalId) -> bool {
+    let view = |id: &GlobalId| catalog.item(*id).filter(|item| item.query_sql().is_some());
+    let (mut views, mut seen) = (
+        Vec::from_iter(exec.depends_on.iter().filter_map(view)),
+        BTreeSet::new(),
+    );
+    while let Some(next) = views.pop() {
+        if next.depends_on.contains(&table) {
+            return true;
+        }
+        views.extend(
+            next.depends_on
+                .iter()
+                .filter(|id| seen.insert(**id))
+                .filter_map(view),
+        );
+    }
+    false
+}
+
+/// Whether running the query again on committed rows shows that its answer still holds.
+fn can_repeat(
+    txn: &Transaction,
+    exec: &SelectExec,
+    tables: &[Table<'_>],
+    point: &ReadPoint,
+) -> bool {
+    let is_locked = |shard: &ShardId| tables.iter().any(|table| table.shard == *shard);
+    txn.block != Block::Auto
+        && txn.reads.repeatable_count() < REPEATABLE_MAX
+        && !txn.has_own(&exec.shards, point)
+        && !exec
+            .depends_on
+            .iter()
+            .any(|id| id.is_system() || is_session_relation(*id))
+        && (txn.pending.is_none() || exec.shards.iter().all(is_locked))
+}

@@ -1,0 +1,237 @@
+//! Locks the rows that a transaction writes, so that the writers of a row wait for each other.
+//!
+//! A statement of a block runs first, and notes its writes as claims. Then it asks for all their locks at
+//! once ([`lock_statement`]). If they are free and the rows are still those that it has read, it is done.
+//! Otherwise its attempt is discarded.
+//!
+//! Single statements, and plain INSERTs of a serializable block, send their row locks with the commit
+//! ([`commit_locks`]), and wait only if that is refused.
+
+use crate::transaction::legacy_locks;
+use crate::transaction::locks::{self, check_definitions, lock_or_retry, lock_relations};
+use catalog::Item;
+use repr::{Diff, GlobalId, Level, Row, ShardId};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::transaction::claims::{Claim, ClaimTarget, Writer};
+use session::transaction::failure::{Failure, LockRetry, WantedLocks};
+use session::transaction::reads::Read;
+use session::transaction::{Block, Transaction};
+use state::Shard;
+use state::command::CatalogOp;
+use state::lock::{Lock, LockMode, LockObject, TABLE_LOCKS_LEVEL};
+
+/// A transaction that would have more locks on rows locks their table instead.
+const LOCKS_MAX: usize = 100_000;
+/// Beyond so many locks, inserted rows get none: loads into one table must not exclude each other.
+const INSERT_LOCKS_MAX: usize = 1_000;
+
+/// How a table is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WriteKind {
+    /// New rows that the statement does not read afterwards.
+    Insert,
+    Change,
+    /// The table is truncated first.
+    Replace,
+}
+
+/// Notes the locks that changes of a table need.
+pub(crate) fn claim(
+    session: &mut Session,
+    point: &ReadPoint,
+    item: &Item,
+    updates: &[(Row, Diff)],
+    kind: WriteKind,
+) {
+    let Some(table) = shared_table(&session.txn, point, item) else {
+        return;
+    };
+    let claims = &mut session.txn.claims;
+    let unlocked = claims.len() + updates.len() * table.key_spaces().len().max(1);
+    let is_full = session.held_locks.count() + unlocked > LOCKS_MAX;
+    let target = match kind {
+        WriteKind::Insert if is_full || unlocked > INSERT_LOCKS_MAX => ClaimTarget::NewRows,
+        WriteKind::Change if is_full => ClaimTarget::Table,
+        WriteKind::Replace => ClaimTarget::Table,
+        WriteKind::Insert | WriteKind::Change => return Claim::of_updates(table, updates, claims),
+    };
+    claims.push(Claim {
+        shard: table.id(),
+        target,
+    });
+}
+
+/// Notes a lock on a table as a whole.
+pub fn claim_table(txn: &mut Transaction, point: &ReadPoint, item: &Item, target: ClaimTarget) {
+    let claim = shared_table(txn, point, item).map(|table| Claim {
+        shard: table.id(),
+        target,
+    });
+    txn.claims.extend(claim);
+}
+
+/// The table, if other transactions can write the same rows.
+fn shared_table<'a>(txn: &Transaction, point: &'a ReadPoint, item: &Item) -> Option<&'a Shard> {
+    let is_temporary = point.state.catalog().temporary_schema_of(item).is_some();
+    let table = txn.committed_shard(point, item.shard()?)?;
+    (!is_temporary).then_some(&**table)
+}
+
+/// The lock on a table or a sequence; `None` for other objects, and for those that no other session can use.
+pub fn relation_lock(point: &ReadPoint, id: GlobalId, mode: LockMode) -> Option<Lock> {
+    let catalog = point.state.catalog();
+    let item = catalog
+        .item(id)
+        .filter(|item| catalog.temporary_schema_of(item).is_none())?;
+    let object = match item.sequence() {
+        Some(_) => LockObject::Sequence { id },
+        None => LockObject::Table {
+            shard: item.shard()?,
+        },
+    };
+    Some(Lock { object, mode })
+}
+
+/// Locks a table into which a statement is about to insert, the tables that it refers to, and the sequences
+/// whose numbers the statement draws. DDL on them then waits for the transaction, instead of failing it.
+pub async fn lock_before_writing(
+    session: &mut Session,
+    point: &ReadPoint,
+    inserts_into: Option<GlobalId>,
+    sequences: impl IntoIterator<Item = GlobalId>,
+) -> Result<(), Failure> {
+    let catalog = point.state.catalog();
+    let written = inserts_into
+        .into_iter()
+        .chain(sequences)
+        .map(|id| (id, LockMode::RowExclusive));
+    let parents = inserts_into
+        .into_iter()
+        .flat_map(|table| catalog.rules.foreign_keys(table));
+    let all = written.chain(parents.map(|key| (key.references, LockMode::RowShare)));
+    let locks: Vec<Lock> = all
+        .filter_map(|(id, mode)| relation_lock(point, id, mode))
+        .collect();
+    if !locks.is_empty() && catalog.level >= TABLE_LOCKS_LEVEL {
+        Box::pin(lock_relations(session, point, locks)).await?;
+    }
+    Ok(())
+}
+
+/// Locks what the running attempt has written.
+///
+/// # Errors
+/// [`Failure::Locking`]: the attempt has to be discarded.
+pub async fn lock_statement(session: &mut Session, point: &ReadPoint) -> Result<(), Failure> {
+    let wanted = locks_of(
+        session.txn.attempt_claims(),
+        Writer::Block,
+        locks::level(&session.adapter),
+    );
+    lock_or_retry(session, wanted).await?;
+    let (txn, latest) = (&mut session.txn, session.adapter.env.storage().view());
+    if latest.last_ts() > point.ts {
+        if session.held_locks.are_newer() {
+            let claims = txn.attempt_claims();
+            check_definitions(point, &latest, claims.iter().map(|claim| claim.shard))?;
+            if let Some(claim) = claims
+                .iter()
+                .find(|claim| !claim.is_current(point, &latest))
+            {
+                return Err(Failure::Locking(LockRetry::Changed(claim.shard)));
+            }
+        }
+        // Only once: without locks, these rows may change again and again.
+        if !session.running.is_retry()
+            && txn
+                .attempt_checks(point)
+                .any(|check| latest.check(&check).is_err())
+        {
+            return Err(Failure::Locking(LockRetry::Outdated));
+        }
+    }
+    txn.settle_attempt_claims();
+    Ok(())
+}
+
+/// Locks a whole table before a change that cannot be discarded. The change names rows by their
+/// positions or not at all, so its commit depends on the whole table.
+pub(crate) async fn lock_table(
+    session: &mut Session,
+    point: &ReadPoint,
+    item: &Item,
+    shard: ShardId,
+) -> Result<(), Failure> {
+    session.txn.read(Read::Table(shard));
+    claim_table(&mut session.txn, point, item, ClaimTarget::Table);
+    if session.txn.are_writes_protected() {
+        lock_statement(session, point).await?;
+        session.txn.keep_attempt();
+    }
+    Ok(())
+}
+
+/// The locks that the commit still needs: those of its claims, and a share in the gates of its tables.
+pub(super) fn commit_locks(session: &mut Session) -> WantedLocks {
+    let (level, txn) = (locks::level(&session.adapter), &mut session.txn);
+    let mut claims = std::mem::take(&mut txn.claims);
+    if level < TABLE_LOCKS_LEVEL && txn.catalog_ops.iter().any(CatalogOp::changes_catalog) {
+        // DDL waits for no writer. The writers that it affects fail the checks of their commits.
+        claims.clear();
+    }
+    let writer = if txn.block == Block::Auto {
+        Writer::SingleStatement
+    } else {
+        Writer::Block
+    };
+    let mut wanted = locks_of(&claims, writer, level);
+    // A use of a key of another table conflicts with the writers of that table, too.
+    let tables = txn.writes.keys().copied().chain(txn.references.tables());
+    wanted.locks.extend(tables.map(|shard| Lock {
+        object: LockObject::CommitGate { shard },
+        mode: LockMode::RowExclusive,
+    }));
+    wanted
+        .locks
+        .extend(locked_by_others(session).filter(|_| level >= TABLE_LOCKS_LEVEL));
+    wanted.locks = session
+        .held_locks
+        .missing(locks::in_order(wanted.locks, level));
+    wanted
+}
+
+/// The rows that other sessions have locked in the log, and that keep the transaction from committing. A large
+/// write is not compared row by row, so these may be rows that it has not claimed.
+pub(super) fn locked_by_others(session: &Session) -> impl Iterator<Item = Lock> + use<> {
+    let view = session.adapter.env.storage().view();
+    let locked = session.txn.writes.iter().flat_map(|(shard, writes)| {
+        let changes_many = writes.truncate
+            || writes.bulk.is_some()
+            || writes.loads.iter().any(state::shard::Forest::has_deletions);
+        view.locks_in_the_way(
+            session.context.session(),
+            *shard,
+            changes_many,
+            &writes.updates,
+        )
+    });
+    Vec::from_iter(locked.map(|object| Lock {
+        object,
+        mode: LockMode::AccessExclusive,
+    }))
+    .into_iter()
+}
+
+fn locks_of(claims: &[Claim], writer: Writer, level: Level) -> WantedLocks {
+    let of_claim = |claim: &Claim| {
+        let legacy = (level < TABLE_LOCKS_LEVEL).then(|| legacy_locks::of_reference(claim, writer));
+        legacy.flatten().unwrap_or_else(|| claim.locks(writer))
+    };
+    WantedLocks {
+        locks: claims.iter().flat_map(of_claim).collect(),
+        is_escalation: claims
+            .iter()
+            .any(|claim| claim.target == ClaimTarget::Table),
+    }
+}

@@ -1,0 +1,157 @@
+//! Locks while some node runs a release below feature level 3.
+//!
+//! The lock manager of level 2 knows four modes, and only rows and tables. It does not follow the log, so
+//! writers wait for locking clauses in the log's own queue. Below level 2 there is no manager.
+
+use crate::transaction::claims::locked_by_others;
+use crate::transaction::durable_locks::{LockReply, refused, request_locks, wait_in_log};
+use crate::transaction::locks::step_aside;
+use catalog::lock_mode::RowLockMode;
+use node::env::locks::SINCE;
+use repr::error::Result;
+use repr::{Diff, Level, Row, ShardId};
+use session::adapter::fair::Contended;
+use session::transaction::Queued;
+use session::transaction::claims::{Claim, ClaimTarget, Writer};
+use session::transaction::failure::{Failure, LockRetry};
+use session::transaction::references::Side;
+use session::{Session, limits};
+use state::lock::{IfLocked, Lock, LockMode, LockObject, LockRequest, LockScope, LockTarget};
+use std::collections::BTreeMap;
+
+/// The key space in the locks of keys that foreign keys refer to.
+const REFERENCED_KEYS: u32 = u32::MAX - 1;
+
+/// The nearest locks that the level has, at most one for each object.
+pub(super) fn at_level(locks: Vec<Lock>, level: Level) -> Vec<Lock> {
+    let mut modes = BTreeMap::new();
+    for Lock { object, mode } in locks
+        .into_iter()
+        .filter(|_| level >= SINCE)
+        .filter_map(nearest)
+    {
+        let known = modes.entry(object).or_insert(mode);
+        if *known != mode {
+            *known = LockMode::Exclusive;
+        }
+    }
+    modes
+        .into_iter()
+        .map(|(object, mode)| Lock { object, mode })
+        .collect()
+}
+
+fn nearest(Lock { object, mode }: Lock) -> Option<Lock> {
+    let object = match object {
+        LockObject::Row { .. } | LockObject::Table { .. } => object,
+        LockObject::CommitGate { shard } if mode == LockMode::Exclusive => {
+            LockObject::Table { shard }
+        }
+        LockObject::CommitGate { .. }
+        | LockObject::Advisory { .. }
+        | LockObject::Sequence { .. }
+        | LockObject::Turn { .. } => return None,
+    };
+    let mode = match mode {
+        LockMode::AccessShare | LockMode::ShareUpdateExclusive => return None,
+        LockMode::RowShare | LockMode::RowExclusive => LockMode::RowExclusive,
+        LockMode::Share => LockMode::Share,
+        LockMode::StatementUpdate | LockMode::StatementDelete => LockMode::StatementUpdate,
+        LockMode::ShareRowExclusive | LockMode::Exclusive | LockMode::AccessExclusive => {
+            LockMode::Exclusive
+        }
+    };
+    Some(Lock { object, mode })
+}
+
+/// Without a mode for FOR KEY SHARE, the keys of foreign keys have locks of their own. `None` for other claims.
+pub(super) fn of_reference(claim: &Claim, writer: Writer) -> Option<[Lock; 2]> {
+    let ClaimTarget::Reference {
+        side,
+        constraint,
+        key,
+        ..
+    } = &claim.target
+    else {
+        return None;
+    };
+    let object = LockObject::Row {
+        shard: claim.shard,
+        space: REFERENCED_KEYS,
+        key: key.hash64() ^ constraint.0,
+    };
+    let mode = match side {
+        Side::Referenced => LockMode::Share,
+        Side::Removed => writer.mode(true),
+    };
+    Some([
+        Lock::table(claim.shard, LockMode::RowExclusive),
+        Lock { object, mode },
+    ])
+}
+
+/// Waits for sessions that have locked rows which this transaction changes.
+pub(super) async fn wait_for_written_rows(session: &mut Session) -> Result<(), Failure> {
+    loop {
+        let rows: Vec<LockObject> = locked_by_others(session).map(|lock| lock.object).collect();
+        let Some(table) = rows.first().and_then(LockObject::shard) else {
+            return Ok(());
+        };
+        // The other statements of a round must not wait for this one.
+        if matches!(session.txn.queued, Queued::InRound { .. }) {
+            return Err(Failure::LeavesRound(Contended::table(table)));
+        }
+        // The end of a pipeline does not run under a guard.
+        let _running = (!session.cancel.is_running()).then(|| limits::mark_sending(session));
+        if request_row_locks(session, rows).await? == LockReply::Waits {
+            step_aside(session);
+            wait_in_log(session).await?;
+        }
+    }
+}
+
+/// Below level 2: makes a statement of a block wait for sessions that have locked rows which it is about to
+/// change.
+///
+/// # Errors
+/// After that, the statement runs again, to see what the other sessions have made of the rows.
+pub(crate) async fn lock_changed_rows(
+    session: &mut Session,
+    table: ShardId,
+    updates: &[(Row, Diff)],
+) -> Result<(), Failure> {
+    let rows = {
+        let view = session.adapter.env.storage().view();
+        view.locks_in_the_way(session.context.session(), table, false, updates)
+    };
+    if rows.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Locking(
+        match request_row_locks(session, rows).await? {
+            LockReply::Waits => LockRetry::WaitsInLog,
+            LockReply::Locked | LockReply::Refused(_) => LockRetry::Missed,
+        },
+    ))
+}
+
+async fn request_row_locks(
+    session: &mut Session,
+    rows: impl IntoIterator<Item = LockObject>,
+) -> Result<LockReply> {
+    let target = |object| LockTarget {
+        object,
+        mode: RowLockMode::Update,
+        read: None,
+    };
+    let request = LockRequest {
+        pid: session.key.pid,
+        scope: LockScope::Transaction,
+        choices: vec![rows.into_iter().map(target).collect()],
+        otherwise: IfLocked::Wait,
+    };
+    match request_locks(session, request).await? {
+        LockReply::Refused(why) => Err(refused(why)),
+        asked => Ok(asked),
+    }
+}

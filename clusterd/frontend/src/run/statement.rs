@@ -1,0 +1,160 @@
+//! Which failures of a statement are retried.
+//!
+//! Any statement runs again after it has waited for a lock. A single statement also runs again after a conflict,
+//! because its client has seen no result of it.
+
+use crate::run;
+use crate::run::replay::remember_failure;
+use crate::run::retry::{self, QUEUED_RETRIES_MAX, RETRIES_MAX, Retry, Retryable};
+use crate::run::round::{attempt_in_round, joins_rounds};
+use executor::transaction::block::reset_transaction;
+use repr::error::Result;
+use session::Session;
+use session::adapter::fair::Place;
+use session::statement::output::Output;
+use session::statement::params::Params;
+use session::statement::prepared::Prepared;
+use session::transaction::failure::Failure;
+use session::transaction::{Block, Queued};
+use std::sync::Arc;
+
+/// After more conflicts than this, a statement makes the commits to its table wait.
+const CONFLICTS_MAX: u32 = 2;
+
+struct Statement<'a> {
+    prepared: Arc<Prepared>,
+    params: &'a Params,
+    /// A blind insert is first planned with this node's catalog, which may be outdated. After any failure it is
+    /// retried at a regular read point.
+    is_blind: bool,
+    /// Whether an attempt has failed because this node's state was too old.
+    is_behind: bool,
+    /// Whether the next attempt has a turn or a gate, and need not queue again.
+    has_priority: bool,
+    is_first_attempt: bool,
+    rejections: u32,
+    rejections_max: u32,
+    conflicts: u32,
+}
+
+pub(crate) async fn run_with_retries(
+    session: &mut Session,
+    prepared: Arc<Prepared>,
+    params: &Params,
+) -> Result<Output> {
+    session.begin_statement();
+    let statement = Statement {
+        is_blind: session.txn.block == Block::Auto
+            && prepared.is_blind_insert()
+            && params.names.is_empty(),
+        prepared,
+        params,
+        is_behind: false,
+        has_priority: false,
+        is_first_attempt: true,
+        rejections: 0,
+        rejections_max: RETRIES_MAX,
+        conflicts: 0,
+    };
+    retry::run(session, statement).await
+}
+
+impl Retryable for Statement<'_> {
+    type Output = Output;
+
+    async fn attempt(
+        &mut self,
+        session: &mut Session,
+        round: Option<Place>,
+    ) -> Result<Output, Failure> {
+        if !std::mem::take(&mut self.is_first_attempt) {
+            session.begin_retry();
+            session.txn.behind = self.is_behind;
+            session.txn.queued = if self.has_priority {
+                Queued::Alone
+            } else {
+                Queued::No
+            };
+        }
+        match round {
+            Some(place) => {
+                // The turn belongs to the round, and ends with it.
+                self.has_priority = false;
+                attempt_in_round(session, &self.prepared, self.params, place).await
+            }
+            None => run::attempt(session, &self.prepared, self.params, self.is_blind).await,
+        }
+    }
+
+    fn discard(&mut self, session: &mut Session, failure: Failure) -> Result<Retry> {
+        let is_single = session.txn.block == Block::Auto;
+        let retry = match failure {
+            Failure::Locking(why) => {
+                self.has_priority = false;
+                session.held_locks.set_turn(None);
+                Retry::Locking(why)
+            }
+            failure => {
+                session.txn.keep_attempt();
+                // A block may go on from a savepoint.
+                remember_failure(session, &self.prepared, &failure);
+                if !is_single || self.rejections >= self.rejections_max {
+                    return Err(failure.into_error());
+                }
+                self.rejections += 1;
+                self.after_rejection(session, failure)?
+            }
+        };
+        self.is_blind = false;
+        if is_single {
+            // The snapshot would keep old rows in memory for as long as the session waits.
+            reset_transaction(session, Block::Auto);
+        } else {
+            session.txn.discard_attempt();
+        }
+        Ok(retry)
+    }
+}
+
+impl Statement<'_> {
+    fn after_rejection(&mut self, session: &mut Session, failure: Failure) -> Result<Retry> {
+        let joins_round = || joins_rounds(session, &self.prepared, self.params);
+        let retry = match failure {
+            Failure::Final(error) | Failure::Rejected(error) => return Err(error),
+            Failure::Sql(error) if !self.is_blind => return Err(error),
+            Failure::Conflict(lost) => {
+                self.conflicts += 1;
+                let retry = match lost.table.filter(|_| self.conflicts > CONFLICTS_MAX) {
+                    Some(table) => Retry::Gates([table].into()),
+                    None => Retry::Turn {
+                        of: lost.of,
+                        joins_round: joins_round(),
+                    },
+                };
+                session.held_locks.note_conflict();
+                retry
+            }
+            Failure::Queued(of) => Retry::Turn {
+                of,
+                joins_round: joins_round(),
+            },
+            Failure::LeavesRound(of) => Retry::Turn {
+                of,
+                joins_round: false,
+            },
+            Failure::SnapshotTooOld(_) => {
+                self.is_behind = true;
+                return Ok(Retry::Stale);
+            }
+            Failure::Sql(_)
+            | Failure::CatalogMoved
+            | Failure::PlanOutdated(_)
+            | Failure::Unconfirmed
+            | Failure::Locking(_) => {
+                return Ok(Retry::Stale);
+            }
+        };
+        (self.has_priority, self.rejections_max) = (true, QUEUED_RETRIES_MAX);
+        Ok(retry)
+    }
+}

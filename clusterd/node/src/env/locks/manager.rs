@@ -1,0 +1,320 @@
+//! The lock manager of ENV's leader: the lock table, its copy of the locks in the log, the delegations to
+//! gateways, and the way of answers back to their sessions.
+
+use super::metrics::LockMetrics;
+use super::table::LockTable;
+use catalog::session::{Gateway, Session};
+use protocol::locks::{
+    AcquireRequest, DelegatedLock, GATEWAY_SESSION, LockAnswer, LockCommand, LockReport,
+};
+use state::lock::{Lock, LockMode, LockObject};
+use state::state::Locks;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use storage::Storage;
+use tokio::sync::{Notify, mpsc, oneshot};
+
+/// An exclusive commit gate ends after this many ticks, so that writers pause for at most a second.
+const GATE_TICKS_MAX: u32 = 4;
+/// A turn ends after this many ticks, so that a gateway that hangs does not block the others.
+const TURN_TICKS_MAX: u32 = 40;
+
+/// Takes the answers for the sessions of another gateway: at most one for each.
+pub(super) type ReplyQueue = mpsc::UnboundedSender<(u64, u64, LockAnswer)>;
+
+/// A manager lives for one term. Dropping it ends all its locks, waits and streams.
+pub(super) struct LockManager {
+    term: u64,
+    table: LockTable,
+    /// The locks in the log, as the table has them.
+    durable: Arc<Locks>,
+    /// The sessions of this node that wait.
+    local: BTreeMap<Session, oneshot::Sender<LockAnswer>>,
+    remote: BTreeMap<Gateway, ReplyQueue>,
+    /// The gateways that may grant writers' locks on a relation themselves.
+    delegations: BTreeMap<LockObject, BTreeSet<Gateway>>,
+    /// Requests that enter the table when the gateways have reported the locks that they have granted.
+    recalling: Vec<(Session, AcquireRequest)>,
+    /// Exclusive gates and turns that were requested, with the ticks for which each has been held.
+    timed: BTreeMap<(Session, Lock), u32>,
+    /// Notified when a session begins to wait while there are locks in the log.
+    waits_for_log: Arc<Notify>,
+    storage: Storage,
+    metrics: LockMetrics,
+}
+
+impl LockManager {
+    pub fn new(
+        term: u64,
+        storage: Storage,
+        metrics: LockMetrics,
+        waits_for_log: Arc<Notify>,
+    ) -> LockManager {
+        LockManager {
+            term,
+            table: LockTable::default(),
+            durable: Arc::default(),
+            local: BTreeMap::new(),
+            remote: BTreeMap::new(),
+            delegations: BTreeMap::new(),
+            recalling: vec![],
+            timed: BTreeMap::new(),
+            waits_for_log,
+            storage,
+            metrics,
+        }
+    }
+
+    pub fn term(&self) -> u64 {
+        self.term
+    }
+
+    /// Executes a command. The answer to a request goes to `reply`, or without one to the stream of
+    /// the session's gateway.
+    pub fn execute(
+        &mut self,
+        session: Session,
+        command: LockCommand,
+        reply: Option<oneshot::Sender<LockAnswer>>,
+    ) {
+        match reply {
+            Some(reply) => self.local.insert(session, reply),
+            None => self.local.remove(&session),
+        };
+        self.recalling.retain(|(waiting, _)| *waiting != session);
+        match command {
+            LockCommand::Acquire(request) => self.acquire(session, request),
+            LockCommand::Release(objects) => {
+                let in_all_modes = |object| LockMode::ALL.map(|mode| Lock { object, mode });
+                self.table.release(
+                    session,
+                    &Vec::from_iter(objects.into_iter().flat_map(in_all_modes)),
+                );
+            }
+            LockCommand::ReleaseModes(locks) => self.table.release(session, &locks),
+            LockCommand::ReleaseAll => self.table.release_all(session),
+            LockCommand::Delegate(relation) => self.delegate(session.gateway, relation),
+            LockCommand::Surrender(relation, locks) => {
+                self.take_back(session.gateway, relation, locks)
+            }
+        }
+        self.send_answers();
+    }
+
+    /// Takes the locks for a commit if all are free.
+    pub fn begin_commit(&mut self, session: Session, locks: &[Lock]) -> bool {
+        !locks.iter().any(|lock| self.is_delegated(lock)) && self.table.try_all(session, locks)
+    }
+
+    pub fn finish_commit(&mut self, session: Session, token_seq: u64, ends: bool) {
+        self.table.finish_commit(session, token_seq, ends);
+        self.send_answers();
+    }
+
+    /// A gateway has opened a stream. Commands on its earlier one may be lost, so those locks end.
+    pub fn connect(&mut self, gateway: Gateway, replies: ReplyQueue) {
+        self.disconnect(gateway);
+        self.remote.insert(gateway, replies);
+    }
+
+    pub fn disconnect(&mut self, gateway: Gateway) {
+        if self.remote.remove(&gateway).is_none() {
+            return;
+        }
+        self.recalling
+            .retain(|(session, _)| session.gateway != gateway);
+        let sessions = self.table.sessions().filter(|s| s.gateway == gateway);
+        for session in sessions.collect::<Vec<_>>() {
+            self.table.release_all(session);
+        }
+        for relation in Vec::from_iter(self.delegations.keys().copied()) {
+            self.take_back(gateway, relation, vec![]);
+        }
+        self.send_answers();
+    }
+
+    /// Brings the table's copy of the locks in the log up to date. So a new leader knows them before it
+    /// grants anything, and they end when the log ends them, not when a stream breaks.
+    pub fn follow_log(&mut self) {
+        let state = self.storage.view();
+        if Arc::ptr_eq(state.locks(), &self.durable) || planted::is("h76") {
+            return;
+        }
+        let earlier = std::mem::replace(&mut self.durable, Arc::clone(state.locks()));
+        for session in self.durable.changed_since(&earlier) {
+            let pid = self.durable.held_by(session).next().map(|entry| entry.pid);
+            let locks = self
+                .durable
+                .held_by(session)
+                .flat_map(|entry| Lock::of_durable(entry.object, entry.mode));
+            self.table.set_durable(session, pid, &Vec::from_iter(locks));
+        }
+        if earlier.is_empty() && self.table.has_waiters() {
+            self.watch_log();
+        }
+        self.send_answers();
+    }
+
+    /// Whether a change of the log may end a wait.
+    pub fn waits_for_log(&self) -> bool {
+        !self.durable.is_empty() && self.table.has_waiters()
+    }
+
+    /// Called four times a second.
+    pub fn tick(&mut self) {
+        let in_log = self.durable.awaited_holders();
+        if !in_log.is_empty() {
+            self.table.break_cycles(&in_log);
+        }
+        for ((session, lock), ticks) in std::mem::take(&mut self.timed) {
+            let is_held = self.table.holds(&session, &lock);
+            let ticks = ticks + u32::from(is_held);
+            if Some(ticks) == ticks_max(&lock) {
+                self.table.revoke(session, lock);
+            } else if is_held || self.table.awaited(&session).is_some() {
+                self.timed.insert((session, lock), ticks);
+            }
+        }
+        self.send_answers();
+    }
+
+    pub fn report(&self) -> LockReport {
+        self.table.report()
+    }
+
+    fn acquire(&mut self, session: Session, request: AcquireRequest) {
+        let delegated = request
+            .wanted
+            .locks()
+            .filter(|lock| self.is_delegated(lock));
+        let delegated: BTreeSet<LockObject> = delegated.map(|lock| lock.object).collect();
+        if !delegated.is_empty() {
+            for relation in delegated {
+                for gateway in &self.delegations[&relation] {
+                    self.tell(*gateway, LockAnswer::Recalled(relation));
+                }
+            }
+            // Like any command, this one withdraws the session's earlier request.
+            self.table.release(session, &[]);
+            return self.recalling.push((session, request));
+        }
+        if planted::is("lose_locks") && (request.id + session.number).is_multiple_of(3) {
+            let running = self
+                .table
+                .sessions()
+                .filter(|other| self.table.awaited(other).is_none());
+            Vec::from_iter(running)
+                .into_iter()
+                .for_each(|other| self.table.release_all(other));
+        }
+        let timed = request
+            .wanted
+            .locks()
+            .filter(|lock| ticks_max(lock).is_some());
+        self.timed.extend(timed.map(|lock| ((session, *lock), 0)));
+        self.table.acquire(session, request);
+        if let Some(lock) = self.table.awaited(&session) {
+            self.metrics.count_wait(&self.storage.view(), lock.object);
+            self.watch_log();
+        }
+    }
+
+    /// Whether a gateway may have granted a lock that conflicts with this one.
+    fn is_delegated(&self, lock: &Lock) -> bool {
+        lock.needs_recall() && self.delegations.contains_key(&lock.object) && !planted::is("h77")
+    }
+
+    /// Delegates a relation unless a session holds or wants it against writers.
+    fn delegate(&mut self, gateway: Gateway, object: LockObject) {
+        let lock = Lock {
+            object,
+            mode: LockMode::RowExclusive,
+        };
+        let nobody = Session {
+            gateway,
+            number: GATEWAY_SESSION,
+        };
+        let mut wanted = self
+            .recalling
+            .iter()
+            .flat_map(|(_, request)| request.wanted.locks());
+        let is_free =
+            self.table.admits(&nobody, &lock) && !wanted.any(|other| other.object == object);
+        if is_free && self.delegations.entry(object).or_default().insert(gateway) {
+            self.tell(gateway, LockAnswer::Delegated(object));
+        }
+    }
+
+    fn take_back(&mut self, gateway: Gateway, object: LockObject, locks: Vec<DelegatedLock>) {
+        let Some(gateways) = self.delegations.get_mut(&object) else {
+            return;
+        };
+        if !gateways.remove(&gateway) {
+            return;
+        }
+        if gateways.is_empty() {
+            self.delegations.remove(&object);
+        }
+        for DelegatedLock {
+            session: number,
+            pid,
+            token_seq,
+            mode,
+        } in locks
+        {
+            self.table.adopt(
+                Session { gateway, number },
+                pid,
+                token_seq,
+                Lock { object, mode },
+            );
+        }
+        for (session, request) in std::mem::take(&mut self.recalling) {
+            if request.wanted.locks().any(|lock| self.is_delegated(lock)) {
+                self.recalling.push((session, request));
+            } else {
+                self.acquire(session, request);
+            }
+        }
+    }
+
+    fn watch_log(&self) {
+        if !self.durable.is_empty() {
+            self.waits_for_log.notify_one();
+        }
+    }
+
+    fn tell(&self, gateway: Gateway, answer: LockAnswer) {
+        if let Some(replies) = self.remote.get(&gateway) {
+            let _ = replies.send((GATEWAY_SESSION, 0, answer));
+        }
+    }
+
+    fn send_answers(&mut self) {
+        for (session, id, answer) in self.table.take_answers() {
+            if let LockAnswer::Deadlock(object) = answer {
+                self.metrics.count_deadlock(&self.storage.view(), object);
+            }
+            // A session or a gateway that no longer listens is about to release its locks.
+            if let Some(reply) = self.local.remove(&session) {
+                let _ = reply.send(answer);
+            } else if let Some(replies) = self.remote.get(&session.gateway) {
+                let _ = replies.send((session.number, id, answer));
+            }
+        }
+    }
+}
+
+/// For how many ticks a lock may be held; `None` if it has no limit.
+fn ticks_max(lock: &Lock) -> Option<u32> {
+    match lock.object {
+        LockObject::CommitGate { .. } => {
+            (lock.mode == LockMode::Exclusive).then_some(GATE_TICKS_MAX)
+        }
+        LockObject::Turn { .. } => Some(TURN_TICKS_MAX),
+        LockObject::Advisory { .. }
+        | LockObject::Row { .. }
+        | LockObject::Table { .. }
+        | LockObject::Sequence { .. } => None,
+    }
+}
