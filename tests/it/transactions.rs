@@ -804,6 +804,40 @@ fn modes_are_not_reset_after_the_first_query() {
 #[test]
 fn planted_bugs_are_caught() {
     let bugs = [
+        ("h70", "locking_reads::a_failed_statement_is_a_read"),
+        ("h71", "locking_reads::a_locking_query_sees_phantoms"),
+        (
+            "h71v",
+            "locking_reads::the_inputs_of_views_are_checked_in_full",
+        ),
+        (
+            "h72",
+            "locking_reads::a_query_with_a_coarse_predicate_is_repeated",
+        ),
+        (
+            "h74",
+            "locking_reads::a_child_waits_for_the_lock_on_its_parent",
+        ),
+        (
+            "h75",
+            "locking_reads::key_share_allows_updates_of_other_columns",
+        ),
+        (
+            "h77",
+            "table_locks::ddl_collects_the_locks_that_other_nodes_have_granted",
+        ),
+        (
+            "h77c",
+            "table_locks::new_writers_do_not_pass_ddl_that_waits",
+        ),
+        (
+            "h78",
+            "table_locks::the_last_pass_finds_a_duplicate_that_was_committed_while_it_waited",
+        ),
+        (
+            "h79",
+            "table_locks::a_lock_without_a_majority_is_no_commit_of_unknown_outcome",
+        ),
         (
             "h31r",
             "read_checks::only_changes_of_what_was_read_conflict",
@@ -823,7 +857,7 @@ fn planted_bugs_are_caught() {
     ];
     let passes = |test: &str, bug: Option<&str>| {
         let mut process = std::process::Command::new(std::env::current_exe().expect("this test"));
-        process.args(["--exact", test]);
+        process.args(["--include-ignored", "--exact", test]);
         process.envs(bug.map(|bug| ("CLUSTERD_PLANTED", bug)));
         let ended = process.output().expect("the test");
         let printed = String::from_utf8_lossy(&ended.stdout).into_owned();

@@ -180,7 +180,13 @@ fn a_deadlock_with_an_advisory_lock_is_found() {
         must(&a, &format!("begin; {}", add(1))).await;
         let lock = "select pg_advisory_xact_lock(1)";
         must(&b, &format!("begin; {lock}")).await;
-        assert_eq!(after_wait(&b, &add(1), &a, lock).await, "40P01");
+        let closes_cycle = async {
+            waiting(&a, 1).await;
+            a.state(lock).await
+        };
+        let update = add(1);
+        let (first, second) = tokio::join!(b.state(&update), closes_cycle);
+        assert_eq!([first, second], [OK, "40P01"]);
     });
 }
 

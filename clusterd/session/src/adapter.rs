@@ -216,6 +216,7 @@ impl Adapter {
             async move { env.propose(&command).await.map(drop) }
         };
         let forget = ended::run_reporter(gateway, receiver, Arc::clone(&host.clock), propose);
+        node::env::locks::register_gateway(&env, gateway);
         let notification_hub = NotificationHub::new(gateway);
         let delivered = Arc::clone(&notification_hub);
         env.storage()

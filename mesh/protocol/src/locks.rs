@@ -38,6 +38,8 @@ pub enum LockCommand {
 }
 
 /// The session number of commands and answers about delegations. Clients' sessions count up from 1.
+/// [`LockCommand::ReleaseAll`] with this number says that the gateway has asked again for the locks that it had
+/// before the stream was opened.
 pub const GATEWAY_SESSION: u64 = 0;
 
 /// A lock that a gateway has granted. The fields are as in [`AcquireRequest`].

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 /// The feature level from which all waits are in the lock manager, and DDL takes table locks.
 pub const TABLE_LOCKS_LEVEL: Level = Level(3);
 
+/// The key space in the lock on all rows of a table.
+pub const ALL_ROWS: u32 = u32::MAX - 2;
+
 /// What can be locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum LockObject {
@@ -75,22 +78,43 @@ impl Lock {
 
     /// The manager's locks that stand for a lock in the log, in the order in which they are taken.
     pub fn of_durable(object: LockObject, mode: RowLockMode) -> Vec<Lock> {
-        // Tables and advisory keys are either shared or exclusive.
+        // Advisory keys, and the rows of a table without a key, are either shared or exclusive.
         let whole = match mode {
             RowLockMode::KeyShare | RowLockMode::Share => LockMode::Share,
             RowLockMode::NoKeyUpdate | RowLockMode::Update => LockMode::Exclusive,
         };
-        if let LockObject::Row { shard, .. } = object {
-            let mode = mode.lock_mode();
-            vec![
-                Lock::table(shard, LockMode::RowShare),
-                Lock { object, mode },
-            ]
-        } else {
-            vec![Lock {
-                object,
-                mode: whole,
-            }]
+        let (shard, rows) = match object {
+            LockObject::Row { shard, .. } => (
+                shard,
+                Lock {
+                    object,
+                    mode: mode.lock_mode(),
+                },
+            ),
+            LockObject::Table { shard } => (shard, Lock::all_rows(shard, whole)),
+            LockObject::Advisory { .. }
+            | LockObject::Sequence { .. }
+            | LockObject::CommitGate { .. }
+            | LockObject::Turn { .. } => {
+                return vec![Lock {
+                    object,
+                    mode: whole,
+                }];
+            }
+        };
+        vec![Lock::table(shard, LockMode::RowShare), rows]
+    }
+
+    /// A locking clause locks the rows of a table without a key together. Writers of such a table take this lock
+    /// in mode `RowExclusive`.
+    pub fn all_rows(shard: ShardId, mode: LockMode) -> Lock {
+        Lock {
+            object: LockObject::Row {
+                shard,
+                space: ALL_ROWS,
+                key: 0,
+            },
+            mode,
         }
     }
 

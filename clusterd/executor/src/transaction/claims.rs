@@ -10,6 +10,7 @@
 use crate::transaction::legacy_locks;
 use crate::transaction::locks::{self, check_definitions, lock_or_retry, lock_relations};
 use catalog::Item;
+use catalog::item::keys_of;
 use repr::{Diff, GlobalId, Level, Row, ShardId};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
@@ -48,6 +49,12 @@ pub(crate) fn claim(
         return;
     };
     let claims = &mut session.txn.claims;
+    if !updates.is_empty() && !identifies_rows(item) {
+        claims.push(Claim {
+            shard: table.id(),
+            target: ClaimTarget::KeylessRows,
+        });
+    }
     let unlocked = claims.len() + updates.len() * table.key_spaces().len().max(1);
     let is_full = session.held_locks.count() + unlocked > LOCKS_MAX;
     let target = match kind {
@@ -60,6 +67,18 @@ pub(crate) fn claim(
         shard: table.id(),
         target,
     });
+}
+
+/// Whether every row of a table has a key by which a locking clause can lock it.
+fn identifies_rows(table: &Item) -> bool {
+    let is_required = |column: &usize| {
+        table
+            .columns()
+            .is_some_and(|columns| !columns[*column].nullable)
+    };
+    keys_of(table)
+        .iter()
+        .any(|key| key.kind.is_primary() || key.columns.iter().all(is_required))
 }
 
 /// Notes a lock on a table as a whole.
@@ -192,9 +211,18 @@ pub(super) fn commit_locks(session: &mut Session) -> WantedLocks {
         object: LockObject::CommitGate { shard },
         mode: LockMode::RowExclusive,
     }));
+    let for_locked = locked_by_others(session)
+        .into_iter()
+        .map(|object| match object {
+            LockObject::Table { shard } => Lock::all_rows(shard, LockMode::RowExclusive),
+            object => Lock {
+                object,
+                mode: LockMode::AccessExclusive,
+            },
+        });
     wanted
         .locks
-        .extend(locked_by_others(session).filter(|_| level >= TABLE_LOCKS_LEVEL));
+        .extend(for_locked.filter(|_| level >= TABLE_LOCKS_LEVEL));
     wanted.locks = session
         .held_locks
         .missing(locks::in_order(wanted.locks, level));
@@ -203,7 +231,7 @@ pub(super) fn commit_locks(session: &mut Session) -> WantedLocks {
 
 /// The rows that other sessions have locked in the log, and that keep the transaction from committing. A large
 /// write is not compared row by row, so these may be rows that it has not claimed.
-pub(super) fn locked_by_others(session: &Session) -> impl Iterator<Item = Lock> + use<> {
+pub(super) fn locked_by_others(session: &Session) -> Vec<LockObject> {
     let view = session.adapter.env.storage().view();
     let locked = session.txn.writes.iter().flat_map(|(shard, writes)| {
         let changes_many = writes.truncate
@@ -216,11 +244,7 @@ pub(super) fn locked_by_others(session: &Session) -> impl Iterator<Item = Lock> 
             &writes.updates,
         )
     });
-    Vec::from_iter(locked.map(|object| Lock {
-        object,
-        mode: LockMode::AccessExclusive,
-    }))
-    .into_iter()
+    locked.collect()
 }
 
 fn locks_of(claims: &[Claim], writer: Writer, level: Level) -> WantedLocks {

@@ -221,7 +221,7 @@ async fn lock_commit(session: &mut Session) -> Result<WantedLocks, Failure> {
         && txn.writes.values().all(|writes| writes.bulk.is_none());
     let waits_in_log = !locks::has_table_locks(&session.adapter)
         && txn.sent_ahead.is_none()
-        && locked_by_others(session).next().is_some();
+        && !locked_by_others(session).is_empty();
     if is_small && !waits_in_log {
         return Ok(wanted);
     }

@@ -16,6 +16,7 @@ use session::transaction::claims::{Claim, ClaimTarget, Writer};
 use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::references::Side;
 use session::{Session, limits};
+use state::lock::ALL_ROWS;
 use state::lock::{IfLocked, Lock, LockMode, LockObject, LockRequest, LockScope, LockTarget};
 use std::collections::BTreeMap;
 
@@ -43,6 +44,11 @@ pub(super) fn at_level(locks: Vec<Lock>, level: Level) -> Vec<Lock> {
 
 fn nearest(Lock { object, mode }: Lock) -> Option<Lock> {
     let object = match object {
+        LockObject::Row {
+            shard,
+            space: ALL_ROWS,
+            ..
+        } => LockObject::Table { shard },
         LockObject::Row { .. } | LockObject::Table { .. } => object,
         LockObject::CommitGate { shard } if mode == LockMode::Exclusive => {
             LockObject::Table { shard }
@@ -93,7 +99,7 @@ pub(super) fn of_reference(claim: &Claim, writer: Writer) -> Option<[Lock; 2]> {
 /// Waits for sessions that have locked rows which this transaction changes.
 pub(super) async fn wait_for_written_rows(session: &mut Session) -> Result<(), Failure> {
     loop {
-        let rows: Vec<LockObject> = locked_by_others(session).map(|lock| lock.object).collect();
+        let rows = locked_by_others(session);
         let Some(table) = rows.first().and_then(LockObject::shard) else {
             return Ok(());
         };

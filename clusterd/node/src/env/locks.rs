@@ -2,14 +2,16 @@
 //! commit gates.
 //!
 //! The manager is in the memory of ENV's leader (`manager`, `table`, `queue`). The leader's own sessions
-//! call it, and other gateways have a `stream` to it. Locks only order transactions. They end without
-//! notice when the leader changes or a stream breaks, and the checks at commit still decide. Locks on
-//! which clients rely are also in the log, and the manager follows the log for them.
+//! call it, and other gateways have a `stream` to it. Locks only order transactions, and the checks at commit
+//! decide, so a lock may be lost at any time. Gateways tell a new leader of their locks (`granted`), but those of a
+//! gateway that is slow or cut off end without notice. Locks on which clients rely are also in the log, and the
+//! manager follows the log for them.
 //!
 //! Two kinds of locks need no round trip. A commit names its locks, and the leader holds them while the
 //! commit is in flight (`CommitLocks`). A gateway grants writers' locks on relations itself (`delegated`).
 
 mod delegated;
+mod granted;
 mod manager;
 mod metrics;
 mod queue;
@@ -20,17 +22,26 @@ pub use metrics::LockMetrics;
 
 use crate::env::Env;
 use bytes::Bytes;
+use catalog::session::Gateway;
 use catalog::session::Session;
+use granted::GrantedLocks;
 use host::BoxFuture;
 use manager::LockManager;
 use mesh::{Message, Refusal, Request, Stream};
 use parking_lot::Mutex;
-use protocol::locks::{AcquireRequest, DelegatedLock, LockAnswer, LockCommand, LockReport};
+use protocol::locks::Acquisition;
+use protocol::locks::{
+    AcquireRequest, DelegatedLock, GATEWAY_SESSION, LockAnswer, LockCommand, LockReport,
+};
 use protocol::{Kind, Lane};
 use repr::Level;
+use repr::NodeId;
+use state::NodeStatus;
 use state::command::{CatalogOp, Check, Token};
 use state::lock::{Lock, TABLE_LOCKS_LEVEL, Unlock};
 use state::{Outcome, Txn};
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stream::LeaderLink;
@@ -47,6 +58,12 @@ pub(super) struct NodeLocks {
     /// While this node leads.
     manager: Mutex<Option<LockManager>>,
     link: Mutex<Option<LeaderLink>>,
+    /// Locked after `manager` and `link`.
+    granted: Mutex<GrantedLocks>,
+    /// Set when this node begins to take sessions.
+    gateway: OnceLock<Gateway>,
+    /// The last other node that has led ENV.
+    last_leader: Mutex<Option<NodeId>>,
     /// Notified when a session begins to wait while there are locks in the log.
     waits_for_log: Arc<Notify>,
     metrics: LockMetrics,
@@ -57,6 +74,9 @@ impl NodeLocks {
         NodeLocks {
             manager: Mutex::default(),
             link: Mutex::default(),
+            granted: Mutex::default(),
+            gateway: OnceLock::new(),
+            last_leader: Mutex::default(),
             waits_for_log: Arc::default(),
             metrics: LockMetrics::new(),
         }
@@ -71,24 +91,73 @@ pub async fn acquire(
     session: Session,
     request: AcquireRequest,
 ) -> Option<LockAnswer> {
-    let leader = env.leader()?;
-    if leader == env.node() {
+    let (leader, term) = (env.leader()?, env.term());
+    // A lone voter has no successor.
+    let kept = (!env.group.is_readable_alone()).then(|| request.clone());
+    let (answer, index) = if leader == env.node() {
         let (reply, answer) = oneshot::channel();
         with_manager(env, |manager| {
             manager.execute(session, LockCommand::Acquire(request), Some(reply))
         });
-        return answer.await.ok();
-    }
-    let (reply, answer) = oneshot::channel();
+        (answer.await.ok()?, None)
+    } else {
+        let (reply, answer) = oneshot::channel();
+        with_link(env, session.gateway, leader, |link| {
+            link.send(session.number, LockCommand::Acquire(request), Some(reply))
+        });
+        answer
+            .await
+            .map(|(answer, index)| (answer, Some(index)))
+            .ok()?
+    };
+    if let Some(AcquireRequest {
+        pid,
+        token_seq,
+        wanted,
+        ..
+    }) = kept
     {
-        let mut link = env.locks.link.lock();
-        link.take_if(|link| !link.reaches(leader));
-        let link = link.get_or_insert_with(|| LeaderLink::open(env, session.gateway, leader));
-        link.send(session.number, LockCommand::Acquire(request), Some(reply));
+        let granted = match (&wanted, &answer) {
+            (Acquisition::Wait(locks), LockAnswer::Granted) => vec![locks],
+            (Acquisition::Try { choices, .. }, LockAnswer::Chosen(chosen)) => {
+                chosen.iter().filter_map(|at| choices.get(*at)).collect()
+            }
+            (_, _) => vec![],
+        };
+        env.locks.granted.lock().add(
+            session.number,
+            pid,
+            token_seq,
+            granted.into_iter().flatten(),
+        );
+        // The next leader may have been told of this node's locks just before.
+        if env.term() != term {
+            return None;
+        }
     }
-    let (answer, index) = answer.await.ok()?;
-    env.applied_in_time(index).await?.ok()?;
+    if let Some(index) = index {
+        env.applied_in_time(index).await?.ok()?;
+    }
     Some(answer)
+}
+
+/// Calls `f` with a stream to the leader. A new stream begins with the locks that this node's sessions have.
+fn with_link(env: &Arc<Env>, gateway: Gateway, leader: NodeId, f: impl FnOnce(&LeaderLink)) {
+    let mut link = env.locks.link.lock();
+    link.take_if(|link| !link.reaches(leader, env.term()));
+    f(link.get_or_insert_with(|| {
+        let link = LeaderLink::open(env, gateway, leader);
+        for (session, command) in env.locks.granted.lock().restoring() {
+            link.send(session, command, None);
+        }
+        link.send(GATEWAY_SESSION, LockCommand::ReleaseAll, None);
+        link
+    }));
+}
+
+/// From now on this node tells each new leader of the locks that this gateway's sessions have.
+pub fn register_gateway(env: &Env, gateway: Gateway) {
+    env.locks.gateway.get_or_init(|| gateway);
 }
 
 /// Grants writers' locks on relations that the manager has delegated to this gateway. Returns false if the
@@ -111,15 +180,23 @@ pub fn acquire_delegated(
         mode: lock.mode,
     };
     let link = env.locks.link.lock();
-    state.catalog().level >= TABLE_LOCKS_LEVEL
+    let is_granted = state.catalog().level >= TABLE_LOCKS_LEVEL
         && locks.iter().all(Lock::is_delegable)
-        && link
-            .as_ref()
-            .is_some_and(|link| link.reaches(leader) && link.grant(locks, state.applied(), holder))
+        && link.as_ref().is_some_and(|link| {
+            link.reaches(leader, env.term()) && link.grant(locks, state.applied(), holder)
+        });
+    if is_granted {
+        env.locks
+            .granted
+            .lock()
+            .add(session.number, pid, token_seq, locks);
+    }
+    is_granted
 }
 
 /// Sends a command that has no answer, to wherever the session may have locks.
 pub fn release(env: &Env, session: Session, command: LockCommand) {
+    env.locks.granted.lock().release(session.number, &command);
     if let Some(link) = &*env.locks.link.lock() {
         link.send(session.number, command.clone(), None);
     }
@@ -148,17 +225,72 @@ fn with_manager<T>(env: &Env, f: impl FnOnce(&mut LockManager) -> T) -> Option<T
     let term = (env.leader() == Some(env.node())).then(|| env.term());
     manager.take_if(|manager| Some(manager.term()) != term);
     let term = term?;
-    let new = || {
-        LockManager::new(
-            term,
-            env.storage.clone(),
-            metrics(env).clone(),
-            Arc::clone(&env.locks.waits_for_log),
-        )
-    };
-    let manager = manager.get_or_insert_with(new);
+    let manager = manager.get_or_insert_with(|| new_manager(env, term));
     manager.follow_log();
     Some(f(manager))
+}
+
+/// A manager that knows the locks of this node's sessions. After a failover, it waits for those of the others.
+fn new_manager(env: &Env, term: u64) -> LockManager {
+    let (state, last_leader) = (env.storage.view(), *env.locks.last_leader.lock());
+    // The last leader has probably stopped, and older releases do not restore locks. A node that is held at a
+    // lower level says so after its release.
+    let restores = |version: &str| {
+        Level::of_version(version.split('+').next().unwrap_or(version)) >= TABLE_LOCKS_LEVEL
+    };
+    let gateways = state.core_nodes().filter(|node| {
+        last_leader.is_some_and(|last| last != node.id)
+            && node.status != NodeStatus::Removed
+            && restores(&node.version)
+    });
+    let awaited: BTreeSet<NodeId> = gateways
+        .map(|node| node.id)
+        .filter(|_| state.catalog().level >= SINCE)
+        .collect();
+    let waits_for_log = Arc::clone(&env.locks.waits_for_log);
+    let mut manager = LockManager::new(
+        term,
+        awaited,
+        env.storage.clone(),
+        metrics(env).clone(),
+        waits_for_log,
+    );
+    if let Some(&gateway) = env.locks.gateway.get() {
+        for (number, command) in env.locks.granted.lock().restoring() {
+            manager.execute(Session { gateway, number }, command, None);
+        }
+    }
+    manager
+}
+
+/// Tells each new leader of this node's locks at once.
+async fn follow_leaders(env: Weak<Env>) {
+    let Some(mut status) = env.upgrade().map(|env| env.group.status()) else {
+        return;
+    };
+    let mut known = None;
+    loop {
+        let next = status.wait_for(|status| {
+            status.leader.is_some() && Some((status.term, status.leader)) != known
+        });
+        known = next.await.ok().map(|status| (status.term, status.leader));
+        let (Some(env), Some((_, Some(leader)))) = (env.upgrade(), known) else {
+            return;
+        };
+        let (leader, state) = (NodeId(leader), env.storage.view());
+        let has_sessions = state.catalog().level >= SINCE && !state.is_pool_node(env.node());
+        drop(state);
+        if leader != env.node() {
+            *env.locks.last_leader.lock() = Some(leader);
+            if let Some(&gateway) = env.locks.gateway.get().filter(|_| has_sessions) {
+                with_link(&env, gateway, leader, |_| {});
+            }
+        } else if with_manager(&env, |manager| manager.is_restoring()) == Some(true) {
+            // The next holder of a row must see the commits of the last term.
+            let _ = env.group.read_index().await;
+            with_manager(&env, |manager| manager.has_restored(env.node()));
+        }
+    }
 }
 
 /// Registers the handlers for other nodes, and starts the manager's task.
@@ -175,6 +307,10 @@ pub(super) fn serve(env: &Arc<Env>) {
     (env.transport).serve_streams(Lane::Control, Kind::WRITE_LOCKS, Arc::new(open));
     (env.transport).serve_calls(Lane::Control, Kind::LOCK_REPORT, Arc::new(report));
     (env.host.spawn).spawn("locks-tick", Box::pin(tick(Arc::downgrade(env))));
+    (env.host.spawn).spawn(
+        "locks-leaders",
+        Box::pin(follow_leaders(Arc::downgrade(env))),
+    );
     let followed = follow_log(Arc::downgrade(env), Arc::clone(&env.locks.waits_for_log));
     (env.host.spawn).spawn("locks-log", Box::pin(followed));
 }

@@ -21,6 +21,8 @@ pub struct Claim {
 pub enum ClaimTarget {
     /// Rows may be added. Only sessions that lock the whole table have to wait.
     NewRows,
+    /// Rows of a table without a key are written, which locking clauses lock together.
+    KeylessRows,
     /// More rows change than can be locked one by one.
     Table,
     /// The table gets a new version when the transaction commits.
@@ -118,6 +120,7 @@ impl Claim {
         let writes = table(LockMode::RowExclusive);
         match &self.target {
             ClaimTarget::NewRows => [writes; 2],
+            ClaimTarget::KeylessRows => [writes, Lock::all_rows(shard, LockMode::RowExclusive)],
             ClaimTarget::Table | ClaimTarget::Definition => [table(LockMode::Exclusive); 2],
             ClaimTarget::Key {
                 space,
@@ -150,7 +153,7 @@ impl Claim {
             return false;
         };
         match &self.target {
-            ClaimTarget::NewRows | ClaimTarget::Definition => true,
+            ClaimTarget::NewRows | ClaimTarget::KeylessRows | ClaimTarget::Definition => true,
             ClaimTarget::Table => now.last_write() <= point.ts,
             ClaimTarget::Key { space, key, .. } => {
                 latest.key_is_unchanged(shard, *space, key, point.ts)

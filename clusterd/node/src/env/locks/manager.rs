@@ -1,12 +1,14 @@
 //! The lock manager of ENV's leader: the lock table, its copy of the locks in the log, the delegations to
 //! gateways, and the way of answers back to their sessions.
 
+use super::granted::RESTORE_ID;
 use super::metrics::LockMetrics;
 use super::table::LockTable;
 use catalog::session::{Gateway, Session};
 use protocol::locks::{
     AcquireRequest, DelegatedLock, GATEWAY_SESSION, LockAnswer, LockCommand, LockReport,
 };
+use repr::NodeId;
 use state::lock::{Lock, LockMode, LockObject};
 use state::state::Locks;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,12 +21,18 @@ const GATE_TICKS_MAX: u32 = 4;
 /// A turn ends after this many ticks, so that a gateway that hangs does not block the others.
 const TURN_TICKS_MAX: u32 = 40;
 
+/// A new leader waits this many ticks for the gateways to restore their locks.
+const RESTORE_TICKS_MAX: u32 = 2;
+
 /// Takes the answers for the sessions of another gateway: at most one for each.
 pub(super) type ReplyQueue = mpsc::UnboundedSender<(u64, u64, LockAnswer)>;
 
 /// A manager lives for one term. Dropping it ends all its locks, waits and streams.
 pub(super) struct LockManager {
     term: u64,
+    ticks: u32,
+    /// The nodes that have not restored their locks yet. Until they have, no other lock is granted.
+    restoring: BTreeSet<NodeId>,
     table: LockTable,
     /// The locks in the log, as the table has them.
     durable: Arc<Locks>,
@@ -34,7 +42,7 @@ pub(super) struct LockManager {
     /// The gateways that may grant writers' locks on a relation themselves.
     delegations: BTreeMap<LockObject, BTreeSet<Gateway>>,
     /// Requests that enter the table when the gateways have reported the locks that they have granted.
-    recalling: Vec<(Session, AcquireRequest)>,
+    deferred: Vec<(Session, AcquireRequest)>,
     /// Exclusive gates and turns that were requested, with the ticks for which each has been held.
     timed: BTreeMap<(Session, Lock), u32>,
     /// Notified when a session begins to wait while there are locks in the log.
@@ -46,18 +54,21 @@ pub(super) struct LockManager {
 impl LockManager {
     pub fn new(
         term: u64,
+        restoring: BTreeSet<NodeId>,
         storage: Storage,
         metrics: LockMetrics,
         waits_for_log: Arc<Notify>,
     ) -> LockManager {
         LockManager {
             term,
+            ticks: 0,
+            restoring,
             table: LockTable::default(),
             durable: Arc::default(),
             local: BTreeMap::new(),
             remote: BTreeMap::new(),
             delegations: BTreeMap::new(),
-            recalling: vec![],
+            deferred: vec![],
             timed: BTreeMap::new(),
             waits_for_log,
             storage,
@@ -81,7 +92,7 @@ impl LockManager {
             Some(reply) => self.local.insert(session, reply),
             None => self.local.remove(&session),
         };
-        self.recalling.retain(|(waiting, _)| *waiting != session);
+        self.deferred.retain(|(waiting, _)| *waiting != session);
         match command {
             LockCommand::Acquire(request) => self.acquire(session, request),
             LockCommand::Release(objects) => {
@@ -92,6 +103,9 @@ impl LockManager {
                 );
             }
             LockCommand::ReleaseModes(locks) => self.table.release(session, &locks),
+            LockCommand::ReleaseAll if session.number == GATEWAY_SESSION => {
+                self.has_restored(session.gateway.node)
+            }
             LockCommand::ReleaseAll => self.table.release_all(session),
             LockCommand::Delegate(relation) => self.delegate(session.gateway, relation),
             LockCommand::Surrender(relation, locks) => {
@@ -101,9 +115,22 @@ impl LockManager {
         self.send_answers();
     }
 
+    pub fn is_restoring(&self) -> bool {
+        !self.restoring.is_empty()
+    }
+
+    pub fn has_restored(&mut self, node: NodeId) {
+        if self.restoring.remove(&node) {
+            self.resume_deferred();
+            self.send_answers();
+        }
+    }
+
     /// Takes the locks for a commit if all are free.
     pub fn begin_commit(&mut self, session: Session, locks: &[Lock]) -> bool {
-        !locks.iter().any(|lock| self.is_delegated(lock)) && self.table.try_all(session, locks)
+        !self.is_restoring()
+            && !locks.iter().any(|lock| self.is_delegated(lock))
+            && self.table.try_all(session, locks)
     }
 
     pub fn finish_commit(&mut self, session: Session, token_seq: u64, ends: bool) {
@@ -121,7 +148,7 @@ impl LockManager {
         if self.remote.remove(&gateway).is_none() {
             return;
         }
-        self.recalling
+        self.deferred
             .retain(|(session, _)| session.gateway != gateway);
         let sessions = self.table.sessions().filter(|s| s.gateway == gateway);
         for session in sessions.collect::<Vec<_>>() {
@@ -162,6 +189,11 @@ impl LockManager {
 
     /// Called four times a second.
     pub fn tick(&mut self) {
+        self.ticks = self.ticks.saturating_add(1);
+        if self.ticks == RESTORE_TICKS_MAX {
+            self.restoring.clear();
+            self.resume_deferred();
+        }
         let in_log = self.durable.awaited_holders();
         if !in_log.is_empty() {
             self.table.break_cycles(&in_log);
@@ -188,7 +220,7 @@ impl LockManager {
             .locks()
             .filter(|lock| self.is_delegated(lock));
         let delegated: BTreeSet<LockObject> = delegated.map(|lock| lock.object).collect();
-        if !delegated.is_empty() {
+        if !delegated.is_empty() || self.is_restoring() && request.id != RESTORE_ID {
             for relation in delegated {
                 for gateway in &self.delegations[&relation] {
                     self.tell(*gateway, LockAnswer::Recalled(relation));
@@ -196,7 +228,7 @@ impl LockManager {
             }
             // Like any command, this one withdraws the session's earlier request.
             self.table.release(session, &[]);
-            return self.recalling.push((session, request));
+            return self.deferred.push((session, request));
         }
         if planted::is("lose_locks") && (request.id + session.number).is_multiple_of(3) {
             let running = self
@@ -235,11 +267,12 @@ impl LockManager {
             number: GATEWAY_SESSION,
         };
         let mut wanted = self
-            .recalling
+            .deferred
             .iter()
             .flat_map(|(_, request)| request.wanted.locks());
-        let is_free =
-            self.table.admits(&nobody, &lock) && !wanted.any(|other| other.object == object);
+        let is_free = !self.is_restoring()
+            && self.table.admits(&nobody, &lock)
+            && !wanted.any(|other| other.object == object);
         if is_free && self.delegations.entry(object).or_default().insert(gateway) {
             self.tell(gateway, LockAnswer::Delegated(object));
         }
@@ -269,9 +302,18 @@ impl LockManager {
                 Lock { object, mode },
             );
         }
-        for (session, request) in std::mem::take(&mut self.recalling) {
+        self.resume_deferred();
+    }
+
+    /// Enters the deferred requests for which all locks of the gateways are known.
+    fn resume_deferred(&mut self) {
+        if self.is_restoring() {
+            return;
+        }
+        for (session, request) in std::mem::take(&mut self.deferred) {
+            // Each of its delegations was recalled, because none is made while the request waits.
             if request.wanted.locks().any(|lock| self.is_delegated(lock)) {
-                self.recalling.push((session, request));
+                self.deferred.push((session, request));
             } else {
                 self.acquire(session, request);
             }

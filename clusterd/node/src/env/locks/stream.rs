@@ -39,6 +39,7 @@ type OpenRequests = Mutex<BTreeMap<u64, (u64, Reply)>>;
 /// The gateway's end. Dropping it ends the stream.
 pub(super) struct LeaderLink {
     leader: NodeId,
+    term: u64,
     /// The queue is short, because a session waits for the answer to each request.
     commands: mpsc::UnboundedSender<QueuedCommand>,
     delegations: Arc<Mutex<Delegations>>,
@@ -77,13 +78,14 @@ impl LeaderLink {
         env.host.spawn.spawn("locks-link", Box::pin(link));
         LeaderLink {
             leader,
+            term: env.term(),
             commands,
             delegations,
         }
     }
 
-    pub fn reaches(&self, leader: NodeId) -> bool {
-        self.leader == leader && !self.commands.is_closed()
+    pub fn reaches(&self, leader: NodeId, term: u64) -> bool {
+        (self.leader, self.term) == (leader, term) && !self.commands.is_closed()
     }
 
     /// If the stream has ended, `reply` is dropped.

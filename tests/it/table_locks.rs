@@ -1,0 +1,427 @@
+//! DDL and LOCK TABLE wait for writers, and writers for them.
+
+use futures::future::join_all;
+use harness::Sql;
+use std::cell::Cell;
+use std::time::Duration;
+
+use crate::locks::waiting;
+use crate::mesh::{form, sessions};
+use crate::node::{Node, column, run};
+use crate::write_locks::{OK, TABLE, after_wait, must};
+
+const MIGRATIONS: [&str; 6] = [
+    "alter table t alter v type bigint",
+    "alter table t add check (v >= 0)",
+    "create unique index on t (k, v)",
+    "create unique index concurrently on t (v, k)",
+    "alter table t add foreign key (k) references t",
+    "alter table t add column w serial",
+];
+
+#[test]
+fn ddl_waits_for_open_writers_and_sees_their_rows() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        for (migration, key) in MIGRATIONS.into_iter().zip(10..) {
+            must(&a, &format!("begin; insert into t values ({key}, 1)")).await;
+            assert_eq!(
+                after_wait(&b, migration, &a, "commit").await,
+                OK,
+                "{migration}"
+            );
+        }
+        for write in [
+            "insert into t values (20, 99)",
+            "update t set v = 99 where k = 1",
+        ] {
+            must(&a, &format!("begin; {write}")).await;
+            let check = "begin; alter table t add check (v < 99); commit";
+            assert_eq!(after_wait(&b, check, &a, "commit").await, "23514");
+            must(&b, "rollback; delete from t where v = 99").await;
+        }
+        for ddl in [
+            "create table c (k int references t)",
+            "drop table t cascade",
+        ] {
+            must(&a, "begin; update t set v = 1 where k = 1000").await;
+            assert_eq!(
+                after_wait(
+                    &b,
+                    ddl,
+                    &a,
+                    "insert into t select max(k) + 1, 0 from t; commit"
+                )
+                .await,
+                OK,
+                "{ddl}"
+            );
+        }
+    });
+}
+
+#[test]
+fn writers_wait_for_ddl_and_readers_do_not() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        for (write, key) in [
+            "insert into t (k, v) values (KEY, 1)",
+            "begin; insert into t (k, v) values (KEY, 1); commit",
+            "update t set v = KEY where k = 1",
+            "begin; update t set v = KEY where k = 1; commit",
+            "begin; select k from t limit 1 for update skip locked; delete from t where k = 10; commit",
+        ]
+        .into_iter()
+        .zip(10..)
+        {
+            must(&a, &format!("begin; alter table t add c{key} int, alter v type numeric({key})")).await;
+            assert_eq!(column(&b, "select v from t where k = 2").await, "0");
+            let write = write.replace("KEY", &key.to_string());
+            assert_eq!(after_wait(&b, &write, &a, "commit").await, OK, "{write}");
+        }
+        assert_eq!(
+            column(&a, "select k, v from t order by k").await,
+            "1|13 2|0 3|0 11|1"
+        );
+    });
+}
+
+#[test]
+fn an_index_that_is_not_unique_neither_waits_nor_fails_writers() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(&a, "begin; update t set v = 1 where k = 1").await;
+        for ddl in [
+            "create index on t (v)",
+            "create index i on t (v desc) where k > 1",
+            "drop index i",
+        ] {
+            must(&b, ddl).await;
+        }
+        must(&a, "commit").await;
+    });
+}
+
+#[test]
+fn a_restart_waits_for_those_who_have_drawn_numbers() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (
+            node.sql_after("create table t (id serial, v int)").await,
+            node.sql().await,
+        );
+        for (draw, end) in [
+            ("insert into t (v) values (1)", "commit"),
+            (
+                "select nextval('t_id_seq')",
+                "insert into t values (currval('t_id_seq'), 1); commit",
+            ),
+        ] {
+            must(&a, &format!("begin; {draw}")).await;
+            assert_eq!(
+                after_wait(&b, "truncate t restart identity", &a, end).await,
+                OK
+            );
+            must(&b, "insert into t (v) values (2)").await;
+            assert_eq!(column(&a, "select * from t").await, "1|2");
+        }
+        must(&a, "begin; insert into t (v) values (1)").await;
+        assert_eq!(
+            after_wait(&b, "alter sequence t_id_seq restart 50", &a, "commit").await,
+            OK
+        );
+    });
+}
+
+#[test]
+fn waits_for_tables_are_shown_and_time_out_both_ways() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        let alter = "alter table t add w int";
+        must(&a, "begin; insert into t values (4, 0)").await;
+        let shown = async {
+            waiting(&a, 1).await;
+            let locks = "select mode, granted, pg_blocking_pids(pid) = array[pg_backend_pid()] from pg_locks where relation = 't'::regclass order by mode";
+            assert_eq!(
+                column(&a, locks).await,
+                "AccessExclusiveLock|f|t RowExclusiveLock|t|f"
+            );
+            must(
+                &a,
+                "select pg_cancel_backend(pid) from pg_locks where not granted",
+            )
+            .await;
+        };
+        assert_eq!(tokio::join!(b.state(alter), shown).0, "57014");
+        must(&b, "set lock_timeout = '20ms'").await;
+        for statement in [
+            alter,
+            "truncate t",
+            "create unique index concurrently on t (v, k)",
+            "begin; lock t in share mode nowait",
+        ] {
+            assert_eq!(b.state(statement).await, "55P03", "{statement}");
+        }
+        must(&b, "rollback").await;
+        must(&a, &format!("savepoint s; {alter}")).await;
+        for statement in [
+            "insert into t values (5, 0)",
+            "begin; delete from t where k = 1",
+        ] {
+            assert_eq!(b.state(statement).await, "55P03", "{statement}");
+        }
+        must(&a, "rollback to s").await;
+        must(&b, "rollback").await;
+        // This waits for the manager to hear of the rollback, however long that takes.
+        must(&b, "reset lock_timeout; insert into t values (5, 0)").await;
+        must(&a, "commit").await;
+    });
+}
+
+#[test]
+fn new_writers_do_not_pass_ddl_that_waits() {
+    run(async {
+        let node = Node::start();
+        let (a, b, c) = (
+            node.sql_after(TABLE).await,
+            node.sql().await,
+            node.sql().await,
+        );
+        must(&a, "begin; insert into t values (4, 0)").await;
+        let late = async {
+            waiting(&a, 1).await;
+            must(&c, "set lock_timeout = '20ms'").await;
+            let state = c.state("insert into t values (5, 0)").await;
+            must(&a, "commit").await;
+            state
+        };
+        let (altered, inserted) = tokio::join!(b.state("alter table t add w int"), late);
+        assert_eq!([altered, inserted], [OK, "55P03"]);
+    });
+}
+
+#[test]
+fn the_last_pass_finds_a_duplicate_that_was_committed_while_it_waited() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(&a, "update t set v = k").await;
+        must(&a, "begin; insert into t values (4, 1)").await;
+        let create = "create unique index concurrently on t (v)";
+        let late = async {
+            // Writers get their turn although the statement cannot have its lock.
+            waiting(&a, 1).await;
+            must(&node.sql().await, "insert into t values (5, 5)").await;
+            waiting(&a, 1).await;
+            must(&a, "commit").await;
+        };
+        assert_eq!(tokio::join!(b.state(create), late).0, "23505");
+    });
+}
+
+#[test]
+fn validating_a_constraint_lets_writers_go_on_until_the_commit() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(
+            &a,
+            "alter table t add constraint small check (v < 9) not valid",
+        )
+        .await;
+        must(&a, "begin; alter table t validate constraint small").await;
+        must(&b, "insert into t values (4, 1)").await;
+        must(&b, "begin; update t set v = 2").await;
+        assert_eq!(after_wait(&a, "commit", &b, "commit").await, OK);
+        assert_eq!(
+            column(
+                &a,
+                "select convalidated from pg_constraint where conname = 'small'"
+            )
+            .await,
+            "t"
+        );
+    });
+}
+
+#[test]
+fn ddl_collects_the_locks_that_other_nodes_have_granted() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let sql = sessions(&mesh).await;
+        must(&sql[0], TABLE).await;
+        for (writer, key) in [0, 1, 2].into_iter().zip([10, 20, 30]) {
+            // After the first of these, the node grants the table's lock itself.
+            for key in key..key + 5 {
+                must(
+                    &sql[writer],
+                    &format!("begin; insert into t values ({key}, 0); commit"),
+                )
+                .await;
+            }
+            must(
+                &sql[writer],
+                &format!("begin; insert into t values (-{key}, 0)"),
+            )
+            .await;
+            let other = &sql[(writer + 1) % 3];
+            assert_eq!(other.state("begin; lock t nowait").await, "55P03");
+            must(other, "rollback").await;
+            let alter = format!("alter table t add c{key} int");
+            assert_eq!(after_wait(other, &alter, &sql[writer], "commit").await, OK);
+        }
+    });
+}
+
+#[test]
+fn a_deadlock_of_a_row_a_table_and_an_advisory_lock_is_found_across_nodes() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let sql = sessions(&mesh).await;
+        must(&sql[0], &format!("{TABLE}; create table u (k int)")).await;
+        let locks = [
+            "update t set v = 1 where k = 1",
+            "lock u",
+            "select pg_advisory_xact_lock(1)",
+        ];
+        for (sql, lock) in sql.iter().zip(locks) {
+            must(sql, &format!("begin; {lock}")).await;
+        }
+        let next = async |(sql, at): (&Sql, usize)| {
+            let state = sql.state(locks[at]).await;
+            must(sql, "commit").await;
+            state
+        };
+        let mut states = join_all(sql.iter().zip([1, 2, 0]).map(next)).await;
+        states.sort();
+        assert_eq!(states, [OK, OK, "40P01"]);
+    });
+}
+
+#[test]
+fn migrations_commit_beside_writers_of_three_nodes() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let (sql, admin) = (sessions(&mesh).await, mesh.sql(1).await.expect("a session"));
+        must(&admin, "create table t (k int primary key, v int); insert into t select g, 0 from generate_series(1, 5000) g").await;
+        let (is_done, written) = (Cell::new(false), Cell::new(0));
+        let write = async |(sql, node): (&Sql, u32)| {
+            for key in (10_000 + node..).step_by(3).take_while(|_| !is_done.get()) {
+                let insert = format!("insert into t (k, v) values ({key}, 1)");
+                let block = format!(
+                    "begin; update t set v = v + 1 where k = {}; {insert}; commit",
+                    1 + key % 2
+                );
+                must(sql, if key % 2 == 0 { &insert } else { &block }).await;
+                written.set(written.get() + 1);
+            }
+        };
+        let migrate = async {
+            for migration in MIGRATIONS {
+                must(&admin, migration).await;
+                must(
+                    &admin,
+                    &format!("begin; {}; commit", migration.replace(" w ", " x ")),
+                )
+                .await;
+            }
+            is_done.set(true);
+        };
+        tokio::join!(join_all(sql.iter().zip(0..).map(write)), migrate);
+        assert_eq!(
+            column(&admin, "select count(*) - 5000 from t").await,
+            written.get().to_string()
+        );
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn locks_outlast_the_leader_and_end_with_their_gateway() {
+    run(async {
+        let (mut mesh, _dir) = form(3).await;
+        let sql = sessions(&mesh).await;
+        must(&sql[0], TABLE).await;
+        let leader = mesh.roles(0, None).await.expect("roles").env_leader;
+        let leader = mesh.place(leader).expect("a node");
+        let [holder, waiter] = [1, 2].map(|offset| (leader + offset) % 3);
+        must(
+            &sql[holder],
+            "begin; alter table t alter v type bigint; select pg_advisory_lock(1)",
+        )
+        .await;
+        let failover = async {
+            waiting(&sql[holder], 1).await;
+            mesh.node_mut(leader).kill9();
+            let observer = mesh.sql(holder).await.expect("a session");
+            must(&observer, "create temporary table has_leader ()").await;
+            waiting(&observer, 1).await;
+            must(&sql[holder], "commit").await;
+        };
+        tokio::join!(
+            must(&sql[waiter], "begin; update t set v = 5000000000; commit"),
+            failover
+        );
+        assert_eq!(
+            column(&sql[waiter], "select pg_try_advisory_lock(1)").await,
+            "f"
+        );
+
+        mesh.spawn(leader).expect("a start");
+        mesh.wait_whole(Duration::from_secs(60))
+            .await
+            .expect("three nodes");
+        must(&sql[holder], "begin; alter table t drop v").await;
+        let dies = async {
+            waiting(&sql[holder], 1).await;
+            mesh.node_mut(holder).kill9();
+        };
+        tokio::join!(must(&sql[waiter], "update t set v = 1"), dies);
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_lock_without_a_majority_is_no_commit_of_unknown_outcome() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let sql = sessions(&mesh).await;
+        must(&sql[0], TABLE).await;
+        let leader = mesh.roles(0, None).await.expect("roles").env_leader;
+        let leader = mesh.place(leader).expect("a node");
+        must(&sql[leader], "begin; select from t where k = 2").await;
+        (1..3).for_each(|offset| mesh.pause((leader + offset) % 3));
+        assert_eq!(
+            sql[leader]
+                .state("select from t where k = 1 for update")
+                .await,
+            "57P03"
+        );
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_thousand_writers_wait_for_one_migration() {
+    run(async {
+        let node = Node::start_with(|launch| launch.args(&["--max-connections", "1100"]));
+        let admin = node.sql_after(TABLE).await;
+        let mut writers = vec![];
+        for _ in 0..1000 {
+            writers.push(node.sql().await);
+        }
+        must(&admin, "begin; alter table t alter v type bigint").await;
+        let write =
+            async |sql: &Sql| must(sql, "begin; update t set v = v + 1 where k = 1; commit").await;
+        let commit = async {
+            waiting(&admin, 1000).await;
+            must(&admin, "commit").await;
+        };
+        tokio::join!(join_all(writers.iter().map(write)), commit);
+        assert_eq!(column(&admin, "select v from t where k = 1").await, "1000");
+    });
+}
