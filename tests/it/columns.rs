@@ -244,11 +244,11 @@ fn changes_of_different_tables_do_not_conflict() {
         sql.run("begin; alter table a add unique (z)")
             .await
             .expect("a block");
-        other
-            .run("insert into a values (3, 'three', 2)")
-            .await
-            .expect("a row");
-        assert_eq!(sql.state("commit").await, "40001");
+        let insert = "insert into a values (3, 'three', 2)";
+        assert_eq!(
+            crate::write_locks::after_wait(&other, insert, &sql, "commit").await,
+            "23505"
+        );
     });
 }
 

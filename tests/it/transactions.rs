@@ -823,8 +823,13 @@ fn planted_bugs_are_caught() {
             "locking_reads::key_share_allows_updates_of_other_columns",
         ),
         ("h73", "write_locks::a_retry_repeats_no_notice"),
-("h76", "write_locks::a_deadlock_with_an_advisory_lock_is_found"),
-("h77", "table_locks::ddl_collects_the_locks_that_other_nodes_have_granted",
+        (
+            "h76",
+            "write_locks::a_deadlock_with_an_advisory_lock_is_found",
+        ),
+        (
+            "h77",
+            "table_locks::ddl_collects_the_locks_that_other_nodes_have_granted",
         ),
         (
             "h77c",

@@ -1,8 +1,8 @@
 //! Writers of the same row wait for each other.
 
-use harness::wire::Raw;
 use futures::future::join_all;
 use harness::Sql;
+use harness::wire::Raw;
 
 use crate::locks::waiting;
 use crate::mesh::{form, sessions};
@@ -198,11 +198,20 @@ fn a_retry_repeats_no_notice() {
         let a = node.sql_after(TABLE).await;
         must(&a, &format!("begin; {}", add(1))).await;
         let mut raw = Raw::session(node.server.sql_addr()).expect("a session");
-        let reads_first = format!("do $$ begin perform v from t where k = 1; raise notice 'once'; {}; end $$", add(1));
-        let answer = tokio::task::spawn_blocking(move || raw.query(&reads_first).expect("an answer"));
+        let reads_first = format!(
+            "do $$ begin perform v from t where k = 1; raise notice 'once'; {}; end $$",
+            add(1)
+        );
+        let answer =
+            tokio::task::spawn_blocking(move || raw.query(&reads_first).expect("an answer"));
         waiting(&a, 1).await;
         must(&a, "commit").await;
-        let kinds: Vec<u8> = answer.await.expect("the client").iter().map(|message| message.tag).collect();
+        let kinds: Vec<u8> = answer
+            .await
+            .expect("the client")
+            .iter()
+            .map(|message| message.tag)
+            .collect();
         assert_eq!(kinds, b"NCZ");
     });
 }

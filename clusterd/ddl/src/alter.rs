@@ -17,8 +17,7 @@ use catalog::{Catalog, Item, ItemKind, SequencePosition, Table};
 use checks::RowChecks;
 use executor::sequence::written_numbers;
 use executor::transaction::catalog_ops::{
-    add_ops, check_keeps_history, check_keeps_sinks, has_other_dataflow, show_ops,
-    warn_of_lost_history,
+    add_ops, check_keeps_history, has_other_dataflow, show_ops,
 };
 use executor::transaction::locks::{has_table_locks, release_unused};
 use executor::transaction::scratch::write_unlinked;
@@ -110,13 +109,6 @@ pub(super) async fn alter(
             add_ops(session, ops, point, has_new_dataflow)?;
             session.txn.sequences.start_all(numbered);
             return Ok(block_in_place(|| rewrite.load(session))?);
-        }
-        if session.txn.block == Block::Auto && rewrite.is_large() {
-            check_keeps_sinks(catalog, &ops)?;
-            warn_of_lost_history(&session.txn, &mut session.messages, &ops, point);
-            session.txn.catalog_ops.extend(ops);
-            session.txn.sequences.start_all(numbered);
-            return rewrite::rewrite_many(session, rewrite).await;
         }
         let rows = block_in_place(|| rewrite.rows(session))?;
         add_ops(session, ops, point, has_new_dataflow)?;

@@ -1,20 +1,23 @@
 //! INSERT, UPDATE and DELETE.
 
-pub mod bulk;
+pub mod large;
 mod load;
 mod merge;
+mod returning;
 mod upsert;
 pub mod with;
 
 use crate::prepare::block_in_place_if;
+use crate::query::written::WrittenRows;
 use crate::sequence::written_numbers;
 use crate::transaction::claims::claim_table;
 use crate::transaction::legacy_locks::lock_changed_rows;
 use crate::transaction::scratch;
-use bulk::{Changes, change_many, delete_all};
 use catalog::{Catalog, Item, ItemKind};
+use large::{delete_all, written_rows};
 use merge::merge_rows;
-use optimizer::optimize::looks_into_catalog;
+use returning::ReturningRows;
+
 use parts::SpillingCounts;
 use plan::Finishing;
 use plan::memory::Pool;
@@ -25,14 +28,14 @@ use repr::error::Result;
 use repr::{Datum, Diff, Row, SqlError, SqlState, SqlType, Timestamp};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
-use session::context::Context;
+
 use session::registry::CancelHandle;
 use session::statement::compiled::{CompiledDml, DmlKind, NowParam};
 use session::statement::new_rows::{self, NewRows};
 use session::statement::output::{Output, RowSet, gather};
 use session::statement::params::Params;
 use session::statement::values::statement_time;
-use session::transaction::bulk::returned::ReturningRows;
+
 use session::transaction::claims::ClaimTarget;
 use session::transaction::failure::Failure;
 use session::transaction::gap;
@@ -75,9 +78,9 @@ pub async fn dml(
         return Ok(Output::Complete(format!("{name} {count}")));
     }
     let scope = dml.finds_locked.then(|| session.txn.reads.open_scope());
-    let rows = match bulk::changes(session, dml, item, params, point).await? {
-        Changes::Few(rows) => rows,
-        Changes::Stream(rows) => {
+    let rows = match written_rows(session, dml, item, params, point).await? {
+        WrittenRows::Few(rows) => rows,
+        WrittenRows::Many(rows) => {
             return Box::pin(load::write_stream(
                 session,
                 dml,
@@ -87,15 +90,6 @@ pub async fn dml(
                 point,
             ))
             .await;
-        }
-        Changes::Many(mut bulk) => {
-            let count = bulk.count;
-            let returned = dml
-                .returning
-                .as_ref()
-                .and_then(|returning| bulk.returned(Arc::new(returning.desc.clone()), name));
-            Box::pin(change_many(session, point, item, *bulk)).await?;
-            return Ok(output(dml.kind, count, returned));
         }
     };
     if let Some(scope) = scope {
@@ -249,27 +243,6 @@ pub(super) fn draw_defaults(
     Ok(drawn.into_iter().map(|row| (row, 1)).collect())
 }
 
-/// The RETURNING clause with the values of this statement.
-pub(super) fn returning_rows(
-    context: &Context,
-    returning: &Returning,
-    params: &Params,
-    ts: Timestamp,
-    catalog: &Arc<Catalog>,
-) -> ReturningRows {
-    let ctx = if returning.exprs.iter().any(looks_into_catalog) {
-        context.eval_context(catalog)
-    } else {
-        context.eval.clone()
-    };
-    let mut exprs = returning.exprs.clone();
-    for expr in &mut exprs {
-        expr.bind(params);
-        expr.fix_time(ts);
-    }
-    ReturningRows { exprs, ctx }
-}
-
 fn returning_output(
     session: &Session,
     returning: &Returning,
@@ -278,7 +251,7 @@ fn returning_output(
     ts: Timestamp,
     catalog: &Arc<Catalog>,
 ) -> Result<RowSet> {
-    let rows_of = returning_rows(&session.context, returning, params, ts, catalog);
+    let rows_of = ReturningRows::new(&session.context, returning, params, ts, catalog);
     let out = rows.iter();
     let out = out.map(|(row, count)| Ok((rows_of.evaluate(row)?, *count)));
     let out = out.collect::<Result<Vec<_>>>()?;

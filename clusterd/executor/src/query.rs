@@ -1052,33 +1052,6 @@ pub(crate) fn prepared_block(session: &mut Session, mfp: &Arc<Mfp>) -> Arc<MfpPl
     plan
 }
 
-/// Shows the rows of a plan over tables one after another: see [`once::show`].
-pub(crate) fn show_rows(
-    session: &Session,
-    mir: &plan::Mir,
-    point: &ReadPoint,
-    settled: bool,
-    see: once::RowSink<'_>,
-) -> Result<()> {
-    let view = own_view(&session.txn, point);
-    let catalog = view.state.catalog();
-    let ctx = session.context.eval_context(catalog);
-    let spill = ANY_ANSWER.spill(session);
-    let env = once::Env {
-        relations: &GatewayRelations::new(session, &view, catalog, &ANY_ANSWER),
-        ctx: &ctx,
-        limits: once::Limits {
-            bytes_max: ANY_ANSWER.bytes_max,
-            pool: Some(&session.memory),
-            spill: spill.as_ref(),
-            check: &|| session.cancel.check(),
-        },
-        threads: &session.adapter.helpers,
-        time: Some(view.ts),
-    };
-    host::block_in_place(|| once::show(mir, settled, &env, see))
-}
-
 /// Computes a plan on this node.
 fn interpret(
     session: &Session,

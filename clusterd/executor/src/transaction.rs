@@ -7,12 +7,12 @@
 //!   keeps inserts out of the scratch state until a statement may read them.
 //! - Locks: [`locks`] asks the lock manager and waits, [`claims`] locks the rows that were written, and
 //!   [`durable_locks`] enters the client's own locks in the log. `legacy_locks` serves upgrades.
-//! - Commit: [`commit`] sends the transaction, [`stage`] and [`bulk`] send a large one in chunks,
+//! - Commit: [`commit`] sends the transaction, [`stage`] and [`load`] carry a large one,
 //!   and [`rejection`] has the errors. [`temporary`] does what ON COMMIT says, `slots` drops the
 //!   replication slots of dropped sources.
 
 pub mod block;
-pub mod bulk;
+
 pub mod catalog_ops;
 pub mod claims;
 pub mod commit;

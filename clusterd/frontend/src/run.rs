@@ -206,9 +206,8 @@ pub(crate) async fn attempt(
     };
     settle_references(session, &point)?;
     let in_round = matches!(session.txn.queued, Queued::InRound { .. });
-    // A bulk DELETE or UPDATE has already committed, and reset the transaction.
-    let is_over = session.txn.statements == 0;
-    if !matches!(current.compiled, Compiled::Plan(_)) && !in_round && !is_over {
+
+    if !matches!(current.compiled, Compiled::Plan(_)) && !in_round {
         // A statement that never awaits has not noticed a cancellation or timeout. It can still
         // be ended: nothing is committed yet.
         session.cancel.check()?;

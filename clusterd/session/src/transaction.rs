@@ -3,7 +3,7 @@
 //! What changes it is in `executor::transaction`.
 
 mod attempt;
-pub mod bulk;
+
 pub mod claims;
 pub mod copied_keys;
 pub mod failure;
@@ -19,7 +19,7 @@ pub mod sequences;
 
 use crate::adapter::read_point::ReadPoint;
 use attempt::AttemptStart;
-use bulk::Bulk;
+
 use claims::Claim;
 use copied_keys::CopiedKeys;
 use history::Steps;
@@ -32,7 +32,7 @@ use repr::error::Result;
 use repr::{Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use savepoint::Savepoints;
 use sequences::OwnSequences;
-use state::command::{CatalogOp, Check, Token, Write};
+use state::command::{CatalogOp, Check, Write};
 use state::{Shard, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -101,8 +101,6 @@ pub struct Transaction {
     pub savepoints: Savepoints,
     /// The memory that `writes` and `scratch` take.
     pub memory: Option<Reservation>,
-    /// Changes that are already staged in the log.
-    pub sent_ahead: Option<SentAhead>,
     /// Set by its first load.
     pub loads: Option<load::LoadState>,
     /// The origin of the keys that a COPY FROM is writing, for error messages.
@@ -130,19 +128,10 @@ pub struct Transaction {
     pub statements: u64,
 }
 
-/// Staged chunks. They are invisible until the transaction with this token commits.
-#[derive(Clone, Copy, Debug)]
-pub struct SentAhead {
-    pub token: Token,
-    pub chunks: u32,
-}
-
 /// Pending changes of one shard.
 #[derive(Clone, Debug, Default)]
 pub struct ShardWrites {
     pub truncate: bool,
-    /// Changes by a statement before `updates`, too large to be held in memory.
-    pub bulk: Option<Arc<Bulk>>,
     /// Updates that are in parts.
     pub loads: Vec<state::shard::Forest>,
     pub updates: Vec<(Row, Diff)>,
@@ -188,7 +177,7 @@ impl Transaction {
             write_bytes: 0,
             savepoints: Savepoints::default(),
             memory: None,
-            sent_ahead: None,
+
             loads: None,
             copied: None,
             reads: ReadSet::default(),
@@ -371,12 +360,6 @@ impl Transaction {
             .state
             .shard(id)
             .filter(|shard| self.catalog_ops.is_empty() || is_same(shard))
-    }
-
-    /// The changes that have to be sent before the others.
-    pub fn take_bulks(&mut self) -> Vec<Arc<Bulk>> {
-        let writes = self.writes.values_mut();
-        writes.filter_map(|writes| writes.bulk.take()).collect()
     }
 
     pub fn take_writes(&mut self) -> Vec<Write> {

@@ -290,29 +290,6 @@ fn collect<'q>(
     })
 }
 
-/// Shows the rows of a plan one after another, without collecting them; rows may repeat. Unless
-/// `is_consolidated` is set, a row may also be shown with a negative number of copies, which takes
-/// away earlier or later ones: only the sum counts.
-///
-/// # Errors
-/// As for [`run`]; those of `sink`.
-pub fn show(
-    plan: &Mir,
-    is_consolidated: bool,
-    env: &Env<'_>,
-    sink: RowSink<'_>,
-) -> Result<(), SqlError> {
-    plan::guarded(|| {
-        let mut query = Query::new(env, false);
-        let mut pipeline = query.build(plan)?;
-        if is_consolidated {
-            pipeline = query.ensure_consolidated(pipeline)?;
-        }
-        query.run(&pipeline, sink)?;
-        Ok(())
-    })
-}
-
 /// A query that runs.
 struct Query<'q> {
     env: &'q Env<'q>,

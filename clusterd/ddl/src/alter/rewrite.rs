@@ -1,21 +1,16 @@
 //! ALTER TABLE that writes all rows of a table anew.
 //!
-//! The new rows replace the old ones in the transaction that changes the table. Those of a large
-//! table are staged in the log while they are computed, like those of a large UPDATE
-//! (`executor::dml::bulk`). Those of a still larger one are a load.
+//! The new rows replace the old ones in the transaction that changes the table. Those of a large table are a load.
 
 use super::checks::{RowChecks, has_nulls, violates};
 use super::references::{ChangedReferences, ReferenceCheck};
 use crate::alter::checks;
 use catalog::rules::Rule;
 use catalog::{Catalog, Item, ItemKind, Table};
-use executor::dml::bulk::UPDATED_BYTES_MAX;
-use executor::transaction::bulk::propose_piece;
-use executor::transaction::commit::{CHUNK_BYTES, send_transaction};
+
 use executor::transaction::load;
 use executor::transaction::scratch::check_level;
-use executor::transaction::stage::{self, staging_token};
-use host::block_in_place;
+
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
 use plan::ScalarExpr;
 use plan::memory::Reservation;
@@ -26,11 +21,10 @@ use repr::{Datum, Diff, Row, RowArena, ShardId, SqlError, Timestamp};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::statement::new_rows::{NewRows, new_rows_by};
-use session::transaction::failure::Failure;
-use session::transaction::reads::Read;
-use session::transaction::{ROW_BYTES, SentAhead};
+
+use session::transaction::ROW_BYTES;
 use state::State;
-use state::command::{Command, Write};
+
 use state::shard::{KeySpace, Shard};
 use state::table::RowCursor;
 use std::collections::HashSet;
@@ -181,14 +175,10 @@ impl Rewrite {
         self.shard.rows()
     }
 
-    /// Whether the new rows take more memory than a statement may use without need.
-    pub fn is_large(&self) -> bool {
-        self.shard.bytes() > UPDATED_BYTES_MAX as u64
-    }
-
     pub fn is_load(&self, session: &Session) -> bool {
-        load::threshold(session, &self.point, self.shard())
-            .is_some_and(|bytes| self.shard.bytes() > bytes as u64)
+        load::threshold(session, &self.point, self.shard()).is_some_and(|bytes| {
+            self.shard.bytes() > bytes.min(session.memory.bytes_max() / 8) as u64
+        })
     }
 
     /// Replaces the rows. The transaction has changed the table's definition.
@@ -359,61 +349,6 @@ fn check_row(
                 &key,
             ));
         }
-    }
-    Ok(())
-}
-
-/// Stages the new rows in the log, and commits them together with the transaction's operations.
-pub(super) async fn rewrite_many(session: &mut Session, rewrite: Rewrite) -> Result<(), Failure> {
-    // A cancel must not drop this future, because the staged chunks have to be removed.
-    // Instead, it is noticed before each chunk.
-    let committing = session.cancel.commit();
-    let mut sent = SentAhead {
-        token: staging_token(session).await,
-        chunks: 0,
-    };
-    if let Err(failure) = send_rewritten(session, &rewrite, &mut sent).await {
-        Box::pin(stage::unstage(session)).await;
-        return Err(failure);
-    }
-    session.txn.sent_ahead = Some(sent);
-
-    let item = rewrite.item();
-    session.txn.read(Read::Definition {
-        id: item.id,
-        version: item.version,
-    });
-    let committed = send_transaction(session).await;
-    drop(committing);
-    committed
-}
-
-async fn send_rewritten(
-    session: &Session,
-    rewrite: &Rewrite,
-    sent: &mut SentAhead,
-) -> Result<(), Failure> {
-    let mut walk = rewrite.walk()?;
-    let (mut updates, mut bytes, mut more) = (vec![], 0, true);
-    while more {
-        more = block_in_place(|| walk.go_on(session, CHUNK_BYTES, &mut updates, &mut bytes))?;
-        if more && bytes < CHUNK_BYTES || updates.is_empty() {
-            continue;
-        }
-        bytes = 0;
-        let write = Write {
-            shard: rewrite.shard(),
-            updates: std::mem::take(&mut updates),
-            truncate: sent.chunks == 0,
-        };
-        let command = Command::Stage {
-            token: sent.token,
-            number: sent.chunks,
-            writes: vec![write],
-        };
-        let read = (rewrite.shard(), rewrite.ts);
-        // Keys were checked here. S knows only those that the table has now.
-        propose_piece(session, read, command, sent).await?;
     }
     Ok(())
 }

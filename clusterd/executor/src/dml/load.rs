@@ -1,5 +1,6 @@
 //! INSERT, UPDATE, DELETE and MERGE of more rows than fit into memory: chunk by chunk into a load.
 
+use state::Shard;
 use std::sync::Arc;
 
 use catalog::Item;
@@ -13,7 +14,7 @@ use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
 
-use super::{changes_of, output, returning_rows};
+use super::{ReturningRows, changes_of, output};
 use crate::query::written::RowStream;
 use crate::transaction::claims::{WriteKind, claim};
 use crate::transaction::load;
@@ -31,6 +32,19 @@ pub(super) fn threshold(
     shard: ShardId,
 ) -> Option<usize> {
     let bytes = load::threshold(session, point, shard)?;
+    // On a full disk, the deletions from a table in memory go to the log by position.
+    let (files, table) = (
+        session.adapter.env.files(),
+        session.txn.view(point).0.shard(shard),
+    );
+    let is_in_memory = |table: &&Arc<Shard>| !table.has_parts() && table.bytes() > bytes as u64 / 4;
+    if dml.kind == DmlKind::Delete
+        && table
+            .filter(is_in_memory)
+            .is_some_and(|table| !files.has_room_for(2 * table.bytes()))
+    {
+        return None;
+    }
     Some(if locks_table(dml) {
         session.adapter.env.files().config().tail_bytes
     } else {
@@ -62,7 +76,7 @@ pub(super) async fn write_stream(
     let returning = dml
         .returning
         .as_ref()
-        .map(|clause| returning_rows(&session.context, clause, params, point.ts, &catalog));
+        .map(|clause| ReturningRows::new(&session.context, clause, params, point.ts, &catalog));
     // The rows of RETURNING wait in parts that no table gets, with their numbers as keys.
     let store = session.adapter.env.files().store();
     let (mut returned, mut numbers, mut count) = (RunWriter::new(&store), 0u64.., 0);

@@ -174,8 +174,8 @@ pub async fn lock_statement(session: &mut Session, point: &ReadPoint) -> Result<
     Ok(())
 }
 
-/// Locks a whole table before a change that cannot be discarded. The change names rows by their
-/// positions or not at all, so its commit depends on the whole table.
+/// Locks a whole table before it is truncated, which cannot be discarded. The truncation does not name the rows, so
+/// its commit depends on the whole table.
 pub(crate) async fn lock_table(
     session: &mut Session,
     point: &ReadPoint,
@@ -234,9 +234,8 @@ pub(super) fn commit_locks(session: &mut Session) -> WantedLocks {
 pub(super) fn locked_by_others(session: &Session) -> Vec<LockObject> {
     let view = session.adapter.env.storage().view();
     let locked = session.txn.writes.iter().flat_map(|(shard, writes)| {
-        let changes_many = writes.truncate
-            || writes.bulk.is_some()
-            || writes.loads.iter().any(state::shard::Forest::has_deletions);
+        let changes_many =
+            writes.truncate || writes.loads.iter().any(state::shard::Forest::has_deletions);
         view.locks_in_the_way(
             session.context.session(),
             *shard,

@@ -1,7 +1,7 @@
 //! The commit: sends a transaction to the log, and turns its outcome into that of the statement.
 
 use crate::transaction::block::reset_transaction;
-use crate::transaction::bulk::send_bulks;
+
 use crate::transaction::claims::{commit_locks, locked_by_others};
 use crate::transaction::durable_locks::locks_held;
 use crate::transaction::load;
@@ -21,7 +21,7 @@ use session::registry::Committing;
 use session::adapter::notification_hub::lost_locks;
 use session::rights::rights_check;
 use session::transaction::failure::{Failure, LockRetry, ReadConflict, WantedLocks};
-use session::transaction::{Block, Queued, SentAhead, Transaction};
+use session::transaction::{Block, Queued, Transaction};
 use session::{Session, audit};
 use state::command::{CatalogOp, Check, Token};
 use state::lock::{NotLocked, Unlock};
@@ -52,21 +52,10 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     let loads = load::take_loads(session)?;
     let has_loads = !loads.is_empty();
     checks.extend(loads);
-    let bulks = session.txn.take_bulks();
-    let _staging = (!bulks.is_empty()).then(|| session.cancel.commit());
-    if !bulks.is_empty() {
-        Box::pin(send_bulks(session, &bulks)).await?;
-    }
-    let sent = match session.txn.sent_ahead.take() {
-        Some(sent) => sent,
-        None if has_loads => SentAhead {
-            token: Box::pin(stage::staging_token(session)).await,
-            chunks: 0,
-        },
-        None => SentAhead {
-            token: next_token(session),
-            chunks: 0,
-        },
+    let token = if has_loads {
+        Box::pin(stage::staging_token(session)).await
+    } else {
+        next_token(session)
     };
     // Sorting a million rows would block other sessions on this thread.
     let writes = if session.txn.write_bytes > CHUNK_BYTES {
@@ -87,12 +76,12 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
         _ => vec![],
     };
     let txn = Txn {
-        token: sent.token,
+        token,
         schema: session.txn.reads.definitions().into_iter().collect(),
         catalog_ops,
         checks,
         writes,
-        staged: sent.chunks,
+        staged: 0,
     };
     let lacking = txn
         .catalog_ops
@@ -215,13 +204,9 @@ async fn wait_for_trees(session: &mut Session, lacked_before: BTreeMap<ShardId, 
 async fn lock_commit(session: &mut Session) -> Result<WantedLocks, Failure> {
     let (wanted, txn) = (commit_locks(session), &session.txn);
     // A large commit is not sent on trial, because a refusal would drop its chunks.
-    let is_small = txn.write_bytes <= CHUNK_BYTES
-        && txn.loads.is_none()
-        && txn.sent_ahead.is_none()
-        && txn.writes.values().all(|writes| writes.bulk.is_none());
-    let waits_in_log = !locks::has_table_locks(&session.adapter)
-        && txn.sent_ahead.is_none()
-        && !locked_by_others(session).is_empty();
+    let is_small = txn.write_bytes <= CHUNK_BYTES && txn.loads.is_none();
+    let waits_in_log =
+        !locks::has_table_locks(&session.adapter) && !locked_by_others(session).is_empty();
     if is_small && !waits_in_log {
         return Ok(wanted);
     }

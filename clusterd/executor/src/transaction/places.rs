@@ -12,7 +12,7 @@ const GAP_ROWS: u32 = 1024;
 
 /// Collects positions during a scan of a table.
 #[derive(Default)]
-pub(crate) struct Places {
+struct Places {
     /// The previous row of the scan, deleted or not.
     before: Vec<u8>,
     /// Where the first deletion is found: see [`place_of`].
@@ -32,7 +32,7 @@ fn place_of(before: &[u8], row: RowRef<'_>) -> Row {
 }
 
 impl Places {
-    pub fn add(&mut self, row: RowRef<'_>, goes: bool) {
+    fn add(&mut self, row: RowRef<'_>, goes: bool) {
         if self.first.is_none() && goes {
             self.first = Some(place_of(&self.before, row));
         }
@@ -49,13 +49,13 @@ impl Places {
         self.bytes += ROW_BYTES + if goes { row.byte_len() } else { 0 };
     }
 
-    pub fn is_full(&self) -> bool {
+    fn is_full(&self) -> bool {
         let stays = self.runs.len().is_multiple_of(2);
         self.bytes >= CHUNK_BYTES || stays && self.runs.last().is_some_and(|run| *run >= GAP_ROWS)
     }
 
     /// Returns the deletions since the last call, if there are any.
-    pub fn finish(&mut self) -> Option<(Row, Vec<u32>)> {
+    fn finish(&mut self) -> Option<(Row, Vec<u32>)> {
         let mut runs = std::mem::take(&mut self.runs);
         self.bytes = 0;
         if runs.len().is_multiple_of(2) {

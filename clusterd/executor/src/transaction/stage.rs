@@ -17,9 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// Stages the writes of a large transaction, except for the last chunk, which stays in the
 /// transaction.
 pub(crate) async fn stage(session: &mut Session, txn: &mut Txn) -> Result<()> {
-    if txn.staged == 0 {
-        txn.token = staging_token(session).await;
-    }
+    txn.token = staging_token(session).await;
     let mut chunks = into_chunks(std::mem::take(&mut txn.writes));
     let mut is_full = false;
     while let Some(chunk) = chunks.pop_front() {
@@ -53,14 +51,14 @@ pub(crate) async fn stage(session: &mut Session, txn: &mut Txn) -> Result<()> {
 
 /// A token for a transaction that may take long. That of a session which ENV does not know
 /// expires when many other sessions end, so this first commits an empty transaction.
-pub async fn staging_token(session: &mut Session) -> Token {
+pub(super) async fn staging_token(session: &mut Session) -> Token {
     Box::pin(unstage(session)).await;
     next_token(session)
 }
 
 /// Drops the chunks of an abandoned attempt. S drops them when it decides any later transaction
 /// of the session, so this commits an empty one.
-pub async fn unstage(session: &mut Session) {
+pub(super) async fn unstage(session: &mut Session) {
     let token = next_token(session);
     let empty = Txn {
         token,
@@ -154,7 +152,7 @@ async fn send_staged(session: &Session, txn: &mut Txn, command: &Command) -> Res
 }
 
 /// Splits writes into chunks of about [`CHUNK_BYTES`].
-pub fn into_chunks(writes: Vec<Write>) -> VecDeque<Vec<Write>> {
+fn into_chunks(writes: Vec<Write>) -> VecDeque<Vec<Write>> {
     let (mut chunks, mut chunk, mut bytes) = (VecDeque::new(), vec![], 0);
     for write in writes {
         let (shard, mut truncate) = (write.shard, write.truncate);

@@ -1,7 +1,7 @@
 //! Runs a statement as a part of a round. [`session::transaction::round`] explains rounds.
 
 use crate::run;
-use executor::dml::bulk::walks_large_table;
+use executor::dml::large::scans_large_table;
 use host::BoxFuture;
 use node::outcome::unknown_outcome;
 use repr::error::Result;
@@ -25,7 +25,7 @@ pub(crate) fn joins_rounds(session: &Session, prepared: &Prepared, params: &Para
             && !session.context.settings.relaxed_reads()
             // The commit depends on the locks of one session.
             && !session.durable_locks.any()
-            && !walks_large_table(&session.adapter, &prepared.compiled)
+            && !scans_large_table(&session.adapter, &prepared.compiled)
 }
 
 /// Runs one attempt of a statement in the round that it begins or was called into.

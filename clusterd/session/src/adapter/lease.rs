@@ -139,6 +139,26 @@ fn is_renewed(held: Option<Timestamp>, oldest: Option<Timestamp>) -> bool {
     }
 }
 
+/// A lease that keeps the table readable at the statement's timestamp, however long it takes.
+pub struct ReadLease {
+    leases: Leases,
+    session: u64,
+}
+
+impl ReadLease {
+    pub fn new(leases: &Leases, session: u64, ts: Timestamp) -> ReadLease {
+        leases.open(session, ts);
+        let leases = leases.clone();
+        ReadLease { leases, session }
+    }
+}
+
+impl Drop for ReadLease {
+    fn drop(&mut self) {
+        self.leases.close(self.session);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,7 @@
 use repr::Timestamp;
 use state::command::Holders;
 
-use crate::transaction::bulk::ReadLease;
+use crate::adapter::lease::ReadLease;
 
 /// What a transaction keeps for all its loads.
 #[derive(Clone)]

@@ -230,7 +230,7 @@ impl Transaction {
             let all = self.writes.entry(shard).or_default();
             all.truncate |= later.truncate;
             all.loads.append(&mut later.loads);
-            all.bulk = later.bulk.or(all.bulk.take());
+
             // Their order does not matter, so copy the shorter list.
             if all.updates.len() < later.updates.len() {
                 std::mem::swap(&mut all.updates, &mut later.updates);

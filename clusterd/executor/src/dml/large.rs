@@ -1,0 +1,101 @@
+//! Decides how a statement's rows are written: in memory, as a [load](super::load), or by truncating the table.
+
+use crate::query::bind_reads;
+use crate::query::written::{WrittenRows, read_written};
+use crate::transaction::claims::lock_table;
+use crate::transaction::commit::CHUNK_BYTES;
+use crate::transaction::scratch;
+use catalog::Item;
+use optimizer::optimize::{SelectPath, TableAccess};
+use session::Session;
+use session::adapter::Adapter;
+use session::adapter::read_point::ReadPoint;
+use session::statement::compiled::{Compiled, CompiledDml, DmlKind};
+use session::statement::params::Params;
+use session::transaction::failure::Failure;
+use session::transaction::{Block, Queued};
+use state::State;
+use state::shard::Shard;
+
+/// A scan of a table of this size takes long enough to hold up other statements.
+const LARGE_BYTES: u64 = 32 << 20;
+
+/// The rows of the statement's plan: all of them, or a stream if they are too large for memory.
+pub(super) async fn written_rows(
+    session: &mut Session,
+    dml: &CompiledDml,
+    item: &Item,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<WrittenRows, Failure> {
+    if let Some(values) = &dml.values_row {
+        let row = values.evaluate(params, point.ts, &session.context.eval)?;
+        return Ok(WrittenRows::Few(vec![(row, 1)]));
+    }
+    // These statements need all their rows at once.
+    let needs_all = dml.finds_locked
+        || session.txn.pending.is_some()
+        || matches!(session.txn.queued, Queued::InRound { .. });
+    let shard = item.shard().filter(|_| !needs_all);
+    let bytes_max = shard.and_then(|shard| super::load::threshold(session, dml, point, shard));
+    read_written(session, &dml.exec, &dml.order_by, params, point, bytes_max).await
+}
+
+/// Whether the statement may change more than fits into a round.
+pub fn scans_large_table(adapter: &Adapter, compiled: &Compiled) -> bool {
+    matches!(compiled, Compiled::Dml(dml) if large_table(dml, &adapter.env.storage().view()).is_some())
+}
+
+/// The table that the statement scans, if it is large. A DELETE of more than one log entry counts as large.
+fn large_table<'s>(dml: &CompiledDml, state: &'s State) -> Option<&'s Shard> {
+    let SelectPath::Table {
+        shard,
+        access: TableAccess::Scan,
+        ..
+    } = &dml.exec.path
+    else {
+        return None;
+    };
+    let bytes_min = match dml.kind {
+        DmlKind::Insert | DmlKind::Merge => return None,
+        DmlKind::Update => LARGE_BYTES,
+        DmlKind::Delete => CHUNK_BYTES as u64,
+    };
+    state
+        .shard(*shard)
+        .map(|table| &**table)
+        .filter(|table| table.bytes() > bytes_min)
+}
+
+/// Truncates a large table of which the statement deletes all rows. Returns their number; `None` if this is another
+/// statement.
+pub(super) async fn delete_all(
+    session: &mut Session,
+    dml: &CompiledDml,
+    item: &Item,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Option<u64>, Failure> {
+    let (SelectPath::Table { mfp, .. }, txn) = (&dml.exec.path, &session.txn) else {
+        return Ok(None);
+    };
+    // If foreign keys refer to the rows, each of them has to be looked at.
+    let is_whole = dml.kind == DmlKind::Delete
+        && dml.returning.is_none()
+        && !dml.links
+        && mfp.predicates.is_empty()
+        && mfp.temporal.is_empty();
+    if !is_whole || txn.pending.is_some() || matches!(txn.queued, Queued::InRound { .. }) {
+        return Ok(None);
+    }
+    // A block keeps the table locked against inserts, which is worth it only for a larger one.
+    let table = large_table(dml, txn.view(point).0)
+        .filter(|table| txn.block == Block::Auto || table.bytes() > LARGE_BYTES);
+    let Some((shard, count)) = table.map(|table| (table.id(), table.rows())) else {
+        return Ok(None);
+    };
+    bind_reads(session, &dml.exec, params, point, None)?;
+    Box::pin(lock_table(session, point, item, shard)).await?;
+    scratch::write(session, point, item, shard, vec![], true)?;
+    Ok(Some(count))
+}
