@@ -243,9 +243,25 @@ impl<SM: StateMachine> RaftGroup<SM> {
     /// this call began is applied here: a read of the state is then linearizable. Never relies on a
     /// lease. Returns the read's log position.
     pub async fn read_index(&self) -> Result<LogPos, ReadError> {
-        let pos = self.read_position(None).await?;
+        self.read_index_with(None).await
+    }
+
+    /// Like [`RaftGroup::read_index`], for a read on this node that another member has requested.
+    /// `witness`: as in [`RaftGroup::read_position`].
+    pub async fn read_index_with(&self, witness: Option<Witness>) -> Result<LogPos, ReadError> {
+        let pos = self.confirmed_position(witness).await?;
         self.wait_applied(pos.index).await?;
         Ok(pos)
+    }
+
+    /// Whether this node is the only voter, leads, and has applied all entries of earlier leaders.
+    /// Then it has applied every entry whose response any proposer has got.
+    pub fn leads_alone(&self) -> bool {
+        let Some(pos) = self.inner.confirmer.confirm_alone() else {
+            return false;
+        };
+        let applied = *self.inner.shared.applied.borrow();
+        applied.is_some_and(|applied| applied.term == pos.term)
     }
 
     /// Whether [`RaftGroup::read_index`] would return at once: this node is the only voter, leads,
@@ -287,6 +303,14 @@ impl<SM: StateMachine> RaftGroup<SM> {
     /// on another member, which waits there. `witness`: that member's own confirmation of this
     /// leader, which saves a request to it.
     pub async fn read_position(&self, witness: Option<Witness>) -> Result<LogPos, ReadError> {
+        let pos = self.confirmed_position(witness).await?;
+        if witness.is_some() {
+            self.announce_commit(pos.index);
+        }
+        Ok(pos)
+    }
+
+    async fn confirmed_position(&self, witness: Option<Witness>) -> Result<LogPos, ReadError> {
         let inner = &self.inner;
         let now = inner.shared.host.clock.now();
         inner
@@ -301,9 +325,6 @@ impl<SM: StateMachine> RaftGroup<SM> {
             return Ok(pos);
         }
         if let Some(pos) = inner.confirmer.confirm(witness).await {
-            if witness.is_some() {
-                inner.shared.commit_delay.wants(pos.index);
-            }
             return Ok(pos);
         }
         loop {

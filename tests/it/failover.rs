@@ -252,7 +252,7 @@ fn a_query_that_does_without_its_cluster_asks_for_no_read_point() {
         let leader = roles.cluster_leader.and_then(|id| mesh.place(id));
         let alone = (leader.expect("a leader of the cluster") + 1) % 3;
         let sql = mesh.sql(alone).await.expect("a session");
-        let relax = "set default_transaction_isolation = 'serializable'";
+        let relax = "set clusterd.isolation = 'stale serializable'";
         sql.run(relax).await.expect("set");
         let sum = "select sum(k) from t";
         soon(&sql, sum, "3").await;

@@ -94,6 +94,7 @@ mod runaway;
 mod savepoints;
 mod secrets;
 mod sequences;
+mod serializable;
 mod small_disk;
 mod source_checks;
 mod spill;

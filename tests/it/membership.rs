@@ -137,7 +137,7 @@ fn a_voter_that_is_removed_without_being_drained_stops_and_stays_out() {
         writer.goes_on().await;
         let stale = session(&nodes[2]).await;
         stale
-            .run("set default_transaction_isolation = 'serializable'")
+            .run("set clusterd.isolation = 'stale serializable'")
             .await
             .expect("set");
         remove("3", &nodes[1]);

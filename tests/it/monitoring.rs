@@ -49,7 +49,7 @@ fn every_node_reports_on_the_whole_environment() {
             where extract(epoch from occurred_at) % 10 = 0 and cpu_seconds > 0 and resident_bytes > 0 and disk_free_bytes > 0";
         soon(sql, sampled, "2").await;
 
-        all(sql, &["set default_transaction_isolation = 'serializable'"]).await;
+        all(sql, &["set clusterd.isolation = 'stale serializable'"]).await;
         mesh.node_mut(1).kill9();
         assert_eq!(column(sql, sampled).await, "1");
         let own = "select count(distinct node_id) from mz_internal.mz_session_activity";

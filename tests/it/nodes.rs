@@ -272,7 +272,7 @@ fn explain_timestamp_tells_who_would_answer_and_when() {
         );
         sql.run("rollback").await.expect("rollback");
         drop(other);
-        sql.run("set default_transaction_isolation = 'serializable'")
+        sql.run("set clusterd.isolation = 'stale serializable'")
             .await
             .expect("set");
         let relaxed = explain("select * from t").await;

@@ -702,7 +702,7 @@ fn a_node_that_is_cut_off_does_not_read_for_long_for_roles_with_limits() {
         mesh.spawn_changed(2, |launch| launch.args(&["--stale-rights-seconds", "4"]))
             .expect("a start");
         mesh.wait_ready(Duration::from_secs(60)).expect("ready");
-        let relaxed = "set default_transaction_isolation = 'serializable'";
+        let relaxed = "set clusterd.isolation = 'stale serializable'";
         let app = mesh.node(2).target().connect_as("app", None).await;
         let (app, root) = (
             app.expect("a session"),

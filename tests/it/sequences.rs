@@ -1,12 +1,13 @@
 //! Sequences, serial and identity columns: the numbers that rows get, and that none is given twice.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use futures::SinkExt;
 use harness::Sql;
 
 use crate::mesh::{form, sessions};
-use crate::node::{Node, column, refusal, run};
+use crate::node::{Node, all, column, refusal, run};
 
 /// Each query with its answer.
 async fn answers(sql: &Sql, cases: &[(&str, &str)]) {
@@ -21,6 +22,15 @@ async fn refusals(sql: &Sql, cases: &[(&str, &str)]) {
         let text = refusal(sql, statement).await;
         assert!(text.starts_with(error), "{statement}: {text}");
     }
+}
+
+/// Returns the number of copied rows.
+async fn copy_in(sql: &Sql, statement: &str, lines: &'static [u8]) -> u64 {
+    let sink = sql.client().copy_in(statement).await.expect("copy");
+    futures::pin_mut!(sink);
+    let lines = bytes::Bytes::from_static(lines);
+    sink.send(lines).await.expect("data");
+    sink.finish().await.expect("the end")
 }
 
 #[test]
@@ -50,12 +60,7 @@ fn rows_get_consecutive_numbers_in_their_order() {
             ],
         )
         .await;
-        let sink = sql.client().copy_in("copy t (a) from stdin").await;
-        let sink = sink.expect("copy");
-        futures::pin_mut!(sink);
-        let lines = bytes::Bytes::from_static(b"p\nq\n");
-        sink.send(lines).await.expect("data");
-        assert_eq!(sink.finish().await.expect("the end"), 2);
+        assert_eq!(copy_in(&sql, "copy t (a) from stdin", b"p\nq\n").await, 2);
         answers(
             &sql,
             &[(
@@ -162,16 +167,7 @@ fn identity_columns_decide_who_gives_the_value() {
         )
         .await;
         // COPY gives the values, whatever the column says.
-        let sink = sql
-            .client()
-            .copy_in("copy t from stdin")
-            .await
-            .expect("copy");
-        futures::pin_mut!(sink);
-        sink.send(bytes::Bytes::from_static(b"77\t9\n"))
-            .await
-            .expect("data");
-        assert_eq!(sink.finish().await.expect("the end"), 1);
+        assert_eq!(copy_in(&sql, "copy t from stdin", b"77\t9\n").await, 1);
         answers(&sql, &[("select id from t where a = 9", "77")]).await;
     });
 }
@@ -518,6 +514,142 @@ fn nodes_share_a_sequence_and_notice_that_it_is_set() {
                 for _ in 0..100 {
                     assert!(insert(sql).await > 300_000);
                 }
+            }
+        }
+    });
+}
+
+#[test]
+fn numbers_rise_from_node_to_node() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let each = sessions(&mesh).await;
+        let setup = [
+            "create table t (id int generated always as identity, n int)",
+            "create sequence down increment -1; create sequence cached cache 20",
+            "create sequence short maxvalue 2",
+        ];
+        all(&each[0], &setup).await;
+        for (n, sql) in (1..=6).zip(each.iter().cycle()) {
+            let insert = format!("insert into t (n) values ({n}) returning id");
+            let (number, down) = (n.to_string(), (-n).to_string());
+            answers(
+                sql,
+                &[(&insert, &number), ("select nextval('down')", &down)],
+            )
+            .await;
+        }
+        for sql in &each {
+            let last = "select last_value from pg_sequences where sequencename = 'down'";
+            let positions = [
+                (last, "-6"),
+                ("select last_value from t_id_seq", "6"),
+                ("select pg_sequence_last_value('down')", "-6"),
+            ];
+            answers(sql, &positions).await;
+        }
+
+        // A larger CACHE keeps a range on each node.
+        let cached = "select nextval('cached')";
+        for (place, number) in [(0, "1"), (1, "33"), (0, "2")] {
+            answers(&each[place], &[(cached, number)]).await;
+        }
+
+        let roles = mesh.roles(0, None).await.expect("roles");
+        let follower = (mesh.place(roles.env_leader).expect("a leader") + 1) % 3;
+        let (sql, other) = (&each[follower], &each[(follower + 1) % 3]);
+        // One request gets all numbers of a statement, and no others.
+        let rounds = || mesh.metric(follower, "clusterd_sequence_draw_batch_size_count");
+        for (statement, id, down) in [
+            (
+                "insert into t (n) select nextval('down') from generate_series(1, 1000)",
+                "1007",
+                "-1007",
+            ),
+            (
+                "select nextval('down'), nextval('down') + nextval('t_id_seq') from generate_series(1, 10)",
+                "1018",
+                "-1028",
+            ),
+            (
+                "select case when x % 2 = 0 then nextval(pg_get_serial_sequence('t', 'id')) end from generate_series(1, 10) x",
+                "1024",
+                "-1029",
+            ),
+        ] {
+            let before = rounds().expect("a metric");
+            all(sql, &[statement]).await;
+            assert_eq!(rounds(), Some(before + 1.0), "{statement}");
+            let next = [
+                ("select nextval('t_id_seq')", id),
+                ("select nextval('down')", down),
+            ];
+            answers(other, &next).await;
+        }
+        copy_in(sql, "copy t (n) from stdin", b"7\n8\n").await;
+        let copied = "select id from t where n > 6 order by n";
+        answers(other, &[(copied, "1025 1026")]).await;
+
+        // The leader gives its unused numbers back.
+        all(sql, &["alter sequence down increment -10"]).await;
+        answers(other, &[("select nextval('down')", "-1039")]).await;
+        let set = "select nextval('down'), setval('down', -5) from generate_series(1, 2)";
+        answers(sql, &[(set, "-1049|-5 -15|-5")]).await;
+        answers(other, &[("select nextval('short')", "1")]).await;
+        answers(sql, &[("select nextval('short')", "2")]).await;
+        refusals(sql, &[("select nextval('short')", "2200H")]).await;
+    });
+}
+
+#[test]
+fn concurrent_sessions_get_numbers_above_all_that_were_returned() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let sql = mesh.sql(0).await.expect("a session");
+        all(&sql, &["create table t (id bigserial primary key)"]).await;
+        let highest = AtomicI64::new(0);
+        let insert = async |place: usize| {
+            let sql = mesh.sql(place % 3).await.expect("a session");
+            for _ in 0..40 {
+                let returned = highest.load(Ordering::SeqCst);
+                let id = column(&sql, "insert into t default values returning id").await;
+                let id: i64 = id.parse().expect("a number");
+                assert!(id > returned, "{id} was drawn after {returned}");
+                highest.fetch_max(id, Ordering::SeqCst);
+            }
+        };
+        futures::future::join_all((0..9).map(insert)).await;
+    });
+}
+
+/// At level 2 no lock makes RESTART wait for the transaction, so only the check is tested.
+#[test]
+fn one_node_rejects_numbers_from_before_a_restart_but_not_a_setval() {
+    run(async {
+        let node = Node::start_with(|launch| launch.args(&["--hold-level", "2"]));
+        let table = "create sequence s; create table t (id int default nextval('s'), n int);
+            create table owner (id int); alter sequence s owned by owner.id";
+        let (a, b) = (node.sql_after(table).await, node.sql().await);
+        for (change, outcome) in [
+            ("select setval('s', 100)", "00000"),
+            ("alter sequence s restart", "40001"),
+            ("alter sequence s increment 2", "00000"),
+            ("truncate owner restart identity", "40001"),
+            (
+                "alter sequence s restart; commit; select setval('s', 7)",
+                "40001",
+            ),
+            ("select setval('s', 200); select setval('s', 300)", "00000"),
+        ] {
+            for copies in [false, true] {
+                all(&a, &["begin"]).await;
+                if copies {
+                    copy_in(&a, "copy t (n) from stdin", b"1\n").await;
+                } else {
+                    all(&a, &["insert into t (n) values (1)"]).await;
+                }
+                all(&b, &[change]).await;
+                assert_eq!(a.state("commit").await, outcome, "{change}, COPY: {copies}");
             }
         }
     });

@@ -852,6 +852,10 @@ fn planted_bugs_are_caught() {
             "write_locks::a_writer_waits_and_then_changes_the_newest_version",
         ),
         (
+            "h84",
+            "sequences::one_node_rejects_numbers_from_before_a_restart_but_not_a_setval",
+        ),
+        (
             "h31v",
             "transactions::write_skew_through_a_materialized_view_is_refused",
         ),

@@ -230,7 +230,7 @@ pub async fn read(shared: Shared, life: Arc<Life>) -> String {
     text
 }
 
-/// A SELECT in serializable mode: what this node has.
+/// A SELECT at `stale serializable`: what this node has.
 pub fn read_local(shared: &Shared, life: &Life) -> String {
     let state = life.env.storage().view();
     seen(shared, &state, state.last_ts(), None)

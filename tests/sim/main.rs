@@ -187,6 +187,9 @@ scripts! {
     h61_a_load_commits_beside_busy_writers,
     h63_paused_readers_and_mergers_keep_their_parts,
     h64_damaged_blocks_are_never_rows,
+    h80_a_deposed_leader_draws_no_number,
+    h81_numbers_rise_whichever_node_has_a_range,
+    h82_serializable_is_strict_while_a_majority_answers,
     a_disk_fills_at_each_operation,
     a_lagging_view_gets_a_snapshot_with_parts,
     a_view_outlasts_unreachable_parts,
@@ -278,6 +281,10 @@ fn planted_bugs_are_caught() {
         ("h60", "h60_power"),
         ("h63", "h63"),
         ("h64", "h64"),
+        ("h80", "h80"),
+        ("h81", "h81"),
+        ("h82", "h82"),
+        ("h83", "h82"),
     ];
     let mut passed = std::collections::BTreeSet::new();
     for (bug, row) in bugs {

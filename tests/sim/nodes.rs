@@ -131,6 +131,8 @@ impl Shared {
 }
 
 pub struct Sim {
+    /// Whether nodes raise the feature level when they start.
+    raises_level: bool,
     pub shared: Shared,
     pub rng: Arc<SimRng>,
     pub nodes: BTreeMap<u64, Node>,
@@ -166,10 +168,16 @@ impl Sim {
             nodes: BTreeMap::new(),
             net: SimNet::new(host),
             snapshot_log_bytes: 32 << 20,
+            raises_level: true,
             storage: StorageConfig::for_memory(1 << 30),
             pauses: Pauses::default(),
             peers: Peers::default(),
         }
+    }
+
+    /// Nodes that start from now on leave the feature level as it is.
+    pub fn hold_level(&mut self) {
+        self.raises_level = false;
     }
 
     /// Adds a node that was never started.
@@ -207,6 +215,7 @@ impl Sim {
         let (shared, snapshot_log_bytes) = (self.shared.clone(), self.snapshot_log_bytes);
         let (net, pauses) = (self.net.clone(), self.pauses.clone());
         let (storage_config, part_peers) = (self.storage, self.peers.clone());
+        let raises_level = self.raises_level;
         let node = self.node(id)?;
         node.starts += 1;
         let gateway = Gateway {
@@ -365,7 +374,7 @@ impl Sim {
         );
         spawn("lease", Box::pin(keep));
         spawn("replans", Box::pin(server::replan::run(adapter.clone())));
-        let introduced = introduce(env.clone(), host.clone(), gateway);
+        let introduced = introduce(env.clone(), host.clone(), gateway, raises_level);
         spawn("introduce", Box::pin(introduced));
         node.life = Some(Arc::new(Life {
             env,
@@ -577,7 +586,7 @@ fn fatal_hook(id: u64, shared: Shared, end: watch::Sender<bool>, net: SimNet) ->
 }
 
 /// Tells ENV of this life, as a process does when it starts.
-async fn introduce(env: Arc<Env>, host: Host, gateway: Gateway) {
+async fn introduce(env: Arc<Env>, host: Host, gateway: Gateway, raises_level: bool) {
     let started = NodeOp::Started {
         node: gateway.node,
         incarnation: gateway.incarnation,
@@ -594,7 +603,7 @@ async fn introduce(env: Arc<Env>, host: Host, gateway: Gateway) {
         }
     }
     node::maintenance::start(&env, &host, gateway);
-    while let Some(raise) = level::due(&env.storage().view()) {
+    while raises_level && let Some(raise) = level::due(&env.storage().view()) {
         if env.propose(&raise).await.is_err() {
             host.clock.sleep(Duration::from_millis(20)).await;
         }

@@ -322,6 +322,8 @@ impl Script {
                     _ => format!("answers differ: {answers:?}"),
                 });
             }
+            // hold-level: before `nodes`; only `level` raises it then.
+            "hold-level" => self.sim.hold_level(),
             // level N: what all nodes understand from now on.
             "level" => {
                 let level = repr::Level(number(args.next_pos())?);

@@ -160,8 +160,8 @@ pub struct StartArgs {
     /// default a quarter of the processors.
     #[arg(long, env = "CLUSTERD_CONNECTOR_THREADS")]
     pub connector_threads: Option<u32>,
-    /// For how many seconds a node without contact to the others answers reads in `serializable`
-    /// mode to roles that are no superusers: it does not hear what is revoked. 30 by default.
+    /// For how many seconds a node without contact to the others answers stale reads of roles that
+    /// are no superusers: it does not hear what is revoked. 30 by default.
     #[arg(long, env = "CLUSTERD_STALE_RIGHTS_SECONDS")]
     pub stale_rights_seconds: Option<u32>,
     /// Filter of log lines, in the syntax of tracing's EnvFilter.

@@ -24,6 +24,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// These override the role's own. Without strictness a node that has no majority can still say so.
 const SETTINGS: &[(&str, &str)] = &[
     ("application_name", "console-watch"),
+    ("clusterd.isolation", "stale serializable"),
     ("default_transaction_isolation", "serializable"),
     ("default_transaction_read_only", "on"),
     ("statement_timeout", "10s"),

@@ -249,7 +249,7 @@ fn scan_rows(
 }
 
 /// Computes a query from this node's copy of the tables, because its CLUSTER is unreachable or
-/// has compacted the read point. Only with `serializable` isolation. Views are exact, so the
+/// has compacted the read point. Only where stale reads are allowed. Views are exact, so the
 /// answer is the one that the CLUSTER would give at this read point.
 pub async fn select_without_cluster(
     session: &mut Session,

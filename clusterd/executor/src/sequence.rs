@@ -5,6 +5,8 @@
 //! ([`SequenceCalls`]). Here the values are computed when the rows are there, for one row after
 //! another.
 
+mod demand;
+
 use crate::advisory::{advisory_lock, unlock_all};
 use crate::introspection::{sessions, statements};
 use crate::notify;
@@ -24,7 +26,7 @@ use repr::{Datum, Diff, GlobalId, Row, RowArena, SqlError, SqlState, SqlType};
 use session::Session;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
-use session::adapter::sequences::{NumbersReply, ReserveError};
+use session::adapter::sequences::{Drawn, NumbersReply, ReserveError};
 use session::context::Context;
 use session::numbers::{CURRENT, NEXT, SessionNumbers};
 use session::rights::check_sequence;
@@ -71,10 +73,6 @@ pub async fn written_numbers(
     let rows = finishing.finish_in_order(rows)?;
     let rows = session::statement::output::gather(rows.map(Ok), &session.cancel, &session.memory)?;
     let rows = complete_rows(session, calls, rows, Some(table), params, point).await?;
-    if !is_only_node(&session.adapter) {
-        // Another node may have set the sequence, which this one has not heard of yet.
-        session.txn.sequences.rely_on(session.numbers.relied_on());
-    }
     Ok(rows.into_iter().map(|row| (row, 1)).collect())
 }
 
@@ -93,7 +91,8 @@ pub(crate) async fn answered_numbers(
 /// Lets this node apply everything that was committed before the statement began.
 pub(super) async fn catch_up(session: &mut Session) -> Result<(), Failure> {
     // Outside of a block, the statement has just requested its read point.
-    let is_new = session.txn.block == Block::Auto && !session.context.settings.relaxed_reads();
+    let point = session.txn.read_point.as_ref();
+    let is_new = session.txn.block == Block::Auto && point.is_some_and(ReadPoint::is_confirmed);
     if !is_new && !is_only_node(&session.adapter) {
         session.adapter.read_points.join().await?;
     }
@@ -101,8 +100,8 @@ pub(super) async fn catch_up(session: &mut Session) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Completes the rows of a COPY FROM. It cannot run again, so its numbers are not checked later
-/// either.
+/// Completes the rows of a COPY FROM. It cannot run again, so it must not take numbers that an
+/// earlier `setval` has ended.
 pub async fn copied_rows(
     session: &mut Session,
     calls: &SequenceCalls,
@@ -153,6 +152,16 @@ async fn complete_rows(
             .numbers
             .forget_before(|id| view.sequence(id).map(|value| value.set_at));
     }
+    if session.adapter.sequences.draws_at_leader() {
+        let mut counts = Box::pin(demand::count_numbers(&calls, &rows)).await;
+        counts.retain(|id, _| {
+            session.adapter.sequences.is_ordered(*id)
+                && session.txn.sequences.position(*id).is_none()
+                && !session.txn.sequences.is_undecided(*id)
+                && check_sequence(session, *id, NEXT, &calls.catalog, written).is_ok()
+        });
+        session.numbers.expect(counts);
+    }
     let count = rows.len();
     let (mut completed, mut bytes) = (Vec::with_capacity(count), 0);
     let mut reservation: Option<Reservation> = None;
@@ -179,6 +188,10 @@ async fn complete_rows(
         values.clear();
         bytes += row.byte_len() + size_of::<Row>();
         completed.push(row);
+    }
+    if written.is_some() {
+        // The sequence may be restarted before the commit, or another node may have set it already.
+        session.txn.sequences.rely_on(session.numbers.relied_on());
     }
     Ok(completed)
 }
@@ -329,6 +342,7 @@ async fn run_sequence_call(
         }
         SequenceCall::Reached { sequence } => {
             find_sequence(catalog, id(sequence))?;
+            Box::pin(session.adapter.sequences.refresh_positions()).await;
             let position = sequence_position(&session.adapter, &session.txn, id(sequence));
             let position = position.filter(|position| position.is_called);
             Ok(position.map(|position| position.last_value))
@@ -386,7 +400,11 @@ async fn take_numbers(
     session.txn.check_writable("nextval()")?;
     let (item, sequence) = find_sequence(catalog, id)?;
     check_decided(&session.txn, id)?;
-    match session.adapter.sequences.take(id, wanted as u64) {
+    let Some(reply) = session.adapter.sequences.take(id, wanted as u64) else {
+        let drawn = draw_at_leader(&session.adapter, &mut session.numbers, item, sequence);
+        return Box::pin(drawn).await;
+    };
+    match reply {
         NumbersReply::Numbers(numbers) => session.numbers.add(id, numbers),
         NumbersReply::Soon(reservation) => match reservation.done().await {
             Ok(reserved) if reserved.count == 0 => {
@@ -397,6 +415,27 @@ async fn take_numbers(
             Err(ReserveError::Failed(error)) => return Err(error.into()),
         },
         NumbersReply::Dropped => return Err(Failure::CatalogMoved),
+    }
+    Ok(())
+}
+
+/// Gets numbers of this sequence, and in the same round those of the statement's other sequences.
+async fn draw_at_leader(
+    adapter: &Adapter,
+    numbers: &mut SessionNumbers,
+    item: &Item,
+    sequence: &Sequence,
+) -> Result<(), Failure> {
+    let draws = numbers.draws(item.id);
+    let results = adapter.sequences.draw(draws.clone()).await?;
+    for ((id, _), drawn) in draws.into_iter().zip(results) {
+        match drawn {
+            Drawn::Numbers(ranges) => ranges.into_iter().for_each(|range| numbers.add(id, range)),
+            // The statement fails when it gets to the call of that sequence.
+            Drawn::Exhausted | Drawn::Dropped if id != item.id => {}
+            Drawn::Exhausted => return Err(sequence_exhausted(item, sequence).into()),
+            Drawn::Dropped => return Err(Failure::CatalogMoved),
+        }
     }
     Ok(())
 }
@@ -436,6 +475,7 @@ async fn set_sequence(
     } else {
         check_decided(&session.txn, id)?;
         commit_position(session, item, to).await?;
+        session.numbers.forget_taken(id);
     }
     if to.is_called {
         session.numbers.set(id, to.last_value);
@@ -458,6 +498,7 @@ async fn commit_position(
     item: &Item,
     to: SequencePosition,
 ) -> Result<(), Failure> {
+    (session.adapter.sequences).overlook_setval(&mut session.txn.sequences);
     let txn = Txn {
         token: next_token(session),
         // The numbers that the transaction has got so far are valid until now.

@@ -751,7 +751,7 @@ async fn a_relaxed_read_needs_neither_the_environment_nor_a_leader() {
     let mut session = Session::start(Arc::clone(&gateway.adapter), start())
         .await
         .expect("a session");
-    let relaxed = "set default_transaction_isolation = 'serializable'";
+    let relaxed = "set clusterd.isolation = 'stale serializable'";
     drop(run_script(&mut session, relaxed).await.expect("set"));
     for lane in [Lane::Raft, Lane::Control, Lane::Bulk] {
         let scope = Scope {
@@ -808,7 +808,7 @@ async fn a_relaxed_query_without_a_leader_is_computed_on_the_node_itself() {
         .expect("a session");
     let aggregate = "select v, count(*) from t group by v order by v limit 3";
     gateway.faults.set(Scope::default(), Fault::cut());
-    let relaxed = "set default_transaction_isolation = 'serializable'";
+    let relaxed = "set clusterd.isolation = 'stale serializable'";
     drop(run_script(&mut session, relaxed).await.expect("set"));
     let read = run_script(&mut session, aggregate).await;
     assert_eq!(rows(read.expect("an aggregate")).len(), 3);

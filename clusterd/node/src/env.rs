@@ -3,7 +3,7 @@
 //! [`Machine`] connects [`state::State`] to the group: it decodes and applies entries, and
 //! publishes one view per batch of entries. [`Env`] is the handle used by sessions, the group
 //! commit and the controllers, whichever node leads: `leader` sends requests to the leader, `serve`
-//! answers them.
+//! answers them. [`outage`] tells whether this node is cut off from a majority.
 //!
 //! `time` is the environment's time on this node. [`clocks`] compares the nodes' wall clocks, and
 //! [`steering`] derives the time from them.
@@ -13,6 +13,7 @@ pub mod commit;
 mod growth;
 mod leader;
 pub mod locks;
+pub mod outage;
 pub mod reports;
 mod serve;
 pub mod steering;
@@ -328,6 +329,10 @@ impl Env {
     /// The measured clocks of the nodes.
     pub fn clocks(&self) -> &Clocks {
         &self.clocks
+    }
+
+    pub fn host(&self) -> &Host {
+        &self.host
     }
 
     pub fn transport(&self) -> &Arc<dyn Transport> {

@@ -109,8 +109,8 @@ pub struct PeekRequest {
     pub bytes_max: u64,
     /// The catalog version with which the read was planned: the controller must have acted on it.
     pub catalog_version: u64,
-    /// Isolation level `serializable`: any replica may answer, and the read does not wait for a
-    /// leader.
+    /// The read has to work without a majority: any replica may answer, and the read does not wait
+    /// for a leader.
     pub relaxed: bool,
 }
 

@@ -24,7 +24,6 @@ use crate::login::policy::Policy;
 use crate::login::refused::RefusedLogins;
 use crate::monitoring::{Monitor, reports};
 use crate::registry::Sessions;
-use crate::rights::RightsConfirmation;
 use crate::{activity, ended, registry, settings};
 use backup::Backups;
 use bytes::Bytes;
@@ -148,7 +147,6 @@ pub struct Adapter {
     pub temp_dir: Arc<TempDir>,
     pub helpers: Helpers,
     pub sessions: Sessions,
-    pub(crate) rights_confirmation: RightsConfirmation,
     pub policy: Policy,
     pub failures: Failures,
     pub refused: RefusedLogins,
@@ -228,7 +226,6 @@ impl Adapter {
         let is_disk_low = move || log.upgrade().is_some_and(|env| env.group().disk_low());
         let adapter = Adapter {
             temp_dir: TempDir::open(Arc::clone(&host.disk), &config.data_dir, is_disk_low),
-            rights_confirmation: RightsConfirmation::default(),
             sessions: Sessions::new(
                 Arc::clone(&host.rng),
                 Arc::clone(&host.clock),
@@ -346,6 +343,7 @@ impl Adapter {
     pub fn serve(self: &Arc<Self>, transport: &dyn Transport) {
         self.serve_cancels(transport);
         self.serve_turns(transport);
+        self.sequences.serve(transport);
         reports::serve(self, transport);
     }
 

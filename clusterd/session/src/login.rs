@@ -111,9 +111,9 @@ impl Login {
 
 impl Adapter {
     /// Usually a new read point. If ENV's leader cannot be reached, the local state is used:
-    /// otherwise nobody could connect to the minority side of a partition, where reads in
-    /// `serializable` mode still work. A login is rejected only at a read point, because role or
-    /// password may just have been created on another node.
+    /// otherwise nobody could connect to the minority side of a partition, where stale reads still
+    /// work. A login is rejected only at a read point, because role or password may just have been
+    /// created on another node.
     pub async fn login(&self) -> Result<Login> {
         match self.read_points.join().await {
             Ok(point) => Ok(Login::at(&point.state, None)),

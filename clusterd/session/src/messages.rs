@@ -17,6 +17,14 @@ impl Messages {
         self.notices.push(notice);
     }
 
+    /// Adds a notice unless the same one is waiting to be sent.
+    pub fn notice_once(&mut self, notice: Notice) {
+        let is_same = |other: &Notice| other.message == notice.message;
+        if !self.notices.iter().any(is_same) {
+            self.notices.push(notice);
+        }
+    }
+
     /// Keeps the charge for a notice: a block may raise any number of them.
     pub fn hold_until_sent(&mut self, memory: Charge) {
         self.memory.push(memory);

@@ -4,7 +4,7 @@
 //! A statement that runs again after a conflict uses the same numbers again, so that conflicts
 //! leave no gaps.
 
-use crate::adapter::sequences::Numbers;
+use crate::adapter::sequences::{Draw, Numbers};
 use catalog::Catalog;
 use catalog::grants::Privileges;
 use repr::{GlobalId, SqlError, SqlState};
@@ -25,6 +25,8 @@ pub struct SessionNumbers {
     uncommitted: BTreeSet<GlobalId>,
     /// What the running statement has taken.
     taken: Vec<StatementNumbers>,
+    /// How many more numbers its rows are expected to use, if they come from ENV's leader.
+    expected: BTreeMap<GlobalId, u64>,
 }
 
 struct StatementNumbers {
@@ -63,6 +65,32 @@ impl SessionNumbers {
     /// Called before the first attempt at a statement.
     pub fn begin_statement(&mut self) {
         self.taken.clear();
+        self.expected.clear();
+    }
+
+    pub fn expect(&mut self, counts: BTreeMap<GlobalId, u64>) {
+        self.expected = counts;
+    }
+
+    /// The draws of a statement that needs a number of `sequence` now: that sequence first, and then
+    /// the others of which it has fewer numbers than it expects to use.
+    pub fn draws(&self, sequence: GlobalId) -> Vec<Draw> {
+        let missing = |id: GlobalId| {
+            let taken = self.taken.iter().filter(|taken| taken.sequence == id);
+            let unused = taken.flat_map(|taken| &taken.unused);
+            let expected = self.expected.get(&id).copied().unwrap_or(0);
+            expected.saturating_sub(unused.map(|numbers| numbers.count).sum())
+        };
+        let others = self.expected.keys().filter(|id| **id != sequence);
+        let others = others.map(|id| (*id, missing(*id)));
+        let first = (sequence, missing(sequence).max(1));
+        let draws = std::iter::once(first).chain(others);
+        draws.filter(|(_, count)| *count > 0).collect()
+    }
+
+    /// Forgets what the statement has taken of a sequence that it has set itself.
+    pub fn forget_taken(&mut self, sequence: GlobalId) {
+        self.taken.retain(|taken| taken.sequence != sequence);
     }
 
     /// Called before another attempt.
@@ -98,6 +126,9 @@ impl SessionNumbers {
     pub fn next(&mut self, sequence: GlobalId) -> Option<i64> {
         let taken = self.taken.iter_mut().find(|t| t.sequence == sequence)?;
         let number = taken.next()?;
+        if let Some(expected) = self.expected.get_mut(&sequence) {
+            *expected = expected.saturating_sub(1);
+        }
         self.got(sequence, number);
         Some(number)
     }

@@ -8,8 +8,6 @@ use crate::context::Context;
 use crate::transaction::{Block, Transaction};
 use catalog::grants::Privileges;
 use catalog::{Catalog, DEFAULT_ROLE, Subject};
-use host::Instant;
-use parking_lot::Mutex;
 use planner::statement::rights::{Authorizer, Needs};
 use repr::error::Result;
 use repr::{GlobalId, Level, SqlError, SqlState};
@@ -59,15 +57,10 @@ fn rights_version(catalog: &Catalog, has_own_catalog: bool) -> u64 {
     }
 }
 
-/// When this node last heard from ENV's leader what roles may do. Only reads that do without the
-/// leader ask for it.
-#[derive(Default)]
-pub(crate) struct RightsConfirmation(Mutex<Option<Instant>>);
-
-/// How long such a read waits for the leader.
+/// How long a stale read waits for ENV's leader to confirm what roles may do.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
 
-/// For a read in `serializable` mode: a node that is cut off does not hear of a REVOKE.
+/// For a stale read: a node that is cut off does not hear of a REVOKE.
 ///
 /// # Errors
 /// 57P03 if the node has been cut off for long, and the role is no superuser.
@@ -81,21 +74,17 @@ pub async fn confirm_rights(session: &Session) -> Result<()> {
     }
     let age_max = Duration::from_secs(adapter.config.stale_rights_seconds.into());
     let asked = adapter.host.clock.now();
-    let heard = *adapter.rights_confirmation.0.lock();
+    let heard = adapter.read_points.confirmed_at();
     let age = heard.map(|heard| asked.since(heard));
     if age.is_some_and(|age| age < age_max / 2) {
         return Ok(());
     }
     let confirmed = tokio::select! {
         biased;
-        point = adapter.read_points.join() => point.is_ok(),
+        point = adapter.read_points.join_unless_cut_off() => matches!(point, Ok(Some(_))),
         () = adapter.host.clock.sleep(CONFIRM_WITHIN) => false,
     };
-    if confirmed {
-        *adapter.rights_confirmation.0.lock() = Some(asked);
-        return Ok(());
-    }
-    if age.is_some_and(|age| age < age_max) {
+    if confirmed || age.is_some_and(|age| age < age_max) {
         Ok(())
     } else {
         Err(SqlError::new(

@@ -77,13 +77,12 @@ impl Unit {
 const KEEPALIVE_S_MAX: u64 = 32_767;
 const KEEPALIVES_MAX: i64 = 127;
 
-/// Transactions are strict serializable, except those that request `serializable`. Drivers and
-/// connection pools read the level, and some set it again later. So the level shown is one that
-/// PostgreSQL has, and setting it selects the same level again. `clusterd.isolation` shows the
-/// actual level. `read committed` means what it says only if that setting allows it.
+/// Drivers and connection pools read the level, and some set it again later. So the level shown is
+/// one that PostgreSQL has, and setting it selects the same level again. `clusterd.isolation` shows
+/// the actual level, and decides what `read committed` and `serializable` mean.
 const ISOLATION: &[(&str, &str)] = &[
     ("strict serializable", "repeatable read"),
-    ("serializable", "serializable"),
+    (SERIALIZABLE, SERIALIZABLE),
     ("repeatable read", "repeatable read"),
     (READ_COMMITTED, READ_COMMITTED),
     ("read uncommitted", READ_COMMITTED),
@@ -102,7 +101,19 @@ macro_rules! setting {
 }
 
 const STRICT: &str = "strict serializable";
+const SERIALIZABLE: &str = "serializable";
+const STALE: &str = "stale serializable";
 const READ_COMMITTED: &str = "read committed";
+
+/// When a transaction reads this node's state instead of a read point.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StaleReads {
+    #[default]
+    Never,
+    /// Only while this node cannot reach a majority, and with a warning.
+    WithoutMajority,
+    Always,
+}
 
 /// PostgreSQL settings that scripts, connection pools and dumps set, and that do not affect
 /// results. They are accepted and shown as they were set. Sorted by name.
@@ -301,9 +312,14 @@ static SETTINGS: &[SettingDef] = &[
     setting!(
         "clusterd.isolation",
         STRICT,
-        Kind::Words(&[(STRICT, STRICT), (READ_COMMITTED, READ_COMMITTED)]),
+        Kind::Words(&[
+            (STRICT, STRICT),
+            (SERIALIZABLE, SERIALIZABLE),
+            (STALE, STALE),
+            (READ_COMMITTED, READ_COMMITTED)
+        ]),
         false,
-        "The isolation of transactions that ask for no level, or for READ COMMITTED. Shows the actual level."
+        "The isolation of transactions that ask for no level, or for READ COMMITTED; stale serializable also applies to SERIALIZABLE. Shows the actual level."
     ),
     SettingDef {
         name: "clusterd.memory_limit",
@@ -312,6 +328,13 @@ static SETTINGS: &[SettingDef] = &[
         kind: Kind::Memory,
         reported: false,
     },
+    setting!(
+        "clusterd.stale_read_fallback",
+        "on",
+        Kind::Bool,
+        false,
+        "Whether a SERIALIZABLE transaction on a node without a majority reads that node's state, with a warning, instead of failing."
+    ),
     setting!(
         "current_object_missing_warnings",
         "on",
@@ -694,7 +717,7 @@ struct Hot {
     idle_in_transaction_timeout: Option<Duration>,
     idle_timeout: Option<Duration>,
     read_only_by_default: bool,
-    relaxed_reads: bool,
+    stale_reads: StaleReads,
     read_committed: bool,
     client_encoding: Encoding,
     memory_bytes_max: Option<usize>,
@@ -766,7 +789,7 @@ impl Settings {
             idle_in_transaction_timeout: self.millis("idle_in_transaction_session_timeout"),
             idle_timeout: self.millis("idle_session_timeout"),
             read_only_by_default: self.known("default_transaction_read_only") == "on",
-            relaxed_reads: self.known("transaction_isolation") == "serializable",
+            stale_reads: self.derive_stale_reads(),
             read_committed: self.known("transaction_isolation") == READ_COMMITTED,
             client_encoding: Encoding::by_name(self.known("client_encoding"))
                 .and_then(std::result::Result::ok)
@@ -781,6 +804,16 @@ impl Settings {
                     usize::try_from(kilobytes.saturating_mul(1024)).unwrap_or(usize::MAX)
                 }),
         };
+    }
+
+    fn derive_stale_reads(&self) -> StaleReads {
+        match self.known("clusterd.isolation") {
+            STALE => StaleReads::Always,
+            SERIALIZABLE if self.known("clusterd.stale_read_fallback") == "on" => {
+                StaleReads::WithoutMajority
+            }
+            _ => StaleReads::Never,
+        }
     }
 
     /// Sets a value from the startup packet or its `options`. It becomes the session's default.
@@ -892,8 +925,11 @@ impl Settings {
 
     fn value(&self, def: &'static SettingDef) -> &str {
         match (def.name, self.as_set(def)) {
-            ("clusterd.isolation", _) if self.relaxed_reads() => "serializable",
-            ("clusterd.isolation", _) if !self.read_committed() => STRICT,
+            ("clusterd.isolation", set) => match self.known("transaction_isolation") {
+                SERIALIZABLE if set == STALE => STALE,
+                level @ (SERIALIZABLE | READ_COMMITTED) => level,
+                _ => STRICT,
+            },
             ("transaction_isolation" | "default_transaction_isolation", level) => {
                 self.granted_level(level)
             }
@@ -904,10 +940,13 @@ impl Settings {
 
     /// The isolation level that a transaction gets when it asks for this one.
     pub fn granted_level<'a>(&self, level: &'a str) -> &'a str {
-        if level == READ_COMMITTED && self.known_as_set("clusterd.isolation") != READ_COMMITTED {
-            "repeatable read"
-        } else {
-            level
+        if level != READ_COMMITTED {
+            return level;
+        }
+        match self.known_as_set("clusterd.isolation") {
+            READ_COMMITTED => READ_COMMITTED,
+            SERIALIZABLE | STALE => SERIALIZABLE,
+            _ => "repeatable read",
         }
     }
 
@@ -1102,9 +1141,14 @@ impl Settings {
         }
     }
 
-    /// Whether reads may use the local state instead of a read point (`serializable` mode).
+    pub fn stale_reads(&self) -> StaleReads {
+        self.hot.stale_reads
+    }
+
+    /// Whether reads have to work on a node without a majority. They then do not depend on a
+    /// CLUSTER's leader either, which changes no answer.
     pub fn relaxed_reads(&self) -> bool {
-        self.hot.relaxed_reads
+        self.hot.stale_reads != StaleReads::Never
     }
 }
 
@@ -1673,6 +1717,46 @@ mod tests {
         ] {
             s.set("default_transaction_isolation", said, false).unwrap();
             assert_eq!(shown(&s), (level.into(), means.into()), "{said}");
+        }
+    }
+
+    #[test]
+    fn only_serializable_transactions_read_stale_data() {
+        use StaleReads::{Always, Never, WithoutMajority};
+        for (isolation, asked, fallback, means, stale_reads) in [
+            (STRICT, SERIALIZABLE, "on", SERIALIZABLE, WithoutMajority),
+            (STRICT, SERIALIZABLE, "off", SERIALIZABLE, Never),
+            (
+                READ_COMMITTED,
+                SERIALIZABLE,
+                "on",
+                SERIALIZABLE,
+                WithoutMajority,
+            ),
+            (
+                SERIALIZABLE,
+                READ_COMMITTED,
+                "on",
+                SERIALIZABLE,
+                WithoutMajority,
+            ),
+            (STALE, READ_COMMITTED, "off", STALE, Always),
+            (STALE, SERIALIZABLE, "on", STALE, Always),
+            (STALE, "repeatable read", "on", STRICT, Never),
+        ] {
+            let mut s = Settings::new("me");
+            s.set("clusterd.isolation", isolation, false).unwrap();
+            s.set("clusterd.stale_read_fallback", fallback, false)
+                .unwrap();
+            s.set("default_transaction_isolation", asked, false)
+                .unwrap();
+            // Setting what is shown selects the same level again.
+            for name in ["default_transaction_isolation", "clusterd.isolation"] {
+                let shown = s.known(name).to_owned();
+                s.set(name, &shown, false).unwrap();
+                let got = (s.known("clusterd.isolation"), s.stale_reads());
+                assert_eq!(got, (means, stale_reads), "{isolation}, {asked}, {name}");
+            }
         }
     }
 

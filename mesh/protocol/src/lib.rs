@@ -39,6 +39,7 @@ pub mod operators;
 pub mod part_files;
 pub mod raft;
 pub mod runners;
+pub mod sequences;
 
 pub use compute::{
     Command, Epoch, Numbered, Peek, PeekId, PeekResponse, PeekRows, PeekTarget, Refusal, Response,

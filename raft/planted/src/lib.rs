@@ -194,6 +194,23 @@ pub const BUGS: &[(&str, &str)] = &[
         "lose_locks",
         "the lock manager loses locks at random; transactions must stay serializable",
     ),
+    (
+        "h80",
+        "a leader draws numbers of a sequence without asking a quorum whether it still leads",
+    ),
+    (
+        "h81",
+        "a leader draws from its range of numbers although another node has reserved a later one",
+    ),
+    (
+        "h82",
+        "SERIALIZABLE reads the local state whenever a read point fails, even if a majority answers",
+    ),
+    (
+        "h83",
+        "SERIALIZABLE keeps reading the local state after an outage has ended",
+    ),
+    ("h84", "a single node takes a RESTART for a setval"),
 ];
 
 /// The active bug. Always none in release builds.

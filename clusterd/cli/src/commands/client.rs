@@ -138,6 +138,22 @@ pub async fn query(client: &Client, sql: &str) -> Result<Vec<Vec<String>>> {
     Ok(rows)
 }
 
+/// Lets the session read the node's own state, so that it gets answers without a majority.
+pub async fn allow_stale_reads(client: &Client) -> Result<()> {
+    // This overrides the role's default, and is all that nodes before release 0.4.0 need.
+    query(client, "SET default_transaction_isolation = 'serializable'").await?;
+    let set = client.batch_execute("SET clusterd.isolation = 'stale serializable'");
+    // Older nodes lack the value or the setting.
+    let unknown = [
+        SqlState::INVALID_PARAMETER_VALUE,
+        SqlState::UNDEFINED_OBJECT,
+    ];
+    match set.await {
+        Err(error) if error.code().is_some_and(|code| unknown.contains(code)) => Ok(()),
+        done => done.map_err(in_words),
+    }
+}
+
 /// Runs a statement that returns a single value.
 pub async fn value(client: &Client, sql: &str) -> Result<String> {
     let mut rows = query(client, sql).await?.into_iter().skip(1);

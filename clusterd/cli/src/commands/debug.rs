@@ -16,9 +16,6 @@ use syntax::normalize::normalize;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Column, SimpleQueryMessage};
 
-/// With `serializable`, a node answers also without a majority.
-const SETTINGS: &str =
-    "SET default_transaction_isolation = 'serializable'; SET statement_timeout = '30s'";
 /// The relations to save. Those left out are about credentials, have only values of users, or
 /// repeat others.
 const RELATIONS: &str = "
@@ -97,7 +94,8 @@ pub async fn run(command: DebugCommand) -> Result<()> {
 }
 
 async fn collect(client: &Client) -> Result<Bundle> {
-    client::query(client, SETTINGS).await?;
+    client::allow_stale_reads(client).await?;
+    client::query(client, "SET statement_timeout = '30s'").await?;
     let mut bundle = Bundle {
         version: client::value(client, "SELECT version()").await?,
         taken_at: client::value(client, "SELECT now()").await?,

@@ -79,11 +79,7 @@ async fn list(server: &ServerArgs) -> Result<String> {
     if !error.is::<Unavailable>() {
         return Err(error);
     }
-    client::query(
-        &client,
-        "SET default_transaction_isolation = 'serializable'",
-    )
-    .await?;
+    client::allow_stale_reads(&client).await?;
     let known = client::query(&client, SHOW).await?;
     Ok(format!(
         "no majority of the environment's voters answers. The node at {} knows these nodes:\n{}",

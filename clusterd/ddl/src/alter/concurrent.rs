@@ -15,7 +15,7 @@ use repr::SqlError;
 use repr::error::Result;
 use session::Session;
 use session::adapter::lease::ReadLease;
-use session::adapter::read_point::ReadPoint;
+use session::adapter::read_point::{ReadPoint, latest_state};
 use session::transaction::failure::{Failure, ReadConflict};
 use state::command::CatalogOp;
 use state::lock::LockMode;
@@ -49,11 +49,8 @@ pub(super) async fn check_in_passes(
     super::check_rows(session, checks, first).await?;
     let (mut checked_at, mut changes, mut is_locked) = (first.ts, usize::MAX, false);
     loop {
-        let latest = session.adapter.env.storage().view();
-        let point = ReadPoint {
-            ts: latest.last_ts(),
-            state: Arc::clone(&latest),
-        };
+        let point = latest_state(&session.adapter);
+        let latest = Arc::clone(&point.state);
         (session.txn.read_point, session.txn.scratch) = (Some(point.clone()), None);
         if latest.catalog().version != first.state.catalog().version {
             return Err(Failure::Conflict(ReadConflict::CATALOG));

@@ -68,6 +68,10 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
             reads(&["mz_dataflow_operator_statistics"]),
             clusters.refresh_operator_reports()
         ),
+        when(
+            reads(&["pg_sequences", "mz_sequence_values"]),
+            adapter.sequences.refresh_positions()
+        ),
     );
     // These reports cover all objects, and mostly no session waits for one.
     let awaits_objects = sessions

@@ -241,7 +241,7 @@ pub fn rollback_block(session: &mut Session, chain: bool) -> Result<Output> {
 /// The modes that AND CHAIN passes to the next transaction: those that apply now, which
 /// includes READ ONLY set after a savepoint.
 pub fn modes(context: &Context, txn: &Transaction) -> [TransactionMode; 3] {
-    let level = if context.settings.relaxed_reads() {
+    let level = if context.settings.known("transaction_isolation") == "serializable" {
         IsolationLevel::Serializable
     } else if context.settings.read_committed() {
         IsolationLevel::ReadCommitted
@@ -313,8 +313,7 @@ fn on_or_off(on: bool) -> &'static str {
     if on { "on" } else { "off" }
 }
 
-/// The setting that guarantees at least what the level promises. All levels except `serializable`
-/// also keep real-time order.
+/// The setting that guarantees at least what the level promises.
 fn isolation_setting(level: IsolationLevel) -> &'static str {
     match level {
         IsolationLevel::Serializable => "serializable",

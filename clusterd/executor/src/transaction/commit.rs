@@ -43,6 +43,7 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     }
     let unlocked = lock_commit(session).await?;
     let depends_on_catalog = session.txn.depends_on_catalog();
+    let _restarts = (session.adapter.sequences).begin_commit(&mut session.txn.sequences);
     let mut checks = session.txn.checks();
     if !unlocked.locks.is_empty() {
         checks.insert(0, Check::Locks(unlocked.locks.clone()));

@@ -2,17 +2,20 @@
 
 use crate::transaction::refresh::refresh_if_read_committed;
 use repr::error::Result;
-use repr::{SqlError, SqlState};
+use repr::{Notice, SqlError, SqlState};
 use session::Session;
 use session::adapter::Adapter;
 use session::adapter::read_point::{ReadPoint, latest_state};
+use session::context::Context;
+use session::messages::Messages;
 use session::rights::confirm_rights;
+use session::settings::StaleReads;
 use session::statement::access::needs_read_point;
 use session::transaction::{Block, Transaction};
 use std::time::Duration;
 use syntax::ast::Statement;
 
-/// How long a `serializable` read waits for this node to apply the session's own last commit.
+/// How long a stale read waits for this node to apply the session's own last commit.
 const OWN_COMMITS_WITHIN: Duration = Duration::from_secs(2);
 
 /// The transaction's read point, which the first statement requests.
@@ -20,19 +23,52 @@ pub async fn statement_read_point(session: &mut Session) -> Result<ReadPoint> {
     if let Some(point) = &session.txn.read_point {
         return Ok(point.clone());
     }
-    let point = if session.context.settings.relaxed_reads() {
+    let point = new_point(&session.adapter, &session.context, &mut session.messages);
+    let mut point = point.await?;
+    if !point.is_confirmed() {
         own_commits(session).await?;
         confirm_rights(session).await?;
-        if session.txn.behind {
+        let is_stale = session.context.settings.stale_reads() == StaleReads::Always;
+        point = if session.txn.behind && is_stale {
             recent_state(&session.adapter).await
         } else {
             latest_state(&session.adapter)
-        }
-    } else {
-        session.adapter.read_points.join().await?
-    };
+        };
+    }
     fix_read_point(session, point.clone());
     Ok(point)
+}
+
+/// A new read point, or this node's latest state where the isolation level allows that.
+pub async fn new_point(
+    adapter: &Adapter,
+    context: &Context,
+    messages: &mut Messages,
+) -> Result<ReadPoint> {
+    match context.settings.stale_reads() {
+        StaleReads::Never => adapter.read_points.join().await,
+        StaleReads::WithoutMajority => {
+            let point = Box::pin(adapter.read_points.join_unless_cut_off()).await?;
+            Ok(point.unwrap_or_else(|| {
+                messages.notice_once(stale_read_warning());
+                latest_state(adapter)
+            }))
+        }
+        StaleReads::Always => Ok(latest_state(adapter)),
+    }
+}
+
+fn stale_read_warning() -> Notice {
+    let message =
+        "this node cannot reach a majority of the voters, so the transaction may read stale data";
+    let detail =
+        "It reads this node's state, which may lack writes that other nodes have acknowledged.";
+    let hint = "SET clusterd.stale_read_fallback = off to get an error instead.";
+    Notice {
+        detail: Some(detail.to_owned()),
+        hint: Some(hint.to_owned()),
+        ..Notice::warning(SqlState::WARNING, message)
+    }
 }
 
 /// Used when this node lags so far behind that the CLUSTERs have compacted its latest state.
@@ -80,8 +116,7 @@ pub async fn barrier_point(session: &mut Session) -> Result<ReadPoint> {
     match &session.txn.read_point {
         Some(point) => Ok(point.clone()),
         None if session.txn.block == Block::Explicit => statement_read_point(session).await,
-        None if session.context.settings.relaxed_reads() => Ok(latest_state(&session.adapter)),
-        None => session.adapter.read_points.join().await,
+        None => new_point(&session.adapter, &session.context, &mut session.messages).await,
     }
 }
 

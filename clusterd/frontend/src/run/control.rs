@@ -13,6 +13,7 @@ use executor::transaction::block::{
 };
 use executor::transaction::savepoint::{release_savepoint, roll_back_to, set_savepoint};
 use executor::transaction::settings::{follow_identity, set_and_report};
+use executor::transaction::snapshot::new_point;
 use plan::ScalarExpr;
 use planner::Plan;
 use planner::plans::ControlPlan;
@@ -48,10 +49,9 @@ pub(crate) async fn run_control(
     };
     if let ControlPlan::SetVariable { name, .. } = plan
         && is_identity(name)
-        && !session.context.settings.relaxed_reads()
     {
         // The role may have been made, or changed, on another node.
-        session.adapter.read_points.join().await?;
+        new_point(&session.adapter, &session.context, &mut session.messages).await?;
     }
     let done = match plan {
         ControlPlan::Begin { modes, tag } => {

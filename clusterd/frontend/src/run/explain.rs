@@ -24,7 +24,6 @@ use repr::error::Result;
 use repr::{Datum, GlobalId, RelationDesc, Row, SqlError, SqlType, Timestamp};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
-use session::context::Context;
 use session::statement::compiled::Compiled;
 use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
@@ -230,7 +229,7 @@ async fn explain_timestamp(
                 .await?,
             "AS OF",
         ),
-        None => (point.ts, how_determined(&session.context, &session.txn)),
+        None => (point.ts, how_determined(point, &session.txn)),
     };
     let _ = writeln!(text, "                query timestamp: {ts}");
     let _ = writeln!(text, "         how it was determined: {mode}");
@@ -273,8 +272,8 @@ async fn explain_timestamp(
     Ok(text)
 }
 
-fn how_determined(context: &Context, txn: &Transaction) -> &'static str {
-    match (context.settings.relaxed_reads(), txn.block) {
+fn how_determined(point: &ReadPoint, txn: &Transaction) -> &'static str {
+    match (!point.is_confirmed(), txn.block) {
         (true, Block::Auto) => "newest local state, no read point",
         (false, Block::Auto) => "read point: ReadIndex at ENV's leader",
         (true, Block::Implicit | Block::Explicit) => {

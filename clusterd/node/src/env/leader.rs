@@ -5,6 +5,8 @@
 //! ReadIndex has no effect, and S executes a transaction once however often its token arrives
 //! (H13). So an election delays a statement but does not fail it.
 
+mod draw;
+
 use super::{Env, leader_full};
 use crate::outcome::unknown_outcome_after;
 use bytes::Bytes;
@@ -76,9 +78,18 @@ impl Env {
     /// Waits until the local state includes everything that was acknowledged before this call,
     /// confirmed by a quorum.
     pub async fn read_index(&self) -> Result<()> {
+        self.ask_with_quorum(|| self.try_read_index()).await
+    }
+
+    /// Makes a request that the leader answers after a quorum has confirmed it, and that may be
+    /// repeated. Fails early if this node cannot reach a majority.
+    async fn ask_with_quorum<T, F>(&self, attempt: impl Fn() -> F) -> Result<T>
+    where
+        F: Future<Output = Attempt<T>>,
+    {
         let reason = tokio::select! {
             biased;
-            asked = self.read_index_in_time() => match asked {
+            asked = self.repeat_in_time(attempt) => match asked {
                 Ok(answer) => return self.found(answer),
                 Err(failed) => failed.reason,
             },
@@ -91,7 +102,7 @@ impl Env {
     fn unread(&self, reason: &str) -> SqlError {
         self.abandoned.store(true, Ordering::Relaxed);
         no_leader(reason).with_hint(
-            "Try again, or SET default_transaction_isolation = 'serializable' to read what this node has.",
+            "Try again, or SET clusterd.isolation = 'stale serializable' to read what this node has.",
         )
     }
 
@@ -124,12 +135,15 @@ impl Env {
     }
 
     /// Retries until there is an answer or the request's patience ends.
-    async fn read_index_in_time(&self) -> Attempt<()> {
+    async fn repeat_in_time<T, F>(&self, attempt: impl Fn() -> F) -> Attempt<T>
+    where
+        F: Future<Output = Attempt<T>>,
+    {
         let deadline = self.deadline();
         loop {
             let asked = self.leader();
             // All statements that share this attempt have arrived before it is sent.
-            let failed = match self.try_read_index().await {
+            let failed = match attempt().await {
                 Ok(answer) => return Ok(answer),
                 Err(failed) => failed,
             };
@@ -140,7 +154,7 @@ impl Env {
     }
 
     /// Whether the last request found no leader.
-    fn is_lost(&self) -> bool {
+    pub(super) fn is_lost(&self) -> bool {
         self.abandoned.load(Ordering::Relaxed)
     }
 
@@ -156,7 +170,7 @@ impl Env {
 
     /// The longest election time-out. `Election::leader_wait`, and so `Env::patience`, is a
     /// multiple of it.
-    fn election(&self) -> Duration {
+    pub(super) fn election(&self) -> Duration {
         self.patience / 8
     }
 
@@ -177,7 +191,7 @@ impl Env {
 
     /// Whether a majority of the voters answers pings within this time; this node's own vote counts
     /// if it has one.
-    async fn hears_majority(&self, silence: Duration) -> bool {
+    pub(super) async fn hears_majority(&self, silence: Duration) -> bool {
         let own = self.node().0;
         let voters = self.group.status().borrow().voters.clone();
         let wanted = voters.len() / 2 + usize::from(!voters.contains(&own));
@@ -302,7 +316,7 @@ impl Env {
                     unknown_outcome_after(&failed.reason)
                 } else {
                     no_leader(&failed.reason)
-                        .with_hint("Try again; reads in serializable mode still work.")
+                        .with_hint("Try again; reads with clusterd.isolation = 'stale serializable' still work.")
                 });
             }
         }

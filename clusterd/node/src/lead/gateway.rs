@@ -28,7 +28,7 @@ use repr::{ClusterId, NodeId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Time-out for finding a CLUSTER's leader in `serializable` mode. Other statements wait for
+/// Time-out for finding a CLUSTER's leader for a relaxed read. Other statements wait for
 /// [`PLACED_WITHIN`], unless they have a shorter time-out of their own.
 pub(super) const RELAXED_WITHIN: Duration = Duration::from_secs(2);
 /// How long the local replica may take before the leader is asked as well.
@@ -106,7 +106,7 @@ impl Site {
         }
     }
 
-    /// Way 3; if the leader is silent, also way 4. In `serializable` mode way 4 comes first.
+    /// Way 3; if the leader is silent, also way 4. For a relaxed read way 4 comes first.
     async fn peek_other_nodes(&self, request: &PeekRequest) -> Result<Rows> {
         let leader = self.send_to_leader(LeaderRequest::Peek(request));
         tokio::pin!(leader);
@@ -213,7 +213,7 @@ impl Site {
         }
     }
 
-    /// Cancels a slow read in `serializable` mode if this node cannot reach ENV's leader: the
+    /// Cancels a slow relaxed read if this node cannot reach ENV's leader: the
     /// replicas may never reach the read's timestamp, and this node can compute the answer from its
     /// own tables.
     async fn unless_env_is_lost(&self, answer: impl Future<Output = Result<Rows>>) -> Result<Rows> {

@@ -7,9 +7,10 @@
 //! see.
 
 use crate::adapter::Adapter;
-use host::BoxFuture;
 use host::metrics::{BusyMeter, COUNT_BUCKETS, Histogram, SECONDS_BUCKETS, histogram};
+use host::{BoxFuture, Instant};
 use node::env::Env;
+use node::env::outage::Outage;
 use parking_lot::Mutex;
 use repr::error::Result;
 use repr::{SqlError, SqlState, Timestamp};
@@ -21,13 +22,30 @@ use tokio::sync::{Notify, oneshot};
 /// the queue is bounded.
 const WAITING_MAX: usize = 100_000;
 
-/// The snapshot at which a statement reads. It contains everything that was acknowledged before the
-/// statement began.
+/// The snapshot at which a statement reads.
 #[derive(Clone)]
 pub struct ReadPoint {
     pub ts: Timestamp,
     /// The applied state: catalog and tables.
     pub state: Arc<State>,
+    is_confirmed: bool,
+}
+
+impl ReadPoint {
+    fn latest(env: &Env, is_confirmed: bool) -> ReadPoint {
+        let state = env.storage().view();
+        ReadPoint {
+            ts: state.last_ts(),
+            state,
+            is_confirmed,
+        }
+    }
+
+    /// Whether a quorum has confirmed that the snapshot contains everything that was acknowledged
+    /// before it was requested.
+    pub fn is_confirmed(&self) -> bool {
+        self.is_confirmed
+    }
 }
 
 type Waiter = oneshot::Sender<Result<ReadPoint>>;
@@ -37,6 +55,9 @@ pub struct ReadPoints {
     waiting: Mutex<Vec<Waiter>>,
     arrived: Notify,
     env: Arc<Env>,
+    outage: Outage,
+    /// When the last successful round began.
+    confirmed_at: Mutex<Option<Instant>>,
     batch_size: Histogram,
     round_seconds: Histogram,
 }
@@ -46,6 +67,8 @@ impl ReadPoints {
         Arc::new(ReadPoints {
             waiting: Mutex::new(Vec::new()),
             arrived: Notify::new(),
+            outage: Outage::new(Arc::clone(&env)),
+            confirmed_at: Mutex::new(None),
             env,
             batch_size: histogram(
                 "clusterd_read_point_batch_size",
@@ -66,11 +89,7 @@ impl ReadPoints {
         if self.env.group().is_readable_alone() {
             self.batch_size.observe(1.0);
             self.round_seconds.observe(0.0);
-            let state = self.env.storage().view();
-            return Ok(ReadPoint {
-                ts: state.last_ts(),
-                state,
-            });
+            return Ok(ReadPoint::latest(&self.env, true));
         }
         let (sender, receiver) = oneshot::channel();
         {
@@ -89,10 +108,22 @@ impl ReadPoints {
         receiver.await.unwrap_or_else(|_| Err(SqlError::shutdown()))
     }
 
+    /// Like [`ReadPoints::join`], but `None` during an [`Outage`].
+    pub async fn join_unless_cut_off(&self) -> Result<Option<ReadPoint>> {
+        self.outage.unless_ongoing(|| self.join()).await
+    }
+
+    /// When a round last found this node up to date.
+    pub(crate) fn confirmed_at(&self) -> Option<Instant> {
+        *self.confirmed_at.lock()
+    }
+
     /// Runs the rounds. There is one such task per node, and it never ends.
     pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         let meter = BusyMeter::named("read_points");
-        Box::pin(async move { meter.meter(self.serve()).await })
+        Box::pin(async move {
+            tokio::join!(meter.meter(self.serve()), self.outage.watch());
+        })
     }
 
     async fn serve(&self) {
@@ -127,12 +158,11 @@ impl ReadPoints {
         {
             return Ok(point.clone());
         }
-        self.env.read_index().await?;
-        let state = self.env.storage().view();
-        let point = ReadPoint {
-            ts: state.last_ts(),
-            state,
-        };
+        let began = self.env.host().clock.now();
+        let confirmed = self.env.read_index().await;
+        confirmed.inspect_err(|_| self.outage.suspect())?;
+        *self.confirmed_at.lock() = Some(began);
+        let point = ReadPoint::latest(&self.env, true);
         if planted::is("h4") {
             kept.0 = Some((self.env.wall_us() + 50_000, point.clone()));
         }
@@ -145,9 +175,5 @@ impl ReadPoints {
 struct StaleReadPoint(Option<(u64, ReadPoint)>);
 
 pub fn latest_state(adapter: &Adapter) -> ReadPoint {
-    let state = adapter.env.storage().view();
-    ReadPoint {
-        ts: state.last_ts(),
-        state,
-    }
+    ReadPoint::latest(&adapter.env, false)
 }

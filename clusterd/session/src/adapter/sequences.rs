@@ -5,17 +5,33 @@
 //! half of the last one is used, and it is larger if that did not take long. So `nextval` waits for
 //! the log only when a sequence is first used.
 //!
+//! With several nodes, only ENV's leader uses ranges of sequences with CACHE 1, so that their numbers
+//! are in order: see `ordered`.
+//!
 //! A sequence that is set to another value ends all ranges reserved before. How no node gives out
 //! their numbers after that is in docs/internals/design/0014-numbers-of-sequences.md.
 
+mod ordered;
+mod positions;
+mod restarts;
+
+pub use protocol::sequences::{Draw, Drawn, Numbers};
+pub use restarts::RestartGuard;
+
+use bytes::Bytes;
 use catalog::{Catalog, Sequence, SequencePosition};
-use host::{Host, Instant};
+use host::{BoxFuture, Host, Instant};
+use mesh::{Refusal, Request, Transport};
 use node::env::Env;
+use ordered::DrawRounds;
 use parking_lot::{Mutex, RwLock};
+use positions::LeaderPositions;
+use protocol::{Kind, Lane};
 use repr::error::Result;
-use repr::{GlobalId, SqlError};
+use repr::{GlobalId, Level, SqlError};
+use restarts::Restarts;
 use state::state::{ReservedNumbers, SequenceValue};
-use state::{Command, Outcome};
+use state::{Command, Outcome, State};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,23 +49,8 @@ const LONG: Duration = Duration::from_secs(10);
 /// that another node holds cannot be used here.
 const PART_OF_REST: u64 = 64;
 
-/// Numbers that one statement has taken: `first`, `first + increment`, ...
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Numbers {
-    pub first: i64,
-    pub increment: i64,
-    pub count: u64,
-    /// As in [`ReservedNumbers`].
-    pub set_at: u64,
-}
-
-impl Numbers {
-    /// The number that follows the last one.
-    pub fn after(&self) -> Option<i64> {
-        let steps = i128::from(self.count) * i128::from(self.increment);
-        i64::try_from(i128::from(self.first) + steps).ok()
-    }
-}
+/// From this level on, sequences with CACHE 1 are ordered.
+const ORDERED_SINCE: Level = Level(3);
 
 /// The answer to a request for numbers.
 pub enum NumbersReply {
@@ -87,6 +88,9 @@ pub struct Sequences {
     env: Arc<Env>,
     host: Host,
     held: RwLock<BTreeMap<GlobalId, Arc<Mutex<ReservedRanges>>>>,
+    rounds: DrawRounds,
+    leader_positions: Mutex<LeaderPositions>,
+    restarts: Mutex<BTreeMap<GlobalId, Restarts>>,
 }
 
 /// The ranges of one sequence, in the order in which they were reserved.
@@ -151,6 +155,19 @@ impl ReservedRanges {
         Some(first.unwrap_or(0))
     }
 
+    /// Forgets the ranges after which another node has reserved numbers: it may have given them out.
+    ///
+    /// # Errors
+    /// The last reservation may be this one, whose result this node is still waiting for.
+    fn forget_overtaken(&mut self, value: &SequenceValue) -> Result<(), Reservation> {
+        match (self.tail(value), &self.request) {
+            (Some(first), _) => drop(self.ranges.drain(..first)),
+            (None, Some(request)) => return Err(request.clone()),
+            (None, None) => self.ranges.clear(),
+        }
+        Ok(())
+    }
+
     /// How many numbers to reserve ahead.
     fn next_size(&self, now: Instant) -> u64 {
         let took = self.answered.map(|answered| now.since(answered));
@@ -168,7 +185,31 @@ impl Sequences {
             env,
             host,
             held: RwLock::default(),
+            rounds: DrawRounds::new(),
+            leader_positions: Mutex::default(),
+            restarts: Mutex::default(),
         })
+    }
+
+    /// Registers the handlers for the requests that other nodes send to ENV's leader.
+    pub(super) fn serve(self: &Arc<Self>, transport: &dyn Transport) {
+        self.serve_calls(transport, Kind::DRAW_NUMBERS, Sequences::serve_draws);
+        self.serve_calls(transport, Kind::NUMBER_RANGES, Sequences::serve_ranges);
+    }
+
+    fn serve_calls<F>(
+        self: &Arc<Self>,
+        transport: &dyn Transport,
+        kind: Kind,
+        answer: fn(Arc<Self>, Request) -> F,
+    ) where
+        F: Future<Output = Result<Bytes, Refusal>> + Send + 'static,
+    {
+        let sequences = Arc::clone(self);
+        let handler = move |request: Request| -> BoxFuture<'static, Result<Bytes, Refusal>> {
+            Box::pin(answer(Arc::clone(&sequences), request))
+        };
+        transport.serve_calls(Lane::Control, kind, Arc::new(handler));
     }
 
     fn of(&self, id: GlobalId, catalog: &Catalog) -> Arc<Mutex<ReservedRanges>> {
@@ -180,10 +221,28 @@ impl Sequences {
         Arc::clone(all.entry(id).or_default())
     }
 
+    /// Whether the numbers of ordered sequences come from [`Sequences::draw`].
+    pub fn draws_at_leader(&self) -> bool {
+        !self.env.group().leads_alone()
+            && self.env.storage().view().catalog().level >= ORDERED_SINCE
+    }
+
+    /// Whether each number of the sequence is larger than those returned before, on any node.
+    pub fn is_ordered(&self, id: GlobalId) -> bool {
+        is_ordered(self.env.storage().view().catalog(), id)
+    }
+
     /// Takes up to `wanted` numbers, and at least one. They are not older than the last value that
-    /// this node knows of.
-    pub fn take(self: &Arc<Self>, id: GlobalId, wanted: u64) -> NumbersReply {
+    /// this node knows of. `None`: they have to come from [`Sequences::draw`].
+    pub fn take(self: &Arc<Self>, id: GlobalId, wanted: u64) -> Option<NumbersReply> {
+        let is_alone = self.env.group().leads_alone();
         let view = self.env.storage().view();
+        (is_alone || !is_ordered(view.catalog(), id)).then(|| self.take_here(&view, id, wanted))
+    }
+
+    /// Takes numbers from this node's ranges. For an ordered sequence, `view` must have every
+    /// reservation from which a number was returned before the statement began.
+    fn take_here(self: &Arc<Self>, view: &State, id: GlobalId, wanted: u64) -> NumbersReply {
         let sequence = view.catalog().item(id).and_then(|item| item.sequence());
         let (Some(value), Some(sequence)) = (view.sequence(id), sequence) else {
             return NumbersReply::Dropped;
@@ -191,6 +250,12 @@ impl Sequences {
         let held = self.of(id, view.catalog());
         let mut held = held.lock();
         held.forget_before(value.set_at);
+        if is_ordered(view.catalog(), id)
+            && !planted::is("h81")
+            && let Err(request) = held.forget_overtaken(value)
+        {
+            return NumbersReply::Soon(request);
+        }
         let taken = held.take(wanted);
         let missing = wanted.saturating_sub(taken.map_or(0, |taken| taken.count));
         if held.request.is_none() && (missing > 0 || held.left() < held.size / 2) {
@@ -251,22 +316,9 @@ impl Sequences {
         held.ranges.extend(reserved.filter(|range| range.count > 0));
     }
 
-    /// The position of a sequence as a user sees it. If the numbers reserved last are all here, it
-    /// is that of the number given out last, as in PostgreSQL.
-    pub fn position(&self, id: GlobalId, value: &SequenceValue) -> SequencePosition {
-        let held = self.held.read().get(&id).cloned();
-        let unused = held.and_then(|held| {
-            let mut held = held.lock();
-            held.forget_before(value.set_at);
-            let first = held.ranges.front()?.before;
-            (held.tail(value)? == 0).then_some(first)
-        });
-        unused.unwrap_or(value.position)
-    }
-
     /// Gives unused numbers back, as far as no others were reserved after them. If that fails, they
     /// are lost.
-    pub async fn release(&self, id: GlobalId) {
+    async fn release_here(&self, id: GlobalId) {
         let Some(held) = self.held.read().get(&id).cloned() else {
             return;
         };
@@ -302,9 +354,22 @@ impl Sequences {
 
     /// The same for all sequences, before this node stops.
     pub async fn release_all(&self) {
-        let ids: Vec<GlobalId> = self.held.read().keys().copied().collect();
-        futures::future::join_all(ids.into_iter().map(|id| self.release(id))).await;
+        let ids = self.held_sequences().into_iter();
+        futures::future::join_all(ids.map(|id| self.release_here(id))).await;
     }
+
+    fn held_sequences(&self) -> Vec<GlobalId> {
+        self.held.read().keys().copied().collect()
+    }
+}
+
+/// A temporary sequence has one user, so it is in order without the leader.
+fn is_ordered(catalog: &Catalog, id: GlobalId) -> bool {
+    catalog.level >= ORDERED_SINCE
+        && catalog.item(id).is_some_and(|item| {
+            item.sequence().is_some_and(|sequence| sequence.cache == 1)
+                && catalog.temporary_schema_of(item).is_none()
+        })
 }
 
 /// Limits the size of a range near the end of the sequence.
@@ -369,5 +434,20 @@ mod tests {
         assert_eq!(held.tail(&value(9, 8)), None);
         held.ranges.push_back(range(10, 2, 9));
         assert_eq!(held.tail(&value(11, 9)), Some(2));
+    }
+
+    #[test]
+    fn ordered_numbers_come_only_from_the_last_reservations() {
+        let mut held = ReservedRanges::default();
+        held.ranges.extend([range(1, 3, 5), range(10, 2, 9)]);
+        assert!(held.forget_overtaken(&value(11, 9)).is_ok());
+        assert_eq!(held.take(1).unwrap().first, 10);
+        // The later reservation may be this node's own.
+        held.request = Some(Reservation(watch::channel(None).1));
+        assert!(held.forget_overtaken(&value(20, 12)).is_err());
+        assert_eq!(held.left(), 1);
+        held.request = None;
+        assert!(held.forget_overtaken(&value(20, 12)).is_ok());
+        assert_eq!(held.take(1), None);
     }
 }

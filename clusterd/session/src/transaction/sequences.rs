@@ -63,6 +63,18 @@ impl OwnSequences {
         }
     }
 
+    /// Moves the checks of written numbers to the log index that `later` returns, if any.
+    pub(crate) fn renew_checks(&mut self, later: impl Fn(GlobalId, u64) -> Option<u64>) {
+        for (sequence, set_at) in &mut self.relied_on {
+            *set_at = later(*sequence, *set_at).unwrap_or(*set_at);
+        }
+    }
+
+    /// The sequences that the transaction has created or started again.
+    pub(crate) fn started(&self) -> impl Iterator<Item = GlobalId> {
+        self.positions.keys().copied()
+    }
+
     /// The check for one sequence. The transaction itself sets it now, and needs no check later.
     pub fn take_check(&mut self, sequence: GlobalId) -> Option<Check> {
         let set_at = self.relied_on.remove(&sequence)?;
