@@ -72,6 +72,9 @@ pub enum Acquisition {
         choices: Vec<Vec<Lock>>,
         count: usize,
     },
+    /// As [`Acquisition::Wait`], for a session that needs all of the locks. A large write can go on without the
+    /// exclusive lock on its table, so a deadlock refuses its `Wait` first. Since feature level 3.
+    Require(Vec<Lock>),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -100,7 +103,7 @@ pub enum LockAnswer {
 impl Acquisition {
     pub fn locks(&self) -> impl Iterator<Item = &Lock> {
         match self {
-            Acquisition::Wait(locks) => std::slice::from_ref(locks),
+            Acquisition::Wait(locks) | Acquisition::Require(locks) => std::slice::from_ref(locks),
             Acquisition::Try { choices, .. } => choices,
         }
         .iter()

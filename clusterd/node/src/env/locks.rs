@@ -118,7 +118,9 @@ pub async fn acquire(
     }) = kept
     {
         let granted = match (&wanted, &answer) {
-            (Acquisition::Wait(locks), LockAnswer::Granted) => vec![locks],
+            (Acquisition::Wait(locks) | Acquisition::Require(locks), LockAnswer::Granted) => {
+                vec![locks]
+            }
             (Acquisition::Try { choices, .. }, LockAnswer::Chosen(chosen)) => {
                 chosen.iter().filter_map(|at| choices.get(*at)).collect()
             }

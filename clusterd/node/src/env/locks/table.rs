@@ -10,7 +10,7 @@ use super::queue::LockQueue;
 use catalog::lock_mode::LockModes;
 use catalog::session::Session;
 use protocol::locks::{AcquireRequest, Acquisition, LockAnswer, LockReport, LockWait};
-use state::lock::{Lock, LockObject};
+use state::lock::{Lock, LockMode, LockObject};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 pub(super) use deadlock::WaitsInLog;
@@ -33,6 +33,8 @@ pub(super) struct LockTable {
 struct Owner {
     /// `None` if the session has locks only for a commit in flight.
     pid: Option<i32>,
+    /// Whether the session has asked for locks, and therefore releases them when its transaction ends.
+    has_asked: bool,
     token_seq: u64,
     /// The objects on which the manager has granted locks.
     granted: Vec<LockObject>,
@@ -50,6 +52,8 @@ struct OpenRequest {
     provisional: Vec<Lock>,
     /// The request had to return its provisional locks, and now takes all locks at once.
     is_preempted: bool,
+    /// See [`Acquisition::Require`].
+    is_required: bool,
 }
 
 impl LockTable {
@@ -57,13 +61,15 @@ impl LockTable {
     pub fn acquire(&mut self, session: Session, request: AcquireRequest) {
         self.withdraw(session);
         self.identify(session, request.pid, request.token_seq);
+        let is_required = matches!(request.wanted, Acquisition::Require(_));
         match request.wanted {
-            Acquisition::Wait(locks) => {
+            Acquisition::Wait(locks) | Acquisition::Require(locks) => {
                 let open = OpenRequest {
                     id: request.id,
                     missing: locks.into(),
                     provisional: vec![],
                     is_preempted: false,
+                    is_required,
                 };
                 self.proceed(session, open, false);
             }
@@ -129,9 +135,24 @@ impl LockTable {
     /// keeps the locks that it has asked for: it runs its statement again.
     pub fn finish_commit(&mut self, session: Session, token_seq: u64, ends: bool) {
         // A repeated proposal may arrive during the session's next transaction.
-        let is_over = |owner: &Owner| owner.pid.is_none() || ends && owner.token_seq < token_seq;
-        if self.owners.get(&session).is_some_and(is_over) {
+        let is_over = |owner: &Owner| !owner.has_asked || ends && owner.token_seq < token_seq;
+        let Some(owner) = self.owners.get(&session) else {
+            return;
+        };
+        if is_over(owner) {
             self.release_all(session);
+        } else if !ends {
+            // Two refused commits that kept their shares in a gate would deadlock when both try to close it.
+            let gates = owner
+                .granted
+                .iter()
+                .filter(|object| matches!(object, LockObject::CommitGate { .. }));
+            let shares = Vec::from_iter(gates.map(|object| Lock {
+                object: *object,
+                mode: LockMode::RowExclusive,
+            }));
+            self.give_back(session, &shares);
+            self.resolve_cycles(&WaitsInLog::new());
         }
     }
 
@@ -148,6 +169,7 @@ impl LockTable {
         let Some(owner) = self.owners.get_mut(&session) else {
             return;
         };
+        owner.has_asked = false;
         let objects = std::mem::take(&mut owner.granted);
         self.forget_if_idle(session);
         // All objects are free before the first is granted, whose next holder may want the others, too.
@@ -240,6 +262,7 @@ impl LockTable {
     fn identify(&mut self, session: Session, pid: i32, token_seq: u64) {
         let owner = self.owners.entry(session).or_default();
         (owner.pid, owner.token_seq) = (Some(pid), token_seq.max(owner.token_seq));
+        owner.has_asked = true;
     }
 
     fn forget_if_idle(&mut self, session: Session) {

@@ -64,13 +64,18 @@ impl LockTable {
         };
         // A large write locks its table instead of its rows, and can go on without that lock.
         let wants_table = |session: &Session| {
-            matches!(
-                self.awaited(session),
-                Some(Lock {
-                    object: LockObject::Table { .. },
-                    mode: LockMode::Exclusive
-                })
-            )
+            let request = self
+                .owners
+                .get(session)
+                .and_then(|owner| owner.request.as_ref());
+            request.is_some_and(|request| !request.is_required)
+                && matches!(
+                    self.awaited(session),
+                    Some(Lock {
+                        object: LockObject::Table { .. },
+                        mode: LockMode::Exclusive
+                    })
+                )
         };
         let queued = cycle
             .iter()
