@@ -1,6 +1,7 @@
 //! What dumps and migration tools write beside CREATE TABLE: comments, copies of tables, locks.
 
 use crate::node::{Node, column, refusal, run};
+use crate::write_locks::{OK, after_wait, must};
 
 /// The statements of a file that pg_dump 15 has written.
 const DUMP: &str = "
@@ -93,7 +94,7 @@ fn dumps_of_postgres_are_read() {
 }
 
 #[test]
-fn a_locked_table_must_stay_as_it_is() {
+fn writers_wait_for_a_locked_table() {
     run(async {
         let node = Node::start();
         let sql = node
@@ -104,18 +105,26 @@ fn a_locked_table_must_stay_as_it_is() {
             refusal(&sql, "lock table t").await,
             "25P01: LOCK TABLE can only be used in transaction blocks"
         );
-        for (mode, state) in [
-            ("", "40001"),
-            ("in share mode", "40001"),
-            ("in access share mode nowait", "00000"),
+        for (mode, waits) in [
+            ("", true),
+            ("in share mode", true),
+            ("in access share mode nowait", false),
         ] {
-            sql.run(&format!(
-                "begin; lock table t {mode}; insert into log values (1)"
-            ))
-            .await
-            .expect("a block");
-            other.run("insert into t values (1)").await.expect("a row");
-            assert_eq!(sql.state("commit").await, state, "{mode}");
+            must(
+                &sql,
+                &format!("begin; lock table t {mode}; insert into log values (1)"),
+            )
+            .await;
+            if waits {
+                assert_eq!(
+                    after_wait(&other, "insert into t values (1)", &sql, "commit").await,
+                    OK,
+                    "{mode}"
+                );
+            } else {
+                must(&other, "insert into t values (1)").await;
+                must(&sql, "commit").await;
+            }
         }
         sql.run("truncate table only t, log restart identity cascade")
             .await

@@ -346,7 +346,7 @@ fn a_child_and_the_deletion_of_its_parent_never_both_commit() {
 #[test]
 fn a_rewritten_child_and_the_deletion_of_its_new_parent_never_both_commit() {
     run(async {
-        let node = Node::start();
+        let node = Node::without_table_locks();
         let tables = "create table p (id int primary key); create table c (p int references p)";
         let one = node.sql_after(tables).await;
         let other = node

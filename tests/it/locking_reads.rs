@@ -312,3 +312,98 @@ fn rows_without_a_key_are_locked_beside_open_inserts() {
         assert_eq!(column(&a, "select n from job").await, "2");
     });
 }
+
+#[test]
+fn rows_that_a_locking_query_has_only_joined_are_checked() {
+    run(async {
+        let node = Node::start();
+        let setup =
+            "create table f (id int primary key, parent int, v int); create table log (n int);
+            insert into f values (1, 2, 0), (2, null, 0)";
+        let (a, b) = two_sessions(&node, setup).await;
+        let finds_nothing = "with s as (select b.id from f a, f b where a.id = 1 and b.id = a.parent for update of a)
+            update f set v = 1 where id in (select id from s) and v = 5";
+        let queries = ["select count(*) from log", finds_nothing];
+        let writes = [
+            "update f set v = 5 where id = 2",
+            "insert into log values (1)",
+        ];
+        assert_eq!(skew(&a, &b, queries, writes).await, "40001");
+    });
+}
+
+#[test]
+fn a_query_is_not_repeated_with_other_settings() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = two_sessions(
+            &node,
+            "create table shift (id int primary key, at timestamptz)",
+        )
+        .await;
+        let query = "set local timezone = 'UTC'; select id from shift where at::date = '2026-01-01' for share;
+            set local timezone = 'Asia/Tokyo'";
+        let writes = [
+            "insert into shift values (1, '2026-01-01 20:00+00')",
+            "insert into shift values (2, '2026-01-01 20:00+00')",
+        ];
+        assert_eq!(skew(&a, &b, [query; 2], writes).await, "40001");
+    });
+}
+
+#[test]
+fn children_wait_for_parents_without_a_primary_key_and_for_one_of_many() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql().await, node.sql().await);
+        for sql in [&a, &b] {
+            must(sql, "set clusterd.isolation = 'read committed'").await;
+        }
+        for (key, first_child) in [("unique", 1500), ("primary key", 1)] {
+            let setup = format!(
+                "create table p (id int {key}); create table c (p int references p (id) on delete cascade);
+                 insert into p select generate_series(1, 1500)"
+            );
+            must(&a, &setup).await;
+            must(&a, "begin; select from p where id = 1500 for update").await;
+            let insert = format!("insert into c select generate_series({first_child}, 1500)");
+            let state = after_wait(&b, &insert, &a, "delete from p where id = 1500; commit").await;
+            assert_eq!(state, "23503", "{key}");
+            must(&a, "drop table c, p").await;
+        }
+    });
+}
+
+#[test]
+fn rows_without_a_key_are_shared_at_level_2() {
+    run(async {
+        let node = Node::without_table_locks();
+        let (a, b) = two_sessions(&node, "create table t (v int); insert into t values (1)").await;
+        must(&a, "begin; select * from t for share").await;
+        assert_eq!(b.state("begin; select * from t for share nowait").await, OK);
+    });
+}
+
+#[test]
+fn commits_that_repeat_their_queries_do_not_deadlock() {
+    run(async {
+        let node = Node::start();
+        let _setup = node
+            .sql_after("create table seat (id int primary key, name text)")
+            .await;
+        let book = async |client: u32| {
+            let sql = node.sql().await;
+            for id in (0..25).map(|n| client * 100 + n) {
+                must(
+                    &sql,
+                    "begin; select id from seat where name like '%x' for share",
+                )
+                .await;
+                must(&sql, &format!("insert into seat values ({id}, 'y')")).await;
+                let state = sql.state("commit").await;
+                assert!(state == OK || state == "40001", "{state}");
+            }
+        };
+        futures::future::join_all((0..6).map(book)).await;
+    });
+}

@@ -106,7 +106,7 @@ const ONE_WAY: [(&str, &str, &str); 9] = [
 #[test]
 fn rows_and_rules_that_do_not_fit_never_both_commit() {
     run(async {
-        let node = Node::start();
+        let node = Node::without_table_locks();
         let (a, b) = (node.sql().await, node.sql().await);
         let exclusive = EXCLUSIVE.into_iter();
         let both_ways = exclusive.flat_map(|(x, y)| [(x, y, "40001"), (y, x, "40001")]);

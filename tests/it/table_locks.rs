@@ -1,5 +1,6 @@
 //! DDL and LOCK TABLE wait for writers, and writers for them.
 
+use futures::SinkExt;
 use futures::future::join_all;
 use harness::Sql;
 use std::cell::Cell;
@@ -423,5 +424,119 @@ fn a_thousand_writers_wait_for_one_migration() {
         };
         tokio::join!(join_all(writers.iter().map(write)), commit);
         assert_eq!(column(&admin, "select v from t where k = 1").await, "1000");
+    });
+}
+
+#[test]
+fn a_refused_commit_leaves_no_locks_beside_an_advisory_lock() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(&a, "select pg_advisory_lock(1)").await;
+        assert_eq!(a.state("insert into t values (1, 1)").await, "23505");
+        must(&b, "set lock_timeout = '20s'").await;
+        assert_eq!(b.state(MIGRATIONS[0]).await, OK);
+    });
+}
+
+#[test]
+fn a_large_update_keeps_its_gate_until_it_has_committed() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table w (k serial primary key, v int, pad text);
+            insert into w (v, pad) select 0, repeat('x', 2000) from generate_series(1, 400)";
+        let (sql, is_done) = (node.sql_after(setup).await, Cell::new(false));
+        let insert = async || {
+            let sql = node.sql().await;
+            while !is_done.get() {
+                must(&sql, "insert into w (v) values (0)").await;
+            }
+        };
+        let update = async {
+            must(&sql, "set statement_timeout = '60s'").await;
+            let state = sql.state("update w set v = v + 1").await;
+            is_done.set(true);
+            state
+        };
+        assert_eq!(tokio::join!(insert(), insert(), update).2, OK);
+    });
+}
+
+#[test]
+fn a_migration_sees_new_rows_after_unrelated_ddl() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(&a, "begin; create table made (n int)").await;
+        must(&b, "insert into t values (4, 4)").await;
+        must(&b, "create temp table unrelated (n int)").await;
+        must(&a, "alter table t alter v type bigint; commit").await;
+        assert_eq!(column(&b, "select sum(v) from t").await, "4");
+
+        must(&a, "begin; update t set v = 1 where k = 1").await;
+        let create = "begin; create table child (k int references t)";
+        assert_eq!(after_wait(&b, create, &a, "commit").await, OK);
+        must(&b, "insert into child values (1); commit").await;
+    });
+}
+
+#[test]
+fn read_committed_sees_new_rows_after_a_failed_alter() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(&a, "set clusterd.isolation = 'read committed'").await;
+        must(&a, "begin; savepoint s").await;
+        assert_eq!(a.state("alter table t add check (v > 0)").await, "23514");
+        must(&a, "rollback to s").await;
+        must(&b, "insert into t values (4, 4)").await;
+        assert_eq!(column(&a, "select count(*) from t").await, "4");
+        must(&a, "update t set v = 5 where k = 4; commit").await;
+    });
+}
+
+#[test]
+fn a_deadlock_refuses_the_request_that_closes_it_and_not_the_migration() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(
+            &a,
+            "create table u (k int primary key, v int); insert into u values (1, 0)",
+        )
+        .await;
+        must(&a, "begin; update t set v = 1 where k = 1").await;
+        must(&b, "begin; update u set v = 1").await;
+        let close = async {
+            waiting(&a, 1).await;
+            a.state("update u set v = 2").await
+        };
+        let states = tokio::join!(b.state("create unique index on t (k, v)"), close);
+        assert_eq!(states, (OK.to_owned(), "40P01".to_owned()));
+    });
+}
+
+#[test]
+fn ddl_waits_for_a_copy_that_is_receiving_rows() {
+    run(async {
+        let node = Node::start();
+        let (a, b, watcher) = (
+            node.sql_after(TABLE).await,
+            node.sql().await,
+            node.sql().await,
+        );
+        let sink = a.client().copy_in("copy t from stdin").await.expect("COPY");
+        futures::pin_mut!(sink);
+        let copy = async {
+            waiting(&watcher, 1).await;
+            sink.send(bytes::Bytes::from("4\t4\n"))
+                .await
+                .expect("a row");
+            sink.finish().await.expect("the commit")
+        };
+        assert_eq!(
+            tokio::join!(b.state(MIGRATIONS[0]), copy),
+            (OK.to_owned(), 1)
+        );
     });
 }

@@ -362,7 +362,7 @@ fn ddl_and_dml_of_one_transaction_come_and_go_together() {
 #[test]
 fn what_was_written_to_a_table_goes_with_it() {
     run(async {
-        let node = Node::start();
+        let node = Node::without_table_locks();
         let sql = node
             .sql_after(
                 "create table t (k int primary key); insert into t values (1); create table kept (v int); create schema s; create table s.t (v int)",
@@ -649,7 +649,7 @@ fn blocks_that_change_different_objects_do_not_conflict() {
 #[test]
 fn names_that_a_block_has_used_must_mean_the_same_when_it_commits() {
     run(async {
-        let node = Node::start();
+        let node = Node::without_table_locks();
         let a = node
             .sql_after(
                 "create schema near; create table t (v int); insert into t values (1); create table gone (v int); create table other (v int);

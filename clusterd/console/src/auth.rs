@@ -90,7 +90,7 @@ async fn authenticate(
     let session = Session::enter(Arc::clone(adapter), login, start)?;
     Ok((
         ticket,
-        json!({ "user": user, "database": session.context.database }),
+        json!({ "user": user, "database": session.context().database }),
     ))
 }
 

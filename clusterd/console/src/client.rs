@@ -28,7 +28,7 @@ impl Client {
         session.set_idle();
         let client = Client {
             adapter,
-            database: session.context.database.clone(),
+            database: session.context().database.clone(),
             ticket,
             start,
         };

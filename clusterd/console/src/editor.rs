@@ -36,9 +36,9 @@ pub async fn serve(
     loop {
         let next = tokio::select! {
             biased;
-            () = session.cancel.stopped() => return job.client.local_login().and(Err(SqlError::shutdown())),
+            () = session.cancel().stopped() => return job.client.local_login().and(Err(SqlError::shutdown())),
             next = scripts.recv() => next,
-            () = host::after(&*session.adapter.host.clock, session.idle_limit()), if is_used => return Err(session.idle_too_long()),
+            () = host::after(&*session.adapter().host.clock, session.idle_limit()), if is_used => return Err(session.idle_too_long()),
         };
         let Some(script) = next else {
             return Ok(());
@@ -67,7 +67,7 @@ async fn run(job: &JobContext, session: &mut Session, script: Script) -> Result<
     let id = script.id;
     job.send(
         Reply::Started {
-            pid: session.key.pid,
+            pid: session.key().pid,
         }
         .to(id),
     )
@@ -80,7 +80,7 @@ async fn run(job: &JobContext, session: &mut Session, script: Script) -> Result<
         }
         job.send(Reply::error(error).to(id)).await;
     }
-    settle_locks(session).await?;
+    settle_locks(&mut session.attempt()).await?;
     session.set_idle();
     let transaction = match session.status() {
         TransactionStatus::Error => "failed",
@@ -96,7 +96,7 @@ async fn run_statements(
     session: &mut Session,
     Script { id, sql }: Script,
 ) -> Result<()> {
-    let (statements, _memory) = parse_held(session, &sql)?;
+    let (statements, _memory) = parse_held(&session.attempt(), &sql)?;
     if statements.iter().any(|parsed| {
         streams_result(&parsed.statement) || matches!(*parsed.statement, Statement::Listen { .. })
     }) {
@@ -127,8 +127,8 @@ async fn run_statements(
 }
 
 fn take_notices(session: &mut Session) -> Vec<Reply> {
-    session.messages.take_parameter_changes();
-    let mut notices = session.messages.take_notices(&session.context.settings);
+    session.messages_mut().take_parameter_changes();
+    let mut notices = session.take_notices();
     if notices.len() > NOTICES_MAX {
         let more = notices.drain(NOTICES_MAX..).len();
         notices.push(Notice::warning(

@@ -111,9 +111,9 @@ impl JobContext {
     pub fn attach(&self, session: Session) -> Session {
         let mut state = self.state.lock();
         if state.is_dropped {
-            session.cancel.hang_up();
+            session.cancel().hang_up();
         }
-        state.session = Some(Arc::clone(&session.cancel));
+        state.session = Some(Arc::clone(session.cancel()));
         session
     }
 

@@ -67,7 +67,7 @@ impl ResultReader {
 
     fn table(&mut self, session: &Session, rows: &mut RowSet) -> Result<Table> {
         let running =
-            limits::may_still_fail(&session.txn, rows).then(|| limits::mark_sending(session));
+            limits::may_still_fail(session.txn(), rows).then(|| limits::mark_sending(session));
         let mut table = Table {
             columns: values::columns(&rows.desc),
             ..Table::default()
@@ -79,7 +79,7 @@ impl ResultReader {
                 break;
             }
             if running.is_some() {
-                session.cancel.check()?;
+                session.cancel().check()?;
             }
             let mut cells = values::cells(&row, &rows.desc, rows.names.as_deref(), &context);
             table.cut |= shorten(cells.iter_mut().flatten());

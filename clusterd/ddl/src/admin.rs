@@ -7,7 +7,7 @@ use host::BoxFuture;
 use nodes::{change_node, create_join_token, rotate_keys};
 use planner::plans::AdminPlan;
 use repr::error::Result;
-use session::Session;
+use session::Attempt;
 use session::adapter::backup;
 use session::adapter::read_point::ReadPoint;
 use session::statement::output::Output;
@@ -15,20 +15,20 @@ use session::statement::output::Output;
 /// The future is boxed here, so that its code is generated in this crate and not in that of
 /// queries.
 pub fn run_admin<'a>(
-    session: &'a mut Session,
+    attempt: &'a mut Attempt<'_>,
     plan: &'a AdminPlan,
     point: &'a ReadPoint,
 ) -> BoxFuture<'a, Result<Output>> {
     Box::pin(async move {
         match plan {
-            AdminPlan::Backup => Ok(Output::Backup(backup::backup(session, point)?)),
-            AdminPlan::ChangeNode(change) => change_node(session, change, point).await,
+            AdminPlan::Backup => Ok(Output::Backup(backup::backup(attempt, point)?)),
+            AdminPlan::ChangeNode(change) => change_node(attempt, change, point).await,
             AdminPlan::Validate(connection) => {
-                validate_connection(session, *connection, point).await
+                validate_connection(attempt, *connection, point).await
             }
-            AdminPlan::RotateKeys(renew) => rotate_keys(session, *renew, point).await,
+            AdminPlan::RotateKeys(renew) => rotate_keys(attempt, *renew, point).await,
             AdminPlan::CreateJoinToken { valid_for_us } => {
-                create_join_token(session, *valid_for_us, plan, point).await
+                create_join_token(attempt, *valid_for_us, plan, point).await
             }
         }
     })

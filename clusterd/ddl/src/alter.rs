@@ -27,16 +27,16 @@ use references::ChangedReferences;
 use repr::error::Result;
 use repr::{Datum, Diff, GlobalId, Level, Row, RowArena};
 use rewrite::Rewrite;
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::statement::params::Params;
 use session::statement::subscription::dependencies::guarantees_less;
 use session::statement::values::with_values;
+use session::transaction::Transaction;
 use session::transaction::failure::Failure;
 use session::transaction::reads::Read;
 use session::transaction::reads::UncheckedRead;
-use session::transaction::{Block, Transaction};
 use state::command::CatalogOp;
 use state::lock::LockMode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,45 +51,45 @@ struct Columns {
 }
 
 pub(super) async fn alter(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &AlterPlan,
     point: &ReadPoint,
     catalog: &Arc<Catalog>,
 ) -> Result<(), Failure> {
-    session.messages.planner_notices(&plan.notices);
+    attempt.messages.planner_notices(&plan.notices);
     for sequence in &plan.sequences.changed {
-        alter_sequence(&session.adapter, &mut session.txn, sequence).await?;
+        alter_sequence(attempt.adapter, attempt.txn, sequence).await?;
     }
-    let (plan, looked_up) = with_statement_values(session, plan, point, catalog);
-    session.txn.read_catalog_if(looked_up);
+    let (plan, looked_up) = with_statement_values(attempt, plan, point, catalog);
+    attempt.txn.read_catalog_if(looked_up);
     let columns = Columns {
-        added: added_values(&session.context, &session.txn, &plan, catalog)?,
+        added: added_values(attempt.context, attempt.txn, &plan, catalog)?,
         fills: rewrites(&plan),
     };
     let references = columns.fills.then(|| ChangedReferences::of(&plan, catalog));
-    let mut ops = block_in_place(|| alter_ops(session, &plan, &columns, catalog))?;
+    let mut ops = block_in_place(|| alter_ops(attempt, &plan, &columns, catalog))?;
     ops.extend(references.iter().flat_map(ChangedReferences::version_ops));
     if !columns.fills {
         let change = |name: &str| format!("drop what the plan of \"{name}\" relies on");
-        check_keeps_history(&session.txn, &ops, point, change)?;
+        check_keeps_history(attempt.txn, &ops, point, change)?;
     }
     let has_new_dataflow = |item: &Item| has_other_dataflow(catalog, item);
-    if session.txn.replaying.is_some() {
+    if attempt.txn.replaying().is_some() {
         // The rows were checked or written before, and S compares the table.
-        return Ok(add_ops(session, ops, point, has_new_dataflow)?);
+        return Ok(add_ops(attempt, ops, point, has_new_dataflow)?);
     }
     let checks = RowChecks::of(&plan, &columns.added, catalog);
-    let numbered = numbers_used(&session.txn, &plan, point, catalog);
+    let numbered = numbers_used(attempt.txn, &plan, point, catalog);
     if let Some(references) = references {
-        references.add_to(&mut session.txn)?;
+        references.add_to(attempt.txn)?;
         // Before the first row is looked at, because an error tells the client about the rows, too.
         if !planted::is("h70") {
-            session
+            attempt
                 .txn
                 .read_tables(catalog.item(plan.id).and_then(|table| table.shard()));
         }
         let mut rewrite = Rewrite::new(
-            session,
+            attempt,
             &plan,
             &columns.added,
             checks,
@@ -103,40 +103,40 @@ pub(super) async fn alter(
                 vec![(nulls, rewrite.row_count() as Diff)],
                 Params::default(),
             );
-            rewrite.called = written_numbers(session, calls, rows, plan.id, &params, point).await?;
+            rewrite.called = written_numbers(attempt, calls, rows, plan.id, &params, point).await?;
         }
-        if rewrite.is_load(session) {
-            add_ops(session, ops, point, has_new_dataflow)?;
-            session.txn.sequences.start_all(numbered);
-            return Ok(block_in_place(|| rewrite.load(session))?);
+        if rewrite.is_load(attempt) {
+            add_ops(attempt, ops, point, has_new_dataflow)?;
+            attempt.txn.sequences_mut().start_all(numbered);
+            return Ok(block_in_place(|| rewrite.load(attempt))?);
         }
-        let rows = block_in_place(|| rewrite.rows(session))?;
-        add_ops(session, ops, point, has_new_dataflow)?;
-        session.txn.sequences.start_all(numbered);
+        let rows = block_in_place(|| rewrite.rows(attempt))?;
+        add_ops(attempt, ops, point, has_new_dataflow)?;
+        attempt.txn.sequences_mut().start_all(numbered);
 
         let (item, shard) = (rewrite.item(), rewrite.shard());
-        return Ok(write_unlinked(session, point, item, shard, rows, true)?);
+        return Ok(write_unlinked(attempt, point, item, shard, rows, true)?);
     }
     let Some(checks) = checks else {
-        return Ok(add_ops(session, ops, point, has_new_dataflow)?);
+        return Ok(add_ops(attempt, ops, point, has_new_dataflow)?);
     };
-    let locking = locking(session, &plan, point);
+    let locking = locking(attempt, &plan, point);
     if locking == AlterLocking::ForLastPass {
-        let point = concurrent::check_in_passes(session, &ops, &checks, point).await?;
-        add_ops(session, ops, &point, has_new_dataflow)?;
+        let point = concurrent::check_in_passes(attempt, &ops, &checks, point).await?;
+        add_ops(attempt, ops, &point, has_new_dataflow)?;
     } else {
-        if session.txn.block == Block::Auto {
-            show_ops(&session.context, &mut session.txn, &ops, point)?;
+        if attempt.txn.is_single() {
+            show_ops(attempt.context, attempt.txn, &ops, point)?;
         }
-        add_ops(session, ops, point, has_new_dataflow)?;
+        add_ops(attempt, ops, point, has_new_dataflow)?;
         if locking == AlterLocking::AfterValidation {
-            validate(session, &checks, point).await?;
+            validate(attempt, &checks, point).await?;
         } else {
-            check_rows(session, &checks, point).await?;
+            check_rows(attempt, &checks, point).await?;
         }
     }
-    if session.txn.block == Block::Auto {
-        session.txn.scratch = None;
+    if attempt.txn.is_single() {
+        attempt.txn.forget_scratch();
     }
     Ok(())
 }
@@ -158,7 +158,7 @@ pub(super) fn linked_tables(plan: &AlterPlan, catalog: &Catalog) -> BTreeSet<Glo
 }
 
 /// How the statement locks its table in this transaction.
-pub(super) fn locking(session: &Session, plan: &AlterPlan, point: &ReadPoint) -> AlterLocking {
+pub(super) fn locking(attempt: &Attempt<'_>, plan: &AlterPlan, point: &ReadPoint) -> AlterLocking {
     // Other writers keep only the constraints that are committed.
     let are_enforced = || {
         let (committed, table) = (
@@ -171,7 +171,7 @@ pub(super) fn locking(session: &Session, plan: &AlterPlan, point: &ReadPoint) ->
                 .any(|rule| rule.constraint().is_some_and(|(known, _)| known == id))
         };
         table
-            .and_then(|table| session.txn.committed_shard(point, table.shard()?))
+            .and_then(|table| attempt.txn.committed_shard(point, table.shard()?))
             .is_some()
             && plan
                 .rules
@@ -182,10 +182,10 @@ pub(super) fn locking(session: &Session, plan: &AlterPlan, point: &ReadPoint) ->
     };
     let is_possible = match plan.locking {
         AlterLocking::First(_) => return plan.locking,
-        AlterLocking::ForLastPass => session.txn.block == Block::Auto,
+        AlterLocking::ForLastPass => attempt.txn.is_single(),
         AlterLocking::AfterValidation => are_enforced(),
     };
-    if is_possible && has_table_locks(&session.adapter) {
+    if is_possible && has_table_locks(attempt.adapter) {
         plan.locking
     } else {
         AlterLocking::First(LockMode::Exclusive)
@@ -193,37 +193,41 @@ pub(super) fn locking(session: &Session, plan: &AlterPlan, point: &ReadPoint) ->
 }
 
 /// Checks the rows for the constraints that the transaction's own state has, and builds the trees of new keys.
-async fn check_rows(session: &mut Session, checks: &RowChecks, point: &ReadPoint) -> Result<()> {
-    block_in_place(|| checks::check_rows(session, checks, point))?;
-    let own = session.txn.view(point).0;
+async fn check_rows(
+    attempt: &mut Attempt<'_>,
+    checks: &RowChecks,
+    point: &ReadPoint,
+) -> Result<()> {
+    block_in_place(|| checks::check_rows(attempt, checks, point))?;
+    let own = attempt.txn.view(point).0;
     let shard = own
         .catalog()
         .item(checks.table)
         .and_then(|item| own.shard(item.shard()?));
     if let Some(shard) = shard.filter(|shard| shard.has_parts()) {
-        node::maintenance::add_trees(&session.adapter.env, shard.id, &own.wanted_trees(shard))
+        node::maintenance::add_trees(&attempt.adapter.env, shard.id, &own.wanted_trees(shard))
             .await?;
     }
     Ok(())
 }
 
 /// VALIDATE CONSTRAINT. If the rows of the snapshot are valid, so are all later ones.
-async fn validate(session: &mut Session, checks: &RowChecks, point: &ReadPoint) -> Result<()> {
+async fn validate(attempt: &mut Attempt<'_>, checks: &RowChecks, point: &ReadPoint) -> Result<()> {
     // An earlier attempt may have locked the table.
-    release_unused(session);
-    let scope = session.txn.reads.open_scope();
-    check_rows(session, checks, point).await?;
-    let reads = session.txn.reads.close_scope(scope);
-    session
+    release_unused(attempt);
+    let scope = attempt.txn.reads_mut().open_scope();
+    check_rows(attempt, checks, point).await?;
+    let reads = attempt.txn.reads_mut().close_scope(scope);
+    attempt
         .txn
-        .reads
+        .reads_mut()
         .add(reads.without_rows(UncheckedRead::EnforcedConstraint));
     Ok(())
 }
 
 /// The plan with the values that its expressions have in this statement, such as the time.
 fn with_statement_values(
-    session: &Session,
+    attempt: &Attempt<'_>,
     plan: &AlterPlan,
     point: &ReadPoint,
     catalog: &Arc<Catalog>,
@@ -232,7 +236,7 @@ fn with_statement_values(
     if plan.added.is_empty() && plan.retyped.is_empty() {
         return (plan, false);
     }
-    let (_, looked_up) = with_values(session, catalog, |values| {
+    let (_, looked_up) = with_values(attempt, catalog, |values| {
         let added = plan.added.iter_mut().map(|column| &mut column.value);
         let called = plan.called.iter_mut().flat_map(|calls| calls.exprs_mut());
         let added = added.chain(called);
@@ -281,7 +285,7 @@ fn added_values(
     plan: &AlterPlan,
     catalog: &Arc<Catalog>,
 ) -> Result<Row> {
-    if let Some(before) = &txn.replaying {
+    if let Some(before) = txn.replaying() {
         // The transaction may have changed rows with these values.
         let added = |op: &CatalogOp| match op {
             CatalogOp::ChangeTable { added, .. } => Some(added.clone()),
@@ -305,20 +309,20 @@ fn added_values(
 }
 
 fn alter_ops(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &AlterPlan,
     columns: &Columns,
     catalog: &Catalog,
 ) -> Result<Vec<CatalogOp>> {
     let mut ops = match &plan.drop {
-        Some(drop) => drop_ops(catalog, drop, &session.cancel)?,
+        Some(drop) => drop_ops(catalog, drop, attempt.cancel)?,
         None => vec![],
     };
     let dropped = plan.drop.iter().flat_map(|drop| drop.ids.iter().copied());
     let maker = PlanOptions {
         hidden: dropped.collect(),
         again: true,
-        cancel: Some(&session.cancel),
+        cancel: Some(attempt.cancel),
     };
     let table_of = |item: &Item| match catalog.item(item.id).map(|old| &old.kind) {
         Some(ItemKind::Table(old)) => Some(old.clone()),
@@ -339,8 +343,8 @@ fn alter_ops(
             continue;
         };
         // What the transaction has read of the table's keys means something else now.
-        if old.keys != new.keys && session.txn.block != Block::Auto {
-            session.txn.read(Read::Table(new.shard));
+        if old.keys != new.keys && attempt.txn.is_block() {
+            attempt.txn.read(Read::Table(new.shard));
         }
         let item = Arc::new(item.clone());
         ops.push(table_op(catalog, &item, (&old, new), columns)?);

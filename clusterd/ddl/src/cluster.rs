@@ -9,7 +9,7 @@ use catalog::{Catalog, Cluster, DEFAULT_ROLE, Item, Subject};
 use planner::plans::{AlterClusterPlan, CreateClusterPlan};
 use repr::error::Result;
 use repr::{ClusterId, Level, NodeId, Notice, ReplicaId, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::adapter::Adapter;
 use session::messages::Messages;
 use settings::{ClusterSettings, ResourceOptions};
@@ -19,14 +19,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) fn create_cluster(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     create: &CreateClusterPlan,
     catalog: &Catalog,
 ) -> Result<Vec<CatalogOp>> {
-    let state = session.adapter.env.storage().view();
+    let state = attempt.adapter.env.storage().view();
     check_nodes(&state, &create.placement)?;
     let id = ClusterId(catalog.next_id);
-    let old = ClusterSettings::empty(session.adapter.config.workers);
+    let old = ClusterSettings::empty(attempt.adapter.config.workers);
     let options = ResourceOptions {
         size: create.size.as_deref().map(Some),
         processes: create.processes,
@@ -36,16 +36,10 @@ pub(super) fn create_cluster(
     let new = ClusterSettings {
         replicas: create.replication_factor.unwrap_or(1) as usize,
         placement: create.placement.clone(),
-        ..old.with_resources(&options, &session.adapter)?
+        ..old.with_resources(&options, attempt.adapter)?
     };
-    new.check_pool(&old, &session.adapter, catalog)?;
-    note_waiting_replicas(
-        &mut session.messages,
-        &create.name,
-        new.replicas,
-        &new,
-        &state,
-    );
+    new.check_pool(&old, attempt.adapter, catalog)?;
+    note_waiting_replicas(attempt.messages, &create.name, new.replicas, &new, &state);
     let mut ops = vec![CatalogOp::CreateCluster(Cluster {
         id,
         name: create.name.clone(),
@@ -56,7 +50,7 @@ pub(super) fn create_cluster(
     })];
     ops.extend(new.option_ops(&old, id));
     // Usually it is the first superuser's, and older nodes know nothing else.
-    let owner = catalog.role_by_name(session.context.role());
+    let owner = catalog.role_by_name(attempt.context.role());
     let owner = owner.filter(|o| o.id != DEFAULT_ROLE && catalog.level >= Level(1));
     ops.extend(owner.map(|owner| CatalogOp::SetOwner {
         on: Subject::Cluster(id),

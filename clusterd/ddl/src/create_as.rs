@@ -11,7 +11,7 @@ use plan::ScalarExpr;
 use planner::Plan;
 use planner::plans::{CreateTableAsPlan, DdlPlan, QueryPlan};
 use repr::{Diff, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::rights::check_still_allowed;
 use session::statement::compiled::Compiled;
@@ -23,7 +23,7 @@ use syntax::ast::{CreateTableAs, Statement, TableSource};
 
 /// `plan` is the plan that has `create`.
 pub(crate) async fn create_table_as(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &DdlPlan,
     create: &CreateTableAsPlan,
     params: &Params,
@@ -36,47 +36,47 @@ pub(crate) async fn create_table_as(
     let mut rows = None;
     if create.with_data {
         // The commit must check what the query reads.
-        session.txn.writing = true;
+        attempt.txn.begin_writing();
         let select = Plan::Query(QueryPlan::Select(create.clone().into_select()));
-        let Compiled::Select(select) = compile_part(session, select, point)? else {
+        let Compiled::Select(select) = compile_part(attempt, select, point)? else {
             return Err(SqlError::internal("a query was not compiled").into());
         };
-        let bytes_max = load::threshold(session, point, shard)
-            .filter(|_| !is_dropped_at_once(&session.txn, plan));
-        rows = Some(read_written(session, &select.exec, &[], params, point, bytes_max).await?);
+        let bytes_max = load::threshold(attempt, point, shard)
+            .filter(|_| !is_dropped_at_once(attempt.txn, plan));
+        rows = Some(read_written(attempt, &select.exec, &[], params, point, bytes_max).await?);
     }
-    let created = change_catalog(session, plan, point).await?;
+    let created = change_catalog(attempt, plan, point).await?;
     let rows = match rows {
         None => return Ok(created),
         Some(WrittenRows::Few(rows)) => rows,
         Some(WrittenRows::Many(mut rows)) => {
-            let (mut writer, mut count) = (load::begin(session, point, shard, false)?, 0);
+            let (mut writer, mut count) = (load::begin(attempt, point, shard, false)?, 0);
             while let Some(chunk) = load::next_chunk(&mut rows, load::CHUNK_BYTES)? {
                 count += chunk.len();
-                load::push(session, point, item, &mut writer, &chunk)?;
+                load::push(attempt, point, item, &mut writer, &chunk)?;
             }
-            load::finish(session, point, item, writer)?;
+            load::finish(attempt, point, item, writer)?;
             return Ok(Output::Complete(format!("SELECT {count}")));
         }
     };
     let counts = rows.iter().map(|(_, count)| *count);
     let count = counts.fold(0, Diff::saturating_add);
-    if !is_dropped_at_once(&session.txn, plan) {
-        scratch::write(session, point, item, shard, rows, false)?;
+    if !is_dropped_at_once(attempt.txn, plan) {
+        scratch::write(attempt, point, item, shard, rows, false)?;
     }
     Ok(Output::Complete(format!("SELECT {count}")))
 }
 
 /// CREATE TABLE AS EXECUTE.
 pub(crate) async fn create_table_from_prepared(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     create: &CreateTableAs,
     name: &str,
     args: &[ScalarExpr],
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    let (prepared, values) = execute_arguments(session, name, args, params).await?;
+    let (prepared, values) = execute_arguments(attempt, name, args, params).await?;
     let Statement::Query(query) = &*prepared.source.statement else {
         return Err(SqlError::new(
             SqlState::WRONG_OBJECT_TYPE,
@@ -90,20 +90,20 @@ pub(crate) async fn create_table_from_prepared(
     }));
     let types = prepared.param_types.iter().cloned().map(Some).collect();
     let source = Source::new(statement.into_shared(), &prepared.source.text, types);
-    let (planned, _) = prepare::preparer(session).plan(point, source, Sources::Any)?;
-    check_still_allowed(session, &planned.needs, point)?;
-    session.txn.read_catalog_if(planned.reads_catalog);
-    let values = &*named_params(&session.context, &mut session.txn, &values, point)?;
+    let (planned, _) = prepare::preparer(attempt).plan(point, source, Sources::Any)?;
+    check_still_allowed(attempt, &planned.needs, point)?;
+    attempt.txn.read_catalog_if(planned.reads_catalog);
+    let values = &*named_params(attempt.context, attempt.txn, &values, point)?;
     match planned.compiled.plan() {
         Some(Plan::Ddl(plan @ DdlPlan::CreateTableAs(new))) => {
-            let output = create_table_as(session, plan, new, values, point).await?;
+            let output = create_table_as(attempt, plan, new, values, point).await?;
             Ok(if create.with_data {
                 output
             } else {
                 Output::Complete("SELECT 0".to_owned())
             })
         }
-        Some(Plan::NoOp { tag, notices }) => Ok(no_op(&mut session.messages, tag, notices)),
+        Some(Plan::NoOp { tag, notices }) => Ok(no_op(attempt.messages, tag, notices)),
         _ => Err(SqlError::internal("CREATE TABLE AS was planned as something else").into()),
     }
 }

@@ -9,10 +9,11 @@ use executor::transaction::snapshot::known_point;
 use planner::statement::{ExternalPlan, SecretValue};
 use repr::error::Result;
 use repr::{Datum, SqlError, SqlState};
+use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
+use session::secrecy;
 use session::statement::values::with_values;
-use session::{Session, secrecy};
 use state::command::CatalogOp;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,35 +24,39 @@ const VALUE_BYTES_MAX: usize = 512 * 1024;
 const KEY_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) async fn put_external(
-    session: &Session,
+    attempt: &Attempt<'_>,
     plan: &ExternalPlan,
     point: &ReadPoint,
     catalog: &Arc<Catalog>,
 ) -> Result<CatalogOp> {
     let mut external = External::clone(&plan.external);
     if let Some(value) = &plan.value {
-        let value = secret_value(session, value, catalog);
+        let value = secret_value(attempt, value, catalog);
         let value = value.map_err(secrecy::without_quoted)?;
-        has_key(&session.adapter).await?;
-        let keys = session.adapter.keys.get().ok_or_else(no_key)?;
-        let state = session.adapter.env.storage().view();
+        has_key(attempt.adapter).await?;
+        let keys = attempt.adapter.keys.get().ok_or_else(no_key)?;
+        let state = attempt.adapter.env.storage().view();
         let sealed = keys.seal(&state, &external.purpose(), &value);
         let sealed = sealed.map_err(|error| no_key().with_detail(error.to_string()))?;
         external.kind = ExternalKind::Secret(sealed);
     }
     if plan.is_tried {
-        try_connection(session, point, &external).await?;
+        try_connection(attempt, point, &external).await?;
     }
     Ok(CatalogOp::PutExternal(Arc::new(external)))
 }
 
-fn secret_value(session: &Session, value: &SecretValue, catalog: &Arc<Catalog>) -> Result<Vec<u8>> {
+fn secret_value(
+    attempt: &Attempt<'_>,
+    value: &SecretValue,
+    catalog: &Arc<Catalog>,
+) -> Result<Vec<u8>> {
     let mut value = value.0.clone();
-    with_values(session, catalog, |values| {
+    with_values(attempt, catalog, |values| {
         values.put_into_scalar(&mut value);
     });
-    let eval = session.context.eval_context(catalog);
-    let now = known_point(&session.adapter, &session.txn).ts;
+    let eval = attempt.context.eval_context(catalog);
+    let now = known_point(attempt.adapter, attempt.txn).ts;
     evaluate_constant(&value, &[], now, &eval, |datum| match datum {
         Datum::Bytes(bytes) if bytes.len() <= VALUE_BYTES_MAX => Ok(bytes.to_vec()),
         Datum::Bytes(_) => {

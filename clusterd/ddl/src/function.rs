@@ -11,20 +11,20 @@ use planner::statement::ddl::function::{FunctionPlan, follow_renames};
 use planner::statement::{TypeStep, plan_stored_expr};
 use repr::GlobalId;
 use repr::error::Result;
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use state::command::CatalogOp;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) fn function_ops(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &FunctionPlan,
     catalog: &Catalog,
 ) -> Result<Vec<CatalogOp>> {
     if let Some(drop) = &plan.drop {
-        session.messages.planner_notices(&drop.notices);
-        return drop_ops(catalog, drop, &session.cancel);
+        attempt.messages.planner_notices(&drop.notices);
+        return drop_ops(catalog, drop, attempt.cancel);
     }
     let mut ops: Vec<_> = plan
         .function
@@ -62,7 +62,7 @@ pub(super) fn function_ops(
     let hidden = plan.stale.iter().copied().filter(is_index).collect();
     let maker = PlanOptions {
         hidden,
-        ..PlanOptions::new(&session.cancel)
+        ..PlanOptions::new(attempt.cancel)
     };
     let updated = update_in_order(after.clone(), stale, |now, item| {
         let ItemKind::Index(index) = &item.kind else {
@@ -130,10 +130,10 @@ pub(super) struct StatementStart {
 }
 
 impl StatementStart {
-    pub fn of(session: &Session, point: &ReadPoint) -> StatementStart {
+    pub fn of(attempt: &Attempt<'_>, point: &ReadPoint) -> StatementStart {
         StatementStart {
-            catalog: Arc::clone(session.txn.view(point).0.catalog()),
-            ops: session.txn.catalog_ops.len(),
+            catalog: Arc::clone(attempt.txn.view(point).0.catalog()),
+            ops: attempt.txn.catalog_ops().len(),
         }
     }
 }
@@ -141,19 +141,19 @@ impl StatementStart {
 /// After a statement: writes new names into functions, and checks that their callers mean what they
 /// did before.
 pub(super) fn keep_callers(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &DdlPlan,
     start: &StatementStart,
     point: &ReadPoint,
 ) -> Result<()> {
     let (before, first) = (&*start.catalog, start.ops);
-    let ops = session.txn.catalog_ops.get(first..).unwrap_or_default();
+    let ops = attempt.txn.catalog_ops().get(first..).unwrap_or_default();
     let keeps_names = matches!(plan, DdlPlan::Comment { .. } | DdlPlan::Role(_));
     if before.functions.is_empty() || keeps_names || ops.is_empty() {
         return Ok(());
     }
     let mut after = with_definitions(before, ops);
-    let cancel = Arc::clone(&session.cancel);
+    let cancel = Arc::clone(attempt.cancel);
     let follow = || {
         let renamed = follow_renames(before, &mut after);
         check_bindings(before, &after, redefined(plan, before)).map(|()| renamed)
@@ -163,7 +163,7 @@ pub(super) fn keep_callers(
         return Ok(());
     }
     add_ops(
-        session,
+        attempt,
         renamed.into_iter().map(CatalogOp::PutFunction).collect(),
         point,
         |_| false,

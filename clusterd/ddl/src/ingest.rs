@@ -17,7 +17,7 @@ use executor::transaction::catalog_ops::add_ops;
 use planner::statement::{IngestPlan, NewTable};
 use repr::error::Result;
 use repr::{GlobalId, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
 use session::statement::output::Output;
@@ -26,55 +26,55 @@ use state::command::CatalogOp;
 use std::sync::Arc;
 
 pub(crate) async fn validate_connection(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     connection: GlobalId,
     point: &ReadPoint,
 ) -> Result<Output> {
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let connection = catalog.externals.get(connection);
     let connection = connection.ok_or_else(SqlError::conflict)?;
-    try_connection(session, point, connection).await?;
+    try_connection(attempt, point, connection).await?;
     Ok(Output::Complete("VALIDATE CONNECTION".to_owned()))
 }
 
 /// Logs in to the server of a connection.
 pub(crate) async fn try_connection(
-    session: &Session,
+    attempt: &Attempt<'_>,
     point: &ReadPoint,
     connection: &External,
 ) -> Result<()> {
     let options = Options::of(
-        session.adapter.upstream_context(session.txn.view(point).0),
+        attempt.adapter.upstream_context(attempt.txn.view(point).0),
         connection,
     )?;
     await_upstream(
-        &session.cancel,
-        options.try_login(&session.adapter.host.clock),
+        attempt.cancel,
+        options.try_login(&attempt.adapter.host.clock),
     )
     .await
 }
 
 pub(crate) async fn ingest(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &IngestPlan,
     point: &ReadPoint,
 ) -> Result<Output> {
     let catalog = point.state.catalog();
-    let owner = catalog.role_by_name(session.context.role());
+    let owner = catalog.role_by_name(attempt.context.role());
     let mut draft = Draft::new(
         plan,
         catalog,
         owner.ok_or_else(SqlError::conflict)?.id,
-        session.adapter.now(),
+        attempt.adapter.now(),
     );
     let (outside, clock) = (
-        session.adapter.upstream_context(&point.state),
-        &session.adapter.host.clock,
+        attempt.adapter.upstream_context(&point.state),
+        &attempt.adapter.host.clock,
     );
     match plan.source.origin() {
         Some(Origin::Postgres(_)) => {
             await_upstream(
-                &session.cancel,
+                attempt.cancel,
                 postgres::add_tables(&mut draft, outside, clock),
             )
             .await?
@@ -83,7 +83,7 @@ pub(crate) async fn ingest(
         #[cfg(feature = "mysql")]
         Some(Origin::MySql { connection }) => {
             await_upstream(
-                &session.cancel,
+                attempt.cancel,
                 mysql::add_tables(&mut draft, outside, *connection, clock),
             )
             .await?
@@ -93,12 +93,12 @@ pub(crate) async fn ingest(
         #[cfg(feature = "kafka")]
         Some(Origin::Kafka(origin)) => {
             await_upstream(
-                &session.cancel,
+                attempt.cancel,
                 kafka::add_tables(&mut draft, outside, origin),
             )
             .await?;
             if let Some(notice) = kafka::notice(plan) {
-                session.messages.notice(notice);
+                attempt.messages.notice(notice);
             }
         }
         #[cfg(not(feature = "kafka"))]
@@ -107,25 +107,25 @@ pub(crate) async fn ingest(
             return Err(SqlError::conflict());
         }
     }
-    add_upstream_ops(session, draft.ops, point, plan.tag)
+    add_upstream_ops(attempt, draft.ops, point, plan.tag)
 }
 
 pub(crate) async fn create_sink(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     item: &Item,
     point: &ReadPoint,
 ) -> Result<Output> {
     #[cfg(feature = "kafka")]
     let checked = await_upstream(
-        &session.cancel,
-        kafka::check_sink(session.adapter.upstream_context(&point.state), item),
+        attempt.cancel,
+        kafka::check_sink(attempt.adapter.upstream_context(&point.state), item),
     )
     .await;
     #[cfg(not(feature = "kafka"))]
     let checked: Result<()> = Err(upstream::not_built("Kafka"));
     checked?;
     add_upstream_ops(
-        session,
+        attempt,
         vec![CatalogOp::CreateItem(Arc::new(item.clone()))],
         point,
         "CREATE SINK",
@@ -134,16 +134,16 @@ pub(crate) async fn create_sink(
 
 /// Adds operations that depend on the answers of another system to the transaction.
 fn add_upstream_ops(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     ops: Vec<CatalogOp>,
     point: &ReadPoint,
     tag: &str,
 ) -> Result<Output> {
-    session.txn.writing = true;
-    session.txn.read(Read::Catalog);
+    attempt.txn.begin_writing();
+    attempt.txn.read(Read::Catalog);
     // Planning it again would not show whether it makes the same tables.
-    session.txn.history.complete = false;
-    add_ops(session, ops, point, |_| false)?;
+    attempt.txn.history_mut().complete = false;
+    add_ops(attempt, ops, point, |_| false)?;
     Ok(Output::Complete(tag.to_owned()))
 }
 

@@ -40,6 +40,7 @@ use executor::query::check_queues;
 use executor::sequence::sequence_position;
 use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other_dataflow};
 use executor::transaction::scratch;
+use session::Attempt;
 use session::transaction::reads::Read;
 
 use host::BoxFuture;
@@ -53,7 +54,6 @@ use planner::statement::{AlterSequencePlan, TypeStep, check_restart};
 use repr::error::Result;
 use repr::{ClusterId, ColumnType, DatabaseId, GlobalId, Level, Row, SchemaId, SqlError, SqlState};
 use retain::retain_created;
-use session::Session;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
@@ -61,8 +61,8 @@ use session::registry::CancelHandle;
 use session::statement::access::{AccessMode, alter_tag};
 use session::statement::output::Output;
 use session::statement::params::Params;
+use session::transaction::Transaction;
 use session::transaction::failure::Failure;
-use session::transaction::{Block, Transaction};
 use state::command::CatalogOp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -73,96 +73,96 @@ use syntax::ast::ObjectKind;
 /// The future is boxed here, so that its code is generated in this crate and not in that of
 /// queries.
 pub fn run_ddl<'a>(
-    session: &'a mut Session,
+    attempt: &'a mut Attempt<'_>,
     plan: &'a DdlPlan,
     params: &'a Params,
     point: &'a ReadPoint,
 ) -> BoxFuture<'a, Result<Output, Failure>> {
     Box::pin(async move {
-        table_locks::lock_before(session, plan, point).await?;
+        table_locks::lock_before(attempt, plan, point).await?;
         let (before, first) = (
-            Arc::clone(session.txn.view(point).0),
-            session.txn.catalog_ops.len(),
+            Arc::clone(attempt.txn.view(point).0),
+            attempt.txn.catalog_ops().len(),
         );
-        let output = run_locked(session, plan, params, point).await?;
-        table_locks::lock_changed(session, plan, &before, first, point).await?;
+        let output = run_locked(attempt, plan, params, point).await?;
+        table_locks::lock_changed(attempt, plan, &before, first, point).await?;
         Ok(output)
     })
 }
 
 async fn run_locked(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &DdlPlan,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
     match plan {
         DdlPlan::CreateTableAs(create) => {
-            create_table_as(session, plan, create, params, point).await
+            create_table_as(attempt, plan, create, params, point).await
         }
         DdlPlan::CreateTableFromPrepared { create, name, args } => {
-            create_table_from_prepared(session, create, name, args, params, point).await
+            create_table_from_prepared(attempt, create, name, args, params, point).await
         }
         DdlPlan::CreateRetaining { create, for_us } => {
-            let first = session.txn.catalog_ops.len();
-            let output = run_ddl(session, create, params, point).await?;
-            retain_created(session, first, *for_us, point)?;
+            let first = attempt.txn.catalog_ops().len();
+            let output = run_ddl(attempt, create, params, point).await?;
+            retain_created(attempt, first, *for_us, point)?;
             Ok(output)
         }
-        DdlPlan::CreateSink(sink) => Ok(Box::pin(create_sink(session, sink, point)).await?),
+        DdlPlan::CreateSink(sink) => Ok(Box::pin(create_sink(attempt, sink, point)).await?),
         DdlPlan::ReplaceMaterializedView(replace) => {
-            Box::pin(replacement::replace(session, replace, point)).await
+            Box::pin(replacement::replace(attempt, replace, point)).await
         }
         DdlPlan::AlterCluster(alter) if alter.wait.is_some() => {
-            Box::pin(cluster::wait::alter_and_wait(session, alter, point)).await
+            Box::pin(cluster::wait::alter_and_wait(attempt, alter, point)).await
         }
         DdlPlan::Ingest(ingest) => {
-            let before = function::StatementStart::of(session, point);
-            let output = Box::pin(ingest::ingest(session, ingest, point)).await?;
-            function::keep_callers(session, plan, &before, point)?;
+            let before = function::StatementStart::of(attempt, point);
+            let output = Box::pin(ingest::ingest(attempt, ingest, point)).await?;
+            function::keep_callers(attempt, plan, &before, point)?;
             Ok(output)
         }
-        plan => change_catalog(session, plan, point).await,
+        plan => change_catalog(attempt, plan, point).await,
     }
 }
 
 /// Runs a statement again that only changes the catalog. Boxed like [`run_ddl`].
 pub fn replay_ddl<'a>(
-    session: &'a mut Session,
+    attempt: &'a mut Attempt<'_>,
     plan: &'a DdlPlan,
     point: &'a ReadPoint,
 ) -> BoxFuture<'a, Result<Output, Failure>> {
-    Box::pin(change_catalog(session, plan, point))
+    Box::pin(change_catalog(attempt, plan, point))
 }
 
 async fn change_catalog(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &DdlPlan,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    let before = function::StatementStart::of(session, point);
-    let output = add_changes(session, plan, point).await?;
-    function::keep_callers(session, plan, &before, point)?;
+    let before = function::StatementStart::of(attempt, point);
+    let output = add_changes(attempt, plan, point).await?;
+    function::keep_callers(attempt, plan, &before, point)?;
     Ok(output)
 }
 
 async fn add_changes(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &DdlPlan,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let tag = match plan {
         DdlPlan::Truncate {
             tables,
             notices,
             restart,
         } => {
-            session.messages.planner_notices(notices);
-            let output = truncate(session, tables, point, &catalog)?;
+            attempt.messages.planner_notices(notices);
+            let output = truncate(attempt, tables, point, &catalog)?;
             for id in restart {
                 if let Some(sequence) = catalog.item(*id).and_then(|item| item.sequence()) {
-                    session.txn.sequences.start(*id, sequence.beginning());
+                    attempt.txn.sequences_mut().start(*id, sequence.beginning());
                 }
             }
             return Ok(output);
@@ -171,32 +171,32 @@ async fn add_changes(
             tables,
             mode,
             nowait,
-        } => return table_locks::lock_table(session, tables, *mode, *nowait, point).await,
+        } => return table_locks::lock_table(attempt, tables, *mode, *nowait, point).await,
         plan => AccessMode::of_ddl(plan)
             .writes
             .ok_or_else(|| SqlError::internal(format!("{plan:?} is not a catalog statement")))?,
     };
-    if is_dropped_at_once(&session.txn, plan) {
+    if is_dropped_at_once(attempt.txn, plan) {
         return Ok(Output::Complete(tag.to_owned()));
     }
-    if session.txn.block == Block::Auto {
-        session.txn.writing = true;
-        session.txn.read(Read::Catalog);
-        check_queues(&session.adapter, &session.txn)?;
+    if attempt.txn.is_single() {
+        attempt.txn.begin_writing();
+        attempt.txn.read(Read::Catalog);
+        check_queues(attempt.adapter, attempt.txn)?;
     }
     if let DdlPlan::AlterSequence(alter) = plan {
-        alter_sequence(&session.adapter, &mut session.txn, alter).await?;
+        alter_sequence(attempt.adapter, attempt.txn, alter).await?;
     }
     if let DdlPlan::Role(role) = plan
-        && let Some(token) = role.new_token(session.adapter.env.wall_us())
+        && let Some(token) = role.new_token(attempt.adapter.env.wall_us())
         && let Some(desc) = role.desc()
     {
-        return Ok(role::create_access_token(session, token, desc, point)?);
+        return Ok(role::create_access_token(attempt, token, desc, point)?);
     }
     if let DdlPlan::CreateIndex(create) = plan
-        && session.txn.replaying.is_none()
+        && attempt.txn.replaying().is_none()
     {
-        Box::pin(unique::check_rows(session, create, point, &catalog)).await?;
+        Box::pin(unique::check_rows(attempt, create, point, &catalog)).await?;
     }
     let ops = match plan {
         DdlPlan::CreateMaterializedView(_)
@@ -207,38 +207,38 @@ async fn add_changes(
         | DdlPlan::DiscardTemp(_)
         | DdlPlan::Function(_)
         | DdlPlan::AlterSchema { .. } => {
-            let cancel = Arc::clone(&session.cancel);
-            let ops = || plan::budget::within(cancel, || catalog_ops(session, plan, &catalog));
+            let cancel = Arc::clone(attempt.cancel);
+            let ops = || plan::budget::within(cancel, || catalog_ops(attempt, plan, &catalog));
             host::block_in_place(ops)?.0?
         }
         DdlPlan::Alter(alter) => {
-            Box::pin(alter::alter(session, alter, point, &catalog)).await?;
+            Box::pin(alter::alter(attempt, alter, point, &catalog)).await?;
             return Ok(Output::Complete(tag.to_owned()));
         }
         DdlPlan::Type(plan) => {
             if let TypeStep::Drop { tables, .. } = &plan.step {
                 for table in tables {
-                    Box::pin(alter::alter(session, table, point, &catalog)).await?;
+                    Box::pin(alter::alter(attempt, table, point, &catalog)).await?;
                 }
             }
-            types::change_type(session, plan, point, &catalog)?;
+            types::change_type(attempt, plan, point, &catalog)?;
             return Ok(Output::Complete(tag.to_owned()));
         }
         DdlPlan::External(plan) => {
-            vec![external::put_external(session, plan, point, &catalog).await?]
+            vec![external::put_external(attempt, plan, point, &catalog).await?]
         }
-        _ => catalog_ops(session, plan, &catalog)?,
+        _ => catalog_ops(attempt, plan, &catalog)?,
     };
     if let DdlPlan::Drop(_) = plan {
         let change = |name: &str| format!("drop an index that \"{name}\" reads");
-        check_keeps_history(&session.txn, &ops, point, change)?;
+        check_keeps_history(attempt.txn, &ops, point, change)?;
     }
     if let DdlPlan::CreateIndex(_) = plan {
         let change = |name: &str| format!("build \"{name}\" again for a UNIQUE index");
-        check_keeps_history(&session.txn, &ops, point, change)?;
+        check_keeps_history(attempt.txn, &ops, point, change)?;
     }
     let replaces_view = matches!(plan, DdlPlan::CreateView(_));
-    add_ops(session, ops, point, |item| {
+    add_ops(attempt, ops, point, |item| {
         replaces_view && item.plan().is_some()
             || matches!(plan, DdlPlan::Function(_)) && has_other_dataflow(&catalog, item)
     })?;
@@ -253,7 +253,7 @@ pub(crate) fn is_dropped_at_once(txn: &Transaction, plan: &DdlPlan) -> bool {
         DdlPlan::CreateTableLike { table, .. } => table,
         _ => return false,
     };
-    txn.block == Block::Auto && create.temporary.on_commit == Some(OnCommit::Drop)
+    txn.is_single() && create.temporary.on_commit == Some(OnCommit::Drop)
 }
 
 /// An item with what is made together with it, and what a temporary one needs.
@@ -283,7 +283,7 @@ fn create_ops(context: &Context, create: &CreateItemPlan) -> Vec<CatalogOp> {
 }
 
 fn catalog_ops(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &DdlPlan,
     catalog: &Arc<Catalog>,
 ) -> Result<Vec<CatalogOp>> {
@@ -292,16 +292,16 @@ fn catalog_ops(
         | DdlPlan::CreateView(create)
         | DdlPlan::CreateSource(create)
         | DdlPlan::CreateSequence(create) => {
-            session.messages.planner_notices(&create.notices);
+            attempt.messages.planner_notices(&create.notices);
             match create.replaces {
                 Some(_) => {
-                    replace::replace_view(catalog, &create.item, &PlanOptions::new(&session.cancel))
+                    replace::replace_view(catalog, &create.item, &PlanOptions::new(attempt.cancel))
                 }
-                None => Ok(create_ops(&session.context, create)),
+                None => Ok(create_ops(attempt.context, create)),
             }
         }
-        DdlPlan::CreateTableAs(create) => Ok(create_ops(&session.context, &create.create)),
-        DdlPlan::DiscardTemp(drop) => drop_ops(catalog, drop, &session.cancel),
+        DdlPlan::CreateTableAs(create) => Ok(create_ops(attempt.context, &create.create)),
+        DdlPlan::DiscardTemp(drop) => drop_ops(catalog, drop, attempt.cancel),
         DdlPlan::CreateMaterializedView(create) => {
             let types = create.desc.types.clone();
             let item = plan_materialized_view(
@@ -309,18 +309,18 @@ fn catalog_ops(
                 create.item.clone(),
                 create.mir.clone(),
                 types,
-                &PlanOptions::new(&session.cancel),
+                &PlanOptions::new(attempt.cancel),
             )?;
-            session
+            attempt
                 .messages
                 .planner_notices(&cost_notices(catalog, &item));
             Ok(vec![CatalogOp::CreateItem(Arc::new(item))])
         }
         DdlPlan::CreateIndex(create) => {
-            session.messages.planner_notices(&create.notices);
+            attempt.messages.planner_notices(&create.notices);
             let maker = PlanOptions {
                 again: true,
-                ..PlanOptions::new(&session.cancel)
+                ..PlanOptions::new(attempt.cancel)
             };
             let view = Vec::from_iter(unique::view_with_check(catalog, create, &maker)?);
             let mut after = Catalog::clone(catalog);
@@ -331,18 +331,17 @@ fn catalog_ops(
                 create.item.clone(),
                 create.on,
                 &create.keys,
-                &PlanOptions::new(&session.cancel),
+                &PlanOptions::new(attempt.cancel),
             )?;
-            let point =
-                executor::transaction::snapshot::known_point(&session.adapter, &session.txn);
+            let point = executor::transaction::snapshot::known_point(attempt.adapter, attempt.txn);
             let adapted = large_index::adapt_new(
-                &session.adapter,
-                session.txn.view(&point).0,
+                attempt.adapter,
+                attempt.txn.view(&point).0,
                 &mut item,
                 create.names_cluster,
             )?;
-            session.messages.planner_notices(adapted.as_slice());
-            session
+            attempt.messages.planner_notices(adapted.as_slice());
+            attempt
                 .messages
                 .planner_notices(&cost_notices(catalog, &item));
             ops.push(CatalogOp::CreateItem(Arc::new(item)));
@@ -352,15 +351,15 @@ fn catalog_ops(
             }));
             Ok(ops)
         }
-        DdlPlan::Function(plan) => function::function_ops(session, plan, catalog),
-        DdlPlan::Role(plan) => role::role_ops(session, plan, catalog),
+        DdlPlan::Function(plan) => function::function_ops(attempt, plan, catalog),
+        DdlPlan::Role(plan) => role::role_ops(attempt, plan, catalog),
         DdlPlan::CreateSchema {
             name,
             owner,
             notices,
         } => {
-            session.messages.planner_notices(notices);
-            let database = session
+            attempt.messages.planner_notices(notices);
+            let database = attempt
                 .context
                 .with_view(catalog, |view| view.database().map(|database| database.id))?;
             let schema = Schema {
@@ -395,27 +394,27 @@ fn catalog_ops(
             }
             Ok(ops)
         }
-        DdlPlan::CreateCluster(create) => cluster::create_cluster(session, create, catalog),
+        DdlPlan::CreateCluster(create) => cluster::create_cluster(attempt, create, catalog),
         DdlPlan::AlterCluster(alter) => {
-            cluster::alter_cluster(&session.adapter, &mut session.messages, alter, catalog)
+            cluster::alter_cluster(attempt.adapter, attempt.messages, alter, catalog)
         }
         DdlPlan::RenameCluster { id, name, updates } => {
             cluster::rename(catalog, *id, name, updates)
         }
         DdlPlan::Drop(drop) => {
-            session.messages.planner_notices(&drop.notices);
+            attempt.messages.planner_notices(&drop.notices);
             // As in PostgreSQL.
             if drop.kind == ObjectKind::Database {
-                session.txn.check_alone("DROP DATABASE")?;
+                attempt.txn.check_alone("DROP DATABASE")?;
             }
             if drop.force {
                 let databases = drop.databases.iter();
                 let databases = databases.filter_map(|id| catalog.databases.get(id));
-                databases.for_each(|d| session.adapter.sessions.end_in_database(&d.name));
+                databases.for_each(|d| attempt.adapter.sessions.end_in_database(&d.name));
             } else {
-                check_databases_unused(&session.adapter, catalog, &drop.databases)?;
+                check_databases_unused(attempt.adapter, catalog, &drop.databases)?;
             }
-            drop_ops(catalog, drop, &session.cancel)
+            drop_ops(catalog, drop, attempt.cancel)
         }
         DdlPlan::AlterSchema { schema, updates } => {
             check_level(catalog, "ALTER SCHEMA")?;
@@ -427,7 +426,7 @@ fn catalog_ops(
         }
         DdlPlan::AlterDatabase(database) => {
             check_level(catalog, "ALTER DATABASE")?;
-            check_databases_unused(&session.adapter, catalog, &[database.id])?;
+            check_databases_unused(attempt.adapter, catalog, &[database.id])?;
             Ok(vec![CatalogOp::UpdateDatabase(database.clone())])
         }
         DdlPlan::Comment { on, text } => {
@@ -444,9 +443,9 @@ fn catalog_ops(
         } => {
             let mut after = Catalog::clone(catalog);
             after.items.put(Arc::new(table.item.clone()));
-            let mut ops = create_ops(&session.context, table);
+            let mut ops = create_ops(attempt.context, table);
             for create in indexes {
-                let maker = PlanOptions::new(&session.cancel);
+                let maker = PlanOptions::new(attempt.cancel);
                 let item = create.item.clone();
                 let index = plan_index(&after, item, create.on, &create.keys, &maker)?;
                 ops.push(CatalogOp::CreateItem(Arc::new(index)));
@@ -521,25 +520,25 @@ async fn alter_sequence(
             last_value,
             is_called: false,
         };
-        txn.sequences.start(id, position);
+        txn.sequences_mut().start(id, position);
         return Ok(());
     }
     if !alter.redefined {
         return Ok(());
     }
     // Numbers that are reserved but unused would be skipped.
-    if txn.sequences.position(id).is_none() {
+    if txn.sequences().position(id).is_none() {
         adapter.sequences.release(id).await;
     }
     let position = sequence_position(adapter, txn, id);
     let position = position.ok_or_else(SqlError::conflict)?;
     check_restart(sequence, position.last_value)?;
-    txn.sequences.redefine(id);
+    txn.sequences_mut().redefine(id);
     Ok(())
 }
 
 fn truncate(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     tables: &[GlobalId],
     point: &ReadPoint,
     catalog: &Arc<Catalog>,
@@ -552,7 +551,7 @@ fn truncate(
                 format!("\"{}\" is not a table", item.name),
             )
         })?;
-        scratch::write(session, point, item, shard, vec![], true)?;
+        scratch::write(attempt, point, item, shard, vec![], true)?;
     }
     Ok(Output::Complete("TRUNCATE TABLE".to_owned()))
 }

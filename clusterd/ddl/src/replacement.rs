@@ -15,14 +15,13 @@ mod change;
 use catalog::session::Session as SessionId;
 use change::Change;
 use executor::prepare::{self, Sources};
-use executor::transaction::block::reset_transaction;
 use executor::transaction::catalog_ops::warn_of_lost_history;
 use executor::transaction::commit::send_transaction;
 use executor::transaction::snapshot::statement_read_point;
 use planner::Plan;
 use planner::plans::{DdlPlan, ReplacementPlan};
 use repr::SqlError;
-use session::Session;
+use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::statement::output::Output;
@@ -39,31 +38,31 @@ const BUILDS_MAX: u32 = 5;
 const STEPS_MAX: u32 = 100;
 
 pub(crate) async fn replace(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &ReplacementPlan,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    let mut owner = BuildOwner::new(session);
-    let now = statement_time(session);
+    let mut owner = BuildOwner::new(attempt);
+    let now = statement_time(attempt);
     let mut point = point.clone();
     let (mut builds, mut is_built) = (0, false);
     for _ in 0..STEPS_MAX {
         // A constant such as 'now' must give the same plan each time.
-        session.txn.started = Some(now);
-        let change = plan_change(session, plan, &point)?;
+        attempt.txn.set_started(now);
+        let change = plan_change(attempt, plan, &point)?;
         let catalog = point.state.catalog();
         let pending = catalog.replacements.pending.get(&owner.session);
         let pending =
             pending.filter(|of| of.statement == owner.statement && change.is_built_by(of));
         if !change.needs_dataflows() || pending.is_some() && is_built {
-            if switch(session, &mut owner, &change, &point).await? {
+            if switch(attempt, &mut owner, &change, &point).await? {
                 return Ok(Output::Complete("CREATE MATERIALIZED VIEW".to_owned()));
             }
         } else if let Some(pending) = pending {
             // Ends the lease of the read point.
-            reset_transaction(session, session.txn.block);
+            attempt.reset_transaction(attempt.txn.block());
             let built = build::wait(
-                &session.adapter,
+                attempt.adapter,
                 owner.session,
                 pending,
                 catalog,
@@ -73,7 +72,7 @@ pub(crate) async fn replace(
             is_built = tokio::select! {
                 biased;
                 built = built => built?,
-                reason = session.cancel.ended_early() => return Err(reason.into()),
+                reason = attempt.cancel.ended_early() => return Err(reason.into()),
             };
         } else if builds < BUILDS_MAX {
             (owner.may_have_dataflows, is_built) = (true, false);
@@ -81,12 +80,12 @@ pub(crate) async fn replace(
                 session: owner.session,
                 replacement: Box::new(change.replacement(owner.statement, catalog)?),
             };
-            builds += u32::from(commit(session, vec![begin]).await?);
+            builds += u32::from(commit(attempt, vec![begin]).await?);
         } else {
             break;
         }
-        reset_transaction(session, session.txn.block);
-        point = statement_read_point(session).await?;
+        attempt.reset_transaction(attempt.txn.block());
+        point = statement_read_point(attempt).await?;
     }
     let detail = "Other transactions kept changing the catalog while the view was being built.";
     Err(SqlError::conflict().with_detail(detail).into())
@@ -94,11 +93,11 @@ pub(crate) async fn replace(
 
 /// Plans the statement at this read point.
 fn plan_change(
-    session: &Session,
+    attempt: &Attempt<'_>,
     plan: &ReplacementPlan,
     point: &ReadPoint,
 ) -> Result<Change, Failure> {
-    let preparer = prepare::preparer(session);
+    let preparer = prepare::preparer(attempt);
     let statement = Statement::CreateView(plan.statement.clone()).into_shared();
     let source = Source::new(statement, &plan.statement.query_text, vec![]);
     let (planned, _) = preparer.plan(point, source, Sources::Any)?;
@@ -107,38 +106,38 @@ fn plan_change(
         return Err(Failure::CatalogMoved);
     };
     let catalog = point.state.catalog();
-    let change = || Change::plan(catalog, &now.create, plan.retain_us, &session.cancel);
+    let change = || Change::plan(catalog, &now.create, plan.retain_us, attempt.cancel);
     Ok(host::block_in_place(|| preparer.limited(change))??)
 }
 
 /// Commits the new definitions. Returns false if the catalog has changed.
 async fn switch(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     owner: &mut BuildOwner,
     change: &Change,
     point: &ReadPoint,
 ) -> Result<bool, Failure> {
     let take_over = change.needs_dataflows().then(|| owner.end(true));
     let ops = change.ops(take_over, point.state.catalog());
-    session.cancel.check()?;
+    attempt.cancel.check()?;
     // Once it has taken effect, the statement must not end with an error.
-    let _committing = session.cancel.commit();
-    if !commit(session, ops.clone()).await? {
+    let _committing = attempt.cancel.commit();
+    if !commit(attempt, ops.clone()).await? {
         return Ok(false);
     }
     owner.may_have_dataflows &= !change.needs_dataflows();
-    session.messages.planner_notices(&change.notices);
-    warn_of_lost_history(&session.txn, &mut session.messages, &ops, point);
+    attempt.messages.planner_notices(&change.notices);
+    warn_of_lost_history(attempt.txn, attempt.messages, &ops, point);
     // A later COMMIT of the pipeline cannot plan this statement again.
-    session.txn.history.complete = false;
-    build::wait_for_sinks(&session.adapter, session.last_commit).await;
+    attempt.txn.history_mut().complete = false;
+    build::wait_for_sinks(attempt.adapter, attempt.last_commit()).await;
     Ok(true)
 }
 
 /// Commits operations by themselves. Returns false if the catalog has changed.
-async fn commit(session: &mut Session, ops: Vec<CatalogOp>) -> Result<bool, Failure> {
-    session.txn.catalog_ops = ops;
-    match send_transaction(session).await {
+async fn commit(attempt: &mut Attempt<'_>, ops: Vec<CatalogOp>) -> Result<bool, Failure> {
+    attempt.txn.add_catalog_ops(ops);
+    match send_transaction(attempt).await {
         Ok(()) => Ok(true),
         Err(Failure::Conflict(_) | Failure::CatalogMoved) => Ok(false),
         Err(failure) => Err(failure),
@@ -155,12 +154,12 @@ struct BuildOwner {
 }
 
 impl BuildOwner {
-    fn new(session: &Session) -> BuildOwner {
+    fn new(attempt: &Attempt<'_>) -> BuildOwner {
         BuildOwner {
-            adapter: Arc::clone(&session.adapter),
-            session: *session.context.session(),
+            adapter: Arc::clone(attempt.adapter),
+            session: *attempt.context.session(),
             // Each commit of the session raises it.
-            statement: session.token_seq,
+            statement: attempt.token_seq(),
             may_have_dataflows: false,
         }
     }

@@ -3,13 +3,13 @@
 use executor::transaction::catalog_ops::add_ops;
 use planner::statement::can_retain;
 use repr::error::Result;
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use state::command::CatalogOp;
 
 /// Lets what the transaction's operations from `first` on have created retain history.
 pub(crate) fn retain_created(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     first: usize,
     for_us: u64,
     point: &ReadPoint,
@@ -21,9 +21,9 @@ pub(crate) fn retain_created(
         }),
         _ => None,
     };
-    let ops = session.txn.catalog_ops.iter().skip(first);
+    let ops = attempt.txn.catalog_ops().iter().skip(first);
     let ops = ops.filter_map(retain).collect();
     // COMMIT could plan only the CREATE again.
-    session.txn.history.complete = false;
-    add_ops(session, ops, point, |_| false)
+    attempt.txn.history_mut().complete = false;
+    add_ops(attempt, ops, point, |_| false)
 }

@@ -12,34 +12,34 @@ use executor::transaction::catalog_ops::add_ops;
 use planner::statement::{LoginChange, RoleChange, RolePlan};
 use repr::error::Result;
 use repr::{Datum, Notice, RelationDesc, RoleId, Row, SqlState};
+use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
+use session::login;
 use session::messages::Messages;
 use session::settings::setting_text;
 use session::statement::output::{Output, RowSet};
-use session::transaction::Block;
-use session::{Session, login};
 use state::command::CatalogOp;
 use std::sync::Arc;
 use syntax::ast::{RoleSetting, SetValue};
 
 pub(super) fn role_ops(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &RolePlan,
     catalog: &Catalog,
 ) -> Result<Vec<CatalogOp>> {
     check_level(catalog, plan.tag)?;
-    session.messages.planner_notices(&plan.notices);
+    attempt.messages.planner_notices(&plan.notices);
     let mut ops = vec![];
     if let Some(change) = &plan.change {
-        warn_of_logins(&session.adapter, &mut session.messages, change, catalog);
+        warn_of_logins(attempt.adapter, attempt.messages, change, catalog);
         if change.is_new {
             ops.push(CatalogOp::CreateRole(change.role.clone()));
         }
         ops.push(CatalogOp::SetRole {
             role: change.role.clone(),
-            details: Arc::new(role_details(session, change, catalog)?),
+            details: Arc::new(role_details(attempt, change, catalog)?),
         });
     }
     let memberships = plan.memberships.iter();
@@ -66,7 +66,7 @@ pub(super) fn role_ops(
     ops.extend(owners.filter_map(|(on, owner)| given_to(catalog, on, *owner)));
     if let Some((of, change)) = &plan.setting {
         let mut values = catalog.settings.get(of).cloned().unwrap_or_default();
-        change_setting(&session.context, &mut values, change)?;
+        change_setting(attempt.context, &mut values, change)?;
         ops.push(CatalogOp::SetSettings { of: *of, values });
     }
     match &plan.login {
@@ -88,15 +88,15 @@ pub(super) fn role_ops(
         Some(LoginChange::NewToken { .. }) | None => {}
     }
     if let Some(drop) = &plan.dropped {
-        session.messages.planner_notices(&drop.notices);
-        ops.extend(drop_ops(catalog, drop, &session.cancel)?);
+        attempt.messages.planner_notices(&drop.notices);
+        ops.extend(drop_ops(catalog, drop, attempt.cancel)?);
     }
     Ok(ops)
 }
 
 /// Draws a token, and answers with it. Only its hash is stored.
 pub(super) fn create_access_token(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     token: AccessToken,
     desc: RelationDesc,
     point: &ReadPoint,
@@ -104,11 +104,11 @@ pub(super) fn create_access_token(
     const STATEMENT: &str = "CREATE ACCESS TOKEN";
     check_level(point.state.catalog(), STATEMENT)?;
     // COMMIT may run the statements of a block again, which would draw another one.
-    session.txn.check_alone(STATEMENT)?;
-    let (text, hash) = login::token::generate(&*session.adapter.host.rng);
+    attempt.txn.check_alone(STATEMENT)?;
+    let (text, hash) = login::token::generate(&*attempt.adapter.host.rng);
     let token = Some(token);
     add_ops(
-        session,
+        attempt,
         vec![CatalogOp::SetAccessToken { hash, token }],
         point,
         |_| false,
@@ -157,25 +157,29 @@ fn warn_of_logins(
     ));
 }
 
-fn role_details(session: &Session, change: &RoleChange, catalog: &Catalog) -> Result<RoleDetails> {
+fn role_details(
+    attempt: &Attempt<'_>,
+    change: &RoleChange,
+    catalog: &Catalog,
+) -> Result<RoleDetails> {
     let mut details = change.details.clone();
     if let Some(password) = &change.password {
         details.password = Some(login::verifier_of(&password.0)?);
     }
     // In a block it is open whether the change is ever committed.
-    let own = catalog.role_by_name(&session.context.user);
-    let own = own.filter(|_| session.txn.block == Block::Auto);
+    let own = catalog.role_by_name(&attempt.context.user);
+    let own = own.filter(|_| attempt.txn.is_single());
     let is_own = own.is_some_and(|own| own.id == change.role.id);
     let is_first = change.password.is_some() && change.role.id == DEFAULT_ROLE;
     if is_own && details.password != catalog.access.of(change.role.id).password {
         let password = details.password.clone();
-        session.adapter.sessions.accept(&session.key, password);
+        attempt.adapter.sessions.accept(attempt.key(), password);
     } else if is_first && let Some(own) = own {
         let password = catalog.access.of(own.id).password.clone();
-        session.adapter.sessions.accept(&session.key, password);
+        attempt.adapter.sessions.accept(attempt.key(), password);
     }
     if let Some(setting) = &change.setting {
-        change_setting(&session.context, &mut details.settings, setting)?;
+        change_setting(attempt.context, &mut details.settings, setting)?;
     }
     Ok(details)
 }

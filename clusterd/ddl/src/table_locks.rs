@@ -9,15 +9,16 @@
 use crate::alter;
 use catalog::Catalog;
 use executor::transaction::claims::{claim_table, relation_lock};
+use executor::transaction::locks::lock_timeout;
 use executor::transaction::locks::{has_table_locks, lock_and_wait, lock_relations, lock_within};
+use host::BoxFuture;
 use planner::plans::{AlterLocking, AlterPlan, DdlPlan};
 use planner::statement::TypeStep;
 use repr::error::Result;
 use repr::{GlobalId, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::output::Output;
-use session::transaction::Block;
 use session::transaction::claims::ClaimTarget;
 use session::transaction::failure::{Failure, LockRetry};
 use state::State;
@@ -28,16 +29,18 @@ use std::time::Duration;
 
 /// The first wait of a [`BriefLock`].
 const FIRST_WAIT: Duration = Duration::from_millis(100);
+/// The longest pause between two tries of a [`BriefLock`].
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Takes the locks that a statement needs before it reads or replaces rows, or restarts sequences.
 pub(super) async fn lock_before(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &DdlPlan,
     point: &ReadPoint,
 ) -> Result<(), Failure> {
-    let state = Arc::clone(session.txn.view(point).0);
+    let state = Arc::clone(attempt.txn.view(point).0);
     let restarts = |sequence: GlobalId| (sequence, LockMode::ShareRowExclusive);
-    let of_alter = |plan: &AlterPlan| match alter::locking(session, plan, point) {
+    let of_alter = |plan: &AlterPlan| match alter::locking(attempt, plan, point) {
         AlterLocking::First(mode) => altered_relations(&state, plan, mode),
         AlterLocking::ForLastPass | AlterLocking::AfterValidation => vec![],
     };
@@ -52,7 +55,7 @@ pub(super) async fn lock_before(
                 .chain(restart.iter().copied().map(restarts))
                 .collect()
         }
-        _ if !has_table_locks(&session.adapter) => vec![],
+        _ if !has_table_locks(attempt.adapter) => vec![],
         DdlPlan::Alter(plan) => of_alter(plan),
         DdlPlan::AlterSequence(plan) => vec![restarts(plan.item.id)],
         DdlPlan::Type(plan) => match &plan.step {
@@ -67,7 +70,7 @@ pub(super) async fn lock_before(
         _ => vec![],
     };
     drop(state);
-    lock_and_advance(session, locks_of(point, wanted), point).await
+    lock_and_advance(attempt, locks_of(point, wanted), point).await
 }
 
 /// The relations that an ALTER changes or reads.
@@ -110,7 +113,7 @@ fn locks_of(
 
 /// Takes the locks, and has the statement run again if rows were committed between its read point and the grant.
 async fn lock_and_advance(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     locks: Vec<Lock>,
     point: &ReadPoint,
 ) -> Result<(), Failure> {
@@ -120,8 +123,8 @@ async fn lock_and_advance(
             .filter(|lock| lock.mode.excludes_writers())
             .filter_map(|lock| lock.object.shard()),
     );
-    if lock_relations(session, point, locks).await? {
-        let latest = session.adapter.env.storage().view();
+    if lock_relations(attempt, point, locks).await? {
+        let latest = attempt.adapter.env.storage().view();
         if tables
             .into_iter()
             .filter_map(|shard| latest.shard(shard))
@@ -136,15 +139,15 @@ async fn lock_and_advance(
 /// Locks the tables that get a new version by the transaction's operations from position `first` on. `before` is
 /// the state without these.
 pub(super) async fn lock_changed(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &DdlPlan,
     before: &State,
     first: usize,
     point: &ReadPoint,
 ) -> Result<()> {
-    let ops = session.txn.catalog_ops.get(first..).unwrap_or_default();
+    let ops = attempt.txn.catalog_ops().get(first..).unwrap_or_default();
     // DROP DATABASE refuses or ends the sessions that use the tables.
-    if !has_table_locks(&session.adapter)
+    if !has_table_locks(attempt.adapter)
         || ops
             .iter()
             .any(|op| matches!(op, CatalogOp::DropDatabase(_)))
@@ -155,20 +158,20 @@ pub(super) async fn lock_changed(
         .iter()
         .flat_map(|op| changed_tables(before, op))
         .collect();
-    let is_validation = matches!(plan, DdlPlan::Alter(plan) if alter::locking(session, plan, point) == AlterLocking::AfterValidation);
+    let is_validation = matches!(plan, DdlPlan::Alter(plan) if alter::locking(attempt, plan, point) == AlterLocking::AfterValidation);
     if !is_validation {
-        return lock_and_wait(session, locks_of(point, changed)).await;
+        return lock_and_wait(attempt, locks_of(point, changed)).await;
     }
-    if session.txn.block == Block::Auto {
+    if attempt.txn.is_single() {
         let mut lock = BriefLock::new(locks_of(point, changed));
-        while !lock.try_once(session).await? {}
+        while !lock.try_once(attempt).await? {}
     } else {
         // Writers go on until the block commits.
         for table in changed
             .into_iter()
             .filter_map(|(id, _)| point.state.catalog().item(id))
         {
-            claim_table(&mut session.txn, point, table, ClaimTarget::Definition);
+            claim_table(attempt.txn, point, table, ClaimTarget::Definition);
         }
     }
     Ok(())
@@ -203,6 +206,8 @@ fn changed_tables(state: &State, op: &CatalogOp) -> Vec<(GlobalId, LockMode)> {
 pub(super) struct BriefLock {
     locks: Vec<Lock>,
     limit: Duration,
+    /// `lock_timeout` for all tries together. It begins with the first.
+    timeout: Option<BoxFuture<'static, SqlError>>,
 }
 
 impl BriefLock {
@@ -210,34 +215,51 @@ impl BriefLock {
         BriefLock {
             locks,
             limit: FIRST_WAIT,
+            timeout: None,
         }
     }
 
-    /// Returns whether the session has the locks. If not, the writers have had as much time as they have waited.
-    pub async fn try_once(&mut self, session: &mut Session) -> Result<bool> {
-        if lock_within(session, self.locks.clone(), self.limit).await? {
-            return Ok(true);
-        }
-        session.adapter.host.clock.sleep(self.limit).await;
+    /// Returns whether the session has the locks. If not, the writers that have queued have had time to run.
+    pub async fn try_once(&mut self, attempt: &mut Attempt<'_>) -> Result<bool> {
+        let timeout = self
+            .timeout
+            .get_or_insert_with(|| Box::pin(lock_timeout(attempt.adapter, attempt.context)));
+        let once = async {
+            let is_locked = lock_within(attempt, self.locks.clone(), self.limit).await?;
+            if !is_locked {
+                attempt
+                    .adapter
+                    .host
+                    .clock
+                    .sleep(self.limit.min(PAUSE_MAX))
+                    .await;
+            }
+            Ok(is_locked)
+        };
+        let is_locked = tokio::select! {
+            biased;
+            is_locked = once => is_locked,
+            error = timeout => Err(error),
+        };
         self.limit = self.limit.saturating_mul(2);
-        Ok(false)
+        is_locked
     }
 }
 
 /// LOCK TABLE.
 pub(super) async fn lock_table(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     tables: &[GlobalId],
     mode: LockMode,
     nowait: bool,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    if session.txn.block == Block::Auto {
+    if attempt.txn.is_single() {
         let message = "LOCK TABLE can only be used in transaction blocks";
         return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message).into());
     }
     let locks = locks_of(point, tables.iter().map(|table| (*table, mode)));
-    match lock_and_advance(session, locks.clone(), point).await {
+    match lock_and_advance(attempt, locks.clone(), point).await {
         Err(Failure::Locking(LockRetry::Blocked(wanted))) if nowait => {
             let catalog = point.state.catalog();
             let table = wanted
@@ -254,7 +276,7 @@ pub(super) async fn lock_table(
     }
     if mode.excludes_writers() {
         // If the lock is lost in a failover, the commit finds the writes that it should have excluded.
-        session
+        attempt
             .txn
             .read_tables(locks.iter().filter_map(|lock| lock.object.shard()));
     }

@@ -16,7 +16,7 @@ use planner::statement::ddl::function::follow_renames;
 use planner::statement::{AlterTypePlan, DomainScan, TypePlan, TypeStep};
 use repr::error::Result;
 use repr::{Datum, Diff, EnumType, GlobalId, Row, RowArena, SqlError, SqlState, SqlType};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
 use session::statement::values::with_values;
@@ -33,48 +33,48 @@ const CHECK_ROWS: usize = 1 << 12;
 type Relabeled = (Arc<Item>, Vec<(Row, Diff)>);
 
 pub(super) fn change_type(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &TypePlan,
     point: &ReadPoint,
     catalog: &Arc<Catalog>,
 ) -> Result<()> {
-    session.messages.planner_notices(&plan.notices);
+    attempt.messages.planner_notices(&plan.notices);
     let ops = match &plan.step {
         TypeStep::Create(ty) => vec![CatalogOp::CreateType(Arc::new(ty.clone()))],
         TypeStep::Drop { types, .. } => vec![CatalogOp::DropTypes(types.clone())],
         TypeStep::Alter(alter) => {
-            return block_in_place(|| alter_type(session, alter, point, catalog));
+            return block_in_place(|| alter_type(attempt, alter, point, catalog));
         }
     };
-    add_ops(session, ops, point, |_| false)
+    add_ops(attempt, ops, point, |_| false)
 }
 
 fn alter_type(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     alter: &AlterTypePlan,
     point: &ReadPoint,
     catalog: &Arc<Catalog>,
 ) -> Result<()> {
-    let ops = type_ops(&session.cancel, alter, catalog)?;
+    let ops = type_ops(attempt.cancel, alter, catalog)?;
     let change = |name: &str| format!("change a name that the plan of \"{name}\" contains");
-    check_keeps_history(&session.txn, &ops, point, change)?;
+    check_keeps_history(attempt.txn, &ops, point, change)?;
     let mut changed = vec![];
     // Rows that were checked or changed before a replay stay as they are.
-    if session.txn.replaying.is_none() {
+    if attempt.txn.replaying().is_none() {
         if let Some(scan) = &alter.scan {
-            scan_domain(session, scan, point, catalog)?;
+            scan_domain(attempt, scan, point, catalog)?;
         }
         if let (Some(_), Some(ty)) = (&alter.renamed, alter.ty.as_enum()) {
-            changed = relabeled(&session.txn, &session.cancel, ty, point, catalog)?;
+            changed = relabeled(attempt.txn, attempt.cancel, ty, point, catalog)?;
         }
     }
-    add_ops(session, ops, point, |item| {
+    add_ops(attempt, ops, point, |item| {
         has_other_dataflow(catalog, item)
     })?;
     for (item, rows) in changed {
         if let Some(shard) = item.shard() {
-            session.txn.read(Read::Table(shard));
-            scratch::write(session, point, &item, shard, rows, false)?;
+            attempt.txn.read(Read::Table(shard));
+            scratch::write(attempt, point, &item, shard, rows, false)?;
         }
     }
     Ok(())
@@ -173,31 +173,31 @@ fn relabeled(
 
 /// Checks the values of a domain that gets another condition.
 fn scan_domain(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     scan: &DomainScan,
     point: &ReadPoint,
     catalog: &Arc<Catalog>,
 ) -> Result<()> {
     let mut condition = scan.condition.clone();
-    let (_, looked_up) = with_values(session, catalog, |values| {
+    let (_, looked_up) = with_values(attempt, catalog, |values| {
         values.put_into_scalar(&mut condition);
         condition.fix_time(point.ts);
     });
-    session.txn.read_catalog_if(looked_up);
-    let ctx = session.context.eval_context(catalog);
-    let (state, ts) = session.txn.view(point);
+    attempt.txn.read_catalog_if(looked_up);
+    let ctx = attempt.context.eval_context(catalog);
+    let (state, ts) = attempt.txn.view(point);
     let state = Arc::clone(state);
     for (table, column) in &scan.columns {
         let item = catalog.item(*table).ok_or_else(SqlError::conflict)?;
         let shard = item.shard().and_then(|shard| state.shard(shard));
         let shard = shard.ok_or_else(SqlError::conflict)?;
         // The commit fails if rows have changed since.
-        session.txn.read(Read::Table(shard.id()));
+        attempt.txn.read(Read::Table(shard.id()));
         let (mut cursor, mut count) = (shard.table().cursor(ts)?, 0usize);
         while let Some((row, _)) = cursor.next_row()? {
             count += 1;
             if count.is_multiple_of(CHECK_ROWS) {
-                session.cancel.check()?;
+                attempt.cancel.check()?;
             }
             let (value, arena) = ([row.column(*column)], RowArena::new());
             let kept = plan::guarded(|| condition.eval(&ctx, &value, &arena))?;

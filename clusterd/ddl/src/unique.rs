@@ -15,7 +15,7 @@ use planner::statement::definition::unique::{duplicate_check, follows_from_query
 use planner::statement::plan_stored_query;
 use repr::error::Result;
 use repr::{GlobalId, Level, RelationDesc, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::Compiled;
 use session::statement::params::Params;
@@ -86,7 +86,7 @@ pub(super) fn views_without_checks(
 
 /// Refuses a new index if the view has duplicates now.
 pub(super) async fn check_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     create: &CreateIndexPlan,
     point: &ReadPoint,
     catalog: &Catalog,
@@ -95,7 +95,7 @@ pub(super) async fn check_rows(
         return Ok(());
     };
     let is_input = |id: &GlobalId| dependents(catalog, *id).contains(&view.id);
-    if session.txn.unreadable.iter().any(is_input) {
+    if attempt.txn.unreadable().iter().any(is_input) {
         // Only the dataflow can tell, after the commit.
         return Ok(());
     }
@@ -111,17 +111,17 @@ pub(super) async fn check_rows(
         effects: vec![],
     };
     let Compiled::Select(select) =
-        compile_part(session, Plan::Query(QueryPlan::Select(select)), point)?
+        compile_part(attempt, Plan::Query(QueryPlan::Select(select)), point)?
     else {
         return Err(SqlError::internal("a query was not compiled").into());
     };
-    let scope = session.txn.reads.open_scope();
-    match select_rows(session, &select, &Params::default(), point).await {
+    let scope = attempt.txn.reads_mut().open_scope();
+    match select_rows(attempt, &select, &Params::default(), point).await {
         Ok(_) => {
-            let reads = session.txn.reads.close_scope(scope);
-            session
+            let reads = attempt.txn.reads_mut().close_scope(scope);
+            attempt
                 .txn
-                .reads
+                .reads_mut()
                 .add(reads.without_rows(UncheckedRead::UniqueIndexOfView));
             Ok(())
         }

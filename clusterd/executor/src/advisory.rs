@@ -11,7 +11,7 @@ use crate::transaction::locks::{self, lock_or_retry};
 use catalog::lock_mode::RowLockMode;
 use plan::scalar::sequence_calls::{LockAction, LockCall, LockFunction, SequenceCall};
 use repr::{Notice, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::transaction::failure::{Failure, LockRetry};
 use state::lock::Lock;
 use state::lock::{
@@ -20,11 +20,11 @@ use state::lock::{
 
 /// Answers a call of `pg_advisory_lock` or one of its relatives.
 pub(crate) async fn advisory_lock(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     call: LockCall,
 ) -> Result<Option<i64>, Failure> {
     let whole = SequenceCall::Lock(call);
-    if let Some(answer) = session.durable_locks.answered(&whole) {
+    if let Some(answer) = attempt.durable_locks_mut().answered(&whole) {
         return Ok(answer);
     }
     let LockFunction {
@@ -32,62 +32,62 @@ pub(crate) async fn advisory_lock(
         shared: _,
         of_transaction,
     } = call.function;
-    let object = advisory_object(session, call.key)?;
+    let object = advisory_object(attempt, call.key)?;
     let mode = mode_of(call.function);
     let done = match (action, of_transaction) {
-        (LockAction::Unlock, _) => unlock(session, object, mode).await?,
-        (_, true) => lock_one(session, object, mode, LockScope::Transaction, action).await?,
-        (_, false) => lock_for_session(session, object, mode, action).await?,
+        (LockAction::Unlock, _) => unlock(attempt, object, mode).await?,
+        (_, true) => lock_one(attempt, object, mode, LockScope::Transaction, action).await?,
+        (_, false) => lock_for_session(attempt, object, mode, action).await?,
     };
     let answer = Some(i64::from(done));
-    session.durable_locks.remember(whole, answer);
+    attempt.durable_locks_mut().remember(whole, answer);
     Ok(answer)
 }
 
 /// Releases the locks that earlier attempts at the statement took for rows that the last attempt
 /// did not have.
-pub async fn release_unused_locks(session: &mut Session) -> Result<(), SqlError> {
-    for (call, answer) in session.durable_locks.take_void() {
+pub async fn release_unused_locks(attempt: &mut Attempt<'_>) -> Result<(), SqlError> {
+    for (call, answer) in attempt.durable_locks_mut().take_void() {
         let SequenceCall::Lock(LockCall { function, key }) = call else {
             continue;
         };
         // Those of a transaction end with it.
         let has_lock = function.action != LockAction::Unlock && answer == Some(1);
         if has_lock && !function.of_transaction {
-            let object = advisory_object(session, key)?;
-            unlock(session, object, mode_of(function)).await?;
+            let object = advisory_object(attempt, key)?;
+            unlock(attempt, object, mode_of(function)).await?;
         }
     }
     Ok(())
 }
 
-fn advisory_object(session: &Session, key: (i64, Option<i32>)) -> Result<LockObject, SqlError> {
+fn advisory_object(attempt: &Attempt<'_>, key: (i64, Option<i32>)) -> Result<LockObject, SqlError> {
     let key = match key {
         (key, None) => AdvisoryKey::One(key),
         // It was an integer.
         (first, Some(second)) => AdvisoryKey::Two(first as i32, second),
     };
     Ok(LockObject::Advisory {
-        database: own_database(session)?,
+        database: own_database(attempt)?,
         key,
     })
 }
 
 /// A session may take a lock several times, and has to give it back as often.
 async fn lock_for_session(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     object: LockObject,
     mode: RowLockMode,
     action: LockAction,
 ) -> Result<bool, Failure> {
-    let is_new = !session.durable_locks.counts.contains_key(&(object, mode));
+    let is_new = !attempt.durable_locks().counts.contains_key(&(object, mode));
     let scope = LockScope::Session;
-    if is_new && !lock_one(session, object, mode, scope, action).await? {
+    if is_new && !lock_one(attempt, object, mode, scope, action).await? {
         return Ok(false);
     }
-    session.durable_locks.asked = None;
-    *session
-        .durable_locks
+    attempt.durable_locks_mut().asked = None;
+    *attempt
+        .durable_locks_mut()
         .counts
         .entry((object, mode))
         .or_default() += 1;
@@ -96,20 +96,20 @@ async fn lock_for_session(
 
 /// Takes a lock unless the session has it: it may have waited for it before.
 async fn lock_one(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     object: LockObject,
     mode: RowLockMode,
     scope: LockScope,
     action: LockAction,
 ) -> Result<bool, Failure> {
     let is_held = {
-        let view = session.adapter.env.storage().view();
-        let asked =
-            scope == LockScope::Transaction || session.durable_locks.asked == Some((object, mode));
-        asked && view.locks().holds(&identity(session), &object, mode, scope)
+        let view = attempt.adapter.env.storage().view();
+        let asked = scope == LockScope::Transaction
+            || attempt.durable_locks().asked == Some((object, mode));
+        asked && view.locks().holds(&identity(attempt), &object, mode, scope)
     };
     if is_held {
-        session.durable_locks.is_newer = true;
+        attempt.durable_locks_mut().is_newer = true;
         return Ok(true);
     }
     let target = LockTarget {
@@ -118,19 +118,19 @@ async fn lock_one(
         read: None,
     };
     // A queue may have many jobs that others have locked. Asking for each would be a write.
-    if action == LockAction::TryLock && session.durable_locks.are_known {
-        let view = session.adapter.env.storage().view();
-        if !view.locks().free_for(&identity(session))(&target) {
+    if action == LockAction::TryLock && attempt.durable_locks().are_known {
+        let view = attempt.adapter.env.storage().view();
+        if !view.locks().free_for(&identity(attempt))(&target) {
             return Ok(false);
         }
     }
     let granted = Lock::of_durable(object, mode);
-    match lock_or_retry(session, granted.clone().into()).await {
+    match lock_or_retry(attempt, granted.clone().into()).await {
         Err(Failure::Locking(_)) if action == LockAction::TryLock => return Ok(false),
         locked => locked?,
     };
     let request = LockRequest {
-        pid: session.key.pid,
+        pid: attempt.key().pid,
         scope,
         choices: vec![vec![target]],
         otherwise: match action {
@@ -138,12 +138,12 @@ async fn lock_one(
             LockAction::Lock | LockAction::Unlock => IfLocked::Wait,
         },
     };
-    let reply = request_locks(session, request).await;
+    let reply = request_locks(attempt, request).await;
     // From now on the manager follows the log.
-    locks::release(session, &granted);
+    locks::release(attempt, &granted);
     match reply? {
         LockReply::Locked => {
-            session.durable_locks.is_newer = true;
+            attempt.durable_locks_mut().is_newer = true;
             Ok(true)
         }
         LockReply::Waits => Err(Failure::Locking(LockRetry::WaitsInLog)),
@@ -153,34 +153,34 @@ async fn lock_one(
 }
 
 async fn unlock(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     object: LockObject,
     mode: RowLockMode,
 ) -> Result<bool, SqlError> {
-    let Some(count) = session.durable_locks.counts.get_mut(&(object, mode)) else {
+    let Some(count) = attempt.durable_locks_mut().counts.get_mut(&(object, mode)) else {
         let name = match mode {
             RowLockMode::Share => "ShareLock",
             _ => "ExclusiveLock",
         };
         let message = format!("you don't own a lock of type {name}");
-        session
+        attempt
             .messages
             .notice(Notice::warning(SqlState::WARNING, message));
         return Ok(false);
     };
     *count -= 1;
     if *count == 0 {
-        session.durable_locks.counts.remove(&(object, mode));
-        release_locks(session, Unlock::One(object, mode)).await?;
+        attempt.durable_locks_mut().counts.remove(&(object, mode));
+        release_locks(attempt, Unlock::One(object, mode)).await?;
     }
     Ok(true)
 }
 
 /// `pg_advisory_unlock_all()`
-pub async fn unlock_all(session: &mut Session) -> Result<(), Failure> {
-    if !session.durable_locks.counts.is_empty() {
-        session.durable_locks.counts.clear();
-        release_locks(session, Unlock::Session).await?;
+pub async fn unlock_all(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
+    if !attempt.durable_locks().counts.is_empty() {
+        attempt.durable_locks_mut().counts.clear();
+        release_locks(attempt, Unlock::Session).await?;
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use catalog::{Catalog, Item, ItemKind};
 use large::{delete_all, written_rows};
 use merge::merge_rows;
 use returning::ReturningRows;
+use session::Attempt;
 
 use parts::SpillingCounts;
 use plan::Finishing;
@@ -26,7 +27,6 @@ use planner::query::OWN_TRANSACTION;
 use planner::statement::{RandomDefault, with_random_defaults};
 use repr::error::Result;
 use repr::{Datum, Diff, Row, SqlError, SqlState, SqlType, Timestamp};
-use session::Session;
 use session::adapter::read_point::ReadPoint;
 
 use session::registry::CancelHandle;
@@ -49,19 +49,19 @@ const DRAWN_INLINE_MAX: Diff = 1000;
 
 /// Runs an INSERT, UPDATE, DELETE or MERGE, and adds its changes to the transaction.
 pub async fn dml(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     dml: &CompiledDml,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
     let with_now = dml.now.map(|NowParam { index, fixed }| {
-        let now = Datum::TimestampTz(fixed.unwrap_or_else(|| statement_time(session)));
+        let now = Datum::TimestampTz(fixed.unwrap_or_else(|| statement_time(attempt)));
         params.with(index, now, SqlType::TimestampTz(None))
     });
     let params = with_now.as_ref().unwrap_or(params);
     let name = dml.kind.name();
-    session.txn.writing = true;
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    attempt.txn.begin_writing();
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let item = catalog.item(dml.table).ok_or(Failure::CatalogMoved)?;
     let ItemKind::Table(table) = &item.kind else {
         return Err(SqlError::new(
@@ -70,19 +70,21 @@ pub async fn dml(
         )
         .into());
     };
-    if session.txn.are_writes_protected() {
+    if attempt.are_writes_protected() {
         // DDL waits for the transaction even if the statement finds no rows.
-        claim_table(&mut session.txn, point, item, ClaimTarget::NewRows);
+        claim_table(attempt.txn, point, item, ClaimTarget::NewRows);
     }
-    if let Some(count) = delete_all(session, dml, item, params, point).await? {
+    if let Some(count) = delete_all(attempt, dml, item, params, point).await? {
         return Ok(Output::Complete(format!("{name} {count}")));
     }
-    let scope = dml.finds_locked.then(|| session.txn.reads.open_scope());
-    let rows = match written_rows(session, dml, item, params, point).await? {
+    let scope = dml
+        .finds_locked
+        .then(|| attempt.txn.reads_mut().open_scope());
+    let rows = match written_rows(attempt, dml, item, params, point).await? {
         WrittenRows::Few(rows) => rows,
         WrittenRows::Many(rows) => {
             return Box::pin(load::write_stream(
-                session,
+                attempt,
                 dml,
                 (item, table.shard),
                 rows,
@@ -93,18 +95,18 @@ pub async fn dml(
         }
     };
     if let Some(scope) = scope {
-        let mut reads = session.txn.reads.close_scope(scope);
+        let mut reads = attempt.txn.reads_mut().close_scope(scope);
         reads.omit_table(table.shard, UncheckedRead::KeysOfLockedRows);
-        session.txn.reads.add(reads);
+        attempt.txn.reads_mut().add(reads);
     }
-    let changed = changes_of(session, dml, item, rows, params, point, None).await?;
-    if session.txn.are_writes_protected() && catalog.level < node::env::locks::SINCE {
-        Box::pin(lock_changed_rows(session, table.shard, &changed.updates)).await?;
+    let changed = changes_of(attempt, dml, item, rows, params, point, None).await?;
+    if attempt.are_writes_protected() && catalog.level < node::env::locks::SINCE {
+        Box::pin(lock_changed_rows(attempt, table.shard, &changed.updates)).await?;
     }
     let count = changed.count;
     let returned = match &dml.returning {
         Some(returning) => Some(returning_output(
-            session,
+            attempt,
             returning,
             &changed.returned,
             params,
@@ -114,9 +116,9 @@ pub async fn dml(
         None => None,
     };
     if dml.kind == DmlKind::Insert && dml.conflict.is_none() {
-        scratch::insert(session, point, item, table.shard, changed.updates)?;
+        scratch::insert(attempt, point, item, table.shard, changed.updates)?;
     } else {
-        scratch::write(session, point, item, table.shard, changed.updates, false)?;
+        scratch::write(attempt, point, item, table.shard, changed.updates, false)?;
     }
     Ok(output(dml.kind, count, returned))
 }
@@ -135,7 +137,7 @@ fn output(kind: DmlKind, count: Diff, returned: Option<RowSet>) -> Output {
 
 /// What the statement makes of rows of its plan.
 async fn changes_of(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     dml: &CompiledDml,
     item: &Arc<Item>,
     rows: Vec<(Row, Diff)>,
@@ -143,23 +145,23 @@ async fn changes_of(
     point: &ReadPoint,
     touched: Option<SpillingCounts>,
 ) -> Result<DmlChanges, Failure> {
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let shard = item.shard().ok_or(Failure::CatalogMoved)?;
     let arity = item.columns().map_or(0, <[_]>::len);
     let rows = if dml.order_by.is_empty() {
         rows
     } else {
-        in_written_order(&session.cancel, &session.memory, dml, rows, arity)?
+        in_written_order(attempt.cancel, attempt.memory, dml, rows, arity)?
     };
-    let mut rows = draw_defaults(session, &dml.drawn, rows, point.ts, &catalog)?;
+    let mut rows = draw_defaults(attempt, &dml.drawn, rows, point.ts, &catalog)?;
     if let Some(calls) = &dml.sequences {
         rows = Box::pin(written_numbers(
-            session, calls, rows, item.id, params, point,
+            attempt, calls, rows, item.id, params, point,
         ))
         .await?;
     }
     // Of several parts of a statement that change the same row, the first one does.
-    if let Some(pending) = &session.txn.pending
+    if let Some(pending) = attempt.txn.pending()
         && matches!(dml.kind, DmlKind::Update | DmlKind::Delete)
     {
         let old = |row: &Row| row.iter().take_packed(arity).to_row();
@@ -168,7 +170,7 @@ async fn changes_of(
     let mut changed = DmlChanges {
         updates: Vec::with_capacity(rows.len()),
         count: 0,
-        new_rows: new_rows::new_rows(&session.context, &dml.rules, item, &catalog),
+        new_rows: new_rows::new_rows(attempt.context, &dml.rules, item, &catalog),
         returns: dml.returning.is_some(),
         tells_updated: (dml.conflict.as_ref()).is_some_and(|on| on.update.is_some()),
         returned: vec![],
@@ -176,9 +178,9 @@ async fn changes_of(
     };
     match &dml.conflict {
         None if dml.kind == DmlKind::Merge => {
-            let state = Arc::clone(session.txn.view(point).0);
+            let state = Arc::clone(attempt.txn.view(point).0);
             let shard = state.shard(shard).ok_or(Failure::CatalogMoved)?;
-            merge_rows(session, dml, rows, shard, arity, point, &mut changed)?;
+            merge_rows(attempt, dml, rows, shard, arity, point, &mut changed)?;
         }
         None => {
             for (row, diff) in rows {
@@ -192,7 +194,7 @@ async fn changes_of(
             let proposed = proposed.map(|(row, diff)| Ok((new_rows.pass(row)?, diff)));
             let rows = proposed.collect::<Result<Vec<_>>>()?;
             let resolved =
-                resolve_conflicts(session, conflict, rows, item, params, point, &mut changed);
+                resolve_conflicts(attempt, conflict, rows, item, params, point, &mut changed);
             Box::pin(resolved).await?;
         }
     }
@@ -222,7 +224,7 @@ fn in_written_order(
 
 /// Evaluates the defaults that have a new value for each row, such as `gen_random_uuid()`.
 pub(super) fn draw_defaults(
-    session: &Session,
+    attempt: &Attempt<'_>,
     defaults: &[RandomDefault],
     rows: Vec<(Row, Diff)>,
     ts: Timestamp,
@@ -235,30 +237,30 @@ pub(super) fn draw_defaults(
     for default in &mut defaults {
         default.value.fix_time(ts);
     }
-    let ctx = session.context.eval_context(catalog);
+    let ctx = attempt.context.eval_context(catalog);
     let count = rows.iter().map(|(_, count)| *count);
     let is_long = count.fold(0, Diff::saturating_add) > DRAWN_INLINE_MAX;
     let drawn = with_random_defaults(rows, &defaults, &ctx);
-    let drawn = block_in_place_if(is_long, || gather(drawn, &session.cancel, &session.memory))?;
+    let drawn = block_in_place_if(is_long, || gather(drawn, attempt.cancel, attempt.memory))?;
     Ok(drawn.into_iter().map(|row| (row, 1)).collect())
 }
 
 fn returning_output(
-    session: &Session,
+    attempt: &Attempt<'_>,
     returning: &Returning,
     rows: &[(Row, Diff)],
     params: &Params,
     ts: Timestamp,
     catalog: &Arc<Catalog>,
 ) -> Result<RowSet> {
-    let rows_of = ReturningRows::new(&session.context, returning, params, ts, catalog);
+    let rows_of = ReturningRows::new(attempt.context, returning, params, ts, catalog);
     let out = rows.iter();
     let out = out.map(|(row, count)| Ok((rows_of.evaluate(row)?, *count)));
     let out = out.collect::<Result<Vec<_>>>()?;
     let each = out.into_iter().flat_map(|(row, count)| {
         std::iter::repeat_n(Ok(row), usize::try_from(count).unwrap_or_default())
     });
-    let out = gather(each, &session.cancel, &session.memory)?;
+    let out = gather(each, attempt.cancel, attempt.memory)?;
     Ok(RowSet::new(Arc::new(returning.desc.clone()), out, "INSERT 0").returned())
 }
 

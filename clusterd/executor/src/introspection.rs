@@ -22,7 +22,7 @@ use planner::statement::rights::Authorizer;
 use repr::error::Result;
 use repr::{Datum, GlobalId, RelationDesc, Row, SqlError};
 pub(crate) use requests::request_reports;
-use session::Session;
+use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::system_relations::{RelationKey, SystemRelation};
 use session::context::Context;
@@ -33,20 +33,20 @@ use system_catalog::table::Table;
 
 /// A built-in relation with its rows.
 pub(crate) fn system_relation(
-    session: &Session,
+    attempt: &Attempt<'_>,
     id: GlobalId,
     catalog: &Arc<Catalog>,
     view: &TableView,
 ) -> Result<Arc<SystemRelation>> {
-    let search_path = session.context.search_path(catalog);
-    let role = catalog.role_by_name(session.context.role());
+    let search_path = attempt.context.search_path(catalog);
+    let role = catalog.role_by_name(attempt.context.role());
     let rights = role.map(|role| catalog.rights_of(role.id));
     let reader = rights.as_ref().filter(|rights| !rights.is_superuser);
-    let application = session.context.settings.known("application_name");
+    let application = attempt.context.settings.known("application_name");
     let ctx = BuiltinCtx {
         catalog,
         reader,
-        database: &session.context.database,
+        database: &attempt.context.database,
         search_path: &search_path,
         state: Some(&view.state),
         lists_materialized: application.starts_with("dbt-materialize"),
@@ -55,25 +55,25 @@ pub(crate) fn system_relation(
     if system_catalog::is_cached_per_catalog(id) {
         let seen = RelationKey {
             id,
-            database: session.context.database.clone(),
+            database: attempt.context.database.clone(),
             search_path: search_path.clone(),
             lists_materialized: ctx.lists_materialized,
             row_counts: system_catalog::size::row_counts(id, &ctx),
-            reader: reader.map(|_| session.context.role().to_owned()),
+            reader: reader.map(|_| attempt.context.role().to_owned()),
         };
         let compute = || counted(system_catalog::rows(id, &ctx).unwrap_or_default());
-        return Ok(session.adapter.system_relations.get(catalog, seen, compute));
+        return Ok(attempt.adapter.system_relations.get(catalog, seen, compute));
     }
     let rows = match system_catalog::rows(id, &ctx) {
         Some(rows) => rows,
-        None => node_rows(session, id, &ctx, view)?,
+        None => node_rows(attempt, id, &ctx, view)?,
     };
     Ok(Arc::new(SystemRelation::new(Arc::new(counted(rows)))))
 }
 
 /// The rows of relations that are not made from the catalog.
 fn node_rows(
-    session: &Session,
+    attempt: &Attempt<'_>,
     id: GlobalId,
     ctx: &BuiltinCtx<'_>,
     view: &TableView,
@@ -83,92 +83,92 @@ fn node_rows(
     let relation = builtin::by_id(id).ok_or_else(unknown)?;
     let mut table = Table::new(relation);
     match relation.name {
-        "pg_settings" => setting_rows(&session.context, &mut table),
-        "pg_stat_activity" => sessions::pg_stat_activity(session, &mut table)?,
-        "pg_stat_ssl" => sessions::pg_stat_ssl(&session.reports, &mut table),
-        "pg_stat_gssapi" => sessions::pg_stat_gssapi(&session.reports, &mut table),
-        "mz_session_activity" => sessions::session_activity(session, &mut table)?,
-        "pg_stat_statements" => statements::pg_stat_statements(session, &mut table)?,
-        "pg_stat_progress_copy" => progress::copies(session, &mut table)?,
-        "mz_load_progress" => progress::loads(session, &mut table)?,
-        "mz_table_storage" => storage::tables(&session.adapter.env, &mut table),
-        "mz_parts" => storage::parts(&session.adapter.env, &session.reports, &mut table),
-        "mz_node_storage" => storage::nodes(&session.reports, &mut table),
-        "mz_events" => events::events(session, &mut table)?,
-        "mz_metrics_history" => metrics::history(&session.reports, &mut table),
-        "mz_node_round_trips" => metrics::round_trips(&session.reports, &mut table),
-        "mz_object_lag" => metrics::object_lag(session, &view.state, &mut table),
-        "pg_prepared_statements" => session.statements.list(&mut table),
-        "pg_cursors" => session.cursors.list(&mut table),
-        "pg_timezone_names" => time_zones::names(session.adapter.now(), &mut table),
-        "pg_timezone_abbrevs" => time_zones::abbreviations(session.adapter.now(), &mut table),
-        "mz_frontiers" => frontier_rows(&session.adapter, catalog, view, &mut table),
-        "mz_node_liveness" => node::liveness(&session.adapter, &view.state, &mut table),
-        "mz_groups" => node::groups(&session.adapter, catalog, &mut table),
-        "mz_cluster_replica_sizes" => node::replica_sizes(&session.adapter, &mut table),
-        "mz_cluster_leaders" => node::cluster_leaders(&session.adapter, &mut table),
-        "mz_replica_statuses" => node::replica_statuses(&session.adapter, &view.state, &mut table),
-        "mz_cluster_replica_processes" => node::processes(&session.adapter, catalog, &mut table),
-        "mz_hydration_statuses" => node::hydration(&session.adapter, catalog, &mut table),
+        "pg_settings" => setting_rows(attempt.context, &mut table),
+        "pg_stat_activity" => sessions::pg_stat_activity(attempt, &mut table)?,
+        "pg_stat_ssl" => sessions::pg_stat_ssl(attempt.reports(), &mut table),
+        "pg_stat_gssapi" => sessions::pg_stat_gssapi(attempt.reports(), &mut table),
+        "mz_session_activity" => sessions::session_activity(attempt, &mut table)?,
+        "pg_stat_statements" => statements::pg_stat_statements(attempt, &mut table)?,
+        "pg_stat_progress_copy" => progress::copies(attempt, &mut table)?,
+        "mz_load_progress" => progress::loads(attempt, &mut table)?,
+        "mz_table_storage" => storage::tables(&attempt.adapter.env, &mut table),
+        "mz_parts" => storage::parts(&attempt.adapter.env, attempt.reports(), &mut table),
+        "mz_node_storage" => storage::nodes(attempt.reports(), &mut table),
+        "mz_events" => events::events(attempt, &mut table)?,
+        "mz_metrics_history" => metrics::history(attempt.reports(), &mut table),
+        "mz_node_round_trips" => metrics::round_trips(attempt.reports(), &mut table),
+        "mz_object_lag" => metrics::object_lag(attempt, &view.state, &mut table),
+        "pg_prepared_statements" => attempt.statements().list(&mut table),
+        "pg_cursors" => attempt.cursors().list(&mut table),
+        "pg_timezone_names" => time_zones::names(attempt.adapter.now(), &mut table),
+        "pg_timezone_abbrevs" => time_zones::abbreviations(attempt.adapter.now(), &mut table),
+        "mz_frontiers" => frontier_rows(attempt.adapter, catalog, view, &mut table),
+        "mz_node_liveness" => node::liveness(attempt.adapter, &view.state, &mut table),
+        "mz_groups" => node::groups(attempt.adapter, catalog, &mut table),
+        "mz_cluster_replica_sizes" => node::replica_sizes(attempt.adapter, &mut table),
+        "mz_cluster_leaders" => node::cluster_leaders(attempt.adapter, &mut table),
+        "mz_replica_statuses" => node::replica_statuses(attempt.adapter, &view.state, &mut table),
+        "mz_cluster_replica_processes" => node::processes(attempt.adapter, catalog, &mut table),
+        "mz_hydration_statuses" => node::hydration(attempt.adapter, catalog, &mut table),
         "mz_relation_sizes" => {
-            let maintained = node::maintained_bytes(&session.adapter, catalog);
+            let maintained = node::maintained_bytes(attempt.adapter, catalog);
             system_catalog::size::relation_sizes(ctx, &maintained, &mut table);
         }
         "mz_source_statuses" => sources::connector_statuses(
-            &session.adapter,
-            &session.context,
+            attempt.adapter,
+            attempt.context,
             &view.state,
             false,
             &mut table,
         ),
         "mz_source_statistics" => sources::connector_statistics(
-            &session.adapter,
-            &session.context,
+            attempt.adapter,
+            attempt.context,
             &view.state,
             false,
             &mut table,
         ),
         "mz_sink_statuses" => sources::connector_statuses(
-            &session.adapter,
-            &session.context,
+            attempt.adapter,
+            attempt.context,
             &view.state,
             true,
             &mut table,
         ),
         "mz_sink_statistics" => sources::connector_statistics(
-            &session.adapter,
-            &session.context,
+            attempt.adapter,
+            attempt.context,
             &view.state,
             true,
             &mut table,
         ),
-        "mz_dataflow_operators" => operators::operators(session, catalog, &mut table)?,
-        "mz_dataflow_operator_statistics" => operators::statistics(session, catalog, &mut table)?,
-        "mz_compute_dependencies" => operators::dependencies(session, catalog, &mut table),
-        "mz_mesh_links" => node::mesh_links(&session.adapter, &mut table),
+        "mz_dataflow_operators" => operators::operators(attempt, catalog, &mut table)?,
+        "mz_dataflow_operator_statistics" => operators::statistics(attempt, catalog, &mut table)?,
+        "mz_compute_dependencies" => operators::dependencies(attempt, catalog, &mut table),
+        "mz_mesh_links" => node::mesh_links(attempt.adapter, &mut table),
         "mz_server_authority" => {
-            node::server_authority(&session.adapter, &view.state, &mut table);
+            node::server_authority(attempt.adapter, &view.state, &mut table);
         }
         "pg_sequences" => {
             system_catalog::sequence::pg_sequences(
                 ctx,
-                |id| readable_position(session, id, catalog),
+                |id| readable_position(attempt, id, catalog),
                 &mut table,
             );
         }
-        "mz_sequence_values" => sequence_rows(session, catalog, &mut table),
+        "mz_sequence_values" => sequence_rows(attempt, catalog, &mut table),
         "pg_locks" => {
             // Locks do not wait for commits: the transaction's own snapshot has old ones.
             locks::pg_locks(
-                &session.adapter.env.storage().view(),
-                &session.reports.locks,
+                &attempt.adapter.env.storage().view(),
+                &attempt.reports().locks,
                 catalog,
                 &mut table,
             );
         }
         "mz_lock_waits" => locks::waits(
-            &session.adapter.env.storage().view(),
-            &session.reports.locks,
+            &attempt.adapter.env.storage().view(),
+            &attempt.reports().locks,
             &mut table,
         ),
         _ => return Err(unknown()),
@@ -178,19 +178,19 @@ fn node_rows(
 
 /// How far a sequence has come, if the role may know.
 fn readable_position(
-    session: &Session,
+    attempt: &Attempt<'_>,
     id: GlobalId,
     catalog: &Catalog,
 ) -> Option<SequencePosition> {
-    let guard = Authorizer::of(catalog, session.context.role()).ok()?;
+    let guard = Authorizer::of(catalog, attempt.context.role()).ok()?;
     guard.check_any(id, CURRENT).ok()?;
-    sequence_position(&session.adapter, &session.txn, id)
+    sequence_position(attempt.adapter, attempt.txn, id)
 }
 
 /// How far each sequence has come. This is what `SELECT * FROM sequence` reads.
-fn sequence_rows(session: &Session, catalog: &Catalog, table: &mut Table) {
+fn sequence_rows(attempt: &Attempt<'_>, catalog: &Catalog, table: &mut Table) {
     for item in catalog.items.values().filter(|i| i.sequence().is_some()) {
-        let Some(position) = readable_position(session, item.id, catalog) else {
+        let Some(position) = readable_position(attempt, item.id, catalog) else {
             continue;
         };
         table.add(&[
@@ -253,11 +253,11 @@ fn frontier_rows(adapter: &Adapter, catalog: &Catalog, view: &TableView, table: 
 }
 
 /// Like `Context::names_for`, for rows that belong to no read point: those of subscriptions.
-pub fn latest_names(session: &Session, desc: &RelationDesc) -> Option<Arc<dyn CatalogFns>> {
-    match &session.txn.scratch {
-        Some(scratch) => session.context.names_for(desc, scratch.catalog()),
-        None => session
+pub fn latest_names(attempt: &Attempt<'_>, desc: &RelationDesc) -> Option<Arc<dyn CatalogFns>> {
+    match attempt.txn.scratch() {
+        Some(scratch) => attempt.context.names_for(desc, scratch.catalog()),
+        None => attempt
             .context
-            .names_for(desc, session.adapter.env.storage().view().catalog()),
+            .names_for(desc, attempt.adapter.env.storage().view().catalog()),
     }
 }

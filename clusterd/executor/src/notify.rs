@@ -4,13 +4,11 @@
 //! sessions that listen there ([`session::adapter::notification_hub`]). So they arrive in the order
 //! of the commits.
 
-use crate::transaction::durable_locks;
 use crate::transaction::snapshot::known_point;
 use repr::error::Result;
 use repr::{DatabaseId, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::statement::output::Output;
-use session::transaction::Block;
 use session::transaction::notifications::Listening;
 use state::lock::Notification;
 
@@ -20,9 +18,9 @@ const CHANNEL_BYTES: usize = 64;
 const PAYLOAD_BYTES: usize = 8000;
 
 /// The database to which the session is connected. Channels and advisory locks belong to it.
-pub(crate) fn own_database(session: &Session) -> Result<DatabaseId> {
-    let name = &session.context.database;
-    let point = known_point(&session.adapter, &session.txn);
+pub(crate) fn own_database(attempt: &Attempt<'_>) -> Result<DatabaseId> {
+    let name = &attempt.context.database;
+    let point = known_point(attempt.adapter, attempt.txn);
     let found = point.state.catalog().database_by_name(name);
     let found = found.map(|database| database.id);
     found.ok_or_else(|| {
@@ -34,7 +32,7 @@ pub(crate) fn own_database(session: &Session) -> Result<DatabaseId> {
 }
 
 /// Sends a notification when the transaction commits.
-pub fn notify(session: &mut Session, channel: String, payload: String) -> Result<()> {
+pub fn notify(attempt: &mut Attempt<'_>, channel: String, payload: String) -> Result<()> {
     let refused = |message| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     if channel.is_empty() {
         return refused("channel name cannot be empty");
@@ -45,61 +43,64 @@ pub fn notify(session: &mut Session, channel: String, payload: String) -> Result
     if payload.len() >= PAYLOAD_BYTES {
         return refused("payload string too long");
     }
-    let database = own_database(session)?;
-    session.txn.notifications.add(Notification {
+    let (database, pid) = (own_database(attempt)?, attempt.key().pid);
+    attempt.txn.notifications_mut().add(Notification {
         database,
         channel,
         payload,
-        pid: session.key.pid,
+        pid,
     })
 }
 
 /// LISTEN and UNLISTEN. In a block they take effect when it commits.
-pub async fn listen(session: &mut Session, change: Listening) -> Result<Output> {
+pub async fn listen(attempt: &mut Attempt<'_>, change: Listening) -> Result<Output> {
     let tag = match change {
         Listening::To(_) => "LISTEN",
         Listening::NoMore(_) => "UNLISTEN",
     };
-    session.txn.listening.push(change);
-    if session.txn.block == Block::Auto {
-        let changes = std::mem::take(&mut session.txn.listening);
-        let begun = begin_to_listen(session, &changes).await?;
-        settle_listening(session, &changes, begun, true);
+    attempt.txn.add_listening(change);
+    if attempt.txn.is_single() {
+        let changes = attempt.txn.take_listening();
+        let begun = begin_to_listen(attempt, &changes).await?;
+        settle_listening(attempt, &changes, begun, true);
     }
     Ok(Output::Complete(tag.to_owned()))
 }
 
 /// Begins to listen to channels before the transaction commits, so that it gets its own
 /// notifications, too. Returns those that are new.
-pub async fn begin_to_listen(session: &mut Session, changes: &[Listening]) -> Result<Vec<String>> {
+pub async fn begin_to_listen(
+    attempt: &mut Attempt<'_>,
+    changes: &[Listening],
+) -> Result<Vec<String>> {
     let channels = changes.iter().filter_map(|change| match change {
         Listening::To(channel) => Some(channel),
         Listening::NoMore(_) => None,
     });
-    let notification_hub = session.adapter.notification_hub.clone();
-    let known = notification_hub.channels(session.key.number);
+    let notification_hub = attempt.adapter.notification_hub.clone();
+    let known = notification_hub.channels(attempt.key().number);
     let new: Vec<String> = channels.filter(|c| !known.contains(c)).cloned().collect();
     if new.is_empty() {
         return Ok(new);
     }
     // What was committed before is not for this session, and this node has applied it now.
-    session.adapter.read_points.join().await?;
-    let database = own_database(session)?;
-    durable_locks::inbox(session);
+    attempt.adapter.read_points.join().await?;
+    let database = own_database(attempt)?;
+    attempt.open_inbox();
     for channel in &new {
-        notification_hub.listen(session.key.number, database, channel);
+        notification_hub.listen(attempt.key().number, database, channel);
     }
     Ok(new)
 }
 
 /// Completes the changes of a transaction that has committed, or takes back what it has begun.
 pub fn settle_listening(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     changes: &[Listening],
     begun: Vec<String>,
     committed: bool,
 ) {
-    let (notification_hub, number) = (&session.adapter.notification_hub, session.key.number);
+    let (notification_hub, number) = (&attempt.adapter.notification_hub, attempt.key().number);
     if !committed {
         for channel in begun {
             notification_hub.unlisten(number, Some(&channel));

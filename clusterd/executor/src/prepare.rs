@@ -23,15 +23,16 @@ use planner::{ParamTypes, Plan, SessionView};
 use repr::error::Result;
 use repr::format::FormatCtx;
 use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
+use session::secrecy;
 use session::statement::access::needs_read_point;
 use session::statement::compiled::Compiled;
 use session::statement::cursor::Cursors;
 use session::statement::prepared::{PlanScope, Prepared, Source, Statements};
 use session::statement::values::{StatementValues, statement_time, with_values};
 use session::transaction::history::remember_refusal;
-use session::{Session, secrecy};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::parse::Parsed;
@@ -56,7 +57,7 @@ pub enum Sources {
 /// Plans the statements of a session. It reads parts of the session, and changes nothing.
 #[derive(Clone, Copy)]
 pub struct Preparer<'a> {
-    pub session: &'a Session,
+    attempt: &'a Attempt<'a>,
 }
 
 impl Preparer<'_> {
@@ -68,17 +69,17 @@ impl Preparer<'_> {
         source: Source,
         sources: Sources,
     ) -> Result<(Prepared, bool)> {
-        let (state, _) = self.session.txn.view(point);
+        let (state, _) = self.attempt.txn.view(point);
         let catalog = state.catalog();
-        self.session.context.check_temporary_schema(state)?;
+        self.attempt.context.check_temporary_schema(state)?;
         if needs_read_point(&source.statement) {
-            self.session.context.check_role(catalog)?;
+            self.attempt.context.check_role(catalog)?;
         }
-        self.session.adapter.metrics.plans.inc();
+        self.attempt.adapter.metrics.plans.inc();
         let long = source.text.len() > INLINE_TEXT_BYTES;
         // Read before planning: if the set of usable indexes changes meanwhile, the statement is
         // planned again.
-        let indexes_version = self.session.adapter.clusters.indexes_version();
+        let indexes_version = self.attempt.adapter.clusters.indexes_version();
         let plan = |values: &StatementValues<'_>| {
             let (plan, needs, params, reads_clock) = plan_source(&source, values)?;
             let param_types = params.finish()?;
@@ -100,10 +101,10 @@ impl Preparer<'_> {
             let volatile = volatile || reads_clock;
             check_cluster(&compiled, values.view)?;
             // Planning does not await, so a cancel or timeout may not have been noticed yet.
-            self.session.cancel.check()?;
+            self.attempt.cancel.check()?;
             let is_reusable = compiled.plan().is_none() && !values.is_single_use.get();
             let prepared = Prepared {
-                scope: is_reusable.then(|| PlanScope::new(&self.session.txn, catalog)),
+                scope: is_reusable.then(|| PlanScope::new(&self.attempt.txn, catalog)),
                 source,
                 param_types,
                 desc,
@@ -112,18 +113,18 @@ impl Preparer<'_> {
                 needs,
                 promised: false,
                 // Plans over a transaction's own DDL are reused only in their scope.
-                catalog_version: if self.session.txn.catalog_ops.is_empty() && !volatile {
+                catalog_version: if self.attempt.txn.catalog_ops().is_empty() && !volatile {
                     catalog.version
                 } else {
                     u64::MAX
                 },
-                context: self.session.context.hash,
+                context: self.attempt.context.hash,
                 indexes_version,
                 memory: None,
             };
             Ok((prepared, volatile))
         };
-        let plan = || self.measured(|| with_values(self.session, catalog, plan));
+        let plan = || self.measured(|| with_values(self.attempt, catalog, plan));
         let ((planned, looked_up), memory) = block_in_place_if(long, plan)?;
         let (mut prepared, volatile) = planned?;
         prepared.memory = memory;
@@ -134,7 +135,7 @@ impl Preparer<'_> {
     /// Compiles a part of a planned statement for this transaction, including its own writes. Also
     /// returns whether the result depends on the catalog version.
     pub fn compile(self, plan: Plan, point: &ReadPoint) -> Result<(Compiled, bool)> {
-        let catalog = self.session.txn.view(point).0.catalog();
+        let catalog = self.attempt.txn.view(point).0.catalog();
         let compile = |values: &StatementValues<'_>| -> Result<Compiled> {
             let (compiled, _) = compile(plan.clone(), values, self.options(Sources::Any))?;
             if !self.misses_own_writes(&compiled, point) {
@@ -142,7 +143,7 @@ impl Preparer<'_> {
             }
             Ok(compile(plan, values, self.options(Sources::Tables))?.0)
         };
-        let (compiled, looked_up) = self.limited(|| with_values(self.session, catalog, compile))?;
+        let (compiled, looked_up) = self.limited(|| with_values(self.attempt, catalog, compile))?;
         let compiled = compiled?;
         let looked_up = looked_up || compiled.looks_into_catalog();
         Ok((compiled, looked_up))
@@ -156,7 +157,7 @@ impl Preparer<'_> {
         point: &ReadPoint,
     ) -> Result<Compiled> {
         let (catalog, options) = (
-            self.session.txn.view(point).0.catalog(),
+            self.attempt.txn.view(point).0.catalog(),
             self.options(Sources::Any),
         );
         let compile = |values: &StatementValues<'_>| -> Result<Compiled> {
@@ -164,7 +165,7 @@ impl Preparer<'_> {
             check_cluster(&compiled, values.view)?;
             Ok(compiled)
         };
-        self.limited(|| with_values(self.session, catalog, compile))?
+        self.limited(|| with_values(self.attempt, catalog, compile))?
             .0
     }
 
@@ -176,9 +177,9 @@ impl Preparer<'_> {
 
     /// As [`Preparer::limited`], with the reservation of the session's memory that the result takes.
     fn measured<T>(self, work: impl FnOnce() -> T) -> Result<(T, Option<Reservation>)> {
-        let interrupt: Arc<CancelHandle> = Arc::clone(&self.session.cancel);
+        let interrupt: Arc<CancelHandle> = Arc::clone(&self.attempt.cancel);
         plan::budget::within(interrupt, work).map_err(|error| {
-            if self.session.cancel.is_stopping() {
+            if self.attempt.cancel.is_stopping() {
                 SqlError::shutdown()
             } else {
                 error
@@ -188,13 +189,13 @@ impl Preparer<'_> {
 
     fn options(self, sources: Sources) -> CompileOptions {
         let (execution, inline_materialized) = match sources {
-            Sources::Any => (self.session.context.execution(), false),
+            Sources::Any => (self.attempt.context.execution(), false),
             Sources::Tables => (Execution::Interpreter, true),
         };
         CompileOptions {
             execution,
             inline_materialized,
-            transient: self.session.adapter.transient_id(),
+            transient: self.attempt.adapter.transient_id(),
             now_param: None,
         }
     }
@@ -207,30 +208,30 @@ impl Preparer<'_> {
         }
         let own = compiled
             .shards()
-            .is_some_and(|shards| self.session.txn.has_own(shards, point));
+            .is_some_and(|shards| self.attempt.txn.has_own(shards, point));
         own && !compiled.overlays_writes()
     }
 
     /// Whether planning the statement again would give the same plan.
     fn is_current(self, prepared: &Prepared, point: &ReadPoint) -> bool {
-        let txn = &self.session.txn;
+        let txn = &self.attempt.txn;
         let in_scope = |scope: &PlanScope| scope.is_current(txn, txn.view(point).0.catalog());
-        let has_version =
-            txn.catalog_ops.is_empty() && prepared.catalog_version == point.state.catalog().version;
+        let has_version = txn.catalog_ops().is_empty()
+            && prepared.catalog_version == point.state.catalog().version;
         (has_version || prepared.scope.as_ref().is_some_and(in_scope))
-            && prepared.context == self.session.context.hash
+            && prepared.context == self.attempt.context.hash
             && self.has_same_indexes(prepared)
     }
 
     /// Whether the usable indexes are the same as when the plan was made.
     pub fn has_same_indexes(self, prepared: &Prepared) -> bool {
-        prepared.indexes_version == self.session.adapter.clusters.indexes_version()
+        prepared.indexes_version == self.attempt.adapter.clusters.indexes_version()
     }
 
     /// Error 42P02 with the position of the first parameter: the simple protocol has no parameter
     /// values.
     pub fn refused_parameters(self, catalog: &Arc<Catalog>, source: &Source) -> SqlError {
-        let planned = self.session.context.with_view(catalog, |view| {
+        let planned = self.attempt.context.with_view(catalog, |view| {
             let mut none = ParamTypes::forbidden();
             planner::plan_statement(view, &source.statement, &mut none).map(drop)
         });
@@ -243,8 +244,8 @@ impl Preparer<'_> {
     /// The settings by which text becomes a value, with the time that `'now'` and `'today'` mean.
     pub fn input_format(self) -> FormatCtx {
         FormatCtx {
-            now: Some(statement_time(self.session)),
-            ..self.session.context.eval.format
+            now: Some(statement_time(self.attempt)),
+            ..self.attempt.context.eval.format
         }
     }
 }
@@ -275,36 +276,36 @@ fn plan_source(
     }
 }
 
-pub fn preparer(session: &Session) -> Preparer<'_> {
-    Preparer { session }
+pub fn preparer<'a>(attempt: &'a Attempt<'_>) -> Preparer<'a> {
+    Preparer { attempt }
 }
 
-pub fn parse(session: &Session, sql: &str) -> Result<Vec<Parsed>> {
-    Ok(parse_held(session, sql)?.0)
+pub fn parse(attempt: &Attempt<'_>, sql: &str) -> Result<Vec<Parsed>> {
+    Ok(parse_held(attempt, sql)?.0)
 }
 
 /// As [`parse()`]. The trees count towards the session's memory until the reservation is dropped.
-pub fn parse_held(session: &Session, sql: &str) -> Result<(Vec<Parsed>, Option<Reservation>)> {
+pub fn parse_held(attempt: &Attempt<'_>, sql: &str) -> Result<(Vec<Parsed>, Option<Reservation>)> {
     let long = sql.len() > INLINE_TEXT_BYTES;
-    let timeout = session.context.settings.statement_timeout();
-    let _running = session.cancel.running(timeout);
-    let parse = || preparer(session).measured(|| syntax::parse::parse(sql));
+    let timeout = attempt.context.settings.statement_timeout();
+    let _running = attempt.cancel.running(timeout);
+    let parse = || preparer(attempt).measured(|| syntax::parse::parse(sql));
     let (parsed, memory) = block_in_place_if(long, parse)?;
     let parsed = parsed.map_err(|error| secrecy::without_secrets(error, sql))?;
     Ok((parsed, memory))
 }
 
 pub async fn prepare_text(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     sql: &str,
     declared: Vec<Option<SqlType>>,
 ) -> Result<Arc<Prepared>> {
     if declared.is_empty()
-        && let Some(prepared) = session.controls.get(sql)
+        && let Some(prepared) = attempt.controls().get(sql)
     {
         return Ok(prepared);
     }
-    let (mut parsed, _memory) = parse_held(session, sql)?;
+    let (mut parsed, _memory) = parse_held(attempt, sql)?;
     if parsed.len() > 1 {
         return Err(SqlError::new(
             SqlState::SYNTAX_ERROR,
@@ -315,8 +316,8 @@ pub async fn prepare_text(
         None => Ok(Arc::new(Prepared::empty())),
         Some(parsed) => {
             let source = Source::new(parsed.statement, sql, declared);
-            let prepared = prepare_statement(session, source, true).await?;
-            session.controls.keep(&parsed.text, &prepared);
+            let prepared = prepare_statement(attempt, source, true).await?;
+            attempt.controls_mut().keep(&parsed.text, &prepared);
             Ok(prepared)
         }
     }
@@ -324,60 +325,62 @@ pub async fn prepare_text(
 
 /// Plans a new statement. `promised`: the client may be sent its result columns before it runs.
 pub async fn prepare_statement(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     source: Source,
     promised: bool,
 ) -> Result<Arc<Prepared>> {
-    let point = planning_point(session, &source.statement).await?;
-    let mut planned = preparer(session).plan(&point, source.clone(), Sources::Any);
+    let point = planning_point(attempt, &source.statement).await?;
+    let mut planned = preparer(attempt).plan(&point, source.clone(), Sources::Any);
     // The local catalog may be outdated. If planning has failed or depends on the catalog, plan
     // again at a read point. An example is EXECUTE with a value that names an object.
-    let behind = !needs_read_point(&source.statement) && !session.txn.failed;
+    let behind = !needs_read_point(&source.statement) && !attempt.txn.has_failed();
     if behind && planned.as_ref().map_or(true, |(p, _)| p.reads_catalog) {
-        let point = barrier_point(session).await?;
-        planned = preparer(session).plan(&point, source.clone(), Sources::Any);
+        let point = barrier_point(attempt).await?;
+        planned = preparer(attempt).plan(&point, source.clone(), Sources::Any);
     }
     let planned = planned.map_err(|error| secrecy::without_secrets(error, &source.text));
     let (mut prepared, _) =
-        planned.inspect_err(|error| remember_refusal(session, &source, error))?;
+        planned.inspect_err(|error| remember_refusal(attempt, &source, error))?;
     prepared.desc =
-        session_desc(&session.statements, &session.cursors, &prepared)?.or(prepared.desc);
+        session_desc(attempt.statements(), attempt.cursors(), &prepared)?.or(prepared.desc);
     prepared.promised = promised;
     Ok(Arc::new(prepared))
 }
 
 /// Returns the prepared statement, planned again if the catalog, the settings or the usable
 /// indexes have changed.
-pub(crate) async fn revalidated(session: &mut Session, name: &str) -> Result<Arc<Prepared>> {
-    let prepared = session.statements.get(name)?;
+pub(crate) async fn revalidated(attempt: &mut Attempt<'_>, name: &str) -> Result<Arc<Prepared>> {
+    let prepared = attempt.statements().get(name)?;
     if prepared.is_empty() {
         return Ok(prepared);
     }
-    let point = planning_point(session, &prepared.source.statement).await?;
-    if preparer(session).is_current(&prepared, &point) {
+    let point = planning_point(attempt, &prepared.source.statement).await?;
+    if preparer(attempt).is_current(&prepared, &point) {
         return Ok(prepared);
     }
-    let again = replan(session, &prepared, &point);
-    let again = again.inspect_err(|e| remember_refusal(session, &prepared.source, e))?;
-    session.statements.set(name.to_owned(), Arc::clone(&again));
+    let again = replan(attempt, &prepared, &point);
+    let again = again.inspect_err(|e| remember_refusal(attempt, &prepared.source, e))?;
+    attempt
+        .statements_mut()
+        .set(name.to_owned(), Arc::clone(&again));
     Ok(again)
 }
 
 /// Returns a plan that is valid at this read point and sees this transaction's own writes.
 pub fn current_plan(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     prepared: &Arc<Prepared>,
     point: &ReadPoint,
 ) -> Result<Arc<Prepared>> {
-    session.context.check_temporary_schema(&point.state)?;
-    let current = if preparer(session).is_current(prepared, point) {
+    attempt.context.check_temporary_schema(&point.state)?;
+    let current = if preparer(attempt).is_current(prepared, point) {
         Arc::clone(prepared)
     } else {
-        let again = replan(session, prepared, point)?;
-        session.statements.renew(prepared, &again);
+        let again = replan(attempt, prepared, point)?;
+        attempt.statements_mut().renew(prepared, &again);
         again
     };
-    let planner = preparer(session);
+    let planner = preparer(attempt);
     if !planner.misses_own_writes(&current.compiled, point) {
         return Ok(current);
     }
@@ -386,22 +389,22 @@ pub fn current_plan(
 }
 
 /// Plans a statement again, which must keep the parameters and columns that the client knows.
-fn replan(session: &Session, prepared: &Prepared, point: &ReadPoint) -> Result<Arc<Prepared>> {
+fn replan(attempt: &Attempt<'_>, prepared: &Prepared, point: &ReadPoint) -> Result<Arc<Prepared>> {
     let source = prepared.source.clone();
-    let (mut again, _) = preparer(session).plan(point, source, Sources::Any)?;
-    again.desc = session_desc(&session.statements, &session.cursors, &again)?.or(again.desc);
+    let (mut again, _) = preparer(attempt).plan(point, source, Sources::Any)?;
+    again.desc = session_desc(attempt.statements(), attempt.cursors(), &again)?.or(again.desc);
     again.promised = prepared.promised;
     prepared.check_promise(&again)?;
     Ok(Arc::new(again))
 }
 
 /// Compiles and authorizes the query of a cursor or a COPY.
-pub fn compile_part(session: &mut Session, plan: Plan, point: &ReadPoint) -> Result<Compiled> {
-    let (compiled, looked_up) = preparer(session).compile(plan, point)?;
-    session.txn.read_catalog_if(looked_up);
-    let catalog = session.txn.view(point).0.catalog();
-    (session.context).with_view(catalog, |view| check_cluster(&compiled, view))?;
-    preparer(session).check_transaction(&compiled, &[], point, Occasion::Run)?;
+pub fn compile_part(attempt: &mut Attempt<'_>, plan: Plan, point: &ReadPoint) -> Result<Compiled> {
+    let (compiled, looked_up) = preparer(attempt).compile(plan, point)?;
+    attempt.txn.read_catalog_if(looked_up);
+    let catalog = attempt.txn.view(point).0.catalog();
+    (attempt.context).with_view(catalog, |view| check_cluster(&compiled, view))?;
+    preparer(attempt).check_transaction(&compiled, &[], point, Occasion::Run)?;
     Ok(compiled)
 }
 

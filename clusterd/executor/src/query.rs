@@ -44,12 +44,12 @@ use read::RowReader;
 use relations::GatewayRelations;
 use repr::error::{ErrorKind, Result};
 use repr::{ColumnType, Datum, Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
-use session::Session;
+use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::{ReadPoint, latest_state};
 use session::context::Context;
 use session::monitoring::reports::Reports;
-use session::statement::compiled::{Compiled, CompiledSelect, LastBlock};
+use session::statement::compiled::{Compiled, CompiledSelect};
 use session::statement::cost::is_small;
 use session::statement::output::{Output, RESULT_BYTES_MAX, RowSet, gather};
 use session::statement::params::Params;
@@ -57,7 +57,7 @@ use session::statement::prepared::Prepared;
 use session::statement::scan::{ScannedRows, TableScan};
 use session::statement::values::with_values;
 use session::transaction::failure::Failure;
-use session::transaction::{Block, Queued, Transaction};
+use session::transaction::{Queued, Transaction};
 use spill::SpillScope;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -132,53 +132,53 @@ fn sent_row_by_row(select: &CompiledSelect) -> Budget {
 
 /// Runs a SELECT at the read point.
 pub async fn select(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     select: &CompiledSelect,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    let rows = select_set(session, select, params, point, "SELECT").await?;
+    let rows = select_set(attempt, select, params, point, "SELECT").await?;
     Ok(Output::Rows(rows))
 }
 
 /// Executes a query and returns its answer, ready to be sent.
 pub async fn select_set(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     select: &CompiledSelect,
     params: &Params,
     point: &ReadPoint,
     tag: &'static str,
 ) -> Result<RowSet, Failure> {
     let desc = Arc::clone(&select.desc);
-    let rows = match one_by_one(&session.txn, select, point) {
+    let rows = match one_by_one(attempt.txn, select, point) {
         None => {
-            match budgeted_answer(session, select, params, point, &sent_row_by_row(select)).await? {
+            match budgeted_answer(attempt, select, params, point, &sent_row_by_row(select)).await? {
                 Answer::Memory(rows) => rows,
                 Answer::Disk(rows) => return Ok(RowSet::scanned(desc, *rows, tag)),
             }
         }
         Some(OneByOne::Now) => {
-            let rows = scan_rows(session, &select.exec, params, point)?;
+            let rows = scan_rows(attempt, &select.exec, params, point)?;
             return Ok(RowSet::scanned(desc, rows, tag));
         }
         // Most answers are small, and known to be free of errors before the first row is sent.
         Some(OneByOne::IfLarge) => {
             let budget = &BEFORE_STREAMING;
-            match budgeted_rows(session, select, params, point, budget).await {
+            match budgeted_rows(attempt, select, params, point, budget).await {
                 Err(Failure::Sql(error))
                     if matches!(
                         error.kind(),
                         ErrorKind::LimitExceeded | ErrorKind::OutOfMemory
                     ) =>
                 {
-                    let rows = scan_rows(session, &select.exec, params, point)?;
+                    let rows = scan_rows(attempt, &select.exec, params, point)?;
                     return Ok(RowSet::scanned(desc, rows, tag));
                 }
                 rows => rows?,
             }
         }
     };
-    Ok(RowSet::new(desc, rows, tag).held_of(&session.memory)?)
+    Ok(RowSet::new(desc, rows, tag).held_of(attempt.memory)?)
 }
 
 /// Whether the rows of a query can be computed while they are sent: it scans a large table, and
@@ -228,12 +228,12 @@ fn one_by_one(txn: &Transaction, select: &CompiledSelect, point: &ReadPoint) -> 
 
 /// The rows of a query for which [`one_by_one`] holds.
 fn scan_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     exec: &SelectExec,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<ScannedRows, Failure> {
-    let bound = bind_reads(session, exec, params, point, None)?;
+    let bound = bind_reads(attempt, exec, params, point, None)?;
     let mfp = match bound.path {
         BoundPath::Table { mfp, .. } => Some(mfp),
         BoundPath::Interpret { mir } => row_by_row(&mir),
@@ -243,23 +243,23 @@ fn scan_rows(
         return Err(SqlError::internal("the query does not read one table").into());
     };
     let mfp = Mfp::clone(&mfp).project(exec.finishing.project.iter().copied());
-    let (state, ts) = session.txn.view(point);
-    let scan = TableScan::new(state, *shard, ts, mfp, session.context.eval.clone());
-    Ok(ScannedRows::new(scan?, session.cancel.clone()))
+    let (state, ts) = attempt.txn.view(point);
+    let scan = TableScan::new(state, *shard, ts, mfp, attempt.context.eval.clone());
+    Ok(ScannedRows::new(scan?, attempt.cancel.clone()))
 }
 
 /// Computes a query from this node's copy of the tables, because its CLUSTER is unreachable or
 /// has compacted the read point. Only where stale reads are allowed. Views are exact, so the
 /// answer is the one that the CLUSTER would give at this read point.
 pub async fn select_without_cluster(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     prepared: &Prepared,
     params: &Params,
     point: &ReadPoint,
     unreachable: SqlError,
 ) -> Result<Output, Failure> {
     let source = prepared.source.clone();
-    let planned = prepare::preparer(session).plan(point, source, Sources::Tables);
+    let planned = prepare::preparer(attempt).plan(point, source, Sources::Tables);
     // If the query cannot be planned for this node, the client needs to know why its CLUSTER
     // could not answer.
     let Ok((here, _)) = planned else {
@@ -268,7 +268,7 @@ pub async fn select_without_cluster(
     let Compiled::Select(select) = &here.compiled else {
         return Err(unreachable.into());
     };
-    let rows = budgeted_rows(session, select, params, point, &WITHOUT_CLUSTER);
+    let rows = budgeted_rows(attempt, select, params, point, &WITHOUT_CLUSTER);
     let rows = rows.await.map_err(|failure| match failure {
         Failure::Sql(error) if error.kind() == ErrorKind::OutOfMemory => {
             let message = &unreachable.message;
@@ -291,66 +291,66 @@ pub async fn select_without_cluster(
     })?;
     let desc = Arc::clone(&select.desc);
     let rows = RowSet::new(desc, rows, "SELECT");
-    Ok(Output::Rows(rows.held_of(&session.memory)?))
+    Ok(Output::Rows(rows.held_of(attempt.memory)?))
 }
 
 /// Executes a query and returns its rows, sorted, limited and projected.
 pub async fn select_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     select: &CompiledSelect,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Vec<Row>, Failure> {
-    budgeted_rows(session, select, params, point, &ANY_ANSWER).await
+    budgeted_rows(attempt, select, params, point, &ANY_ANSWER).await
 }
 
 async fn budgeted_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     select: &CompiledSelect,
     params: &Params,
     point: &ReadPoint,
     budget: &Budget,
 ) -> Result<Vec<Row>, Failure> {
-    let answer = budgeted_answer(session, select, params, point, budget).await?;
+    let answer = budgeted_answer(attempt, select, params, point, budget).await?;
     Ok(answer.in_memory()?)
 }
 
 async fn budgeted_answer(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     select: &CompiledSelect,
     params: &Params,
     point: &ReadPoint,
     budget: &Budget,
 ) -> Result<Answer<Vec<Row>>, Failure> {
-    if session.running.begin_effects() {
+    if attempt.running_mut().begin_effects() {
         for effect in &select.effects {
-            run_effect(session, effect, params, point.ts).await?;
+            run_effect(attempt, effect, params, point.ts).await?;
         }
     }
     let ts = match &select.as_of {
         Some(as_of) => {
-            Some(as_of_timestamp(&session.adapter, &session.context, as_of, params, point).await?)
+            Some(as_of_timestamp(attempt.adapter, attempt.context, as_of, params, point).await?)
         }
         None => None,
     };
     if ts.is_some_and(|ts| ts > point.ts) {
-        check_definitions(&session.adapter, &select.exec, point)?;
+        check_definitions(attempt.adapter, &select.exec, point)?;
     }
     let past = match ts {
-        Some(ts) => plan_for_past(session, select, ts, point)?,
+        Some(ts) => plan_for_past(attempt, select, ts, point)?,
         None => None,
     };
     let select = past.as_deref().unwrap_or(select);
-    let finishing = finishing(&session.context, select, params, ts.unwrap_or(point.ts))?;
+    let finishing = finishing(attempt.context, select, params, ts.unwrap_or(point.ts))?;
     let finishing = finishing.as_ref().unwrap_or(&select.exec.finishing);
     let exec = &select.exec;
     if let Some(locked) = select.effects.iter().find_map(Effect::locked_rows) {
-        let rows = locked::select_locked(session, exec, locked, finishing, params, point, budget);
+        let rows = locked::select_locked(attempt, exec, locked, finishing, params, point, budget);
         return Box::pin(rows).await.map(Answer::Memory);
     }
-    let rows = finished_rows(session, exec, finishing, params, point, ts, budget).await?;
+    let rows = finished_rows(attempt, exec, finishing, params, point, ts, budget).await?;
     if let Some(steps) = select.effects.iter().find_map(Effect::row_steps) {
-        let rows = rows_in_steps(session, steps, rows.in_memory()?, params, point);
+        let rows = rows_in_steps(attempt, steps, rows.in_memory()?, params, point);
         return Box::pin(rows).await.map(Answer::Memory);
     }
     let mut effects = select.effects.iter();
@@ -366,22 +366,22 @@ async fn budgeted_answer(
         return Ok(rows);
     };
     let rows = rows.in_memory()?;
-    session.txn.history.note_calls(select, &rows);
-    let rows = answered_numbers(session, calls, rows, params, point);
+    attempt.txn.history_mut().note_calls(select, &rows);
+    let rows = answered_numbers(attempt, calls, rows, params, point);
     Box::pin(rows).await.map(Answer::Memory)
 }
 
 /// The rows of a query with the arguments of its calls of sequences and locks, which are not made.
 pub async fn rows_before_calls(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     select: &CompiledSelect,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Vec<Row>, Failure> {
-    let finishing = finishing(&session.context, select, params, point.ts)?;
+    let finishing = finishing(attempt.context, select, params, point.ts)?;
     let finishing = finishing.as_ref().unwrap_or(&select.exec.finishing);
     let answer = finished_rows(
-        session,
+        attempt,
         &select.exec,
         finishing,
         params,
@@ -406,7 +406,7 @@ pub(crate) fn rows_wanted(
 
 /// Computes the rows of a plan, sorted, limited and projected.
 async fn finished_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     exec: &SelectExec,
     finishing: &Finishing,
     params: &Params,
@@ -415,20 +415,20 @@ async fn finished_rows(
     budget: &Budget,
 ) -> Result<Answer<Vec<Row>>, Failure> {
     // Discard the changes of settings that a failed statement has asked for.
-    session.context.settings.take_asked();
-    let rows = rows_within(session, exec, finishing, params, point, ts, budget).await?;
+    attempt.context.settings.take_asked();
+    let rows = rows_within(attempt, exec, finishing, params, point, ts, budget).await?;
     if let Some(recorder) = &budget.recorder {
         recorder.path_ended(exec, finishing, &rows);
     }
-    for asked in session.context.settings.take_asked() {
-        set_and_report(session, &asked.name, &asked.value, asked.local)?;
+    for asked in attempt.context.settings.take_asked() {
+        set_and_report(attempt, &asked.name, &asked.value, asked.local)?;
     }
-    Ok(finish(session, exec, finishing, rows)?)
+    Ok(finish(attempt, exec, finishing, rows)?)
 }
 
 /// Sorts, limits and projects the rows of a plan.
 fn finish(
-    session: &Session,
+    attempt: &Attempt<'_>,
     exec: &SelectExec,
     finishing: &Finishing,
     rows: Answer,
@@ -443,7 +443,7 @@ fn finish(
         }
         SelectPath::Peek { .. } | SelectPath::Dataflow { .. } => finishing.finish(rows)?,
     };
-    let rows = gather(finished.map(Ok), &session.cancel, &session.memory)?;
+    let rows = gather(finished.map(Ok), attempt.cancel, attempt.memory)?;
     Ok(Answer::Memory(rows))
 }
 
@@ -527,32 +527,32 @@ fn row_count(
 }
 
 async fn run_effect(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     effect: &Effect,
     params: &Params,
     ts: Timestamp,
 ) -> Result<()> {
     match effect {
         Effect::Sleep(seconds) => {
-            let seconds = evaluate_constant(seconds, params, ts, &session.context.eval, |d| {
+            let seconds = evaluate_constant(seconds, params, ts, &attempt.context.eval, |d| {
                 Ok(if d.is_null() { 0.0 } else { d.unwrap_float64() })
             })?;
             if seconds > 0.0 {
                 let time = Duration::from_secs_f64(seconds.min(1e9));
-                let _waiting = session.activity.waiting(Wait::Sleep);
-                session.adapter.host.clock.sleep(time).await;
+                let _waiting = attempt.activity().waiting(Wait::Sleep);
+                attempt.adapter.host.clock.sleep(time).await;
             }
             Ok(())
         }
-        Effect::SetConfig { name, value, local } => set_and_report(session, name, value, *local),
+        Effect::SetConfig { name, value, local } => set_and_report(attempt, name, value, *local),
         Effect::ExportSnapshot => {
-            let point = statement_read_point(session).await?;
+            let point = statement_read_point(attempt).await?;
             let id = SnapshotId {
-                pid: session.key.pid,
+                pid: attempt.key().pid,
                 ts,
             };
-            session.adapter.exported.lock().insert(id, point);
-            session.txn.exported.push(id);
+            attempt.adapter.exported.lock().insert(id, point);
+            attempt.txn.note_exported(id);
             Ok(())
         }
         // They need the rows.
@@ -608,14 +608,14 @@ pub(crate) fn evaluate_time(
 /// Returns the rows of a plan before finishing, read at `as_of`, or by default as the
 /// transaction sees them. Records what was read.
 pub async fn read_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     exec: &SelectExec,
     params: &Params,
     point: &ReadPoint,
     as_of: Option<Timestamp>,
 ) -> Result<Rows, Failure> {
     let answer = rows_within(
-        session,
+        attempt,
         exec,
         &exec.finishing,
         params,
@@ -628,7 +628,7 @@ pub async fn read_rows(
 
 /// Returns at least those rows that `finishing` needs.
 async fn rows_within(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     exec: &SelectExec,
     finishing: &Finishing,
     params: &Params,
@@ -636,14 +636,14 @@ async fn rows_within(
     as_of: Option<Timestamp>,
     budget: &Budget,
 ) -> Result<Answer, Failure> {
-    let read_before = read_set::whole_tables(&session.txn, exec);
-    let bound = bind_reads(session, exec, params, point, as_of)?;
+    let read_before = read_set::whole_tables(attempt.txn, exec);
+    let bound = bind_reads(attempt, exec, params, point, as_of)?;
     let view = match as_of {
         Some(ts) => {
             check_not_replaced(point.state.catalog(), exec.depends_on.iter().copied(), ts)?;
-            chosen_view(&session.adapter, &session.txn, &exec.shards, ts, point)?
+            chosen_view(attempt.adapter, attempt.txn, &exec.shards, ts, point)?
         }
-        None => own_view(&session.txn, point),
+        None => own_view(attempt.txn, point),
     };
     match search::with_search(&view.state, bound.path) {
         BoundPath::Constant { rows } => Ok(Answer::Memory(rows?)),
@@ -653,45 +653,45 @@ async fn rows_within(
             access,
             mfp,
         } => {
-            let plan = prepared_block(session, &mfp);
+            let plan = attempt.prepared_block(&mfp);
             let read = |budget: &Budget| {
-                read_table(session, &view, shard, &access, &plan, finishing, budget)
+                read_table(attempt, &view, shard, &access, &plan, finishing, budget)
             };
             Ok(match access {
                 BoundAccess::Lookup { .. } => Answer::Memory(read(budget)?),
                 BoundAccess::Scan => {
-                    spill::scan_table(session, &view, table, &mfp, finishing, budget, read)?
+                    spill::scan_table(attempt, &view, table, &mfp, finishing, budget, read)?
                 }
             })
         }
         BoundPath::Interpret { mir } => {
             if exec.depends_on.iter().any(|id| id.is_system()) {
-                session.reports =
-                    introspection::request_reports(&session.adapter, &exec.depends_on).await;
+                *attempt.reports_mut() =
+                    introspection::request_reports(attempt.adapter, &exec.depends_on).await;
             }
             let unordered = finishing.order_by.is_empty();
             // With an OFFSET, rows are read in a fixed order: clients that fetch page after
             // page expect the same order for each page.
             let skips = (finishing.offset > 0).then_some(u64::MAX);
             let wanted = finishing.wanted().or(skips).filter(|_| unordered);
-            let visits = read_set::watch_indexes(&session.txn, exec, &read_before, point)
+            let visits = read_set::watch_indexes(attempt.txn, exec, &read_before, point)
                 .filter(|_| as_of.is_none());
             let demand = budget.demand(wanted, finishing);
-            let rows = interpret(session, &mir, &view, budget, demand, visits.as_ref());
-            session.reports = Reports::default();
+            let rows = interpret(attempt, &mir, &view, budget, demand, visits.as_ref());
+            *attempt.reports_mut() = Reports::default();
             match rows {
                 Err(error)
                     if error.kind() == ErrorKind::OutOfMemory
                         && budget.has_clusters
                         && as_of.is_none()
-                        && may_fit_a_cluster(&session.context, &session.txn, exec, point) =>
+                        && may_fit_a_cluster(attempt.context, attempt.txn, exec, point) =>
                 {
-                    Box::pin(rows_in_cluster(session, &mir, point, budget, error)).await
+                    Box::pin(rows_in_cluster(attempt, &mir, point, budget, error)).await
                 }
                 Err(error) => Err(error.into()),
                 Ok(rows) => {
                     if let Some(visits) = visits {
-                        read_set::narrow(&mut session.txn, visits);
+                        read_set::narrow(attempt.txn, visits);
                     }
                     Ok(rows)
                 }
@@ -719,13 +719,13 @@ async fn rows_within(
                 ts: as_of.unwrap_or(point.ts),
                 mfp,
                 limit: finishing.wanted().filter(|_| unordered),
-                bytes_max: answer_bytes_max(&session.memory),
+                bytes_max: answer_bytes_max(attempt.memory),
                 catalog_version: catalog.version,
-                relaxed: session.context.settings.relaxed_reads(),
+                relaxed: attempt.context.settings.relaxed_reads(),
             };
             let in_order = (!unordered && finishing.limit.is_some()).then(|| request.clone());
-            let _waiting = session.activity.waiting(Wait::Peek(export));
-            let mut rows = session.adapter.clusters.peek(cluster, request).await;
+            let _waiting = attempt.activity().waiting(Wait::Peek(export));
+            let mut rows = attempt.adapter.clusters.peek(cluster, request).await;
             if let Err(error) = &rows
                 && error.kind() == ErrorKind::LimitExceeded
                 && let Some(request) = in_order
@@ -736,7 +736,7 @@ async fn rows_within(
                 let types = types.map(|c| ColumnType::new(c.ty.clone(), c.nullable));
                 let (types, error) = (types.collect(), error.clone());
                 let first =
-                    first::first_rows(&session.adapter, cluster, request, types, finishing, error);
+                    first::first_rows(attempt.adapter, cluster, request, types, finishing, error);
                 rows = Box::pin(first).await;
             }
             match rows {
@@ -750,13 +750,13 @@ async fn rows_within(
                             .clusters
                             .get(&cluster)
                             .is_some_and(|of| of.replicas.is_empty()))
-                        && session.adapter.clusters.lose_index(export) =>
+                        && attempt.adapter.clusters.lose_index(export) =>
                 {
                     Err(Failure::PlanOutdated(with_object_names(error, catalog)))
                 }
                 Err(error) => Err(Box::pin(peek_failure(
-                    &session.adapter,
-                    &session.context,
+                    attempt.adapter,
+                    attempt.context,
                     error,
                     exec,
                     point,
@@ -772,18 +772,18 @@ async fn rows_within(
             ..
         } => {
             let imports = dataflow.indexes.keys().copied().collect();
-            let _waiting = session
-                .activity
+            let _waiting = attempt
+                .activity()
                 .waiting(Wait::Dataflow { cluster, imports });
             let query = TransientQuery {
                 dataflow: with_current_imports(dataflow, point.state.catalog()),
                 ts: as_of.unwrap_or(point.ts),
                 arity,
-                bytes_max: answer_bytes_max(&session.memory),
+                bytes_max: answer_bytes_max(attempt.memory),
                 catalog_version: point.state.catalog().version,
-                relaxed: session.context.settings.relaxed_reads(),
+                relaxed: attempt.context.settings.relaxed_reads(),
             };
-            let clusters = &session.adapter.clusters;
+            let clusters = &attempt.adapter.clusters;
             let rows = match &budget.recorder {
                 Some(recorder) => Box::pin(recorder.query(clusters, cluster, query, exec)).await,
                 None => clusters.query(cluster, query).await,
@@ -791,8 +791,8 @@ async fn rows_within(
             match rows {
                 Ok(rows) => Ok(Answer::Memory(rows)),
                 Err(error) => Err(Box::pin(peek_failure(
-                    &session.adapter,
-                    &session.context,
+                    attempt.adapter,
+                    attempt.context,
                     error,
                     exec,
                     point,
@@ -821,22 +821,22 @@ fn may_fit_a_cluster(
 
 /// Computes a plan over tables in a temporary dataflow.
 async fn rows_in_cluster(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     mir: &plan::Mir,
     point: &ReadPoint,
     budget: &Budget,
     too_large: SqlError,
 ) -> Result<Answer, Failure> {
-    let transient = session.adapter.transient_id();
+    let transient = attempt.adapter.transient_id();
     let catalog = Arc::clone(point.state.catalog());
-    let (planned, _) = with_values(session, &catalog, |values| {
+    let (planned, _) = with_values(attempt, &catalog, |values| {
         compile_dataflow(mir.clone(), values, transient)
     });
     match planned {
         Ok(exec) if matches!(&exec.path, SelectPath::Dataflow { .. }) => {
             let params = Params::default();
             let rows = rows_within(
-                session,
+                attempt,
                 &exec,
                 &exec.finishing,
                 &params,
@@ -856,17 +856,17 @@ async fn rows_in_cluster(
 
 /// Binds the parameters of a plan, and records what it reads.
 pub(crate) fn bind_reads(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     exec: &SelectExec,
     params: &Params,
     point: &ReadPoint,
     as_of: Option<Timestamp>,
 ) -> Result<BoundSelect, Failure> {
-    let mut bound = exec.bind(params, &session.context.eval)?;
+    let mut bound = exec.bind(params, &attempt.context.eval)?;
     bound.fix_time(as_of.unwrap_or(point.ts));
-    check_readable(&session.txn, exec)?;
-    read_set::remember_reads(&mut session.txn, exec, &bound.path, params, point);
-    check_queues(&session.adapter, &session.txn)?;
+    check_readable(attempt.txn, exec)?;
+    read_set::remember_reads(attempt.txn, exec, &bound.path, params, point);
+    check_queues(attempt.adapter, attempt.txn)?;
     Ok(bound)
 }
 
@@ -948,7 +948,11 @@ fn check_definitions(
 /// Refuses to read views and indexes that were created in this transaction: their dataflows
 /// start at COMMIT.
 fn check_readable(txn: &Transaction, exec: &SelectExec) -> Result<()> {
-    if exec.depends_on.iter().any(|id| txn.unreadable.contains(id)) {
+    if exec
+        .depends_on
+        .iter()
+        .any(|id| txn.unreadable().contains(id))
+    {
         return Err(unreadable_yet());
     }
     Ok(())
@@ -958,11 +962,11 @@ fn check_readable(txn: &Transaction, exec: &SelectExec) -> Result<()> {
 /// overtook them, they would conflict again.
 pub fn check_queues(adapter: &Adapter, txn: &Transaction) -> Result<(), Failure> {
     let fair = &adapter.fair;
-    let is_new = txn.block == Block::Auto && txn.queued == Queued::No;
-    if !fair.is_busy() || !txn.writing || !is_new {
+    let is_new = txn.is_single() && txn.queued() == Queued::No;
+    if !fair.is_busy() || !txn.is_writing() || !is_new {
         return Ok(());
     }
-    let mut reads = txn.reads.all_contended().into_iter();
+    let mut reads = txn.reads().all_contended().into_iter();
     match reads.find(|of| fair.is_queued(*of)) {
         Some(of) => Err(Failure::Queued(of)),
         None => Ok(()),
@@ -1012,7 +1016,7 @@ pub fn chosen_view(
 }
 
 fn read_table(
-    session: &Session,
+    attempt: &Attempt<'_>,
     view: &TableView,
     shard: ShardId,
     access: &BoundAccess,
@@ -1021,40 +1025,19 @@ fn read_table(
     budget: &Budget,
 ) -> Result<Rows> {
     let bytes_max = budget.bytes_max as u64;
-    let reader = RowReader::new(plan, finishing, &session.memory, bytes_max);
+    let reader = RowReader::new(plan, finishing, attempt.memory, bytes_max);
     match access {
         BoundAccess::Lookup { space, keys } => view.lookup(shard, *space, keys, reader),
         BoundAccess::Scan if view.row_count(shard) <= INLINE_SCAN_ROWS => {
-            view.scan(shard, reader, &session.cancel)
+            view.scan(shard, reader, attempt.cancel)
         }
-        BoundAccess::Scan => host::block_in_place(|| view.scan(shard, reader, &session.cancel)),
+        BoundAccess::Scan => host::block_in_place(|| view.scan(shard, reader, attempt.cancel)),
     }
-}
-
-/// Compiles an MFP. The last one is cached: executions of the same plan without parameters
-/// share it.
-pub(crate) fn prepared_block(session: &mut Session, mfp: &Arc<Mfp>) -> Arc<MfpPlan> {
-    if let Some(last) = &session.last_block
-        && last.derived_at == session.context.derived_at
-        && Arc::ptr_eq(&last.mfp, mfp)
-    {
-        return Arc::clone(&last.plan);
-    }
-    let plan = Arc::new(MfpPlan::with_ctx(
-        Mfp::clone(mfp),
-        session.context.eval.clone(),
-    ));
-    session.last_block = Some(LastBlock {
-        mfp: Arc::clone(mfp),
-        derived_at: session.context.derived_at,
-        plan: Arc::clone(&plan),
-    });
-    plan
 }
 
 /// Computes a plan on this node.
 fn interpret(
-    session: &Session,
+    attempt: &Attempt<'_>,
     mir: &plan::Mir,
     view: &TableView,
     budget: &Budget,
@@ -1062,12 +1045,12 @@ fn interpret(
     visits: Option<&IndexReads>,
 ) -> Result<Answer> {
     let catalog = view.state.catalog();
-    let ctx = session.context.eval_context(catalog);
+    let ctx = attempt.context.eval_context(catalog);
 
-    let check = || session.cancel.check();
+    let check = || attempt.cancel.check();
     let is_small = is_small(mir);
-    let pool = (!is_small).then_some(&session.memory);
-    let spill = pool.and_then(|_| budget.spill(session));
+    let pool = (!is_small).then_some(attempt.memory);
+    let spill = pool.and_then(|_| budget.spill(attempt));
     let time = Some(view.ts);
     let by_reference = |relations: GatewayRelations<'_>| {
         let limits = eval::Limits {
@@ -1095,7 +1078,7 @@ fn interpret(
             relations: &relations,
             ctx: &ctx,
             limits,
-            threads: &session.adapter.helpers,
+            threads: &attempt.adapter.helpers,
             time,
         };
         match &budget.recorder {
@@ -1105,8 +1088,8 @@ fn interpret(
     };
     let evaluate = |inline: Option<&InlineBudget>| {
         let relations =
-            GatewayRelations::new(session, view, catalog, budget).watched(visits, inline);
-        match session.context.execution() {
+            GatewayRelations::new(attempt, view, catalog, budget).watched(visits, inline);
+        match attempt.context.execution() {
             Execution::Interpreter => by_reference(relations),
             Execution::Auto | Execution::Dataflow => once(relations),
         }

@@ -10,7 +10,6 @@ mod demand;
 use crate::advisory::{advisory_lock, unlock_all};
 use crate::introspection::{sessions, statements};
 use crate::notify;
-use crate::transaction::commit::next_token;
 use crate::transaction::durable_locks::locks_held;
 use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
@@ -23,7 +22,7 @@ use plan::{Finishing, ScalarExpr};
 use planner::statement::{CalledValue, SequenceCalls};
 use repr::error::Result;
 use repr::{Datum, Diff, GlobalId, Row, RowArena, SqlError, SqlState, SqlType};
-use session::Session;
+use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::adapter::sequences::{Drawn, NumbersReply, ReserveError};
@@ -31,8 +30,8 @@ use session::context::Context;
 use session::numbers::{CURRENT, NEXT, SessionNumbers};
 use session::rights::check_sequence;
 use session::statement::params::Params;
+use session::transaction::Transaction;
 use session::transaction::failure::Failure;
-use session::transaction::{Block, Transaction};
 use state::command::CatalogOp;
 use state::{Outcome, Txn};
 use std::borrow::Cow;
@@ -62,7 +61,7 @@ enum Value {
 
 /// Completes the rows of a DML statement, in the order in which PostgreSQL would.
 pub async fn written_numbers(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     calls: &SequenceCalls,
     rows: Vec<(Row, Diff)>,
     table: GlobalId,
@@ -71,49 +70,49 @@ pub async fn written_numbers(
 ) -> Result<Vec<(Row, Diff)>, Failure> {
     let finishing = Finishing::trivial(rows.first().map_or(0, |(row, _)| row.arity()));
     let rows = finishing.finish_in_order(rows)?;
-    let rows = session::statement::output::gather(rows.map(Ok), &session.cancel, &session.memory)?;
-    let rows = complete_rows(session, calls, rows, Some(table), params, point).await?;
+    let rows = session::statement::output::gather(rows.map(Ok), attempt.cancel, attempt.memory)?;
+    let rows = complete_rows(attempt, calls, rows, Some(table), params, point).await?;
     Ok(rows.into_iter().map(|row| (row, 1)).collect())
 }
 
 /// Completes the rows of an answer. No commit checks their numbers.
 pub(crate) async fn answered_numbers(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     calls: &SequenceCalls,
     rows: Vec<Row>,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Vec<Row>, Failure> {
-    catch_up(session).await?;
-    complete_rows(session, calls, rows, None, params, point).await
+    catch_up(attempt).await?;
+    complete_rows(attempt, calls, rows, None, params, point).await
 }
 
 /// Lets this node apply everything that was committed before the statement began.
-pub(super) async fn catch_up(session: &mut Session) -> Result<(), Failure> {
+pub(super) async fn catch_up(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     // Outside of a block, the statement has just requested its read point.
-    let point = session.txn.read_point.as_ref();
-    let is_new = session.txn.block == Block::Auto && point.is_some_and(ReadPoint::is_confirmed);
-    if !is_new && !is_only_node(&session.adapter) {
-        session.adapter.read_points.join().await?;
+    let point = attempt.txn.read_point();
+    let is_new = attempt.txn.is_single() && point.is_some_and(ReadPoint::is_confirmed);
+    if !is_new && !is_only_node(attempt.adapter) {
+        attempt.adapter.read_points.join().await?;
     }
-    session.durable_locks.are_known = true;
+    attempt.durable_locks_mut().are_known = true;
     Ok(())
 }
 
 /// Completes the rows of a COPY FROM. It cannot run again, so it must not take numbers that an
 /// earlier `setval` has ended.
 pub async fn copied_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     calls: &SequenceCalls,
     rows: Vec<Row>,
     table: GlobalId,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Vec<Row>, Failure> {
-    if !is_only_node(&session.adapter) {
-        session.adapter.read_points.join().await?;
+    if !is_only_node(attempt.adapter) {
+        attempt.adapter.read_points.join().await?;
     }
-    complete_rows(session, calls, rows, Some(table), params, point).await
+    complete_rows(attempt, calls, rows, Some(table), params, point).await
 }
 
 /// Whether this is the only member of ENV's group: then nothing happens that it has not applied.
@@ -125,7 +124,7 @@ fn is_only_node(adapter: &Adapter) -> bool {
 
 /// `written`: the table that gets the rows.
 async fn complete_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     calls: &SequenceCalls,
     rows: Vec<Row>,
     written: Option<GlobalId>,
@@ -134,7 +133,7 @@ async fn complete_rows(
 ) -> Result<Vec<Row>, Failure> {
     let calls = Calls {
         written,
-        ..prepare_calls(&session.context, &session.txn, calls, params, point)
+        ..prepare_calls(attempt.context, attempt.txn, calls, params, point)
     };
     let plain = calls.of.columns.iter().flat_map(|column| &column.values);
     let plain: BTreeSet<GlobalId> = plain
@@ -144,23 +143,23 @@ async fn complete_rows(
         })
         .collect();
     for sequence in plain {
-        check_sequence(session, sequence, NEXT, &calls.catalog, written)?;
+        check_sequence(attempt, sequence, NEXT, &calls.catalog, written)?;
     }
     {
-        let view = session.adapter.env.storage().view();
-        session
-            .numbers
+        let view = attempt.adapter.env.storage().view();
+        attempt
+            .numbers_mut()
             .forget_before(|id| view.sequence(id).map(|value| value.set_at));
     }
-    if session.adapter.sequences.draws_at_leader() {
+    if attempt.adapter.sequences.draws_at_leader() {
         let mut counts = Box::pin(demand::count_numbers(&calls, &rows)).await;
         counts.retain(|id, _| {
-            session.adapter.sequences.is_ordered(*id)
-                && session.txn.sequences.position(*id).is_none()
-                && !session.txn.sequences.is_undecided(*id)
-                && check_sequence(session, *id, NEXT, &calls.catalog, written).is_ok()
+            attempt.adapter.sequences.is_ordered(*id)
+                && attempt.txn.sequences().position(*id).is_none()
+                && !attempt.txn.sequences().is_undecided(*id)
+                && check_sequence(attempt, *id, NEXT, &calls.catalog, written).is_ok()
         });
-        session.numbers.expect(counts);
+        attempt.numbers_mut().expect(counts);
     }
     let count = rows.len();
     let (mut completed, mut bytes) = (Vec::with_capacity(count), 0);
@@ -168,8 +167,8 @@ async fn complete_rows(
     let mut values = vec![];
     for (i, row) in rows.into_iter().enumerate() {
         if i % PIECE_ROWS == PIECE_ROWS - 1 {
-            session.memory.hold(&mut reservation, bytes)?;
-            session.cancel.check()?;
+            attempt.memory.hold(&mut reservation, bytes)?;
+            attempt.cancel.check()?;
             tokio::task::yield_now().await;
         }
         for column in &calls.of.columns {
@@ -177,10 +176,10 @@ async fn complete_rows(
                 None => continue,
                 Some(CalledValue::Next { sequence, ty }) => {
                     let wanted = calls.by_row.get(sequence).map_or(1, |_| count - i);
-                    let next = next_number(session, *sequence, wanted, &calls.catalog);
+                    let next = next_number(attempt, *sequence, wanted, &calls.catalog);
                     Value::Plain(integer(next.await?, ty)?)
                 }
-                Some(CalledValue::Expr(expr)) => evaluate(session, expr, &row, &calls).await?,
+                Some(CalledValue::Expr(expr)) => evaluate(attempt, expr, &row, &calls).await?,
             };
             values.push((column.column, value));
         }
@@ -191,7 +190,7 @@ async fn complete_rows(
     }
     if written.is_some() {
         // The sequence may be restarted before the commit, or another node may have set it already.
-        session.txn.sequences.rely_on(session.numbers.relied_on());
+        attempt.rely_on_numbers();
     }
     Ok(completed)
 }
@@ -262,19 +261,19 @@ pub(super) fn calls_at(context: &Context, txn: &Transaction, point: &ReadPoint) 
 
 /// The value of an expression over one row, as a row of one column.
 pub(super) async fn evaluate_on_row(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     expr: &ScalarExpr,
     row: &Row,
     calls: &Calls<'_>,
 ) -> Result<Row, Failure> {
-    match evaluate(session, expr, row, calls).await? {
+    match evaluate(attempt, expr, row, calls).await? {
         Value::Plain(datum) => Ok(Row::pack_slice(&[datum])),
         Value::Packed(value) => Ok(value),
     }
 }
 
 async fn evaluate(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     expr: &ScalarExpr,
     row: &Row,
     calls: &Calls<'_>,
@@ -286,7 +285,7 @@ async fn evaluate(
             Ok(value) => return Ok(Value::Packed(value?)),
             Err(call) => {
                 let answer =
-                    run_sequence_call(session, call, &calls.catalog, calls.written).await?;
+                    run_sequence_call(attempt, call, &calls.catalog, calls.written).await?;
                 calls.answers.answer(answer);
             }
         }
@@ -294,7 +293,7 @@ async fn evaluate(
 }
 
 async fn run_sequence_call(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     call: SequenceCall,
     catalog: &Catalog,
     written: Option<GlobalId>,
@@ -306,8 +305,8 @@ async fn run_sequence_call(
             Some((id(*sequence), CURRENT, None))
         }
         SequenceCall::Set { sequence, .. } => Some((id(*sequence), Privileges::UPDATE, None)),
-        SequenceCall::Last => session
-            .numbers
+        SequenceCall::Last => attempt
+            .numbers()
             .last_sequence()
             .map(|of| (of, CURRENT, None)),
         SequenceCall::Lock(_)
@@ -317,17 +316,17 @@ async fn run_sequence_call(
         | SequenceCall::ResetStatements => None,
     };
     if let Some((sequence, enough, written)) = needed {
-        check_sequence(session, sequence, enough, catalog, written)?;
+        check_sequence(attempt, sequence, enough, catalog, written)?;
     }
     match call {
         SequenceCall::Next { sequence } => {
-            Ok(Some(next_number(session, id(sequence), 1, catalog).await?))
+            Ok(Some(next_number(attempt, id(sequence), 1, catalog).await?))
         }
         SequenceCall::Current { sequence } => {
             find_sequence(catalog, id(sequence))?;
-            Ok(Some(session.numbers.current(id(sequence), catalog)?))
+            Ok(Some(attempt.numbers().current(id(sequence), catalog)?))
         }
-        SequenceCall::Last => Ok(Some(session.numbers.last(catalog)?)),
+        SequenceCall::Last => Ok(Some(attempt.numbers().last(catalog)?)),
         SequenceCall::Set {
             sequence,
             value,
@@ -337,31 +336,31 @@ async fn run_sequence_call(
                 last_value: value,
                 is_called,
             };
-            set_sequence(session, id(sequence), to, catalog).await?;
+            set_sequence(attempt, id(sequence), to, catalog).await?;
             Ok(Some(value))
         }
         SequenceCall::Reached { sequence } => {
             find_sequence(catalog, id(sequence))?;
-            Box::pin(session.adapter.sequences.refresh_positions()).await;
-            let position = sequence_position(&session.adapter, &session.txn, id(sequence));
+            Box::pin(attempt.adapter.sequences.refresh_positions()).await;
+            let position = sequence_position(attempt.adapter, attempt.txn, id(sequence));
             let position = position.filter(|position| position.is_called);
             Ok(position.map(|position| position.last_value))
         }
-        SequenceCall::Lock(call) => Box::pin(advisory_lock(session, call)).await,
+        SequenceCall::Lock(call) => Box::pin(advisory_lock(attempt, call)).await,
         SequenceCall::UnlockAll => {
-            Box::pin(unlock_all(session)).await?;
+            Box::pin(unlock_all(attempt)).await?;
             Ok(None)
         }
         SequenceCall::Notify { channel, payload } => {
-            notify::notify(session, channel, payload)?;
+            notify::notify(attempt, channel, payload)?;
             Ok(None)
         }
         SequenceCall::Stop { pid, terminate } => {
-            let found = Box::pin(sessions::signal(session, pid, terminate)).await?;
+            let found = Box::pin(sessions::signal(attempt, pid, terminate)).await?;
             Ok(Some(found.into()))
         }
         SequenceCall::ResetStatements => {
-            Box::pin(statements::reset(session)).await?;
+            Box::pin(statements::reset(attempt)).await?;
             Ok(None)
         }
     }
@@ -369,43 +368,43 @@ async fn run_sequence_call(
 
 /// The next number of a sequence. If the statement has none left, it takes up to `wanted`.
 async fn next_number(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     id: GlobalId,
     wanted: usize,
     catalog: &Catalog,
 ) -> Result<i64, Failure> {
-    if session.txn.sequences.position(id).is_some() {
-        session.txn.check_writable("nextval()")?;
+    if attempt.txn.sequences().position(id).is_some() {
+        attempt.txn.check_writable("nextval()")?;
         let (item, sequence) = find_sequence(catalog, id)?;
-        let next = session.txn.sequences.next(id, sequence);
+        let next = attempt.txn.sequences_mut().next(id, sequence);
         let number = next.ok_or_else(|| sequence_exhausted(item, sequence))?;
-        session.numbers.got(id, number);
-        note_uncommitted(&session.txn, &mut session.numbers, id);
+        attempt.numbers_mut().got(id, number);
+        note_uncommitted(attempt, id);
         return Ok(number);
     }
     loop {
-        if let Some(number) = session.numbers.next(id) {
+        if let Some(number) = attempt.numbers_mut().next(id) {
             return Ok(number);
         }
-        take_numbers(session, id, wanted, catalog).await?;
+        take_numbers(attempt, id, wanted, catalog).await?;
     }
 }
 
 async fn take_numbers(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     id: GlobalId,
     wanted: usize,
     catalog: &Catalog,
 ) -> Result<(), Failure> {
-    session.txn.check_writable("nextval()")?;
+    attempt.txn.check_writable("nextval()")?;
     let (item, sequence) = find_sequence(catalog, id)?;
-    check_decided(&session.txn, id)?;
-    let Some(reply) = session.adapter.sequences.take(id, wanted as u64) else {
-        let drawn = draw_at_leader(&session.adapter, &mut session.numbers, item, sequence);
+    check_decided(attempt.txn, id)?;
+    let Some(reply) = attempt.adapter.sequences.take(id, wanted as u64) else {
+        let drawn = draw_at_leader(attempt.adapter, attempt.numbers_mut(), item, sequence);
         return Box::pin(drawn).await;
     };
     match reply {
-        NumbersReply::Numbers(numbers) => session.numbers.add(id, numbers),
+        NumbersReply::Numbers(numbers) => attempt.numbers_mut().add(id, numbers),
         NumbersReply::Soon(reservation) => match reservation.done().await {
             Ok(reserved) if reserved.count == 0 => {
                 return Err(sequence_exhausted(item, sequence).into());
@@ -443,7 +442,7 @@ async fn draw_at_leader(
 /// Refuses to use a sequence whose definition this transaction has changed. Others still use the
 /// old one.
 fn check_decided(txn: &Transaction, id: GlobalId) -> Result<()> {
-    if txn.sequences.is_undecided(id) {
+    if txn.sequences().is_undecided(id) {
         Err(SqlError::unsupported(
             "using a sequence in the transaction that alters it",
             "COMMIT first, or add RESTART to ALTER SEQUENCE.",
@@ -455,12 +454,12 @@ fn check_decided(txn: &Transaction, id: GlobalId) -> Result<()> {
 
 /// `setval`. When this returns, no node gives out numbers that were reserved before.
 async fn set_sequence(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     id: GlobalId,
     to: SequencePosition,
     catalog: &Catalog,
 ) -> Result<(), Failure> {
-    session.txn.check_writable("setval()")?;
+    attempt.txn.check_writable("setval()")?;
     let (item, sequence) = find_sequence(catalog, id)?;
     let Sequence { min, max, .. } = *sequence;
     if !(min..=max).contains(&to.last_value) {
@@ -470,67 +469,67 @@ async fn set_sequence(
         );
         return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message).into());
     }
-    if session.txn.sequences.position(id).is_some() {
-        session.txn.sequences.start(id, to);
+    if attempt.txn.sequences().position(id).is_some() {
+        attempt.txn.sequences_mut().start(id, to);
     } else {
-        check_decided(&session.txn, id)?;
-        commit_position(session, item, to).await?;
-        session.numbers.forget_taken(id);
+        check_decided(attempt.txn, id)?;
+        commit_position(attempt, item, to).await?;
+        attempt.numbers_mut().forget_taken(id);
     }
     if to.is_called {
-        session.numbers.set(id, to.last_value);
-        note_uncommitted(&session.txn, &mut session.numbers, id);
+        attempt.numbers_mut().set(id, to.last_value);
+        note_uncommitted(attempt, id);
     }
     Ok(())
 }
 
 /// A sequence that this transaction has created is forgotten if it is rolled back.
-fn note_uncommitted(txn: &Transaction, numbers: &mut SessionNumbers, id: GlobalId) {
-    let before = txn.read_point.as_ref();
+fn note_uncommitted(attempt: &mut Attempt<'_>, id: GlobalId) {
+    let before = attempt.txn.read_point();
     if before.is_some_and(|point| point.state.catalog().item(id).is_none()) {
-        numbers.mark_uncommitted(id);
+        attempt.numbers_mut().mark_uncommitted(id);
     }
 }
 
 /// Sets a sequence at once, whatever becomes of the transaction.
 async fn commit_position(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     item: &Item,
     to: SequencePosition,
 ) -> Result<(), Failure> {
-    (session.adapter.sequences).overlook_setval(&mut session.txn.sequences);
+    (attempt.adapter.sequences).overlook_setval(attempt.txn.sequences_mut());
     let txn = Txn {
-        token: next_token(session),
+        token: attempt.next_token(),
         // The numbers that the transaction has got so far are valid until now.
         checks: Vec::from_iter(
-            session
+            attempt
                 .txn
-                .sequences
+                .sequences_mut()
                 .take_check(item.id)
                 .into_iter()
-                .chain(locks_held(session)),
+                .chain(locks_held(attempt)),
         ),
         catalog_ops: vec![CatalogOp::SetSequence {
             sequence: item.id,
             to: Some(to),
         }],
-        ..empty_txn(&session.context)
+        ..empty_txn(attempt.context)
     };
     // Its outcome is decided by the log, so it cannot be cancelled.
-    let committing = session.cancel.commit();
-    let outcome = session.adapter.committer.commit(txn).await;
+    let committing = attempt.cancel.commit();
+    let outcome = attempt.adapter.committer.commit(txn).await;
     drop(committing);
     match outcome.map_err(Failure::Final)? {
         Outcome::Committed { ts } => {
-            session.last_commit = ts;
+            attempt.note_commit(ts);
             Ok(())
         }
         Outcome::CatalogMoved | Outcome::SequenceMoved { .. } => Err(Failure::CatalogMoved),
         other => {
-            let state = session.adapter.env.storage().view();
+            let state = attempt.adapter.env.storage().view();
             Err(Failure::Rejected(rejection::rejection(
-                &session.context,
-                &session.txn,
+                attempt.context,
+                attempt.txn,
                 other,
                 &state,
             )))
@@ -544,7 +543,7 @@ pub fn sequence_position(
     txn: &Transaction,
     id: GlobalId,
 ) -> Option<SequencePosition> {
-    if let Some(own) = txn.sequences.position(id) {
+    if let Some(own) = txn.sequences().position(id) {
         return Some(own);
     }
     let view = adapter.env.storage().view();

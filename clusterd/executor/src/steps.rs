@@ -9,7 +9,7 @@ use plan::Finishing;
 use planner::statement::{RowRange, RowStep, RowSteps};
 use repr::error::Result;
 use repr::{Datum, Row, Timestamp};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::statement::output::gather;
@@ -17,7 +17,7 @@ use session::statement::params::Params;
 use session::transaction::failure::Failure;
 
 pub(super) async fn rows_in_steps(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     steps: &RowSteps,
     rows: Vec<Row>,
     params: &Params,
@@ -31,21 +31,21 @@ pub(super) async fn rows_in_steps(
     let mut cuts = vec![];
     for step in &steps.steps {
         if let RowStep::Cut(range) = step {
-            cuts.push(offset_limit(&session.context, range, params, point.ts)?);
+            cuts.push(offset_limit(attempt.context, range, params, point.ts)?);
         }
     }
-    let mut last = offset_limit(&session.context, &steps.range, params, point.ts)?;
+    let mut last = offset_limit(attempt.context, &steps.range, params, point.ts)?;
     let is_sorted = !steps.order_by.is_empty();
-    catch_up(session).await?;
-    let calls = calls_at(&session.context, &session.txn, point);
+    catch_up(attempt).await?;
+    let calls = calls_at(attempt.context, attempt.txn, point);
     let mut answer = vec![];
     for row in rows {
         if cuts.iter().any(OffsetLimit::is_complete) || last.is_complete() {
             break;
         }
-        session.cancel.check()?;
+        attempt.cancel.check()?;
         let row = row.iter().take_packed(steps.width).to_row();
-        let row = row_in_steps(session, &steps.steps, row, &mut cuts, &calls);
+        let row = row_in_steps(attempt, &steps.steps, row, &mut cuts, &calls);
         if let Some(row) = row.await?
             && (is_sorted || last.takes_next())
         {
@@ -63,8 +63,8 @@ pub(super) async fn rows_in_steps(
         let rows = answer.into_iter().map(|row| (row, 1)).collect();
         answer = gather(
             finishing.finish(rows)?.map(Ok),
-            &session.cancel,
-            &session.memory,
+            attempt.cancel,
+            attempt.memory,
         )?;
     }
     let answer = answer.iter();
@@ -74,7 +74,7 @@ pub(super) async fn rows_in_steps(
 
 /// What is left of a row; `None` if it is not a part of the answer.
 async fn row_in_steps(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     steps: &[RowStep],
     mut row: Row,
     cuts: &mut [OffsetLimit],
@@ -86,14 +86,14 @@ async fn row_in_steps(
             RowStep::Map(exprs) => {
                 let mut values = vec![];
                 for expr in exprs {
-                    values.push(sequence::evaluate_on_row(session, expr, &row, calls).await?);
+                    values.push(sequence::evaluate_on_row(attempt, expr, &row, calls).await?);
                 }
                 let values = values.iter().map(|value| value.column(0));
                 row = Row::pack(row.iter().chain(values));
             }
             RowStep::Filter(conditions) => {
                 for condition in conditions {
-                    let value = sequence::evaluate_on_row(session, condition, &row, calls).await?;
+                    let value = sequence::evaluate_on_row(attempt, condition, &row, calls).await?;
                     if value.column(0) != Datum::TRUE {
                         return Ok(None);
                     }

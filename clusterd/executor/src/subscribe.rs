@@ -15,7 +15,9 @@ use planner::plans::SubscribePlan;
 use query::{Query, is_constant};
 use repr::error::Result;
 use repr::{GlobalId, Notice, RowPacker, SqlError, SqlState};
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
+use session::rights;
 use session::statement::params::Params;
 use session::statement::subscription::changes::Changes;
 use session::statement::subscription::dependencies::{SubscriptionDependencies, is_plain};
@@ -23,7 +25,6 @@ use session::statement::subscription::switch::{Stage, set_snapshot};
 use session::statement::subscription::{Batch, Shape, Subscription};
 use session::statement::values::{StatementValues, with_values};
 use session::transaction::failure::Failure;
-use session::{Session, rights};
 use stages::{KeptQuery, Stages, named_view};
 use start::StoredRows;
 use std::collections::VecDeque;
@@ -31,12 +32,12 @@ use std::sync::Arc;
 
 /// Starts a SUBSCRIBE.
 pub async fn subscribe(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &SubscribePlan,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Subscription, Failure> {
-    if session.txn.has_effects() {
+    if attempt.txn.has_effects() {
         return Err(SqlError::unsupported(
             "SUBSCRIBE in a transaction that has written",
             "COMMIT first.",
@@ -44,11 +45,10 @@ pub async fn subscribe(
         .into());
     }
     let catalog = Arc::clone(point.state.catalog());
-    let admission =
-        rights::admission(&session.context, &session.txn, plan.mir.depends_on(), point)?;
+    let admission = rights::admission(attempt.context, attempt.txn, plan.mir.depends_on(), point)?;
     let (named, is_plain) = (plan.mir.depends_on(), is_plain(&plan.mir, &catalog));
     let mut plan = plan.clone();
-    let (_, looked_up) = with_values(session, &catalog, |values| {
+    let (_, looked_up) = with_values(attempt, &catalog, |values| {
         for mir in plan.unconstrained.iter_mut().chain([&mut plan.mir]) {
             values.put_into(mir);
         }
@@ -57,16 +57,15 @@ pub async fn subscribe(
             values.put_into_scalar(time);
         });
     });
-    session.txn.read_catalog_if(looked_up);
+    attempt.txn.read_catalog_if(looked_up);
     let as_of = match &plan.as_of {
-        Some(as_of) => as_of_time(&session.context, as_of, params, point)?,
+        Some(as_of) => as_of_time(attempt.context, as_of, params, point)?,
         None => point.ts,
     };
     let up_to = match &plan.up_to {
         None => None,
         Some(expr) => {
-            let up_to =
-                crate::query::evaluate_time(&session.context, expr, params, point, "UP TO")?;
+            let up_to = crate::query::evaluate_time(attempt.context, expr, params, point, "UP TO")?;
             if up_to < as_of {
                 return Err(SqlError::new(
                     SqlState::INVALID_PARAMETER_VALUE,
@@ -89,7 +88,7 @@ pub async fn subscribe(
         desc: Arc::new(plan.output_desc()),
         order_by: plan.order_by.clone(),
         up_to,
-        clock: Arc::clone(&session.adapter.host.clock),
+        clock: Arc::clone(&attempt.adapter.host.clock),
         ready: VecDeque::new(),
         ready_bytes: 0,
         ended: false,
@@ -101,7 +100,7 @@ pub async fn subscribe(
         },
     };
     if up_to == Some(as_of) {
-        session.messages.notice(Notice::plain(format!(
+        attempt.messages.notice(Notice::plain(format!(
             "the subscription is empty: AS OF and UP TO are the same time, {as_of}"
         )));
         subscription.batch = Some(Batch {
@@ -110,17 +109,17 @@ pub async fn subscribe(
         });
         return Ok(subscription);
     }
-    session.adapter.env.wait_for_named_time(as_of).await?;
-    let cluster = session.context.with_view(&catalog, |view| {
+    attempt.adapter.env.wait_for_named_time(as_of).await?;
+    let cluster = attempt.context.with_view(&catalog, |view| {
         let cluster = view.cluster(None)?.id;
         check_usage(cluster, view).map(|()| cluster)
     })?;
     let bind = |mir| Arc::unwrap_or_clone(bind_mir(&Arc::new(mir), params));
     let later = plan.unconstrained.map(bind).map(|query| {
         let inline = |values: &StatementValues<'_>| {
-            prepare::preparer(session).limited(|| KeptQuery::new(query, cluster, values))?
+            prepare::preparer(attempt).limited(|| KeptQuery::new(query, cluster, values))?
         };
-        host::block_in_place(|| with_values(session, &catalog, inline).0)
+        host::block_in_place(|| with_values(attempt, &catalog, inline).0)
     });
     let cannot_follow = || {
         let what = "replacing a materialized view under this subscription";
@@ -130,18 +129,18 @@ pub async fn subscribe(
     let may_be_wrong =
         |item: &Item| item.plan().is_some() && catalog.replans.may_be_wrong(item.id, catalog.level);
     let stages = Arc::new(Stages {
-        adapter: Arc::clone(&session.adapter),
+        adapter: Arc::clone(attempt.adapter),
         query: later.unwrap_or_else(cannot_follow),
         view: named_view(&plan.mir, &catalog),
         has_outdated_plan: inputs.iter().any(|item| may_be_wrong(item)),
         cluster,
         types: plan.desc.types.clone(),
-        format: session.context.eval.format,
+        format: attempt.context.eval.format,
         up_to,
     });
     let inputs: Vec<GlobalId> = inputs.into_iter().map(|item| item.id).collect();
     if as_of > point.ts {
-        let latest = session.adapter.env.storage().view();
+        let latest = attempt.adapter.env.storage().view();
         check_not_replaced(latest.catalog(), inputs.iter().copied(), point.ts)
             .map_err(|_| Failure::CatalogMoved)?;
     }
@@ -149,16 +148,16 @@ pub async fn subscribe(
         let stage = stages.of_arrangement(&catalog, as_of, plan.snapshot)?;
         let (stage, lease) = (
             stage.ok_or(replaced)?,
-            session.adapter.leases.subscribe(as_of),
+            attempt.adapter.leases.subscribe(as_of),
         );
-        let changes = Changes::begin(&session.adapter, stage, stages, lease, admission);
+        let changes = Changes::begin(attempt.adapter, stage, stages, lease, admission);
         subscription.changes = Some(changes.await?);
         return Ok(subscription);
     }
     let query = Query {
         mir: bind(plan.mir),
         export: ExportSpec::Subscribe {
-            id: session.adapter.transient_id(),
+            id: attempt.adapter.transient_id(),
             types: plan.desc.types.clone(),
             with_snapshot: plan.snapshot,
         },
@@ -167,19 +166,19 @@ pub async fn subscribe(
         any_time: plan.as_of.is_some(),
         is_past: up_to.is_some_and(|up_to| up_to <= point.ts),
     };
-    let (planned, looked_up) = with_values(session, &catalog, |values| {
-        host::block_in_place(|| prepare::preparer(session).limited(|| query.plan(values)))
+    let (planned, looked_up) = with_values(attempt, &catalog, |values| {
+        host::block_in_place(|| prepare::preparer(attempt).limited(|| query.plan(values)))
     });
-    session.txn.read_catalog_if(looked_up);
+    attempt.txn.read_catalog_if(looked_up);
     let planned = planned??;
     let begin = planned.begin(as_of, point);
     subscription.begin = begin;
     let mut exec = planned.exec;
-    chosen_view(&session.adapter, &session.txn, &exec.shards, begin, point)?;
+    chosen_view(attempt.adapter, attempt.txn, &exec.shards, begin, point)?;
     // Fixes the settings that affect the result: later changes in the session have no effect.
-    bind_dataflow_settings(&mut exec.dataflow, &session.context.eval.format);
+    bind_dataflow_settings(&mut exec.dataflow, &attempt.context.eval.format);
     // Taken before the tables are read, so that their history is not compacted in the meantime.
-    let lease = session.adapter.leases.subscribe(begin);
+    let lease = attempt.adapter.leases.subscribe(begin);
     if plan.snapshot
         && let Some(kept) = StoredRows::find(&exec)
     {
@@ -187,10 +186,10 @@ pub async fn subscribe(
         // state. For the read point itself its own state is used, because the newest one may
         // have compacted it.
         let state = match plan.as_of {
-            Some(_) => session.adapter.env.storage().view(),
+            Some(_) => attempt.adapter.env.storage().view(),
             None => Arc::clone(&point.state),
         };
-        subscription.start = kept.read(&state, &session.adapter, cluster, begin);
+        subscription.start = kept.read(&state, attempt.adapter, cluster, begin);
     }
     let mut dataflow = exec.dataflow;
     let is_constant = is_constant(&dataflow, &catalog);
@@ -208,7 +207,7 @@ pub async fn subscribe(
         dependencies,
         is_constant,
     };
-    let changes = Changes::begin(&session.adapter, stage, stages, lease, admission);
+    let changes = Changes::begin(attempt.adapter, stage, stages, lease, admission);
     subscription.changes = Some(changes.await?);
     Ok(subscription)
 }

@@ -19,13 +19,12 @@ use crate::proxy::Endpoints;
 use crate::run::cached::run_cached;
 use crate::run::commit::finish_pipeline;
 use crate::run::portal::{may_wait_for_sync, put_portal, run_portal, take_portal};
+use crate::run::rollback::abandon_pipeline;
 use crate::script::run_simple;
 use bytes::{Bytes, BytesMut};
-use executor::prepare::named::close_unnamed;
+
 use executor::prepare::parse_held;
-use executor::transaction::block::{
-    abandon_pipeline, begin_pipeline, fail_transaction, is_between_transactions,
-};
+use executor::transaction::block::{begin_pipeline, fail_transaction, is_between_transactions};
 use executor::transaction::durable_locks::settle_locks;
 use executor::transaction::rejection::with_domain;
 use frame::{Message, Target};
@@ -443,7 +442,7 @@ impl Connection {
         idle_limit: Option<Duration>,
     ) -> std::result::Result<Option<Message>, CloseReason> {
         loop {
-            let inbox = self.session.inbox.clone();
+            let inbox = self.session.inbox().cloned();
             let Some(inbox) = inbox.filter(|_| self.rests) else {
                 return self.next_message(idle_limit).await;
             };
@@ -459,7 +458,7 @@ impl Connection {
 
     /// Sends the notifications that have arrived.
     fn send_notifications(&mut self) -> std::result::Result<(), CloseReason> {
-        if let Some(inbox) = &self.session.inbox {
+        if let Some(inbox) = self.session.inbox() {
             for sent in inbox.take().map_err(CloseReason::Fatal)? {
                 self.writer.notification(&sent);
             }
@@ -469,7 +468,7 @@ impl Connection {
 
     /// Tells the client that it may send its next request.
     async fn rest(&mut self) -> std::result::Result<(), CloseReason> {
-        settle_locks(&mut self.session)
+        settle_locks(&mut self.session.attempt())
             .await
             .map_err(CloseReason::Fatal)?;
         self.send_notices()?;
@@ -495,15 +494,15 @@ impl Connection {
                 // What ends a COPY is a request like those that follow a statement.
                 let is_copy = matches!(message, Message::CopyData(_) | Message::CopyDone);
                 let has_more = is_copy || !frame::ends_with_statement(&self.input);
-                self.session.cancel.set_has_more(has_more);
+                self.session.cancel().set_has_more(has_more);
                 return Ok(Some(message));
             }
             let read = self.reader.read_buf(&mut self.input);
             let count = tokio::select! {
                 biased;
                 count = read => count?,
-                () = self.session.cancel.stopped() => return Err(CloseReason::Fatal(SqlError::shutdown())),
-                () = after(&*self.session.adapter.host.clock, idle_limit) => return Err(CloseReason::Fatal(self.session.idle_too_long())),
+                () = self.session.cancel().stopped() => return Err(CloseReason::Fatal(SqlError::shutdown())),
+                () = after(&*self.session.adapter().host.clock, idle_limit) => return Err(CloseReason::Fatal(self.session.idle_too_long())),
             };
             if count == 0 {
                 return Ok(None);
@@ -513,14 +512,10 @@ impl Connection {
 
     fn send_notices(&mut self) -> std::io::Result<()> {
         self.writer.encoding = self.session.settings().client_encoding();
-        for notice in self
-            .session
-            .messages
-            .take_notices(&self.session.context.settings)
-        {
+        for notice in self.session.take_notices() {
             self.writer.notice(&notice)?;
         }
-        for (name, value) in self.session.messages.take_parameter_changes() {
+        for (name, value) in self.session.messages_mut().take_parameter_changes() {
             self.writer.parameter(name, &value)?;
         }
         Ok(())
@@ -532,10 +527,10 @@ impl Connection {
         if error.fatal {
             return Err(CloseReason::Fatal(error));
         }
-        let error = without_hidden_values(&self.session, error);
+        let error = without_hidden_values(&self.session.attempt(), error);
         self.writer.error(&with_domain(
-            &self.session.adapter,
-            &self.session.txn,
+            self.session.adapter(),
+            self.session.txn(),
             error,
         ))?;
         Ok(())
@@ -545,9 +540,9 @@ impl Connection {
 
     async fn query(&mut self, sql: &str) -> std::result::Result<(), CloseReason> {
         self.session.set_active(sql);
-        close_unnamed(&mut self.session.statements, &mut self.session.portals);
+        self.session.close_unnamed();
         let gone = client_closed(&mut self.reader, &mut self.input);
-        let cancel = Arc::clone(&self.session.cancel);
+        let cancel = Arc::clone(self.session.cancel());
         let done =
             cancel_on_disconnect(gone, cancel, pin!(run_cached(&mut self.session, sql))).await;
         let done = match done {
@@ -559,7 +554,7 @@ impl Connection {
         let done = match done {
             Ok(()) => finish_pipeline(&mut self.session).await,
             Err(error) => {
-                fail_transaction(&mut self.session);
+                fail_transaction(&mut self.session.attempt());
                 abandon_pipeline(&mut self.session);
                 Err(error)
             }
@@ -574,7 +569,7 @@ impl Connection {
         &mut self,
         sql: &str,
     ) -> std::result::Result<Result<()>, CloseReason> {
-        let (statements, _memory) = match parse_held(&self.session, sql) {
+        let (statements, _memory) = match parse_held(&self.session.attempt(), sql) {
             Ok(parsed) => parsed,
             Err(error) => return Ok(Err(error)),
         };
@@ -585,10 +580,10 @@ impl Connection {
         let several = statements.len() > 1;
         for statement in statements {
             if several {
-                begin_pipeline(&mut self.session);
+                begin_pipeline(&mut self.session.attempt());
             }
             let gone = client_closed(&mut self.reader, &mut self.input);
-            let cancel = Arc::clone(&self.session.cancel);
+            let cancel = Arc::clone(self.session.cancel());
             let done =
                 cancel_on_disconnect(gone, cancel, pin!(run_simple(&mut self.session, statement)))
                     .await;
@@ -643,7 +638,7 @@ impl Connection {
         let names = rows.names.clone();
         // A committed write must not be reported as failed because its RETURNING rows could not be
         // sent in time.
-        let can_cancel = may_still_fail(&self.session.txn, rows);
+        let can_cancel = may_still_fail(self.session.txn(), rows);
         let _running = can_cancel.then(|| limits::mark_sending(&self.session));
         for _ in 0..max {
             let row = match rows.next_row() {
@@ -672,12 +667,12 @@ impl Connection {
             return self.writer.flush().await.map(Ok);
         }
         // Printing may take long, and with a fast client the flush never waits.
-        if let Err(error) = self.session.cancel.check() {
+        if let Err(error) = self.session.cancel().check() {
             return Ok(Err(error));
         }
         tokio::select! {
             biased;
-            error = self.session.cancel.ended_early() => Ok(Err(error)),
+            error = self.session.cancel().ended_early() => Ok(Err(error)),
             sent = self.writer.flush() => sent.map(Ok),
         }
     }
@@ -686,7 +681,7 @@ impl Connection {
 
     /// Reports an error. In the extended protocol, messages are then ignored until the next Sync.
     fn extended_error(&mut self, error: SqlError) -> std::result::Result<(), CloseReason> {
-        fail_transaction(&mut self.session);
+        fail_transaction(&mut self.session.attempt());
         self.skip_to_sync = true;
         self.report(error)
     }
@@ -700,7 +695,7 @@ impl Connection {
         self.skip_to_sync = false;
         // Outside of a transaction block a Sync ends the transaction, and with it all portals.
         if self.session.status() == TransactionStatus::Idle {
-            close_portals(&mut self.session.portals);
+            close_portals(self.session.portals_mut());
         }
         self.rest().await
     }
@@ -712,7 +707,10 @@ impl Connection {
         type_oids: &[u32],
     ) -> std::result::Result<(), CloseReason> {
         self.session.set_active(query);
-        match executor::prepare::named::prepare(&mut self.session, name, query, type_oids).await {
+        let prepared =
+            executor::prepare::named::prepare(&mut self.session.attempt(), name, query, type_oids)
+                .await;
+        match prepared {
             Ok(()) => Ok(self
                 .writer
                 .message(Backend::ParseComplete(ParseComplete::new()))?),
@@ -745,7 +743,8 @@ impl Connection {
     }
 
     async fn describe_statement(&mut self, name: &str) -> Result<std::io::Result<()>> {
-        let prepared = executor::prepare::named::describe(&mut self.session, name).await?;
+        let prepared =
+            executor::prepare::named::describe(&mut self.session.attempt(), name).await?;
         let oids = prepared
             .param_types
             .iter()
@@ -761,12 +760,12 @@ impl Connection {
 
     fn describe_portal(&mut self, name: &str) -> Result<std::io::Result<()>> {
         // DECLARE also creates a portal with the name of the cursor.
-        if let Some(cursor) = self.session.cursors.get(name) {
+        if let Some(cursor) = self.session.cursors().get(name) {
             let desc = cursor.desc();
             self.writer.describe(&desc, &[]);
             return Ok(Ok(()));
         }
-        let portal = portal::portal(&self.session.portals, name)?;
+        let portal = portal::portal(self.session.portals(), name)?;
         Ok(send_description(
             &mut self.writer,
             &portal.prepared,
@@ -784,15 +783,15 @@ impl Connection {
             .filter(|n| *n > 0)
             .unwrap_or(usize::MAX);
         // Within a transaction block it does not matter whether a Sync follows.
-        if is_between_transactions(&self.session.txn) && !self.sync_follows(&name).await? {
-            begin_pipeline(&mut self.session);
+        if is_between_transactions(self.session.txn()) && !self.sync_follows(&name).await? {
+            begin_pipeline(&mut self.session.attempt());
         }
-        let mut portal = match take_portal(&mut self.session.portals, &name) {
+        let mut portal = match take_portal(self.session.portals_mut(), &name) {
             Ok(portal) => portal,
             Err(error) => return self.extended_error(error),
         };
         let done = self.execute_portal(&name, &mut portal, max).await?;
-        put_portal(&self.session.txn, &mut self.session.portals, name, portal);
+        put_portal(&mut self.session, name, portal);
         if let Err(error) = done {
             self.extended_error(error)?;
             // Flush now: during COPY a client checks for errors while it sends data, and sends its
@@ -809,15 +808,15 @@ impl Connection {
             if let Some(follows) = frame::sync_follows(&self.input) {
                 return Ok(follows);
             }
-            if !may_wait_for_sync(&self.session.portals, portal) {
+            if !may_wait_for_sync(self.session.portals(), portal) {
                 return Ok(false);
             }
             let read = self.reader.read_buf(&mut self.input);
             let count = tokio::select! {
                 biased;
                 count = read => count?,
-                () = self.session.cancel.stopped() => 0,
-                () = self.session.adapter.host.clock.sleep(SYNC_WITHIN) => 0,
+                () = self.session.cancel().stopped() => 0,
+                () = self.session.adapter().host.clock.sleep(SYNC_WITHIN) => 0,
             };
             if count == 0 {
                 return Ok(false);
@@ -833,7 +832,7 @@ impl Connection {
     ) -> std::result::Result<Result<()>, CloseReason> {
         // This also applies to the remaining rows of a suspended portal.
         let statement = &portal.prepared.source.statement;
-        if let Err(error) = self.session.txn.accepts(statement) {
+        if let Err(error) = self.session.txn().accepts(statement) {
             return Ok(Err(error));
         }
         if portal.done {
@@ -857,7 +856,7 @@ impl Connection {
             start_clock(&mut self.session);
         } else {
             let gone = client_closed(&mut self.reader, &mut self.input);
-            let cancel = Arc::clone(&self.session.cancel);
+            let cancel = Arc::clone(self.session.cancel());
             let done =
                 cancel_on_disconnect(gone, cancel, pin!(run_portal(&mut self.session, portal)))
                     .await;
@@ -894,9 +893,9 @@ impl Connection {
     fn close(&mut self, target: Target, name: &str) -> std::result::Result<(), CloseReason> {
         match target {
             Target::Statement => {
-                self.session.statements.remove(name);
+                self.session.statements_mut().remove(name);
             }
-            Target::Portal => close_portal(&mut self.session.portals, name),
+            Target::Portal => close_portal(self.session.portals_mut(), name),
         }
         Ok(self
             .writer

@@ -3,9 +3,10 @@
 use crate::run;
 use crate::run::commit::finish_pipeline;
 use crate::run::portal::run_portal;
+use crate::run::rollback::abandon_pipeline;
 use bytes::Bytes;
 use executor::prepare::{self, parse_held, prepare_statement};
-use executor::transaction::block::{abandon_pipeline, begin_pipeline, fail_transaction};
+use executor::transaction::block::{begin_pipeline, fail_transaction};
 use host::BoxFuture;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
@@ -57,28 +58,32 @@ pub fn run_request_with<'a>(
 /// Plans and runs one statement of a simple query.
 pub fn run_simple(session: &mut Session, parsed: Parsed) -> BoxFuture<'_, Result<Output>> {
     Box::pin(async move {
-        session.txn.accepts(&parsed.statement)?;
-        let guard = limits::statement_limits(session);
+        session.txn().accepts(&parsed.statement)?;
+        let guard = limits::statement_limits(&session.attempt());
         let source = Source::new(parsed.statement, &parsed.text, vec![]);
         let prepared = guard
-            .run(pin!(prepare_statement(session, source, false)))
+            .run(pin!(prepare_statement(
+                &mut session.attempt(),
+                source,
+                false
+            )))
             .await;
         let prepared = prepared.and_then(|prepared| {
             if prepared.param_types.is_empty() {
                 Ok(prepared)
             } else {
-                let state = latest_state(&session.adapter).state;
-                let planner = prepare::preparer(session);
-                Err(planner.refused_parameters(state.catalog(), &prepared.source))
+                let state = latest_state(session.adapter()).state;
+                Err(prepare::preparer(&session.attempt())
+                    .refused_parameters(state.catalog(), &prepared.source))
             }
         });
         match prepared {
             Ok(prepared) => {
-                session.controls.keep(&parsed.text, &prepared);
+                session.controls_mut().keep(&parsed.text, &prepared);
                 run::run(session, prepared, &Params::default()).await
             }
             Err(error) => {
-                fail_transaction(session);
+                fail_transaction(&mut session.attempt());
                 Err(error)
             }
         }
@@ -99,9 +104,9 @@ pub fn run_script<'a>(
 
 /// After an error, ends the implicit transaction of a request. A block stays open, as failed.
 pub fn end_request<T>(session: &mut Session, done: Result<T>) -> Result<T> {
-    let done = done.map_err(|error| without_hidden_values(session, error));
+    let done = done.map_err(|error| without_hidden_values(&session.attempt(), error));
     if done.is_err() {
-        fail_transaction(session);
+        fail_transaction(&mut session.attempt());
         abandon_pipeline(session);
     }
     done
@@ -109,18 +114,18 @@ pub fn end_request<T>(session: &mut Session, done: Result<T>) -> Result<T> {
 
 async fn run_statements(session: &mut Session, text: &str) -> Result<Vec<Output>> {
     session.set_active(text);
-    let (statements, _memory) = parse_held(session, text)?;
+    let (statements, _memory) = parse_held(&session.attempt(), text)?;
     if statements.iter().any(|p| streams_result(&p.statement)) {
         return Err(no_stream());
     }
     if statements.len() > 1 {
-        begin_pipeline(session);
+        begin_pipeline(&mut session.attempt());
     }
     let mut outputs = vec![];
     for statement in statements {
         let mut output = run_simple(session, statement).await?;
         if let Output::Rows(rows) = &mut output {
-            rows.gather(&session.cancel, &session.memory)?;
+            rows.gather(session.cancel(), session.memory())?;
         }
         outputs.push(output);
     }
@@ -151,12 +156,14 @@ pub fn run_repeated<'a>(
 ) -> BoxFuture<'a, Result<Output>> {
     Box::pin(async move {
         session.set_active(text);
-        let version = latest_state(&session.adapter).state.catalog().version;
+        let version = latest_state(session.adapter()).state.catalog().version;
         match plan.take().filter(|plan| plan.catalog_version == version) {
-            Some(prepared) => session.statements.set(String::new(), prepared),
-            None => prepare::named::prepare(session, String::new(), text, &[]).await?,
+            Some(prepared) => session.statements_mut().set(String::new(), prepared),
+            None => {
+                prepare::named::prepare(&mut session.attempt(), String::new(), text, &[]).await?
+            }
         }
-        let statement = &*plan.insert(session.statements.get("")?).source.statement;
+        let statement = &*plan.insert(session.statements().get("")?).source.statement;
         if !matches!(statement, Statement::Query(_) | Statement::Show(_)) {
             return Err(SqlError::new(
                 SqlState::READ_ONLY_SQL_TRANSACTION,
@@ -173,13 +180,13 @@ pub fn run_repeated<'a>(
 
 async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) -> Result<Output> {
     session.set_active(text);
-    prepare::named::prepare(session, String::new(), text, &[]).await?;
-    if streams_result(&session.statements.get("")?.source.statement) {
+    prepare::named::prepare(&mut session.attempt(), String::new(), text, &[]).await?;
+    if streams_result(&session.statements().get("")?.source.statement) {
         return Err(no_stream());
     }
     let mut output = run_unnamed(session, params).await?;
     if let Output::Rows(rows) = &mut output {
-        rows.gather(&session.cancel, &session.memory)?;
+        rows.gather(session.cancel(), session.memory())?;
     }
     finish_pipeline(session).await?;
     Ok(output)
@@ -187,7 +194,10 @@ async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) 
 
 async fn run_unnamed(session: &mut Session, params: &[Option<Bytes>]) -> Result<Output> {
     crate::run::portal::bind(session, String::new(), "", &[], params, vec![])?;
-    let portal = session.portals.remove("").ok_or_else(|| no_portal(""))?;
+    let portal = session
+        .portals_mut()
+        .remove("")
+        .ok_or_else(|| no_portal(""))?;
     run_portal(session, &portal).await
 }
 

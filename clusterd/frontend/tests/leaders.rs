@@ -867,9 +867,12 @@ async fn a_script_that_fails_leaves_no_implicit_transaction_open() {
     drop(created.expect("created"));
     let failed = run_script(&mut session, "insert into t values (1); select 1/0");
     assert!(failed.await.is_err());
-    assert!(is_between_transactions(&session.txn));
+    assert!(is_between_transactions(session.txn()));
     let left = run_script(&mut session, "select k from t").await;
     assert!(rows(left.expect("read")).is_empty());
     assert!(run_script(&mut session, "begin; select 1/0").await.is_err());
-    assert!(!is_between_transactions(&session.txn), "a block stays open");
+    assert!(
+        !is_between_transactions(session.txn()),
+        "a block stays open"
+    );
 }

@@ -2,7 +2,7 @@
 //!
 //! The events come from the operations, not from the statements: these may have secrets in them.
 
-use crate::Session;
+use crate::Attempt;
 use crate::adapter::Adapter;
 use catalog::external::{External, ExternalKind};
 use catalog::logins::{AccessToken, ClientOrigin, LoginRule};
@@ -24,8 +24,8 @@ const TEXT_BYTES_MAX: usize = 1024;
 pub(crate) type AuditAction = (&'static str, &'static str, String, String);
 
 /// Notes who changes the catalog, beside the changes of a transaction.
-pub fn audited(session: &Session, ops: &[CatalogOp]) -> Option<CatalogOp> {
-    let point = session.txn.read_point.as_ref()?;
+pub fn audited(attempt: &Attempt<'_>, ops: &[CatalogOp]) -> Option<CatalogOp> {
+    let point = attempt.txn.read_point()?;
     let catalog = point.state.catalog();
     if catalog.level < Level(1) || !ops.iter().any(CatalogOp::changes_catalog) {
         return None;
@@ -40,22 +40,22 @@ pub fn audited(session: &Session, ops: &[CatalogOp]) -> Option<CatalogOp> {
     }
     let events: Vec<AuditEvent> = deeds
         .into_iter()
-        .map(|deed| audit_event(session, deed))
+        .map(|deed| audit_event(attempt, deed))
         .collect();
     (!events.is_empty()).then_some(CatalogOp::Audit(events))
 }
 
 /// Notes a change of nodes or keys, which is no part of a transaction.
-pub async fn audit_alone(session: &mut Session, deed: AuditAction) {
-    let events = vec![audit_event(session, deed)];
+pub async fn audit_alone(attempt: &mut Attempt<'_>, deed: AuditAction) {
+    let events = vec![audit_event(attempt, deed)];
     log(&events);
-    session.adapter.note_events(events).await;
+    attempt.adapter.note_events(events).await;
 }
 
-fn audit_event(session: &Session, (action, kind, object, details): AuditAction) -> AuditEvent {
+fn audit_event(attempt: &Attempt<'_>, (action, kind, object, details): AuditAction) -> AuditEvent {
     AuditEvent {
-        role: session.context.user.clone(),
-        client: session.client.clone(),
+        role: attempt.context.user.clone(),
+        client: attempt.client().to_owned(),
         action: action.to_owned(),
         kind: kind.to_owned(),
         object: cut(object),

@@ -5,8 +5,9 @@
 //! cursors ([`statement`]), and the [`login`] that creates a session. Code that needs only one of
 //! these parts is a method of that part.
 //!
-//! What this is not: nothing here plans or runs a statement. Statements are functions over a
-//! session, or over the parts of it that they need, in the crates `executor`, `ddl` and `frontend`.
+//! What this is not: nothing here plans or runs a statement. Statements are functions in the crates
+//! `executor` and `ddl` over an [`Attempt`], which borrows the parts of a session that they need. Only `frontend` and
+//! the other entry points have the [`Session`] itself.
 //!
 //! The life of a session: [`Session::start`] authenticates the client and adds the session to the
 //! [`registry`]. Each statement then reads and changes its parts. Dropping the session unregisters
@@ -17,6 +18,7 @@
 
 pub mod activity;
 pub mod adapter;
+mod attempt;
 pub mod audit;
 pub mod context;
 pub(crate) mod ended;
@@ -39,6 +41,7 @@ use crate::adapter::{Adapter, SessionStart};
 use activity::Activity;
 use adapter::notification_hub::Inbox;
 use adapter::temp_files::TempSpace;
+pub use attempt::Attempt;
 use catalog::Subject;
 use catalog::grants::Privileges;
 use catalog::settings::SettingsOf;
@@ -53,7 +56,6 @@ use numbers::SessionNumbers;
 pub use pgwire::messages::response::TransactionStatus;
 use plan::memory::{MemoryAccount, Pool};
 use planner::statement::rights::Authorizer;
-use protocol::locks::LockCommand;
 use registry::{CancelHandle, Registration, SessionKey};
 use repr::error::{ErrorKind, Result};
 use repr::format::FormatCtx;
@@ -64,7 +66,7 @@ use settings::Settings;
 use statement::compiled::LastBlock;
 use statement::control::ControlPlans;
 use statement::cursor::Cursors;
-use statement::portal::Portals;
+use statement::portal::{Portals, close_portals};
 use statement::prepared::Statements;
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,39 +74,43 @@ use transaction::{Block, Transaction};
 
 /// The state of one client's session.
 pub struct Session {
-    pub adapter: Arc<Adapter>,
-    pub key: SessionKey,
-    pub cancel: Arc<CancelHandle>,
-    /// Deadline of the current or last statement (`statement_timeout`).
-    pub(crate) ends_at: Option<host::Instant>,
-    pub activity: Arc<Activity>,
+    adapter: Arc<Adapter>,
+    cancel: Arc<CancelHandle>,
+    /// The pool from which the session's statements reserve memory.
+    memory: Arc<Pool>,
+    context: Context,
+    txn: Transaction,
+    messages: Messages,
+    parts: Lasting,
+
     statistics: SessionEntries,
+    portals: Portals,
+}
+
+/// The parts of a session that an [`Attempt`] uses, and that outlast it even if it is dropped.
+struct Lasting {
+    key: SessionKey,
+    activity: Arc<Activity>,
+    client: String,
+    token_seq: u64,
+    last_commit: Timestamp,
+    running: RunningStatement,
+    /// Deadline of the current or last statement (`statement_timeout`).
+    ends_at: Option<host::Instant>,
+    numbers: SessionNumbers,
+    held_locks: HeldLocks,
+    durable_locks: DurableLocks,
+    /// `None` until the session listens or waits for a lock in the log.
+    inbox: Option<Arc<Inbox>>,
     /// Empty unless a query of system relations is being computed.
-    pub reports: Reports,
-    pub context: Context,
-    /// The client's address; empty if it is unknown.
-    pub client: String,
-    pub txn: Transaction,
-    pub token_seq: u64,
-    /// Timestamp of the session's last commit.
-    pub last_commit: Timestamp,
-    pub statements: Statements,
-    pub controls: ControlPlans,
-    pub portals: Portals,
-    pub cursors: Cursors,
-    pub last_block: Option<LastBlock>,
-    pub numbers: SessionNumbers,
-    pub running: RunningStatement,
-    pub durable_locks: DurableLocks,
-    pub held_locks: HeldLocks,
-    /// `None` until it listens or asks for a lock.
-    pub inbox: Option<Arc<Inbox>>,
-    pub messages: Messages,
-    /// What its statements hold.
-    pub memory: Arc<Pool>,
-    /// What it keeps between statements, in that pool: settings, prepared statements, portals.
-    pub kept: Arc<MemoryAccount>,
-    pub temp_space: Arc<TempSpace>,
+    reports: Reports,
+    statements: Statements,
+    controls: ControlPlans,
+    cursors: Cursors,
+    last_block: Option<LastBlock>,
+    /// The memory of settings, prepared statements and portals.
+    kept: Arc<MemoryAccount>,
+    temp_space: Arc<TempSpace>,
 }
 
 impl Session {
@@ -237,33 +243,38 @@ impl Session {
             .map(|client| client.ip().to_canonical().to_string());
         let client = client.unwrap_or_default();
         let context = Context::new(session, key.pid, start.user, database, settings);
-        let mut session = Session {
-            txn: Transaction::new(Block::Auto, false),
-            memory,
-            kept,
-            temp_space: TempSpace::new(&adapter.temp_dir),
-            adapter,
-            context,
-            client,
+        let parts = Lasting {
             key,
-            cancel,
-            ends_at: None,
             activity,
+            client,
             token_seq: 0,
             last_commit: 0,
+            running: RunningStatement::default(),
+            ends_at: None,
+            numbers: SessionNumbers::default(),
+            held_locks: HeldLocks::default(),
+            durable_locks: DurableLocks::default(),
+            inbox: None,
+            reports: Reports::default(),
             statements: Statements::default(),
             controls: ControlPlans::default(),
-            portals: Portals::default(),
             cursors: Cursors::default(),
             last_block: None,
-            numbers: SessionNumbers::default(),
-            running: RunningStatement::default(),
-            durable_locks: DurableLocks::default(),
-            held_locks: HeldLocks::default(),
-            inbox: None,
+            kept,
+            temp_space: TempSpace::new(&adapter.temp_dir),
+        };
+        let mut session = Session {
+            adapter,
+            cancel,
+            memory,
+            context,
+            txn: Transaction::new(Block::Auto, false),
             messages,
+            parts,
+
             statistics: SessionEntries::new(!start.is_polling),
-            reports: Reports::default(),
+
+            portals: Portals::default(),
         };
         monitoring::statements::follow_settings(&mut session);
         Ok(session)
@@ -275,7 +286,7 @@ impl Session {
     }
 
     pub fn key(&self) -> &SessionKey {
-        &self.key
+        &self.parts.key
     }
 
     pub fn settings(&self) -> &Settings {
@@ -283,8 +294,8 @@ impl Session {
     }
 
     pub fn status(&self) -> TransactionStatus {
-        match self.txn.block {
-            Block::Explicit if self.txn.failed => TransactionStatus::Error,
+        match self.txn.block() {
+            Block::Explicit if self.txn.has_failed() => TransactionStatus::Error,
             Block::Explicit => TransactionStatus::Transaction,
             Block::Auto | Block::Implicit => TransactionStatus::Idle,
         }
@@ -292,19 +303,19 @@ impl Session {
 
     /// Shows `query` in pg_stat_activity as the running statement.
     pub fn set_active(&self, query: &str) {
-        self.activity.set_active(query);
+        self.parts.activity.set_active(query);
     }
 
     /// Shows the session in pg_stat_activity as idle. Returns the transaction status for
     /// ReadyForQuery.
     pub fn set_idle(&self) -> TransactionStatus {
         let status = self.status();
-        self.activity.set_idle(status);
+        self.parts.activity.set_idle(status);
         status
     }
 
     pub fn idle_limit(&self) -> Option<Duration> {
-        match self.txn.block {
+        match self.txn.block() {
             Block::Explicit => self.context.settings.idle_in_transaction_timeout(),
             Block::Auto | Block::Implicit => self.context.settings.idle_timeout(),
         }
@@ -312,7 +323,7 @@ impl Session {
 
     /// What ends a session that reaches that limit.
     pub fn idle_too_long(&self) -> SqlError {
-        match self.txn.block {
+        match self.txn.block() {
             Block::Explicit => SqlError::fatal(
                 SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
                 "terminating connection due to idle-in-transaction timeout",
@@ -328,11 +339,17 @@ impl Session {
         self.context.eval.format
     }
 
-    /// Called after settings have changed. `before` has the old values of reported settings.
-    pub fn report_changes(&mut self, before: &[(&'static str, String)]) {
-        let after = self.context.settings.reported();
-        self.messages.report_changes(before, after);
-        self.context.derive();
+    /// Ends the transaction block and returns to autocommit mode.
+    pub fn end_block(&mut self, committed: bool) {
+        let mut attempt = self.attempt();
+        let before = attempt.context.settings.reported();
+        attempt.context.settings.end_transaction(committed);
+        attempt.report_changes(&before);
+        attempt.reset_transaction(Block::Auto);
+        attempt.release_locks();
+        drop(attempt);
+        close_portals(&mut self.portals);
+        self.parts.cursors.end_block(committed);
     }
 }
 
@@ -340,51 +357,148 @@ impl Session {
 /// lease that remained would prevent the compaction of history.
 impl Drop for Session {
     fn drop(&mut self) {
-        self.withdraw_snapshots();
-        self.release_locks();
-        self.adapter.leases.close(self.key.number);
-        if self.inbox.is_some() {
-            self.adapter.notification_hub.close(self.key.number);
+        self.attempt().withdraw_snapshots();
+        self.attempt().release_locks();
+        self.adapter.leases.close(self.parts.key.number);
+        if self.parts.inbox.is_some() {
+            self.adapter.notification_hub.close(self.parts.key.number);
         }
-        if self.token_seq > 0 {
-            self.adapter.end_session(self.key.number);
+        if self.parts.token_seq > 0 {
+            self.adapter.end_session(self.parts.key.number);
         }
-        self.adapter.sessions.remove(&self.key);
+        self.adapter.sessions.remove(&self.parts.key);
     }
 }
 
 impl Session {
     /// Called before the first attempt at a statement.
     pub fn begin_statement(&mut self) {
-        self.running = RunningStatement::default();
-        self.numbers.begin_statement();
-        self.durable_locks.begin_statement();
-        self.held_locks.begin_statement();
+        self.parts.running = RunningStatement::default();
+        self.parts.numbers.begin_statement();
+        self.parts.durable_locks.begin_statement();
+        self.parts.held_locks.begin_statement();
     }
 
     /// Called before another attempt, which uses the numbers and locks of the discarded one again.
     pub fn begin_retry(&mut self) {
-        self.running.count_retry();
-        self.numbers.use_again();
-        self.durable_locks.use_again();
-        self.held_locks.begin_retry();
+        self.parts.running.count_retry();
+        self.parts.numbers.use_again();
+        self.parts.durable_locks.use_again();
+        self.parts.held_locks.begin_retry();
     }
 
-    /// Called when a transaction ends.
-    pub fn release_locks(&mut self) {
-        if self.held_locks.clear() {
-            let me = *self.context.session();
-            node::env::locks::release(&self.adapter.env, me, LockCommand::ReleaseAll);
-        }
+    /// A simple query destroys the unnamed statement and portal.
+    pub fn close_unnamed(&mut self) {
+        self.parts.statements.remove("");
+        self.portals.remove("");
     }
 
-    /// Called when the transaction that has exported snapshots ends.
-    pub fn withdraw_snapshots(&mut self) {
-        if !self.txn.exported.is_empty() {
-            let mut exported = self.adapter.exported.lock();
-            self.txn.exported.drain(..).for_each(|id| {
-                exported.remove(&id);
-            });
-        }
+    /// Takes the notices that the client has asked for.
+    pub fn take_notices(&mut self) -> Vec<Notice> {
+        self.messages.take_notices(&self.context.settings)
+    }
+
+    pub fn note_commit(&mut self, ts: Timestamp) {
+        self.attempt().note_commit(ts);
+    }
+
+    pub fn last_commit(&self) -> Timestamp {
+        self.parts.last_commit
+    }
+
+    pub fn inbox(&self) -> Option<&Arc<Inbox>> {
+        self.parts.inbox.as_ref()
+    }
+
+    pub fn adapter(&self) -> &Arc<Adapter> {
+        &self.adapter
+    }
+
+    pub fn cancel(&self) -> &Arc<CancelHandle> {
+        &self.cancel
+    }
+
+    pub fn memory(&self) -> &Arc<Pool> {
+        &self.memory
+    }
+
+    pub fn context(&self) -> &Context {
+        &self.context
+    }
+
+    pub fn context_mut(&mut self) -> &mut Context {
+        &mut self.context
+    }
+
+    pub fn txn(&self) -> &Transaction {
+        &self.txn
+    }
+
+    pub fn txn_mut(&mut self) -> &mut Transaction {
+        &mut self.txn
+    }
+
+    pub fn messages(&self) -> &Messages {
+        &self.messages
+    }
+
+    pub fn messages_mut(&mut self) -> &mut Messages {
+        &mut self.messages
+    }
+
+    pub fn controls(&self) -> &ControlPlans {
+        &self.parts.controls
+    }
+
+    pub fn controls_mut(&mut self) -> &mut ControlPlans {
+        &mut self.parts.controls
+    }
+
+    pub fn portals(&self) -> &Portals {
+        &self.portals
+    }
+
+    pub fn portals_mut(&mut self) -> &mut Portals {
+        &mut self.portals
+    }
+
+    pub fn activity(&self) -> &Arc<Activity> {
+        &self.parts.activity
+    }
+
+    pub fn kept(&self) -> &Arc<MemoryAccount> {
+        &self.parts.kept
+    }
+
+    pub fn held_locks(&self) -> &HeldLocks {
+        &self.parts.held_locks
+    }
+
+    pub fn held_locks_mut(&mut self) -> &mut HeldLocks {
+        &mut self.parts.held_locks
+    }
+
+    pub fn durable_locks(&self) -> &DurableLocks {
+        &self.parts.durable_locks
+    }
+
+    pub fn durable_locks_mut(&mut self) -> &mut DurableLocks {
+        &mut self.parts.durable_locks
+    }
+
+    pub fn statements(&self) -> &Statements {
+        &self.parts.statements
+    }
+
+    pub fn statements_mut(&mut self) -> &mut Statements {
+        &mut self.parts.statements
+    }
+
+    pub fn cursors(&self) -> &Cursors {
+        &self.parts.cursors
+    }
+
+    pub fn cursors_mut(&mut self) -> &mut Cursors {
+        &mut self.parts.cursors
     }
 }

@@ -1,9 +1,10 @@
 //! The limits of a running statement: cancellation, its timeout, shutdown, and its memory.
 
+use crate::Attempt;
 use crate::Session;
 use crate::registry::{CancelHandle, RunningGuard};
 use crate::statement::output::RowSet;
-use crate::transaction::{Block, Transaction};
+use crate::transaction::Transaction;
 use repr::error::Result;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -49,10 +50,10 @@ impl StatementLimits {
 }
 
 /// The limits for the session's next statement.
-pub fn statement_limits(session: &Session) -> StatementLimits {
+pub fn statement_limits(attempt: &Attempt<'_>) -> StatementLimits {
     StatementLimits {
-        cancel: Arc::clone(&session.cancel),
-        timeout: session.context.settings.statement_timeout(),
+        cancel: Arc::clone(attempt.cancel),
+        timeout: attempt.context.settings.statement_timeout(),
     }
 }
 
@@ -61,18 +62,18 @@ pub fn statement_limits(session: &Session) -> StatementLimits {
 pub fn start_clock(session: &mut Session) {
     let settings = &session.context.settings;
     let limit = settings.statement_timeout();
-    session.ends_at = limit.map(|limit| session.adapter.host.clock.now() + limit);
+    session.parts.ends_at = limit.map(|limit| session.adapter.host.clock.now() + limit);
     let memory = settings.memory_bytes_max();
     session.memory.set_bytes_max(memory.unwrap_or(usize::MAX));
 }
 
 /// Marks the statement as running while its rows are sent, for the rest of its timeout.
 pub fn mark_sending(session: &Session) -> RunningGuard {
-    session.cancel.running_until(session.ends_at)
+    session.cancel.running_until(session.parts.ends_at)
 }
 
 /// Whether the statement can still fail while its rows are sent. A write that has already been
 /// committed cannot.
 pub fn may_still_fail(txn: &Transaction, rows: &RowSet) -> bool {
-    txn.block != Block::Auto || !rows.is_of_write()
+    txn.is_block() || !rows.is_of_write()
 }

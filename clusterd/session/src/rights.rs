@@ -1,11 +1,11 @@
 //! What the session's role may do, where planning cannot tell: what a statement names in its rows,
 //! and rights that change while something runs.
 
-use crate::Session;
+use crate::Attempt;
 use crate::adapter::Adapter;
 use crate::adapter::read_point::{ReadPoint, latest_state};
 use crate::context::Context;
-use crate::transaction::{Block, Transaction};
+use crate::transaction::Transaction;
 use catalog::grants::Privileges;
 use catalog::{Catalog, DEFAULT_ROLE, Subject};
 use planner::statement::rights::{Authorizer, Needs};
@@ -64,11 +64,11 @@ const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// 57P03 if the node has been cut off for long, and the role is no superuser.
-pub async fn confirm_rights(session: &Session) -> Result<()> {
-    let adapter = &session.adapter;
+pub async fn confirm_rights(attempt: &Attempt<'_>) -> Result<()> {
+    let adapter = attempt.adapter;
     {
         let state = adapter.env.storage().view();
-        if Authorizer::of(state.catalog(), session.context.role())?.is_superuser() {
+        if Authorizer::of(state.catalog(), attempt.context.role())?.is_superuser() {
             return Ok(());
         }
     }
@@ -106,7 +106,7 @@ pub fn admission(
     reads: BTreeSet<GlobalId>,
     point: &ReadPoint,
 ) -> Result<Admission> {
-    let has_own_catalog = !txn.catalog_ops.is_empty();
+    let has_own_catalog = !txn.catalog_ops().is_empty();
     Ok(Admission {
         user: context.role().to_owned(),
         needs: Needs::of_reading(reads.iter().copied(), txn.view(point).0.catalog())?,
@@ -118,33 +118,34 @@ pub fn admission(
 
 /// In a block: the snapshot has the rights as they were. What has been revoked since then is
 /// gone as soon as this node knows.
-pub fn check_still_allowed(session: &Session, needs: &Needs, point: &ReadPoint) -> Result<()> {
-    if session.txn.block == Block::Auto || needs.is_empty() {
+pub fn check_still_allowed(attempt: &Attempt<'_>, needs: &Needs, point: &ReadPoint) -> Result<()> {
+    if attempt.txn.is_single() || needs.is_empty() {
         return Ok(());
     }
-    let latest = session.adapter.env.storage().view();
-    let version = |catalog: &Catalog| rights_version(catalog, !session.txn.catalog_ops.is_empty());
+    let latest = attempt.adapter.env.storage().view();
+    let version =
+        |catalog: &Catalog| rights_version(catalog, !attempt.txn.catalog_ops().is_empty());
     if version(point.state.catalog()) != version(latest.catalog()) {
-        Authorizer::of(latest.catalog(), session.context.role())?.check_needs(needs)?;
+        Authorizer::of(latest.catalog(), attempt.context.role())?.check_needs(needs)?;
     }
     Ok(())
 }
 
 /// The details of a violated constraint show values of rows, which the role may not be allowed to
 /// read.
-pub fn without_hidden_values(session: &Session, mut error: SqlError) -> SqlError {
+pub fn without_hidden_values(attempt: &Attempt<'_>, mut error: SqlError) -> SqlError {
     let Some(violated) = error.violated.as_ref().filter(|_| error.detail.is_some()) else {
         return error;
     };
-    let state = latest_state(&session.adapter).state;
+    let state = latest_state(attempt.adapter).state;
     // The error has the names that the transaction sees.
-    let catalog = match &session.txn.scratch {
+    let catalog = match attempt.txn.scratch() {
         Some(scratch) => scratch.catalog(),
         None => state.catalog(),
     };
     let may_read = || {
-        let guard = Authorizer::of(catalog, session.context.role()).ok()?;
-        let database = catalog.database_by_name(&session.context.database)?;
+        let guard = Authorizer::of(catalog, attempt.context.role()).ok()?;
+        let database = catalog.database_by_name(&attempt.context.database)?;
         let schema = catalog.schema_by_name(database.id, &violated.schema)?;
         let table = catalog.item_by_name(schema.id, violated.table.as_ref()?)?;
         let on = Subject::Item(table.id);
@@ -160,13 +161,13 @@ pub fn without_hidden_values(session: &Session, mut error: SqlError) -> SqlError
 /// The condition for a commit that the role has the rights with which it was planned. The first
 /// superuser cannot lose any.
 pub fn rights_check(context: &Context, txn: &Transaction) -> Option<Check> {
-    let point = txn.read_point.as_ref()?;
+    let point = txn.read_point()?;
     let catalog = point.state.catalog();
     let first = catalog.roles.get(&DEFAULT_ROLE);
     let is_first = first.is_some_and(|role| role.name == context.role());
     let is_known = catalog.level >= Level(1);
     // Under `read committed`, the rights at the start of each statement count.
-    (is_known && !is_first && !txn.depends_on_catalog() && !txn.read_committed).then(|| {
+    (is_known && !is_first && !txn.depends_on_catalog() && !txn.is_read_committed()).then(|| {
         Check::RightsUnchanged {
             version: catalog.grants.changed_at(),
         }
@@ -177,13 +178,13 @@ pub fn rights_check(context: &Context, txn: &Transaction) -> Option<Check> {
 /// 42501 unless the role has one of the privileges on the sequence. `written`: the table whose
 /// rows get new numbers, which needs no privilege on the sequences of its identity columns.
 pub fn check_sequence(
-    session: &Session,
+    attempt: &Attempt<'_>,
     id: GlobalId,
     enough: Privileges,
     catalog: &Catalog,
     written: Option<GlobalId>,
 ) -> Result<()> {
-    let guard = Authorizer::of(catalog, session.context.role())?;
+    let guard = Authorizer::of(catalog, attempt.context.role())?;
     if guard.is_superuser() {
         return Ok(());
     }
@@ -193,10 +194,10 @@ pub fn check_sequence(
     }
     guard.check_any(id, enough)?;
     // What sequences do is not undone, so the snapshot of a block is not enough.
-    let latest = session.adapter.env.storage().view();
-    let is_known = session.txn.catalog_ops.is_empty() && latest.catalog().item(id).is_some();
-    if session.txn.block != Block::Auto && is_known {
-        let guard = Authorizer::of(latest.catalog(), session.context.role())?;
+    let latest = attempt.adapter.env.storage().view();
+    let is_known = attempt.txn.catalog_ops().is_empty() && latest.catalog().item(id).is_some();
+    if attempt.txn.is_block() && is_known {
+        let guard = Authorizer::of(latest.catalog(), attempt.context.role())?;
         guard.check_any(id, enough)?;
     }
     Ok(())

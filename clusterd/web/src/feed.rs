@@ -67,7 +67,7 @@ impl EventFeed {
         session.set_active(text);
         // An id of the future is from another environment. The stream would be silent until then.
         let after = match after {
-            Some(time) if time <= session.adapter.read_points.join().await?.ts => Some(time),
+            Some(time) if time <= session.adapter().read_points.join().await?.ts => Some(time),
             Some(_) | None => None,
         };
         let mut begun = begin(&mut session, text, after).await;
@@ -96,7 +96,7 @@ impl EventFeed {
 
     /// Until the subscription or its session ends, or the client leaves.
     pub async fn run(mut self, events: mpsc::Sender<Event>) {
-        let cancel = Arc::clone(&self.session.cancel);
+        let cancel = Arc::clone(self.session.cancel());
         let _running = cancel.running(None);
         let ended = tokio::select! {
             biased;
@@ -128,7 +128,7 @@ impl EventFeed {
         .await;
         let mut next = self.first.take();
         while next.is_some() {
-            let names = latest_names(&self.session, &desc);
+            let names = latest_names(&self.session.attempt(), &desc);
             let (mut changes, mut bytes, mut complete) = (vec![], 0, None);
             // `Some(None)` after the last row.
             let mut at_hand = Some(next);
@@ -182,8 +182,8 @@ async fn begin(
         )
         .with_hint("Other statements go to POST /sql.")
     };
-    let [mut parsed] =
-        <[Parsed; 1]>::try_from(prepare::parse(session, text)?).map_err(|_| refused())?;
+    let [mut parsed] = <[Parsed; 1]>::try_from(prepare::parse(&session.attempt(), text)?)
+        .map_err(|_| refused())?;
     let Statement::Subscribe(subscribe) = Arc::make_mut(&mut parsed.statement) else {
         return Err(refused());
     };
@@ -203,10 +203,10 @@ async fn begin(
     let Output::Subscribe(mut subscription) = run_simple(session, parsed).await? else {
         return Err(refused());
     };
-    let _running = session.cancel.running(None);
+    let _running = session.cancel().running(None);
     let first = tokio::select! {
         biased;
-        interrupt = session.cancel.interrupted() => return Err(interrupt.into()),
+        interrupt = session.cancel().interrupted() => return Err(interrupt.into()),
         first = subscription.next() => first?,
     };
     Ok((*subscription, first))

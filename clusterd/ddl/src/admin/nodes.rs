@@ -11,7 +11,7 @@ use departure::Departure;
 use planner::plans::AdminPlan;
 use repr::error::Result;
 use repr::{Datum, NodeId, Notice, Row, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::audit::audit_alone;
@@ -30,7 +30,7 @@ use syntax::ast::{ChangeNode, NodeChange, RotateKeys};
 const AUTHORITY_WITHIN: Duration = Duration::from_secs(5);
 
 pub(crate) async fn change_node(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     change: &ChangeNode,
     point: &ReadPoint,
 ) -> Result<Output> {
@@ -48,10 +48,10 @@ pub(crate) async fn change_node(
             // The statement that removed the node may have ended before all groups had removed
             // it.
             if point.state.nodes().contains_key(&id) {
-                let _waiting = session.cancel.commit();
-                departure(session).await_departure(id).await?;
+                let _waiting = attempt.cancel.commit();
+                departure(attempt).await_departure(id).await?;
             }
-            session
+            attempt
                 .messages
                 .notice(Notice::plain(format!("{}, skipping", missing.message)));
             return done;
@@ -62,63 +62,63 @@ pub(crate) async fn change_node(
     };
     // A cancel or timeout must not drop this future: the waits below return a more detailed
     // error.
-    let _waiting = session.cancel.commit();
+    let _waiting = attempt.cancel.commit();
     match status {
         NodeStatus::Removed => {
-            check_removable(&session.adapter, &mut session.messages, known, &point.state)?;
-            departure(session).await_handover(id).await?;
+            check_removable(attempt.adapter, attempt.messages, known, &point.state)?;
+            departure(attempt).await_handover(id).await?;
             if known.status == NodeStatus::Draining {
-                departure(session).check_not_undrained(id)?;
+                departure(attempt).check_not_undrained(id)?;
             }
-            copies::await_copies(&departure(session), id).await?;
+            copies::await_copies(&departure(attempt), id).await?;
             // Check again: the wait may take minutes, and a PLACEMENT may have changed.
-            check_not_alone(&session.adapter.env.storage().view(), id)?;
-            departure(session).check_majority_remains(id)?;
+            check_not_alone(&attempt.adapter.env.storage().view(), id)?;
+            departure(attempt).check_majority_remains(id)?;
         }
-        NodeStatus::Draining => note_what_stays(session, &point.state, id),
+        NodeStatus::Draining => note_what_stays(attempt, &point.state, id),
         NodeStatus::Active => {}
     }
-    let may_have_parts = session.adapter.env.storage().view().catalog().level >= PARTS_LEVEL;
+    let may_have_parts = attempt.adapter.env.storage().view().catalog().level >= PARTS_LEVEL;
     let op = if status == NodeStatus::Removed && may_have_parts {
         NodeOp::RemoveIfCopied { node: id }
     } else {
         NodeOp::SetStatus { node: id, status }
     };
-    change_nodes(&session.adapter, &session.cancel, op).await?;
+    change_nodes(attempt.adapter, attempt.cancel, op).await?;
     let (action, details) = match status {
         NodeStatus::Removed => ("drop", ""),
         NodeStatus::Draining => ("alter", "drain"),
         NodeStatus::Active => ("alter", "undrain"),
     };
     audit_alone(
-        session,
+        attempt,
         (action, "node", node.to_string(), details.to_owned()),
     )
     .await;
     if status == NodeStatus::Removed {
-        departure(session).await_departure(id).await?;
+        departure(attempt).await_departure(id).await?;
     }
     done
 }
 
-fn departure(session: &Session) -> Departure<'_> {
+fn departure<'a>(attempt: &'a Attempt<'_>) -> Departure<'a> {
     Departure {
-        adapter: &session.adapter,
-        cancel: &session.cancel,
+        adapter: attempt.adapter,
+        cancel: attempt.cancel,
     }
 }
 
 /// Tells the client which replicas stay on a drained node, and which parts have yet to be copied.
-fn note_what_stays(session: &mut Session, state: &State, id: NodeId) {
-    if let Some(pending) = copies::pending(&departure(session), state, id) {
-        session.messages.notice(Notice::plain(format!(
+fn note_what_stays(attempt: &mut Attempt<'_>, state: &State, id: NodeId) {
+    if let Some(pending) = copies::pending(&departure(attempt), state, id) {
+        attempt.messages.notice(Notice::plain(format!(
             "node {} has {pending} that other nodes have yet to copy",
             id.0
         )));
     }
-    let stays = departure(session).stays_on(state, id);
+    let stays = departure(attempt).stays_on(state, id);
     if !stays.is_empty() {
-        session.messages.notice(Notice::plain(format!(
+        attempt.messages.notice(Notice::plain(format!(
             "node {} keeps its replicas of {}: no other node can take them over",
             id.0,
             stays.join(", ")
@@ -152,31 +152,31 @@ fn check_removable(
 }
 
 pub(crate) async fn create_join_token(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     valid_for_us: u64,
     plan: &AdminPlan,
     point: &ReadPoint,
 ) -> Result<Output> {
     const STATEMENT: &str = "CREATE JOIN TOKEN";
     let token = loop {
-        let Some((before, authority)) = authority(&session.adapter).await else {
+        let Some((before, authority)) = authority(attempt.adapter).await else {
             let message = "the environment has no certificate authority yet";
             return Err(
                 SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                     .with_hint("It gets one when all nodes that have founded it have started."),
             );
         };
-        let (token, hash) = Token::join(&session.adapter.host, &authority);
-        let now = point.state.time_by(session.adapter.env.wall_us());
+        let (token, hash) = Token::join(&attempt.adapter.host, &authority);
+        let now = point.state.time_by(attempt.adapter.env.wall_us());
         let expires_us = now.saturating_add(valid_for_us);
         change_nodes(
-            &session.adapter,
-            &session.cancel,
+            attempt.adapter,
+            attempt.cancel,
             NodeOp::Token { hash, expires_us },
         )
         .await?;
         // An open token delays a new authority, unless that was faster.
-        if session
+        if attempt
             .adapter
             .env
             .storage()
@@ -189,7 +189,7 @@ pub(crate) async fn create_join_token(
         }
     };
     audit_alone(
-        session,
+        attempt,
         ("create", "join token", String::new(), String::new()),
     )
     .await;
@@ -228,7 +228,7 @@ async fn authority(adapter: &Adapter) -> Option<(u32, Vec<u8>)> {
 
 /// Begins to replace a key. `mz_node_keys` shows how far the nodes are.
 pub(crate) async fn rotate_keys(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     renew: RotateKeys,
     point: &ReadPoint,
 ) -> Result<Output> {
@@ -239,15 +239,15 @@ pub(crate) async fn rotate_keys(
                 .with_hint("It gets them when all nodes run this release."),
         );
     }
-    let _committing = session.cancel.commit();
-    let keys = session.adapter.keys.get().cloned();
+    let _committing = attempt.cancel.commit();
+    let keys = attempt.adapter.keys.get().cloned();
     let keys = keys.ok_or_else(|| SqlError::internal("a node without keys"))?;
     let (what, replaced) = match renew {
         RotateKeys::Secrets => {
             let (secrets, authority) = (true, false);
             propose_command(
-                &session.adapter,
-                &session.cancel,
+                attempt.adapter,
+                attempt.cancel,
                 Command::Keys(KeyOp::Renew { secrets, authority }),
             )
             .await?;
@@ -259,7 +259,7 @@ pub(crate) async fn rotate_keys(
     replaced
         .map_err(|e| SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, e.to_string()))?;
     audit_alone(
-        session,
+        attempt,
         ("alter", "system", String::new(), format!("rotate {what}")),
     )
     .await;

@@ -8,7 +8,7 @@ use planner::plans::AlterPlan;
 use planner::statement::RowRules;
 use repr::error::{ConstraintNames, Result};
 use repr::{GlobalId, Row, SqlError, SqlState, Timestamp};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::registry::CancelHandle;
@@ -72,11 +72,11 @@ impl RowChecks {
 
 /// Checks the rows of a table that has new constraints in the transaction's own state.
 pub(super) fn check_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     checks: &RowChecks,
     point: &ReadPoint,
 ) -> Result<()> {
-    let state = Arc::clone(session.txn.view(point).0);
+    let state = Arc::clone(attempt.txn.view(point).0);
     let (catalog, ts) = (state.catalog(), state.last_ts());
     let item = catalog.item(checks.table).ok_or_else(SqlError::conflict)?;
     let ItemKind::Table(table) = &item.kind else {
@@ -85,21 +85,21 @@ pub(super) fn check_rows(
         ));
     };
     // The commit fails if rows have changed since.
-    session.txn.read(Read::Table(table.shard));
+    attempt.txn.read(Read::Table(table.shard));
     let shard = state.shard(table.shard).ok_or_else(SqlError::conflict)?;
-    if let Some(column) = first_null(shard, ts, &checks.not_null, &session.cancel)? {
+    if let Some(column) = first_null(shard, ts, &checks.not_null, attempt.cancel)? {
         return Err(has_nulls(catalog, item, table, column));
     }
-    let go_on = || session.cancel.check().is_ok();
+    let go_on = || attempt.cancel.check().is_ok();
     for key in &checks.keys {
         match shard.table().check_unique(*key, ts, &go_on)? {
-            None => session.cancel.check()?,
+            None => attempt.cancel.check()?,
             Some(Ok(())) => {}
             Some(Err(value)) => {
                 let rules = catalog.rules.of(item.id);
                 let key = &table.keys[*key];
                 return Err(duplicated(
-                    &session.context,
+                    attempt.context,
                     catalog,
                     (item, rules),
                     key,
@@ -109,11 +109,11 @@ pub(super) fn check_rows(
         }
     }
     if checks.rules.exprs().next().is_some() {
-        let rules = new_rows_by(session, checks.rules.clone(), item, catalog);
+        let rules = new_rows_by(attempt, checks.rules.clone(), item, catalog);
         let mut cursor = shard.table().cursor(ts)?;
         for number in 0usize.. {
             if number.is_multiple_of(CHECK_ROWS) {
-                session.cancel.check()?;
+                attempt.cancel.check()?;
             }
             let Some((row, _)) = cursor.next_row()? else {
                 break;
@@ -124,19 +124,19 @@ pub(super) fn check_rows(
         }
     }
     for key in &checks.references {
-        check_references(session, item.id, key, point)?;
+        check_references(attempt, item.id, key, point)?;
     }
     Ok(())
 }
 
 /// Checks the new keys in the rows that have changed after `since`, and returns the number of these rows.
 pub(super) fn check_changed_keys(
-    session: &Session,
+    attempt: &Attempt<'_>,
     checks: &RowChecks,
     point: &ReadPoint,
     since: Timestamp,
 ) -> Result<usize> {
-    let state = session.txn.view(point).0;
+    let state = attempt.txn.view(point).0;
     let catalog = state.catalog();
     let item = catalog.item(checks.table).ok_or_else(SqlError::conflict)?;
     let shard = item
@@ -151,7 +151,7 @@ pub(super) fn check_changed_keys(
             .map_err(|value| {
                 let table = (&**item, catalog.rules.of(item.id));
                 duplicated(
-                    &session.context,
+                    attempt.context,
                     catalog,
                     table,
                     &catalog::item::keys_of(item)[*key],

@@ -13,7 +13,7 @@ use executor::transaction::locks::release_unused;
 use host::block_in_place;
 use repr::SqlError;
 use repr::error::Result;
-use session::Session;
+use session::Attempt;
 use session::adapter::lease::ReadLease;
 use session::adapter::read_point::{ReadPoint, latest_state};
 use session::transaction::failure::{Failure, ReadConflict};
@@ -26,14 +26,14 @@ const FEW_CHANGES: usize = 1_000;
 
 /// Moves a single statement's transaction to a read point at which its table is locked and has no duplicates.
 pub(super) async fn check_in_passes(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     ops: &[CatalogOp],
     checks: &RowChecks,
     first: &ReadPoint,
 ) -> Result<ReadPoint, Failure> {
     // An earlier attempt may have locked the table.
-    release_unused(session);
-    let _history = ReadLease::new(&session.adapter.leases, session.key.number, first.ts);
+    release_unused(attempt);
+    let _history = ReadLease::new(&attempt.adapter.leases, attempt.key().number, first.ts);
     let shard = first
         .state
         .catalog()
@@ -45,35 +45,36 @@ pub(super) async fn check_in_passes(
         checks.table,
         LockMode::Exclusive,
     )));
-    show_ops(&session.context, &mut session.txn, ops, first)?;
-    super::check_rows(session, checks, first).await?;
+    show_ops(attempt.context, attempt.txn, ops, first)?;
+    super::check_rows(attempt, checks, first).await?;
     let (mut checked_at, mut changes, mut is_locked) = (first.ts, usize::MAX, false);
     loop {
-        let point = latest_state(&session.adapter);
+        let point = latest_state(attempt.adapter);
         let latest = Arc::clone(&point.state);
-        (session.txn.read_point, session.txn.scratch) = (Some(point.clone()), None);
+        attempt.txn.set_read_point(point.clone());
+        attempt.txn.forget_scratch();
         if latest.catalog().version != first.state.catalog().version {
             return Err(Failure::Conflict(ReadConflict::CATALOG));
         }
         if is_locked && planted::is("h78") {
             return Ok(point);
         }
-        show_ops(&session.context, &mut session.txn, ops, &point)?;
+        show_ops(attempt.context, attempt.txn, ops, &point)?;
         let changed = if latest
             .since(shard)
             .is_some_and(|readable| readable <= checked_at)
         {
-            block_in_place(|| checks::check_changed_keys(session, checks, &point, checked_at))?
+            block_in_place(|| checks::check_changed_keys(attempt, checks, &point, checked_at))?
         } else {
             // The lease was lost.
-            super::check_rows(session, checks, &point).await?;
+            super::check_rows(attempt, checks, &point).await?;
             usize::MAX
         };
         if is_locked {
             return Ok(point);
         }
         if changed <= FEW_CHANGES || changed >= changes {
-            is_locked = lock.try_once(session).await?;
+            is_locked = lock.try_once(attempt).await?;
         }
         (checked_at, changes) = (point.ts, changed);
     }

@@ -10,7 +10,7 @@ use executor::transaction::references::dangling;
 use planner::plans::AlterPlan;
 use repr::error::Result;
 use repr::{GlobalId, Row, RowRef, SqlError, SqlState, Timestamp};
-use session::Session;
+use session::Attempt;
 use session::transaction::references::link::{Link, Referred};
 use session::transaction::references::{ROWS_PER_CHECK, Side};
 use session::transaction::{ROW_BYTES, Transaction};
@@ -86,7 +86,7 @@ impl ChangedReferences {
     /// # Errors
     /// 55006 if checks of old values are deferred to the commit.
     pub fn add_to(&self, txn: &mut Transaction) -> Result<()> {
-        for ((_, (_, id)), pending) in &txn.references.deferred {
+        for ((_, (_, id)), pending) in &txn.references().deferred {
             if !pending.is_empty() && self.keys.iter().any(|(_, key)| key.id == *id) {
                 let name = self.after.item(self.table).map_or("", |item| &item.name);
                 let message =
@@ -134,7 +134,7 @@ impl ChangedReferences {
 
 impl ReferenceCheck<'_> {
     /// Takes the next new row.
-    pub fn push(&mut self, session: &Session, row: &Row) -> Result<()> {
+    pub fn push(&mut self, attempt: &Attempt<'_>, row: &Row) -> Result<()> {
         if self.link.parent.id == self.table
             && let Some(key) = self.link.key_of(row)
         {
@@ -145,7 +145,7 @@ impl ReferenceCheck<'_> {
             && let Some(key) = self.referred(row.as_ref())?
         {
             if !self.link.is_to_itself() {
-                return self.check_exists(session, &key);
+                return self.check_exists(attempt, &key);
             }
             self.bytes += key.byte_len() + ROW_BYTES;
             self.wanted.insert(key);
@@ -154,12 +154,12 @@ impl ReferenceCheck<'_> {
     }
 
     /// After the last new row.
-    pub fn finish(&self, session: &Session) -> Result<()> {
+    pub fn finish(&self, attempt: &Attempt<'_>) -> Result<()> {
         if self.link.child.id == self.table {
             return self
                 .wanted
                 .iter()
-                .try_for_each(|key| self.check_exists(session, key));
+                .try_for_each(|key| self.check_exists(attempt, key));
         }
         let shard = self.state.shard(self.link.child_table.shard);
         let mut rows = shard
@@ -168,13 +168,13 @@ impl ReferenceCheck<'_> {
             .cursor(self.ts)?;
         for number in 0usize.. {
             if number.is_multiple_of(ROWS_PER_CHECK) {
-                session.cancel.check()?;
+                attempt.cancel.check()?;
             }
             let Some((row, _)) = rows.next_row()? else {
                 break;
             };
             if let Some(key) = self.referred(row)? {
-                self.check_exists(session, &key)?;
+                self.check_exists(attempt, &key)?;
             }
         }
         Ok(())
@@ -188,7 +188,7 @@ impl ReferenceCheck<'_> {
         }
     }
 
-    fn check_exists(&self, session: &Session, key: &Row) -> Result<()> {
+    fn check_exists(&self, attempt: &Attempt<'_>, key: &Row) -> Result<()> {
         let exists = if self.link.parent.id == self.table {
             self.present.contains(key)
         } else {
@@ -197,12 +197,7 @@ impl ReferenceCheck<'_> {
         if exists {
             Ok(())
         } else {
-            Err(dangling(
-                &session.context,
-                &self.link,
-                key,
-                Side::Referenced,
-            ))
+            Err(dangling(attempt.context, &self.link, key, Side::Referenced))
         }
     }
 }

@@ -7,6 +7,7 @@ use super::references::{ChangedReferences, ReferenceCheck};
 use crate::alter::checks;
 use catalog::rules::Rule;
 use catalog::{Catalog, Item, ItemKind, Table};
+use session::Attempt;
 
 use executor::transaction::load;
 use executor::transaction::scratch::check_level;
@@ -18,7 +19,6 @@ use plan::scalar::EvalCtx;
 use planner::plans::AlterPlan;
 use repr::error::Result;
 use repr::{Datum, Diff, Row, RowArena, ShardId, SqlError, Timestamp};
-use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::statement::new_rows::{NewRows, new_rows_by};
 
@@ -96,7 +96,7 @@ struct Keys {
 
 impl Rewrite {
     pub fn new(
-        session: &Session,
+        attempt: &Attempt<'_>,
         plan: &AlterPlan,
         added: &Row,
         checks: Option<RowChecks>,
@@ -104,7 +104,7 @@ impl Rewrite {
         point: &ReadPoint,
         catalog: &Arc<Catalog>,
     ) -> Result<Rewrite> {
-        let (state, ts) = session.txn.view(point);
+        let (state, ts) = attempt.txn.view(point);
         let old = catalog.item(plan.id).ok_or_else(SqlError::conflict)?;
         let new = plan.updates.iter().find(|item| item.id == plan.id);
         let new = new.ok_or_else(|| SqlError::internal("new values for a table that stays"))?;
@@ -142,12 +142,12 @@ impl Rewrite {
             shard: Arc::clone(shard),
             ts,
             columns: after.columns.iter().enumerate().map(value).collect(),
-            ctx: session.context.eval_context(catalog),
+            ctx: attempt.context.eval_context(catalog),
             differs: plan.added.iter().any(|column| column.differs),
             not_null,
             keys,
             new_rows: new_rows_by(
-                session,
+                attempt,
                 plan.passes.clone(),
                 &Arc::new(new.clone()),
                 catalog,
@@ -175,15 +175,15 @@ impl Rewrite {
         self.shard.rows()
     }
 
-    pub fn is_load(&self, session: &Session) -> bool {
-        load::threshold(session, &self.point, self.shard()).is_some_and(|bytes| {
-            self.shard.bytes() > bytes.min(session.memory.bytes_max() / 8) as u64
+    pub fn is_load(&self, attempt: &Attempt<'_>) -> bool {
+        load::threshold(attempt, &self.point, self.shard()).is_some_and(|bytes| {
+            self.shard.bytes() > bytes.min(attempt.memory.bytes_max() / 8) as u64
         })
     }
 
     /// Replaces the rows. The transaction has changed the table's definition.
-    pub fn load(&self, session: &mut Session) -> Result<()> {
-        let mut writer = load::begin(session, &self.point, self.shard(), true)?;
+    pub fn load(&self, attempt: &mut Attempt<'_>) -> Result<()> {
+        let mut writer = load::begin(attempt, &self.point, self.shard(), true)?;
         // The load checks the keys, without holding them in memory.
         let mut walk = Walk {
             keys: vec![],
@@ -191,26 +191,26 @@ impl Rewrite {
         };
         let mut has_more = true;
         while has_more {
-            session.cancel.check()?;
+            attempt.cancel.check()?;
             let mut rows = vec![];
-            has_more = walk.go_on(session, load::CHUNK_BYTES, &mut rows, &mut 0)?;
+            has_more = walk.go_on(attempt, load::CHUNK_BYTES, &mut rows, &mut 0)?;
             writer.push(&rows)?;
-            session.activity.count_loaded(self.new.id, rows.len());
+            attempt.activity().count_loaded(self.new.id, rows.len());
         }
 
-        load::finish(session, &self.point, &self.new, writer)
+        load::finish(attempt, &self.point, &self.new, writer)
     }
 
     /// All new rows.
-    pub fn rows(&self, session: &Session) -> Result<Vec<(Row, Diff)>> {
+    pub fn rows(&self, attempt: &Attempt<'_>) -> Result<Vec<(Row, Diff)>> {
         let (mut rows, mut bytes, mut reservation) = (vec![], 0, None);
         let mut walk = self.walk()?;
-        while walk.go_on(session, usize::MAX, &mut rows, &mut bytes)? {
+        while walk.go_on(attempt, usize::MAX, &mut rows, &mut bytes)? {
             if bytes > TRANSACTION_BYTES_MAX {
                 return Err(transaction_too_large());
             }
-            session.memory.hold(&mut reservation, bytes)?;
-            session.cancel.check()?;
+            attempt.memory.hold(&mut reservation, bytes)?;
+            attempt.cancel.check()?;
         }
         Ok(rows)
     }
@@ -270,7 +270,7 @@ impl Walk<'_> {
     /// last one.
     fn go_on(
         &mut self,
-        session: &Session,
+        attempt: &Attempt<'_>,
         bytes_max: usize,
         rows: &mut Vec<(Row, Diff)>,
         bytes: &mut usize,
@@ -279,7 +279,7 @@ impl Walk<'_> {
             let Some((old, count)) = self.cursor.next_row()? else {
                 self.references
                     .iter()
-                    .try_for_each(|check| check.finish(session))?;
+                    .try_for_each(|check| check.finish(attempt))?;
                 return Ok(false);
             };
             let old = old.unpack();
@@ -294,13 +294,13 @@ impl Walk<'_> {
                 check_row(
                     self.rewrite,
                     self.table,
-                    session,
+                    attempt,
                     &mut self.keys,
                     &row,
                     count,
                 )?;
                 for check in &mut self.references {
-                    check.push(session, &row)?;
+                    check.push(attempt, &row)?;
                 }
                 *bytes += row.byte_len() + ROW_BYTES;
                 rows.push((row, count));
@@ -311,7 +311,7 @@ impl Walk<'_> {
         }
         let keys = self.keys.iter().map(|keys| keys.seen.len()).sum::<usize>();
         let referenced: usize = self.references.iter().map(|check| check.bytes).sum();
-        let memory = &session.memory;
+        let memory = attempt.memory;
         memory.hold(&mut self.memory, keys * KEY_BYTES + referenced)?;
         Ok(true)
     }
@@ -320,7 +320,7 @@ impl Walk<'_> {
 fn check_row(
     rewrite: &Rewrite,
     table: &Table,
-    session: &Session,
+    attempt: &Attempt<'_>,
     keys: &mut [Keys],
     row: &Row,
     count: Diff,
@@ -342,7 +342,7 @@ fn check_row(
             let constraint = &table.keys[keys.number];
             let table = (&rewrite.new, &rewrite.rules[..]);
             return Err(checks::duplicated(
-                &session.context,
+                attempt.context,
                 catalog,
                 table,
                 constraint,

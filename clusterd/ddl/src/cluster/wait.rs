@@ -1,17 +1,16 @@
 //! ALTER CLUSTER ... WITH (WAIT UNTIL READY): commits the change, then waits for its replicas. The
 //! change does not depend on the session, so it goes on if the wait is cancelled.
 
+use session::Attempt;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use executor::transaction::block::reset_transaction;
 use executor::transaction::commit::send_transaction;
 use executor::transaction::snapshot::statement_read_point;
 use planner::plans::AlterClusterPlan;
 use repr::error::Result;
 use repr::{ClusterId, Notice, SqlError, SqlState};
-use session::Session;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::statement::output::Output;
@@ -25,21 +24,21 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 const STAYS: &str = "The change stays in effect. SHOW CLUSTER REPLICAS shows its progress.";
 
 pub(crate) async fn alter_and_wait(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     alter: &AlterClusterPlan,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    let (adapter, catalog) = (Arc::clone(&session.adapter), point.state.catalog());
+    let (adapter, catalog) = (Arc::clone(attempt.adapter), point.state.catalog());
     let known = cluster(catalog, alter.id)?;
     let old = ClusterSettings::of(catalog, known);
-    let ops = alter_cluster(&adapter, &mut session.messages, alter, catalog)?;
+    let ops = alter_cluster(&adapter, attempt.messages, alter, catalog)?;
     // A cancel must not drop this future: its error has to say that the change stays.
-    let _waiting = session.cancel.commit();
-    commit(session, ops).await?;
+    let _waiting = attempt.cancel.commit();
+    commit(attempt, ops).await?;
     let wait = alter.wait.unwrap_or_default();
     let is_ready = tokio::select! {
         biased;
-        reason = session.cancel.ended_early() => Err(reason.with_hint(STAYS)),
+        reason = attempt.cancel.ended_early() => Err(reason.with_hint(STAYS)),
         is_ready = await_ready(&adapter, alter.id, wait.timeout_us) => is_ready,
     };
     if !is_ready.map_err(Failure::Final)? {
@@ -51,7 +50,7 @@ pub(crate) async fn alter_and_wait(
         let sqlstate = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
         if wait.rolls_back {
             let detail =
-                if roll_back(session, alter.id, &old, &old.altered(alter, &adapter)?).await? {
+                if roll_back(attempt, alter.id, &old, &old.altered(alter, &adapter)?).await? {
                     "The change was rolled back."
                 } else {
                     "The change was not rolled back, because another one has followed."
@@ -60,22 +59,22 @@ pub(crate) async fn alter_and_wait(
                 SqlError::new(sqlstate, message).with_detail(detail),
             ));
         }
-        session
+        attempt
             .messages
             .notice(Notice::warning(sqlstate, format!("{message}. {STAYS}")));
     }
     // A later COMMIT of the pipeline cannot plan this statement again.
-    session.txn.history.complete = false;
+    attempt.txn.history_mut().complete = false;
     Ok(Output::Complete("ALTER CLUSTER".to_owned()))
 }
 
 /// Also ends the lease of the read point.
-async fn commit(session: &mut Session, ops: Vec<CatalogOp>) -> Result<(), Failure> {
+async fn commit(attempt: &mut Attempt<'_>, ops: Vec<CatalogOp>) -> Result<(), Failure> {
     if !ops.is_empty() {
-        session.txn.catalog_ops = ops;
-        send_transaction(session).await?;
+        attempt.txn.add_catalog_ops(ops);
+        send_transaction(attempt).await?;
     }
-    reset_transaction(session, session.txn.block);
+    attempt.reset_transaction(attempt.txn.block());
     Ok(())
 }
 
@@ -139,22 +138,22 @@ async fn reasons(adapter: &Adapter, id: ClusterId) -> String {
 
 /// Restores the `old` settings, if the CLUSTER still has the `new` ones.
 async fn roll_back(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     id: ClusterId,
     old: &ClusterSettings,
     new: &ClusterSettings,
 ) -> Result<bool, Failure> {
     loop {
-        let state = statement_read_point(session).await?.state;
+        let state = statement_read_point(attempt).await?.state;
         let catalog = state.catalog();
         let known = catalog.clusters.get(&id);
         let Some(known) = known.filter(|known| ClusterSettings::of(catalog, known) == *new) else {
             return Ok(false);
         };
-        match commit(session, change_ops(&session.adapter, catalog, known, old)).await {
-            Err(Failure::Conflict(_) | Failure::CatalogMoved) => session.cancel.check()?,
+        match commit(attempt, change_ops(attempt.adapter, catalog, known, old)).await {
+            Err(Failure::Conflict(_) | Failure::CatalogMoved) => attempt.cancel.check()?,
             done => return done.map(|()| true),
         }
-        reset_transaction(session, session.txn.block);
+        attempt.reset_transaction(attempt.txn.block());
     }
 }

@@ -7,13 +7,12 @@ use crate::transaction::commit::CHUNK_BYTES;
 use crate::transaction::scratch;
 use catalog::Item;
 use optimizer::optimize::{SelectPath, TableAccess};
-use session::Session;
+use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::{Compiled, CompiledDml, DmlKind};
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
-use session::transaction::{Block, Queued};
 use state::State;
 use state::shard::Shard;
 
@@ -22,23 +21,22 @@ const LARGE_BYTES: u64 = 32 << 20;
 
 /// The rows of the statement's plan: all of them, or a stream if they are too large for memory.
 pub(super) async fn written_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     dml: &CompiledDml,
     item: &Item,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<WrittenRows, Failure> {
     if let Some(values) = &dml.values_row {
-        let row = values.evaluate(params, point.ts, &session.context.eval)?;
+        let row = values.evaluate(params, point.ts, &attempt.context.eval)?;
         return Ok(WrittenRows::Few(vec![(row, 1)]));
     }
     // These statements need all their rows at once.
-    let needs_all = dml.finds_locked
-        || session.txn.pending.is_some()
-        || matches!(session.txn.queued, Queued::InRound { .. });
+    let needs_all =
+        dml.finds_locked || attempt.txn.pending().is_some() || attempt.txn.is_in_round();
     let shard = item.shard().filter(|_| !needs_all);
-    let bytes_max = shard.and_then(|shard| super::load::threshold(session, dml, point, shard));
-    read_written(session, &dml.exec, &dml.order_by, params, point, bytes_max).await
+    let bytes_max = shard.and_then(|shard| super::load::threshold(attempt, dml, point, shard));
+    read_written(attempt, &dml.exec, &dml.order_by, params, point, bytes_max).await
 }
 
 /// Whether the statement may change more than fits into a round.
@@ -70,13 +68,13 @@ fn large_table<'s>(dml: &CompiledDml, state: &'s State) -> Option<&'s Shard> {
 /// Truncates a large table of which the statement deletes all rows. Returns their number; `None` if this is another
 /// statement.
 pub(super) async fn delete_all(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     dml: &CompiledDml,
     item: &Item,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Option<u64>, Failure> {
-    let (SelectPath::Table { mfp, .. }, txn) = (&dml.exec.path, &session.txn) else {
+    let (SelectPath::Table { mfp, .. }, txn) = (&dml.exec.path, &*attempt.txn) else {
         return Ok(None);
     };
     // If foreign keys refer to the rows, each of them has to be looked at.
@@ -85,17 +83,17 @@ pub(super) async fn delete_all(
         && !dml.links
         && mfp.predicates.is_empty()
         && mfp.temporal.is_empty();
-    if !is_whole || txn.pending.is_some() || matches!(txn.queued, Queued::InRound { .. }) {
+    if !is_whole || txn.pending().is_some() || txn.is_in_round() {
         return Ok(None);
     }
     // A block keeps the table locked against inserts, which is worth it only for a larger one.
     let table = large_table(dml, txn.view(point).0)
-        .filter(|table| txn.block == Block::Auto || table.bytes() > LARGE_BYTES);
+        .filter(|table| txn.is_single() || table.bytes() > LARGE_BYTES);
     let Some((shard, count)) = table.map(|table| (table.id(), table.rows())) else {
         return Ok(None);
     };
-    bind_reads(session, &dml.exec, params, point, None)?;
-    Box::pin(lock_table(session, point, item, shard)).await?;
-    scratch::write(session, point, item, shard, vec![], true)?;
+    bind_reads(attempt, &dml.exec, params, point, None)?;
+    Box::pin(lock_table(attempt, point, item, shard)).await?;
+    scratch::write(attempt, point, item, shard, vec![], true)?;
     Ok(Some(count))
 }

@@ -1,5 +1,6 @@
 //! INSERT, UPDATE, DELETE and MERGE of more rows than fit into memory: chunk by chunk into a load.
 
+use session::Attempt;
 use state::Shard;
 use std::sync::Arc;
 
@@ -7,7 +8,6 @@ use catalog::Item;
 use parts::{Group, Merge, RunWriter, Scan, SpillingCounts};
 use repr::error::Result;
 use repr::{Row, ShardId, SqlError};
-use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::{CompiledDml, DmlKind, UpdatedRows};
 use session::statement::output::{Output, RowSet};
@@ -26,16 +26,16 @@ fn locks_table(dml: &CompiledDml) -> bool {
 
 /// The size from which on the statement's rows are a load.
 pub(super) fn threshold(
-    session: &Session,
+    attempt: &Attempt<'_>,
     dml: &CompiledDml,
     point: &ReadPoint,
     shard: ShardId,
 ) -> Option<usize> {
-    let bytes = load::threshold(session, point, shard)?;
+    let bytes = load::threshold(attempt, point, shard)?;
     // On a full disk, the deletions from a table in memory go to the log by position.
     let (files, table) = (
-        session.adapter.env.files(),
-        session.txn.view(point).0.shard(shard),
+        attempt.adapter.env.files(),
+        attempt.txn.view(point).0.shard(shard),
     );
     let is_in_memory = |table: &&Arc<Shard>| !table.has_parts() && table.bytes() > bytes as u64 / 4;
     if dml.kind == DmlKind::Delete
@@ -46,49 +46,49 @@ pub(super) fn threshold(
         return None;
     }
     Some(if locks_table(dml) {
-        session.adapter.env.files().config().tail_bytes
+        attempt.adapter.env.files().config().tail_bytes
     } else {
         bytes
     })
 }
 
-fn chunk_bytes(session: &Session, dml: &CompiledDml) -> usize {
-    let tail_bytes = session.adapter.env.files().config().tail_bytes;
+fn chunk_bytes(attempt: &Attempt<'_>, dml: &CompiledDml) -> usize {
+    let tail_bytes = attempt.adapter.env.files().config().tail_bytes;
     match dml.conflict.as_ref().and_then(|on| on.update.as_ref()) {
         // Its subqueries run again for each chunk.
         Some(UpdatedRows::Query(_)) => load::CHUNK_BYTES
             .max(tail_bytes / 2)
-            .min(session.memory.bytes_max() / 8),
+            .min(attempt.memory.bytes_max() / 8),
         Some(UpdatedRows::Block(_)) | None => load::CHUNK_BYTES.min(tail_bytes),
     }
 }
 
 pub(super) async fn write_stream(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     dml: &CompiledDml,
     (item, shard): (&Arc<Item>, ShardId),
     mut rows: RowStream,
     params: &Params,
     point: &ReadPoint,
 ) -> std::result::Result<Output, Failure> {
-    let mut writer = load::begin(session, point, shard, false)?;
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let mut writer = load::begin(attempt, point, shard, false)?;
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let returning = dml
         .returning
         .as_ref()
-        .map(|clause| ReturningRows::new(&session.context, clause, params, point.ts, &catalog));
+        .map(|clause| ReturningRows::new(attempt.context, clause, params, point.ts, &catalog));
     // The rows of RETURNING wait in parts that no table gets, with their numbers as keys.
-    let store = session.adapter.env.files().store();
+    let store = attempt.adapter.env.files().store();
     let (mut returned, mut numbers, mut count) = (RunWriter::new(&store), 0u64.., 0);
     let mut touched = Some(SpillingCounts::new(&store));
     if locks_table(dml) {
-        claim(session, point, item, &[], WriteKind::Replace);
+        claim(attempt, point, item, &[], WriteKind::Replace);
     }
-    while let Some(chunk) = load::next_chunk(&mut rows, chunk_bytes(session, dml))? {
-        let mut changed = changes_of(session, dml, item, chunk, params, point, touched).await?;
+    while let Some(chunk) = load::next_chunk(&mut rows, chunk_bytes(attempt, dml))? {
+        let mut changed = changes_of(attempt, dml, item, chunk, params, point, touched).await?;
         touched = changed.touched.take();
         count += changed.count;
-        load::push(session, point, item, &mut writer, &changed.updates)?;
+        load::push(attempt, point, item, &mut writer, &changed.updates)?;
         if let Some(returning) = &returning {
             let copies = changed
                 .returned
@@ -113,7 +113,7 @@ pub(super) async fn write_stream(
         &[],
         Scan::all(),
     );
-    load::finish(session, point, item, writer)?;
+    load::finish(attempt, point, item, writer)?;
     let rows = std::iter::from_fn(move || next_row(&mut returned).transpose());
     let rows = dml.returning.as_ref().map(|clause| {
         RowSet::scanned(Arc::new(clause.desc.clone()), rows, dml.kind.name()).returned()

@@ -4,7 +4,7 @@ use crate::dml::{DmlChanges, draw_defaults};
 use planner::plans::MergeKind;
 use repr::error::Result;
 use repr::{Datum, Diff, Row, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::CompiledDml;
 use state::shard::Shard;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// Adds the changes that the rows of a MERGE stand for: see [`planner::plans::MergePlan`].
 pub(super) fn merge_rows(
-    session: &Session,
+    attempt: &Attempt<'_>,
     dml: &CompiledDml,
     rows: Vec<(Row, Diff)>,
     table: &Shard,
@@ -21,7 +21,7 @@ pub(super) fn merge_rows(
     point: &ReadPoint,
     changed: &mut DmlChanges,
 ) -> Result<()> {
-    let (state, _) = session.txn.view(point);
+    let (state, _) = attempt.txn.view(point);
     let mut inserted: Vec<Vec<(Row, Diff)>> = vec![vec![]; dml.clauses.len()];
     let mut hits = BTreeMap::new();
     for (row, diff) in rows {
@@ -49,7 +49,7 @@ pub(super) fn merge_rows(
                 .touched
                 .as_ref()
                 .map_or(Ok(0), |earlier| earlier.get(&key))?;
-        let pending = session.txn.pending.as_ref();
+        let pending = attempt.txn.pending();
         if hit > 1 && hit > table.table().copies_of(old.as_ref())?
             || pending.is_some_and(|pending| pending.has_changed(table.id(), &old))
         {
@@ -70,7 +70,7 @@ pub(super) fn merge_rows(
     }
     for (clause, rows) in dml.clauses.iter().zip(inserted) {
         let catalog = Arc::clone(state.catalog());
-        for (row, diff) in draw_defaults(session, &clause.drawn, rows, point.ts, &catalog)? {
+        for (row, diff) in draw_defaults(attempt, &clause.drawn, rows, point.ts, &catalog)? {
             let row = changed.new_rows.pass(row)?;
             changed.insert(row, diff);
         }

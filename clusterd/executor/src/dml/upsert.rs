@@ -9,7 +9,7 @@ mod touched;
 
 use crate::dml::DmlChanges;
 use crate::prepare::block_in_place_if;
-use crate::query::{self, check_queues, prepared_block};
+use crate::query::{self, check_queues};
 use crate::sequence::written_numbers;
 use crate::transaction::claims::{WriteKind, claim};
 use catalog::Item;
@@ -19,7 +19,7 @@ use plan::mfp::MfpScratch;
 use planner::statement::{PAIRS, SequenceCalls};
 use repr::error::Result;
 use repr::{Datum, Diff, GlobalId, Level, Row, ShardId, SqlError, SqlState, Timestamp};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
 use session::statement::compiled::{CompiledConflict, UpdatedRows};
@@ -36,7 +36,7 @@ const INLINE_ROWS_MAX: usize = 1000;
 
 /// Adds the changes that an INSERT ... ON CONFLICT makes to its table.
 pub(super) async fn resolve_conflicts(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     conflict: &CompiledConflict,
     rows: Vec<(Row, Diff)>,
     item: &Item,
@@ -44,18 +44,18 @@ pub(super) async fn resolve_conflicts(
     point: &ReadPoint,
     changed: &mut DmlChanges,
 ) -> Result<(), Failure> {
-    let (state, ts) = session.txn.view(point);
+    let (state, ts) = attempt.txn.view(point);
     let state = Arc::clone(state);
     let shard = item.shard().ok_or(Failure::CatalogMoved)?;
     let table = state.shard(shard).ok_or(Failure::CatalogMoved)?;
     let mut touched = TouchedKeys::new(changed.touched.take());
-    if let Some(pending) = &session.txn.pending {
+    if let Some(pending) = attempt.txn.pending() {
         let updates = pending.updates(shard);
         touch_all(&mut touched, &conflict.arbiters, table, updates);
     }
     let mut rows = block_in_place_if(rows.len() > INLINE_ROWS_MAX, || {
         look_up(
-            &session.cancel,
+            attempt.cancel,
             &conflict.arbiters,
             rows,
             table,
@@ -63,24 +63,24 @@ pub(super) async fn resolve_conflicts(
             &mut touched,
         )
     })?;
-    if !session.txn.read_committed {
+    if !attempt.txn.is_read_committed() {
         if touched.is_load() {
-            session.txn.read(Read::Table(shard));
+            attempt.txn.read(Read::Table(shard));
         } else {
-            remember_keys(&mut session.txn, conflict, shard, &rows, point);
+            remember_keys(attempt.txn, conflict, shard, &rows, point);
         }
     }
-    check_queues(&session.adapter, &session.txn)?;
+    check_queues(attempt.adapter, attempt.txn)?;
     if let Some(update) = &conflict.update {
         let calls = conflict.sequences.as_ref().map(|calls| (calls, item.id));
-        update_stored(session, update, calls, &mut rows, params, point).await?;
+        update_stored(attempt, update, calls, &mut rows, params, point).await?;
         // As in PostgreSQL, rows that its WHERE refuses are locked, too.
         let refused = rows.iter().filter(|row| row.new.is_none());
         let refused: Vec<_> = refused
             .filter_map(|row| row.stored.clone())
             .flat_map(|row| [(row.clone(), -1), (row, 1)])
             .collect();
-        claim(session, point, item, &refused, WriteKind::Change);
+        claim(attempt, point, item, &refused, WriteKind::Change);
     }
     let writer = Writer {
         table,
@@ -163,7 +163,7 @@ fn remember_keys(
 
 /// Computes the new versions of the stored rows.
 async fn update_stored(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     update: &UpdatedRows,
     calls: Option<(&SequenceCalls, GlobalId)>,
     rows: &mut [Proposed],
@@ -177,7 +177,7 @@ async fn update_stored(
     let taken = numbered.filter(|(_, row)| row.stored.is_some());
     match update {
         UpdatedRows::Block(block) => {
-            let block = prepared_block(session, &bind_block(block, params, point.ts));
+            let block = attempt.prepared_block(&bind_block(block, params, point.ts));
             let mut scratch = MfpScratch::new();
             for (number, row) in taken {
                 let number = Row::pack_slice(&[Datum::Int64(number)]);
@@ -193,15 +193,15 @@ async fn update_stored(
                 (Row::pack(columns), 1)
             };
             let pairs = taken.map(pair).collect();
-            session.txn.given.insert(PAIRS, Arc::new(pairs));
-            let new = query::read_rows(session, query, params, point, None).await;
-            session.txn.given.remove(&PAIRS);
+            attempt.txn.set_computed_rows(PAIRS, pairs);
+            let new = query::read_rows(attempt, query, params, point, None).await;
+            attempt.txn.forget_computed_rows(PAIRS);
             let mut new = new?;
             if let Some((calls, table)) = calls {
                 // Numbers are drawn in the order of the proposed rows.
                 let pair = calls.arity - 1;
                 new.sort_by(|(a, _), (b, _)| a.column(pair).cmp(&b.column(pair)));
-                new = Box::pin(written_numbers(session, calls, new, table, params, point)).await?;
+                new = Box::pin(written_numbers(attempt, calls, new, table, params, point)).await?;
             }
             for (new, _) in new {
                 let mut columns = new.unpack();

@@ -8,31 +8,31 @@ use crate::query::{rows_wanted, select_rows, select_set};
 use crate::transaction::scratch;
 use plan::memory::Reservation;
 use repr::{Datum, GlobalId, Row, SqlError};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::{Compiled, CompiledPart, CompiledRecursion, CompiledWith};
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::transaction::Transaction;
 use session::transaction::failure::Failure;
-use session::transaction::pending::Pending;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub async fn run_in_parts(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     with: &CompiledWith,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
     // What the main query reads must be checked, too, even if it is a SELECT.
-    session.txn.writing |= with.changes_rows();
-    session.txn.pending = Some(Pending::default());
-    let done = run_parts(session, with, params, point).await;
-    session.txn.given.clear();
-    let pending = session.txn.pending.take().unwrap_or_default();
+    if with.changes_rows() {
+        attempt.txn.begin_writing();
+    }
+    attempt.txn.begin_parts();
+    let done = run_parts(attempt, with, params, point).await;
+    let pending = attempt.txn.end_parts();
     let output = done?;
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let written: BTreeSet<GlobalId> = pending.0.values().map(|table| table.item).collect();
     let refers = |table: &GlobalId| {
         let mut keys = catalog.rules.foreign_keys(*table);
@@ -40,23 +40,23 @@ pub async fn run_in_parts(
     };
     if written.iter().any(refers) {
         // One part may have inserted the rows that those of another part refer to.
-        session.txn.references.find_own_rows();
+        attempt.txn.references_mut().find_own_rows();
     }
     for (shard, table) in pending.0 {
         let item = catalog.item(table.item).ok_or(Failure::CatalogMoved)?;
-        scratch::write(session, point, item, shard, table.updates, false)?;
+        scratch::write(attempt, point, item, shard, table.updates, false)?;
     }
     Ok(output)
 }
 
 async fn run_parts(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     with: &CompiledWith,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
     for part in &with.before {
-        run_part(session, part, &with.main, params, point).await?;
+        run_part(attempt, part, &with.main, params, point).await?;
     }
     let output = match &with.main {
         Compiled::Select(select) => {
@@ -64,16 +64,16 @@ async fn run_parts(
                 "INSERT" => "INSERT 0",
                 tag => tag,
             };
-            let rows = select_set(session, select, params, point, tag).await?;
+            let rows = select_set(attempt, select, params, point, tag).await?;
             Output::Rows(rows.returned())
         }
         write @ (Compiled::Dml(_) | Compiled::With(_)) => {
-            run_write(session, write, params, point).await?
+            run_write(attempt, write, params, point).await?
         }
         Compiled::Plan(_) => return Err(no_part()),
     };
     for part in &with.after {
-        run_part(session, part, &with.main, params, point).await?;
+        run_part(attempt, part, &with.main, params, point).await?;
     }
     Ok(output)
 }
@@ -81,7 +81,7 @@ async fn run_parts(
 /// Runs a WITH query that changes or locks rows, and keeps the rows that it returns for the other
 /// parts.
 async fn run_part(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     part: &CompiledPart,
     main: &Compiled,
     params: &Params,
@@ -89,7 +89,7 @@ async fn run_part(
 ) -> Result<(), Failure> {
     let rows = match &part.query {
         Compiled::Dml(_) | Compiled::With(_) => {
-            match run_write(session, &part.query, params, point).await? {
+            match run_write(attempt, &part.query, params, point).await? {
                 Output::Rows(mut rows) => {
                     let numbered = |row: Row, n| Row::pack(row.iter().chain([Datum::Int64(n)]));
                     let rows = rows
@@ -101,44 +101,44 @@ async fn run_part(
                 _ => return Ok(()),
             }
         }
-        Compiled::Select(select) => select_rows(session, select, params, point).await?,
+        Compiled::Select(select) => select_rows(attempt, select, params, point).await?,
         Compiled::Plan(_) => return Err(no_part()),
     };
     let rows = match &part.recursion {
         None => rows,
         Some(recursion) => {
             let found =
-                run_recursive_part(session, part.returned, recursion, rows, main, params, point);
+                run_recursive_part(attempt, part.returned, recursion, rows, main, params, point);
             Box::pin(found).await?
         }
     };
-    set_part_rows(&mut session.txn, part.returned, rows);
+    set_part_rows(attempt.txn, part.returned, rows);
     Ok(())
 }
 
 /// Runs a part that changes rows. It has parts of its own if its RETURNING clause has subqueries.
 async fn run_write(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     write: &Compiled,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
     match write {
-        Compiled::Dml(dml) => dml::dml(session, dml, params, point).await,
-        Compiled::With(with) => Box::pin(run_parts(session, with, params, point)).await,
+        Compiled::Dml(dml) => dml::dml(attempt, dml, params, point).await,
+        Compiled::With(with) => Box::pin(run_parts(attempt, with, params, point)).await,
         Compiled::Select(_) | Compiled::Plan(_) => Err(no_part()),
     }
 }
 
 fn set_part_rows(txn: &mut Transaction, relation: GlobalId, rows: Vec<Row>) {
     let rows = rows.into_iter().map(|row| (row, 1)).collect();
-    txn.given.insert(relation, Arc::new(rows));
+    txn.set_computed_rows(relation, rows);
 }
 
 /// Runs a WITH query that names itself until it finds no more rows, or until the main query has
 /// as many as it wants.
 async fn run_recursive_part(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     relation: GlobalId,
     recursion: &CompiledRecursion,
     mut last: Vec<Row>,
@@ -151,7 +151,7 @@ async fn run_recursive_part(
     };
     let mut wanted = match main {
         Compiled::Select(main) if recursion.is_cut => {
-            let limit = rows_wanted(&session.context, main, params, point)?;
+            let limit = rows_wanted(attempt.context, main, params, point)?;
             limit.map(|limit| (main, limit))
         }
         Compiled::Select(_) | Compiled::Dml(_) | Compiled::With(_) | Compiled::Plan(_) => None,
@@ -160,22 +160,22 @@ async fn run_recursive_part(
     let mut reservation: Option<Reservation> = None;
     let mut bytes = 0;
     while !last.is_empty() {
-        session.cancel.check()?;
+        attempt.cancel.check()?;
         bytes += last
             .iter()
             .map(|row| row.byte_len() + size_of::<Row>())
             .sum::<usize>();
-        session.memory.hold(&mut reservation, bytes)?;
-        set_part_rows(&mut session.txn, relation, last.clone());
+        attempt.memory.hold(&mut reservation, bytes)?;
+        set_part_rows(attempt.txn, relation, last.clone());
         found.append(&mut last);
         if let Some((main, wanted)) = &mut wanted {
-            let passed = select_rows(session, main, params, point).await?.len() as u64;
+            let passed = select_rows(attempt, main, params, point).await?.len() as u64;
             *wanted = wanted.saturating_sub(passed);
             if *wanted == 0 {
                 break;
             }
         }
-        last = select_rows(session, step, params, point).await?;
+        last = select_rows(attempt, step, params, point).await?;
     }
     Ok(found)
 }

@@ -6,7 +6,7 @@ use planner::statement::rights::Authorizer;
 use protocol::monitoring::{Change, Event};
 use repr::error::Result;
 use repr::{Datum, NodeId};
-use session::Session;
+use session::Attempt;
 use session::monitoring::events::merge;
 use state::NodeStatus;
 use state::audit::{AuditEvent, REFUSE};
@@ -15,8 +15,8 @@ use system_catalog::table::Table;
 /// The audit log has ten times as many, which is too slow for polling.
 const DDL_EVENTS_MAX: usize = 1000;
 
-pub(super) fn events(session: &Session, table: &mut Table) -> Result<()> {
-    let state = session.adapter.env.storage().view();
+pub(super) fn events(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
+    let state = attempt.adapter.env.storage().view();
     let mut add = |unix_us, node: Datum<'static>, kind: &str, message: String| {
         table.add(&[
             ("occurred_at", timestamp(unix_us)),
@@ -25,7 +25,7 @@ pub(super) fn events(session: &Session, table: &mut Table) -> Result<()> {
             ("message", Datum::String(&message)),
         ]);
     };
-    for (observer, event) in merge(session.reports.events.clone()) {
+    for (observer, event) in merge(attempt.reports().events.clone()) {
         if let Some(message) = describe(&event, observer, state.catalog()) {
             let kind = if matches!(event.change, Change::Elected { .. }) {
                 "election"
@@ -36,7 +36,7 @@ pub(super) fn events(session: &Session, table: &mut Table) -> Result<()> {
         }
     }
     // The audit log is for superusers. Others see what they have done themselves.
-    let role = session.context.role();
+    let role = attempt.context.role();
     let sees_all = Authorizer::of(state.catalog(), role)?.is_superuser();
     let mut visible = vec![];
     for (_, at, event) in state.audit().events() {

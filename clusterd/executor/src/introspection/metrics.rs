@@ -4,7 +4,7 @@ use super::node::{maybe, number, seconds, timestamp};
 use super::operators::maintained;
 use super::sources::connector_lags;
 use repr::{Datum, GlobalId};
-use session::Session;
+use session::Attempt;
 use session::monitoring::reports::Reports;
 use state::State;
 use system_catalog::table::Table;
@@ -41,20 +41,20 @@ pub(super) fn round_trips(reports: &Reports, table: &mut Table) {
     }
 }
 
-pub(super) fn object_lag(session: &Session, state: &State, table: &mut Table) {
+pub(super) fn object_lag(attempt: &Attempt<'_>, state: &State, table: &mut Table) {
     let mut add = |id: GlobalId, lag: Datum<'static>| {
         table.add(&[
             ("object_id", Datum::String(&id.to_string())),
             ("lag_seconds", lag),
         ]);
     };
-    for item in maintained(session, state.catalog()) {
+    for item in maintained(attempt, state.catalog()) {
         add(
             item.id,
-            seconds(session.reports.lags.get(&item.id).copied()),
+            seconds(attempt.reports().lags.get(&item.id).copied()),
         );
     }
-    for (id, lag) in connector_lags(&session.adapter, &session.context, state) {
+    for (id, lag) in connector_lags(attempt.adapter, attempt.context, state) {
         add(id, float(lag));
     }
 }

@@ -9,14 +9,14 @@ use plan::numbering::Numbering;
 use planner::statement::rights::{Authorizer, Needs};
 use repr::error::Result;
 use repr::{Datum, GlobalId};
-use session::Session;
+use session::Attempt;
 use std::collections::BTreeMap;
 use system_catalog::table::Table;
 
 /// The operators of each stored plan.
-pub(super) fn operators(session: &Session, catalog: &Catalog, table: &mut Table) -> Result<()> {
-    for item in maintained(session, catalog) {
-        session.cancel.check()?;
+pub(super) fn operators(attempt: &Attempt<'_>, catalog: &Catalog, table: &mut Table) -> Result<()> {
+    for item in maintained(attempt, catalog) {
+        attempt.cancel.check()?;
         let Some(dataflow) = stored_dataflow(item) else {
             continue;
         };
@@ -41,8 +41,8 @@ pub(super) fn operators(session: &Session, catalog: &Catalog, table: &mut Table)
 }
 
 /// The tables and arrangements that each stored plan reads.
-pub(super) fn dependencies(session: &Session, catalog: &Catalog, table: &mut Table) {
-    for item in maintained(session, catalog) {
+pub(super) fn dependencies(attempt: &Attempt<'_>, catalog: &Catalog, table: &mut Table) {
+    for item in maintained(attempt, catalog) {
         let Some(dataflow) = stored_dataflow(item) else {
             continue;
         };
@@ -56,8 +56,12 @@ pub(super) fn dependencies(session: &Session, catalog: &Catalog, table: &mut Tab
 }
 
 /// The figures of each operator on each worker, according to the replicas' latest reports.
-pub(super) fn statistics(session: &Session, catalog: &Catalog, table: &mut Table) -> Result<()> {
-    let guard = Authorizer::of(catalog, session.context.role())?;
+pub(super) fn statistics(
+    attempt: &Attempt<'_>,
+    catalog: &Catalog,
+    table: &mut Table,
+) -> Result<()> {
+    let guard = Authorizer::of(catalog, attempt.context.role())?;
     // Numbers of rows tell something about the data.
     let may_see = |item: &&Item| {
         let reads = || Needs::of_reading(item.depends_on.iter().copied(), catalog);
@@ -67,14 +71,14 @@ pub(super) fn statistics(session: &Session, catalog: &Catalog, table: &mut Table
                 && reads().is_ok_and(|needs| guard.check_needs(&needs).is_ok())
     };
     // If an object has several dataflows, this is the one that serves reads.
-    let objects: BTreeMap<(GlobalId, u64), String> = maintained(session, catalog)
+    let objects: BTreeMap<(GlobalId, u64), String> = maintained(attempt, catalog)
         .filter(may_see)
         .filter_map(|item| {
             let dataflow = (catalog.dataflow_of(item.id), item.plan()?.hash);
             Some((dataflow, item.id.to_string()))
         })
         .collect();
-    for (replica, report) in session.adapter.clusters.reported_operators().iter() {
+    for (replica, report) in attempt.adapter.clusters.reported_operators().iter() {
         let Some(id) = objects.get(&(report.dataflow, report.plan_hash)) else {
             continue;
         };
@@ -98,10 +102,10 @@ pub(super) fn statistics(session: &Session, catalog: &Catalog, table: &mut Table
 
 /// The materialized views and indexes of the session's database.
 pub(super) fn maintained<'c>(
-    session: &Session,
+    attempt: &Attempt<'_>,
     catalog: &'c Catalog,
 ) -> impl Iterator<Item = &'c Item> + use<'c> {
-    let database = catalog.database_by_name(&session.context.database);
+    let database = catalog.database_by_name(&attempt.context.database);
     let database = database.map(|database| database.id);
     let items = catalog.items.values().map(|item| &**item);
     items.filter(move |item| {

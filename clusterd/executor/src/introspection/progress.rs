@@ -7,15 +7,15 @@ use planner::statement::rights::Authorizer;
 use protocol::monitoring::{CopyCommand, LoadPhase};
 use repr::Datum;
 use repr::error::Result;
-use session::Session;
+use session::Attempt;
 use system_catalog::environment::database_oid;
 use system_catalog::table::Table;
 
-pub(super) fn copies(session: &Session, table: &mut Table) -> Result<()> {
-    let state = session.adapter.env.storage().view();
+pub(super) fn copies(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
+    let state = attempt.adapter.env.storage().view();
     let catalog = state.catalog();
-    let guard = Authorizer::of(catalog, session.context.role())?;
-    for (_, of) in &session.reports.sessions {
+    let guard = Authorizer::of(catalog, attempt.context.role())?;
+    for (_, of) in &attempt.reports().sessions {
         let Some(copy) = of.copy else { continue };
         let database = catalog.database_by_name(&of.database);
         let mut row = vec![
@@ -48,11 +48,11 @@ pub(super) fn copies(session: &Session, table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn loads(session: &Session, table: &mut Table) -> Result<()> {
-    let state = session.adapter.env.storage().view();
+pub(super) fn loads(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
+    let state = attempt.adapter.env.storage().view();
     let catalog = state.catalog();
-    let guard = Authorizer::of(catalog, session.context.role())?;
-    for (node, of) in &session.reports.sessions {
+    let guard = Authorizer::of(catalog, attempt.context.role())?;
+    for (node, of) in &attempt.reports().sessions {
         let Some(load) = of.load else { continue };
         let mut row = vec![("pid", Datum::Int32(of.pid)), ("node_id", number(node.0))];
         if may_see(&guard, role_of(of, catalog)) {

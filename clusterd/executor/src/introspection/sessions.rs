@@ -9,7 +9,7 @@ use planner::statement::rights::Authorizer;
 use protocol::monitoring::{SessionReport, Wait};
 use repr::error::Result;
 use repr::{Datum, GlobalId, NodeId, Notice, PgTimestamp, RoleId, SqlState};
-use session::Session;
+use session::Attempt;
 use session::monitoring::reports::{self, NoAnswer, Reports};
 use session::rights::check_cancels;
 use state::lock::LockObject;
@@ -22,11 +22,11 @@ use system_catalog::table::Table;
 pub(super) const HIDDEN: &str = "<insufficient privilege>";
 
 /// `pg_cancel_backend` and `pg_terminate_backend`.
-pub(crate) async fn signal(session: &mut Session, pid: i32, terminate: bool) -> Result<bool> {
-    let adapter = &session.adapter;
+pub(crate) async fn signal(attempt: &mut Attempt<'_>, pid: i32, terminate: bool) -> Result<bool> {
+    let adapter = attempt.adapter;
     let signalled = match reports::find_session(adapter, pid).await {
         Ok(Some((node, other))) => {
-            check_cancels(adapter, &session.context, &other.user, terminate)?;
+            check_cancels(adapter, attempt.context, &other.user, terminate)?;
             reports::signal(adapter, node, pid, terminate).await
         }
         Ok(None) => Ok(false),
@@ -40,7 +40,7 @@ pub(crate) async fn signal(session: &mut Session, pid: i32, terminate: bool) -> 
             format!("could not send signal to process {pid}: node {node} does not answer")
         }
     };
-    session
+    attempt
         .messages
         .notice(Notice::warning(SqlState::WARNING, message));
     Ok(false)
@@ -55,10 +55,10 @@ pub(super) fn role_of(session: &SessionReport, catalog: &Catalog) -> Option<Role
     Some(catalog.role_by_name(&session.user)?.id)
 }
 
-pub(super) fn pg_stat_activity(session: &Session, table: &mut Table) -> Result<()> {
-    let state = session.adapter.env.storage().view();
+pub(super) fn pg_stat_activity(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
+    let state = attempt.adapter.env.storage().view();
     let catalog = state.catalog();
-    let guard = Authorizer::of(catalog, session.context.role())?;
+    let guard = Authorizer::of(catalog, attempt.context.role())?;
     let time = |time: Option<PgTimestamp>| time.map_or(Datum::Null, Datum::TimestampTz);
     let mut awaited = BTreeMap::new();
     for entry in state.locks().entries() {
@@ -67,14 +67,14 @@ pub(super) fn pg_stat_activity(session: &Session, table: &mut Table) -> Result<(
         }
     }
     awaited.extend(
-        session
-            .reports
+        attempt
+            .reports()
             .locks
             .waits
             .iter()
             .map(|wait| (wait.pid, wait.lock.object)),
     );
-    for (_, of) in &session.reports.sessions {
+    for (_, of) in &attempt.reports().sessions {
         let (role, database) = (role_of(of, catalog), catalog.database_by_name(&of.database));
         let address = of
             .client
@@ -159,30 +159,30 @@ pub(super) fn pg_stat_gssapi(reports: &Reports, table: &mut Table) {
     }
 }
 
-pub(super) fn session_activity(session: &Session, table: &mut Table) -> Result<()> {
-    let state = session.adapter.env.storage().view();
+pub(super) fn session_activity(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
+    let state = attempt.adapter.env.storage().view();
     let catalog = state.catalog();
-    let guard = Authorizer::of(catalog, session.context.role())?;
+    let guard = Authorizer::of(catalog, attempt.context.role())?;
     let mut causes = WaitCauses {
         catalog,
-        lags: &session.reports.lags,
+        lags: &attempt.reports().lags,
         hydrated: BTreeMap::new(),
         blockers: BTreeMap::new(),
     };
     for (pid, other) in state.locks().waits() {
         causes.blockers.entry(pid).or_default().push(other);
     }
-    for wait in &session.reports.locks.waits {
+    for wait in &attempt.reports().locks.waits {
         causes
             .blockers
             .entry(wait.pid)
             .or_default()
             .extend(&wait.blocked_by);
     }
-    for build in session.adapter.clusters.reported_builds() {
+    for build in attempt.adapter.clusters.reported_builds() {
         *causes.hydrated.entry(build.dataflow).or_default() |= build.hydrated;
     }
-    for (node, of) in &session.reports.sessions {
+    for (node, of) in &attempt.reports().sessions {
         let cause = causes
             .of_session(of)
             .filter(|_| may_see(&guard, role_of(of, catalog)));

@@ -6,17 +6,17 @@ use planner::statement::rights::Authorizer;
 use protocol::monitoring::{StatementKey, StatementReport};
 use repr::error::Result;
 use repr::{Datum, Notice, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::monitoring::reports::reset_statements;
 use std::collections::BTreeMap;
 use system_catalog::environment::database_oid;
 use system_catalog::table::Table;
 
-pub(super) fn pg_stat_statements(session: &Session, table: &mut Table) -> Result<()> {
-    let state = session.adapter.env.storage().view();
-    let guard = Authorizer::of(state.catalog(), session.context.role())?;
+pub(super) fn pg_stat_statements(attempt: &Attempt<'_>, table: &mut Table) -> Result<()> {
+    let state = attempt.adapter.env.storage().view();
+    let guard = Authorizer::of(state.catalog(), attempt.context.role())?;
     let mut sums: BTreeMap<StatementKey, StatementReport> = BTreeMap::new();
-    for (_, of) in &session.reports.statements {
+    for (_, of) in &attempt.reports().statements {
         sums.entry(of.key)
             .and_modify(|sum| add(sum, of))
             .or_insert_with(|| of.clone());
@@ -69,18 +69,18 @@ fn add(sum: &mut StatementReport, other: &StatementReport) {
 }
 
 /// `pg_stat_statements_reset`.
-pub(crate) async fn reset(session: &mut Session) -> Result<()> {
-    let storage = session.adapter.env.storage();
-    if !Authorizer::of(storage.view().catalog(), session.context.role())?.is_superuser() {
+pub(crate) async fn reset(attempt: &mut Attempt<'_>) -> Result<()> {
+    let storage = attempt.adapter.env.storage();
+    if !Authorizer::of(storage.view().catalog(), attempt.context.role())?.is_superuser() {
         let message = "permission denied for function pg_stat_statements_reset";
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     }
-    for node in reset_statements(&session.adapter).await {
+    for node in reset_statements(attempt.adapter).await {
         let message = format!(
             "node {} does not answer, and may keep its statistics",
             node.0
         );
-        session
+        attempt
             .messages
             .notice(Notice::warning(SqlState::WARNING, message));
     }

@@ -9,65 +9,70 @@ use plan::scalar::EvalCtx;
 use plan::scalar::catalog_fns::has_names;
 use repr::error::Result;
 use repr::{Datum, Row, SqlError, SqlState, SqlType, Timestamp};
+use session::Attempt;
+use session::limits;
 use session::statement::params::Params;
-use session::statement::portal::Portals;
-use session::statement::prepared::{Prepared, StatementOrigin, Statements};
+use session::statement::prepared::{Prepared, StatementOrigin};
 use session::statement::values::with_values;
 use session::transaction::{failed_transaction, is_end_of_transaction};
-use session::{Session, limits};
 use std::pin::pin;
 use std::sync::Arc;
 
 /// Handles a Parse message.
 pub async fn prepare(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     name: String,
     sql: &str,
     type_oids: &[u32],
 ) -> Result<()> {
-    if session.txn.failed && !super::parse(session, sql).is_ok_and(|p| is_end_of_transaction(&p)) {
+    if attempt.txn.has_failed()
+        && !super::parse(attempt, sql).is_ok_and(|p| is_end_of_transaction(&p))
+    {
         return Err(failed_transaction());
     }
     if !name.is_empty() {
-        session.statements.check_new(&name)?;
+        attempt.statements().check_new(&name)?;
     }
-    let guard = limits::statement_limits(session);
+    let guard = limits::statement_limits(attempt);
     let prepared = guard
-        .run(pin!(prepare_for(session, sql, type_oids)))
+        .run(pin!(prepare_for(attempt, sql, type_oids)))
         .await?;
     if name.is_empty() {
-        session.statements.set(name, prepared);
+        attempt.statements_mut().set(name, prepared);
     } else {
-        let at = session.adapter.now();
+        let at = attempt.adapter.now();
         let made = StatementOrigin { at, by: None };
-        session
-            .statements
-            .add(name, prepared, made, &session.kept)?;
+        let kept = Arc::clone(attempt.kept());
+        attempt.statements_mut().add(name, prepared, made, &kept)?;
     }
     Ok(())
 }
 
-async fn prepare_for(session: &mut Session, sql: &str, type_oids: &[u32]) -> Result<Arc<Prepared>> {
-    let declared = declared_types(session, type_oids).await?;
-    prepare_text(session, sql, declared).await
+async fn prepare_for(
+    attempt: &mut Attempt<'_>,
+    sql: &str,
+    type_oids: &[u32],
+) -> Result<Arc<Prepared>> {
+    let declared = declared_types(attempt, type_oids).await?;
+    prepare_text(attempt, sql, declared).await
 }
 
 /// The types with these OIDs; `None` where the client leaves the type open.
-async fn declared_types(session: &mut Session, oids: &[u32]) -> Result<Vec<Option<SqlType>>> {
+async fn declared_types(attempt: &mut Attempt<'_>, oids: &[u32]) -> Result<Vec<Option<SqlType>>> {
     let is_open = |oid: u32| matches!(oid, 0 | 705);
     let named = |oid: u32, catalog: &Catalog| {
         SqlType::from_oid(oid, -1).or_else(|| catalog.types.by_oid(oid))
     };
-    let mut point = known_point(&session.adapter, &session.txn);
+    let mut point = known_point(attempt.adapter, attempt.txn);
     let knows_all = |catalog: &Catalog| {
         let mut oids = oids.iter().filter(|oid| !is_open(**oid));
         oids.all(|oid| named(*oid, catalog).is_some())
     };
     // This node may not have heard of a new type yet.
-    if !knows_all(session.txn.view(&point).0.catalog()) && !session.txn.failed {
-        point = barrier_point(session).await?;
+    if !knows_all(attempt.txn.view(&point).0.catalog()) && !attempt.txn.has_failed() {
+        point = barrier_point(attempt).await?;
     }
-    let catalog = session.txn.view(&point).0.catalog();
+    let catalog = attempt.txn.view(&point).0.catalog();
     let declared = oids.iter().map(|oid| {
         if is_open(*oid) {
             Ok(None)
@@ -84,25 +89,19 @@ async fn declared_types(session: &mut Session, oids: &[u32]) -> Result<Vec<Optio
 }
 
 /// Returns a prepared statement for Describe, planned again if it is outdated.
-pub async fn describe(session: &mut Session, name: &str) -> Result<Arc<Prepared>> {
-    let guard = limits::statement_limits(session);
-    guard.run(pin!(super::revalidated(session, name))).await
-}
-
-/// A simple query destroys the unnamed statement and portal.
-pub fn close_unnamed(statements: &mut Statements, portals: &mut Portals) {
-    statements.remove("");
-    portals.remove("");
+pub async fn describe(attempt: &mut Attempt<'_>, name: &str) -> Result<Arc<Prepared>> {
+    let guard = limits::statement_limits(attempt);
+    guard.run(pin!(super::revalidated(attempt, name))).await
 }
 
 /// The statement that EXECUTE names, and the values of its parameters.
 pub async fn execute_arguments(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     name: &str,
     args: &[ScalarExpr],
     params: &Params,
 ) -> Result<(Arc<Prepared>, Params)> {
-    let prepared = super::revalidated(session, name).await?;
+    let prepared = super::revalidated(attempt, name).await?;
     if args.len() != prepared.param_types.len() {
         return Err(SqlError::new(
             SqlState::SYNTAX_ERROR,
@@ -114,16 +113,16 @@ pub async fn execute_arguments(
             args.len()
         )));
     }
-    let eval = match &session.txn.read_point {
-        Some(point) if session.txn.reads.has_catalog() => session
+    let eval = match attempt.txn.read_point() {
+        Some(point) if attempt.txn.reads().has_catalog() => attempt
             .context
-            .eval_context(session.txn.view(point).0.catalog()),
-        Some(_) | None => session.context.eval.clone(),
+            .eval_context(attempt.txn.view(point).0.catalog()),
+        Some(_) | None => attempt.context.eval.clone(),
     };
-    let point = known_point(&session.adapter, &session.txn);
-    let catalog = Arc::clone(session.txn.view(&point).0.catalog());
+    let point = known_point(attempt.adapter, attempt.txn);
+    let catalog = Arc::clone(attempt.txn.view(&point).0.catalog());
     let mut args = args.to_vec();
-    with_values(session, &catalog, |values| {
+    with_values(attempt, &catalog, |values| {
         args.iter_mut().for_each(|arg| {
             values.put_into_scalar(arg);
         });

@@ -6,7 +6,7 @@ use copy_format::value::is_text;
 use plan::scalar::catalog_fns::{self, has_names};
 use repr::error::Result;
 use repr::{Row, RowArena, SqlError, SqlState, SqlType};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::statement::params::{Params, format_of, text_of_array};
@@ -15,13 +15,13 @@ use session::transaction::reads::Read;
 use std::borrow::Cow;
 
 pub fn decode_params(
-    session: &Session,
+    attempt: &Attempt<'_>,
     types: &[SqlType],
     formats: &[i16],
     values: &[Option<Bytes>],
 ) -> Result<Params> {
     let arena = RowArena::new();
-    let encoding = session.context.settings.client_encoding();
+    let encoding = attempt.context.settings.client_encoding();
     let mut params = Params::default();
     for (i, (value, ty)) in values.iter().zip(types).enumerate() {
         let text;
@@ -34,7 +34,7 @@ pub fn decode_params(
                         params.names.push((i, text.into_owned()));
                         repr::Datum::Null
                     } else {
-                        let format = &prepare::preparer(session).input_format();
+                        let format = &prepare::preparer(attempt).input_format();
                         match repr::format::read_datum(ty, &text, format, &arena) {
                             Err(_) if ty.as_enum().is_some() => {
                                 params.names.push((i, text.to_string()));

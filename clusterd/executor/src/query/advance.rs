@@ -7,36 +7,36 @@
 use super::{ANY_ANSWER, finish, rows_within};
 use crate::transaction::refresh::{RefreshError, keeps_definitions, refresh};
 use repr::Row;
-use session::Session;
+use repr::SqlError;
+use session::Attempt;
 use session::adapter::read_point::{ReadPoint, latest_state};
 use session::transaction::failure::Failure;
 use session::transaction::reads::{Reads, RepeatableQuery};
 use session::transaction::{Block, Transaction};
 
 /// Moves the transaction past the commits of those whose locks it has got.
-pub async fn advance(session: &mut Session) -> Result<(), RefreshError> {
-    let latest = latest_state(&session.adapter);
-    if session.txn.reads.repeatable_count() > 0 {
-        Box::pin(confirm_answers(session, &latest)).await;
+pub async fn advance(attempt: &mut Attempt<'_>) -> Result<(), RefreshError> {
+    let latest = latest_state(attempt.adapter);
+    if attempt.txn.reads().repeatable_count() > 0 {
+        Box::pin(confirm_answers(attempt, &latest)).await;
     }
-    refresh(session, latest)
+    refresh(attempt, latest)
 }
 
 /// A query that fails, or gives another answer, keeps its reads, whose checks then stop the move.
-async fn confirm_answers(session: &mut Session, latest: &ReadPoint) {
-    let txn = &session.txn;
+async fn confirm_answers(attempt: &mut Attempt<'_>, latest: &ReadPoint) {
+    let txn = &*attempt.txn;
     // A plan is valid only for the definitions that it was made for.
     let Some(point) = txn
-        .read_point
-        .as_ref()
+        .read_point()
         .filter(|_| keeps_definitions(txn, latest.state.catalog()))
     else {
         return;
     };
-    for query in txn.reads.outdated_queries(point, &latest.state) {
-        match repeat(session, &query, latest).await {
+    for query in txn.reads().outdated_queries(point, &latest.state) {
+        match repeat(attempt, &query, latest).await {
             Ok((answer, reads)) if is_same_answer(&query, &answer) => {
-                session.txn.reads.confirm(&query, reads, latest.ts)
+                attempt.txn.reads_mut().confirm(&query, reads, latest.ts)
             }
             Ok(_) | Err(_) => return,
         }
@@ -45,7 +45,7 @@ async fn confirm_answers(session: &mut Session, latest: &ReadPoint) {
 
 /// Runs the query without the transaction's own writes, which came after it.
 async fn repeat(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     query: &RepeatableQuery,
     point: &ReadPoint,
 ) -> Result<(Vec<Row>, Reads), Failure> {
@@ -53,18 +53,22 @@ async fn repeat(
         exec,
         finishing,
         params,
+        settings_hash,
         answer: _,
     } = query;
-    let own = std::mem::replace(&mut session.txn, Transaction::new(Block::Explicit, false));
-    let guard = SuspendedTransaction { session, own };
-    let session = &mut *guard.session;
-    session.txn.read_point = Some(point.clone());
-    let scope = session.txn.reads.open_scope();
-    let rows = rows_within(session, exec, finishing, params, point, None, &ANY_ANSWER).await;
+    if *settings_hash != attempt.context.hash {
+        return Err(SqlError::conflict().into());
+    }
+    let own = std::mem::replace(attempt.txn, Transaction::new(Block::Explicit, false));
+    let guard = SuspendedTransaction { attempt, own };
+    let attempt = &mut *guard.attempt;
+    attempt.txn.set_read_point(point.clone());
+    let scope = attempt.txn.reads_mut().open_scope();
+    let rows = rows_within(attempt, exec, finishing, params, point, None, &ANY_ANSWER).await;
     // The first run has changed the settings that the query asks for.
-    session.context.settings.take_asked();
-    let answer = finish(session, exec, finishing, rows?)?.in_memory()?;
-    Ok((answer, session.txn.reads.close_scope(scope)))
+    attempt.context.settings.take_asked();
+    let answer = finish(attempt, exec, finishing, rows?)?.in_memory()?;
+    Ok((answer, attempt.txn.reads_mut().close_scope(scope)))
 }
 
 fn is_same_answer(query: &RepeatableQuery, answer: &[Row]) -> bool {
@@ -80,13 +84,13 @@ fn is_same_answer(query: &RepeatableQuery, answer: &[Row]) -> bool {
 }
 
 /// Gives the session its transaction back, also if the statement is cancelled.
-struct SuspendedTransaction<'s> {
-    session: &'s mut Session,
+struct SuspendedTransaction<'a, 's> {
+    attempt: &'a mut Attempt<'s>,
     own: Transaction,
 }
 
-impl Drop for SuspendedTransaction<'_> {
+impl Drop for SuspendedTransaction<'_, '_> {
     fn drop(&mut self) {
-        std::mem::swap(&mut self.session.txn, &mut self.own);
+        std::mem::swap(self.attempt.txn, &mut self.own);
     }
 }

@@ -9,7 +9,7 @@ use plan::{Finishing, Mir};
 use protocol::operators::OperatorFigures;
 use repr::error::Result;
 use repr::{ClusterId, ReplicaId};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::CompiledSelect;
 use session::statement::params::Params;
@@ -39,13 +39,13 @@ pub struct Analysis {
 
 /// Runs the query and discards its rows. Without `timing`, operators on this node are not timed.
 pub async fn analyze(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     select: &CompiledSelect,
     params: &Params,
     point: &ReadPoint,
     timing: bool,
 ) -> Result<Analysis, Failure> {
-    let clock = Arc::clone(&session.adapter.host.clock);
+    let clock = Arc::clone(&attempt.adapter.host.clock);
     let recorder = Arc::new(Recorder {
         began: clock.now(),
         clock,
@@ -66,19 +66,19 @@ pub async fn analyze(
         recorder: Some(Arc::clone(&recorder)),
         ..sent_row_by_row(select)
     };
-    let written_before = session.temp_space.written_bytes();
-    let rows = match budgeted_answer(session, select, params, point, &budget).await? {
+    let written_before = attempt.temp_space().written_bytes();
+    let rows = match budgeted_answer(attempt, select, params, point, &budget).await? {
         Answer::Memory(rows) => rows.len() as u64,
         Answer::Disk(mut rows) => host::block_in_place(|| {
             rows.try_fold(0, |count, row| {
-                session.cancel.check().and(row).map(|_| count + 1)
+                attempt.cancel.check().and(row).map(|_| count + 1)
             })
         })?,
     };
     let analysis = lock(&recorder.analysis).clone();
     Ok(Analysis {
         rows,
-        spilled_bytes: session.temp_space.written_bytes() - written_before,
+        spilled_bytes: attempt.temp_space().written_bytes() - written_before,
         time: recorder.elapsed(),
         ..analysis
     })

@@ -20,14 +20,14 @@ use plan::Finishing;
 use planner::statement::{LockWait, LockedKey, LockedRows, LockedTable};
 use reads::LockingQuery;
 use repr::{Datum, Row, RowArena, ShardId, SqlError, SqlState, SqlType, Timestamp};
-use session::Session;
+use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::locks::durable::DurableLocks;
 use session::statement::params::Params;
+use session::transaction::Transaction;
 use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::reads::{Reads, UncheckedRead};
-use session::transaction::{Block, Transaction};
 use state::State;
 use state::lock::LockMode;
 use state::lock::{
@@ -59,7 +59,7 @@ type Choice = Vec<LockTarget>;
 
 /// Runs a query with a locking clause.
 pub(super) async fn select_locked(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     exec: &SelectExec,
     locked: &LockedRows,
     finishing: &Finishing,
@@ -67,27 +67,27 @@ pub(super) async fn select_locked(
     point: &ReadPoint,
     budget: &Budget,
 ) -> Result<Vec<Row>, Failure> {
-    session
+    attempt
         .txn
         .check_writable(&format!("SELECT {}", locked.clause))?;
     // A single SELECT ends before anybody could use its locks.
-    let takes_locks = session.txn.block != Block::Auto || session.txn.writing;
+    let takes_locks = attempt.txn.is_block() || attempt.txn.is_writing();
     let mut tables = if takes_locks {
-        tables_to_lock(&session.txn, locked, point)?
+        tables_to_lock(attempt.txn, locked, point)?
     } else {
         vec![]
     };
-    if locks::has_table_locks(&session.adapter) {
+    if locks::has_table_locks(attempt.adapter) {
         // NOWAIT and SKIP LOCKED apply only to rows.
         let on_tables = tables
             .iter()
             .filter_map(|table| relation_lock(point, table.of.table, LockMode::RowShare));
         let on_tables = on_tables.collect();
-        lock_relations(session, point, on_tables).await?;
+        lock_relations(attempt, point, on_tables).await?;
     }
     let skips = locked.otherwise == LockWait::Skip && !tables.is_empty();
     let spare = if skips {
-        spare_rows(&session.adapter, &session.durable_locks, &tables)
+        spare_rows(attempt.adapter, attempt.durable_locks(), &tables)
     } else {
         0
     };
@@ -97,13 +97,13 @@ pub(super) async fn select_locked(
         ..finishing.clone()
     };
     let params = params.with(locked.spare, Datum::Int64(spare as i64), SqlType::Int64);
-    let scope = session.txn.reads.open_scope();
-    let found = finished_rows(session, exec, &wider, &params, point, None, budget);
+    let scope = attempt.txn.reads_mut().open_scope();
+    let found = finished_rows(attempt, exec, &wider, &params, point, None, budget);
     let mut rows = found.await?.in_memory()?;
-    let reads = session.txn.reads.close_scope(scope);
+    let reads = attempt.txn.reads_mut().close_scope(scope);
     let is_filled = wider.limit.is_some_and(|limit| rows.len() as u64 >= limit);
     let query = LockingQuery::new(
-        &session.txn,
+        attempt.txn,
         exec,
         &mut tables,
         &reads,
@@ -115,7 +115,7 @@ pub(super) async fn select_locked(
         Ok(())
     } else if skips {
         lock_free_rows(
-            session,
+            attempt,
             &tables,
             &mut rows,
             finishing.wanted(),
@@ -125,23 +125,16 @@ pub(super) async fn select_locked(
         .await
     } else {
         let order = query.is_queue_read().then_some(&reads);
-        lock_rows(session, &tables, &rows, locked, order, point).await
+        lock_rows(attempt, &tables, &rows, locked, order, point).await
     };
     if let Err(failure) = done {
-        session
+        attempt
             .txn
-            .reads
+            .reads_mut()
             .add(reads.without_rows(UncheckedRead::LockError));
         return Err(failure);
     }
-    query.record(
-        &mut session.txn,
-        &tables,
-        reads,
-        &rows,
-        (&wider, &params),
-        point,
-    );
+    query.record(attempt, &tables, reads, &rows, (&wider, &params), point);
     let offset = usize::try_from(finishing.offset).unwrap_or(usize::MAX);
     let answer = rows.iter().skip(offset);
     let answer = answer.map(|row| row.iter().take_packed(locked.arity).to_row());
@@ -198,7 +191,7 @@ fn spare_rows(adapter: &Adapter, locks: &DurableLocks, tables: &[Table<'_>]) -> 
 /// Locks all rows, and waits for them if others have them. `order` has the reads that show these rows to be the
 /// first ones, if the commit does not check that.
 async fn lock_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     tables: &[Table<'_>],
     rows: &[Row],
     locked: &LockedRows,
@@ -213,19 +206,19 @@ async fn lock_rows(
     if targets.len() > LOCKS_MAX {
         return Err(refused(NotLocked::TooMany).into());
     }
-    let wanted = manager_locks(&session.txn, targets.values(), point)?;
-    if let Err(blocked) = lock_or_retry(session, wanted.into()).await {
+    let wanted = manager_locks(attempt.txn, targets.values(), point)?;
+    if let Err(blocked) = lock_or_retry(attempt, wanted.into()).await {
         return Err(match locked.otherwise {
             LockWait::Refuse if matches!(blocked, Failure::Locking(_)) => {
-                not_obtained(session, tables, &Vec::from_iter(targets.into_values())).into()
+                not_obtained(attempt, tables, &Vec::from_iter(targets.into_values())).into()
             }
             LockWait::Refuse | LockWait::Wait | LockWait::Skip => blocked,
         });
     }
-    if session.held_locks.are_newer() {
+    if attempt.held_locks().are_newer() {
         // Before the locks in the log, which cost more and last until the transaction ends.
-        check_as_read(&session.adapter, tables, targets.values(), since)?;
-        let latest = session.adapter.env.storage().view();
+        check_as_read(attempt.adapter, tables, targets.values(), since)?;
+        let latest = attempt.adapter.env.storage().view();
         if order.is_some_and(|reads| {
             reads
                 .checks(point)
@@ -235,10 +228,10 @@ async fn lock_rows(
         }
     }
     let missing: Choice = {
-        let view = session.adapter.env.storage().view();
+        let view = attempt.adapter.env.storage().view();
         let missing = targets
             .values()
-            .filter(|target| !holds_lock(session, &view, target));
+            .filter(|target| !holds_lock(attempt, &view, target));
         // Whether the rows are the same is checked when the session has the locks.
         let unread = |target: &LockTarget| LockTarget {
             read: None,
@@ -251,23 +244,23 @@ async fn lock_rows(
             LockWait::Refuse => IfLocked::Refuse,
             LockWait::Wait | LockWait::Skip => IfLocked::Wait,
         };
-        match lock_choices(session, vec![missing.clone()], otherwise).await? {
+        match lock_choices(attempt, vec![missing.clone()], otherwise).await? {
             LockReply::Locked => {}
             LockReply::Waits => return Err(Failure::Locking(LockRetry::WaitsInLog)),
             LockReply::Refused(NotLocked::Taken) => {
-                return Err(not_obtained(session, tables, &missing).into());
+                return Err(not_obtained(attempt, tables, &missing).into());
             }
             LockReply::Refused(why) => return Err(refused(why).into()),
         }
     }
-    session.durable_locks.is_newer = true;
-    check_as_read(&session.adapter, tables, targets.values(), since)
+    attempt.durable_locks_mut().is_newer = true;
+    check_as_read(attempt.adapter, tables, targets.values(), since)
 }
 
 /// Locks the first `wanted` rows that nobody else has, and removes the others. `is_all`: the query
 /// has no further rows.
 async fn lock_free_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     tables: &[Table<'_>],
     rows: &mut Vec<Row>,
     wanted: Option<u64>,
@@ -280,8 +273,8 @@ async fn lock_free_rows(
     let wanted = wanted.map_or(usize::MAX, |n| usize::try_from(n).unwrap_or(usize::MAX));
     let (mut free, mut has_changed) = (vec![], false);
     {
-        let view = session.adapter.env.storage().view();
-        let me = identity(session);
+        let view = attempt.adapter.env.storage().view();
+        let me = identity(attempt);
         let is_free = view.locks().free_for(&me);
         for (i, choice) in choices.iter().enumerate() {
             if choice.iter().all(&is_free) {
@@ -293,20 +286,21 @@ async fn lock_free_rows(
             }
         }
     }
-    let may_find_more = !is_all || has_changed && session.durable_locks.misses < MISSES_MAX;
+    let may_find_more = !is_all || has_changed && attempt.durable_locks().misses < MISSES_MAX;
     if free.len() < wanted && may_find_more {
         return Err(Failure::Locking(LockRetry::Missed));
     }
     // Writers' locks are not known here, so each miss doubles the offer.
-    let most = wanted.saturating_add((SPARE_ROWS as usize) << session.durable_locks.misses.min(32));
+    let most =
+        wanted.saturating_add((SPARE_ROWS as usize) << attempt.durable_locks().misses.min(32));
     let mut enough = if is_all && free.len() <= most {
         0
     } else {
         wanted
     };
     free.truncate(most);
-    if locks::level(&session.adapter) >= node::env::locks::SINCE {
-        free = without_writers(session, &choices, &free, wanted, point).await?;
+    if locks::level(attempt.adapter) >= node::env::locks::SINCE {
+        free = without_writers(attempt, &choices, &free, wanted, point).await?;
         if free.len() < enough {
             return Err(Failure::Locking(LockRetry::Missed));
         }
@@ -318,7 +312,7 @@ async fn lock_free_rows(
             wanted: wanted as u64,
             enough: enough as u64,
         };
-        match lock_choices(session, offered, otherwise).await? {
+        match lock_choices(attempt, offered, otherwise).await? {
             LockReply::Locked => {}
             LockReply::Waits | LockReply::Refused(NotLocked::Taken | NotLocked::Changed) => {
                 return Err(Failure::Locking(LockRetry::Missed));
@@ -327,11 +321,11 @@ async fn lock_free_rows(
         }
     }
     {
-        let view = session.adapter.env.storage().view();
+        let view = attempt.adapter.env.storage().view();
         let is_mine = |i: &usize| {
             choices[*i]
                 .iter()
-                .all(|target| holds_lock(session, &view, target))
+                .all(|target| holds_lock(attempt, &view, target))
         };
         free.retain(is_mine);
     }
@@ -342,27 +336,27 @@ async fn lock_free_rows(
         i += 1;
         mine.next_if(|mine| **mine == i - 1).is_some()
     });
-    session.durable_locks.is_newer = true;
+    attempt.durable_locks_mut().is_newer = true;
     let locked = free.iter().flat_map(|i| &choices[*i]);
-    check_as_read(&session.adapter, tables, locked, since)
+    check_as_read(attempt.adapter, tables, locked, since)
 }
 
 /// Locks the first `wanted` candidates that no writer has, and returns these.
 async fn without_writers(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     choices: &[Choice],
     candidates: &[usize],
     wanted: usize,
     point: &ReadPoint,
 ) -> Result<Vec<usize>, SqlError> {
-    let (mut got, level) = (vec![], locks::level(&session.adapter));
+    let (mut got, level) = (vec![], locks::level(attempt.adapter));
     for part in candidates.chunks(LOCKS_MAX) {
         if got.len() == wanted {
             break;
         }
         let of_choice = |i: &usize| {
             Ok(locks::in_order(
-                manager_locks(&session.txn, choices[*i].iter(), point)?,
+                manager_locks(attempt.txn, choices[*i].iter(), point)?,
                 level,
             ))
         };
@@ -370,7 +364,7 @@ async fn without_writers(
             .iter()
             .map(of_choice)
             .collect::<Result<Vec<_>, SqlError>>()?;
-        let chosen = locks::try_choices(session, &offered, wanted - got.len()).await?;
+        let chosen = locks::try_choices(attempt, &offered, wanted - got.len()).await?;
         got.extend(chosen.into_iter().map(|at| part[at]));
         if got.len() > LOCKS_MAX {
             return Err(refused(NotLocked::TooMany));
@@ -414,21 +408,21 @@ fn manager_locks<'t>(
 }
 
 async fn lock_choices(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     choices: Vec<Choice>,
     otherwise: IfLocked,
 ) -> Result<LockReply, SqlError> {
     let request = LockRequest {
-        pid: session.key.pid,
+        pid: attempt.key().pid,
         scope: LockScope::Transaction,
         choices,
         otherwise,
     };
-    request_locks(session, request).await
+    request_locks(attempt, request).await
 }
 
-fn holds_lock(session: &Session, view: &State, target: &LockTarget) -> bool {
-    let (me, scope) = (identity(session), LockScope::Transaction);
+fn holds_lock(attempt: &Attempt<'_>, view: &State, target: &LockTarget) -> bool {
+    let (me, scope) = (identity(attempt), LockScope::Transaction);
     view.locks().holds(&me, &target.object, target.mode, scope)
 }
 
@@ -448,9 +442,16 @@ fn check_as_read<'t>(
     let table = whole
         .find(|table| !is_as_read(table.shard))
         .map(|table| table.shard);
+    // FOR KEY SHARE does not keep others from changing the other columns, so waiting for that to end is futile.
+    let keeps_key = |target: &LockTarget| match (target.mode, target.object, &target.read) {
+        (RowLockMode::KeyShare, LockObject::Row { shard, space, .. }, Some(read)) => view
+            .shard(shard)
+            .is_some_and(|table| table.table().has_key(space, &read.key) == Ok(true)),
+        _ => false,
+    };
     let changed = table.or_else(|| {
         locked
-            .find(|target| !view.is_as_read(target))?
+            .find(|target| !view.is_as_read(target) && !keeps_key(target))?
             .object
             .shard()
     });
@@ -459,9 +460,9 @@ fn check_as_read<'t>(
     })
 }
 
-fn not_obtained(session: &Session, tables: &[Table<'_>], wanted: &[LockTarget]) -> SqlError {
-    let view = session.adapter.env.storage().view();
-    let me = identity(session);
+fn not_obtained(attempt: &Attempt<'_>, tables: &[Table<'_>], wanted: &[LockTarget]) -> SqlError {
+    let view = attempt.adapter.env.storage().view();
+    let me = identity(attempt);
     let is_free = view.locks().free_for(&me);
     let taken = wanted.iter().find(|target| !is_free(target));
     let shard = taken

@@ -5,7 +5,7 @@ use catalog::Catalog;
 use optimizer::optimize::SelectPath;
 use repr::error::Result;
 use repr::{GlobalId, SqlError, Timestamp};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::{Compiled, CompiledSelect};
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// Another plan for a query at `ts`, if its own reads an index that has less history than the
 /// tables.
 pub(crate) fn plan_for_past(
-    session: &Session,
+    attempt: &Attempt<'_>,
     select: &CompiledSelect,
     ts: Timestamp,
     point: &ReadPoint,
@@ -29,7 +29,7 @@ pub(crate) fn plan_for_past(
     let skipped = indexes_to_skip(point, ts);
     match &select.unoptimized {
         Some(plan) if read.iter().any(|id| skipped.contains(id)) => {
-            match prepare::preparer(session).compile_without(plan, &skipped, point)? {
+            match prepare::preparer(attempt).compile_without(plan, &skipped, point)? {
                 Compiled::Select(select) => Ok(Some(select)),
                 Compiled::Dml(_) | Compiled::With(_) | Compiled::Plan(_) => {
                     Err(SqlError::internal("a query was not compiled"))

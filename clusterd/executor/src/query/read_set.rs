@@ -7,8 +7,8 @@ use optimizer::optimize::{BoundAccess, BoundPath, CatalogOracle, SelectExec};
 use repr::{Level, ShardId};
 use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
+use session::transaction::Transaction;
 use session::transaction::reads::Read;
-use session::transaction::{Block, Transaction};
 use std::collections::BTreeSet;
 
 /// Records the reads of a transaction that may still write.
@@ -20,7 +20,7 @@ pub(super) fn remember_reads(
     point: &ReadPoint,
 ) {
     // A single SELECT commits nothing, so there is nothing to check at commit.
-    if txn.read_committed || !txn.may_write() || txn.block == Block::Auto && !txn.writing {
+    if txn.is_read_committed() || !txn.may_write() || txn.is_single() && !txn.is_writing() {
         return;
     }
     txn.read_catalog_if(exec.depends_on.iter().any(|id| id.is_system()));
@@ -80,19 +80,16 @@ fn remember_footprint(
 /// Records the versions of the objects that were read: what was read through a view is valid
 /// only while the view has the same definition.
 fn remember_definitions(txn: &mut Transaction, exec: &SelectExec) {
-    let Some(point) = &txn.read_point else {
+    let Some(point) = txn.read_point() else {
         return;
     };
     let catalog = point.state.catalog();
-    for id in &exec.depends_on {
-        if let Some(item) = catalog.item(*id)
-            && is_definition(&item.kind)
-        {
-            txn.reads.record(Read::Definition {
-                id: *id,
-                version: item.version,
-            });
-        }
+    let items = exec.depends_on.iter().filter_map(|id| catalog.item(*id));
+    let used = items
+        .filter(|item| is_definition(&item.kind))
+        .map(|item| (item.id, item.version));
+    for (id, version) in Vec::from_iter(used) {
+        txn.read(Read::Definition { id, version });
     }
 }
 
@@ -101,7 +98,7 @@ pub(super) fn whole_tables(txn: &Transaction, exec: &SelectExec) -> BTreeSet<Sha
     exec.shards
         .iter()
         .copied()
-        .filter(|shard| txn.reads.has_table(*shard))
+        .filter(|shard| txn.reads().has_table(*shard))
         .collect()
 }
 
@@ -121,6 +118,6 @@ pub(super) fn watch_indexes(
 /// Replaces the reads of whole tables by what the query has visited.
 pub(super) fn narrow(txn: &mut Transaction, visits: IndexReads) {
     for (shard, predicates) in visits.finish() {
-        txn.reads.narrow(shard, predicates);
+        txn.reads_mut().narrow(shard, predicates);
     }
 }

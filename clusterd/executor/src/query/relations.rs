@@ -12,7 +12,7 @@ use catalog::ItemKind;
 use plan::eval::Collections;
 use repr::error::Result;
 use repr::{Datum, Diff, GlobalId, Row, RowRef, ShardId, SqlError, SqlState, Timestamp};
-use session::Session;
+use session::Attempt;
 use session::adapter::system_relations;
 use session::adapter::system_relations::{SystemIndex, SystemRelation};
 use session::registry::CancelHandle;
@@ -30,7 +30,7 @@ const CACHED_RANDOM_COST: u64 = 2;
 const COLD_RANDOM_COST: u64 = 16;
 
 pub(crate) struct GatewayRelations<'a> {
-    session: &'a Session,
+    attempt: &'a Attempt<'a>,
     view: &'a TableView,
     catalog: &'a Arc<Catalog>,
     budget: &'a Budget,
@@ -42,13 +42,13 @@ pub(crate) struct GatewayRelations<'a> {
 
 impl<'a> GatewayRelations<'a> {
     pub fn new(
-        session: &'a Session,
+        attempt: &'a Attempt<'_>,
         view: &'a TableView,
         catalog: &'a Arc<Catalog>,
         budget: &'a Budget,
     ) -> Self {
         GatewayRelations {
-            session,
+            attempt,
             view,
             catalog,
             budget,
@@ -106,9 +106,9 @@ impl<'a> GatewayRelations<'a> {
         if let Some(made) = self.made.borrow().get(&id) {
             return Ok(Arc::clone(made));
         }
-        let relation = match self.session.txn.given.get(&id) {
+        let relation = match self.attempt.txn.computed_rows(id) {
             Some(given) => Arc::new(SystemRelation::new(Arc::clone(given))),
-            None => introspection::system_relation(self.session, id, self.catalog, self.view)?,
+            None => introspection::system_relation(self.attempt, id, self.catalog, self.view)?,
         };
         self.made.borrow_mut().insert(id, Arc::clone(&relation));
         Ok(relation)
@@ -122,7 +122,7 @@ impl<'a> GatewayRelations<'a> {
     /// All rows of a table.
     fn table(&self, id: GlobalId) -> Result<Rows> {
         let shard = self.whole_shard(id)?.id();
-        self.session.cancel.check()?;
+        self.attempt.cancel.check()?;
         match self.view.all(shard, self.budget.bytes_max as u64)? {
             Some(rows) => Ok(rows),
             None => Err(too_large(format!(
@@ -236,7 +236,7 @@ impl once::Relations for GatewayRelations<'_> {
     }
 
     fn random_cost(&self, id: GlobalId) -> u64 {
-        let cache_bytes = self.session.adapter.env.files().config().cache_bytes;
+        let cache_bytes = self.attempt.adapter.env.files().config().cache_bytes;
         match self
             .shard_of(id)
             .and_then(|shard| self.view.state.shard(shard))
@@ -286,7 +286,7 @@ impl once::Relations for GatewayRelations<'_> {
             columns: index.columns.clone(),
             space: spaces.iter().position(is_whole),
             ordered: OnceLock::new(),
-            cancel: &self.session.cancel,
+            cancel: &self.attempt.cancel,
         }))
     }
 }

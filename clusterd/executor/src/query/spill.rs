@@ -7,7 +7,7 @@ use once::{Answer, OutputSpec};
 use plan::{Finishing, Mfp};
 use repr::GlobalId;
 use repr::error::{ErrorKind, Result};
-use session::Session;
+use session::Attempt;
 
 /// A query spills at the session's memory divided by this. The rest is for the spare capacity of
 /// its buffers, for state that cannot spill, and for other queries.
@@ -28,11 +28,11 @@ pub(crate) enum SpillScope {
 }
 
 impl Budget {
-    pub(super) fn spill(&self, session: &Session) -> Option<once::Spill> {
-        let limit = session.context.settings.temp_file_kilobytes_max();
+    pub(super) fn spill(&self, attempt: &Attempt<'_>) -> Option<once::Spill> {
+        let limit = attempt.context.settings.temp_file_kilobytes_max();
         (self.spill_scope != SpillScope::Nothing).then(|| once::Spill {
-            threshold_bytes: self.threshold_bytes(session),
-            files: session.temp_space.files(limit),
+            threshold_bytes: self.threshold_bytes(attempt),
+            files: attempt.temp_space().files(limit),
         })
     }
 
@@ -50,15 +50,15 @@ impl Budget {
         }
     }
 
-    fn threshold_bytes(&self, session: &Session) -> usize {
-        let part = session.memory.bytes_max() / THRESHOLD_PART;
+    fn threshold_bytes(&self, attempt: &Attempt<'_>) -> usize {
+        let part = attempt.memory.bytes_max() / THRESHOLD_PART;
         part.min(self.bytes_max).max(THRESHOLD_BYTES_MIN)
     }
 }
 
 /// Scans a table with `in_memory`. If the rows are too many, starts again and spills them.
 pub(super) fn scan_table(
-    session: &Session,
+    attempt: &Attempt<'_>,
     view: &TableView,
     table: GlobalId,
     mfp: &Mfp,
@@ -70,7 +70,7 @@ pub(super) fn scan_table(
         return in_memory(budget).map(Answer::Memory);
     };
     let until_spill = Budget {
-        bytes_max: budget.threshold_bytes(session).min(bytes_max),
+        bytes_max: budget.threshold_bytes(attempt).min(bytes_max),
         recorder: None,
         ..*budget
     };
@@ -82,15 +82,15 @@ pub(super) fn scan_table(
             ) => {}
         rows => return rows.map(Answer::Memory),
     }
-    let spill = budget.spill(session);
+    let spill = budget.spill(attempt);
     let env = once::Env {
-        relations: &GatewayRelations::new(session, view, view.state.catalog(), budget),
-        ctx: &session.context.eval,
+        relations: &GatewayRelations::new(attempt, view, view.state.catalog(), budget),
+        ctx: &attempt.context.eval,
         limits: once::Limits {
             bytes_max: budget.bytes_max,
-            pool: Some(&session.memory),
+            pool: Some(attempt.memory),
             spill: spill.as_ref(),
-            check: &|| session.cancel.check(),
+            check: &|| attempt.cancel.check(),
         },
         threads: &once::Alone,
         time: Some(view.ts),

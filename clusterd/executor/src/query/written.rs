@@ -6,7 +6,7 @@ use plan::Finishing;
 use plan::mir::ColumnOrder;
 use repr::Row;
 use repr::error::{ErrorKind, Result};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
@@ -25,7 +25,7 @@ pub enum WrittenRows {
 /// As [`read_rows`]. Rows beyond `bytes_max` are computed while they are taken, if one scan gives
 /// them, and otherwise wait in a temporary file.
 pub async fn read_written(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     exec: &SelectExec,
     order_by: &[ColumnOrder],
     params: &Params,
@@ -42,13 +42,13 @@ pub async fn read_written(
     let Some(bytes_max) =
         bytes_max.filter(|_| is_scan || matches!(exec.path, SelectPath::Interpret { .. }))
     else {
-        return read_rows(session, exec, params, point, None)
+        return read_rows(attempt, exec, params, point, None)
             .await
             .map(WrittenRows::Few);
     };
     // Its updates and the scratch state take the same again.
-    let bytes_max = bytes_max.min(session.memory.bytes_max() / 4);
-    let is_searched = matches!(&exec.path, SelectPath::Table { shard, mfp, .. } if super::search::may_search(session.txn.view(point).0, *shard, mfp));
+    let bytes_max = bytes_max.min(attempt.memory.bytes_max() / 4);
+    let is_searched = matches!(&exec.path, SelectPath::Table { shard, mfp, .. } if super::search::may_search(attempt.txn.view(point).0, *shard, mfp));
     let is_streamed = is_scan && !is_searched && order_by.is_empty();
     let budget = if is_streamed {
         Budget {
@@ -65,7 +65,7 @@ pub async fn read_written(
         order_by: order_by.to_vec(),
         ..Finishing::clone(&exec.finishing)
     };
-    match rows_within(session, exec, &finishing, params, point, None, &budget).await {
+    match rows_within(attempt, exec, &finishing, params, point, None, &budget).await {
         Ok(Answer::Memory(rows)) => Ok(WrittenRows::Few(rows)),
         Ok(Answer::Disk(rows)) => Ok(WrittenRows::Many(rows)),
         Err(Failure::Sql(error))
@@ -76,7 +76,7 @@ pub async fn read_written(
                 ) =>
         {
             Ok(WrittenRows::Many(Box::new(scan_rows(
-                session, exec, params, point,
+                attempt, exec, params, point,
             )?)))
         }
         Err(failure) => Err(failure),

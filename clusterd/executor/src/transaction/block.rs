@@ -1,34 +1,23 @@
-//! The begin and the end of transactions: BEGIN, COMMIT, ROLLBACK, pipelines and failures.
+//! The begin of a transaction block or pipeline, its modes, and its failure.
 
+use crate::transaction::locks;
 use crate::transaction::settings::set_and_report;
 use crate::transaction::snapshot::fix_read_point;
 use repr::error::Result;
 use repr::{Notice, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::context::Context;
-use session::messages::Messages;
 use session::statement::output::Output;
-use session::statement::portal::close_portals;
 use session::transaction::{Block, Transaction};
-use syntax::ast::{IsolationLevel, ONE_PHASE, SnapshotId, TransactionMode, TransactionScope};
-
-pub fn reset_transaction(session: &mut Session, block: Block) {
-    if session.txn.block != Block::Auto {
-        session.adapter.leases.close(session.key.number);
-        session.numbers.forget_uncommitted();
-    }
-    session.withdraw_snapshots();
-    session.txn = Transaction::new(block, session.context.settings.read_only_by_default());
-    session.txn.started = (block != Block::Auto).then(|| session.adapter.now());
-}
+use syntax::ast::{IsolationLevel, SnapshotId, TransactionMode, TransactionScope};
 
 /// SET TRANSACTION SNAPSHOT: the transaction reads what another one reads.
-fn import_snapshot(session: &mut Session, id: SnapshotId) -> Result<()> {
-    if session.txn.read_point.is_some() {
+fn import_snapshot(attempt: &mut Attempt<'_>, id: SnapshotId) -> Result<()> {
+    if attempt.txn.read_point().is_some() {
         let message = "SET TRANSACTION SNAPSHOT must be called before any query";
         return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
     }
-    let point = session.adapter.exported.lock().get(&id).cloned();
+    let point = attempt.adapter.exported.lock().get(&id).cloned();
     let point = point.ok_or_else(|| {
         SqlError::new(
             SqlState::INVALID_PARAMETER_VALUE,
@@ -36,107 +25,84 @@ fn import_snapshot(session: &mut Session, id: SnapshotId) -> Result<()> {
         )
         .with_detail("The transaction that has exported it has ended, or runs on another node.")
     })?;
-    fix_read_point(session, point);
+    fix_read_point(attempt, point);
     // It has asked for this one snapshot.
-    session.txn.read_committed = false;
+    attempt.txn.set_read_committed(false);
     Ok(())
 }
 
 /// Whether the next statement begins a transaction, for itself or for a pipeline.
 pub fn is_between_transactions(txn: &Transaction) -> bool {
-    txn.block == Block::Auto
+    txn.is_single()
 }
 
 /// Begins an implicit transaction, which all statements up to
 /// `frontend::run::commit::finish_pipeline` share.
-pub fn begin_pipeline(session: &mut Session) {
-    if session.txn.block == Block::Auto {
-        reset_transaction(session, Block::Implicit);
-        session.context.settings.begin_transaction();
-    }
-}
-
-pub fn abandon_pipeline(session: &mut Session) {
-    if session.txn.block == Block::Implicit {
-        end_block(session, false);
+pub fn begin_pipeline(attempt: &mut Attempt<'_>) {
+    if attempt.txn.is_single() {
+        attempt.reset_transaction(Block::Implicit);
+        attempt.context.settings.begin_transaction();
     }
 }
 
 /// Called after an error. A transaction block stays open, as failed, until it is ended.
-pub fn fail_transaction(session: &mut Session) {
-    session.txn.keep_attempt();
-    match session.txn.block {
-        Block::Auto => reset_transaction(session, Block::Auto),
-        Block::Implicit | Block::Explicit => session.txn.failed = true,
+pub fn fail_transaction(attempt: &mut Attempt<'_>) {
+    end_single_statement(attempt);
+    attempt.txn.fail();
+    locks::settle(attempt);
+}
+
+/// Ends the transaction of a single statement that has nothing to commit.
+pub fn end_single_statement(attempt: &mut Attempt<'_>) {
+    if attempt.txn.is_single() {
+        attempt.reset_transaction(Block::Auto);
     }
 }
 
-/// Ends the transaction block and returns to autocommit mode.
-pub fn end_block(session: &mut Session, committed: bool) {
-    let before = session.context.settings.reported();
-    session.context.settings.end_transaction(committed);
-    session.report_changes(&before);
-    reset_transaction(session, Block::Auto);
-    session.release_locks();
-    close_portals(&mut session.portals);
-    session.cursors.end_block(committed);
-}
-
-/// Ends the transaction of a single SUBSCRIBE, which has nothing to commit.
-pub fn end_single_statement(session: &mut Session) {
-    if session.txn.block == Block::Auto {
-        reset_transaction(session, Block::Auto);
-    }
-}
-
-pub fn begin(session: &mut Session, modes: &[TransactionMode]) -> Result<()> {
-    match session.txn.block {
+pub fn begin(attempt: &mut Attempt<'_>, modes: &[TransactionMode]) -> Result<()> {
+    match attempt.txn.block() {
         Block::Explicit => {
-            session.messages.notice(Notice::warning(
+            attempt.messages.notice(Notice::warning(
                 SqlState::ACTIVE_SQL_TRANSACTION,
                 "there is already a transaction in progress",
             ));
         }
-        // BEGIN in a pipeline makes what the pipeline has done so far part of the block.
+
         Block::Implicit => {
-            session.txn.block = Block::Explicit;
-            session.context.settings.keep_modes();
+            attempt.txn.make_explicit();
+            attempt.context.settings.keep_modes();
         }
         Block::Auto => {
-            reset_transaction(session, Block::Explicit);
-            session.context.settings.begin_transaction();
-            session.context.settings.keep_modes();
+            attempt.reset_transaction(Block::Explicit);
+            attempt.context.settings.begin_transaction();
+            attempt.context.settings.keep_modes();
         }
     }
-    apply_modes(session, modes)
+    apply_modes(attempt, modes)
 }
 
-fn apply_modes(session: &mut Session, modes: &[TransactionMode]) -> Result<()> {
+fn apply_modes(attempt: &mut Attempt<'_>, modes: &[TransactionMode]) -> Result<()> {
     for mode in modes {
         match mode {
-            TransactionMode::ReadOnly => {
-                set_read_only(&mut session.context, &mut session.txn, true)?
-            }
-            TransactionMode::ReadWrite => {
-                set_read_only(&mut session.context, &mut session.txn, false)?
-            }
+            TransactionMode::ReadOnly => set_read_only(attempt.context, attempt.txn, true)?,
+            TransactionMode::ReadWrite => set_read_only(attempt.context, attempt.txn, false)?,
             TransactionMode::Isolation(level) => {
                 set_mode(
-                    &mut session.context,
-                    &mut session.txn,
+                    attempt.context,
+                    attempt.txn,
                     "transaction_isolation",
                     isolation_setting(*level),
                 )?;
             }
             TransactionMode::Deferrable(deferrable) => {
                 set_mode(
-                    &mut session.context,
-                    &mut session.txn,
+                    attempt.context,
+                    attempt.txn,
                     "transaction_deferrable",
                     on_or_off(*deferrable),
                 )?;
             }
-            TransactionMode::Snapshot(id) => import_snapshot(session, *id)?,
+            TransactionMode::Snapshot(id) => import_snapshot(attempt, *id)?,
         }
     }
     Ok(())
@@ -144,11 +110,11 @@ fn apply_modes(session: &mut Session, modes: &[TransactionMode]) -> Result<()> {
 
 fn set_read_only(context: &mut Context, txn: &mut Transaction, read_only: bool) -> Result<()> {
     let error = |message| Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
-    if txn.read_only && !read_only {
-        if txn.savepoints.are_open() {
+    if txn.is_read_only() && !read_only {
+        if txn.savepoints().are_open() {
             return error("cannot set transaction read-write mode inside a read-only transaction");
         }
-        if txn.read_point.is_some() {
+        if txn.read_point().is_some() {
             return error("transaction read-write mode must be set before any query");
         }
     }
@@ -160,7 +126,7 @@ pub fn store_read_only(
     txn: &mut Transaction,
     read_only: bool,
 ) -> Result<()> {
-    txn.read_only = read_only;
+    txn.set_read_only(read_only);
     let value = on_or_off(read_only);
     let settings = &mut context.settings;
     settings.set("transaction_read_only", value, true)
@@ -175,11 +141,11 @@ pub fn set_mode(
     value: &str,
 ) -> Result<()> {
     let value = context.settings.check(name, value)?;
-    if txn.block == Block::Auto {
+    if txn.is_single() {
         return Ok(());
     }
-    let is_late = txn.read_point.is_some();
-    let is_nested = txn.savepoints.are_open();
+    let is_late = txn.read_point().is_some();
+    let is_nested = txn.savepoints().are_open();
     let is_new =
         context.settings.granted_level(&value) != context.settings.known("transaction_isolation");
     let refused = match name.to_ascii_lowercase().as_str() {
@@ -203,39 +169,19 @@ pub fn set_mode(
 
 /// Reports COMMIT and ROLLBACK outside of a transaction block. They still end an implicit
 /// transaction.
-pub fn check_begun(
-    txn: &Transaction,
-    messages: &mut Messages,
-    statement: &str,
-    chain: bool,
-) -> Result<()> {
-    if txn.block == Block::Explicit {
+pub fn check_begun(attempt: &mut Attempt<'_>, statement: &str, chain: bool) -> Result<()> {
+    if attempt.txn.block() == Block::Explicit {
         return Ok(());
     }
     if chain {
         let message = format!("{statement} AND CHAIN can only be used in transaction blocks");
         return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
     }
-    messages.notice(Notice::warning(
+    attempt.messages.notice(Notice::warning(
         SqlState::NO_ACTIVE_SQL_TRANSACTION,
         "there is no transaction in progress",
     ));
     Ok(())
-}
-
-pub fn rollback_block(session: &mut Session, chain: bool) -> Result<Output> {
-    check_begun(&session.txn, &mut session.messages, "ROLLBACK", chain)?;
-    if session.txn.block != Block::Auto {
-        // Savepoints are undone first, and with them READ ONLY.
-        session.txn.read_only = session
-            .txn
-            .savepoints
-            .began_read_only(session.txn.read_only);
-        let next = chain.then(|| modes(&session.context, &session.txn));
-        end_block(session, false);
-        begin_chained(session, next)?;
-    }
-    Ok(Output::Complete("ROLLBACK".to_owned()))
 }
 
 /// The modes that AND CHAIN passes to the next transaction: those that apply now, which
@@ -248,7 +194,7 @@ pub fn modes(context: &Context, txn: &Transaction) -> [TransactionMode; 3] {
     } else {
         IsolationLevel::StrictSerializable
     };
-    let access = if txn.read_only {
+    let access = if txn.is_read_only() {
         TransactionMode::ReadOnly
     } else {
         TransactionMode::ReadWrite
@@ -261,37 +207,26 @@ pub fn modes(context: &Context, txn: &Transaction) -> [TransactionMode; 3] {
     ]
 }
 
-pub fn begin_chained(session: &mut Session, next: Option<[TransactionMode; 3]>) -> Result<()> {
+pub fn begin_chained(attempt: &mut Attempt<'_>, next: Option<[TransactionMode; 3]>) -> Result<()> {
     match next {
-        Some(modes) => begin(session, &modes).map(drop),
+        Some(modes) => begin(attempt, &modes).map(drop),
         None => Ok(()),
     }
 }
 
-/// PREPARE TRANSACTION ends the block in any case, as in PostgreSQL without two-phase commit.
-pub fn prepare_transaction(session: &mut Session) -> Result<Output> {
-    if session.txn.failed {
-        return rollback_block(session, false);
-    }
-    if session.txn.block == Block::Explicit {
-        end_block(session, false);
-    }
-    Err(SqlError::unsupported("PREPARE TRANSACTION", ONE_PHASE))
-}
-
 pub fn set_transaction(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     modes: &[TransactionMode],
     scope: TransactionScope,
 ) -> Result<Output> {
     match scope {
-        TransactionScope::Current if session.txn.block == Block::Auto => {
-            session.messages.notice(Notice::warning(
+        TransactionScope::Current if attempt.txn.is_single() => {
+            attempt.messages.notice(Notice::warning(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "SET TRANSACTION can only be used in transaction blocks",
             ));
         }
-        TransactionScope::Current => apply_modes(session, modes)?,
+        TransactionScope::Current => apply_modes(attempt, modes)?,
         TransactionScope::Session => {
             for mode in modes {
                 let (name, value) = match mode {
@@ -302,7 +237,7 @@ pub fn set_transaction(
                     }
                     TransactionMode::Deferrable(_) | TransactionMode::Snapshot(_) => continue,
                 };
-                set_and_report(session, name, value, false)?;
+                set_and_report(attempt, name, value, false)?;
             }
         }
     }

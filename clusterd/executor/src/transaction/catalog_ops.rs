@@ -7,12 +7,12 @@ use catalog::{Catalog, Item, Plan};
 use plan::Dataflow;
 use repr::error::Result;
 use repr::{GlobalId, Notice, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::messages::Messages;
 use session::rights::default_grants;
-use session::transaction::{Block, Transaction};
+use session::transaction::Transaction;
 use state::command::CatalogOp;
 use state::{State, Txn};
 use std::collections::BTreeSet;
@@ -21,32 +21,35 @@ use std::sync::Arc;
 /// Adds operations to the transaction, whose later statements see them. `has_new_dataflow` says
 /// whether an item that is updated can be read only after COMMIT, which starts its dataflow.
 pub fn add_ops(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     mut ops: Vec<CatalogOp>,
     point: &ReadPoint,
     has_new_dataflow: impl Fn(&Item) -> bool,
 ) -> Result<()> {
-    check_keeps_sinks(session.txn.view(point).0.catalog(), &ops)?;
-    check_keeps_unsent(session.txn.view(point).0, &ops)?;
-    warn_of_lost_history(&session.txn, &mut session.messages, &ops, point);
-    ops.extend(default_grants(session.txn.view(point).0.catalog(), &ops));
-    if session.txn.block != Block::Auto {
-        show_ops(&session.context, &mut session.txn, &ops, point)?;
+    check_keeps_sinks(attempt.txn.view(point).0.catalog(), &ops)?;
+    check_keeps_unsent(attempt.txn.view(point).0, &ops)?;
+    warn_of_lost_history(attempt.txn, attempt.messages, &ops, point);
+    ops.extend(default_grants(attempt.txn.view(point).0.catalog(), &ops));
+    if attempt.txn.is_block() {
+        show_ops(attempt.context, attempt.txn, &ops, point)?;
         let created = ops.iter().filter_map(|op| match op {
             CatalogOp::CreateItem(item) if item.plan().is_some() => Some(item.id),
             CatalogOp::UpdateItem(item) if has_new_dataflow(item) => Some(item.id),
             _ => None,
         });
-        Arc::make_mut(&mut session.txn.unreadable).extend(created);
+        attempt.txn.add_unreadable(created);
         for op in &ops {
             if let CatalogOp::CreateItem(item) = op
                 && let Some(sequence) = item.sequence()
             {
-                session.txn.sequences.start(item.id, sequence.beginning());
+                attempt
+                    .txn
+                    .sequences_mut()
+                    .start(item.id, sequence.beginning());
             }
         }
     }
-    session.txn.catalog_ops.extend(ops);
+    attempt.txn.add_catalog_ops(ops);
     Ok(())
 }
 
@@ -114,7 +117,7 @@ fn losing_history<'a>(txn: &Transaction, ops: &[CatalogOp], catalog: &'a Catalog
     }
     // A dataflow that this transaction has made has no history yet.
     let retaining = catalog.retentions.keys();
-    let retaining = retaining.filter(|id| !txn.unreadable.contains(*id));
+    let retaining = retaining.filter(|id| !txn.unreadable().contains(*id));
     let items = retaining.filter_map(|id| catalog.item(*id));
     let items = items.filter(|item| ops.iter().any(|op| ends_history(catalog, op, item)));
     items.map(|item| &**item).collect()

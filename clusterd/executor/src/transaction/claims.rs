@@ -12,18 +12,18 @@ use crate::transaction::locks::{self, check_definitions, lock_or_retry, lock_rel
 use catalog::Item;
 use catalog::item::keys_of;
 use repr::{Diff, GlobalId, Level, Row, ShardId};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
+use session::transaction::Transaction;
 use session::transaction::claims::{Claim, ClaimTarget, Writer};
 use session::transaction::failure::{Failure, LockRetry, WantedLocks};
 use session::transaction::reads::Read;
-use session::transaction::{Block, Transaction};
 use state::Shard;
 use state::command::CatalogOp;
 use state::lock::{Lock, LockMode, LockObject, TABLE_LOCKS_LEVEL};
 
 /// A transaction that would have more locks on rows locks their table instead.
-const LOCKS_MAX: usize = 100_000;
+pub(super) const LOCKS_MAX: usize = 100_000;
 /// Beyond so many locks, inserted rows get none: loads into one table must not exclude each other.
 const INSERT_LOCKS_MAX: usize = 1_000;
 
@@ -39,38 +39,37 @@ pub(crate) enum WriteKind {
 
 /// Notes the locks that changes of a table need.
 pub(crate) fn claim(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     point: &ReadPoint,
     item: &Item,
     updates: &[(Row, Diff)],
     kind: WriteKind,
 ) {
-    let Some(table) = shared_table(&session.txn, point, item) else {
+    let Some(table) = shared_table(attempt.txn, point, item) else {
         return;
     };
-    let claims = &mut session.txn.claims;
     if !updates.is_empty() && !identifies_rows(item) {
-        claims.push(Claim {
+        attempt.txn.add_claims([Claim {
             shard: table.id(),
             target: ClaimTarget::KeylessRows,
-        });
+        }]);
     }
-    let unlocked = claims.len() + updates.len() * table.key_spaces().len().max(1);
-    let is_full = session.held_locks.count() + unlocked > LOCKS_MAX;
+    let unlocked = attempt.txn.claims().len() + updates.len() * table.key_spaces().len().max(1);
+    let is_full = attempt.held_locks().count() + unlocked > LOCKS_MAX;
     let target = match kind {
         WriteKind::Insert if is_full || unlocked > INSERT_LOCKS_MAX => ClaimTarget::NewRows,
         WriteKind::Change if is_full => ClaimTarget::Table,
         WriteKind::Replace => ClaimTarget::Table,
-        WriteKind::Insert | WriteKind::Change => return Claim::of_updates(table, updates, claims),
+        WriteKind::Insert | WriteKind::Change => return attempt.txn.claim_updates(table, updates),
     };
-    claims.push(Claim {
+    attempt.txn.add_claims([Claim {
         shard: table.id(),
         target,
-    });
+    }]);
 }
 
 /// Whether every row of a table has a key by which a locking clause can lock it.
-fn identifies_rows(table: &Item) -> bool {
+pub(super) fn identifies_rows(table: &Item) -> bool {
     let is_required = |column: &usize| {
         table
             .columns()
@@ -87,7 +86,7 @@ pub fn claim_table(txn: &mut Transaction, point: &ReadPoint, item: &Item, target
         shard: table.id(),
         target,
     });
-    txn.claims.extend(claim);
+    txn.add_claims(claim);
 }
 
 /// The table, if other transactions can write the same rows.
@@ -115,7 +114,7 @@ pub fn relation_lock(point: &ReadPoint, id: GlobalId, mode: LockMode) -> Option<
 /// Locks a table into which a statement is about to insert, the tables that it refers to, and the sequences
 /// whose numbers the statement draws. DDL on them then waits for the transaction, instead of failing it.
 pub async fn lock_before_writing(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     point: &ReadPoint,
     inserts_into: Option<GlobalId>,
     sequences: impl IntoIterator<Item = GlobalId>,
@@ -133,7 +132,7 @@ pub async fn lock_before_writing(
         .filter_map(|(id, mode)| relation_lock(point, id, mode))
         .collect();
     if !locks.is_empty() && catalog.level >= TABLE_LOCKS_LEVEL {
-        Box::pin(lock_relations(session, point, locks)).await?;
+        Box::pin(lock_relations(attempt, point, locks)).await?;
     }
     Ok(())
 }
@@ -142,17 +141,17 @@ pub async fn lock_before_writing(
 ///
 /// # Errors
 /// [`Failure::Locking`]: the attempt has to be discarded.
-pub async fn lock_statement(session: &mut Session, point: &ReadPoint) -> Result<(), Failure> {
+pub async fn lock_statement(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<(), Failure> {
     let wanted = locks_of(
-        session.txn.attempt_claims(),
+        attempt.claims(),
         Writer::Block,
-        locks::level(&session.adapter),
+        locks::level(attempt.adapter),
     );
-    lock_or_retry(session, wanted).await?;
-    let (txn, latest) = (&mut session.txn, session.adapter.env.storage().view());
+    lock_or_retry(attempt, wanted).await?;
+    let latest = attempt.adapter.env.storage().view();
     if latest.last_ts() > point.ts {
-        if session.held_locks.are_newer() {
-            let claims = txn.attempt_claims();
+        if attempt.held_locks().are_newer() {
+            let claims = attempt.claims();
             check_definitions(point, &latest, claims.iter().map(|claim| claim.shard))?;
             if let Some(claim) = claims
                 .iter()
@@ -162,56 +161,60 @@ pub async fn lock_statement(session: &mut Session, point: &ReadPoint) -> Result<
             }
         }
         // Only once: without locks, these rows may change again and again.
-        if !session.running.is_retry()
-            && txn
-                .attempt_checks(point)
+        if !attempt.running().is_retry()
+            && attempt
+                .checks(point)
                 .any(|check| latest.check(&check).is_err())
         {
             return Err(Failure::Locking(LockRetry::Outdated));
         }
     }
-    txn.settle_attempt_claims();
+    attempt.settle_claims();
     Ok(())
 }
 
 /// Locks a whole table before it is truncated, which cannot be discarded. The truncation does not name the rows, so
 /// its commit depends on the whole table.
 pub(crate) async fn lock_table(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     point: &ReadPoint,
     item: &Item,
     shard: ShardId,
 ) -> Result<(), Failure> {
-    session.txn.read(Read::Table(shard));
-    claim_table(&mut session.txn, point, item, ClaimTarget::Table);
-    if session.txn.are_writes_protected() {
-        lock_statement(session, point).await?;
-        session.txn.keep_attempt();
+    attempt.txn.read(Read::Table(shard));
+    claim_table(attempt.txn, point, item, ClaimTarget::Table);
+    if attempt.are_writes_protected() {
+        lock_statement(attempt, point).await?;
+        attempt.keep();
     }
     Ok(())
 }
 
 /// The locks that the commit still needs: those of its claims, and a share in the gates of its tables.
-pub(super) fn commit_locks(session: &mut Session) -> WantedLocks {
-    let (level, txn) = (locks::level(&session.adapter), &mut session.txn);
-    let mut claims = std::mem::take(&mut txn.claims);
-    if level < TABLE_LOCKS_LEVEL && txn.catalog_ops.iter().any(CatalogOp::changes_catalog) {
+pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
+    let (level, txn) = (locks::level(attempt.adapter), &mut *attempt.txn);
+    let mut claims = txn.take_claims();
+    if level < TABLE_LOCKS_LEVEL && txn.catalog_ops().iter().any(CatalogOp::changes_catalog) {
         // DDL waits for no writer. The writers that it affects fail the checks of their commits.
         claims.clear();
     }
-    let writer = if txn.block == Block::Auto {
+    let writer = if txn.is_single() {
         Writer::SingleStatement
     } else {
         Writer::Block
     };
     let mut wanted = locks_of(&claims, writer, level);
     // A use of a key of another table conflicts with the writers of that table, too.
-    let tables = txn.writes.keys().copied().chain(txn.references.tables());
+    let tables = txn
+        .writes()
+        .keys()
+        .copied()
+        .chain(txn.references().tables());
     wanted.locks.extend(tables.map(|shard| Lock {
         object: LockObject::CommitGate { shard },
         mode: LockMode::RowExclusive,
     }));
-    let for_locked = locked_by_others(session)
+    let for_locked = locked_by_others(attempt)
         .into_iter()
         .map(|object| match object {
             LockObject::Table { shard } => Lock::all_rows(shard, LockMode::RowExclusive),
@@ -223,21 +226,21 @@ pub(super) fn commit_locks(session: &mut Session) -> WantedLocks {
     wanted
         .locks
         .extend(for_locked.filter(|_| level >= TABLE_LOCKS_LEVEL));
-    wanted.locks = session
-        .held_locks
+    wanted.locks = attempt
+        .held_locks_mut()
         .missing(locks::in_order(wanted.locks, level));
     wanted
 }
 
 /// The rows that other sessions have locked in the log, and that keep the transaction from committing. A large
 /// write is not compared row by row, so these may be rows that it has not claimed.
-pub(super) fn locked_by_others(session: &Session) -> Vec<LockObject> {
-    let view = session.adapter.env.storage().view();
-    let locked = session.txn.writes.iter().flat_map(|(shard, writes)| {
+pub(super) fn locked_by_others(attempt: &Attempt<'_>) -> Vec<LockObject> {
+    let view = attempt.adapter.env.storage().view();
+    let locked = attempt.txn.writes().iter().flat_map(|(shard, writes)| {
         let changes_many =
             writes.truncate || writes.loads.iter().any(state::shard::Forest::has_deletions);
         view.locks_in_the_way(
-            session.context.session(),
+            attempt.context.session(),
             *shard,
             changes_many,
             &writes.updates,

@@ -3,7 +3,7 @@
 use crate::transaction::refresh::RefreshError;
 use node::env::locks;
 use repr::{ShardId, SqlError};
-use session::Session;
+use session::Attempt;
 use session::transaction::failure::Failure;
 use state::State;
 use state::command::Check;
@@ -65,22 +65,22 @@ impl ConflictKind {
 }
 
 /// For a commit that was rejected because of this table.
-pub fn at_commit(session: &Session, shard: ShardId) -> SqlError {
-    let latest = session.adapter.env.storage().view();
-    let mut checks = session.txn.checks();
+pub fn at_commit(attempt: &Attempt<'_>, shard: ShardId) -> SqlError {
+    let latest = attempt.adapter.env.storage().view();
+    let mut checks = attempt.txn.checks();
     checks.retain(|check| ConflictKind::of(check).is_some_and(|(of, _)| of == shard));
     // This node may not have applied the other transaction yet.
     let failed = checks.iter().find(|check| latest.check(check).is_err());
     let kind = failed.or(checks.last()).and_then(ConflictKind::of);
     error(
-        session,
+        attempt,
         shard,
         kind.map_or(ConflictKind::Write, |(_, kind)| kind),
     )
 }
 
 /// For a statement that cannot work on the newest version of rows of this table.
-pub fn at_statement(session: &Session, shard: ShardId, why: RefreshError) -> SqlError {
+pub fn at_statement(attempt: &Attempt<'_>, shard: ShardId, why: RefreshError) -> SqlError {
     let read = match why {
         RefreshError::Read(check) => ConflictKind::of(&check),
         RefreshError::Catalog => return Failure::CatalogMoved.into_error(),
@@ -88,18 +88,18 @@ pub fn at_statement(session: &Session, shard: ShardId, why: RefreshError) -> Sql
         RefreshError::Other => None,
     };
     let (shard, kind) = read.unwrap_or((shard, ConflictKind::Write));
-    error(session, shard, kind)
+    error(attempt, shard, kind)
 }
 
-fn error(session: &Session, shard: ShardId, kind: ConflictKind) -> SqlError {
-    let (env, (label, what)) = (&session.adapter.env, kind.words());
+fn error(attempt: &Attempt<'_>, shard: ShardId, kind: ConflictKind) -> SqlError {
+    let (env, (label, what)) = (&attempt.adapter.env, kind.words());
     let state = env.storage().view();
     locks::metrics(env).count_conflict(&state, shard, label);
     let table = table_name(&state, shard);
     let error = SqlError::conflict().with_detail(format!(
         "Conflict on table \"{table}\" ({label}): another transaction has {what}."
     ));
-    if session.txn.read_committed {
+    if attempt.txn.is_read_committed() {
         error
     } else {
         error.with_hint(WAYS_OUT)

@@ -5,15 +5,14 @@
 //! commit of a session with such locks is conditional on still having them, and a read checks that in the state
 //! that it reads. So no statement takes effect at a time when another session had the lock.
 
-use crate::transaction::commit::next_token;
 use crate::transaction::locks::{self, lock_timeout};
 use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
 use node::outcome::last_attempt;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
-use session::Session;
-use session::adapter::notification_hub::{Inbox, lost_locks};
+use session::Attempt;
+use session::adapter::notification_hub::lost_locks;
 use state::command::{CatalogOp, Check};
 use state::lock::{LockRequest, LockScope, NotLocked, Unlock};
 use state::{Outcome, State, Txn};
@@ -33,25 +32,19 @@ pub(crate) enum LockReply {
 }
 
 /// The name of this session in ENV's state.
-pub(crate) fn identity(session: &Session) -> catalog::session::Session {
+pub(crate) fn identity(attempt: &Attempt<'_>) -> catalog::session::Session {
     catalog::session::Session {
-        gateway: session.adapter.gateway,
-        number: session.key.number,
+        gateway: attempt.adapter.gateway,
+        number: attempt.key().number,
     }
 }
 
-pub(crate) fn inbox(session: &mut Session) -> Arc<Inbox> {
-    let number = session.key.number;
-    let inbox = &mut session.inbox;
-    Arc::clone(inbox.get_or_insert_with(|| session.adapter.notification_hub.inbox(number)))
-}
-
 /// Fails if others may have got this session's locks before the state that a statement reads.
-pub fn check_locks(session: &Session, state: &State) -> Result<()> {
-    let Some(since) = session.durable_locks.since else {
+pub fn check_locks(attempt: &Attempt<'_>, state: &State) -> Result<()> {
+    let Some(since) = attempt.durable_locks().since else {
         return Ok(());
     };
-    let held = state.locks().since(&identity(session));
+    let held = state.locks().since(&identity(attempt));
     if state.applied() >= since && held != Some(since) {
         Err(lost_locks())
     } else {
@@ -60,29 +53,29 @@ pub fn check_locks(session: &Session, state: &State) -> Result<()> {
 }
 
 /// The condition for commits of a session with locks.
-pub(crate) fn locks_held(session: &Session) -> Option<Check> {
-    let since = session.durable_locks.since?;
+pub(crate) fn locks_held(attempt: &Attempt<'_>) -> Option<Check> {
+    let since = attempt.durable_locks().since?;
     Some(Check::LocksHeld {
-        session: identity(session),
+        session: identity(attempt),
         since,
     })
 }
 
 /// Commits changes of the session's locks.
 async fn change_locks(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     ops: Vec<CatalogOp>,
     checks: Vec<Check>,
 ) -> Result<Outcome> {
     let txn = Txn {
-        token: next_token(session),
+        token: attempt.next_token(),
         catalog_ops: ops,
         checks,
-        ..empty_txn(&session.context)
+        ..empty_txn(attempt.context)
     };
     // Its outcome is decided by the log, so it cannot be cancelled.
-    let committing = session.cancel.commit();
-    let outcome = session.adapter.committer.commit(txn).await;
+    let committing = attempt.cancel.commit();
+    let outcome = attempt.adapter.committer.commit(txn).await;
     drop(committing);
     match outcome.map_err(not_a_commit)? {
         Outcome::NotLocked(NotLocked::Lost) | Outcome::TokenExpired => Err(lost_locks()),
@@ -104,73 +97,73 @@ fn not_a_commit(error: SqlError) -> SqlError {
 }
 
 pub(crate) async fn request_locks(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     request: LockRequest,
 ) -> Result<LockReply> {
-    inbox(session);
+    attempt.open_inbox();
     match request.scope {
-        LockScope::Transaction => session.durable_locks.asked_in_transaction = true,
+        LockScope::Transaction => attempt.durable_locks_mut().asked_in_transaction = true,
         LockScope::Session => {
             let target = request.choices.iter().flatten().next();
-            session.durable_locks.asked = target.map(|target| (target.object, target.mode));
+            attempt.durable_locks_mut().asked = target.map(|target| (target.object, target.mode));
         }
     }
     let request = vec![CatalogOp::Lock(Box::new(request))];
-    let checks = Vec::from_iter(locks_held(session));
-    let ts = match change_locks(session, request, checks).await? {
+    let checks = Vec::from_iter(locks_held(attempt));
+    let ts = match change_locks(attempt, request, checks).await? {
         Outcome::Committed { ts } => ts,
         Outcome::NotLocked(why) => {
-            session.durable_locks.asked = None;
+            attempt.durable_locks_mut().asked = None;
             return Ok(LockReply::Refused(why));
         }
         other => {
-            let state = session.adapter.env.storage().view();
+            let state = attempt.adapter.env.storage().view();
             return Err(rejection::rejection(
-                &session.context,
-                &session.txn,
+                attempt.context,
+                attempt.txn,
                 other,
                 &state,
             ));
         }
     };
-    session.adapter.env.wait_for_time(ts).await?;
+    attempt.adapter.env.wait_for_time(ts).await?;
     let waits = {
-        let view = session.adapter.env.storage().view();
-        view.locks().is_waiting(&identity(session))
+        let view = attempt.adapter.env.storage().view();
+        view.locks().is_waiting(&identity(attempt))
     };
     if waits {
-        session.durable_locks.waits = true;
+        attempt.durable_locks_mut().waits = true;
         return Ok(LockReply::Waits);
     }
-    refresh_own_locks(session)?;
+    refresh_own_locks(attempt)?;
     Ok(LockReply::Locked)
 }
 
 /// Learns from ENV's state which locks the session has.
-fn refresh_own_locks(session: &mut Session) -> Result<()> {
-    let view = session.adapter.env.storage().view();
-    let (locks, me) = (view.locks(), identity(session));
+fn refresh_own_locks(attempt: &mut Attempt<'_>) -> Result<()> {
+    let view = attempt.adapter.env.storage().view();
+    let (locks, me) = (view.locks(), identity(attempt));
     let since = locks.since(&me);
     if since.is_none()
-        && session.durable_locks.since.is_some()
-        && !session.durable_locks.counts.is_empty()
+        && attempt.durable_locks().since.is_some()
+        && !attempt.durable_locks().counts.is_empty()
     {
         return Err(lost_locks());
     }
-    session.durable_locks.since = since;
-    session.durable_locks.in_transaction = locks.holds_for_transaction(&me);
+    attempt.durable_locks_mut().since = since;
+    attempt.durable_locks_mut().in_transaction = locks.holds_for_transaction(&me);
     Ok(())
 }
 
 /// Waits in the log's own queue. That happens below feature level 3, and if a new leader has granted a lock
 /// before it had applied the entry of its holder.
-pub async fn wait_in_log(session: &mut Session) -> Result<()> {
-    let (inbox, me) = (inbox(session), identity(session));
-    let clock = Arc::clone(&session.adapter.host.clock);
-    let mut late = std::pin::pin!(lock_timeout(&session.adapter, &session.context));
+pub async fn wait_in_log(attempt: &mut Attempt<'_>) -> Result<()> {
+    let (inbox, me) = (attempt.open_inbox(), identity(attempt));
+    let clock = Arc::clone(&attempt.adapter.host.clock);
+    let mut late = std::pin::pin!(lock_timeout(attempt.adapter, attempt.context));
     loop {
         let waits = {
-            let view = session.adapter.env.storage().view();
+            let view = attempt.adapter.env.storage().view();
             view.locks().is_waiting(&me)
         };
         if !waits {
@@ -178,19 +171,19 @@ pub async fn wait_in_log(session: &mut Session) -> Result<()> {
         }
         tokio::select! {
             biased;
-            error = session.cancel.ended_early() => return Err(error),
+            error = attempt.cancel.ended_early() => return Err(error),
             () = inbox.news() => {}
             error = &mut late => return Err(error),
             () = clock.sleep(CONTACT_EVERY) => {
-                if let Some(error) = session.adapter.env.cut_off().await {
+                if let Some(error) = attempt.adapter.env.cut_off().await {
                     return Err(error);
                 }
             }
         }
     }
-    session.durable_locks.waits = false;
-    refresh_own_locks(session)?;
-    match session.durable_locks.since {
+    attempt.durable_locks_mut().waits = false;
+    refresh_own_locks(attempt)?;
+    match attempt.durable_locks().since {
         Some(_) => Ok(()),
         None => Err(lost_locks()),
     }
@@ -201,30 +194,31 @@ pub async fn wait_in_log(session: &mut Session) -> Result<()> {
 ///
 /// # Errors
 /// Fatal ones: ENV cannot be told, so only the end of the session ends its locks.
-pub async fn settle_locks(session: &mut Session) -> Result<()> {
-    locks::settle(session);
-    let ends = session.durable_locks.asked_in_transaction && session.txn.has_ended();
+pub async fn settle_locks(attempt: &mut Attempt<'_>) -> Result<()> {
+    locks::settle(attempt);
+    let ends = attempt.durable_locks().asked_in_transaction && attempt.txn.has_ended();
     let mut back = vec![];
-    if session.durable_locks.waits {
+    if attempt.durable_locks().waits {
         back.push(Unlock::Request);
     }
     if ends {
         back.push(Unlock::Transaction);
     }
-    if let Some((object, mode)) = session.durable_locks.asked {
+    if let Some((object, mode)) = attempt.durable_locks().asked {
         back.push(Unlock::One(object, mode));
     }
     if back.is_empty() {
         return Ok(());
     }
     let back = back.into_iter().map(CatalogOp::Unlock).collect();
-    let done = Box::pin(change_locks(session, back, vec![])).await;
+    let done = Box::pin(change_locks(attempt, back, vec![])).await;
     done.map_err(|error| error.into_fatal())?;
-    (session.durable_locks.asked, session.durable_locks.waits) = (None, false);
+    let locks = attempt.durable_locks_mut();
+    (locks.asked, locks.waits) = (None, false);
     if ends {
-        session.durable_locks.end_transaction()
+        attempt.durable_locks_mut().end_transaction()
     } else {
-        session.durable_locks.forget_since()
+        attempt.durable_locks_mut().forget_since()
     }
     Ok(())
 }
@@ -233,10 +227,10 @@ pub async fn settle_locks(session: &mut Session) -> Result<()> {
 ///
 /// # Errors
 /// As [`settle_locks`].
-pub(crate) async fn release_locks(session: &mut Session, what: Unlock) -> Result<()> {
-    let done = change_locks(session, vec![CatalogOp::Unlock(what)], vec![]).await;
+pub(crate) async fn release_locks(attempt: &mut Attempt<'_>, what: Unlock) -> Result<()> {
+    let done = change_locks(attempt, vec![CatalogOp::Unlock(what)], vec![]).await;
     done.map_err(|error| error.into_fatal())?;
-    session.durable_locks.forget_since();
+    attempt.durable_locks_mut().forget_since();
     Ok(())
 }
 

@@ -10,25 +10,34 @@ use catalog::lock_mode::RowLockMode;
 use node::env::locks::SINCE;
 use repr::error::Result;
 use repr::{Diff, Level, Row, ShardId};
+use session::Attempt;
 use session::adapter::fair::Contended;
-use session::transaction::Queued;
 use session::transaction::claims::{Claim, ClaimTarget, Writer};
 use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::references::Side;
-use session::{Session, limits};
 use state::lock::ALL_ROWS;
 use state::lock::{IfLocked, Lock, LockMode, LockObject, LockRequest, LockScope, LockTarget};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The key space in the locks of keys that foreign keys refer to.
 const REFERENCED_KEYS: u32 = u32::MAX - 1;
 
 /// The nearest locks that the level has, at most one for each object.
 pub(super) fn at_level(locks: Vec<Lock>, level: Level) -> Vec<Lock> {
+    // The lock on all rows of a table becomes one on the table, which needs no announcement there.
+    let all_rows = |lock: &Lock| match lock.object {
+        LockObject::Row {
+            shard,
+            space: ALL_ROWS,
+            ..
+        } => Some(Lock::table(shard, LockMode::RowShare)),
+        _ => None,
+    };
+    let needless: BTreeSet<Lock> = locks.iter().filter_map(all_rows).collect();
     let mut modes = BTreeMap::new();
     for Lock { object, mode } in locks
         .into_iter()
-        .filter(|_| level >= SINCE)
+        .filter(|lock| level >= SINCE && !needless.contains(lock))
         .filter_map(nearest)
     {
         let known = modes.entry(object).or_insert(mode);
@@ -97,21 +106,20 @@ pub(super) fn of_reference(claim: &Claim, writer: Writer) -> Option<[Lock; 2]> {
 }
 
 /// Waits for sessions that have locked rows which this transaction changes.
-pub(super) async fn wait_for_written_rows(session: &mut Session) -> Result<(), Failure> {
+pub(super) async fn wait_for_written_rows(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     loop {
-        let rows = locked_by_others(session);
+        let rows = locked_by_others(attempt);
         let Some(table) = rows.first().and_then(LockObject::shard) else {
             return Ok(());
         };
         // The other statements of a round must not wait for this one.
-        if matches!(session.txn.queued, Queued::InRound { .. }) {
+        if attempt.txn.is_in_round() {
             return Err(Failure::LeavesRound(Contended::table(table)));
         }
-        // The end of a pipeline does not run under a guard.
-        let _running = (!session.cancel.is_running()).then(|| limits::mark_sending(session));
-        if request_row_locks(session, rows).await? == LockReply::Waits {
-            step_aside(session);
-            wait_in_log(session).await?;
+        let _running = attempt.mark_running();
+        if request_row_locks(attempt, rows).await? == LockReply::Waits {
+            step_aside(attempt);
+            wait_in_log(attempt).await?;
         }
     }
 }
@@ -122,19 +130,19 @@ pub(super) async fn wait_for_written_rows(session: &mut Session) -> Result<(), F
 /// # Errors
 /// After that, the statement runs again, to see what the other sessions have made of the rows.
 pub(crate) async fn lock_changed_rows(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     table: ShardId,
     updates: &[(Row, Diff)],
 ) -> Result<(), Failure> {
     let rows = {
-        let view = session.adapter.env.storage().view();
-        view.locks_in_the_way(session.context.session(), table, false, updates)
+        let view = attempt.adapter.env.storage().view();
+        view.locks_in_the_way(attempt.context.session(), table, false, updates)
     };
     if rows.is_empty() {
         return Ok(());
     }
     Err(Failure::Locking(
-        match request_row_locks(session, rows).await? {
+        match request_row_locks(attempt, rows).await? {
             LockReply::Waits => LockRetry::WaitsInLog,
             LockReply::Locked | LockReply::Refused(_) => LockRetry::Missed,
         },
@@ -142,7 +150,7 @@ pub(crate) async fn lock_changed_rows(
 }
 
 async fn request_row_locks(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     rows: impl IntoIterator<Item = LockObject>,
 ) -> Result<LockReply> {
     let target = |object| LockTarget {
@@ -151,12 +159,12 @@ async fn request_row_locks(
         read: None,
     };
     let request = LockRequest {
-        pid: session.key.pid,
+        pid: attempt.key().pid,
         scope: LockScope::Transaction,
         choices: vec![rows.into_iter().map(target).collect()],
         otherwise: IfLocked::Wait,
     };
-    match request_locks(session, request).await? {
+    match request_locks(attempt, request).await? {
         LockReply::Refused(why) => Err(refused(why)),
         asked => Ok(asked),
     }

@@ -13,11 +13,11 @@ use node::env::locks as manager;
 use protocol::locks::{AcquireRequest, Acquisition, LockAnswer, LockCommand};
 use repr::error::Result;
 use repr::{Level, ShardId, SqlError, SqlState};
+use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::transaction::failure::{Failure, LockRetry, WantedLocks};
-use session::{Session, limits};
 use state::State;
 use state::lock::{Lock, LockMode, LockObject, NotLocked, TABLE_LOCKS_LEVEL};
 use std::sync::Arc;
@@ -55,9 +55,9 @@ pub(crate) fn in_order(mut locks: Vec<Lock>, level: Level) -> Vec<Lock> {
 }
 
 /// Those of the locks that the session has to ask for, in order.
-pub(crate) fn missing(session: &mut Session, locks: Vec<Lock>) -> Vec<Lock> {
-    let locks = in_order(locks, level(&session.adapter));
-    session.held_locks.missing(locks)
+pub(crate) fn missing(attempt: &mut Attempt<'_>, locks: Vec<Lock>) -> Vec<Lock> {
+    let locks = in_order(locks, level(attempt.adapter));
+    attempt.held_locks_mut().missing(locks)
 }
 
 /// Takes the locks if they are free. Returns whether any of them is new.
@@ -65,25 +65,23 @@ pub(crate) fn missing(session: &mut Session, locks: Vec<Lock>) -> Vec<Lock> {
 /// # Errors
 /// [`LockRetry::Blocked`]: the statement has to wait for them before its next attempt.
 pub(crate) async fn lock_or_retry(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     mut wanted: WantedLocks,
 ) -> Result<bool, Failure> {
-    wanted.locks = missing(session, wanted.locks);
+    wanted.locks = missing(attempt, wanted.locks);
     if wanted.locks.is_empty() {
         return Ok(false);
     }
-    let (me, pid) = (*session.context.session(), session.key.pid);
+    let (me, pid) = (*attempt.context.session(), attempt.key().pid);
     if manager::acquire_delegated(
-        &session.adapter.env,
+        &attempt.adapter.env,
         me,
         pid,
-        session.token_seq,
+        attempt.token_seq(),
         &wanted.locks,
     ) {
-        session
-            .held_locks
-            .add(&wanted.locks, session.txn.savepoints.count());
-    } else if try_choices(session, std::slice::from_ref(&wanted.locks), 1)
+        note_granted(attempt, &wanted.locks);
+    } else if try_choices(attempt, std::slice::from_ref(&wanted.locks), 1)
         .await?
         .is_empty()
     {
@@ -97,7 +95,7 @@ pub(crate) async fn lock_or_retry(
 /// # Errors
 /// [`Failure::Locking`]: the statement has to wait, or to be planned for a table's new definition.
 pub async fn lock_relations(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     point: &ReadPoint,
     locks: Vec<Lock>,
 ) -> Result<bool, Failure> {
@@ -105,9 +103,9 @@ pub async fn lock_relations(
         .iter()
         .filter_map(|lock| lock.object.shard())
         .collect();
-    let is_new = lock_or_retry(session, locks.into()).await?;
-    if session.held_locks.are_newer() {
-        check_definitions(point, &session.adapter.env.storage().view(), tables)?;
+    let is_new = lock_or_retry(attempt, locks.into()).await?;
+    if attempt.held_locks().are_newer() {
+        check_definitions(point, &attempt.adapter.env.storage().view(), tables)?;
     }
     Ok(is_new)
 }
@@ -138,7 +136,7 @@ pub(super) fn check_definitions(
 /// Takes the first `count` choices of which all locks are free, and returns their positions. The locks of
 /// each choice are [in order](in_order).
 pub(crate) async fn try_choices(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     choices: &[Vec<Lock>],
     count: usize,
 ) -> Result<Vec<usize>> {
@@ -146,52 +144,57 @@ pub(crate) async fn try_choices(
         choices: choices.to_vec(),
         count,
     };
-    let answer = request(session, wanted, true).await?;
-    session.held_locks.end_request();
+    let answer = request(attempt, wanted, true).await?;
+    attempt.held_locks_mut().end_request();
     let Some(LockAnswer::Chosen(mut chosen)) = answer else {
         return Ok((0..choices.len().min(count)).collect());
     };
     chosen.retain(|at| *at < choices.len());
     for at in &chosen {
-        session
-            .held_locks
-            .add(&choices[*at], session.txn.savepoints.count());
+        note_granted(attempt, &choices[*at]);
     }
     Ok(chosen)
 }
 
 /// Waits for locks in the middle of an attempt, for a statement that does not depend on what their holders do.
-pub async fn lock_and_wait(session: &mut Session, locks: Vec<Lock>) -> Result<()> {
-    let locks = missing(session, locks);
-    wait(session, locks.into()).await
+pub async fn lock_and_wait(attempt: &mut Attempt<'_>, locks: Vec<Lock>) -> Result<()> {
+    // The statement keeps its turn and its gates unless it really has to wait.
+    match lock_or_retry(attempt, locks.into()).await {
+        Err(Failure::Locking(LockRetry::Blocked(wanted))) => wait(attempt, wanted).await,
+        locked => locked.map(drop).map_err(Failure::into_error),
+    }
 }
 
 /// As [`lock_and_wait`], but withdraws the request after `limit`. Returns whether the session has the locks.
-pub async fn lock_within(session: &mut Session, locks: Vec<Lock>, limit: Duration) -> Result<bool> {
-    let clock = Arc::clone(&session.adapter.host.clock);
+pub async fn lock_within(
+    attempt: &mut Attempt<'_>,
+    locks: Vec<Lock>,
+    limit: Duration,
+) -> Result<bool> {
+    let clock = Arc::clone(&attempt.adapter.host.clock);
     tokio::select! {
         biased;
-        locked = lock_and_wait(session, locks) => return locked.map(|()| true),
+        locked = lock_and_wait(attempt, locks) => return locked.map(|()| true),
         () = clock.sleep(limit) => {}
     }
-    release_unused(session);
+    release_unused(attempt);
     Ok(false)
 }
 
 /// Keeps other transactions from committing to these tables for a short time, and waits for the commits that
 /// are in flight.
 pub async fn close_gates(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     tables: impl IntoIterator<Item = ShardId>,
 ) -> Result<()> {
     // Gates that the session has closed before may have expired.
-    step_aside(session);
+    step_aside(attempt);
     let gate = |shard| Lock {
         object: LockObject::CommitGate { shard },
         mode: LockMode::Exclusive,
     };
     lock_within(
-        session,
+        attempt,
         tables.into_iter().map(gate).collect(),
         GATE_WAIT_MAX,
     )
@@ -200,15 +203,15 @@ pub async fn close_gates(
 }
 
 /// Returns the statement's turn and gates. A holder of the locks that it is about to wait for may need them.
-pub fn step_aside(session: &mut Session) {
-    session.held_locks.set_turn(None);
-    session.held_locks.mark_gates_unused();
-    release_unused(session);
+pub fn step_aside(attempt: &mut Attempt<'_>) {
+    attempt.held_locks_mut().set_turn(None);
+    attempt.held_locks_mut().mark_gates_unused();
+    release_unused(attempt);
 }
 
 /// Waits until the session has the [missing] locks. `lock_timeout`, `statement_timeout` and a cancel end the wait.
 pub async fn wait(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     WantedLocks {
         locks,
         is_escalation,
@@ -217,30 +220,39 @@ pub async fn wait(
     if locks.is_empty() {
         return Ok(());
     }
-    step_aside(session);
-    // The end of a pipeline does not run under a guard.
-    let _running = (!session.cancel.is_running()).then(|| limits::mark_sending(session));
+    step_aside(attempt);
+    let _running = attempt.mark_running();
     let is_gate = |lock: &Lock| matches!(lock.object, LockObject::CommitGate { .. });
     let has_timeout = !locks.iter().all(is_gate);
-    let savepoints = session.txn.savepoints.count();
-    match request(session, Acquisition::Wait(locks.clone()), has_timeout).await? {
-        Some(LockAnswer::Granted) => session.held_locks.add(&locks, savepoints),
+
+    let wanted = if is_escalation || !has_table_locks(attempt.adapter) {
+        Acquisition::Wait(locks.clone())
+    } else {
+        Acquisition::Require(locks.clone())
+    };
+    match request(attempt, wanted, has_timeout).await? {
+        Some(LockAnswer::Granted) => note_granted(attempt, &locks),
         Some(LockAnswer::Deadlock(object)) => {
             let whole_table = Lock {
                 object,
                 mode: LockMode::Exclusive,
             };
             if !(is_escalation && object.is_relation() && locks.contains(&whole_table)) {
-                return Err(deadlock(&session.adapter, object));
+                return Err(deadlock(attempt.adapter, object));
             }
             // The table's other writers may well have other rows. If not, a commit fails.
-            session.held_locks.add(&[whole_table], savepoints);
+            note_granted(attempt, &[whole_table]);
         }
         Some(LockAnswer::Chosen(_) | LockAnswer::Delegated(_) | LockAnswer::Recalled(_)) | None => {
         }
     }
-    session.held_locks.end_request();
+    attempt.held_locks_mut().end_request();
     Ok(())
+}
+
+fn note_granted(attempt: &mut Attempt<'_>, locks: &[Lock]) {
+    let savepoints = attempt.txn.savepoints().count();
+    attempt.held_locks_mut().add(locks, savepoints);
 }
 
 fn deadlock(adapter: &Adapter, object: LockObject) -> SqlError {
@@ -258,30 +270,30 @@ fn deadlock(adapter: &Adapter, object: LockObject) -> SqlError {
 
 /// Returns the manager's answer, or `None` if there is no manager.
 async fn request(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     wanted: Acquisition,
     has_timeout: bool,
 ) -> Result<Option<LockAnswer>> {
-    if level(&session.adapter) < manager::SINCE {
+    if level(attempt.adapter) < manager::SINCE {
         return Ok(None);
     }
-    let timeout = lock_timeout(&session.adapter, &session.context);
-    let cancel = Arc::clone(&session.cancel);
+    let timeout = lock_timeout(attempt.adapter, attempt.context);
+    let cancel = Arc::clone(attempt.cancel);
     let ask = async {
         for _ in 0..REQUESTS_MAX {
             let request = AcquireRequest {
-                id: session.held_locks.begin_request(wanted.locks()),
-                pid: session.key.pid,
-                token_seq: session.token_seq,
+                id: attempt.held_locks_mut().begin_request(wanted.locks()),
+                pid: attempt.key().pid,
+                token_seq: attempt.token_seq(),
                 wanted: wanted.clone(),
             };
             if let Some(answer) =
-                manager::acquire(&session.adapter.env, *session.context.session(), request).await
+                manager::acquire(&attempt.adapter.env, *attempt.context.session(), request).await
             {
                 return Some(answer);
             }
             // This waits for the next leader.
-            session.adapter.read_points.join().await.ok()?;
+            attempt.adapter.read_points.join().await.ok()?;
         }
         None
     };
@@ -294,7 +306,7 @@ async fn request(
 }
 
 /// Resolves when a wait that begins now has lasted for `lock_timeout`.
-pub(super) fn lock_timeout(
+pub fn lock_timeout(
     adapter: &Adapter,
     context: &Context,
 ) -> impl Future<Output = SqlError> + use<> {
@@ -318,54 +330,54 @@ pub(super) fn lock_timeout(
 }
 
 /// Releases the locks that only discarded attempts needed, and withdraws a request that has no answer.
-pub fn release_unused(session: &mut Session) {
-    let Some(unused) = session.held_locks.take_unused() else {
+pub fn release_unused(attempt: &mut Attempt<'_>) {
+    let Some(unused) = attempt.held_locks_mut().take_unused() else {
         return;
     };
-    let command = if has_table_locks(&session.adapter) {
+    let command = if has_table_locks(attempt.adapter) {
         LockCommand::ReleaseModes(unused)
     } else {
         let objects = unused.into_iter().map(|lock| lock.object);
         LockCommand::Release(
             objects
-                .filter(|object| !session.held_locks.is_locked(object))
+                .filter(|object| !attempt.held_locks().is_locked(object))
                 .collect(),
         )
     };
-    manager::release(&session.adapter.env, *session.context.session(), command);
+    manager::release(&attempt.adapter.env, *attempt.context.session(), command);
 }
 
 /// Releases locks at once. Unlike [`release_unused`], this keeps those that the attempt may still need.
-pub(crate) fn release(session: &mut Session, locks: &[Lock]) {
-    let held = session.held_locks.remove(locks.iter().copied());
+pub(crate) fn release(attempt: &mut Attempt<'_>, locks: &[Lock]) {
+    let held = attempt.held_locks_mut().remove(locks.iter().copied());
     if !held.is_empty() {
         manager::release(
-            &session.adapter.env,
-            *session.context.session(),
+            &attempt.adapter.env,
+            *attempt.context.session(),
             LockCommand::ReleaseModes(held),
         );
     }
 }
 
 /// ROLLBACK TO the savepoint with this number. Locks that are in the log remain.
-pub(super) fn roll_back(session: &mut Session, savepoint: u64) {
-    session.held_locks.roll_back(savepoint);
-    release_unused(session);
+pub fn roll_back(attempt: &mut Attempt<'_>, savepoint: u64) {
+    attempt.held_locks_mut().roll_back(savepoint);
+    release_unused(attempt);
 }
 
 /// Called between statements.
-pub fn settle(session: &mut Session) {
-    if session.txn.has_ended() {
-        return session.release_locks();
+pub fn settle(attempt: &mut Attempt<'_>) {
+    if attempt.txn.has_ended() {
+        return attempt.release_locks();
     }
     // The next statement undoes at least this much.
-    if let Some(savepoint) = session
+    if let Some(savepoint) = attempt
         .txn
-        .savepoints
+        .savepoints()
         .newest()
-        .filter(|_| session.txn.failed)
+        .filter(|_| attempt.txn.has_failed())
     {
-        session.held_locks.roll_back(savepoint);
+        attempt.held_locks_mut().roll_back(savepoint);
     }
-    step_aside(session);
+    step_aside(attempt);
 }

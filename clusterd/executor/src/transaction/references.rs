@@ -3,21 +3,22 @@
 
 mod actions;
 
+use crate::transaction::claims::{LOCKS_MAX, identifies_rows};
 use crate::transaction::rejection::{self, values_text};
 use crate::transaction::scratch::show_writes;
 use catalog::ItemKind;
 use catalog::rules::ForeignKey;
 use repr::error::Result;
 use repr::{GlobalId, Notice, Row, SqlError, SqlState, Timestamp};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::statement::output::Output;
+use session::transaction::Transaction;
 use session::transaction::claims::{Claim, ClaimTarget};
 use session::transaction::reads::Read;
 use session::transaction::references::link::{Link, Referred};
 use session::transaction::references::{KEYS_LISTED_MAX, Name, ROWS_PER_CHECK, Side};
-use session::transaction::{Block, Transaction};
 use state::Outcome;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,51 +28,46 @@ const NOTED_KEY_BYTES: usize = 96;
 
 /// Ends a statement: carries out the actions of foreign keys and checks the keys that the
 /// statement has referred to or removed.
-pub fn settle_references(session: &mut Session, point: &ReadPoint) -> Result<()> {
-    match session.txn.references.noted.count() {
+pub fn settle_references(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> {
+    match attempt.txn.references().noted.count() {
         0 => Ok(()),
-        count if count > KEYS_LISTED_MAX => host::block_in_place(|| settle(session, point)),
-        _ => settle(session, point),
+        count if count > KEYS_LISTED_MAX => host::block_in_place(|| settle(attempt, point)),
+        _ => settle(attempt, point),
     }
 }
 
 /// Notes the keys of one chunk of a load. Those that are in order whatever else the statement does are
 /// settled at once, so that they do not fill the memory.
 pub(super) fn note_chunk(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     point: &ReadPoint,
     item: &catalog::Item,
     updates: &[(Row, repr::Diff)],
 ) -> Result<()> {
-    let (state, ts) = session.txn.view(point);
+    let (state, ts) = attempt.txn.view(point);
     let state = Arc::clone(state);
-    let mut left = std::mem::take(&mut session.txn.references.noted);
-    session
+    let mut left = std::mem::take(&mut attempt.txn.references_mut().noted);
+    attempt
         .txn
         .note_references(state.catalog(), item, updates, false)?;
-    let new = std::mem::take(&mut session.txn.references.noted);
+    let new = std::mem::take(&mut attempt.txn.references_mut().noted);
     let link = |name| Link::named(state.catalog(), name).ok_or_else(SqlError::conflict);
     for (name, keys) in new.referenced {
         let link = link(name)?;
         let may_come = link.is_to_itself()
-            || session
+            || attempt
                 .txn
-                .references
+                .references()
                 .is_deferred(link.key.id, link.key.deferral);
         for key in keys.in_order() {
             if link.exists(&state, &key, ts)? {
-                depend_on(&mut session.txn, &link, &key, point, point.ts);
+                depend_on(attempt.txn, &link, &key, point, point.ts);
             } else if may_come
-                || link.exists(&session.adapter.env.storage().view(), &key, Timestamp::MAX)?
+                || link.exists(&attempt.adapter.env.storage().view(), &key, Timestamp::MAX)?
             {
                 left.referenced.entry(name).or_default().add(key);
             } else {
-                return Err(missing_parent(
-                    &session.context,
-                    &mut session.txn,
-                    &link,
-                    &key,
-                ));
+                return Err(missing_parent(attempt.context, attempt.txn, &link, &key));
             }
         }
     }
@@ -80,88 +76,84 @@ pub(super) fn note_chunk(
         for removed in keys {
             if link.is_to_itself()
                 || !link
-                    .rows(&state, &removed.key, ts, &session.cancel)?
+                    .rows(&state, &removed.key, ts, attempt.cancel)?
                     .is_empty()
             {
                 left.removed.entry(name).or_default().push(removed);
             } else if link.is_known(point.state.catalog()) {
-                use_key(
-                    &mut session.txn,
-                    Side::Removed,
-                    &link,
-                    &removed.key,
-                    point.ts,
-                );
+                use_key(attempt.txn, Side::Removed, &link, &removed.key, point.ts);
             }
         }
     }
-    let held = session.txn.held_bytes(session.txn.write_bytes) + left.count() * NOTED_KEY_BYTES;
-    session.txn.references.noted = left;
-    session.memory.hold(&mut session.txn.memory, held)
+    let noted_bytes = left.count() * NOTED_KEY_BYTES;
+    attempt.txn.references_mut().noted = left;
+    attempt.txn.reserve(attempt.memory, 0, noted_bytes)
 }
 
-fn settle(session: &mut Session, point: &ReadPoint) -> Result<()> {
+fn settle(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> {
     let mut owed: BTreeMap<(Side, Name), Vec<Row>> = BTreeMap::new();
-    check_own_removals(session, point)?;
+    check_own_removals(attempt, point)?;
     // Actions write rows, which may lead to further actions.
-    while session.txn.references.noted.count() > 0 {
-        let noted = std::mem::take(&mut session.txn.references.noted);
+    while attempt.txn.references().noted.count() > 0 {
+        let noted = std::mem::take(&mut attempt.txn.references_mut().noted);
         for (name, keys) in noted.referenced {
             let owed = owed.entry((Side::Referenced, name)).or_default();
             owed.extend(keys.in_order());
         }
         for (name, keys) in noted.removed {
-            let left = actions::run_action(session, name, keys, point)?;
+            let left = actions::run_action(attempt, name, keys, point)?;
             owed.entry((Side::Removed, name)).or_default().extend(left);
         }
     }
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     for ((side, name), keys) in owed {
         let Some(link) = Link::named(&catalog, name) else {
             continue;
         };
         // Outside of a block the statement ends with its commit.
-        let references = &mut session.txn.references;
-        if session.txn.block != Block::Auto
-            && references.is_deferred(link.key.id, link.key.deferral)
+        if attempt.txn.is_block()
+            && attempt
+                .txn
+                .references()
+                .is_deferred(link.key.id, link.key.deferral)
         {
-            let deferred = references.deferred.entry((side, name));
+            let deferred = attempt.txn.references_mut().deferred.entry((side, name));
             deferred.or_default().extend(keys);
             continue;
         }
         for key in keys {
-            check_key(session, &link, &key, side, point)?;
+            check_key(attempt, &link, &key, side, point)?;
         }
     }
     Ok(())
 }
 
 /// Checks the keys that were left to COMMIT.
-pub fn settle_deferred(session: &mut Session) -> Result<()> {
-    let Some(point) = session.txn.read_point.clone() else {
+pub fn settle_deferred(attempt: &mut Attempt<'_>) -> Result<()> {
+    let Some(point) = attempt.txn.read_point().cloned() else {
         return Ok(());
     };
-    settle_references(session, &point)?;
-    let deferred = std::mem::take(&mut session.txn.references.deferred);
-    check_deferred(session, deferred, &point)
+    settle_references(attempt, &point)?;
+    let deferred = std::mem::take(&mut attempt.txn.references_mut().deferred);
+    check_deferred(attempt, deferred, &point)
 }
 
 fn check_deferred(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     deferred: BTreeMap<(Side, Name), BTreeSet<Row>>,
     point: &ReadPoint,
 ) -> Result<()> {
     if deferred.is_empty() {
         return Ok(());
     }
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     for ((side, name), keys) in deferred {
         // The table or the foreign key may have been dropped since.
         let Some(link) = Link::named(&catalog, name) else {
             continue;
         };
         for key in keys {
-            check_key(session, &link, &key, side, point)?;
+            check_key(attempt, &link, &key, side, point)?;
         }
     }
     Ok(())
@@ -169,14 +161,14 @@ fn check_deferred(
 
 /// Checks that the transaction has not left duplicates of these keys, or of any.
 fn check_unchecked(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     keys: Option<&[GlobalId]>,
     point: &ReadPoint,
 ) -> Result<()> {
-    let (state, ts) = session.txn.view(point);
+    let (state, ts) = attempt.txn.view(point);
     let (state, deferred) = (
         &Arc::clone(state),
-        session.txn.references.were_unchecked.clone(),
+        attempt.txn.references().were_unchecked.clone(),
     );
     let deferred = deferred.iter();
     for (table, key) in deferred.filter(|(_, key)| keys.is_none_or(|keys| keys.contains(key))) {
@@ -190,24 +182,24 @@ fn check_unchecked(
             continue;
         };
         let mut duplicate = None;
-        if session.txn.loads.is_some() {
+        if attempt.txn.has_loads() {
             duplicate = host::block_in_place(|| shard.table().check_unique(space, ts, &|| true))?
                 .and_then(|unique| unique.err());
         }
-        let mut keys = session
+        let mut keys = attempt
             .txn
             .rows_added_to(table.shard)
             .filter_map(|row| shard.key_spaces()[space].key(row.as_ref()));
         while duplicate.is_none()
             && let Some(key) = keys.next()
         {
-            session.cancel.check()?;
+            attempt.cancel.check()?;
             duplicate = (shard.table().count_key(space, key.as_ref(), ts)? > 1).then_some(key);
         }
         drop(keys);
         if let Some(key) = duplicate {
-            if !session.txn.read_committed {
-                session.txn.read(Read::Key {
+            if !attempt.txn.is_read_committed() {
+                attempt.txn.read(Read::Key {
                     shard: table.shard,
                     space: space as u32,
                     key: key.clone(),
@@ -219,8 +211,8 @@ fn check_unchecked(
                 key,
             };
             return Err(rejection::rejection(
-                &session.context,
-                &session.txn,
+                attempt.context,
+                attempt.txn,
                 found,
                 state,
             ));
@@ -231,20 +223,20 @@ fn check_unchecked(
 
 /// SET CONSTRAINTS: for these keys and foreign keys, or for all.
 pub fn set_constraints(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     keys: Option<&[GlobalId]>,
     deferred: bool,
     point: &ReadPoint,
 ) -> Result<Output> {
-    if session.txn.block == Block::Auto {
+    if attempt.txn.is_single() {
         let message = "SET CONSTRAINTS can only be used in transaction blocks";
-        session.messages.notice(Notice::warning(
+        attempt.messages.notice(Notice::warning(
             SqlState::NO_ACTIVE_SQL_TRANSACTION,
             message,
         ));
     }
-    let may_be_undone = session.txn.savepoints.are_open();
-    let references = &mut session.txn.references;
+    let may_be_undone = attempt.txn.savepoints().are_open();
+    let references = attempt.txn.references_mut();
     match keys {
         None => {
             references.modes.all_deferred = Some(deferred);
@@ -264,35 +256,35 @@ pub fn set_constraints(
             later.extend(now.clone());
         }
         references.deferred = later;
-        check_deferred(session, now, point)?;
-        check_unchecked(session, keys, point)?;
+        check_deferred(attempt, now, point)?;
+        check_unchecked(attempt, keys, point)?;
     }
     Ok(Output::Complete("SET CONSTRAINTS".to_owned()))
 }
 
 /// Checks that rows refer to this key only if it exists, and makes the commit depend on it.
 fn check_key(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     link: &Link<'_>,
     key: &Row,
     side: Side,
     point: &ReadPoint,
 ) -> Result<()> {
-    session.cancel.check()?;
-    let (state, ts) = session.txn.view(point);
+    attempt.cancel.check()?;
+    let (state, ts) = attempt.txn.view(point);
     let state = Arc::clone(state);
     let exists = link.exists(&state, key, ts)?;
     if side == Side::Removed {
         let rows = if exists {
             vec![]
         } else {
-            link.rows(&state, key, ts, &session.cancel)?
+            link.rows(&state, key, ts, attempt.cancel)?
         };
         return match rows.first() {
             None => Ok(()),
             Some((row, _)) => Err(remaining_child(
-                &session.context,
-                &mut session.txn,
+                attempt.context,
+                attempt.txn,
                 link,
                 key,
                 row,
@@ -300,32 +292,27 @@ fn check_key(
         };
     }
     if exists {
-        depend_on(&mut session.txn, link, key, point, point.ts);
+        depend_on(attempt.txn, link, key, point, point.ts);
         return Ok(());
     }
     // The rows may be gone again.
-    if session.txn.is_read_back() && link.rows(&state, key, ts, &session.cancel)?.is_empty() {
+    if attempt.txn.is_read_back() && link.rows(&state, key, ts, attempt.cancel)?.is_empty() {
         return Ok(());
     }
     // Another transaction may have inserted the key after this one began. PostgreSQL accepts
     // that, too.
-    let latest = session.adapter.env.storage().view();
+    let latest = attempt.adapter.env.storage().view();
     let is_known = link.is_known(point.state.catalog());
     if is_known
-        && !session.txn.references.has_removed(link, key)
+        && !attempt.txn.references().has_removed(link, key)
         && link.exists(&latest, key, latest.last_ts())?
     {
-        depend_on(&mut session.txn, link, key, point, latest.last_ts());
+        depend_on(attempt.txn, link, key, point, latest.last_ts());
         return Ok(());
     }
     // A duplicate key would have been noticed before this.
-    show_writes(&session.context, &mut session.txn, point)?;
-    Err(missing_parent(
-        &session.context,
-        &mut session.txn,
-        link,
-        key,
-    ))
+    show_writes(attempt.context, attempt.txn, point)?;
+    Err(missing_parent(attempt.context, attempt.txn, link, key))
 }
 
 /// The error for a key that rows refer to. It tells the client that the key is absent, so that is a read.
@@ -335,7 +322,7 @@ fn missing_parent(
     link: &Link<'_>,
     key: &Row,
 ) -> SqlError {
-    if !txn.read_committed && !planted::is("h70") {
+    if !txn.is_read_committed() && !planted::is("h70") {
         let (shard, space) = link.key_space();
         txn.read(Read::Key {
             shard,
@@ -362,9 +349,9 @@ fn remaining_child(
 
 /// Refuses rows that refer to a key which their own statement removes. The action of the foreign key would
 /// change or delete them right after they were reported as written.
-fn check_own_removals(session: &Session, point: &ReadPoint) -> Result<()> {
-    let (state, ts) = session.txn.view(point);
-    let (state, references) = (Arc::clone(state), &session.txn.references);
+fn check_own_removals(attempt: &Attempt<'_>, point: &ReadPoint) -> Result<()> {
+    let (state, ts) = attempt.txn.view(point);
+    let (state, references) = (Arc::clone(state), attempt.txn.references());
     for (name, removed) in &references.noted.removed {
         let (Some(referenced), Some(link)) = (
             references.noted.referenced.get(name),
@@ -384,7 +371,7 @@ fn check_own_removals(session: &Session, point: &ReadPoint) -> Result<()> {
             .filter(|key| referenced.contains(key))
         {
             if !link.exists(&state, key, ts)? {
-                return Err(dangling(&session.context, &link, key, Side::Referenced));
+                return Err(dangling(attempt.context, &link, key, Side::Referenced));
             }
         }
     }
@@ -407,11 +394,25 @@ fn depend_on(
         });
     }
     if link.is_known(point.state.catalog()) {
-        use_key(txn, Side::Referenced, link, key, since);
+        let (shard, _) = link.constraint();
+        if !use_key(txn, Side::Referenced, link, key, since)
+            && point.state.locks().rows_of(shard) > 0
+            && txn.claims().len() < LOCKS_MAX
+        {
+            // The key may be one of too many to be listed, and its row may be locked.
+            txn.add_claims([claim_of(Side::Referenced, link, key, since)]);
+        }
+        let keyless = Claim {
+            shard,
+            target: ClaimTarget::KeylessReference,
+        };
+        if !identifies_rows(link.parent) && txn.claims().last() != Some(&keyless) {
+            txn.add_claims([keyless]);
+        }
     } else {
         // Others do not know the foreign key yet, so they do not tell which keys they remove.
         let (shard, space) = link.key_space();
-        if txn.loads.is_some() {
+        if txn.has_loads() {
             txn.read(Read::Table(shard));
         } else {
             txn.read(Read::Key {
@@ -423,49 +424,59 @@ fn depend_on(
     }
 }
 
-/// Notes a key that the transaction refers to or removes, for its commit and its locks.
-fn use_key(txn: &mut Transaction, side: Side, link: &Link<'_>, key: &Row, since: Timestamp) {
+/// Notes a key that the transaction refers to or removes, for its commit and its locks. Returns whether the key is
+/// newly listed.
+fn use_key(
+    txn: &mut Transaction,
+    side: Side,
+    link: &Link<'_>,
+    key: &Row,
+    since: Timestamp,
+) -> bool {
+    let is_new = txn
+        .references_mut()
+        .use_key(side, link.constraint(), key, since);
+    txn.add_claims(is_new.then(|| claim_of(side, link, key, since)));
+    is_new
+}
+
+fn claim_of(side: Side, link: &Link<'_>, key: &Row, since: Timestamp) -> Claim {
     let (shard, constraint) = link.constraint();
-    if txn
-        .references
-        .use_key(side, (shard, constraint), key, since)
-    {
-        let target = ClaimTarget::Reference {
-            side,
-            constraint,
-            space: link.key_space().1,
-            key: key.clone(),
-            since,
-        };
-        txn.claims.push(Claim { shard, target });
-    }
+    let target = ClaimTarget::Reference {
+        side,
+        constraint,
+        space: link.key_space().1,
+        key: key.clone(),
+        since,
+    };
+    Claim { shard, target }
 }
 
 /// Checks that all rows of a table keep a new foreign key.
 pub fn check_references(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     table: GlobalId,
     key: &ForeignKey,
     point: &ReadPoint,
 ) -> Result<()> {
-    let (state, ts) = session.txn.view(point);
+    let (state, ts) = attempt.txn.view(point);
     let state = Arc::clone(state);
     let link = Link::new(state.catalog(), table, key).ok_or_else(SqlError::conflict)?;
     let shards = [link.child_table.shard, link.parent_table.shard];
-    session.txn.read_tables(shards);
+    attempt.txn.read_tables(shards);
     let rows = state.shard(link.child_table.shard);
     let mut rows = rows.ok_or_else(SqlError::conflict)?.table().cursor(ts)?;
     host::block_in_place(|| {
         for number in 0usize.. {
             if number.is_multiple_of(ROWS_PER_CHECK) {
-                session.cancel.check()?;
+                attempt.cancel.check()?;
             }
             let Some((row, _)) = rows.next_row()? else {
                 break;
             };
             match link.referred(row) {
                 Referred::Key(key) if !link.exists(&state, &key, ts)? => {
-                    return Err(dangling(&session.context, &link, &key, Side::Referenced));
+                    return Err(dangling(attempt.context, &link, &key, Side::Referenced));
                 }
                 Referred::Mixed => return Err(link.mixed()),
                 Referred::Key(_) | Referred::Nothing => {}

@@ -1,73 +1,45 @@
-//! SAVEPOINT, RELEASE and ROLLBACK TO. [`session::transaction::savepoint`] explains what they keep.
+//! SAVEPOINT and RELEASE. [`session::transaction::savepoint`] explains what they keep.
 
 use crate::transaction::block::store_read_only;
-use crate::transaction::locks;
-use crate::transaction::refresh::rebase_restored;
+use session::Attempt;
+
 use crate::transaction::unapplied::apply_inserts;
 use repr::error::Result;
-use session::Session;
-use session::context::Context;
 use session::statement::output::Output;
-use session::transaction::Transaction;
 
-pub fn set_savepoint(session: &mut Session, name: &str) -> Result<Output> {
-    session.txn.check_block("SAVEPOINT")?;
-    begin_subtransaction(session, name)?;
+pub fn set_savepoint(attempt: &mut Attempt<'_>, name: &str) -> Result<Output> {
+    attempt.txn.check_block("SAVEPOINT")?;
+    begin_subtransaction(attempt, name)?;
     Ok(Output::Complete("SAVEPOINT".to_owned()))
 }
 
 /// Sets a savepoint in any kind of block.
-pub fn begin_subtransaction(session: &mut Session, name: &str) -> Result<()> {
-    if let Some(point) = session.txn.read_point.clone() {
-        apply_inserts(session, &point)?;
+pub fn begin_subtransaction(attempt: &mut Attempt<'_>, name: &str) -> Result<()> {
+    if let Some(point) = attempt.txn.read_point().cloned() {
+        apply_inserts(attempt, &point)?;
     }
-    let settings = session.context.settings.save();
-    let bytes =
-        session.txn.held_bytes(session.txn.write_bytes) + session.txn.savepoint_bytes(&settings);
-    session.memory.hold(&mut session.txn.memory, bytes)?;
-    session.txn.set_savepoint(name, settings);
+    let settings = attempt.context.settings.save();
+    let bytes = attempt.txn.savepoint_bytes(&settings);
+    attempt.txn.reserve(attempt.memory, 0, bytes)?;
+    attempt.txn.set_savepoint(name, settings);
     Ok(())
 }
 
-pub fn release_savepoint(
-    context: &mut Context,
-    txn: &mut Transaction,
-    name: &str,
-) -> Result<Output> {
-    txn.check_block("RELEASE SAVEPOINT")?;
-    end_subtransaction(context, txn, name)?;
+pub fn release_savepoint(attempt: &mut Attempt<'_>, name: &str) -> Result<Output> {
+    attempt.txn.check_block("RELEASE SAVEPOINT")?;
+    end_subtransaction(attempt, name)?;
     Ok(Output::Complete("RELEASE".to_owned()))
 }
 
-pub fn end_subtransaction(context: &mut Context, txn: &mut Transaction, name: &str) -> Result<()> {
-    let at = txn.savepoints.find(name)?;
-    let read_only = txn.savepoints.open[at].read_only;
+pub fn end_subtransaction(attempt: &mut Attempt<'_>, name: &str) -> Result<()> {
+    let txn = &mut *attempt.txn;
+    let at = txn.savepoints().find(name)?;
+    let read_only = txn.savepoints().open[at].read_only;
     txn.release(at);
     txn.shrink();
     // SET TRANSACTION READ ONLY ends with the savepoint, unlike other SET statements.
-    if txn.read_only != read_only {
-        store_read_only(context, txn, read_only)?;
+    if txn.is_read_only() != read_only {
+        store_read_only(attempt.context, txn, read_only)?;
     }
     Ok(())
-}
-
-pub fn roll_back_to(session: &mut Session, name: &str) -> Result<Output> {
-    session.txn.check_block("ROLLBACK TO SAVEPOINT")?;
-    undo_subtransaction(session, name)?;
-    Ok(Output::Complete("ROLLBACK".to_owned()))
-}
-
-pub fn undo_subtransaction(session: &mut Session, name: &str) -> Result<()> {
-    let at = session.txn.savepoints.find(name)?;
-    let (number, settings) = session.txn.undo(at);
-    session.txn.shrink();
-    if session.context.settings.differ_from(&settings) {
-        let before = session.context.settings.reported();
-        session.context.settings.restore(settings);
-        session.report_changes(&before);
-    }
-    session.portals.close_since(number);
-    session.cursors.close_since(number);
-    locks::roll_back(session, number);
-    rebase_restored(&mut session.txn)
 }

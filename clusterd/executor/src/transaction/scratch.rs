@@ -6,10 +6,11 @@ use catalog::Item;
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
 use repr::error::Result;
 use repr::{Diff, Level, NumericError, Row, ShardId, SqlError};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
-use session::transaction::{Block, ROW_BYTES, Transaction, consolidate, sort_by_row};
+use session::transaction::bytes_of;
+use session::transaction::{Transaction, consolidate, sort_by_row};
 use state::Txn;
 use state::command::{Token, Write};
 use state::state::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX};
@@ -25,7 +26,7 @@ const ROWS_MAX: u64 = STORED_BYTES_MAX / ROW_OVERHEAD_BYTES;
 /// the old one: that is how foreign keys tell an update from a deletion. So a
 /// [`session::transaction::gap`] stands between a deletion and an insertion.
 pub fn write(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     point: &ReadPoint,
     item: &Item,
     shard: ShardId,
@@ -33,19 +34,19 @@ pub fn write(
     truncate: bool,
 ) -> Result<()> {
     let kind = kind_of(truncate);
-    write_linked(session, point, item, shard, updates, kind)
+    write_linked(attempt, point, item, shard, updates, kind)
 }
 
 /// As [`write()`], for new rows that the statement does not read afterwards. They may reach the
 /// scratch state later: see [`unapplied`].
 pub fn insert(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     point: &ReadPoint,
     item: &Item,
     shard: ShardId,
     updates: Vec<(Row, Diff)>,
 ) -> Result<()> {
-    write_linked(session, point, item, shard, updates, WriteKind::Insert)
+    write_linked(attempt, point, item, shard, updates, WriteKind::Insert)
 }
 
 fn kind_of(truncate: bool) -> WriteKind {
@@ -57,7 +58,7 @@ fn kind_of(truncate: bool) -> WriteKind {
 }
 
 fn write_linked(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     point: &ReadPoint,
     item: &Item,
     shard: ShardId,
@@ -68,20 +69,20 @@ fn write_linked(
     if updates.is_empty() && !truncate {
         return Ok(());
     }
-    if let Some(pending) = &mut session.txn.pending {
+    if let Some(pending) = attempt.txn.pending_mut() {
         pending.add(item, shard, updates);
         return Ok(());
     }
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
-    session
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    attempt
         .txn
         .note_references(&catalog, item, &updates, truncate)?;
-    add_writes(session, point, item, shard, updates, kind)
+    add_writes(attempt, point, item, shard, updates, kind)
 }
 
 /// As [`write()`], for changes that foreign keys do not depend on.
 pub fn write_unlinked(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     point: &ReadPoint,
     item: &Item,
     shard: ShardId,
@@ -89,11 +90,11 @@ pub fn write_unlinked(
     truncate: bool,
 ) -> Result<()> {
     let kind = kind_of(truncate);
-    add_writes(session, point, item, shard, updates, kind)
+    add_writes(attempt, point, item, shard, updates, kind)
 }
 
 fn add_writes(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     point: &ReadPoint,
     item: &Item,
     shard: ShardId,
@@ -102,41 +103,34 @@ fn add_writes(
 ) -> Result<()> {
     let truncate = kind == WriteKind::Replace;
     check_level(point, updates.iter().map(|(row, _)| row))?;
-    let bytes: usize = updates
-        .iter()
-        .map(|(row, _)| row.byte_len() + ROW_BYTES)
-        .sum();
+    let bytes = bytes_of(&updates);
     let too_many = updates
         .iter()
         .any(|(_, diff)| diff.unsigned_abs() > ROWS_MAX);
-    let write_bytes = session.txn.write_bytes + bytes;
+    let write_bytes = attempt.txn.write_bytes() + bytes;
     if too_many || write_bytes > TRANSACTION_BYTES_MAX {
         return Err(transaction_too_large());
     }
-    let held = session.txn.held_bytes(write_bytes);
-    session.memory.hold(&mut session.txn.memory, held)?;
-    if session.txn.block != Block::Auto {
-        session.txn.references.note_keys(item);
+    attempt.txn.reserve(attempt.memory, bytes, 0)?;
+    if attempt.txn.is_block() {
+        attempt.txn.references_mut().note_keys(item);
     }
-    claim(session, point, item, &updates, kind);
-    remember_own_keys(&mut session.txn, point, shard, &updates);
+    claim(attempt, point, item, &updates, kind);
+    remember_own_keys(attempt.txn, point, shard, &updates);
     let mut is_unapplied = false;
-    if session.txn.is_read_back() {
-        let (context, txn) = (&session.context, &mut session.txn);
+    if attempt.txn.is_read_back() {
+        let (context, txn) = (&*attempt.context, &mut *attempt.txn);
         show_writes(context, txn, point)?;
         if kind == WriteKind::Insert && unapplied::surely_fit(txn, point, &updates, write_bytes) {
             is_unapplied = unapplied::may_wait(txn, point, item, shard);
         } else {
-            unapplied::apply_inserts(session, point)?;
+            unapplied::apply_inserts(attempt, point)?;
         }
     }
-    if is_unapplied {
-        // Without a scratch state, `show_writes` would apply these rows as well.
-        (session.txn.scratch).get_or_insert_with(|| Arc::clone(&point.state));
-    } else if session.txn.is_read_back() {
+    if !is_unapplied && attempt.txn.is_read_back() {
         // Sorted once, for both the scratch state and the commit. Rows with keys keep their order,
         // in which deferred constraints report duplicates.
-        let stored = session.txn.view(point).0.shard(shard);
+        let stored = attempt.txn.view(point).0.shard(shard);
         if stored.is_some_and(|stored| stored.key_spaces().is_empty()) {
             sort_by_row(&mut updates);
         }
@@ -147,33 +141,22 @@ fn add_writes(
         };
         let step = Txn {
             writes: vec![write],
-            ..empty_txn(&session.context)
+            ..empty_txn(attempt.context)
         };
-        if let Err(error) = apply_to_scratch(&session.context, &mut session.txn, point, step) {
+        if let Err(error) = apply_to_scratch(attempt.context, attempt.txn, point, step) {
             // The client learns which keys are taken, and may go on from a savepoint.
-            if session.txn.savepoints.are_open() {
-                session.txn.remember_keys(shard, &updates);
+            if attempt.txn.savepoints().are_open() {
+                attempt.txn.remember_keys(shard, &updates);
             }
             return Err(error);
         }
     }
 
-    session.txn.write_bytes = write_bytes;
-    session.txn.rely_on(point, item.id);
-    if truncate {
-        session.txn.forget_writes(shard);
-    }
-    let pending = session.txn.writes.entry(shard).or_default();
-    pending.truncate |= truncate;
+    attempt.txn.rely_on(point, item.id);
     if is_unapplied {
-        pending.unapplied += updates.len();
+        attempt.txn.add_unapplied(point, shard, updates);
     } else {
-        assert_eq!(pending.unapplied, 0, "unapplied rows are the last ones");
-    }
-    if pending.updates.is_empty() {
-        pending.updates = updates;
-    } else {
-        pending.updates.extend(updates);
+        attempt.txn.add_updates(shard, updates, truncate);
     }
     Ok(())
 }
@@ -186,8 +169,7 @@ fn remember_own_keys(
     shard: ShardId,
     updates: &[(Row, Diff)],
 ) {
-    let has_written = txn.writes.contains_key(&shard) || txn.savepoints.have_writes();
-    if !has_written || txn.read_committed || txn.reads.has_table(shard) {
+    if !txn.may_have_written(shard) || txn.is_read_committed() || txn.reads().has_table(shard) {
         return;
     }
     let committed = txn.committed_shard(point, shard);
@@ -208,10 +190,10 @@ fn remember_own_keys(
 
 /// Applies what was written before the transaction needed a scratch state.
 pub fn show_writes(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> Result<()> {
-    if txn.scratch.is_some() || txn.writes.is_empty() {
+    if txn.scratch().is_some() || txn.writes().is_empty() {
         return Ok(());
     }
-    let writes = txn.writes.iter().map(|(shard, pending)| Write {
+    let writes = txn.writes().iter().map(|(shard, pending)| Write {
         shard: *shard,
         updates: consolidate(pending.updates.clone()),
         truncate: pending.truncate,
@@ -230,8 +212,7 @@ pub fn apply_to_scratch(
     point: &ReadPoint,
     step: Txn,
 ) -> Result<()> {
-    let scratch = txn.scratch.get_or_insert_with(|| Arc::clone(&point.state));
-    let applied = Arc::make_mut(scratch).apply_private(step, txn.references.unchecked())?;
+    let applied = txn.apply_to_scratch(point, step)?;
     applied.map_err(|outcome| rejection::rejection(context, txn, outcome, txn.view(point).0))
 }
 

@@ -2,30 +2,34 @@
 
 use crate::transaction::block::set_mode;
 use repr::error::Result;
-use session::Session;
+use session::Attempt;
 use session::adapter::Adapter;
 use session::context::Context;
 use session::rights::{check_becomes, is_identity};
 use session::settings::is_transaction_mode;
-use session::transaction::Block;
 
-pub fn set_and_report(session: &mut Session, name: &str, value: &str, local: bool) -> Result<()> {
+pub fn set_and_report(
+    attempt: &mut Attempt<'_>,
+    name: &str,
+    value: &str,
+    local: bool,
+) -> Result<()> {
     if is_transaction_mode(name) {
-        return set_mode(&mut session.context, &mut session.txn, name, value);
+        return set_mode(attempt.context, attempt.txn, name, value);
     }
-    let before = session.context.settings.reported();
+    let before = attempt.context.settings.reported();
     if is_identity(name) {
-        check_becomes(&session.adapter, &session.context, name, value)?;
+        check_becomes(attempt.adapter, attempt.context, name, value)?;
     }
     // Its transaction ends with the statement.
-    if local && session.txn.block == Block::Auto {
-        return session.context.settings.check(name, value).map(drop);
+    if local && attempt.txn.is_single() {
+        return attempt.context.settings.check(name, value).map(drop);
     }
-    session.context.settings.set(name, value, local)?;
+    attempt.context.settings.set(name, value, local)?;
     if is_identity(name) {
-        follow_identity(&session.adapter, &mut session.context, name, local)?;
+        follow_identity(attempt.adapter, attempt.context, name, local)?;
     }
-    session.report_changes(&before);
+    attempt.report_changes(&before);
     Ok(())
 }
 

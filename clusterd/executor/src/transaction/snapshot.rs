@@ -3,7 +3,7 @@
 use crate::transaction::refresh::refresh_if_read_committed;
 use repr::error::Result;
 use repr::{Notice, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::{ReadPoint, latest_state};
 use session::context::Context;
@@ -19,23 +19,23 @@ use syntax::ast::Statement;
 const OWN_COMMITS_WITHIN: Duration = Duration::from_secs(2);
 
 /// The transaction's read point, which the first statement requests.
-pub async fn statement_read_point(session: &mut Session) -> Result<ReadPoint> {
-    if let Some(point) = &session.txn.read_point {
+pub async fn statement_read_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint> {
+    if let Some(point) = attempt.txn.read_point() {
         return Ok(point.clone());
     }
-    let point = new_point(&session.adapter, &session.context, &mut session.messages);
+    let point = new_point(attempt.adapter, attempt.context, attempt.messages);
     let mut point = point.await?;
     if !point.is_confirmed() {
-        own_commits(session).await?;
-        confirm_rights(session).await?;
-        let is_stale = session.context.settings.stale_reads() == StaleReads::Always;
-        point = if session.txn.behind && is_stale {
-            recent_state(&session.adapter).await
+        own_commits(attempt).await?;
+        confirm_rights(attempt).await?;
+        let is_stale = attempt.context.settings.stale_reads() == StaleReads::Always;
+        point = if attempt.txn.is_behind() && is_stale {
+            recent_state(attempt.adapter).await
         } else {
-            latest_state(&session.adapter)
+            latest_state(attempt.adapter)
         };
     }
-    fix_read_point(session, point.clone());
+    fix_read_point(attempt, point.clone());
     Ok(point)
 }
 
@@ -80,11 +80,11 @@ async fn recent_state(adapter: &Adapter) -> ReadPoint {
 
 /// Waits for this node to apply the session's last commit, so that the session sees its own
 /// writes. A node that is cut off may never apply it.
-async fn own_commits(session: &Session) -> Result<()> {
-    let Adapter { env, host, .. } = &*session.adapter;
+async fn own_commits(attempt: &Attempt<'_>) -> Result<()> {
+    let Adapter { env, host, .. } = &**attempt.adapter;
     tokio::select! {
         biased;
-        heard = env.wait_for_time(session.last_commit) => heard,
+        heard = env.wait_for_time(attempt.last_commit()) => heard,
         () = host.clock.sleep(OWN_COMMITS_WITHIN) => Err(SqlError::new(
             SqlState::CANNOT_CONNECT_NOW,
             "this node has not applied the session's last write yet",
@@ -95,49 +95,51 @@ async fn own_commits(session: &Session) -> Result<()> {
 
 /// The read point at which a statement is planned.
 pub(crate) async fn planning_point(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     statement: &Statement,
 ) -> Result<ReadPoint> {
     if needs_read_point(statement) {
-        refresh_if_read_committed(session).await?;
+        refresh_if_read_committed(attempt).await?;
     }
-    match &session.txn.read_point {
+    match attempt.txn.read_point() {
         Some(point) => Ok(point.clone()),
         None if !needs_read_point(statement) || planted::is("h33") => {
-            Ok(latest_state(&session.adapter))
+            Ok(latest_state(attempt.adapter))
         }
-        None => barrier_point(session).await,
+        None => barrier_point(attempt).await,
     }
 }
 
 /// A read point requested after the statement arrived, for planning: that of the transaction,
 /// or a new one that is not kept.
-pub async fn barrier_point(session: &mut Session) -> Result<ReadPoint> {
-    match &session.txn.read_point {
+pub async fn barrier_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint> {
+    match attempt.txn.read_point() {
         Some(point) => Ok(point.clone()),
-        None if session.txn.block == Block::Explicit => statement_read_point(session).await,
-        None => new_point(&session.adapter, &session.context, &mut session.messages).await,
+        None if attempt.txn.block() == Block::Explicit => statement_read_point(attempt).await,
+        None => new_point(attempt.adapter, attempt.context, attempt.messages).await,
     }
 }
 
 /// The transaction's read point. If there is none, the latest state of this node.
 pub fn known_point(adapter: &Adapter, txn: &Transaction) -> ReadPoint {
-    match &txn.read_point {
+    match txn.read_point() {
         Some(point) => point.clone(),
         None => latest_state(adapter),
     }
 }
 
-pub fn local_read_point(session: &mut Session) -> ReadPoint {
-    let point = latest_state(&session.adapter);
-    fix_read_point(session, point.clone());
+pub fn local_read_point(attempt: &mut Attempt<'_>) -> ReadPoint {
+    let point = latest_state(attempt.adapter);
+    fix_read_point(attempt, point.clone());
     point
 }
 
-pub(super) fn fix_read_point(session: &mut Session, point: ReadPoint) {
-    if session.txn.block != Block::Auto {
-        session.adapter.leases.open(session.key.number, point.ts);
-        session.txn.read_committed = session.context.settings.read_committed();
+pub(super) fn fix_read_point(attempt: &mut Attempt<'_>, point: ReadPoint) {
+    if attempt.txn.is_block() {
+        attempt.adapter.leases.open(attempt.key().number, point.ts);
+        attempt
+            .txn
+            .set_read_committed(attempt.context.settings.read_committed());
     }
-    session.txn.read_point = Some(point);
+    attempt.txn.set_read_point(point);
 }

@@ -1,13 +1,13 @@
 //! Staging: a large transaction sends its writes to the log in chunks, which are invisible until
 //! the commit refers to them.
 
-use crate::transaction::commit::{CHUNK_BYTES, next_token};
+use crate::transaction::commit::CHUNK_BYTES;
 use crate::transaction::places::take_deletions;
 use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
 use repr::error::Result;
 use repr::{Diff, Level, Row, ShardId, SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::adapter::Adapter;
 use session::transaction::ROW_BYTES;
 use state::command::{Command, Token, Write};
@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// Stages the writes of a large transaction, except for the last chunk, which stays in the
 /// transaction.
-pub(crate) async fn stage(session: &mut Session, txn: &mut Txn) -> Result<()> {
-    txn.token = staging_token(session).await;
+pub(crate) async fn stage(attempt: &mut Attempt<'_>, txn: &mut Txn) -> Result<()> {
+    txn.token = staging_token(attempt).await;
     let mut chunks = into_chunks(std::mem::take(&mut txn.writes));
     let mut is_full = false;
     while let Some(chunk) = chunks.pop_front() {
@@ -30,17 +30,17 @@ pub(crate) async fn stage(session: &mut Session, txn: &mut Txn) -> Result<()> {
             number: txn.staged,
             writes: chunk,
         };
-        match (send_staged(session, txn, &command).await, command) {
+        match (send_staged(attempt, txn, &command).await, command) {
             (Ok(()), _) => {}
             (Err(error), Command::Stage { writes, .. })
-                if error.kind().is_no_space() && !is_full && knows_places(&session.adapter) =>
+                if error.kind().is_no_space() && !is_full && knows_places(attempt.adapter) =>
             {
                 // Deletions by position take little space in the log, so they are accepted when
                 // the disk is nearly full.
                 is_full = true;
                 txn.staged -= 1;
                 let left = writes.into_iter().chain(chunks.into_iter().flatten());
-                let left = stage_places(session, txn, left.collect()).await?;
+                let left = stage_places(attempt, txn, left.collect()).await?;
                 chunks = into_chunks(left);
             }
             (Err(error), _) => return Err(error),
@@ -51,21 +51,21 @@ pub(crate) async fn stage(session: &mut Session, txn: &mut Txn) -> Result<()> {
 
 /// A token for a transaction that may take long. That of a session which ENV does not know
 /// expires when many other sessions end, so this first commits an empty transaction.
-pub(super) async fn staging_token(session: &mut Session) -> Token {
-    Box::pin(unstage(session)).await;
-    next_token(session)
+pub(super) async fn staging_token(attempt: &mut Attempt<'_>) -> Token {
+    Box::pin(unstage(attempt)).await;
+    attempt.next_token()
 }
 
 /// Drops the chunks of an abandoned attempt. S drops them when it decides any later transaction
 /// of the session, so this commits an empty one.
-pub(super) async fn unstage(session: &mut Session) {
-    let token = next_token(session);
+pub(super) async fn unstage(attempt: &mut Attempt<'_>) {
+    let token = attempt.next_token();
     let empty = Txn {
         token,
-        ..empty_txn(&session.context)
+        ..empty_txn(attempt.context)
     };
     // If this fails, S drops the chunks at the session's next transaction or when it ends.
-    let _ = session.adapter.committer.commit(empty).await;
+    let _ = attempt.adapter.committer.commit(empty).await;
 }
 
 fn knows_places(adapter: &Adapter) -> bool {
@@ -73,12 +73,16 @@ fn knows_places(adapter: &Adapter) -> bool {
 }
 
 /// Stages deletions by position and returns the other writes.
-async fn stage_places(session: &Session, txn: &mut Txn, writes: Vec<Write>) -> Result<Vec<Write>> {
-    let state = session.adapter.env.storage().view();
+async fn stage_places(
+    attempt: &Attempt<'_>,
+    txn: &mut Txn,
+    writes: Vec<Write>,
+) -> Result<Vec<Write>> {
+    let state = attempt.adapter.env.storage().view();
     let at = state.last_ts();
     // Positions refer to the table at time `at`, which must stay readable until the chunks are
     // applied.
-    let _held = session.adapter.leases.subscribe(at);
+    let _held = attempt.adapter.leases.subscribe(at);
     let mut others = vec![];
     let mut by_shard: BTreeMap<ShardId, Vec<(Row, Diff)>> = BTreeMap::new();
     for write in writes {
@@ -105,7 +109,7 @@ async fn stage_places(session: &Session, txn: &mut Txn, writes: Vec<Write>) -> R
                 first,
                 runs,
             };
-            send_staged(session, txn, &command).await?;
+            send_staged(attempt, txn, &command).await?;
         }
         if !updates.is_empty() {
             others.push(Write {
@@ -118,9 +122,9 @@ async fn stage_places(session: &Session, txn: &mut Txn, writes: Vec<Write>) -> R
     Ok(others)
 }
 
-async fn send_staged(session: &Session, txn: &mut Txn, command: &Command) -> Result<()> {
+async fn send_staged(attempt: &Attempt<'_>, txn: &mut Txn, command: &Command) -> Result<()> {
     txn.staged += 1;
-    match session
+    match attempt
         .adapter
         .env
         .propose(command)
@@ -140,10 +144,10 @@ async fn send_staged(session: &Session, txn: &mut Txn, command: &Command) -> Res
             "Split it: at most {limit_bytes} bytes can be written before COMMIT."
         ))),
         Some(outcome) => {
-            let state = session.adapter.env.storage().view();
+            let state = attempt.adapter.env.storage().view();
             Err(rejection::rejection(
-                &session.context,
-                &session.txn,
+                attempt.context,
+                attempt.txn,
                 outcome,
                 &state,
             ))
@@ -152,7 +156,7 @@ async fn send_staged(session: &Session, txn: &mut Txn, command: &Command) -> Res
 }
 
 /// Splits writes into chunks of about [`CHUNK_BYTES`].
-fn into_chunks(writes: Vec<Write>) -> VecDeque<Vec<Write>> {
+pub fn into_chunks(writes: Vec<Write>) -> VecDeque<Vec<Write>> {
     let (mut chunks, mut chunk, mut bytes) = (VecDeque::new(), vec![], 0);
     for write in writes {
         let (shard, mut truncate) = (write.shard, write.truncate);

@@ -7,8 +7,7 @@ use catalog::temporary::OnCommit;
 use catalog::{Catalog, Item};
 use repr::error::Result;
 use repr::{GlobalId, SchemaId, SqlError};
-use session::Session;
-use session::transaction::Block;
+use session::Attempt;
 use state::Txn;
 use state::command::CatalogOp;
 use std::collections::BTreeSet;
@@ -16,16 +15,18 @@ use std::sync::Arc;
 
 /// ON COMMIT DELETE ROWS. Such a table is empty whenever a transaction begins, so that its rows
 /// never have to leave the transaction.
-pub fn empty_temporary_tables(session: &mut Session) -> Result<()> {
-    let point = known_point(&session.adapter, &session.txn);
-    let created = created_with(&session.txn.catalog_ops, OnCommit::DeleteRows);
-    let tables = changed_by_commit(session, OnCommit::DeleteRows);
+pub fn empty_temporary_tables(attempt: &mut Attempt<'_>) -> Result<()> {
+    let point = known_point(attempt.adapter, attempt.txn);
+    let created = created_with(attempt.txn.catalog_ops(), OnCommit::DeleteRows);
+    let tables = changed_by_commit(attempt, OnCommit::DeleteRows);
     for table in tables.iter().chain(&created) {
         let shard = table.shard();
-        let Some((shard, writes)) = shard.and_then(|s| session.txn.writes.remove_entry(&s)) else {
+        let Some((shard, writes)) =
+            shard.and_then(|shard| Some((shard, attempt.txn.remove_writes(shard)?)))
+        else {
             continue;
         };
-        let catalog = session.txn.view(&point).0.catalog();
+        let catalog = attempt.txn.view(&point).0.catalog();
         let keeps_rows = |id: GlobalId| tables.iter().all(|emptied| emptied.id != id);
         if (catalog.rules.references_to(table.id)).any(|(from, _)| keeps_rows(from)) {
             return Err(SqlError::unsupported(
@@ -35,44 +36,44 @@ pub fn empty_temporary_tables(session: &mut Session) -> Result<()> {
         }
         // Duplicate keys would be found by the commit. A block has found them already.
         let exists = point.state.shard(shard).is_some();
-        if exists && !session.txn.is_read_back() {
+        if exists && !attempt.txn.is_read_back() {
             let step = Txn {
                 writes: vec![writes.into_write(shard)],
-                ..empty_txn(&session.context)
+                ..empty_txn(attempt.context)
             };
-            apply_to_scratch(&session.context, &mut session.txn, &point, step)?;
+            apply_to_scratch(attempt.context, attempt.txn, &point, step)?;
         }
     }
     Ok(())
 }
 
 /// ON COMMIT DROP. Outside of a block no such table is created.
-pub(crate) fn drop_temporary_tables(session: &mut Session) -> Result<()> {
-    if session.txn.block == Block::Auto || session.txn.catalog_ops.is_empty() {
+pub(crate) fn drop_temporary_tables(attempt: &mut Attempt<'_>) -> Result<()> {
+    if attempt.txn.is_single() || attempt.txn.catalog_ops().is_empty() {
         return Ok(());
     }
-    let tables = changed_by_commit(session, OnCommit::Drop);
+    let tables = changed_by_commit(attempt, OnCommit::Drop);
     if tables.is_empty() {
         return Ok(());
     }
-    let point = known_point(&session.adapter, &session.txn);
+    let point = known_point(attempt.adapter, attempt.txn);
     let tables = tables.iter().map(|table| table.id).collect();
-    let dropped = with_dependents(session.txn.view(&point).0.catalog(), tables);
-    add_ops(session, vec![CatalogOp::DropItems(dropped)], &point, |_| {
+    let dropped = with_dependents(attempt.txn.view(&point).0.catalog(), tables);
+    add_ops(attempt, vec![CatalogOp::DropItems(dropped)], &point, |_| {
         false
     })?;
-    session.txn.forget_dropped();
+    attempt.txn.forget_dropped();
     Ok(())
 }
 
 /// Those of the session's tables to which a COMMIT does this.
-fn changed_by_commit(session: &Session, wanted: OnCommit) -> Vec<Arc<Item>> {
-    let point = known_point(&session.adapter, &session.txn);
-    let catalog = session.txn.view(&point).0.catalog();
+fn changed_by_commit(attempt: &Attempt<'_>, wanted: OnCommit) -> Vec<Arc<Item>> {
+    let point = known_point(attempt.adapter, attempt.txn);
+    let catalog = attempt.txn.view(&point).0.catalog();
     if catalog.temporary.is_empty() {
         return vec![];
     }
-    let tables = catalog.on_commit(session.context.session());
+    let tables = catalog.on_commit(attempt.context.session());
     let tables = tables.filter(|(_, action)| *action == wanted);
     tables.map(|(table, _)| Arc::clone(table)).collect()
 }

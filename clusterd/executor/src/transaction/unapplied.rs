@@ -3,7 +3,7 @@
 //! In `BEGIN; COPY t FROM STDIN; COMMIT` nothing reads the new rows. If `t` has no key and no
 //! foreign key, no constraint looks at them either, and the scratch state cannot refuse them unless
 //! it is nearly full. Such rows only join the transaction's writes, where
-//! [`ShardWrites::unapplied`] counts them. [`apply_inserts`] catches up before anything that could
+//! `ShardWrites::unapplied` counts them. [`apply_inserts`] catches up before anything that could
 //! tell the difference: every statement that needs a read point, except those that
 //! [`only_inserts`] accepts, and a savepoint. While a savepoint is open, all writes are applied at
 //! once, so a rollback or a release never meets such rows.
@@ -15,17 +15,14 @@ use planner::Plan;
 use planner::plans::WritePlan;
 use repr::error::Result;
 use repr::{Diff, Row, ShardId};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::{Compiled, DmlKind};
 use session::statement::prepared::Prepared;
-use session::transaction::{Block, ROW_BYTES, ShardWrites, Transaction, sort_by_row};
+use session::transaction::{ROW_BYTES, Transaction};
 use state::Txn;
 use state::command::Write;
 use state::state::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX};
-
-/// Rows are copied for the scratch state in steps of about this size.
-const STEP_BYTES: usize = 16 << 20;
 
 /// Applying more rows than this would block other sessions on the thread.
 const INLINE_ROWS_MAX: usize = 1_000;
@@ -58,27 +55,25 @@ pub(super) fn surely_fit(
 /// Whether new rows of this table, which [`surely_fit`], may be left out of the scratch state.
 pub(super) fn may_wait(txn: &Transaction, point: &ReadPoint, item: &Item, shard: ShardId) -> bool {
     let (state, _) = txn.view(point);
-    txn.block != Block::Auto
-        && !txn.savepoints.are_open()
+    txn.is_block()
+        && !txn.savepoints().are_open()
         && (state.shard(shard)).is_some_and(|shard| shard.key_spaces().is_empty())
         && state.catalog().rules.foreign_keys(item.id).next().is_none()
 }
 
 /// Applies the inserts that the scratch state lacks.
-pub fn apply_inserts(session: &mut Session, point: &ReadPoint) -> Result<()> {
-    let Session {
-        context,
-        txn,
-        cancel,
-        ..
-    } = session;
-    let waiting = txn.writes.iter().filter(|(_, writes)| writes.unapplied > 0);
+pub fn apply_inserts(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> {
+    let (context, txn, cancel) = (&*attempt.context, &mut *attempt.txn, attempt.cancel);
+    let waiting = txn
+        .writes()
+        .iter()
+        .filter(|(_, writes)| writes.unapplied > 0);
     let waiting: Vec<_> = waiting
         .map(|(id, writes)| (*id, writes.unapplied))
         .collect();
     for (shard, rows) in waiting {
         let mut apply = || -> Result<()> {
-            while let Some(updates) = txn.writes.get_mut(&shard).and_then(next_step) {
+            while let Some(updates) = txn.next_unapplied(shard) {
                 let write = Write {
                     shard,
                     updates,
@@ -102,41 +97,4 @@ pub fn apply_inserts(session: &mut Session, point: &ReadPoint) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Copies of the next unapplied rows, which then count as applied.
-fn next_step(writes: &mut ShardWrites) -> Option<Vec<(Row, Diff)>> {
-    let from = writes.updates.len() - writes.unapplied;
-    let rest = &mut writes.updates[from..];
-    let mut bytes = 0;
-    let last = rest.iter().position(|(row, _)| {
-        bytes += row.byte_len() + ROW_BYTES;
-        bytes >= STEP_BYTES
-    });
-    let count = last.map_or(rest.len(), |last| last + 1);
-    // Sorted once, for both the scratch state and the commit.
-    sort_by_row(&mut rest[..count]);
-    writes.unapplied -= count;
-    (count > 0).then(|| rest[..count].to_vec())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use repr::Datum;
-
-    #[test]
-    fn steps_have_each_unapplied_row_once() {
-        let text = "x".repeat(STEP_BYTES / 2);
-        let row = |n| (Row::pack_slice(&[Datum::Int32(n), Datum::String(&text)]), 1);
-        let mut writes = ShardWrites {
-            updates: [4, 3, 2, 1].map(row).into(),
-            unapplied: 3,
-            ..ShardWrites::default()
-        };
-        assert!(next_step(&mut writes) == Some(vec![row(2), row(3)]));
-        assert!(next_step(&mut writes) == Some(vec![row(1)]));
-        assert!(next_step(&mut writes).is_none());
-        assert_eq!(writes.updates.len(), 4);
-    }
 }

@@ -21,11 +21,11 @@ impl Connection {
         let response = CopyOutResponse::new(BINARY, 0, vec![]);
         self.writer.message(Backend::CopyOutResponse(response))?;
         let _running = limits::mark_sending(&self.session);
-        let clock = self.session.adapter.host.clock.clone();
+        let clock = self.session.adapter().host.clock.clone();
         loop {
             let section = tokio::select! {
                 biased;
-                error = self.session.cancel.ended_early() => return Ok(Err(error)),
+                error = self.session.cancel().ended_early() => return Ok(Err(error)),
                 section = backup.next() => section,
             };
             let sent = match section {
@@ -38,7 +38,7 @@ impl Connection {
             }
             tokio::select! {
                 biased;
-                error = self.session.cancel.ended_early() => return Ok(Err(error)),
+                error = self.session.cancel().ended_early() => return Ok(Err(error)),
                 sent = self.writer.flush() => sent?,
                 () = clock.sleep(TAKEN_WITHIN) => {
                     tracing::warn!("backup aborted: the client has stopped reading");

@@ -6,6 +6,7 @@ use crate::run::copy::{check_copied, finish_copy, load_copied};
 use copy_format::encode::RowEncoder;
 use executor::introspection::latest_names;
 use executor::transaction::block::end_single_statement;
+use executor::transaction::locks;
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
 use repr::error::{ErrorKind, Result};
@@ -36,7 +37,7 @@ impl Connection {
         self.writer.flush().await?;
         // One guard covers everything from the first byte to the commit. What the client still
         // sends after a cancel is discarded by the main loop, as the protocol requires.
-        let guard = limits::statement_limits(&self.session);
+        let guard = limits::statement_limits(&self.session.attempt());
         let copied = async {
             match self.receive_copy(&mut copy).await {
                 Err(ended) => Ok(Err(ended)),
@@ -50,6 +51,7 @@ impl Connection {
         Ok(match copied {
             Ok(count) => {
                 let count = count?;
+                locks::settle(&mut self.session.attempt());
                 self.writer.complete(&format!("COPY {count}"))?;
                 Ok(())
             }
@@ -73,10 +75,11 @@ impl Connection {
                     copy.progress.bytes_processed.add(data.len() as u64);
                     let pushed = copy.decoder.push(&data);
                     // An error in an earlier line comes first.
-                    if let Err(error) = check_copied(&mut self.session.messages, copy).and(pushed) {
+                    if let Err(error) = check_copied(self.session.messages_mut(), copy).and(pushed)
+                    {
                         return Ok(Err(error));
                     }
-                    if let Err(error) = load_copied(&mut self.session, copy).await {
+                    if let Err(error) = load_copied(&mut self.session.attempt(), copy).await {
                         return Ok(Err(error));
                     }
                 }
@@ -127,7 +130,7 @@ impl Connection {
         let count = &out.progress.tuples_processed;
         match out.source {
             CopyRows::Rows(mut rows) => {
-                let can_cancel = may_still_fail(&self.session.txn, &rows);
+                let can_cancel = may_still_fail(self.session.txn(), &rows);
                 let _running = can_cancel.then(|| limits::mark_sending(&self.session));
                 for row in rows.rest() {
                     let encoded = row.and_then(|row| out.encoder.row(&row, &mut line));
@@ -143,7 +146,7 @@ impl Connection {
                 }
             }
             CopyRows::Subscribe(mut subscription) => {
-                let _running = self.session.cancel.running(None);
+                let _running = self.session.cancel().running(None);
                 loop {
                     let change = match self.change_at_hand(&mut subscription).await? {
                         Some(change) => change,
@@ -154,7 +157,8 @@ impl Connection {
                         Ok(None) => break,
                         Ok(Some(row)) => {
                             // Objects may be created and renamed while it runs.
-                            out.encoder.names = latest_names(&self.session, &subscription.desc);
+                            out.encoder.names =
+                                latest_names(&self.session.attempt(), &subscription.desc);
                             let encoded = out.encoder.row(&row, &mut line);
                             let sent = encoded.and_then(|()| {
                                 self.copy_line(&out.encoder, &out.progress, &mut line)
@@ -211,7 +215,7 @@ impl Connection {
         let mut described = protocol == Protocol::Extended;
         // Marked as running for the whole subscription: a cancel between two changes would be lost
         // otherwise.
-        let _running = self.session.cancel.running(None);
+        let _running = self.session.cancel().running(None);
         loop {
             let change = match self.change_at_hand(&mut subscription).await? {
                 Some(change) => change,
@@ -240,7 +244,7 @@ impl Connection {
                         self.writer.describe(&subscription.desc, formats);
                     }
                     // Objects may be created and renamed while it runs.
-                    let names = latest_names(&self.session, &subscription.desc);
+                    let names = latest_names(&self.session.attempt(), &subscription.desc);
                     let row = (&row, &*subscription.desc, formats);
                     if let Err(error) = self.writer.data_row(row, &context, names.as_deref()) {
                         return Ok(Err(error));
@@ -250,7 +254,7 @@ impl Connection {
             }
         }
         self.writer.complete(&format!("SUBSCRIBE {count}"))?;
-        end_single_statement(&mut self.session);
+        end_single_statement(&mut self.session.attempt());
         Ok(Ok(()))
     }
 
@@ -266,7 +270,7 @@ impl Connection {
             return Ok(Some(Err(error)));
         }
         // Checked first: it must be possible to cancel a subscription that always has a row ready.
-        if let Err(error) = self.session.cancel.check() {
+        if let Err(error) = self.session.cancel().check() {
             return Ok(Some(Err(error)));
         }
         Ok(subscription.next_at_hand())
@@ -289,7 +293,7 @@ impl Connection {
             }
             tokio::select! {
                 biased;
-                interrupt = self.session.cancel.interrupted() => return Ok(Err(interrupt.into())),
+                interrupt = self.session.cancel().interrupted() => return Ok(Err(interrupt.into())),
                 row = subscription.next() => return Ok(row),
                 read = self.reader.read_buf(&mut self.input) => {
                     if read? == 0 {
@@ -304,7 +308,7 @@ impl Connection {
     async fn send_changes(&mut self) -> std::io::Result<Result<()>> {
         tokio::select! {
             biased;
-            interrupt = self.session.cancel.interrupted() => Ok(Err(interrupt.into())),
+            interrupt = self.session.cancel().interrupted() => Ok(Err(interrupt.into())),
             sent = self.writer.flush() => sent.map(Ok),
         }
     }

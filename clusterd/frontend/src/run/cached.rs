@@ -7,6 +7,7 @@ use executor::transaction::block::fail_transaction;
 use executor::transaction::snapshot::{known_point, statement_read_point};
 use repr::error::Result;
 use repr::{Row, RowArena, SqlType};
+use session::Attempt;
 use session::adapter::plan_cache;
 use session::adapter::read_point::ReadPoint;
 use session::statement::output::Output;
@@ -20,54 +21,56 @@ use syntax::parse::Parsed;
 /// Runs a statement through the plan cache, where statements that differ only in literals share
 /// a plan. `None`: the cache cannot be used, and nothing was run.
 pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Output>> {
-    if let Some(prepared) = session.controls.get(sql) {
+    if let Some(prepared) = session.controls().get(sql) {
         return Some(run::run(session, prepared, &Params::default()).await);
     }
-    if session.txn.failed {
+    if session.txn().has_failed() {
         return None;
     }
     let lifted = plan_cache::lift(sql)?;
     // Plans for an older catalog version are not used: each run would have to plan again, and
     // the result columns may have changed.
-    let point = known_point(&session.adapter, &session.txn);
+    let point = known_point(session.adapter(), session.txn());
     let catalog = point.state.catalog();
-    session.context.check_temporary_schema(&point.state).ok()?;
-    let key = lifted.key(session.context.plan_key(catalog));
+    session
+        .context()
+        .check_temporary_schema(&point.state)
+        .ok()?;
+    let key = lifted.key(session.context().plan_key(catalog));
     let newest = catalog.version;
     // Planning may wait, and must not hold a state meanwhile.
     drop(point);
-    let prepared =
-        match session.adapter.plans.get(&key).filter(|p| {
-            p.catalog_version == newest && prepare::preparer(session).has_same_indexes(p)
-        }) {
-            Some(prepared) => prepared,
-            None => {
-                let guard = limits::statement_limits(session);
-                let cancel = Arc::clone(&session.cancel);
-                let planned = async {
-                    let planned = plan_lifted(session, &lifted).await?;
-                    // Without the cache the statement is planned under a new guard, which would
-                    // ignore a cancel and restart the timeout.
-                    if planned.is_none() {
-                        cancel.check()?;
-                    }
-                    Ok(planned)
-                };
-                let planned = guard.run(pin!(planned)).await;
-                match planned {
-                    Ok(prepared) => {
-                        let prepared = prepared?;
-                        session.adapter.plans.put(key, Arc::clone(&prepared));
-                        prepared
-                    }
-                    Err(error) => {
-                        fail_transaction(session);
-                        return Some(Err(error));
-                    }
+    let prepared = match session.adapter().plans.get(&key).filter(|p| {
+        p.catalog_version == newest && prepare::preparer(&session.attempt()).has_same_indexes(p)
+    }) {
+        Some(prepared) => prepared,
+        None => {
+            let guard = limits::statement_limits(&session.attempt());
+            let cancel = Arc::clone(session.cancel());
+            let planned = async {
+                let planned = plan_lifted(&mut session.attempt(), &lifted).await?;
+                // Without the cache the statement is planned under a new guard, which would
+                // ignore a cancel and restart the timeout.
+                if planned.is_none() {
+                    cancel.check()?;
+                }
+                Ok(planned)
+            };
+            let planned = guard.run(pin!(planned)).await;
+            match planned {
+                Ok(prepared) => {
+                    let prepared = prepared?;
+                    session.adapter().plans.put(key, Arc::clone(&prepared));
+                    prepared
+                }
+                Err(error) => {
+                    fail_transaction(&mut session.attempt());
+                    return Some(Err(error));
                 }
             }
-        };
-    let params = literal_params(session, &lifted.literals, &prepared.param_types);
+        }
+    };
+    let params = literal_params(&session.attempt(), &lifted.literals, &prepared.param_types);
     match params {
         Ok(params) => Some(run::run(session, prepared, &params.into()).await),
         // Without the cache the error is reported as in PostgreSQL, with its position.
@@ -82,19 +85,19 @@ pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Outpu
 /// If there is no read point. Errors in the statement itself give `None`: they are found again
 /// and reported when it is run without the cache.
 async fn plan_lifted(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     lifted: &plan_cache::Lifted<'_>,
 ) -> Result<Option<Arc<Prepared>>> {
-    let parsed = prepare::parse(session, &lifted.text).ok();
+    let parsed = prepare::parse(attempt, &lifted.text).ok();
     let Some([parsed]) = parsed.and_then(|parsed| <[Parsed; 1]>::try_from(parsed).ok()) else {
         return Ok(None);
     };
-    let point = statement_read_point(session).await?;
-    Ok(plan_shared(session, lifted, parsed, &point))
+    let point = statement_read_point(attempt).await?;
+    Ok(plan_shared(attempt, lifted, parsed, &point))
 }
 
 fn plan_shared(
-    session: &Session,
+    attempt: &Attempt<'_>,
     lifted: &plan_cache::Lifted<'_>,
     parsed: Parsed,
     point: &ReadPoint,
@@ -105,7 +108,7 @@ fn plan_shared(
         .map(plan_cache::Literal::declared)
         .collect();
     let source = Source::new(parsed.statement, &lifted.text, declared);
-    let (mut prepared, volatile) = prepare::preparer(session)
+    let (mut prepared, volatile) = prepare::preparer(attempt)
         .plan(point, source, Sources::Any)
         .ok()?;
     // The cache outlives the session, and has a limit of its own.
@@ -114,7 +117,7 @@ fn plan_shared(
 }
 
 fn literal_params(
-    session: &Session,
+    attempt: &Attempt<'_>,
     literals: &[plan_cache::Literal<'_>],
     types: &[SqlType],
 ) -> Result<Vec<(Row, SqlType)>> {
@@ -129,7 +132,7 @@ fn literal_params(
                 plan_cache::Literal::Unknown(text) => repr::format::read_datum(
                     ty,
                     text,
-                    &prepare::preparer(session).input_format(),
+                    &prepare::preparer(attempt).input_format(),
                     &arena,
                 )?,
             };

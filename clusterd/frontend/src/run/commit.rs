@@ -3,95 +3,93 @@
 
 use crate::run::replay::plan_again;
 use crate::run::retry::{self, QUEUED_RETRIES_MAX, Retry, Retryable};
+use crate::run::rollback::rollback_block;
 use executor::notify::{begin_to_listen, settle_listening};
 use executor::query::advance::advance;
-use executor::transaction::block::{
-    begin_chained, check_begun, end_block, modes, reset_transaction, rollback_block,
-};
+use executor::transaction::block::{begin_chained, check_begun, modes};
 use executor::transaction::commit::send_transaction;
 use executor::transaction::conflict;
 use executor::transaction::references::settle_deferred;
 use executor::transaction::temporary::empty_temporary_tables;
 use repr::ShardId;
+use session::Attempt;
 use session::adapter::fair::{Contended, Place};
 
 use repr::error::Result;
 use session::Session;
 use session::statement::output::Output;
 use session::transaction::failure::{Failure, LockRetry};
-use session::transaction::reads::ReadSet;
 use session::transaction::{Block, Transaction};
 
 /// Commits the implicit transaction, if there is one.
 pub async fn finish_pipeline(session: &mut Session) -> Result<()> {
-    if session.txn.block != Block::Implicit {
+    if session.txn().block() != Block::Implicit {
         return Ok(());
     }
-    let failed = session.txn.failed;
+    let failed = session.txn().has_failed();
     let done = if failed {
         Ok(())
     } else {
         commit_or_error(session).await
     };
-    end_block(session, !failed && done.is_ok());
+    session.end_block(!failed && done.is_ok());
     done
 }
 
 pub(crate) async fn commit_or_error(session: &mut Session) -> Result<()> {
-    let listening = std::mem::take(&mut session.txn.listening);
+    let listening = session.txn_mut().take_listening();
     if listening.is_empty() {
         return commit(session).await.map_err(Failure::into_error);
     }
-    let begun = Box::pin(begin_to_listen(session, &listening)).await?;
+    let begun = Box::pin(begin_to_listen(&mut session.attempt(), &listening)).await?;
     let done = commit(session).await.map_err(Failure::into_error);
-    settle_listening(session, &listening, begun, done.is_ok());
+    settle_listening(&mut session.attempt(), &listening, begun, done.is_ok());
     done
 }
 
 pub(crate) async fn commit_block(session: &mut Session, chain: bool) -> Result<Output> {
-    check_begun(&session.txn, &mut session.messages, "COMMIT", chain)?;
-    if session.txn.block == Block::Auto {
+    check_begun(&mut session.attempt(), "COMMIT", chain)?;
+    if session.txn().is_single() {
         return Ok(Output::Complete("COMMIT".to_owned()));
     }
-    if session.txn.failed {
+    if session.txn().has_failed() {
         return rollback_block(session, chain);
     }
-    let next = chain.then(|| modes(&session.context, &session.txn));
+    let next = chain.then(|| modes(session.context(), session.txn()));
     let done = commit_or_error(session).await;
-    end_block(session, done.is_ok());
+    session.end_block(done.is_ok());
     done?;
-    begin_chained(session, next)?;
+    begin_chained(&mut session.attempt(), next)?;
     Ok(Output::Complete("COMMIT".to_owned()))
 }
 
 /// Proposes the transaction's effects to the log. Without effects there is nothing to commit.
 pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
-    if session.txn.block != Block::Auto {
-        session.txn.keep_attempt();
-        session.txn.end_savepoints();
+    if session.txn().is_block() {
+        session.txn_mut().end_savepoints();
     }
-    if !session.txn.has_effects() && !session.txn.notifications.is_empty() {
+    if !session.txn().has_effects() && !session.txn().notifications().is_empty() {
         // What the transaction has read does not matter to those who are notified.
-        session.txn.reads = ReadSet::default();
+        session.txn_mut().forget_reads();
 
-        return send_transaction(session).await;
+        return send_transaction(&mut session.attempt()).await;
     }
-    if session.txn.has_effects() {
-        empty_temporary_tables(session)?;
+    if session.txn().has_effects() {
+        empty_temporary_tables(&mut session.attempt())?;
     }
-    if !session.txn.has_effects() {
-        if session.txn.block == Block::Auto {
-            reset_transaction(session, Block::Auto);
+    if !session.txn().has_effects() {
+        if session.txn().is_single() {
+            session.attempt().reset_transaction(Block::Auto);
         }
         return Ok(());
     }
-    settle_deferred(session)?;
-    let txn = &session.txn;
-    if txn.block != Block::Auto && (txn.depends_on_catalog() || txn.reads.repeatable_count() > 0) {
+    settle_deferred(&mut session.attempt())?;
+    let txn = session.txn();
+    if txn.is_block() && (txn.depends_on_catalog() || txn.reads().repeatable_count() > 0) {
         let committed = Box::pin(retry::run(session, BlockCommit::default())).await;
         return committed.map_err(Failure::Final);
     }
-    send_transaction(session).await
+    send_transaction(&mut session.attempt()).await
 }
 
 /// How often a block closes the gates of its tables. Once is enough, unless a gate expires or is lost.
@@ -113,24 +111,24 @@ impl Retryable for BlockCommit {
 
     async fn attempt(&mut self, session: &mut Session, _: Option<Place>) -> Result<(), Failure> {
         if let Some(shard) = self.changed.take() {
-            let advanced = advance(session).await;
-            advanced.map_err(|why| conflict::at_statement(session, shard, why))?;
+            let advanced = advance(&mut session.attempt()).await;
+            advanced.map_err(|why| conflict::at_statement(&session.attempt(), shard, why))?;
         } else if self.gates == 0
-            && let Some(shard) = outdated_table(session)
+            && let Some(shard) = outdated_table(&session.attempt())
         {
             return Err(Failure::Locking(LockRetry::Changed(shard)));
         }
-        if session.txn.depends_on_catalog() {
-            if self.turns == 0 && session.adapter.fair.is_queued(Contended::CATALOG) {
+        if session.txn().depends_on_catalog() {
+            if self.turns == 0 && session.adapter().fair.is_queued(Contended::CATALOG) {
                 return Err(Failure::Queued(Contended::CATALOG));
             }
-            let version = session.adapter.env.storage().view().catalog().version;
-            if self.turns > 0 || version != session.txn.catalog_version() {
-                plan_again(session).await?;
+            let version = session.adapter().env.storage().view().catalog().version;
+            if self.turns > 0 || version != session.txn().catalog_version() {
+                plan_again(&mut session.attempt()).await?;
             }
         }
-        self.kept = session.txn.keep();
-        send_transaction(session).await
+        self.kept = session.txn().copy_for_retry();
+        send_transaction(&mut session.attempt()).await
     }
 
     fn discard(&mut self, session: &mut Session, failure: Failure) -> Result<Retry> {
@@ -138,7 +136,7 @@ impl Retryable for BlockCommit {
             (Failure::Queued(_), _) => None,
             (Failure::Locking(LockRetry::Changed(shard)), _) => Some(shard),
             (Failure::Conflict(lost), Some(kept)) if self.turns < QUEUED_RETRIES_MAX => {
-                session.txn = kept;
+                *session.txn_mut() = kept;
                 lost.table
             }
             (failure, _) => return Err(failure.into_error()),
@@ -150,9 +148,9 @@ impl Retryable for BlockCommit {
                 joins_round: false,
             });
         };
-        let tables = session.txn.reads.repeatable_tables();
+        let tables = session.txn().reads().repeatable_tables();
         if !tables.contains(&shard) || self.gates == GATES_MAX {
-            return Err(conflict::at_commit(session, shard));
+            return Err(conflict::at_commit(&session.attempt(), shard));
         }
         (self.gates, self.changed) = (self.gates + 1, Some(shard));
         Ok(Retry::Gates(tables))
@@ -160,11 +158,11 @@ impl Retryable for BlockCommit {
 }
 
 /// A table of a locking query whose checks already fail on this node, so that sending the commit is of no use.
-fn outdated_table(session: &Session) -> Option<ShardId> {
+fn outdated_table(attempt: &Attempt<'_>) -> Option<ShardId> {
     let (point, latest) = (
-        session.txn.read_point.as_ref()?,
-        session.adapter.env.storage().view(),
+        attempt.txn.read_point()?,
+        attempt.adapter.env.storage().view(),
     );
-    let outdated = session.txn.reads.outdated_queries(point, &latest);
+    let outdated = attempt.txn.reads().outdated_queries(point, &latest);
     outdated.first()?.exec.shards.first().copied()
 }

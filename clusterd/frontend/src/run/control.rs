@@ -3,15 +3,14 @@
 use crate::run;
 use crate::run::commit::commit_block;
 use crate::run::replay::remember_failure;
+use crate::run::rollback::{prepare_transaction, roll_back_to, rollback_block};
 use crate::run::statement::run_with_retries;
 use executor::advisory::unlock_all;
 use executor::notify;
 use executor::prepare::named::execute_arguments;
 use executor::prepare::prepare_statement;
-use executor::transaction::block::{
-    self, prepare_transaction, rollback_block, set_mode, set_transaction,
-};
-use executor::transaction::savepoint::{release_savepoint, roll_back_to, set_savepoint};
+use executor::transaction::block::{self, set_mode, set_transaction};
+use executor::transaction::savepoint::{release_savepoint, set_savepoint};
 use executor::transaction::settings::{follow_identity, set_and_report};
 use executor::transaction::snapshot::new_point;
 use plan::ScalarExpr;
@@ -19,6 +18,7 @@ use planner::Plan;
 use planner::plans::ControlPlan;
 use repr::error::Result;
 use repr::{Datum, Notice, Row, SqlError, SqlState};
+use session::Attempt;
 use session::Session;
 use session::adapter::read_point::latest_state;
 use session::context::Context;
@@ -28,7 +28,6 @@ use session::statement::output::{Output, RowSet, no_op};
 use session::statement::params::Params;
 use session::statement::portal::close_portals;
 use session::statement::prepared::{Prepared, Source, StatementOrigin, Statements};
-use session::transaction::Block;
 use session::transaction::failure::Failure;
 use session::transaction::notifications::Listening;
 use std::sync::Arc;
@@ -42,7 +41,9 @@ pub(crate) async fn run_control(
     let plan = match prepared.compiled.plan() {
         Some(Plan::Control(plan)) => plan,
         Some(Plan::NoOp { tag, .. }) if tag.is_empty() => return Ok(Output::Empty),
-        Some(Plan::NoOp { tag, notices }) => return Ok(no_op(&mut session.messages, tag, notices)),
+        Some(Plan::NoOp { tag, notices }) => {
+            return Ok(no_op(session.messages_mut(), tag, notices));
+        }
         Some(Plan::Query(_) | Plan::Write(_) | Plan::Ddl(_) | Plan::Admin(_)) | None => {
             return Err(SqlError::internal("a statement was taken for a control statement").into());
         }
@@ -51,57 +52,67 @@ pub(crate) async fn run_control(
         && is_identity(name)
     {
         // The role may have been made, or changed, on another node.
-        new_point(&session.adapter, &session.context, &mut session.messages).await?;
+        let attempt = session.attempt();
+        new_point(attempt.adapter, attempt.context, attempt.messages).await?;
     }
     let done = match plan {
         ControlPlan::Begin { modes, tag } => {
-            let begun = block::begin(session, modes);
+            let begun = block::begin(&mut session.attempt(), modes);
             begun.map(|()| Output::Complete((*tag).to_owned()))
         }
         ControlPlan::Commit { chain } => commit_block(session, *chain).await,
         ControlPlan::Rollback { chain } => rollback_block(session, *chain),
-        ControlPlan::SetTransaction { modes, scope } => set_transaction(session, modes, *scope),
-        ControlPlan::SetVariable { name, value, local } => {
-            set_variable(session, name, value, *local)
+        ControlPlan::SetTransaction { modes, scope } => {
+            set_transaction(&mut session.attempt(), modes, *scope)
         }
-        ControlPlan::ResetVariable { name } => reset_variable(session, name.as_deref()),
-        ControlPlan::ShowVariable { name } => show_variable(&session.context, name, prepared),
-        ControlPlan::ShowAll => Ok(show_all(&session.context, prepared)),
+        ControlPlan::SetVariable { name, value, local } => {
+            set_variable(&mut session.attempt(), name, value, *local)
+        }
+        ControlPlan::ResetVariable { name } => {
+            reset_variable(&mut session.attempt(), name.as_deref())
+        }
+        ControlPlan::ShowVariable { name } => show_variable(session.context(), name, prepared),
+        ControlPlan::ShowAll => Ok(show_all(session.context(), prepared)),
         ControlPlan::Prepare(prepare) => {
-            session.statements.check_new(&prepare.name)?;
+            session.statements().check_new(&prepare.name)?;
             let declared = prepare.declared.clone();
             let source = Source::new(Arc::clone(&prepare.statement), &prepare.text, declared);
-            let statement = prepare_statement(session, source, true).await?;
+            let statement = prepare_statement(&mut session.attempt(), source, true).await?;
             let made = StatementOrigin {
-                at: session.adapter.now(),
+                at: session.adapter().now(),
                 by: Some(Arc::clone(&prepared.source.text)),
             };
             let name = prepare.name.clone();
-            session
-                .statements
-                .add(name, statement, made, &session.kept)?;
+            let kept = Arc::clone(session.kept());
+            session.statements_mut().add(name, statement, made, &kept)?;
             Ok(Output::Complete("PREPARE".to_owned()))
         }
         ControlPlan::Execute { name, args } => {
             return execute_named(session, name, args, params).await;
         }
         ControlPlan::Deallocate { name } => {
-            deallocate_named(&mut session.statements, name.as_deref())
+            deallocate_named(session.statements_mut(), name.as_deref())
         }
         ControlPlan::Discard(what) => return Box::pin(discard(session, *what)).await,
-        ControlPlan::Fetch(fetch) => crate::run::cursor::fetch(session, fetch).await,
-        ControlPlan::Close { name } => session.cursors.close(name.as_deref()),
-        ControlPlan::Savepoint { name } => set_savepoint(session, name),
-        ControlPlan::ReleaseSavepoint { name } => {
-            release_savepoint(&mut session.context, &mut session.txn, name)
-        }
+        ControlPlan::Fetch(fetch) => crate::run::cursor::fetch(&mut session.attempt(), fetch).await,
+        ControlPlan::Close { name } => session.cursors_mut().close(name.as_deref()),
+        ControlPlan::Savepoint { name } => set_savepoint(&mut session.attempt(), name),
+        ControlPlan::ReleaseSavepoint { name } => release_savepoint(&mut session.attempt(), name),
         ControlPlan::RollbackTo { name } => roll_back_to(session, name),
         ControlPlan::PrepareTransaction => prepare_transaction(session),
         ControlPlan::Listen { channel } => {
-            Box::pin(notify::listen(session, Listening::To(channel.clone()))).await
+            Box::pin(notify::listen(
+                &mut session.attempt(),
+                Listening::To(channel.clone()),
+            ))
+            .await
         }
         ControlPlan::Unlisten { channel } => {
-            Box::pin(notify::listen(session, Listening::NoMore(channel.clone()))).await
+            Box::pin(notify::listen(
+                &mut session.attempt(),
+                Listening::NoMore(channel.clone()),
+            ))
+            .await
         }
         ControlPlan::Notify { channel, payload } => {
             return Box::pin(run_notify(session, channel, payload)).await;
@@ -111,45 +122,45 @@ pub(crate) async fn run_control(
 }
 
 fn set_variable(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     name: &str,
     value: &SetValue,
     local: bool,
 ) -> Result<Output> {
-    if local && session.txn.block == Block::Auto {
-        session.messages.notice(Notice::warning(
+    if local && attempt.txn.is_single() {
+        attempt.messages.notice(Notice::warning(
             SqlState::NO_ACTIVE_SQL_TRANSACTION,
             "SET LOCAL can only be used in transaction blocks",
         ));
         return Ok(Output::Complete("SET".to_owned()));
     }
     match value {
-        SetValue::Default if local && session.context.settings.default_of_mode(name).is_none() => {
-            let before = session.context.settings.reported();
-            session.context.settings.reset_local(name)?;
+        SetValue::Default if local && attempt.context.settings.default_of_mode(name).is_none() => {
+            let before = attempt.context.settings.reported();
+            attempt.context.settings.reset_local(name)?;
             if is_identity(name) {
-                follow_identity(&session.adapter, &mut session.context, name, true)?;
+                follow_identity(attempt.adapter, attempt.context, name, true)?;
             }
-            session.report_changes(&before);
+            attempt.report_changes(&before);
             return Ok(Output::Complete("SET".to_owned()));
         }
         SetValue::Default => {
-            return reset_variable(session, Some(name)).map(|_| Output::Complete("SET".to_owned()));
+            return reset_variable(attempt, Some(name)).map(|_| Output::Complete("SET".to_owned()));
         }
         SetValue::Values(values) => {
             let text = setting_text(name, values);
-            set_and_report(session, name, &text, local)?;
+            set_and_report(attempt, name, &text, local)?;
         }
     }
     if name.eq_ignore_ascii_case("cluster") {
-        warn_unknown_cluster(session);
+        warn_unknown_cluster(attempt);
     }
     Ok(Output::Complete("SET".to_owned()))
 }
 
-fn warn_unknown_cluster(session: &mut Session) {
-    let name = session.context.settings.known("cluster").to_owned();
-    if session
+fn warn_unknown_cluster(attempt: &mut Attempt<'_>) {
+    let name = attempt.context.settings.known("cluster").to_owned();
+    if attempt
         .adapter
         .env
         .storage()
@@ -158,38 +169,38 @@ fn warn_unknown_cluster(session: &mut Session) {
         .cluster_by_name(&name)
         .is_none()
     {
-        session
+        attempt
             .messages
             .notice(Notice::plain(format!("cluster \"{name}\" does not exist")));
     }
 }
 
-fn reset_variable(session: &mut Session, name: Option<&str>) -> Result<Output> {
-    let before = session.context.settings.reported();
+fn reset_variable(attempt: &mut Attempt<'_>, name: Option<&str>) -> Result<Output> {
+    let before = attempt.context.settings.reported();
     match name {
         // Checked like SET, because modes cannot be changed after the first query of a
         // transaction.
-        Some(name) if let Some(default) = session.context.settings.default_of_mode(name) => {
-            set_mode(&mut session.context, &mut session.txn, name, &default)?;
+        Some(name) if let Some(default) = attempt.context.settings.default_of_mode(name) => {
+            set_mode(attempt.context, attempt.txn, name, &default)?;
         }
         Some(name) => {
-            session.context.settings.reset(name)?;
+            attempt.context.settings.reset(name)?;
             if is_identity(name) {
-                follow_identity(&session.adapter, &mut session.context, name, false)?;
+                follow_identity(attempt.adapter, attempt.context, name, false)?;
             }
         }
         None => {
             // As in PostgreSQL, the role stays.
             let roles = ["session_authorization", "role"];
-            let roles = roles.map(|name| (name, session.context.settings.known(name).to_owned()));
-            session.context.settings.reset_all();
+            let roles = roles.map(|name| (name, attempt.context.settings.known(name).to_owned()));
+            attempt.context.settings.reset_all();
             for (name, value) in roles {
-                session.context.settings.set(name, &value, false)?;
+                attempt.context.settings.set(name, &value, false)?;
             }
-            follow_identity(&session.adapter, &mut session.context, "role", false)?;
+            follow_identity(attempt.adapter, attempt.context, "role", false)?;
         }
     }
-    session.report_changes(&before);
+    attempt.report_changes(&before);
     Ok(Output::Complete("RESET".to_owned()))
 }
 
@@ -233,13 +244,14 @@ async fn execute_named(
     args: &[ScalarExpr],
     params: &Params,
 ) -> Result<Output, Failure> {
-    let (prepared, values) = execute_arguments(session, name, args, params).await?;
+    let (prepared, values) = execute_arguments(&mut session.attempt(), name, args, params).await?;
     // Not through `run`, because the EXECUTE statement already runs under a guard.
-    if session.txn.reads.has_catalog() {
+    if session.txn().reads().has_catalog() {
         // The values are valid only at this read point. If the attempt fails, the EXECUTE
         // statement is retried, which evaluates them again.
         let done = Box::pin(run::attempt(session, &prepared, &values, false)).await;
-        return done.inspect_err(|failure| remember_failure(session, &prepared, failure));
+        return done
+            .inspect_err(|failure| remember_failure(&mut session.attempt(), &prepared, failure));
     }
     Ok(Box::pin(run_with_retries(session, prepared, &values)).await?)
 }
@@ -261,20 +273,20 @@ fn deallocate_named(statements: &mut Statements, name: Option<&str>) -> Result<O
 async fn discard(session: &mut Session, what: Discard) -> Result<Output, Failure> {
     let tag = match what {
         Discard::All => {
-            session.statements.clear();
-            close_portals(&mut session.portals);
-            session.cursors.clear();
-            session.numbers.clear();
-            notify::listen(session, Listening::NoMore(None)).await?;
-            unlock_all(session).await?;
-            reset_variable(session, Some("session_authorization"))?;
-            reset_variable(session, None)?;
+            session.statements_mut().clear();
+            close_portals(session.portals_mut());
+            session.cursors_mut().clear();
+            session.attempt().numbers_mut().clear();
+            notify::listen(&mut session.attempt(), Listening::NoMore(None)).await?;
+            unlock_all(&mut session.attempt()).await?;
+            reset_variable(&mut session.attempt(), Some("session_authorization"))?;
+            reset_variable(&mut session.attempt(), None)?;
             discard_temporary(session).await?;
             "DISCARD ALL"
         }
         Discard::Plans => "DISCARD PLANS",
         Discard::Sequences => {
-            session.numbers.clear();
+            session.attempt().numbers_mut().clear();
             "DISCARD SEQUENCES"
         }
         Discard::Temp => "DISCARD TEMP",
@@ -284,15 +296,15 @@ async fn discard(session: &mut Session, what: Discard) -> Result<Output, Failure
 
 /// Runs DISCARD TEMP, if the session may have temporary objects.
 async fn discard_temporary(session: &mut Session) -> Result<()> {
-    let latest = latest_state(&session.adapter).state;
-    let id = session.context.session();
+    let latest = latest_state(session.adapter()).state;
+    let id = session.context().session();
     if latest.catalog().temporary_schema(id).is_none() {
         return Ok(());
     }
     drop(latest);
     let statement = Statement::Discard(Discard::Temp).into_shared();
     let source = Source::new(statement, "DISCARD TEMP", vec![]);
-    let prepared = prepare_statement(session, source, false).await?;
+    let prepared = prepare_statement(&mut session.attempt(), source, false).await?;
     Box::pin(run_with_retries(session, prepared, &Params::default())).await?;
     Ok(())
 }
@@ -303,8 +315,12 @@ pub(crate) async fn run_notify(
     channel: &str,
     payload: &str,
 ) -> Result<Output, Failure> {
-    notify::notify(session, channel.to_owned(), payload.to_owned())?;
-    if session.txn.block == Block::Auto {
+    notify::notify(
+        &mut session.attempt(),
+        channel.to_owned(),
+        payload.to_owned(),
+    )?;
+    if session.txn().is_single() {
         crate::run::commit::commit(session).await?;
     }
     Ok(Output::Complete("NOTIFY".to_owned()))

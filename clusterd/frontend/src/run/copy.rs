@@ -25,6 +25,7 @@ use planner::statement::SequenceCalls;
 use protocol::monitoring::CopyCommand;
 use repr::error::Result;
 use repr::{Encoding, GlobalId, Row, SqlError, SqlState};
+use session::Attempt;
 use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::messages::Messages;
@@ -34,23 +35,23 @@ use session::statement::new_rows::{self, NewRows};
 use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
 use session::statement::values::with_values;
+use session::transaction::Transaction;
 use session::transaction::copied_keys::CopiedKeys;
 use session::transaction::failure::Failure;
-use session::transaction::{Block, Transaction};
 use std::sync::Arc;
 
 pub(crate) fn copy_from(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &CopyFromPlan,
     point: &ReadPoint,
 ) -> Result<CopyIn> {
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let item = catalog.item(plan.table).ok_or_else(SqlError::conflict)?;
     if !matches!(item.kind, ItemKind::Table(_)) {
         let message = format!("cannot copy to \"{}\": it is not a table", item.name);
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     }
-    if plan.options.freeze && !is_fresh(&session.txn, item, point) {
+    if plan.options.freeze && !is_fresh(attempt.txn, item, point) {
         return Err(SqlError::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             "cannot perform COPY FREEZE because the table was not created or truncated in the current subtransaction",
@@ -58,14 +59,14 @@ pub(crate) fn copy_from(
     }
     // Values of types such as `regclass` are names, which are looked up in the catalog.
     let named = |c: &repr::ColumnType| has_names(&c.ty);
-    session
+    attempt
         .txn
         .read_catalog_if(plan.desc.types.iter().any(named));
     // Errors in the data depend on the table's columns, and a savepoint may survive them.
-    session.txn.rely_on(point, item.id);
+    attempt.txn.rely_on(point, item.id);
     let mut plan = plan.clone();
-    complete_options(session, &mut plan.options);
-    let (_, looked_up) = with_values(session, &catalog, |values| {
+    complete_options(attempt, &mut plan.options);
+    let (_, looked_up) = with_values(attempt, &catalog, |values| {
         let called = plan.sequences.iter_mut();
         let called = called.flat_map(SequenceCalls::exprs_mut);
         for expr in plan.row.iter_mut().chain(&mut plan.selection).chain(called) {
@@ -76,7 +77,7 @@ pub(crate) fn copy_from(
             values.put_into_scalar(expr);
         }
     });
-    session.txn.read_catalog_if(looked_up);
+    attempt.txn.read_catalog_if(looked_up);
     let calls = plan.sequences.take();
     let rules = std::mem::take(&mut plan.rules);
     // Other rules may look at numbers that the rows do not have yet.
@@ -87,26 +88,26 @@ pub(crate) fn copy_from(
     let sequences = calls.map(|calls| {
         (
             calls,
-            new_rows::new_rows(&session.context, &Arc::new(rules), item, &catalog),
+            new_rows::new_rows(attempt.context, &Arc::new(rules), item, &catalog),
         )
     });
-    let memory = &session.memory;
+    let memory = attempt.memory;
     let decoder = LineDecoder::new(
         &plan,
         &item.name,
-        session.context.eval_context(&catalog),
+        attempt.context.eval_context(&catalog),
         memory,
     );
-    load::spill_writes(session, point)?;
+    load::spill_writes(attempt, point)?;
     let threshold = item
         .shard()
-        .and_then(|shard| load::threshold(session, point, shard));
+        .and_then(|shard| load::threshold(attempt, point, shard));
     Ok(CopyIn {
         held_bytes_max: threshold.map_or(usize::MAX, |bytes| {
-            bytes.min(session.memory.bytes_max() / 4)
+            bytes.min(attempt.memory.bytes_max() / 4)
         }),
         load: None,
-        progress: session.activity.begin_copy(CopyCommand {
+        progress: attempt.activity().begin_copy(CopyCommand {
             relation: Some(item.id),
             is_from: true,
             is_file: plan.place.is_some(),
@@ -116,16 +117,16 @@ pub(crate) fn copy_from(
         decoder,
         point: point.clone(),
         item: Arc::clone(item),
-        new_rows: new_rows::new_rows(&session.context, &Arc::new(at_once), item, &catalog),
+        new_rows: new_rows::new_rows(attempt.context, &Arc::new(at_once), item, &catalog),
         sequences,
-        remote: transfer::remote(session, plan.place.as_deref(), &plan.options, point)?,
+        remote: transfer::remote(attempt, plan.place.as_deref(), &plan.options, point)?,
     })
 }
 
 /// Whether the transaction has created or truncated the table.
 fn is_fresh(txn: &Transaction, item: &Item, point: &ReadPoint) -> bool {
     item.shard().is_some_and(|shard| {
-        let writes = txn.writes.get(&shard);
+        let writes = txn.writes().get(&shard);
         point.state.shard(shard).is_none() || writes.is_some_and(|writes| writes.truncate)
     })
 }
@@ -142,7 +143,7 @@ pub(crate) fn check_copied(messages: &mut Messages, copy: &mut CopyIn) -> Result
 }
 
 /// Moves the checked rows into a load, if they are many.
-pub(crate) async fn load_copied(session: &mut Session, copy: &mut CopyIn) -> Result<()> {
+pub(crate) async fn load_copied(attempt: &mut Attempt<'_>, copy: &mut CopyIn) -> Result<()> {
     if copy.decoder.held_bytes() <= copy.held_bytes_max {
         return Ok(());
     }
@@ -151,7 +152,7 @@ pub(crate) async fn load_copied(session: &mut Session, copy: &mut CopyIn) -> Res
         none => {
             let shard = copy.item.shard().ok_or_else(SqlError::conflict)?;
             none.insert((
-                Box::new(load::begin(session, &copy.point, shard, false)?),
+                Box::new(load::begin(attempt, &copy.point, shard, false)?),
                 0,
             ))
         }
@@ -159,40 +160,40 @@ pub(crate) async fn load_copied(session: &mut Session, copy: &mut CopyIn) -> Res
     copy.held_bytes_max = load::CHUNK_BYTES;
     let (mut rows, origins) = copy.decoder.take_rows();
     if let Some((calls, new_rows)) = &copy.sequences {
-        copied_numbers(session, calls, &mut rows, copy.item.id, &copy.point).await?;
+        copied_numbers(attempt, calls, &mut rows, copy.item.id, &copy.point).await?;
         pass_all(&mut rows, new_rows, origins)?;
     }
     *count += rows.len() as u64;
     let updates: Vec<_> = rows.into_iter().map(|row| (row.row, 1)).collect();
-    load::push(session, &copy.point, &copy.item, writer, &updates)
+    load::push(attempt, &copy.point, &copy.item, writer, &updates)
 }
 
 /// Writes all rows of a COPY FROM and returns their number.
 pub(crate) async fn finish_copy(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
     let _shown_until_committed = Arc::clone(&copy.progress);
     let ended = copy.decoder.end();
-    check_copied(&mut session.messages, &mut copy)?;
+    check_copied(session.messages_mut(), &mut copy)?;
     ended?;
     if copy.load.is_some() {
         copy.held_bytes_max = 0;
     }
-    load_copied(session, &mut copy).await?;
+    load_copied(&mut session.attempt(), &mut copy).await?;
     let point = copy.point.clone();
     let count = match copy.load.take() {
         Some((writer, count)) => {
-            load::finish(session, &point, &copy.item, *writer).map(|()| count)?
+            load::finish(&mut session.attempt(), &point, &copy.item, *writer).map(|()| count)?
         }
-        None => insert_copied(session, copy).await?,
+        None => insert_copied(&mut session.attempt(), copy).await?,
     };
-    settle_references(session, &point)?;
-    if session.txn.block == Block::Auto {
+    settle_references(&mut session.attempt(), &point)?;
+    if session.txn().is_single() {
         commit_or_error(session).await?;
     }
-    session.txn.copied = None;
+    session.txn_mut().set_copied(None);
     Ok(count)
 }
 
-async fn insert_copied(session: &mut Session, copy: CopyIn) -> Result<u64> {
+async fn insert_copied(attempt: &mut Attempt<'_>, copy: CopyIn) -> Result<u64> {
     let (mut rows, origins) = copy.decoder.into_rows();
     let ItemKind::Table(table) = &copy.item.kind else {
         return Err(SqlError::internal(
@@ -200,28 +201,30 @@ async fn insert_copied(session: &mut Session, copy: CopyIn) -> Result<u64> {
         ));
     };
     if let Some((calls, new_rows)) = &copy.sequences {
-        copied_numbers(session, calls, &mut rows, copy.item.id, &copy.point).await?;
+        copied_numbers(attempt, calls, &mut rows, copy.item.id, &copy.point).await?;
         pass_all(&mut rows, new_rows, &origins)?;
     }
     let count = rows.len() as u64;
-    session.txn.copied = CopiedKeys::of(&rows, origins, table);
+    attempt
+        .txn
+        .set_copied(CopiedKeys::of(&rows, origins, table));
     let updates = rows.into_iter().map(|row| (row.row, 1)).collect();
-    scratch::insert(session, &copy.point, &copy.item, table.shard, updates)?;
+    scratch::insert(attempt, &copy.point, &copy.item, table.shard, updates)?;
     Ok(count)
 }
 
 async fn copied_numbers(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     calls: &SequenceCalls,
     rows: &mut [DecodedRow],
     table: GlobalId,
     point: &ReadPoint,
 ) -> Result<()> {
-    session.numbers.begin_statement();
+    attempt.numbers_mut().begin_statement();
     let take = |row: &mut DecodedRow| std::mem::replace(&mut row.row, Row::empty());
     let given = rows.iter_mut().map(take).collect();
     let params = Params::default();
-    let completed = Box::pin(copied_rows(session, calls, given, table, &params, point)).await;
+    let completed = Box::pin(copied_rows(attempt, calls, given, table, &params, point)).await;
     let completed = completed.map_err(Failure::into_error)?;
     for (row, completed) in rows.iter_mut().zip(completed) {
         (row.row, row.may_have_null) = (completed, true);
@@ -230,13 +233,13 @@ async fn copied_numbers(
 }
 
 pub(crate) async fn copy_to(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: &CopyToPlan,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    let remote = transfer::remote(session, plan.place.as_deref(), &plan.options, point)?;
-    let progress = session.activity.begin_copy(CopyCommand {
+    let remote = transfer::remote(attempt, plan.place.as_deref(), &plan.options, point)?;
+    let progress = attempt.activity().begin_copy(CopyCommand {
         relation: plan.relation,
         is_from: false,
         is_file: remote.is_some(),
@@ -244,7 +247,7 @@ pub(crate) async fn copy_to(
     let (desc, source) = match &plan.source {
         CopyToSource::Subscribe(subscribe) => {
             let subscription =
-                executor::subscribe::subscribe(session, subscribe, params, point).await?;
+                executor::subscribe::subscribe(attempt, subscribe, params, point).await?;
             (
                 Arc::clone(&subscription.desc),
                 CopyRows::Subscribe(Box::new(subscription)),
@@ -252,23 +255,23 @@ pub(crate) async fn copy_to(
         }
         CopyToSource::Select(select) => {
             let select = planner::Plan::Query(QueryPlan::Select((**select).clone()));
-            let rows = run_here(session, select, params, point).await?;
+            let rows = run_here(attempt, select, params, point).await?;
             (Arc::clone(&rows.desc), CopyRows::Rows(rows))
         }
         CopyToSource::Statement(plan) => {
             let plan = (**plan).clone();
-            let rows = run_here(session, plan, params, point).await?;
+            let rows = run_here(attempt, plan, params, point).await?;
             (Arc::clone(&rows.desc), CopyRows::Rows(rows))
         }
     };
     let columns = desc.arity();
-    let names = session
+    let names = attempt
         .context
-        .names_for(&desc, session.txn.view(point).0.catalog());
-    session.txn.read_catalog_if(names.is_some());
+        .names_for(&desc, attempt.txn.view(point).0.catalog());
+    attempt.txn.read_catalog_if(names.is_some());
     let mut options = plan.options.clone();
-    complete_options(session, &mut options);
-    let mut encoder = RowEncoder::new(desc, options, session.format_context());
+    complete_options(attempt, &mut options);
+    let mut encoder = RowEncoder::new(desc, options, attempt.context.eval.format);
     encoder.names = names;
     Ok(Output::CopyOut(Box::new(CopyOut {
         columns,
@@ -279,8 +282,8 @@ pub(crate) async fn copy_to(
     })))
 }
 
-fn complete_options(session: &Session, options: &mut CopyOptions) {
-    let of_client = session.settings().client_encoding();
+fn complete_options(attempt: &Attempt<'_>, options: &mut CopyOptions) {
+    let of_client = attempt.context.settings.client_encoding();
     match options.format {
         // Values are sent as in other messages. PostgreSQL ignores the option here, too.
         CopyFormat::Binary => options.encoding = Some(of_client),
@@ -293,16 +296,16 @@ fn complete_options(session: &Session, options: &mut CopyOptions) {
 
 /// Compiles and runs the query inside a COPY, and returns its rows.
 async fn run_here(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     plan: planner::Plan,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<RowSet, Failure> {
-    let compiled = compile_part(session, plan, point)?;
+    let compiled = compile_part(attempt, plan, point)?;
     match compiled {
-        Compiled::Select(select) => select_set(session, &select, params, point, "COPY").await,
+        Compiled::Select(select) => select_set(attempt, &select, params, point, "COPY").await,
         Compiled::Dml(_) | Compiled::With(_) => {
-            match run_write(session, &compiled, params, point).await? {
+            match run_write(attempt, &compiled, params, point).await? {
                 Output::Rows(rows) => Ok(rows),
                 _ => Err(SqlError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,

@@ -6,40 +6,40 @@ use executor::query::select_set;
 use planner::plans::{DeclarePlan, DeclareSource, FetchPlan, QueryPlan};
 use repr::error::Result;
 use repr::{Row, SqlError, SqlState};
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
+use session::rights;
 use session::statement::compiled::Compiled;
 use session::statement::cursor::scroll::Scroll;
 use session::statement::cursor::{Cursor, LONG_ROWS, Source, cannot_be_run};
 use session::statement::output::{Output, RowSet, gather};
 use session::statement::params::Params;
-use session::transaction::Block;
 use session::transaction::failure::Failure;
-use session::{Session, rights};
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) async fn declare(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     declare: &DeclarePlan,
     text: &Arc<str>,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    if session.txn.block == Block::Auto && !declare.hold {
+    if attempt.txn.is_single() && !declare.hold {
         return Err(SqlError::new(
             SqlState::NO_ACTIVE_SQL_TRANSACTION,
             "DECLARE CURSOR can only be used in transaction blocks",
         )
         .into());
     }
-    if session.cursors.get(&declare.name).is_some() {
+    if attempt.cursors().get(&declare.name).is_some() {
         return Err(SqlError::new(
             SqlState::DUPLICATE_CURSOR,
             format!("cursor \"{}\" already exists", declare.name),
         )
         .into());
     }
-    if session.cursors.is_full() {
+    if attempt.cursors().is_full() {
         return Err(
             SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "too many cursors")
                 .with_hint("CLOSE those that are not needed.")
@@ -57,61 +57,63 @@ pub(crate) async fn declare(
         DeclareSource::Select(select) => select.mir.depends_on(),
         DeclareSource::Subscribe(subscribe) => subscribe.mir.depends_on(),
     };
-    let admission = rights::admission(&session.context, &session.txn, reads, point)?;
+    let admission = rights::admission(attempt.context, attempt.txn, reads, point)?;
     let source = match &declare.source {
         DeclareSource::Select(select) => {
             let plan = planner::Plan::Query(QueryPlan::Select((**select).clone()));
-            let compiled = compile_part(session, plan, point)?;
+            let compiled = compile_part(attempt, plan, point)?;
             let Compiled::Select(select) = compiled else {
                 return Err(SqlError::internal("a cursor's query was not compiled").into());
             };
-            let mut rows = select_set(session, &select, params, point, "FETCH").await?;
-            rows.names = session
+            let mut rows = select_set(attempt, &select, params, point, "FETCH").await?;
+            rows.names = attempt
                 .context
-                .names_for(&rows.desc, session.txn.view(point).0.catalog());
-            session.txn.read_catalog_if(rows.names.is_some());
+                .names_for(&rows.desc, attempt.txn.view(point).0.catalog());
+            attempt.txn.read_catalog_if(rows.names.is_some());
             if declare.scroll == Some(true) {
-                Source::Scroll(Scroll::new(rows, &session.cancel, &session.memory)?)
+                Source::Scroll(Scroll::new(rows, attempt.cancel, attempt.memory)?)
             } else {
                 Source::Rows(rows)
             }
         }
         DeclareSource::Subscribe(subscribe) => {
             let subscription =
-                executor::subscribe::subscribe(session, subscribe, params, point).await?;
+                executor::subscribe::subscribe(attempt, subscribe, params, point).await?;
             Source::Subscribe(Box::new(subscription))
         }
     };
-    session.cursors.insert(
-        declare.name.clone(),
-        Cursor {
-            hold: declare.hold,
-            kept: session.txn.block == Block::Auto,
-            savepoints: session.txn.savepoints.count(),
-            broken: false,
-            never_scrolls: declare.scroll == Some(false),
-            position: 0,
-            statement: Arc::clone(text),
-            declared_at: session.adapter.now(),
-            source,
-            admission,
-        },
-    );
+    let cursor = Cursor {
+        hold: declare.hold,
+        kept: attempt.txn.is_single(),
+        savepoints: attempt.txn.savepoints().count(),
+        broken: false,
+        never_scrolls: declare.scroll == Some(false),
+        position: 0,
+        statement: Arc::clone(text),
+        declared_at: attempt.adapter.now(),
+        source,
+        admission,
+    };
+    attempt.cursors_mut().insert(declare.name.clone(), cursor);
     Ok(Output::Complete("DECLARE CURSOR".to_owned()))
 }
 
-pub(crate) async fn fetch(session: &mut Session, fetch: &FetchPlan) -> Result<Output> {
+pub(crate) async fn fetch(attempt: &mut Attempt<'_>, fetch: &FetchPlan) -> Result<Output> {
     let unknown = || {
         SqlError::new(
             SqlState::INVALID_CURSOR_NAME,
             format!("cursor \"{}\" does not exist", fetch.name),
         )
     };
-    let cursor = session.cursors.get_mut(&fetch.name).ok_or_else(unknown)?;
+    let (adapter, cancel, memory) = (attempt.adapter, attempt.cancel, attempt.memory);
+    let cursor = attempt
+        .cursors_mut()
+        .get_mut(&fetch.name)
+        .ok_or_else(unknown)?;
     if cursor.broken {
         return Err(cannot_be_run(&fetch.name));
     }
-    let latest = session.adapter.env.storage().view();
+    let latest = adapter.env.storage().view();
     cursor.admission.check(latest.catalog())?;
     // A subscription may wait for long, and a state keeps its parts on disk.
     drop(latest);
@@ -141,7 +143,7 @@ pub(crate) async fn fetch(session: &mut Session, fetch: &FetchPlan) -> Result<Ou
         Source::Rows(rows) => {
             let fetched = block_in_place_if(max.max(skipped) > LONG_ROWS, || {
                 let rows = without_first(rows.rest(), skipped).take(max);
-                gather(rows, &session.cancel, &session.memory)
+                gather(rows, cancel, memory)
             });
             cursor.broken = fetched.is_err();
             fetched?
@@ -160,7 +162,7 @@ pub(crate) async fn fetch(session: &mut Session, fetch: &FetchPlan) -> Result<Ou
         Source::Rows(declared) => declared.names.clone(),
         Source::Scroll(_) => None,
         // Its rows may be newer than the transaction's snapshot.
-        Source::Subscribe(_) => latest_names(session, &rows.desc),
+        Source::Subscribe(_) => latest_names(attempt, &rows.desc),
     };
     Ok(Output::Rows(rows))
 }

@@ -11,12 +11,11 @@ mod retry;
 mod variables;
 
 use crate::run;
+use crate::run::rollback::undo_subtransaction;
 use executor::prepare::{parse_held, prepare_statement};
 use executor::transaction::block::fail_transaction;
 use executor::transaction::rejection::text_of;
-use executor::transaction::savepoint::{
-    begin_subtransaction, end_subtransaction, undo_subtransaction,
-};
+use executor::transaction::savepoint::{begin_subtransaction, end_subtransaction};
 use host::Instant;
 use planner::plans::DdlPlan;
 use planner::{Plan, Variable};
@@ -67,9 +66,9 @@ enum Flow {
 
 pub(crate) fn run_do<'s>(session: &'s mut Session, block: &'s Block) -> Running<'s, Output> {
     Box::pin(async move {
-        let limit = session.context.settings.statement_timeout();
-        let deadline = limit.map(|limit| session.adapter.host.clock.now() + limit);
-        if session.txn.block == Transaction::Auto {
+        let limit = session.context().settings.statement_timeout();
+        let deadline = limit.map(|limit| session.adapter().host.clock.now() + limit);
+        if session.txn().block() == Transaction::Auto {
             retry::run_alone(session, block, deadline).await?;
         } else {
             run_outermost(session, block, &mut Frame::default(), deadline).await?;
@@ -84,7 +83,7 @@ async fn run_outermost(
     frame: &mut Frame,
     deadline: Option<Instant>,
 ) -> Result<()> {
-    let _running = session.cancel.running_until(deadline);
+    let _running = session.cancel().running_until(deadline);
     match run_block(session, block, frame).await? {
         Flow::Leave { .. } => Err(no_loop()),
         Flow::Next | Flow::Return => Ok(()),
@@ -123,11 +122,11 @@ async fn run_body(session: &mut Session, block: &Block, frame: &mut Frame) -> Re
     if handlers.is_empty() {
         return run_each(session, statements, frame).await;
     }
-    begin_subtransaction(session, SAVEPOINT)?;
+    begin_subtransaction(&mut session.attempt(), SAVEPOINT)?;
     let inside = frame.variables.len();
     let error = match run_each(session, statements, frame).await {
         Ok(flow) => {
-            end_subtransaction(&mut session.context, &mut session.txn, SAVEPOINT)?;
+            end_subtransaction(&mut session.attempt(), SAVEPOINT)?;
             return Ok(flow);
         }
         Err(error) => error,
@@ -141,15 +140,15 @@ async fn run_body(session: &mut Session, block: &Block, frame: &mut Frame) -> Re
         return Err(error);
     };
     if error.sqlstate == SqlState::QUERY_CANCELED {
-        session.cancel.resume();
+        session.cancel().resume();
     }
     undo_subtransaction(session, SAVEPOINT)?;
-    end_subtransaction(&mut session.context, &mut session.txn, SAVEPOINT)?;
+    end_subtransaction(&mut session.attempt(), SAVEPOINT)?;
     frame.variables.truncate(inside);
     // The message is kept twice.
     let texts = [&error.detail, &error.hint].into_iter().flatten();
     let bytes = 2 * error.message.len() + texts.map(String::len).sum::<usize>();
-    let _charge = session.kept.charge(bytes)?;
+    let _charge = session.kept().charge(bytes)?;
     frame
         .variables
         .push(Slot::text("sqlstate", error.sqlstate.as_str()));
@@ -183,7 +182,7 @@ fn run_one<'s>(
     Box::pin(async move {
         // A block may execute itself.
         plan::stack::check()?;
-        session.cancel.check()?;
+        session.cancel().check()?;
         match statement {
             BlockStatement::Null => {}
             BlockStatement::Sql { statement, into } => {
@@ -285,23 +284,26 @@ async fn run_statement_with(
             "Transactions, COPY and SUBSCRIBE are statements of their own.",
         ));
     }
-    session.txn.accepts(&parsed.statement)?;
+    session.txn().accepts(&parsed.statement)?;
     let (bytes, mut memory) = (values.iter().map(|(row, _)| row.byte_len()), None);
     // They are copies of the variables.
-    session.memory.hold(&mut memory, 2 * bytes.sum::<usize>())?;
-    if let Some(cached) = plans.get(session, parsed, &variables, &values) {
-        let (Some(expression), Some(desc), Some(point)) = (
+    session
+        .memory()
+        .hold(&mut memory, 2 * bytes.sum::<usize>())?;
+    let cached = plans.get(&mut session.attempt(), parsed, &variables, &values);
+    if let Some(cached) = cached {
+        let (Some(expression), Some(desc), Some(ts)) = (
             &cached.expression,
             &cached.prepared.desc,
-            &session.txn.read_point,
+            session.txn().ts(),
         ) else {
             return run::run_nested(session, Arc::clone(&cached.prepared), &Params::from(values))
                 .await;
         };
-        let evaluate =
-            || plan::guarded(|| expression.evaluate(&values, point.ts, &session.context.eval));
-        let row = limits::statement_limits(session).compute(evaluate);
-        let row = row.inspect_err(|_| fail_transaction(session))?;
+        let mut attempt = session.attempt();
+        let evaluate = || plan::guarded(|| expression.evaluate(&values, ts, &attempt.context.eval));
+        let row = limits::statement_limits(&attempt).compute(evaluate);
+        let row = row.inspect_err(|_| fail_transaction(&mut attempt))?;
         return Ok(Output::Rows(RowSet::new(
             Arc::clone(desc),
             vec![row],
@@ -313,19 +315,23 @@ async fn run_statement_with(
         variables,
         ..Source::new(Arc::clone(&parsed.statement), &parsed.text, declared)
     };
-    let guard = limits::statement_limits(session);
+    let guard = limits::statement_limits(&session.attempt());
     let prepared = guard
-        .run(pin!(prepare_statement(session, source, false)))
+        .run(pin!(prepare_statement(
+            &mut session.attempt(),
+            source,
+            false
+        )))
         .await;
     match prepared.and_then(check_can_be_undone) {
         Ok(prepared) => {
             let output =
                 run::run_nested(session, Arc::clone(&prepared), &Params::from(values)).await?;
-            plans.insert(session, prepared);
+            plans.insert(&session.attempt(), prepared);
             Ok(output)
         }
         Err(error) => {
-            fail_transaction(session);
+            fail_transaction(&mut session.attempt());
             Err(error)
         }
     }
@@ -344,11 +350,11 @@ async fn run_command(
     let (mut values, mut charges) = (vec![], vec![]);
     for value in &command.using {
         let (value, ty) = value_of(session, value, frame).await?;
-        charges.push(session.kept.charge(value.byte_len())?);
+        charges.push(session.kept().charge(value.byte_len())?);
         values.push((value, ty));
     }
     let mut output = Output::Empty;
-    let (statements, _memory) = parse_held(session, &text)?;
+    let (statements, _memory) = parse_held(&session.attempt(), &text)?;
     for parsed in statements {
         frame.forbids_retry |= !retry::is_repeatable(&parsed.statement);
         // The next execution has another syntax tree, so the plan is not kept.
@@ -443,7 +449,7 @@ async fn text_value(
 ) -> Result<Option<String>> {
     let (value, ty) = value_of(session, query, frame).await?;
     let value = value.column(0);
-    Ok((!value.is_null()).then(|| text_of(&session.context, &ty, value)))
+    Ok((!value.is_null()).then(|| text_of(session.context(), &ty, value)))
 }
 
 /// Whether a condition is true. NULL is not.

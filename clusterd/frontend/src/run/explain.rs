@@ -22,7 +22,7 @@ use planner::plans::{
 use protocol::cluster::ClusterInfo;
 use repr::error::Result;
 use repr::{Datum, GlobalId, RelationDesc, Row, SqlError, SqlType, Timestamp};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::Compiled;
 use session::statement::output::{Output, RowSet};
@@ -34,7 +34,7 @@ use std::sync::Arc;
 use syntax::ast::{ExplainFormat, ExplainStage};
 
 pub(crate) async fn explain(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     explain: &ExplainPlan,
     params: &Params,
     point: &ReadPoint,
@@ -54,13 +54,13 @@ pub(crate) async fn explain(
             }
         },
         ExplainStage::Decorrelated | ExplainStage::Optimized | ExplainStage::Physical => {
-            let text = || explain_statement(session, explain, point);
-            host::block_in_place(|| prepare::preparer(session).limited(text))??
+            let text = || explain_statement(attempt, explain, point);
+            host::block_in_place(|| prepare::preparer(attempt).limited(text))??
         }
-        ExplainStage::Timestamp => explain_timestamp(session, explain, params, point).await?,
+        ExplainStage::Timestamp => explain_timestamp(attempt, explain, params, point).await?,
         ExplainStage::Analyze(options) => {
             Box::pin(analyze::analyze(
-                session,
+                attempt,
                 &explain.target,
                 options,
                 params,
@@ -87,31 +87,35 @@ pub(crate) async fn explain(
     ))
 }
 
-fn compiled_query(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> Result<Compiled> {
-    let (compiled, _) = prepare::preparer(session).compile((*explain.target).clone(), point)?;
+fn compiled_query(
+    attempt: &Attempt<'_>,
+    explain: &ExplainPlan,
+    point: &ReadPoint,
+) -> Result<Compiled> {
+    let (compiled, _) = prepare::preparer(attempt).compile((*explain.target).clone(), point)?;
     Ok(compiled)
 }
 
 /// The plans of all queries of a statement.
 fn explain_statement(
-    session: &Session,
+    attempt: &Attempt<'_>,
     explain: &ExplainPlan,
     point: &ReadPoint,
 ) -> Result<String> {
     if let Plan::Write(WritePlan::With(with)) = &*explain.target {
-        return explain_with(session, explain, with, point);
+        return explain_with(attempt, explain, with, point);
     }
-    let mut text = explain_plan(session, explain, point)?;
+    let mut text = explain_plan(attempt, explain, point)?;
     if let Plan::Write(WritePlan::Insert(insert)) = &*explain.target
         && let Some(conflict) = &insert.on_conflict
     {
-        text += &explain_conflict(session, explain, insert.table, conflict, point)?;
+        text += &explain_conflict(attempt, explain, insert.table, conflict, point)?;
     }
     Ok(text)
 }
 
 fn explain_with(
-    session: &Session,
+    attempt: &Attempt<'_>,
     explain: &ExplainPlan,
     with: &WithPlan,
     point: &ReadPoint,
@@ -122,7 +126,7 @@ fn explain_with(
             raw: None,
             ..*explain
         };
-        explain_statement(session, &explain, point)
+        explain_statement(attempt, &explain, point)
     };
     let mut text = String::new();
     for part in with.before.iter().chain(&with.after) {
@@ -133,13 +137,13 @@ fn explain_with(
 }
 
 fn explain_conflict(
-    session: &Session,
+    attempt: &Attempt<'_>,
     explain: &ExplainPlan,
     table: GlobalId,
     conflict: &ConflictPlan,
     point: &ReadPoint,
 ) -> Result<String> {
-    let (state, _) = session.txn.view(point);
+    let (state, _) = attempt.txn.view(point);
     let keys = match state.catalog().item(table).map(|item| &item.kind) {
         Some(ItemKind::Table(table)) => table.keys.as_slice(),
         _ => &[],
@@ -164,11 +168,11 @@ fn explain_conflict(
         raw: None,
         ..*explain
     };
-    let plan = explain_plan(session, &explain, point)?;
+    let plan = explain_plan(attempt, &explain, point)?;
     Ok(format!("{head}: update\n{}", indented(&plan)))
 }
 
-fn explain_plan(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> Result<String> {
+fn explain_plan(attempt: &Attempt<'_>, explain: &ExplainPlan, point: &ReadPoint) -> Result<String> {
     if explain.stage == ExplainStage::Decorrelated {
         let names = CatalogNames(point.state.catalog());
         let query = query_of(&explain.target);
@@ -176,16 +180,16 @@ fn explain_plan(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> 
         return Ok(plan::explain::explain_mir(query, &names));
     }
     if let Some(maintained) = DataflowObject::of(&explain.target) {
-        return maintained.explain(session, explain.stage, point);
+        return maintained.explain(attempt, explain.stage, point);
     }
     let catalog = Arc::clone(point.state.catalog());
     let definitions = ViewDefinitions::default();
-    let built = session.adapter.clusters.built_indexes();
+    let built = attempt.adapter.clusters.built_indexes();
     let mut oracle = CatalogOracle::new(&catalog, &definitions);
-    let check = plan_check(&session.cancel);
+    let check = plan_check(attempt.cancel);
     oracle.check = &check;
     let names = CatalogNames(&catalog);
-    let cluster = session
+    let cluster = attempt
         .context
         .with_view(&catalog, |view| view.cluster(None).map(|c| c.id))?;
     if explain.stage == ExplainStage::Optimized
@@ -202,7 +206,7 @@ fn explain_plan(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> 
         };
         return explain_optimized(mir.clone(), finishing, maintained, &oracle, cluster, &names);
     }
-    let compiled = compiled_query(session, explain, point)?;
+    let compiled = compiled_query(attempt, explain, point)?;
     let exec = match &compiled {
         Compiled::Select(select) => &select.exec,
         Compiled::Dml(dml) => &dml.exec,
@@ -212,31 +216,30 @@ fn explain_plan(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> 
 }
 
 async fn explain_timestamp(
-    session: &Session,
+    attempt: &Attempt<'_>,
     explain: &ExplainPlan,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<String> {
-    let compiled = compiled_query(session, explain, point)?;
+    let compiled = compiled_query(attempt, explain, point)?;
     let Compiled::Select(select) = &compiled else {
         return Err(not_explained(&explain.target));
     };
-    let env = &session.adapter.env;
+    let env = &attempt.adapter.env;
     let mut text = String::new();
     let (ts, mode) = match &select.as_of {
         Some(as_of) => (
-            query::as_of_timestamp(&session.adapter, &session.context, as_of, params, point)
-                .await?,
+            query::as_of_timestamp(attempt.adapter, attempt.context, as_of, params, point).await?,
             "AS OF",
         ),
-        None => (point.ts, how_determined(point, &session.txn)),
+        None => (point.ts, how_determined(point, attempt.txn)),
     };
     let _ = writeln!(text, "                query timestamp: {ts}");
     let _ = writeln!(text, "         how it was determined: {mode}");
     let _ = writeln!(
         text,
         "                      gateway: node {}, incarnation {}",
-        session.adapter.gateway.node.0, session.adapter.gateway.incarnation
+        attempt.adapter.gateway.node.0, attempt.adapter.gateway.incarnation
     );
     let _ = writeln!(
         text,
@@ -252,7 +255,7 @@ async fn explain_timestamp(
     );
     let info = match &select.exec.path {
         SelectPath::Peek { cluster, .. } | SelectPath::Dataflow { cluster, .. } => {
-            session.adapter.clusters.info(*cluster).await
+            attempt.adapter.clusters.info(*cluster).await
         }
         SelectPath::Constant { .. } | SelectPath::Interpret { .. } | SelectPath::Table { .. } => {
             None
@@ -265,7 +268,7 @@ async fn explain_timestamp(
             .is_some_and(|shard| select.exec.shards.contains(&shard))
     };
     for table in items.filter(is_read) {
-        if let Some(line) = source_line(&session.adapter, &point.state, table) {
+        if let Some(line) = source_line(attempt.adapter, &point.state, table) {
             let _ = writeln!(text, "                       upstream: {line}");
         }
     }
@@ -273,7 +276,7 @@ async fn explain_timestamp(
 }
 
 fn how_determined(point: &ReadPoint, txn: &Transaction) -> &'static str {
-    match (!point.is_confirmed(), txn.block) {
+    match (!point.is_confirmed(), txn.block()) {
         (true, Block::Auto) => "newest local state, no read point",
         (false, Block::Auto) => "read point: ReadIndex at ENV's leader",
         (true, Block::Implicit | Block::Explicit) => {

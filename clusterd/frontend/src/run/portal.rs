@@ -8,7 +8,6 @@ use repr::{SqlError, SqlState};
 use session::statement::output::Output;
 use session::statement::portal::{Portal, Portals, no_portal};
 use session::statement::prepared::NAMED_OBJECTS_MAX;
-use session::transaction::Transaction;
 use session::{Session, limits};
 use std::sync::Arc;
 use syntax::ast::Statement;
@@ -21,8 +20,8 @@ pub fn bind(
     values: &[Option<Bytes>],
     formats: Vec<i16>,
 ) -> Result<()> {
-    let prepared = session.statements.get(statement)?;
-    session.txn.accepts(&prepared.source.statement)?;
+    let prepared = session.statements().get(statement)?;
+    session.txn().accepts(&prepared.source.statement)?;
     if values.len() != prepared.param_types.len() {
         return Err(SqlError::new(
             SqlState::PROTOCOL_VIOLATION,
@@ -61,24 +60,27 @@ pub fn bind(
         );
         return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
     }
-    if !portal.is_empty() && session.portals.get(&portal).is_some() {
+    if !portal.is_empty() && session.portals().get(&portal).is_some() {
         return Err(SqlError::new(
             SqlState::DUPLICATE_CURSOR,
             format!("portal \"{portal}\" already exists"),
         ));
     }
-    if !portal.is_empty() && session.portals.count() >= NAMED_OBJECTS_MAX {
+    if !portal.is_empty() && session.portals().count() >= NAMED_OBJECTS_MAX {
         return Err(SqlError::new(
             SqlState::CONFIGURATION_LIMIT_EXCEEDED,
             "too many portals",
         ));
     }
-    let decode = || decode_params(session, &prepared.param_types, param_formats, values);
-    let params = limits::statement_limits(session).compute(decode)?;
+    let params = {
+        let attempt = session.attempt();
+        let decode = || decode_params(&attempt, &prepared.param_types, param_formats, values);
+        limits::statement_limits(&attempt).compute(decode)?
+    };
     let bytes = || params.values.iter().map(|(row, _)| row.byte_len()).sum();
-    let memory = (!portal.is_empty()).then(|| session.kept.charge(bytes()));
-    let memory = memory.transpose()?;
-    session.portals.insert(
+    let memory = (!portal.is_empty()).then(|| session.kept().charge(bytes()));
+    let (memory, savepoints) = (memory.transpose()?, session.txn().savepoints().count());
+    session.portals_mut().insert(
         portal,
         Portal {
             prepared,
@@ -86,7 +88,7 @@ pub fn bind(
             formats,
             rows: None,
             done: false,
-            savepoints: session.txn.savepoints.count(),
+            savepoints,
             _memory: memory,
         },
     );
@@ -109,15 +111,15 @@ pub fn take_portal(portals: &mut Portals, name: &str) -> Result<Portal> {
 
 /// Puts a portal back after an Execute, unless the statement has ended the transaction that it
 /// belonged to, or has undone the part in which it was bound.
-pub fn put_portal(txn: &Transaction, portals: &mut Portals, name: String, portal: Portal) {
+pub fn put_portal(session: &mut Session, name: String, portal: Portal) {
     let undoes = matches!(
         &*portal.prepared.source.statement,
         Statement::RollbackTo { .. }
     );
-    let savepoint = txn.savepoints.newest().filter(|_| undoes);
+    let savepoint = session.txn().savepoints().newest().filter(|_| undoes);
     let is_undone = savepoint.is_some_and(|savepoint| portal.savepoints >= savepoint);
     if !portal.prepared.ends_block() && !is_undone {
-        portals.insert(name, portal);
+        session.portals_mut().insert(name, portal);
     }
 }
 

@@ -21,6 +21,7 @@ use ddl::replay_ddl;
 use executor::prepare::authorize::Occasion;
 use executor::prepare::{self, Sources, current_plan};
 use executor::query::{rows_before_calls, select_rows};
+use session::Attempt;
 use session::transaction::reads::Read;
 
 use executor::transaction::snapshot::known_point;
@@ -30,7 +31,6 @@ use planner::plans::{CreateTableAsPlan, DdlPlan};
 use planner::statement::{SequenceCalls, TypeStep};
 use repr::error::Result;
 use repr::{GlobalId, SqlError};
-use session::Session;
 
 use session::adapter::read_point::ReadPoint;
 
@@ -53,70 +53,74 @@ const STATEMENT_CHARS_SHOWN: usize = 200;
 
 /// Records a statement of a block after it has run.
 pub(crate) fn remember_step(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     prepared: &Arc<Prepared>,
     params: &Params,
     point: &ReadPoint,
     output: &Output,
     notices: usize,
 ) {
-    if !session.txn.history.complete {
+    if !attempt.txn.history().complete {
         return;
     }
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
-    let locked = session.txn.history.locked.take();
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
+    let locked = attempt.txn.history_mut().locked.take();
     let answer = match (locked, locks_of(&prepared.compiled), output) {
         (Some(hash), Some(_), Output::Rows(rows)) if rows.names.is_none() => {
             let params = params.clone();
             Some(Answer::Locked { params, hash })
         }
-        (_, _, _) => answer_of(session, prepared, params, &catalog, output, notices),
+        (_, _, _) => answer_of(attempt, prepared, params, &catalog, output, notices),
     };
-    session.txn.history.ops = session.txn.catalog_ops.len();
+    attempt.txn.history_mut().ops = attempt.txn.catalog_ops().len();
     match answer {
-        Some(answer) => session.txn.history.push(Step::Planned(PlannedStep {
+        Some(answer) => attempt.txn.history_mut().push(Step::Planned(PlannedStep {
             prepared: Arc::clone(prepared),
             catalog,
             answer,
         })),
-        None => session.txn.history.give_up(),
+        None => attempt.txn.history_mut().give_up(),
     }
 }
 
 /// Records what a failed statement of a block has told the client about the catalog, if
 /// ROLLBACK TO can bring the block back.
-pub(crate) fn remember_failure(session: &mut Session, prepared: &Arc<Prepared>, failure: &Failure) {
-    let Some(point) = survivor(&session.txn, failure.error()) else {
+pub(crate) fn remember_failure(
+    attempt: &mut Attempt<'_>,
+    prepared: &Arc<Prepared>,
+    failure: &Failure,
+) {
+    let Some(point) = survivor(attempt.txn, failure.error()) else {
         return;
     };
     if !needs_read_point(&prepared.source.statement) {
         return;
     }
-    let current = match current_plan(session, prepared, &point) {
+    let current = match current_plan(attempt, prepared, &point) {
         Ok(current) => current,
-        Err(error) => return remember_refusal(session, &prepared.source, &error),
+        Err(error) => return remember_refusal(attempt, &prepared.source, &error),
     };
-    let catalog = Arc::clone(session.txn.view(&point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.view(&point).0.catalog());
     match uses(&current.compiled, &catalog).filter(|_| !current.reads_catalog) {
         Some(used) => {
             used.iter()
-                .for_each(|(id, _)| session.txn.rely_on(&point, *id));
-            session.txn.history.push(Step::Planned(PlannedStep {
+                .for_each(|(id, _)| attempt.txn.rely_on(&point, *id));
+            attempt.txn.history_mut().push(Step::Planned(PlannedStep {
                 prepared: current,
                 catalog,
                 answer: Answer::OfRows,
             }));
         }
         None => {
-            session.txn.read(Read::Catalog);
-            session.txn.history.give_up();
+            attempt.txn.read(Read::Catalog);
+            attempt.txn.history_mut().give_up();
         }
     }
 }
 
 /// `None` if the statement cannot be checked later.
 fn answer_of(
-    session: &Session,
+    attempt: &Attempt<'_>,
     prepared: &Prepared,
     params: &Params,
     catalog: &Catalog,
@@ -134,8 +138,8 @@ fn answer_of(
             }
             Some(Answer::Changed {
                 tag,
-                notices: session.messages.notices_since(notices),
-                ops: session.txn.ops_since(session.txn.history.ops),
+                notices: attempt.messages.notices_since(notices),
+                ops: attempt.txn.ops_since(attempt.txn.history().ops),
             })
         }
         // Object names in these rows are looked up only when the rows are sent.
@@ -154,30 +158,30 @@ fn answer_of(
 ///
 /// # Errors
 /// 40001 if one of them would have had another answer.
-pub(super) async fn plan_again(session: &mut Session) -> Result<(), Failure> {
-    let point = session.adapter.read_points.join().await?;
-    if point.state.catalog().version == session.txn.catalog_version() {
+pub(super) async fn plan_again(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
+    let point = attempt.adapter.read_points.join().await?;
+    if point.state.catalog().version == attempt.txn.catalog_version() {
         return Ok(());
     }
-    let mut history = std::mem::take(&mut session.txn.history);
+    let mut history = std::mem::take(attempt.txn.history_mut());
     if !history.complete {
         return Err(Failure::Conflict(ReadConflict::CATALOG));
     }
     let old = Arc::clone(
-        session
+        attempt
             .txn
-            .view(&known_point(&session.adapter, &session.txn))
+            .view(&known_point(attempt.adapter, attempt.txn))
             .0
             .catalog(),
     );
-    let tables = session.txn.tables_with_rows(&old);
-    let before = session.txn.forget_catalog_changes();
+    let tables = attempt.txn.tables_with_rows(&old);
+    let before = attempt.txn.forget_catalog_changes();
     // Planning the statements again does not show the tables that their foreign keys refer to.
     let same = |(id, version): (&GlobalId, &u64)| {
         let item = point.state.catalog().item(*id);
         item.is_some_and(|item| item.version == *version)
     };
-    let has_links = session.txn.references.tables().next().is_some();
+    let has_links = attempt.txn.references().tables().next().is_some();
     if has_links && !before.schema.iter().all(same) {
         return Err(Failure::Conflict(ReadConflict::CATALOG));
     }
@@ -185,26 +189,26 @@ pub(super) async fn plan_again(session: &mut Session) -> Result<(), Failure> {
     let mut seen = history.seen_again();
     for (index, step) in history.steps.iter_mut().enumerate() {
         if let Some(seen) = seen.get_mut(&index) {
-            *seen = Some((session.txn.own_catalog(), made.clone()));
+            *seen = Some((attempt.txn.own_catalog(), made.clone()));
         }
-        let notices = session.messages.notice_count();
+        let notices = attempt.messages.notice_count();
         let same = match step {
-            Step::Planned(step) => step_again(session, step, &point, &mut made).await,
+            Step::Planned(step) => step_again(attempt, step, &point, &mut made).await,
             Step::Refused {
                 source,
                 context,
                 error,
-            } => refused_again(session, source, *context, error, &point),
+            } => refused_again(attempt, source, *context, error, &point),
             Step::Undo { to } => {
                 if let Some(Some((catalog, then))) = seen.get(to).cloned() {
-                    session.txn.restore_catalog(catalog);
+                    attempt.txn.restore_catalog(catalog);
                     made = then;
                 }
                 Ok(true)
             }
         };
         // The client has received these notices when the statement ran.
-        session.messages.forget_notices(notices);
+        attempt.messages.forget_notices(notices);
         let reason = match same {
             Ok(true) => continue,
             Ok(false) => "its meaning or its answer is different".to_owned(),
@@ -218,49 +222,53 @@ pub(super) async fn plan_again(session: &mut Session) -> Result<(), Failure> {
     }
     let catalogs = Catalogs {
         old: &old,
-        new: session.txn.view(&point).0.catalog(),
+        new: attempt.txn.view(&point).0.catalog(),
         ids: &made.ids,
     };
     if !tables.into_iter().all(|table| catalogs.keep_rows_of(table)) {
         return Err(Failure::Conflict(ReadConflict::CATALOG));
     }
     let writes = made.translate(before.writes);
-    session.txn.reads.renumber(|shard| made.shard_now(shard));
-    session
+    attempt
         .txn
-        .restore(writes, before.schema, before.write_bytes);
-    session.txn.sequences = before.sequences.renumbered(&made.ids);
-    session.numbers.renumber(&made.ids);
-    session.txn.planned_at = Some(point.state.catalog().version);
-    session.txn.history = history;
+        .reads_mut()
+        .renumber(|shard| made.shard_now(shard));
+    let sequences = before.sequences.renumbered(&made.ids);
+    attempt
+        .txn
+        .restore(writes, before.schema, before.write_bytes, sequences);
+    attempt.numbers_mut().renumber(&made.ids);
+    attempt
+        .txn
+        .note_planned_again(point.state.catalog().version, history);
     Ok(())
 }
 
 /// Returns whether a statement that could not be planned still gives the same error.
 fn refused_again(
-    session: &Session,
+    attempt: &Attempt<'_>,
     source: &Source,
     context: u64,
     error: &SqlError,
     point: &ReadPoint,
 ) -> Result<bool, Failure> {
-    match prepare::preparer(session).plan(point, source.clone(), Sources::Any) {
+    match prepare::preparer(attempt).plan(point, source.clone(), Sources::Any) {
         Ok(_) => Ok(false),
         Err(now) if now.kind().is_intervention() => Err(now.into()),
-        Err(now) => Ok(session.context.hash == context
+        Err(now) => Ok(attempt.context.hash == context
             && (now.sqlstate, &now.message) == (error.sqlstate, &error.message)),
     }
 }
 
 /// Plans a statement again. Returns whether its meaning and its answer are still the same.
 async fn step_again(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     step: &mut PlannedStep,
     point: &ReadPoint,
     made: &mut CreatedIds,
 ) -> Result<bool, Failure> {
     let old = &step.prepared;
-    let (again, _) = prepare::preparer(session).plan(point, old.source.clone(), Sources::Any)?;
+    let (again, _) = prepare::preparer(attempt).plan(point, old.source.clone(), Sources::Any)?;
     // Names are resolved according to the settings, which the block may have changed since.
     let names_nothing = matches!(
         &again.compiled,
@@ -270,9 +278,9 @@ async fn step_again(
     if !means_the_same || old.param_types != again.param_types {
         return Ok(false);
     }
-    let planner = prepare::preparer(session);
+    let planner = prepare::preparer(attempt);
     planner.check_transaction(&again.compiled, &[], point, Occasion::Commit)?;
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let same = match &mut step.answer {
         Answer::OfRows => {
             let used = uses(&old.compiled, &step.catalog).map(|used| made.renumber(used));
@@ -283,7 +291,7 @@ async fn step_again(
             let Compiled::Select(select) = &again.compiled else {
                 return Ok(false);
             };
-            let rows = select_rows(session, select, params, point).await?;
+            let rows = select_rows(attempt, select, params, point).await?;
             hash_of(&rows) == *hash
         }
         Answer::Locked { params, hash } => {
@@ -291,7 +299,7 @@ async fn step_again(
                 return Ok(false);
             };
             locks_of(&old.compiled) == locks_by_catalog(select)
-                && hash_of(&rows_before_calls(session, select, params, point).await?) == *hash
+                && hash_of(&rows_before_calls(attempt, select, params, point).await?) == *hash
         }
         Answer::Changed { tag, notices, ops } => {
             let Compiled::Plan(plan) = &again.compiled else {
@@ -301,23 +309,23 @@ async fn step_again(
             if used != uses(&again.compiled, &catalog) {
                 return Ok(false);
             }
-            let count = session.messages.notice_count();
-            let first = session.txn.catalog_ops.len();
-            session.txn.replaying = Some(ops.clone());
+            let count = attempt.messages.notice_count();
+            let first = attempt.txn.catalog_ops().len();
+            attempt.txn.set_replaying(Some(ops.clone()));
             let output = match &**plan {
-                Plan::Ddl(plan) => replay_ddl(session, plan, point).await,
-                Plan::NoOp { tag, notices } => Ok(no_op(&mut session.messages, tag, notices)),
+                Plan::Ddl(plan) => replay_ddl(attempt, plan, point).await,
+                Plan::NoOp { tag, notices } => Ok(no_op(attempt.messages, tag, notices)),
                 Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::Admin(_) => {
                     Err(SqlError::internal("a statement was taken for DDL").into())
                 }
             };
-            session.txn.replaying = None;
+            attempt.txn.set_replaying(None);
             let output = output?;
-            let before = std::mem::replace(ops, session.txn.ops_since(first));
+            let before = std::mem::replace(ops, attempt.txn.ops_since(first));
             let same = matches!(output, Output::Complete(now) if now == *tag)
-                && session.messages.notices_since(count) == *notices;
+                && attempt.messages.notices_since(count) == *notices;
             // An ALTER has checked the rows of the tables as they were.
-            let now = session.txn.view(point).0.catalog();
+            let now = attempt.txn.view(point).0.catalog();
             let altered = altered_by(&old.compiled, &step.catalog);
             let same = same && made.renumber(altered) == altered_by(&again.compiled, now);
             same && made.follow(&before, ops)
@@ -325,7 +333,7 @@ async fn step_again(
     };
     // If the catalog changes once more, the next comparison is with this plan.
     step.prepared = Arc::new(again);
-    step.catalog = Arc::clone(session.txn.view(point).0.catalog());
+    step.catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     Ok(same)
 }
 

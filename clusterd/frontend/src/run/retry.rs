@@ -9,6 +9,7 @@ use executor::transaction::durable_locks::wait_in_log;
 use executor::transaction::locks::{self, close_gates, step_aside};
 use repr::ShardId;
 use repr::error::Result;
+use session::Attempt;
 use session::Session;
 use session::adapter::fair::{Contended, Place};
 use session::transaction::failure::{Failure, LockRetry};
@@ -50,55 +51,55 @@ pub(super) enum Retry {
 }
 
 pub(super) async fn run<W: Retryable>(session: &mut Session, mut work: W) -> Result<W::Output> {
-    let (notices, mut round) = (session.messages.notice_count(), None);
+    let (notices, mut round) = (session.messages().notice_count(), None);
     loop {
         let retry = match work.attempt(session, round.take()).await {
             Ok(output) => return Ok(output),
             Err(failure) => work.discard(session, failure)?,
         };
         if !planted::is("h73") {
-            session.messages.forget_notices(notices);
+            session.messages_mut().forget_notices(notices);
         }
-        round = Box::pin(prepare(session, retry)).await?;
+        round = Box::pin(prepare(&mut session.attempt(), retry)).await?;
     }
 }
 
-async fn prepare(session: &mut Session, retry: Retry) -> Result<Option<Place>> {
+async fn prepare(attempt: &mut Attempt<'_>, retry: Retry) -> Result<Option<Place>> {
     // The commit at the end of a pipeline does not run under a guard.
-    if session.cancel.is_running() {
-        session.cancel.check()?;
+    if attempt.cancel.is_running() {
+        attempt.cancel.check()?;
     }
     // A wait for a lock is no conflict.
     if !matches!(retry, Retry::Locking(_)) {
-        session.adapter.metrics.retries.inc();
+        attempt.adapter.metrics.retries.inc();
     }
     match retry {
         Retry::Stale => {}
-        Retry::Locking(why) => wait_and_advance(session, why).await?,
-        Retry::Turn { of, joins_round } => return take_turn(session, of, joins_round).await,
-        Retry::Gates(tables) => close_gates(session, tables).await?,
+        Retry::Locking(why) => wait_and_advance(attempt, why).await?,
+        Retry::Turn { of, joins_round } => return take_turn(attempt, of, joins_round).await,
+        Retry::Gates(tables) => close_gates(attempt, tables).await?,
     }
     Ok(None)
 }
 
-async fn wait_and_advance(session: &mut Session, why: LockRetry) -> Result<()> {
+async fn wait_and_advance(attempt: &mut Attempt<'_>, why: LockRetry) -> Result<()> {
     let mut changed = None;
     match why {
-        LockRetry::Blocked(wanted) => locks::wait(session, wanted).await?,
+        LockRetry::Blocked(wanted) => locks::wait(attempt, wanted).await?,
         LockRetry::WaitsInLog => {
-            step_aside(session);
-            wait_in_log(session).await?;
+            step_aside(attempt);
+            wait_in_log(attempt).await?;
         }
         LockRetry::Missed => {
-            session.durable_locks.misses += 1;
+            attempt.durable_locks_mut().misses += 1;
             // This node may not know yet who has locked the rows.
-            session.adapter.read_points.join().await?;
+            attempt.adapter.read_points.join().await?;
         }
         LockRetry::Changed(shard) => changed = Some(shard),
         LockRetry::Outdated => {}
     }
-    match (advance(session).await, changed) {
-        (Err(error), Some(shard)) => Err(conflict::at_statement(session, shard, error)),
+    match (advance(attempt).await, changed) {
+        (Err(error), Some(shard)) => Err(conflict::at_statement(attempt, shard, error)),
         // The next attempt finds out whether its rows have changed.
         (_, _) => Ok(()),
     }
@@ -106,23 +107,23 @@ async fn wait_and_advance(session: &mut Session, why: LockRetry) -> Result<()> {
 
 /// Returns a place in a round, or keeps the turn for all further attempts.
 async fn take_turn(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     of: Contended,
     joins_round: bool,
 ) -> Result<Option<Place>> {
-    if session.held_locks.turn() == Some(of) {
+    if attempt.held_locks().turn() == Some(of) {
         return Ok(None);
     }
     // Release the current turn first: two statements that wait for each other's turns would deadlock.
-    step_aside(session);
+    step_aside(attempt);
     let place = tokio::select! {
         biased;
-        place = session.adapter.queue(of, joins_round) => place,
-        error = session.cancel.ended_early() => return Err(error),
+        place = attempt.adapter.queue(of, joins_round) => place,
+        error = attempt.cancel.ended_early() => return Err(error),
     };
     Ok(match place {
         Place::First(turn) if !joins_round => {
-            session.held_locks.set_turn(Some(turn));
+            attempt.held_locks_mut().set_turn(Some(turn));
             None
         }
         place => Some(place),

@@ -5,9 +5,9 @@ use executor::dml::large::scans_large_table;
 use host::BoxFuture;
 use node::outcome::unknown_outcome;
 use repr::error::Result;
+use session::Attempt;
 use session::Session;
 use session::adapter::fair::Place;
-use session::context::Context;
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
@@ -18,14 +18,14 @@ use std::sync::Arc;
 
 /// Whether the statement may share a transaction with those of other sessions: it depends only
 /// on rows of one table, and is fast.
-pub(crate) fn joins_rounds(session: &Session, prepared: &Prepared, params: &Params) -> bool {
+pub(crate) fn joins_rounds(attempt: &Attempt<'_>, prepared: &Prepared, params: &Params) -> bool {
     prepared.compiled.is_small_write()
             && !prepared.reads_catalog
             && params.names.is_empty()
-            && !session.context.settings.relaxed_reads()
+            && !attempt.context.settings.relaxed_reads()
             // The commit depends on the locks of one session.
-            && !session.durable_locks.any()
-            && !scans_large_table(&session.adapter, &prepared.compiled)
+            && !attempt.durable_locks().any()
+            && !scans_large_table(attempt.adapter, &prepared.compiled)
 }
 
 /// Runs one attempt of a statement in the round that it begins or was called into.
@@ -44,7 +44,7 @@ async fn take_part(
     params: &Params,
     place: Place,
 ) -> Result<Output, Failure> {
-    let clock = Arc::clone(&session.adapter.host.clock);
+    let clock = Arc::clone(&session.adapter().host.clock);
     let mut round = match place {
         Place::First(turn) => Box::new(Round::begin(turn, clock.now())),
         Place::Next(round) => round,
@@ -53,13 +53,13 @@ async fn take_part(
     round.statements += 1;
     let shared = round.statements > 1 || round.turn.has_next();
     let empty = Transaction::new(Block::Auto, false);
-    session.txn = std::mem::replace(&mut round.txn, empty);
-    session.txn.queued = Queued::InRound { shared };
+    *session.txn_mut() = std::mem::replace(&mut round.txn, empty);
+    session.txn_mut().set_queued(Queued::InRound { shared });
     let done = run::attempt(session, prepared, params, false).await;
     let mut fate = round.fate.subscribe();
     // From here on other sessions may commit its writes, so it can no longer be cancelled.
-    let committing = session.cancel.commit();
-    round.txn = take_transaction(&session.context, &mut session.txn);
+    let committing = session.cancel().commit();
+    round.txn = take_transaction(session);
     if let Some(last) = round.hand_on(clock.now()) {
         commit_round(session, last).await;
     }
@@ -70,7 +70,7 @@ async fn take_part(
     let fate = fate.borrow().clone();
     match (fate, done) {
         (RoundStatus::Committed(ts), done) => {
-            session.last_commit = session.last_commit.max(ts);
+            session.note_commit(ts);
             done
         }
         (RoundStatus::Failed(error), _) => Err(Failure::Final(error)),
@@ -82,9 +82,12 @@ async fn take_part(
     }
 }
 
-fn take_transaction(context: &Context, txn: &mut Transaction) -> Transaction {
-    let empty = Transaction::new(Block::Auto, context.settings.read_only_by_default());
-    std::mem::replace(txn, empty)
+fn take_transaction(session: &mut Session) -> Transaction {
+    let empty = Transaction::new(
+        Block::Auto,
+        session.context().settings.read_only_by_default(),
+    );
+    std::mem::replace(session.txn_mut(), empty)
 }
 
 async fn commit_round(session: &mut Session, round: Box<Round>) {
@@ -96,12 +99,12 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
         turn,
     } = *round;
     let read_at = txn.ts().unwrap_or_default();
-    session.txn = txn;
+    *session.txn_mut() = txn;
     fate.send_replace(RoundStatus::Sent);
-    let committed = if session.txn.has_effects() {
+    let committed = if session.txn().has_effects() {
         crate::run::commit::commit(session)
             .await
-            .map(|()| session.last_commit)
+            .map(|()| session.last_commit())
     } else {
         Ok(read_at)
     };
@@ -120,5 +123,5 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
         Err(_) => RoundStatus::Conflict(None),
     });
     // A round without effects has not been committed, which would have reset the transaction.
-    drop(take_transaction(&session.context, &mut session.txn));
+    drop(take_transaction(session));
 }

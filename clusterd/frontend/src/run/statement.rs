@@ -7,8 +7,8 @@ use crate::run;
 use crate::run::replay::remember_failure;
 use crate::run::retry::{self, QUEUED_RETRIES_MAX, RETRIES_MAX, Retry, Retryable};
 use crate::run::round::{attempt_in_round, joins_rounds};
-use executor::transaction::block::reset_transaction;
 use repr::error::Result;
+use session::Attempt;
 use session::Session;
 use session::adapter::fair::Place;
 use session::statement::output::Output;
@@ -44,7 +44,7 @@ pub(crate) async fn run_with_retries(
 ) -> Result<Output> {
     session.begin_statement();
     let statement = Statement {
-        is_blind: session.txn.block == Block::Auto
+        is_blind: session.txn().is_single()
             && prepared.is_blind_insert()
             && params.names.is_empty(),
         prepared,
@@ -69,12 +69,12 @@ impl Retryable for Statement<'_> {
     ) -> Result<Output, Failure> {
         if !std::mem::take(&mut self.is_first_attempt) {
             session.begin_retry();
-            session.txn.behind = self.is_behind;
-            session.txn.queued = if self.has_priority {
+            session.txn_mut().set_behind(self.is_behind);
+            session.txn_mut().set_queued(if self.has_priority {
                 Queued::Alone
             } else {
                 Queued::No
-            };
+            });
         }
         match round {
             Some(place) => {
@@ -87,38 +87,35 @@ impl Retryable for Statement<'_> {
     }
 
     fn discard(&mut self, session: &mut Session, failure: Failure) -> Result<Retry> {
-        let is_single = session.txn.block == Block::Auto;
+        let is_single = session.txn().is_single();
         let retry = match failure {
             Failure::Locking(why) => {
                 self.has_priority = false;
-                session.held_locks.set_turn(None);
+                session.held_locks_mut().set_turn(None);
                 Retry::Locking(why)
             }
             failure => {
-                session.txn.keep_attempt();
                 // A block may go on from a savepoint.
-                remember_failure(session, &self.prepared, &failure);
+                remember_failure(&mut session.attempt(), &self.prepared, &failure);
                 if !is_single || self.rejections >= self.rejections_max {
                     return Err(failure.into_error());
                 }
                 self.rejections += 1;
-                self.after_rejection(session, failure)?
+                self.after_rejection(&mut session.attempt(), failure)?
             }
         };
         self.is_blind = false;
         if is_single {
             // The snapshot would keep old rows in memory for as long as the session waits.
-            reset_transaction(session, Block::Auto);
-        } else {
-            session.txn.discard_attempt();
+            session.attempt().reset_transaction(Block::Auto);
         }
         Ok(retry)
     }
 }
 
 impl Statement<'_> {
-    fn after_rejection(&mut self, session: &mut Session, failure: Failure) -> Result<Retry> {
-        let joins_round = || joins_rounds(session, &self.prepared, self.params);
+    fn after_rejection(&mut self, attempt: &mut Attempt<'_>, failure: Failure) -> Result<Retry> {
+        let joins_round = || joins_rounds(attempt, &self.prepared, self.params);
         let retry = match failure {
             Failure::Final(error) | Failure::Rejected(error) => return Err(error),
             Failure::Sql(error) if !self.is_blind => return Err(error),
@@ -131,7 +128,7 @@ impl Statement<'_> {
                         joins_round: joins_round(),
                     },
                 };
-                session.held_locks.note_conflict();
+                attempt.held_locks_mut().note_conflict();
                 retry
             }
             Failure::Queued(of) => Retry::Turn {

@@ -7,19 +7,19 @@ use planner::Plan;
 use planner::plans::WritePlan;
 use planner::statement::SequenceCalls;
 use repr::{SqlError, SqlState};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::{Compiled, DmlKind};
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
 
-use session::transaction::{Block, Queued};
+use session::transaction::Queued;
 
 /// Takes the locks on tables and sequences that a statement needs before it runs. A single statement does without,
 /// because it can run again; COPY FROM cannot.
 pub(super) async fn lock_relations(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     compiled: &Compiled,
     point: &ReadPoint,
 ) -> Result<(), Failure> {
@@ -27,64 +27,63 @@ pub(super) async fn lock_relations(
         (_, Some(Plan::Write(WritePlan::CopyFrom(copy)))) => {
             (Some(copy.table), copy.sequences.as_ref())
         }
-        (_, _) if session.txn.block == Block::Auto => return Ok(()),
+        (_, _) if attempt.txn.is_single() => return Ok(()),
         (Compiled::Dml(dml), _) if is_plain_insert(compiled) => (Some(dml.table), None),
         (_, _) => (None, None),
     };
     let calls = compiled.sequence_calls().chain(copied);
     let sequences = Vec::from_iter(calls.flat_map(SequenceCalls::sequences));
-    lock_before_writing(session, point, inserts_into, sequences).await
+    lock_before_writing(attempt, point, inserts_into, sequences).await
 }
 
 pub(super) async fn run_write(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     compiled: &Compiled,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    executor::transaction::load::spill_writes(session, point)?;
-    let txn = &mut session.txn;
-    if txn.block == Block::Auto {
-        txn.is_retried = true;
+    executor::transaction::load::spill_writes(attempt, point)?;
+    let txn = &mut *attempt.txn;
+    if txn.is_single() {
+        txn.allow_retry();
         // Small writes finish quickly and can share a commit, so they need no locks of their own.
-        txn.read_committed = session.context.settings.read_committed()
-            && txn.queued == Queued::No
+        let locks_rows = attempt.context.settings.read_committed()
+            && txn.queued() == Queued::No
             && !compiled.is_small_write()
             && !compiled.is_blind_insert();
+        txn.set_read_committed(locks_rows);
     }
-    if txn.read_committed || txn.block != Block::Auto && !is_plain_insert(compiled) {
-        txn.protect_writes();
+    if txn.is_read_committed() || txn.is_block() && !is_plain_insert(compiled) {
+        attempt.protect_writes();
     }
-    let mut done = write_and_lock(session, compiled, params, point).await;
+    let mut done = write_and_lock(attempt, compiled, params, point).await;
     let is_duplicate =
         matches!(&done, Err(Failure::Sql(error)) if error.sqlstate == SqlState::UNIQUE_VIOLATION);
-    if is_duplicate && session.txn.read_committed && session.txn.are_writes_protected() {
+    if is_duplicate && attempt.txn.is_read_committed() && attempt.are_writes_protected() {
         // Another transaction may be deleting the row that has the key.
-        done = Box::pin(lock_statement(session, point)).await.and(done);
+        done = Box::pin(lock_statement(attempt, point)).await.and(done);
     }
-    if !matches!(done, Err(Failure::Locking(_))) {
-        session.txn.keep_attempt();
-    }
+
     done
 }
 
 async fn write_and_lock(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     compiled: &Compiled,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
     let output = match compiled {
-        Compiled::Dml(dml) => dml::dml(session, dml, params, point).await?,
-        Compiled::With(with) => Box::pin(with::run_in_parts(session, with, params, point)).await?,
+        Compiled::Dml(dml) => dml::dml(attempt, dml, params, point).await?,
+        Compiled::With(with) => Box::pin(with::run_in_parts(attempt, with, params, point)).await?,
         Compiled::Select(_) | Compiled::Plan(_) => {
             return Err(SqlError::internal("the statement is no write").into());
         }
     };
-    if session.txn.are_writes_protected() && session.txn.writing {
+    if attempt.are_writes_protected() && attempt.txn.is_writing() {
         // The actions of foreign keys write further rows.
-        settle_references(session, point)?;
-        Box::pin(lock_statement(session, point)).await?;
+        settle_references(attempt, point)?;
+        Box::pin(lock_statement(attempt, point)).await?;
     }
     Ok(output)
 }

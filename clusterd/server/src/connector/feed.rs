@@ -256,7 +256,7 @@ impl Reading {
         let (start, text) = statement(&catalog, item, sink, span).ok_or_else(SqlError::conflict)?;
         let mut session = Session::enter(Arc::clone(adapter), login, start)?;
         session.set_active(&text);
-        let parsed = prepare::parse(&session, &text)?
+        let parsed = prepare::parse(&session.attempt(), &text)?
             .pop()
             .ok_or_else(SqlError::conflict)?;
         let output = run_simple(&mut session, parsed).await.map_err(|error| {
@@ -283,7 +283,7 @@ impl Reading {
 
     /// `None` at the end of the span.
     async fn next(&mut self) -> Result<Option<Batch>> {
-        let cancel = Arc::clone(&self.session.cancel);
+        let cancel = Arc::clone(self.session.cancel());
         let _running = cancel.running(None);
         tokio::select! {
             biased;

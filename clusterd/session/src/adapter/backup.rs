@@ -6,7 +6,7 @@
 //! since the read point, and of one part, which is checked before any of it is sent. No node deletes
 //! a part while the thread has a reference to it.
 
-use crate::Session;
+use crate::Attempt;
 use crate::adapter::read_point::ReadPoint;
 use bytes::Bytes;
 use host::Host;
@@ -45,8 +45,8 @@ pub struct Backup {
     sections: mpsc::Receiver<Result<Option<Bytes>>>,
 }
 
-pub fn backup(session: &Session, point: &ReadPoint) -> Result<Backup> {
-    let adapter = &session.adapter;
+pub fn backup(attempt: &Attempt<'_>, point: &ReadPoint) -> Result<Backup> {
+    let adapter = attempt.adapter;
     let backups = Arc::clone(&adapter.backups.0);
     let permit = backups.try_acquire_owned().map_err(|_| {
         let message = format!("this node writes {BACKUPS_MAX} backups already");
@@ -56,7 +56,7 @@ pub fn backup(session: &Session, point: &ReadPoint) -> Result<Backup> {
     let job = Job {
         env: Arc::clone(&adapter.env),
         host: adapter.host.clone(),
-        omitted: session
+        omitted: attempt
             .context
             .settings
             .get(OMIT_PARTS)

@@ -71,7 +71,7 @@ impl SessionEntries {
 /// Called before a client's statement runs.
 pub fn begin(session: &mut Session, source: &Source) {
     follow_settings(session);
-    session.activity.begin_statement(query_id(source));
+    session.parts.activity.begin_statement(query_id(source));
 }
 
 /// Counts a client's statement. As in PostgreSQL, one that has failed, and so has no `output`, gets
@@ -86,7 +86,11 @@ pub fn finish(session: &mut Session, source: &Source, took: Duration, output: Op
     monitor.history.count_statement(took);
     let Some(output) = output else { return };
     let executed = match &*source.statement {
-        Statement::Execute { name, .. } => session.statements.get(&syntax::parse::fold(name)).ok(),
+        Statement::Execute { name, .. } => session
+            .parts
+            .statements
+            .get(&syntax::parse::fold(name))
+            .ok(),
         Statement::Prepare(_) | Statement::Deallocate { .. } => return,
         _ => None,
     };
@@ -119,7 +123,7 @@ pub(crate) fn follow_settings(session: &mut Session) {
         return;
     }
     let application = context.settings.known("application_name");
-    session.activity.set_application(application);
+    session.parts.activity.set_application(application);
     let state = session.adapter.env.storage().view();
     let role = state.catalog().role_by_name(context.role());
     let owner = role.zip(state.catalog().database_by_name(&context.database));

@@ -1,7 +1,7 @@
 //! What every new row of a table passes before it is written, whichever statement writes it: its
 //! generated columns are computed, and NOT NULL and CHECK constraints are checked.
 
-use crate::Session;
+use crate::Attempt;
 use crate::context::Context;
 use crate::statement::values::with_values;
 use crate::transaction::references::violated;
@@ -44,17 +44,17 @@ pub fn new_rows(
 
 /// As [`new_rows()`], for rules that are not those of a compiled statement.
 pub fn new_rows_by(
-    session: &Session,
+    attempt: &Attempt<'_>,
     mut rules: RowRules,
     table: &Arc<Item>,
     catalog: &Arc<Catalog>,
 ) -> NewRows {
-    with_values(session, catalog, |values| {
+    with_values(attempt, catalog, |values| {
         for expr in rules.exprs_mut() {
             values.put_into_scalar(expr);
         }
     });
-    new_rows(&session.context, &Arc::new(rules), table, catalog)
+    new_rows(attempt.context, &Arc::new(rules), table, catalog)
 }
 
 impl NewRows {

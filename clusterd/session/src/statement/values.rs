@@ -1,7 +1,7 @@
 //! The values of functions that are constant within a statement, such as `now()` and
 //! `current_user`.
 
-use crate::Session;
+use crate::Attempt;
 use crate::context::TrackedCatalogFunctions;
 use crate::numbers::{CURRENT, SessionNumbers};
 use crate::registry::CancelHandle;
@@ -17,31 +17,31 @@ use std::sync::Arc;
 /// Calls `f` with the values of functions that are constant within a statement, such as `now()`
 /// and `current_user`. Also returns whether a function has read the catalog.
 pub fn with_values<T>(
-    session: &Session,
+    attempt: &Attempt<'_>,
     catalog: &Arc<Catalog>,
     f: impl FnOnce(&StatementValues<'_>) -> T,
 ) -> (T, bool) {
-    let built = session.adapter.clusters.built_indexes();
-    session.context.watched_view(catalog, |view, watched| {
+    let built = attempt.adapter.clusters.built_indexes();
+    attempt.context.watched_view(catalog, |view, watched| {
         f(&StatementValues {
             view,
-            hidden: &session.txn.unreadable,
+            hidden: attempt.txn.unreadable(),
             built: &built.indexes,
-            now: statement_time(session),
-            drawn: [(); 2].map(|()| session.adapter.host.rng.next_u64()),
+            now: statement_time(attempt),
+            drawn: [(); 2].map(|()| attempt.adapter.host.rng.next_u64()),
             watched,
-            numbers: &session.numbers,
-            cancel: &session.cancel,
+            numbers: attempt.numbers(),
+            cancel: attempt.cancel,
             is_single_use: Cell::new(false),
         })
     })
 }
 
 /// `now()`: fixed at the start of a block.
-pub fn statement_time(session: &Session) -> repr::PgTimestamp {
-    match session.txn.started {
+pub fn statement_time(attempt: &Attempt<'_>) -> repr::PgTimestamp {
+    match attempt.txn.started() {
         Some(started) => started,
-        None => session.adapter.now(),
+        None => attempt.adapter.now(),
     }
 }
 

@@ -1,5 +1,4 @@
-//! One attempt at a statement of a block. If the statement has to run again, the attempt is discarded before
-//! the client has learned anything from it.
+//! The bookkeeping with which a [`crate::Attempt`] takes back its additions to a transaction.
 //!
 //! An attempt only adds to the transaction, so it remembers where its additions begin. Nothing here costs
 //! more in a long transaction.
@@ -14,7 +13,7 @@ use state::command::Check;
 use std::sync::Arc;
 
 /// The transaction before the running attempt.
-pub(super) struct AttemptStart {
+pub(crate) struct AttemptStart {
     reads: ReadScope,
     claims: usize,
     key_uses: usize,
@@ -37,91 +36,66 @@ struct TableLengths {
     loads: usize,
 }
 
+impl AttemptStart {
+    pub(crate) fn protects_writes(&self) -> bool {
+        self.writes.is_some()
+    }
+}
+
 impl Transaction {
-    pub fn begin_attempt(&mut self) {
-        self.keep_attempt();
-        self.attempt = Some(AttemptStart {
+    pub(crate) fn begin_attempt(&mut self) -> AttemptStart {
+        AttemptStart {
             reads: self.reads.open_scope(),
             claims: self.claims.len(),
             key_uses: self.references.use_count(),
             notifications: self.notifications.count(),
             writes: None,
-        });
+        }
     }
 
-    /// Lets the attempt be discarded after it has added updates or loads. This costs a copy of the scratch
-    /// state's pointers, which plain inserts avoid.
-    pub fn protect_writes(&mut self) {
-        if self.attempt.is_none() {
-            self.begin_attempt();
-        }
+    pub(crate) fn protect_writes(&self, start: &mut AttemptStart) {
         let lengths = self.writes.iter().map(|(shard, writes)| TableLengths {
             shard: *shard,
             updates: writes.updates.len(),
             unapplied: writes.unapplied,
             loads: writes.loads.len(),
         });
-        let before = WritesBefore {
+        start.writes.get_or_insert_with(|| WritesBefore {
             scratch: self.scratch.clone(),
             tables: lengths.collect(),
             bytes: self.write_bytes,
-        };
-        if let Some(attempt) = &mut self.attempt {
-            attempt.writes.get_or_insert(before);
-        }
+        });
     }
 
-    /// Whether the attempt's writes can be discarded, and are therefore locked before the statement ends.
-    pub fn are_writes_protected(&self) -> bool {
-        self.attempt
-            .as_ref()
-            .is_some_and(|attempt| attempt.writes.is_some())
+    pub(crate) fn claims_since(&self, start: &AttemptStart) -> &[Claim] {
+        self.claims.get(start.claims..).unwrap_or_default()
     }
 
-    /// The claims that the running attempt has added.
-    pub fn attempt_claims(&self) -> &[Claim] {
-        &self.claims[self.attempt_claims_start()..]
+    pub(crate) fn checks_since(
+        &self,
+        start: &AttemptStart,
+        point: &ReadPoint,
+    ) -> impl Iterator<Item = Check> {
+        self.reads.scope_checks(&start.reads, point)
     }
 
-    /// The conditions under which the rows that the attempt has read are still as they were at `point`.
-    pub fn attempt_checks(&self, point: &ReadPoint) -> impl Iterator<Item = Check> {
-        self.attempt
-            .iter()
-            .flat_map(move |attempt| self.reads.scope_checks(&attempt.reads, point))
+    pub(crate) fn forget_claims_since(&mut self, start: &AttemptStart) {
+        self.claims.truncate(start.claims);
     }
 
-    /// The attempt's claims have their locks.
-    pub fn settle_attempt_claims(&mut self) {
-        self.claims.truncate(self.attempt_claims_start());
+    pub(crate) fn keep_attempt(&mut self, start: AttemptStart) {
+        let reads = self.reads.close_scope(start.reads);
+        self.reads.add(reads);
     }
 
-    fn attempt_claims_start(&self) -> usize {
-        self.attempt
-            .as_ref()
-            .map_or(0, |attempt| attempt.claims.min(self.claims.len()))
-    }
-
-    /// Makes the attempt part of the transaction. This also applies if it has failed: the error tells the
-    /// client about rows, and a rollback to a savepoint removes only the writes.
-    pub fn keep_attempt(&mut self) {
-        if let Some(attempt) = self.attempt.take() {
-            let reads = self.reads.close_scope(attempt.reads);
-            self.reads.add(reads);
-        }
-    }
-
-    /// Removes all that the attempt has added. It must not have truncated a table or changed the catalog.
-    pub fn discard_attempt(&mut self) {
-        let Some(AttemptStart {
+    pub(crate) fn discard_attempt(&mut self, start: AttemptStart) {
+        let AttemptStart {
             reads,
             claims,
             key_uses,
             notifications,
             writes,
-        }) = self.attempt.take()
-        else {
-            return;
-        };
+        } = start;
         drop(self.reads.close_scope(reads));
         self.claims.truncate(claims);
         self.references.forget_uses(key_uses);

@@ -23,6 +23,8 @@ pub enum ClaimTarget {
     NewRows,
     /// Rows of a table without a key are written, which locking clauses lock together.
     KeylessRows,
+    /// A row of such a table is referred to.
+    KeylessReference,
     /// More rows change than can be locked one by one.
     Table,
     /// The table gets a new version when the transaction commits.
@@ -121,6 +123,10 @@ impl Claim {
         match &self.target {
             ClaimTarget::NewRows => [writes; 2],
             ClaimTarget::KeylessRows => [writes, Lock::all_rows(shard, LockMode::RowExclusive)],
+            ClaimTarget::KeylessReference => [
+                table(LockMode::RowShare),
+                Lock::all_rows(shard, LockMode::RowShare),
+            ],
             ClaimTarget::Table | ClaimTarget::Definition => [table(LockMode::Exclusive); 2],
             ClaimTarget::Key {
                 space,
@@ -153,7 +159,10 @@ impl Claim {
             return false;
         };
         match &self.target {
-            ClaimTarget::NewRows | ClaimTarget::KeylessRows | ClaimTarget::Definition => true,
+            ClaimTarget::NewRows
+            | ClaimTarget::KeylessRows
+            | ClaimTarget::KeylessReference
+            | ClaimTarget::Definition => true,
             ClaimTarget::Table => now.last_write() <= point.ts,
             ClaimTarget::Key { space, key, .. } => {
                 latest.key_is_unchanged(shard, *space, key, point.ts)

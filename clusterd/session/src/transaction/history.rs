@@ -1,7 +1,7 @@
 //! What the statements of a block have used of the catalog, so that they can be planned again at
 //! COMMIT (`frontend::run::replay`).
 
-use crate::Session;
+use crate::Attempt;
 use crate::adapter::read_point::ReadPoint;
 use crate::statement::access::AccessMode;
 use crate::statement::compiled::{Compiled, CompiledSelect};
@@ -159,12 +159,12 @@ impl PlannedStep {
 
 /// Records a statement that could not be planned. If the block is planned again, the statement must
 /// fail with the same error.
-pub fn remember_refusal(session: &mut Session, source: &Source, error: &SqlError) {
-    if survivor(&session.txn, Some(error)).is_some() {
-        session.txn.read(Read::Catalog);
-        session.txn.history.push(Step::Refused {
+pub fn remember_refusal(attempt: &mut Attempt<'_>, source: &Source, error: &SqlError) {
+    if survivor(attempt.txn, Some(error)).is_some() {
+        attempt.txn.read(Read::Catalog);
+        attempt.txn.history.push(Step::Refused {
             source: source.clone(),
-            context: session.context.hash,
+            context: attempt.context.hash,
             error: error.clone(),
         });
     }
@@ -174,7 +174,7 @@ pub fn remember_refusal(session: &mut Session, source: &Source, error: &SqlError
 /// the client learns nothing from the error.
 pub fn survivor(txn: &Transaction, error: Option<&SqlError>) -> Option<ReadPoint> {
     let says_nothing = error.is_some_and(|error| error.kind().is_intervention());
-    let can_go_on = txn.savepoints.are_open() && !txn.failed && !says_nothing;
+    let can_go_on = txn.savepoints.are_open() && !txn.has_failed() && !says_nothing;
     txn.read_point.clone().filter(|_| can_go_on)
 }
 
@@ -211,11 +211,11 @@ pub struct SavedWrites {
 
 impl Transaction {
     /// A copy for another attempt; `None` if another attempt is not possible.
-    pub fn keep(&self) -> Option<Transaction> {
+    pub fn copy_for_retry(&self) -> Option<Transaction> {
         if self.write_bytes > KEPT_BYTES_MAX {
             return None;
         }
-        let mut kept = Transaction::new(self.block, self.read_only);
+        let mut kept = Transaction::new(self.block(), self.read_only);
         kept.read_point.clone_from(&self.read_point);
         kept.scratch.clone_from(&self.scratch);
         kept.catalog_ops.clone_from(&self.catalog_ops);
@@ -274,8 +274,10 @@ impl Transaction {
         writes: BTreeMap<ShardId, ShardWrites>,
         schema: BTreeMap<GlobalId, u64>,
         write_bytes: usize,
+        sequences: OwnSequences,
     ) {
         self.writes = writes;
+        self.sequences = sequences;
         self.reads.set_definitions(schema);
         self.write_bytes = write_bytes;
     }

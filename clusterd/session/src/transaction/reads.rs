@@ -104,6 +104,8 @@ pub struct RepeatableQuery {
     pub exec: SelectExec,
     pub finishing: Finishing,
     pub params: Params,
+    /// The query can be repeated only with the same settings, such as the time zone.
+    pub settings_hash: u64,
     pub answer: Vec<Row>,
 }
 
@@ -165,6 +167,12 @@ impl ReadSet {
             reads,
             answered_at,
         });
+    }
+
+    /// Forgets that other tables were read in full. Only `read committed` may do that.
+    pub(super) fn keep_only_tables(&mut self, kept: &BTreeSet<ShardId>) {
+        self.all_mut()
+            .for_each(|reads| reads.tables.retain(|table| kept.contains(table)));
     }
 
     pub fn repeatable_count(&self) -> usize {

@@ -72,6 +72,8 @@ pub struct Savepoint {
     has_writes: bool,
     claims: usize,
     key_uses: usize,
+    /// Under `read committed`: the tables that DDL had read before the savepoint.
+    tables_read: BTreeSet<ShardId>,
     pub write_bytes: usize,
     /// How many notifications, and LISTEN and UNLISTEN statements there were before it.
     notifications: (usize, usize),
@@ -165,7 +167,7 @@ impl Transaction {
 
     /// Savepoints exist only between BEGIN and COMMIT.
     pub fn check_block(&self, statement: &str) -> Result<()> {
-        match self.block {
+        match self.block() {
             Block::Explicit => Ok(()),
             Block::Auto | Block::Implicit => Err(SqlError::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
@@ -201,6 +203,12 @@ impl Transaction {
             writes: std::mem::take(&mut self.writes),
             claims: self.claims.len(),
             key_uses: self.references.use_count(),
+            tables_read: self
+                .reads
+                .scanned()
+                .take_while(|_| self.read_committed)
+                .copied()
+                .collect(),
             has_writes,
             write_bytes: self.write_bytes,
             notifications: (self.notifications.count(), self.listening.len()),
@@ -257,8 +265,9 @@ impl Transaction {
         let catalog = savepoint.catalog.clone();
         self.references.undo(savepoint.constraints.clone());
         if self.read_committed {
-            // The locks on these keys end now, and the level does not check reads.
+            // The locks on these keys and tables end now, and the level does not check reads.
             self.references.forget_uses(savepoint.key_uses);
+            self.reads.keep_only_tables(&savepoint.tables_read);
         }
         let restored = (savepoint.number, savepoint.settings.clone());
         self.history.undo(savepoint.steps, &catalog);
@@ -274,7 +283,7 @@ impl Transaction {
         self.read_only = savepoint.read_only;
         self.restore_catalog(catalog);
         self.copied = None;
-        self.failed = false;
+        self.recover();
         restored
     }
 
@@ -343,7 +352,7 @@ impl Transaction {
     }
 
     /// The memory of everything that the transaction holds until it ends.
-    pub fn held_bytes(&self, write_bytes: usize) -> usize {
+    pub(super) fn held_bytes(&self, write_bytes: usize) -> usize {
         let copies = 1 + usize::from(self.is_read_back());
         write_bytes * copies + self.savepoints.bytes()
     }

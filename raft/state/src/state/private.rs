@@ -73,16 +73,8 @@ impl State {
     pub fn with_rows_of(&self, newer: &State) -> State {
         let mut state = self.clone();
         for (id, old) in &self.shards {
-            let version = |state: &State| {
-                Some(
-                    state
-                        .catalog
-                        .item(state.catalog.items.owner_of(*id)?)?
-                        .version,
-                )
-            };
             if let Some(new) = newer.shard(*id)
-                && version(self) == version(newer)
+                && self.table_version(*id) == newer.table_version(*id)
             {
                 state.stored_bytes = state.stored_bytes + new.stored_bytes() - old.stored_bytes();
                 state.shards.insert(*id, Arc::clone(new));
@@ -90,6 +82,24 @@ impl State {
         }
         state.last_ts = newer.last_ts;
         state
+    }
+
+    /// Whether [`State::with_rows_of`] would leave out no write to a table that both states have.
+    pub fn can_take_all_rows_of(&self, newer: &State) -> bool {
+        self.shards.keys().all(|id| {
+            self.table_version(*id) == newer.table_version(*id)
+                || newer
+                    .shard(*id)
+                    .is_none_or(|new| new.last_write() <= self.last_ts)
+        })
+    }
+
+    fn table_version(&self, shard: ShardId) -> Option<u64> {
+        Some(
+            self.catalog
+                .item(self.catalog.items.owner_of(shard)?)?
+                .version,
+        )
     }
 
     /// This private copy, moved onto a later committed state.

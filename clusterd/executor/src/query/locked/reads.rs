@@ -15,10 +15,11 @@ use optimizer::optimize::{SelectExec, SelectPath, TableAccess};
 use plan::Finishing;
 use planner::statement::is_session_relation;
 use repr::{GlobalId, Row, ShardId};
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
+use session::transaction::Transaction;
 use session::transaction::reads::{Read, Reads, RepeatableQuery, UncheckedRead};
-use session::transaction::{Block, Transaction};
 use state::lock::{LockObject, TABLE_LOCKS_LEVEL};
 use std::collections::BTreeSet;
 
@@ -54,7 +55,7 @@ impl<'a> LockingQuery<'a> {
         skips: bool,
         fills_limit: bool,
     ) -> LockingQuery<'a> {
-        if txn.read_committed || tables.is_empty() {
+        if txn.is_read_committed() || tables.is_empty() {
             return LockingQuery {
                 exec,
                 recording: Recording::Plain,
@@ -75,7 +76,7 @@ impl<'a> LockingQuery<'a> {
             .map(|table| table.shard)
             .collect();
         // Other parts of a statement may read the rows by the keys that this query returns.
-        let is_whole_statement = txn.pending.is_none();
+        let is_whole_statement = txn.pending().is_none();
         let shares_keys = is_whole_statement
             && matches!(&*tables, [table] if uses_only_key(catalog, exec, table));
         let recording = match &*tables {
@@ -112,13 +113,14 @@ impl<'a> LockingQuery<'a> {
     /// Adds the reads to the transaction, after `rows` have been locked.
     pub fn record(
         self,
-        txn: &mut Transaction,
+        attempt: &mut Attempt<'_>,
         tables: &[Table<'_>],
         mut reads: Reads,
         rows: &[Row],
         (finishing, params): (&Finishing, &Params),
         point: &ReadPoint,
     ) {
+        let txn = &mut *attempt.txn;
         match self.recording {
             Recording::Plain => {}
             Recording::Repeatable => {
@@ -126,9 +128,10 @@ impl<'a> LockingQuery<'a> {
                     exec: self.exec.clone(),
                     finishing: finishing.clone(),
                     params: params.clone(),
+                    settings_hash: attempt.context.hash,
                     answer: rows.to_vec(),
                 };
-                return txn.reads.add_repeatable(query, reads, point.ts);
+                return txn.reads_mut().add_repeatable(query, reads, point.ts);
             }
             Recording::Existence => {
                 // The commit checks existence before it applies the transaction's own rows.
@@ -154,7 +157,7 @@ impl<'a> LockingQuery<'a> {
                 }
             }
         }
-        txn.reads.add(reads);
+        txn.reads_mut().add(reads);
     }
 }
 
@@ -204,13 +207,21 @@ fn can_repeat(
     tables: &[Table<'_>],
     point: &ReadPoint,
 ) -> bool {
-    let is_locked = |shard: &ShardId| tables.iter().any(|table| table.shard == *shard);
-    txn.block != Block::Auto
-        && txn.reads.repeatable_count() < REPEATABLE_MAX
+    // Other parts of the statement may read rows by the keys in the answer. Only locked rows cannot change.
+    let is_locked = |shard: &ShardId| {
+        let catalog = txn.view(point).0.catalog();
+        let is_only_use =
+            |table: &Table<'_>| table.of.is_alone && !is_below_view(catalog, exec, table.of.table);
+        tables
+            .iter()
+            .any(|table| table.shard == *shard && is_only_use(table))
+    };
+    txn.is_block()
+        && txn.reads().repeatable_count() < REPEATABLE_MAX
         && !txn.has_own(&exec.shards, point)
         && !exec
             .depends_on
             .iter()
             .any(|id| id.is_system() || is_session_relation(*id))
-        && (txn.pending.is_none() || exec.shards.iter().all(is_locked))
+        && (txn.pending().is_none() || exec.shards.iter().all(is_locked))
 }

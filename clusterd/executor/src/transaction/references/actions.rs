@@ -7,7 +7,7 @@ use optimizer::optimize::looks_into_catalog;
 use planner::statement::{RowRules, default_value};
 use repr::error::Result;
 use repr::{Datum, Diff, Row, RowArena, SqlError};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::new_rows::new_rows_by;
 use session::statement::values::with_values;
@@ -31,24 +31,24 @@ struct ReferencingRows {
 /// Carries out the action of a foreign key for keys that are gone. Returns the keys that rows
 /// may still refer to, and must not.
 pub(super) fn run_action(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     name: Name,
     keys: Vec<RemovedKey>,
     point: &ReadPoint,
 ) -> Result<Vec<Row>> {
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let mut left = vec![];
     let Some(link) = Link::named(&catalog, name) else {
         return Ok(left);
     };
-    let (state, ts) = session.txn.view(point);
+    let (state, ts) = attempt.txn.view(point);
     let state = Arc::clone(state);
     let is_known = link.is_known(point.state.catalog());
     // All rows are found before the first one is changed: keys may change places.
     let (mut affected, mut bytes, mut share) = (vec![], 0, None);
     for RemovedKey { key, new } in keys {
         if is_known && !link.exists(&state, &key, ts)? {
-            super::use_key(&mut session.txn, Side::Removed, &link, &key, point.ts);
+            super::use_key(attempt.txn, Side::Removed, &link, &key, point.ts);
         }
         let action = match new {
             None => link.key.on_delete,
@@ -58,14 +58,14 @@ pub(super) fn run_action(
             left.push(key);
             continue;
         }
-        let rows = link.rows(&state, &key, ts, &session.cancel)?;
+        let rows = link.rows(&state, &key, ts, attempt.cancel)?;
         if rows.is_empty() {
             continue;
         }
         if action == Action::Restrict {
             return Err(super::remaining_child(
-                &session.context,
-                &mut session.txn,
+                attempt.context,
+                attempt.txn,
                 &link,
                 &key,
                 &rows[0].0,
@@ -81,32 +81,32 @@ pub(super) fn run_action(
             .iter()
             .map(|(row, _)| row.byte_len() + session::transaction::ROW_BYTES)
             .sum::<usize>();
-        session.memory.hold(&mut share, bytes)?;
+        attempt.memory.hold(&mut share, bytes)?;
         affected.push(ReferencingRows { rows, action, new });
     }
     drop(share);
     if !affected.is_empty() {
-        change_referring(session, &link, &catalog, affected, point)?;
+        change_referring(attempt, &link, &catalog, affected, point)?;
     }
     Ok(left)
 }
 
 fn change_referring(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     link: &Link<'_>,
     catalog: &Arc<Catalog>,
     affected: Vec<ReferencingRows>,
     point: &ReadPoint,
 ) -> Result<()> {
     let children = affected.iter().flat_map(|of| &of.rows).map(|(row, _)| row);
-    read_children(&mut session.txn, link, children);
+    read_children(attempt.txn, link, children);
     let rules = RowRules::new(catalog, link.child, |_| true)?;
-    session
+    attempt
         .txn
         .read_catalog_if(rules.exprs().any(looks_into_catalog));
-    let new_rows = new_rows_by(session, rules, link.child, catalog);
+    let new_rows = new_rows_by(attempt, rules, link.child, catalog);
     let defaults = if affected.iter().any(|a| a.action == Action::SetDefault) {
-        defaults(session, link, catalog, point)?
+        defaults(attempt, link, catalog, point)?
     } else {
         Row::empty()
     };
@@ -126,7 +126,7 @@ fn change_referring(
         }
     }
     let shard = link.child_table.shard;
-    scratch::write(session, point, link.child, shard, updates, false)
+    scratch::write(attempt, point, link.child, shard, updates, false)
 }
 
 /// Makes the commit depend on rows of the referencing table.
@@ -135,7 +135,7 @@ pub(super) fn read_children<'r>(
     link: &Link<'_>,
     rows: impl IntoIterator<Item = &'r Row>,
 ) {
-    if txn.read_committed {
+    if txn.is_read_committed() {
         return;
     }
     let shard = link.child_table.shard;
@@ -160,12 +160,12 @@ pub(super) fn read_children<'r>(
 
 /// The defaults of the foreign key's columns.
 fn defaults(
-    session: &Session,
+    attempt: &Attempt<'_>,
     link: &Link<'_>,
     catalog: &Arc<Catalog>,
     point: &ReadPoint,
 ) -> Result<Row> {
-    let (planned, _) = with_values(session, catalog, |values| {
+    let (planned, _) = with_values(attempt, catalog, |values| {
         let mut defaults = vec![];
         for column in &link.key.columns {
             let mut value = default_value(values.view, link.child, *column)?;
@@ -176,7 +176,7 @@ fn defaults(
         Ok::<_, SqlError>(defaults)
     });
     let (planned, arena) = (planned?, RowArena::new());
-    let ctx = session.context.eval_context(catalog);
+    let ctx = attempt.context.eval_context(catalog);
     let values = planned.iter().map(|value| value.eval(&ctx, &[], &arena));
     let values: Vec<Datum<'_>> = plan::guarded(|| values.collect())?;
     Ok(Row::pack_slice(&values))

@@ -5,17 +5,19 @@
 
 use crate::run::commit::finish_pipeline;
 use crate::run::copy::{check_copied, finish_copy, load_copied};
+use crate::run::rollback::abandon_pipeline;
 use crate::run::statement::run_with_retries;
 use copy_format::encode::RowEncoder;
 use copy_format::files::Files;
 use copy_format::objects;
 use copy_format::store::{Export, FileEncoder, Input, Parquet};
-use executor::transaction::block::{abandon_pipeline, begin_pipeline};
+use executor::transaction::block::begin_pipeline;
 use host::block_in_place;
 use planner::plans::{CopyFormat, CopyOptions};
 use planner::statement::CopyPlace;
 use repr::error::Result;
 use repr::{Row, SqlError};
+use session::Attempt;
 use session::activity::CopyProgress;
 use session::adapter::read_point::ReadPoint;
 use session::registry::CancelHandle;
@@ -23,7 +25,6 @@ use session::statement::copy::{CopyIn, CopyOut, CopyRows, Remote};
 use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
-use session::transaction::Block;
 use session::{Session, limits};
 use std::pin::pin;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ const STEP_ROWS: usize = 4096;
 const COMPRESSED: [&[u8]; 2] = [b"\x1f\x8b\x08", b"\x28\xb5\x2f\xfd"];
 
 pub(super) fn remote(
-    session: &Session,
+    attempt: &Attempt<'_>,
     place: Option<&CopyPlace>,
     options: &CopyOptions,
     point: &ReadPoint,
@@ -49,11 +50,11 @@ pub(super) fn remote(
         return Ok(None);
     };
     let parquet = (options.format == CopyFormat::Parquet).then(objects::parquet);
-    let (parquet, adapter) = (parquet.transpose()?, &session.adapter);
+    let (parquet, adapter) = (parquet.transpose()?, attempt.adapter);
     let store = match place.connection {
         None => Box::new(Files::of(&adapter.config, &adapter.host)?),
         Some(id) => {
-            let state = session.txn.view(point).0;
+            let state = attempt.txn.view(point).0;
             objects::s3(
                 Options::by_id(adapter.upstream_context(state), id)?,
                 &adapter.host,
@@ -77,17 +78,16 @@ pub(crate) async fn run_copy(
 ) -> Result<Output> {
     // The rows of DELETE ... RETURNING must not be lost with a failed export, so the commit comes
     // after it.
-    let commits_last =
-        matches!(copy.source, CopySource::Statement(_)) && session.txn.block == Block::Auto;
+    let commits_last = matches!(copy.source, CopySource::Statement(_)) && session.txn().is_single();
     if commits_last {
-        begin_pipeline(session);
+        begin_pipeline(&mut session.attempt());
     }
-    let guard = limits::statement_limits(session);
+    let guard = limits::statement_limits(&session.attempt());
     let statement = async {
         // Retries are over when this returns.
         let count = match run_with_retries(session, prepared, params).await? {
             Output::CopyIn(copy) => load(session, *copy).await?,
-            Output::CopyOut(copy) => export(&session.cancel, *copy).await?,
+            Output::CopyOut(copy) => export(session.cancel(), *copy).await?,
             _ => return Err(SqlError::internal("COPY has another result")),
         };
         if commits_last {
@@ -112,8 +112,10 @@ async fn load(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
         let bytes_before = copy.progress.bytes_processed.get();
         copy.decoder.begin_file(input.name());
         let loaded = match remote.parquet {
-            Some(parquet) => load_parquet(session, &mut copy, parquet, &*input).await,
-            None => load_lines(session, &mut copy, &*input).await,
+            Some(parquet) => {
+                load_parquet(&mut session.attempt(), &mut copy, parquet, &*input).await
+            }
+            None => load_lines(&mut session.attempt(), &mut copy, &*input).await,
         };
         loaded.map_err(|error| copy.decoder.locate_file(error))?;
         // Of Parquet, only the wanted columns were read.
@@ -124,7 +126,7 @@ async fn load(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
     finish_copy(session, copy).await
 }
 
-async fn load_lines(session: &mut Session, copy: &mut CopyIn, input: &dyn Input) -> Result<()> {
+async fn load_lines(attempt: &mut Attempt<'_>, copy: &mut CopyIn, input: &dyn Input) -> Result<()> {
     for start in (0..input.size()).step_by(READ_BYTES) {
         let end = input.size().min(start.saturating_add(READ_BYTES as u64));
         let bytes = input.read(start..end).await?;
@@ -133,15 +135,15 @@ async fn load_lines(session: &mut Session, copy: &mut CopyIn, input: &dyn Input)
             return Err(SqlError::unsupported("COPY from a compressed file", hint));
         }
         for piece in bytes.chunks(STEP_BYTES) {
-            decode_step(session, copy, |copy| copy.decoder.push(piece)).await?;
+            decode_step(attempt, copy, |copy| copy.decoder.push(piece)).await?;
             copy.progress.bytes_processed.add(piece.len() as u64);
         }
     }
-    decode_step(session, copy, |copy| copy.decoder.end()).await
+    decode_step(attempt, copy, |copy| copy.decoder.end()).await
 }
 
 async fn load_parquet(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     copy: &mut CopyIn,
     parquet: &dyn Parquet,
     input: &dyn Input,
@@ -151,7 +153,7 @@ async fn load_parquet(
     for group in 0..file.groups() {
         let (ranges, mut share, mut chunks) = (file.ranges(group)?, None, vec![]);
         let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
-        session.memory.hold(&mut share, bytes as usize)?;
+        attempt.memory.hold(&mut share, bytes as usize)?;
         for range in ranges {
             chunks.push(input.read(range).await?);
         }
@@ -165,23 +167,23 @@ async fn load_parquet(
             }
             Ok(true)
         };
-        while decode_step(session, copy, &mut step).await? {}
+        while decode_step(attempt, copy, &mut step).await? {}
         copy.progress.bytes_processed.add(bytes);
     }
     Ok(())
 }
 
 async fn decode_step<T>(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     copy: &mut CopyIn,
     decode: impl FnOnce(&mut CopyIn) -> Result<T>,
 ) -> Result<T> {
-    load_copied(session, copy).await?;
-    between_steps(&session.cancel).await?;
+    load_copied(attempt, copy).await?;
+    between_steps(attempt.cancel).await?;
     block_in_place(|| {
         let decoded = decode(copy);
         // An error in an earlier line comes first.
-        check_copied(&mut session.messages, copy).and(decoded)
+        check_copied(attempt.messages, copy).and(decoded)
     })
 }
 

@@ -121,7 +121,7 @@ async fn run_iteration(
     of: &Loop,
     frame: &mut Frame,
 ) -> Result<Option<Flow>> {
-    session.cancel.check()?;
+    session.cancel().check()?;
     frame.iterations += 1;
     if frame.iterations.is_multiple_of(ITERATIONS_PER_YIELD) {
         tokio::task::yield_now().await;

@@ -5,7 +5,7 @@ use plan::Finishing;
 use planner::Variable;
 use repr::error::Result;
 use repr::{Row, SqlError, SqlType};
-use session::Session;
+use session::Attempt;
 use session::statement::compiled::Compiled;
 use session::statement::prepared::{PlanScope, Prepared};
 use session::statement::values_row::ValuesRow;
@@ -36,17 +36,17 @@ impl StatementCache {
     /// The plan of a statement that has run with the same catalog and the same kinds of variables.
     pub fn get(
         &mut self,
-        session: &mut Session,
+        attempt: &mut Attempt<'_>,
         parsed: &Parsed,
         variables: &[Variable],
         values: &[(Row, SqlType)],
     ) -> Option<&CachedPlan> {
         let cached = self.by_statement.get_mut(&address(&parsed.statement))?;
-        let point = session.txn.read_point.clone()?;
+        let point = attempt.txn.read_point().cloned()?;
         let types = values.iter().map(|(_, ty)| ty);
         if !cached
             .scope
-            .is_current(&session.txn, session.txn.view(&point).0.catalog())
+            .is_current(attempt.txn, attempt.txn.view(&point).0.catalog())
             || *cached.prepared.source.variables != *variables
             || !types.eq(&cached.prepared.param_types)
         {
@@ -55,7 +55,7 @@ impl StatementCache {
         // Any other plan is made again when it runs.
         if cached.prepared.scope.is_some() {
             // The caller plans it again after an error, and reports that.
-            let current = current_plan(session, &cached.prepared, &point).ok()?;
+            let current = current_plan(attempt, &cached.prepared, &point).ok()?;
             if !Arc::ptr_eq(&current, &cached.prepared) {
                 cached.expression = expression(&current);
                 cached.prepared = current;
@@ -65,8 +65,8 @@ impl StatementCache {
     }
 
     /// Keeps the plan of a query or a DML statement that has just run.
-    pub fn insert(&mut self, session: &Session, prepared: Arc<Prepared>) {
-        let (None, Some(point)) = (prepared.compiled.plan(), &session.txn.read_point) else {
+    pub fn insert(&mut self, attempt: &Attempt<'_>, prepared: Arc<Prepared>) {
+        let (None, Some(point)) = (prepared.compiled.plan(), attempt.txn.read_point()) else {
             return;
         };
         // A large plan would hold memory that later statements may need.
@@ -77,7 +77,7 @@ impl StatementCache {
             self.by_statement.clear();
         }
         let cached = CachedPlan {
-            scope: PlanScope::new(&session.txn, session.txn.view(point).0.catalog()),
+            scope: PlanScope::new(attempt.txn, attempt.txn.view(point).0.catalog()),
             expression: expression(&prepared),
             prepared,
         };
@@ -86,12 +86,12 @@ impl StatementCache {
     }
 
     /// The query that casts its parameter.
-    pub fn cast(&mut self, session: &Session, from: &SqlType, to: &str) -> Result<Arc<Parsed>> {
+    pub fn cast(&mut self, attempt: &Attempt<'_>, from: &SqlType, to: &str) -> Result<Arc<Parsed>> {
         let key = (from.oid(), to.to_owned());
         if let Some(parsed) = self.casts.get(&key) {
             return Ok(Arc::clone(parsed));
         }
-        let parsed = prepare::parse(session, &format!("SELECT CAST($1 AS {to})"))?.pop();
+        let parsed = prepare::parse(attempt, &format!("SELECT CAST($1 AS {to})"))?.pop();
         let parsed = Arc::new(parsed.ok_or_else(|| SqlError::internal("a cast is no statement"))?);
         if self.casts.len() >= PLANS_MAX {
             self.casts.clear();

@@ -50,9 +50,9 @@ pub(super) async fn raise(session: &mut Session, raise: &Raise, frame: &mut Fram
         // Only for the server's log, which is about the server.
         Severity::Debug | Severity::Log => return Ok(()),
     };
-    let memory = session.kept.charge(size_of::<Notice>() + message.len())?;
-    session.messages.hold_until_sent(memory);
-    session.messages.notice(Notice {
+    let memory = session.kept().charge(size_of::<Notice>() + message.len())?;
+    session.messages_mut().hold_until_sent(memory);
+    session.messages_mut().notice(Notice {
         severity,
         sqlstate: if severity == "WARNING" {
             SqlState::WARNING
@@ -86,7 +86,7 @@ async fn raised_message(
                 let value = value.as_deref().unwrap_or("<NULL>");
                 // A string doubles as it grows.
                 session
-                    .memory
+                    .memory()
                     .hold(&mut memory, 2 * (message.len() + value.len()))?;
                 message.push_str(value);
             }

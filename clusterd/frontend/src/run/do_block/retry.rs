@@ -44,16 +44,16 @@ impl Retryable for SingleDo<'_> {
     type Output = ();
 
     async fn attempt(&mut self, session: &mut Session, _: Option<Place>) -> Result<(), Failure> {
-        settle_locks(session).await?;
+        settle_locks(&mut session.attempt()).await?;
         // Advisory locks of the session outlast a rollback.
-        let locks = session.durable_locks.counts.clone();
-        begin_pipeline(session);
+        let locks = session.durable_locks().counts.clone();
+        begin_pipeline(&mut session.attempt());
         let mut frame = Frame::default();
         let done = run_outermost(session, self.block, &mut frame, self.deadline).await;
-        self.is_undone = !frame.forbids_retry && session.durable_locks.counts == locks;
+        self.is_undone = !frame.forbids_retry && session.durable_locks().counts == locks;
         drop(frame);
         if done.is_err() {
-            fail_transaction(session);
+            fail_transaction(&mut session.attempt());
         }
         Ok(done.and(finish_pipeline(session).await)?)
     }

@@ -215,7 +215,7 @@ pub(super) async fn declare_variable(
             let (_, ty) = value_of(session, like, frame).await?;
             let kind = match written {
                 Some(written) => Kind {
-                    is_domain: may_be_domain(&session.adapter, &session.txn, written),
+                    is_domain: may_be_domain(session.adapter(), session.txn(), written),
                     name: written.clone(),
                     ty,
                 },
@@ -352,7 +352,7 @@ pub(super) async fn cast(
     to: &str,
     plans: &mut StatementCache,
 ) -> Result<Row> {
-    let parsed = plans.cast(session, from, to)?;
+    let parsed = plans.cast(&session.attempt(), from, to)?;
     let values = vec![(value, from.clone())];
     let Output::Rows(mut rows) =
         run_statement_with(session, &parsed, Arc::default(), values, plans).await?

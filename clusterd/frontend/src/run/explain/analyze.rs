@@ -12,7 +12,7 @@ use planner::Plan;
 use protocol::operators::OperatorFigures;
 use repr::error::Result;
 use repr::{ReplicaId, SqlError};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::Compiled;
 use session::statement::params::Params;
@@ -25,20 +25,20 @@ use syntax::ast::AnalyzeOptions;
 const NO_FIGURES: &str = "No replica has reported figures.\n";
 
 pub(super) async fn analyze(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     target: &Plan,
     options: AnalyzeOptions,
     params: &Params,
     point: &ReadPoint,
 ) -> Result<String, Failure> {
-    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     if let Some(maintained) = DataflowObject::of(target) {
-        return Ok(of_object(session, &catalog, maintained.item(), options).await?);
+        return Ok(of_object(attempt, &catalog, maintained.item(), options).await?);
     }
-    let Compiled::Select(select) = compile_part(session, target.clone(), point)? else {
+    let Compiled::Select(select) = compile_part(attempt, target.clone(), point)? else {
         return Err(not_explained(target).into());
     };
-    let analysis = query::analyze::analyze(session, &select, params, point, options.timing).await?;
+    let analysis = query::analyze::analyze(attempt, &select, params, point, options.timing).await?;
     let time_ns = analysis.time.as_nanos() as u64;
     let finishing = OperatorFigures {
         rows: Some(analysis.rows),
@@ -72,7 +72,7 @@ pub(super) async fn analyze(
 
 /// What the dataflow of a materialized view or an index has done so far.
 async fn of_object(
-    session: &mut Session,
+    attempt: &mut Attempt<'_>,
     catalog: &Catalog,
     item: &Item,
     options: AnalyzeOptions,
@@ -81,9 +81,9 @@ async fn of_object(
         let message = format!("the plan of \"{}\" cannot be read", item.name);
         return Err(SqlError::internal(message));
     };
-    let (clusters, id) = (&session.adapter.clusters, catalog.dataflow_of(item.id));
+    let (clusters, id) = (&attempt.adapter.clusters, catalog.dataflow_of(item.id));
     // A dataflow of this transaction starts at COMMIT, and so may its CLUSTER.
-    let measured = if session.txn.unreadable.contains(&item.id) {
+    let measured = if attempt.txn.unreadable().contains(&item.id) {
         None
     } else {
         clusters.measure(plan.cluster, id, plan.hash).await?

@@ -17,7 +17,7 @@ use planner::mir::time::{logical_now, replace_now};
 use planner::plans::{CreateDataflowPlan, CreateIndexPlan, DdlPlan};
 use repr::error::Result;
 use repr::{ClusterId, ColumnType, SqlError};
-use session::Session;
+use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -52,14 +52,14 @@ impl<'p> DataflowObject<'p> {
     /// The optimized or the physical plan. The latter is the stored one if the object exists.
     pub fn explain(
         self,
-        session: &Session,
+        attempt: &Attempt<'_>,
         stage: ExplainStage,
         point: &ReadPoint,
     ) -> Result<String> {
-        let (catalog, item) = (&**session.txn.view(point).0.catalog(), self.item());
+        let (catalog, item) = (&**attempt.txn.view(point).0.catalog(), self.item());
         let cluster = item.cluster();
         let cluster = cluster.ok_or_else(|| SqlError::internal("the object has no cluster"))?;
-        let (definitions, check) = (ViewDefinitions::default(), plan_check(&session.cancel));
+        let (definitions, check) = (ViewDefinitions::default(), plan_check(attempt.cancel));
         let mut oracle = CatalogOracle::new(catalog, &definitions);
         oracle.check = &check;
         oracle.hidden.insert(item.id);
@@ -91,7 +91,7 @@ impl<'p> DataflowObject<'p> {
         };
         // A plan that fails with other indexes, because it gets too large, is no reason to fail.
         let indexes = shared_indexes(&mir, &export, oracle, cluster).unwrap_or_default();
-        session.cancel.check()?;
+        attempt.cancel.check()?;
         if !indexes.is_empty() {
             text += "Views that are created after these indexes share their arrangements:\n";
         }

@@ -1,0 +1,197 @@
+//! One attempt at a statement that needs a read point: it is planned and authorized, and handed to the module for
+//! its kind.
+
+use super::replay::remember_step;
+use super::{copy, cursor, explain, write};
+use ddl::admin;
+use executor::prepare::authorize::Occasion;
+use executor::prepare::params::named_params;
+use executor::prepare::{self, current_plan};
+use executor::query::advance::advance;
+use executor::query::{self, does_without_cluster};
+use executor::transaction::durable_locks::check_locks;
+use executor::transaction::references::{set_constraints, settle_references};
+use executor::transaction::refresh::refresh_if_read_committed;
+use executor::transaction::snapshot::{local_read_point, statement_read_point};
+use executor::transaction::unapplied::{apply_inserts, only_inserts};
+use planner::Plan;
+use planner::plans::{CopyToSource, DeclareSource, QueryPlan, WritePlan};
+use repr::SqlError;
+use repr::error::Result;
+use session::Attempt;
+use session::adapter::fair::Contended;
+use session::adapter::read_point::ReadPoint;
+use session::rights::{check_still_allowed, rights_check};
+use session::statement::compiled::Compiled;
+use session::statement::output::{self, Output};
+use session::statement::params::Params;
+use session::statement::prepared::Prepared;
+use session::transaction::failure::Failure;
+use std::sync::Arc;
+
+pub(super) async fn execute(
+    attempt: &mut Attempt<'_>,
+    prepared: &Arc<Prepared>,
+    params: &Params,
+    blind: bool,
+) -> Result<Output, Failure> {
+    if !attempt.running().is_retry() {
+        refresh_if_read_committed(attempt).await?;
+    }
+    let point = if blind {
+        local_read_point(attempt)
+    } else {
+        statement_read_point(attempt).await?
+    };
+    check_locks(attempt, &point.state)?;
+    let current = current_plan(attempt, prepared, &point)?;
+    if !only_inserts(&current) {
+        apply_inserts(attempt, &point)?;
+    }
+    if attempt.txn.is_block() {
+        attempt.begin();
+    }
+    attempt.txn.read_catalog_if(current.reads_catalog);
+    attempt.txn.history_mut().complete &= params.names.is_empty();
+    let params = &*named_params(attempt.context, attempt.txn, params, &point)?;
+    let params = &*params.relabeled(&current.param_types)?;
+    if let Compiled::Dml(dml) = &current.compiled
+        && dml.links
+        && attempt.txn.is_in_round()
+    {
+        // A foreign key was created after the statement had joined.
+        return Err(Failure::LeavesRound(Contended::CATALOG));
+    }
+    let planner = prepare::preparer(attempt);
+    let authorized = planner.check_transaction(&current.compiled, params, &point, Occasion::Run)?;
+    check_still_allowed(attempt, &current.needs, &point)?;
+    if only_reads(authorized) {
+        attempt.cancel.set_only_reads();
+    }
+    write::lock_relations(attempt, authorized, &point).await?;
+    let notices = attempt.messages.notice_count();
+    let mut output = match authorized {
+        Compiled::Select(select) => {
+            match query::select(attempt, select, params, &point).await {
+                Err(Failure::Sql(error)) if does_without_cluster(attempt.context, &error) => {
+                    Box::pin(query::select_without_cluster(
+                        attempt, &current, params, &point, error,
+                    ))
+                    .await?
+                }
+                // This node cannot catch up now, and the CLUSTER has compacted the read point.
+                Err(Failure::SnapshotTooOld(error))
+                    if attempt.txn.is_behind() && attempt.context.settings.relaxed_reads() =>
+                {
+                    Box::pin(query::select_without_cluster(
+                        attempt, &current, params, &point, error,
+                    ))
+                    .await?
+                }
+                output => output?,
+            }
+        }
+        Compiled::Dml(dml) => {
+            let output = write::run_write(attempt, authorized, params, &point).await?;
+            // No commit checks what it has read, or whether the role may still insert.
+            let needs_commit =
+                dml.conflict.is_some() || rights_check(attempt.context, attempt.txn).is_some();
+            if blind && needs_commit && !attempt.txn.has_effects() {
+                return Err(Failure::Unconfirmed);
+            }
+            output
+        }
+        Compiled::With(_) => {
+            Box::pin(write::run_write(attempt, authorized, params, &point)).await?
+        }
+        Compiled::Plan(plan) => {
+            let text = &current.source.text;
+            Box::pin(run_plan(attempt, plan, text, params, &point)).await?
+        }
+    };
+    settle_references(attempt, &point)?;
+
+    if !matches!(current.compiled, Compiled::Plan(_)) && !attempt.txn.is_in_round() {
+        // A statement that never awaits has not noticed a cancellation or timeout. It can still
+        // be ended: nothing is committed yet.
+        attempt.cancel.check()?;
+    }
+    if let Output::Rows(rows) = &mut output {
+        let catalog = Arc::clone(attempt.txn.view(&point).0.catalog());
+        rows.names = attempt.context.names_for(&rows.desc, &catalog);
+        attempt.txn.read_catalog_if(rows.names.is_some());
+    }
+    if attempt.txn.is_block() {
+        attempt.keep();
+        remember_step(attempt, &current, params, &point, &output, notices);
+        let has_waited_for_tables = matches!(current.compiled.plan(), Some(Plan::Ddl(_)))
+            && attempt.held_locks().are_newer();
+        if attempt.durable_locks().is_newer || has_waited_for_tables {
+            // If it cannot see what the last holder has committed, its commit fails.
+            let _ = Box::pin(advance(attempt)).await;
+        }
+    }
+    Ok(output)
+}
+
+/// Runs a statement that is neither a query nor DML, but needs a read point.
+async fn run_plan(
+    attempt: &mut Attempt<'_>,
+    plan: &Arc<Plan>,
+    text: &Arc<str>,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    match &**plan {
+        Plan::Query(query) => match query {
+            QueryPlan::Subscribe(subscribe) => Ok(Output::Subscribe(Box::new(
+                executor::subscribe::subscribe(attempt, subscribe, params, point).await?,
+            ))),
+            QueryPlan::CopyTo(copy) => Ok(copy::copy_to(attempt, copy, params, point).await?),
+            QueryPlan::Explain(explain) => {
+                Ok(explain::explain(attempt, explain, params, point).await?)
+            }
+            QueryPlan::Declare(declare) => {
+                Ok(cursor::declare(attempt, declare, text, params, point).await?)
+            }
+            QueryPlan::Select(_) => Err(SqlError::internal("a query was not compiled").into()),
+        },
+        Plan::Write(write) => match write {
+            WritePlan::CopyFrom(copy) => Ok(Output::CopyIn(Box::new(copy::copy_from(
+                attempt, copy, point,
+            )?))),
+            WritePlan::SetConstraints { keys, deferred } => {
+                Ok(set_constraints(attempt, keys.as_deref(), *deferred, point)?)
+            }
+            WritePlan::Insert(_)
+            | WritePlan::Update(_)
+            | WritePlan::Delete(_)
+            | WritePlan::With(_)
+            | WritePlan::Merge(_) => Err(SqlError::internal("a query was not compiled").into()),
+        },
+        Plan::Ddl(ddl) => ddl::run_ddl(attempt, ddl, params, point).await,
+        Plan::Admin(admin) => Ok(admin::run_admin(attempt, admin, point).await?),
+        Plan::NoOp { tag, notices } => Ok(output::no_op(attempt.messages, tag, notices)),
+        Plan::Control(_) => Err(SqlError::internal("a control statement got a read point").into()),
+    }
+}
+
+/// Whether a statement has no effect but its answer.
+fn only_reads(compiled: &Compiled) -> bool {
+    let select = match compiled {
+        Compiled::Select(select) => return select.effects.is_empty(),
+        Compiled::Dml(_) | Compiled::With(_) => return false,
+        Compiled::Plan(plan) => match &**plan {
+            Plan::Query(QueryPlan::CopyTo(copy)) if copy.place.is_none() => match &copy.source {
+                CopyToSource::Select(select) => select,
+                CopyToSource::Subscribe(_) | CopyToSource::Statement(_) => return false,
+            },
+            Plan::Query(QueryPlan::Declare(declare)) => match &declare.source {
+                DeclareSource::Select(select) => select,
+                DeclareSource::Subscribe(_) => return false,
+            },
+            _ => return false,
+        },
+    };
+    select.effects.is_empty()
+}

@@ -1,0 +1,65 @@
+//! ROLLBACK and ROLLBACK TO. They also close portals and cursors.
+
+use executor::transaction::block::{begin_chained, check_begun, modes};
+use executor::transaction::locks;
+use repr::SqlError;
+use repr::error::Result;
+use session::Session;
+use session::statement::output::Output;
+use session::transaction::Block;
+use syntax::ast::ONE_PHASE;
+
+/// Rolls back the implicit transaction, if there is one.
+pub(crate) fn abandon_pipeline(session: &mut Session) {
+    if session.txn().block() == Block::Implicit {
+        session.end_block(false);
+    }
+}
+
+pub(crate) fn rollback_block(session: &mut Session, chain: bool) -> Result<Output> {
+    check_begun(&mut session.attempt(), "ROLLBACK", chain)?;
+    if session.txn().is_block() {
+        // Savepoints are undone first, and with them READ ONLY.
+        let read_only = session
+            .txn()
+            .savepoints()
+            .began_read_only(session.txn().is_read_only());
+        session.txn_mut().set_read_only(read_only);
+        let next = chain.then(|| modes(session.context(), session.txn()));
+        session.end_block(false);
+        begin_chained(&mut session.attempt(), next)?;
+    }
+    Ok(Output::Complete("ROLLBACK".to_owned()))
+}
+
+/// PREPARE TRANSACTION ends the block in any case, as in PostgreSQL without two-phase commit.
+pub(crate) fn prepare_transaction(session: &mut Session) -> Result<Output> {
+    if session.txn().has_failed() {
+        return rollback_block(session, false);
+    }
+    if session.txn().block() == Block::Explicit {
+        session.end_block(false);
+    }
+    Err(SqlError::unsupported("PREPARE TRANSACTION", ONE_PHASE))
+}
+
+pub(crate) fn roll_back_to(session: &mut Session, name: &str) -> Result<Output> {
+    session.txn().check_block("ROLLBACK TO SAVEPOINT")?;
+    undo_subtransaction(session, name)?;
+    Ok(Output::Complete("ROLLBACK".to_owned()))
+}
+
+pub(crate) fn undo_subtransaction(session: &mut Session, name: &str) -> Result<()> {
+    let at = session.txn().savepoints().find(name)?;
+    let (number, settings) = session.txn_mut().undo(at);
+    session.txn_mut().shrink();
+    if session.context().settings.differ_from(&settings) {
+        let before = session.context().settings.reported();
+        session.context_mut().settings.restore(settings);
+        session.attempt().report_changes(&before);
+    }
+    session.portals_mut().close_since(number);
+    session.cursors_mut().close_since(number);
+    locks::roll_back(&mut session.attempt(), number);
+    session.txn_mut().rebase_restored()
+}

@@ -1,0 +1,145 @@
+//! The state that a transaction reads: its read point, and the scratch state with its own changes on top.
+
+use super::{Queued, Transaction};
+use crate::adapter::read_point::ReadPoint;
+use repr::error::Result;
+use repr::{ShardId, SqlError, Timestamp};
+use state::shard::RebaseError;
+use state::{Outcome, Shard, State, Txn};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use syntax::ast::SnapshotId;
+
+impl Transaction {
+    pub fn read_point(&self) -> Option<&ReadPoint> {
+        self.read_point.as_ref()
+    }
+
+    pub fn set_read_point(&mut self, point: ReadPoint) {
+        self.read_point = Some(point);
+    }
+
+    /// Lets go of the read point, whose state keeps the parts of all tables on disk.
+    pub fn release_read_point(&mut self) {
+        self.read_point = None;
+    }
+
+    /// Whether the last attempt failed because this node's state was too old.
+    pub fn is_behind(&self) -> bool {
+        self.behind
+    }
+
+    pub fn set_behind(&mut self, is_behind: bool) {
+        self.behind = is_behind;
+    }
+
+    pub fn ts(&self) -> Option<Timestamp> {
+        self.read_point.as_ref().map(|p| p.ts)
+    }
+
+    /// The state that statements of this transaction read, and the timestamp to read it at.
+    pub fn view<'a>(&'a self, point: &'a ReadPoint) -> (&'a Arc<State>, Timestamp) {
+        match &self.scratch {
+            Some(scratch) => (scratch, scratch.last_ts()),
+            None => (&point.state, point.ts),
+        }
+    }
+
+    pub fn scratch(&self) -> Option<&Arc<State>> {
+        self.scratch.as_ref()
+    }
+
+    pub fn forget_scratch(&mut self) {
+        self.scratch = None;
+    }
+
+    /// Applies a step of the transaction to its scratch state. The inner error is a violated constraint.
+    pub fn apply_to_scratch(
+        &mut self,
+        point: &ReadPoint,
+        step: Txn,
+    ) -> Result<Result<(), Outcome>> {
+        let scratch = self.scratch.get_or_insert_with(|| Arc::clone(&point.state));
+        Ok(Arc::make_mut(scratch).apply_private(step, self.references.unchecked())?)
+    }
+
+    /// Moves the transaction's own changes to a later read point. The caller has checked its reads.
+    pub fn move_to(&mut self, new: ReadPoint) -> Result<(), RebaseError> {
+        if let Some(scratch) = &mut self.scratch {
+            let rebase = || scratch.rebased(&new.state);
+            let rebased = if self.loads.is_some() {
+                host::block_in_place(rebase)
+            } else {
+                rebase()
+            };
+            *scratch = Arc::new(rebased?);
+        }
+        let old_version = self
+            .read_point
+            .as_ref()
+            .map(|old| old.state.catalog().version);
+        if old_version != Some(new.state.catalog().version)
+            && !self.read_committed
+            && !self.history.use_nothing()
+        {
+            // If the block comes to depend on the whole catalog, COMMIT plans its statements again.
+            self.planned_at = self.planned_at.or(old_version);
+        }
+        (self.read_point, self.has_moved) = (Some(new), true);
+        Ok(())
+    }
+
+    /// Called after ROLLBACK TO: the savepoint's scratch state may be that of an earlier read point.
+    pub fn rebase_restored(&mut self) -> Result<()> {
+        if self.has_moved
+            && let (Some(scratch), Some(point)) = (&mut self.scratch, &self.read_point)
+        {
+            *scratch = Arc::new(scratch.rebased(&point.state).map_err(|error| match error {
+                RebaseError::Conflict => SqlError::conflict(),
+                RebaseError::Storage(error) => error,
+            })?);
+        }
+        Ok(())
+    }
+
+    pub fn note_exported(&mut self, id: SnapshotId) {
+        self.exported.push(id);
+    }
+
+    pub(crate) fn take_exported(&mut self) -> Vec<SnapshotId> {
+        std::mem::take(&mut self.exported)
+    }
+
+    /// Whether the transaction's writes are read before the commit, so that it needs a scratch state.
+    pub fn is_read_back(&self) -> bool {
+        self.is_block()
+            || self.queued == Queued::InRound { shared: true }
+            || self.references.read_own_writes()
+            || self.loads.is_some()
+    }
+
+    /// Whether any of the shards has data that only this transaction sees, because it has written
+    /// to the shard or created it.
+    pub fn has_own(&self, shards: &BTreeSet<ShardId>, point: &ReadPoint) -> bool {
+        let written = |state: &State, id| state.shard(id).map(|shard| shard.last_write());
+        shards.iter().any(|s| {
+            let scratch = self.scratch.as_ref();
+            self.writes.contains_key(s)
+                || scratch.is_some_and(|own| written(own, *s) != written(&point.state, *s))
+        })
+    }
+
+    /// The committed table, unless this transaction has created it or changed its definition.
+    pub fn committed_shard<'a>(&self, point: &'a ReadPoint, id: ShardId) -> Option<&'a Arc<Shard>> {
+        let is_same = |shard: &&Arc<Shard>| {
+            self.view(point)
+                .0
+                .shard(id)
+                .is_some_and(|own| own.is_defined_like(shard))
+        };
+        point
+            .state
+            .shard(id)
+            .filter(|shard| self.catalog_ops.is_empty() || is_same(shard))
+    }
+}

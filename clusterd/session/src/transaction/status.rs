@@ -1,0 +1,233 @@
+//! Where a session stands between BEGIN and COMMIT, and which statements it accepts there.
+
+use super::Transaction;
+use repr::error::Result;
+use repr::{PgTimestamp, SqlError, SqlState};
+use syntax::ast::Statement;
+
+/// How statements are grouped into a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Block {
+    /// Each statement is a transaction of its own.
+    Auto,
+    /// Several statements of one query string, or of one pipeline up to its Sync.
+    Implicit,
+    /// BEGIN ... COMMIT.
+    Explicit,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Status {
+    /// No block is open. An error ends the transaction at once.
+    Single,
+    Open {
+        is_explicit: bool,
+    },
+    /// Only ROLLBACK, COMMIT and ROLLBACK TO are accepted.
+    Failed {
+        is_explicit: bool,
+    },
+}
+
+impl Status {
+    pub(super) fn new(block: Block) -> Status {
+        match block {
+            Block::Auto => Status::Single,
+            Block::Implicit => Status::Open { is_explicit: false },
+            Block::Explicit => Status::Open { is_explicit: true },
+        }
+    }
+}
+
+/// Whether an autocommit statement has waited in a queue before this attempt, and for what.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Queued {
+    #[default]
+    No,
+    /// It is this statement's turn: others that would change the same data wait.
+    Alone,
+    /// It is this statement's turn within a round. `shared`: earlier statements of the round have
+    /// written, or later ones will read what this one writes.
+    InRound { shared: bool },
+}
+
+impl Transaction {
+    pub fn block(&self) -> Block {
+        match self.status {
+            Status::Single => Block::Auto,
+            Status::Open { is_explicit } | Status::Failed { is_explicit } if is_explicit => {
+                Block::Explicit
+            }
+            Status::Open { .. } | Status::Failed { .. } => Block::Implicit,
+        }
+    }
+
+    /// Whether the transaction is one statement in autocommit mode.
+    pub fn is_single(&self) -> bool {
+        matches!(self.status, Status::Single)
+    }
+
+    pub fn is_block(&self) -> bool {
+        !self.is_single()
+    }
+
+    pub fn has_failed(&self) -> bool {
+        matches!(self.status, Status::Failed { .. })
+    }
+
+    /// Marks a block as failed.
+    pub fn fail(&mut self) {
+        if let Status::Open { is_explicit } = self.status {
+            self.status = Status::Failed { is_explicit };
+        }
+    }
+
+    /// Opens a failed block again, after ROLLBACK TO.
+    pub(super) fn recover(&mut self) {
+        self.status = Status::new(self.block());
+    }
+
+    /// BEGIN in a pipeline makes the pipeline's earlier statements part of the block.
+    pub fn make_explicit(&mut self) {
+        if let Status::Open { is_explicit } | Status::Failed { is_explicit } = &mut self.status {
+            *is_explicit = true;
+        }
+    }
+
+    pub fn is_read_only(&self) -> bool {
+        self.read_only
+    }
+
+    pub fn set_read_only(&mut self, read_only: bool) {
+        self.read_only = read_only;
+    }
+
+    pub fn is_read_committed(&self) -> bool {
+        self.read_committed
+    }
+
+    pub fn set_read_committed(&mut self, read_committed: bool) {
+        self.read_committed = read_committed;
+    }
+
+    /// The value of `now()`; `None` if each statement has its own.
+    pub fn started(&self) -> Option<PgTimestamp> {
+        self.started
+    }
+
+    pub fn set_started(&mut self, now: PgTimestamp) {
+        self.started = Some(now);
+    }
+
+    pub fn count_statement(&mut self) {
+        self.statements += 1;
+    }
+
+    pub fn is_writing(&self) -> bool {
+        self.writing
+    }
+
+    /// Makes the running statement record its reads, also in autocommit mode.
+    pub fn begin_writing(&mut self) {
+        self.writing = true;
+    }
+
+    pub fn is_retried(&self) -> bool {
+        self.is_retried
+    }
+
+    /// Notes that the statement runs again if its commit is refused.
+    pub fn allow_retry(&mut self) {
+        self.is_retried = true;
+    }
+
+    pub fn queued(&self) -> Queued {
+        self.queued
+    }
+
+    pub fn set_queued(&mut self, queued: Queued) {
+        self.queued = queued;
+    }
+
+    pub fn is_in_round(&self) -> bool {
+        matches!(self.queued, Queued::InRound { .. })
+    }
+
+    /// Refuses all statements in a failed transaction, except those that end it or undo a part.
+    pub fn accepts(&self, statement: &Statement) -> Result<()> {
+        if self.has_failed() && !ends_transaction(statement) {
+            Err(failed_transaction())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Refuses a statement that writes in a read-only transaction.
+    pub fn check_writable(&self, statement: &str) -> Result<()> {
+        if self.read_only {
+            Err(SqlError::new(
+                SqlState::READ_ONLY_SQL_TRANSACTION,
+                format!("cannot execute {statement} in a read-only transaction"),
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Refuses a statement that cannot run in a transaction block. In an implicit transaction it
+    /// must be the first.
+    pub fn check_alone(&self, statement: &str) -> Result<()> {
+        let alone = match self.block() {
+            Block::Auto => true,
+            // Allowed, because often only a Sync follows, which has not been read yet.
+            Block::Implicit => self.statements == 1,
+            Block::Explicit => false,
+        };
+        if alone {
+            return Ok(());
+        }
+        let message = format!("{statement} cannot run inside a transaction block");
+        Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
+    }
+
+    /// Between statements: whether there is no transaction, or it has failed and has no savepoint.
+    pub fn has_ended(&self) -> bool {
+        self.is_single() || self.has_failed() && !self.savepoints.are_open()
+    }
+}
+
+/// Statements that begin, end or divide a transaction. They depend on nothing but the session.
+pub fn controls_transaction(statement: &Statement) -> bool {
+    matches!(
+        statement,
+        Statement::Begin { .. }
+            | Statement::Commit { .. }
+            | Statement::Rollback { .. }
+            | Statement::Savepoint { .. }
+            | Statement::ReleaseSavepoint { .. }
+            | Statement::RollbackTo { .. }
+            | Statement::PrepareTransaction
+    )
+}
+
+/// Statements that a failed transaction still accepts.
+fn ends_transaction(statement: &Statement) -> bool {
+    matches!(
+        statement,
+        Statement::Commit { .. }
+            | Statement::Rollback { .. }
+            | Statement::RollbackTo { .. }
+            | Statement::PrepareTransaction
+    )
+}
+
+pub fn is_end_of_transaction(statements: &[syntax::parse::Parsed]) -> bool {
+    statements.iter().all(|p| ends_transaction(&p.statement))
+}
+
+pub fn failed_transaction() -> SqlError {
+    SqlError::new(
+        SqlState::IN_FAILED_SQL_TRANSACTION,
+        "current transaction is aborted, commands ignored until end of transaction block",
+    )
+}
