@@ -44,7 +44,7 @@ const V0_3_0: Release = Release {
 };
 
 /// Those of earlier feature levels.
-pub const RELEASES: [Release; 2] = [
+pub const RELEASES: [Release; 3] = [
     Release {
         version: "0.1.0",
         level: 0,
@@ -52,6 +52,7 @@ pub const RELEASES: [Release; 2] = [
         answers: include_str!("../data/0.1.0/answers"),
     },
     V0_2_0,
+    V0_3_0,
 ];
 
 impl Release {
@@ -128,7 +129,7 @@ async fn session(server: &Server) -> Sql {
 #[ignore = "slow"]
 fn the_data_of_a_single_node_open_whole() {
     run(async {
-        for release in RELEASES.into_iter().chain([V0_3_0]) {
+        for release in RELEASES {
             let dir = release.unpack("one");
             let launch = Launch::new(binary(), dir.path().join("one/node1"));
             let mut server = launch.start().expect("ready");
@@ -157,7 +158,7 @@ fn the_data_of_a_single_node_open_whole() {
 fn the_data_of_three_nodes_open_whole() {
     let _addresses = take_addresses();
     run(async {
-        for release in RELEASES.into_iter().chain([V0_3_0]) {
+        for release in RELEASES {
             let dir = release.unpack("three");
             let start = |number| one_of_three(dir.path(), number).spawn().expect("a process");
             let mut servers = [1, 2, 3].map(start);
@@ -177,7 +178,7 @@ fn the_data_of_three_nodes_open_whole() {
     });
 }
 
-/// Release 0.2.0 opens a directory only if this is 1.
+/// A release opens a directory only if this is at most its level, or 1.
 fn format_of(data_dir: &Path) -> u32 {
     let text = std::fs::read_to_string(data_dir.join("identity.toml")).expect("an identity");
     let format = text.lines().find_map(|line| line.strip_prefix("format = "));
@@ -185,17 +186,20 @@ fn format_of(data_dir: &Path) -> u32 {
 }
 
 #[test]
-fn a_directory_stays_open_to_release_0_2_0_until_the_level_rises() {
+fn a_directory_stays_open_to_its_release_until_the_level_rises() {
     run(async {
-        let dir = V0_2_0.unpack("one");
-        let data_dir = dir.path().join("one/node1");
-        let launch = Launch::new(binary(), &data_dir);
-        let held = V0_2_0.hold(launch.clone()).start().expect("ready");
-        V0_2_0.compare(&held).await;
-        assert_eq!((level(&held), format_of(&data_dir)), (1, 1));
-        drop(held);
-        let _server = launch.start().expect("ready");
-        assert_eq!(format_of(&data_dir), Level::NEWEST.0);
+        for release in [V0_2_0, V0_3_0] {
+            let dir = release.unpack("one");
+            let data_dir = dir.path().join("one/node1");
+            let launch = Launch::new(binary(), &data_dir);
+            let held = release.hold(launch.clone()).start().expect("ready");
+            release.compare(&held).await;
+            assert_eq!(level(&held), release.level);
+            assert_eq!(format_of(&data_dir), release.level);
+            drop(held);
+            let _server = launch.start().expect("ready");
+            assert_eq!(format_of(&data_dir), Level::NEWEST.0);
+        }
     });
 }
 

@@ -1,4 +1,4 @@
--- What feature level 2 has added. It follows ../setup.sql. While the level is open, a change of its formats has to run ../make.sh again.
+-- What release 0.3.0 has added. It follows ../setup.sql.
 \i 0.2.0/setup.sql
 
 create table loaded (id int primary key, code text unique, mood mood, amount numeric, node int references tree, gone int);
