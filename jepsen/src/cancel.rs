@@ -15,6 +15,8 @@ use harness::mesh::Mesh;
 use harness::sql::error_text;
 use harness::wire::{Raw, startup};
 
+use crate::release::{FALLBACK_PROBE, UNKNOWN_SETTING, begin_stale};
+
 const SETUP: &str = "
     create table t (k int primary key, v bigint not null);
     insert into t select x, x from generate_series(0, 999) x;
@@ -251,6 +253,7 @@ fn cancel_forwarded(mesh: &Mesh, home: usize, third: usize, statement: &'static 
 /// The others stand still: no statement of the one that is left waits for ever.
 fn alone(mesh: &Mesh, home: usize) -> Result<()> {
     let mut session = Session::open(mesh.node(home).sql_addr())?;
+    let begin_stale = begin_stale(session.state(FALLBACK_PROBE)? != UNKNOWN_SETTING);
     let others: Vec<usize> = (0..mesh.count()).filter(|place| *place != home).collect();
     others.iter().for_each(|place| mesh.pause(*place));
     let checked = (|| {
@@ -266,16 +269,16 @@ fn alone(mesh: &Mesh, home: usize) -> Result<()> {
             let ended = session.timed(statement)?;
             within(&ended, ENDS_WITHIN, states, statement)?;
         }
-        session.state("begin isolation level serializable")?;
+        session.state(begin_stale)?;
         for read in ["select v from t where k = 5", "select s from totals"] {
             let ended = session.timed(read)?;
-            within(&ended, ENDS_WITHIN, &["00000"], "a serializable read")?;
+            within(&ended, ENDS_WITHIN, &["00000"], "a stale read")?;
         }
         // It needs a dataflow, and that the CLUSTER's leader.
         session.state("set clusterd.execution = 'dataflow'")?;
         let ended = session.timed("select v % 7, count(*) from t group by 1")?;
         let states = ["00000", "57P03"];
-        within(&ended, ENDS_WITHIN, &states, "a serializable query")?;
+        within(&ended, ENDS_WITHIN, &states, "a stale query")?;
         session.state("rollback")?;
         let mut fresh = Session::open(mesh.node(home).sql_addr())?;
         let ended = fresh.timed("select count(*) from t")?;

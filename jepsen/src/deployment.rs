@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::endpoint::Endpoint;
 use crate::history::check::Verdict;
 use crate::history::{self, History};
+use crate::release::LevelOption;
 use crate::workloads::client::{Policy, Shared};
 use crate::workloads::{Workload, Workloads};
 use interrupt::Interrupt;
@@ -39,6 +40,8 @@ pub struct Options {
     /// Workloads, separated by commas; all if not given.
     #[arg(long, value_delimiter = ',')]
     workload: Vec<Workload>,
+    #[command(flatten)]
+    level: LevelOption,
     /// Clients of each workload.
     #[arg(long, default_value = "3")]
     clients: NonZeroU16,
@@ -140,14 +143,17 @@ async fn test(
     let workloads = Workloads::new(chosen, scratch.name(), seed);
     // Not interrupted: a CREATE that is under way could commit after the DROP.
     let nodes = scratch.create(chosen.contains(&Workload::Rights)).await?;
-    let setup = within(options.recover_timeout, workloads.set_up(&nodes));
-    interrupt
+    let setup = within(options.recover_timeout, async {
+        workloads.set_up(&nodes).await?;
+        options.level.resolve(&nodes[0].connect().await?).await
+    });
+    let level = interrupt
         .or(setup)
         .await?
         .context("setting up the workloads")?;
 
     let policy = Policy::external(options.request_timeout, NonZeroU32::new(options.rate));
-    let shared = Shared::new(workloads.recorder(&nodes), nodes, policy);
+    let shared = Shared::new(workloads.recorder(&nodes), nodes, policy, level);
     if let Err(error) = exercise(options, &workloads, &shared, seed, interrupt).await {
         shared.history.gap(format!("{error:#}"));
     }

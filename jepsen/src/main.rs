@@ -3,10 +3,10 @@
 //! What this is: a SQL client that breaks things and then checks what a correct server must still
 //! show. `kill9` kills the process under load, `flip` damages its files, `writeback` lets its disk
 //! fail, `random` compares its ways of answering; `mesh`, `failover` and `cancel` do the same to
-//! several nodes; `upgrade` brings them to another release while they serve; `source` breaks them
-//! while they follow a PostgreSQL server. `run` tests a deployment that it did not start, and
-//! `check` and `plant` work on saved histories. What this is not: a part of the server; it links
-//! none of it.
+//! several nodes; `upgrade` brings them to another release while they serve; `migrations` alters a
+//! table beside their writers; `source` breaks them while they follow a PostgreSQL server. `run`
+//! tests a deployment that it did not start, and `check` and `plant` work on saved histories. What
+//! this is not: a part of the server; it links none of it.
 //!
 //! Every run prints its seed and the arguments that replay it, and ends with exit status 0 only if
 //! everything was checked and held.
@@ -28,8 +28,10 @@ mod flip;
 mod history;
 mod kill9;
 mod mesh;
+mod migrations;
 mod parts;
 mod random;
+mod release;
 mod source;
 mod upgrade;
 mod workloads;
@@ -76,6 +78,9 @@ enum Command {
     Mesh(mesh::Options),
     /// Nodes of one release are replaced one by one by those of the next, under load.
     Upgrade(upgrade::Options),
+    /// Migrations of a large table beside writers: each commits at its first attempt, and no write
+    /// fails.
+    Migrations(migrations::Options),
     /// Nodes fail while they follow a PostgreSQL server: nothing may be lost, repeated or seen in
     /// halves.
     Source(source::Options),
@@ -121,6 +126,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Failover(options) => failover::run(&options).await,
         Command::Mesh(options) => mesh::run(&options).await,
         Command::Upgrade(options) => upgrade::run(&options).await,
+        Command::Migrations(options) => migrations::run(&options).await,
         Command::Source(options) => source::run(&options).await,
         Command::Random(options) => random::run(&options).await,
     }?;

@@ -21,8 +21,9 @@ use crate::endpoint::Endpoint;
 use crate::history;
 use crate::history::check::{Verdict, analyze};
 use crate::parts::Parts;
+use crate::release::LevelOption;
 use crate::workloads::client::{Policy, Shared};
-use crate::workloads::{Workload, Workloads, contended};
+use crate::workloads::{Workload, Workloads};
 use nemesis::{Field, Nemesis, processes};
 
 /// Pause between two faults.
@@ -69,6 +70,12 @@ pub struct Options {
     /// No faults at all, only clients.
     #[arg(long, conflicts_with = "nemesis")]
     peace: bool,
+    /// Workloads, separated by commas; all if not given. Faults are judged by the tables of `bank`,
+    /// so it is added unless there are none.
+    #[arg(long, value_delimiter = ',')]
+    workload: Vec<Workload>,
+    #[command(flatten)]
+    level: LevelOption,
     /// Clients of each workload.
     #[arg(long, default_value_t = 3)]
     clients: usize,
@@ -103,6 +110,17 @@ impl Options {
         let all = Nemesis::value_variants().iter().copied();
         all.filter(|kind| kind.is_default(self.processes.is_some()))
             .collect()
+    }
+
+    fn workloads(&self) -> Vec<Workload> {
+        let mut chosen = self.workload.clone();
+        if chosen.is_empty() {
+            chosen.extend(Workload::value_variants());
+            chosen.retain(|workload| *workload != Workload::Views || self.processes.is_some());
+        } else if !self.peace {
+            chosen.push(Workload::Bank);
+        }
+        chosen
     }
 
     /// Whether disks are set back, and so all of them at the end.
@@ -194,16 +212,15 @@ async fn clients_and_faults(
     for statement in ["create table pulse (n bigint)", "create role guest"] {
         mesh.sql(0).await?.run(statement).await.context(statement)?;
     }
-    let mut chosen = Workload::value_variants().to_vec();
-    chosen.retain(|workload| *workload != Workload::Views || options.processes.is_some());
-    let workloads = Workloads::new(&chosen, "guest", seed);
+    let level = options.level.resolve(&mesh.sql(0).await?).await?;
+    let workloads = Workloads::new(&options.workloads(), "guest", seed);
     let nodes = mesh
         .targets()
         .iter()
         .map(Endpoint::local)
         .collect::<Result<Vec<_>>>()?;
     workloads.set_up(&nodes).await?;
-    let shared = Shared::new(workloads.recorder(&nodes), nodes, Policy::OWN_NODES);
+    let shared = Shared::new(workloads.recorder(&nodes), nodes, Policy::OWN_NODES, level);
     let clients = workloads.start(&shared, options.clients);
     let faults = faults(options, mesh, &shared, dir, &mut rng).await;
     if faults.is_ok() && !options.peace {
@@ -255,13 +272,10 @@ async fn final_checks(
     }
     nothing_left_behind(mesh).await?;
     options.parts.observe_mesh(mesh);
-    options.parts.check()?;
-    let conflicts = contended::OPERATIONS.map(|what| shared.counted(what, "40001"));
-    ensure!(
-        !options.peace || conflicts == [0, 0],
-        "contended blocks have failed instead of waiting"
-    );
-    Ok(())
+    if options.peace {
+        workloads.check_no_conflicts(shared);
+    }
+    options.parts.check()
 }
 
 /// Faults one after the other.

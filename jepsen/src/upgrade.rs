@@ -5,6 +5,12 @@
 //! the end every node uses the newest features. The first node goes back to the old release once;
 //! after the upgrade that must be refused. Without `--from` the nodes begin as ones of this binary
 //! that are held at an older feature level.
+//!
+//! From level 2 on, writers wait instead of failing. An upgrade that begins there also runs under
+//! pgbench's transaction, a job queue and serial INSERTs. ENV's leader is replaced last, as the
+//! manual says. At level 3 the new guarantees are tested.
+
+mod applications;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,8 +24,12 @@ use tokio::task::block_in_place;
 
 use crate::failover::probe::Probes;
 use crate::failover::{Clients, report, set_up};
+use crate::migrations::{self, MigrationLoad};
 use crate::parts::Parts;
+use crate::release::FeatureLevel;
+use crate::workloads::Workload;
 use crate::workloads::entries::Entries;
+use applications::Applications;
 
 const READY_WITHIN: Duration = Duration::from_secs(120);
 /// Load before a node stops, and after it is back.
@@ -29,6 +39,10 @@ const LEVEL: &str = "clusterd_feature_level";
 const HOLD: &str = "CLUSTERD_HOLD_LEVEL";
 /// With `--parts`. The table must outgrow it in a few seconds.
 const TAIL_BYTES: usize = 2 << 10;
+/// The feature level from which writers of a row wait for each other.
+const WRITERS_WAIT_FROM: u32 = 2;
+/// The workloads that run once level 3 is in use.
+const AT_LEVEL_3: [Workload; 3] = [Workload::Locking, Workload::Ids, Workload::Migrations];
 
 #[derive(Args)]
 pub struct Options {
@@ -44,10 +58,35 @@ pub struct Options {
     level: Option<u32>,
     #[arg(long, default_value_t = 3)]
     nodes: usize,
+    /// Replaces the nodes by their numbers, and not ENV's leader last. This leaves out pgbench:
+    /// nodes of 0.3.0 lose their write locks when the leader changes.
+    #[arg(long)]
+    any_order: bool,
     #[command(flatten)]
     clients: Clients,
     #[command(flatten)]
     parts: Parts,
+}
+
+impl Options {
+    /// The workloads that run while the nodes are replaced.
+    fn workloads(&self, old_level: u32) -> Vec<Workload> {
+        if old_level < WRITERS_WAIT_FROM {
+            Vec::new()
+        } else if self.any_order {
+            vec![Workload::Jobs, Workload::Ids]
+        } else {
+            vec![Workload::Pgbench, Workload::Jobs, Workload::Ids]
+        }
+    }
+
+    /// The node to replace next, of those that are left.
+    async fn next_place(&self, mesh: &Mesh, left: &[usize]) -> Result<usize> {
+        let leader = leader(mesh).await?;
+        let mut places = left.iter().copied();
+        let next = places.find(|place| self.any_order || *place != leader);
+        Ok(next.unwrap_or(leader))
+    }
 }
 
 /// A binary, and how it is started.
@@ -108,22 +147,26 @@ async fn upgrade(
     wait_for_level(mesh, old.level).await?;
     set_up(mesh).await?;
     let entries = Arc::new(Entries::default());
-    let last = mesh.count() - 1;
-    let there_and_back = [(0, new), (0, old)].into_iter();
-    for (place, release) in there_and_back.chain((0..=last).map(|place| (place, new))) {
-        let others: Vec<usize> = (0..=last).filter(|other| *other != place).collect();
+    let chosen = options.workloads(old.level);
+    println!("beside the probes: {chosen:?}");
+    let applications = Applications::set_up(mesh, "during", &chosen, FeatureLevel::Below3).await?;
+    let replace = async |mesh: &mut Mesh, place: usize, release: &Release<'_>, level: u32| {
+        let others: Vec<usize> = (0..mesh.count()).filter(|other| *other != place).collect();
+        let running = applications.start(mesh, &others).await?;
         let probes = Probes::start(&options.clients, mesh, &others, &entries).await?;
         tokio::time::sleep(AROUND).await;
+        let leads = leader(mesh).await? == place;
         let stopped = Instant::now();
         stop(mesh, place)?;
         start(mesh, place, release).await?;
-        wait_for_level(mesh, if place == last { new.level } else { old.level }).await?;
+        wait_for_level(mesh, level).await?;
         tokio::time::sleep(AROUND).await;
         let seen = probes.stop(stopped).await?;
         println!(
-            "node {} of {} to a release of level {}: {}; longest gap of a writer elsewhere {} ms",
+            "node {} of {}{} to a release of level {}: {}; longest gap of a writer elsewhere {} ms",
             place + 1,
             mesh.count(),
+            if leads { ", ENV's leader," } else { "" },
             release.level,
             report::volume(&seen),
             seen.write_gap.as_millis()
@@ -134,8 +177,30 @@ async fn upgrade(
             "statements failed: {errors:?}; {} with an unknown outcome",
             seen.unknown
         );
+        let operations = running.finish().await?;
+        if !operations.is_empty() {
+            println!("  {operations}");
+        }
         check(mesh, &entries).await?;
         options.parts.observe_mesh(mesh);
+        anyhow::Ok(())
+    };
+    let mut left: Vec<usize> = (0..mesh.count()).collect();
+    let first = options.next_place(mesh, &left).await?;
+    replace(mesh, first, new, old.level).await?;
+    replace(mesh, first, old, old.level).await?;
+    while !left.is_empty() {
+        let place = options.next_place(mesh, &left).await?;
+        left.retain(|other| *other != place);
+        let level = if left.is_empty() {
+            new.level
+        } else {
+            old.level
+        };
+        replace(mesh, place, new, level).await?;
+    }
+    if new.level >= 3 {
+        check_level_3(mesh).await.context("at feature level 3")?;
     }
     if old.newest < new.level {
         stop(mesh, 0)?;
@@ -146,6 +211,24 @@ async fn upgrade(
     options.parts.check()?;
     println!("OK: no statement failed, nothing was lost");
     Ok(())
+}
+
+/// The guarantees of level 3 hold on nodes that have reached it without a restart.
+async fn check_level_3(mesh: &Mesh) -> Result<()> {
+    let applications =
+        Applications::set_up(mesh, "after", &AT_LEVEL_3, FeatureLevel::From3).await?;
+    let places: Vec<usize> = (0..mesh.count()).collect();
+    let running = applications.start(mesh, &places).await?;
+    tokio::time::sleep(3 * AROUND).await;
+    println!("at level 3: {}", running.finish().await?);
+    migrations::beside_writers(mesh, &MigrationLoad::SMALL).await
+}
+
+/// The place of ENV's leader.
+async fn leader(mesh: &Mesh) -> Result<usize> {
+    let id = mesh.roles(0, None).await?.env_leader;
+    mesh.place(id)
+        .context("ENV's leader is none of these nodes")
 }
 
 fn stop(mesh: &mut Mesh, place: usize) -> Result<()> {

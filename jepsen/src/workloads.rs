@@ -6,13 +6,19 @@
 mod append;
 mod bank;
 pub mod client;
-pub mod contended;
+mod contended;
 mod ddl;
 pub mod entries;
 mod families;
 mod follow;
 mod guarded;
+mod ids;
+mod jobs;
+mod locking;
+pub mod migrations;
 mod orders;
+mod pgbench;
+mod predicates;
 mod ranges;
 mod register;
 mod rights;
@@ -31,6 +37,7 @@ use tokio::task::JoinSet;
 
 use crate::endpoint::Endpoint;
 use crate::history::{Recorder, Run};
+use crate::release::FeatureLevel;
 use client::Shared;
 
 const POLL_EVERY: Duration = Duration::from_millis(20);
@@ -50,6 +57,12 @@ pub enum Workload {
     Ddl,
     Follow,
     Views,
+    Predicates,
+    Locking,
+    Jobs,
+    Ids,
+    Migrations,
+    Pgbench,
 }
 
 impl Workload {
@@ -69,6 +82,12 @@ impl Workload {
             Workload::Ranges => ranges::SETUP,
             Workload::Guarded => guarded::SETUP,
             Workload::Rights => rights::SETUP,
+            Workload::Predicates => predicates::SETUP,
+            Workload::Locking => locking::SETUP,
+            Workload::Jobs => jobs::SETUP,
+            Workload::Ids => ids::SETUP,
+            Workload::Migrations => migrations::SETUP,
+            Workload::Pgbench => pgbench::SETUP,
             Workload::Ddl | Workload::Follow | Workload::Views => "",
         }
     }
@@ -93,6 +112,46 @@ impl Workload {
             Workload::Ddl => &[("read after ddl", "ok")],
             Workload::Follow => &[("comparison of a subscription", "ok")],
             Workload::Views => &[("comparison of a view", "ok")],
+            Workload::Predicates => &[("seat commit", "ok")],
+            Workload::Locking => &[("row lock commit", "ok")],
+            Workload::Jobs => &[("job", "done")],
+            Workload::Ids => &[("serial insert", "ok")],
+            Workload::Migrations => &[
+                ("check of a migration", "ok"),
+                ("write beside migrations", "ok"),
+            ],
+            Workload::Pgbench => &[("pgbench commit", "ok")],
+        }
+    }
+
+    /// Requests that wait for each other, so that only a fault explains a 40001.
+    fn conflict_free(self, level: FeatureLevel) -> &'static [&'static str] {
+        match self {
+            Workload::Contended => &contended::OPERATIONS,
+            Workload::Jobs => &["new job", "job", "job commit"],
+            Workload::Ids => &["next id", "serial insert", "serial insert commit"],
+            Workload::Pgbench => &["pgbench", "pgbench commit"],
+            Workload::Locking | Workload::Migrations if level == FeatureLevel::Below3 => &[],
+            Workload::Locking => &["row lock", "row lock commit"],
+            Workload::Migrations => &[
+                "migration",
+                "migration commit",
+                "write beside migrations",
+                "write beside migrations commit",
+            ],
+            Workload::Append
+            | Workload::Register
+            | Workload::Bank
+            | Workload::Entries
+            | Workload::Orders
+            | Workload::Families
+            | Workload::Ranges
+            | Workload::Guarded
+            | Workload::Rights
+            | Workload::Ddl
+            | Workload::Follow
+            | Workload::Views
+            | Workload::Predicates => &[],
         }
     }
 }
@@ -109,6 +168,12 @@ pub struct Workloads {
     guarded: Arc<guarded::Guarded>,
     counter: Arc<contended::Counter>,
     rights: Arc<rights::Rights>,
+    seats: Arc<predicates::Seats>,
+    latch: Arc<locking::LockedRow>,
+    jobs: Arc<jobs::Jobs>,
+    ids: Arc<ids::Ids>,
+    migrated: Arc<entries::NumberedWrites>,
+    payments: Arc<entries::NumberedWrites>,
 }
 
 impl Workloads {
@@ -134,6 +199,12 @@ impl Workloads {
             guarded: Arc::new(guarded::Guarded::with_random_lock()),
             counter: Arc::default(),
             rights: Arc::new(rights::Rights::new(guest)),
+            seats: Arc::default(),
+            latch: Arc::default(),
+            jobs: Arc::default(),
+            ids: Arc::default(),
+            migrated: Arc::default(),
+            payments: Arc::default(),
         }
     }
 
@@ -174,6 +245,8 @@ impl Workloads {
         for workload in &self.chosen {
             let count = if *workload == Workload::Rights {
                 1 + shared.sessions_per_client()
+            } else if *workload == Workload::Migrations {
+                1 + clients
             } else {
                 clients
             };
@@ -208,6 +281,28 @@ impl Workloads {
                     }
                     Workload::Rights => {
                         tasks.spawn(rights::run(shared, self.rights.clone(), number))
+                    }
+                    Workload::Predicates => {
+                        tasks.spawn(predicates::run(shared, self.seats.clone(), number, seed))
+                    }
+                    Workload::Locking => {
+                        tasks.spawn(locking::run(shared, self.latch.clone(), number, seed))
+                    }
+                    Workload::Jobs => {
+                        tasks.spawn(jobs::run(shared, self.jobs.clone(), number, seed))
+                    }
+                    Workload::Ids => tasks.spawn(ids::run(shared, self.ids.clone(), number, seed)),
+                    Workload::Migrations if number == 0 => {
+                        tasks.spawn(migrations::migrate(shared, self.migrated.clone(), seed))
+                    }
+                    Workload::Migrations => tasks.spawn(migrations::write(
+                        shared,
+                        self.migrated.clone(),
+                        number,
+                        seed,
+                    )),
+                    Workload::Pgbench => {
+                        tasks.spawn(pgbench::run(shared, self.payments.clone(), number, seed))
                     }
                     Workload::Ddl | Workload::Follow | Workload::Views if number > 0 => break,
                     Workload::Ddl => tasks.spawn(ddl::run(shared, number)),
@@ -262,6 +357,21 @@ impl Workloads {
         Ok(())
     }
 
+    /// After a run without faults, makes a finding of each kind of request that has got 40001
+    /// although it should have waited.
+    pub fn check_no_conflicts(&self, shared: &Shared) {
+        for workload in &self.chosen {
+            for what in workload.conflict_free(shared.level) {
+                let (name, conflicts) = (workload.name(), shared.counted(what, "40001"));
+                if conflicts > 0 {
+                    shared.finding(format!(
+                        "{name}: \"{what}\" has failed {conflicts} times with 40001 instead of waiting"
+                    ));
+                }
+            }
+        }
+    }
+
     /// After the clients have stopped, compares what a node holds with what they were told.
     /// Differences are findings, and so are errors that no fault explains.
     ///
@@ -306,8 +416,33 @@ impl Workloads {
             Workload::Ranges => ranges::check(shared, sql).await?,
             Workload::Guarded => self.guarded.check(sql).await?,
             Workload::Bank => bank::check(sql, &self.transfers).await?,
+            Workload::Predicates => self.seats.check(sql).await?,
+            Workload::Locking => self.latch.check(sql).await?,
+            Workload::Jobs => self.jobs.check(sql).await?,
+            Workload::Ids => self.ids.check(sql, shared.level).await?,
+            Workload::Migrations => migrations::check(sql, &self.migrated).await?,
+            Workload::Pgbench => pgbench::check(sql, &self.payments).await?,
             Workload::Rights | Workload::Ddl | Workload::Follow | Workload::Views => {}
         }
         Ok(())
     }
+}
+
+/// The first columns of a row, which are integers.
+fn integers<const N: usize>(row: &[Option<String>]) -> Result<[i64; N]> {
+    let mut values = [0; N];
+    for (column, value) in values.iter_mut().enumerate() {
+        let parsed = row
+            .get(column)
+            .and_then(|cell| cell.as_deref()?.parse().ok());
+        *value = parsed.with_context(|| format!("column {column} of {row:?} is no integer"))?;
+    }
+    Ok(values)
+}
+
+/// The answer that [`harness::Answer::line`] shows so.
+#[cfg(test)]
+fn answer(line: &str) -> harness::Answer {
+    let row = |row: &str| row.split('|').map(|cell| Some(cell.to_owned())).collect();
+    harness::Answer::new(line.split(' ').map(row).collect())
 }

@@ -19,6 +19,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
+use crate::release::{begin_stale, has_strict_serializable};
 use crate::workloads::client::Shared;
 
 /// The CLUSTER that serves this view is the one whose leader is hit.
@@ -305,7 +306,7 @@ impl Field<'_> {
     }
 
     /// A node without a majority refuses strict statements with a reason, lets clients in, and
-    /// still answers `serializable` reads. How long the refusal took.
+    /// still answers stale reads. How long the refusal took.
     async fn minority_says_so(&self, place: usize, limit: Duration) -> Duration {
         let target = &self.mesh.node(place).target();
         let asked = Instant::now();
@@ -321,19 +322,19 @@ impl Field<'_> {
                 .finding(format!("the cut-off place {place}: {reason}")),
             Ok(Ok(state)) => self.shared.count("strict statement in a minority", &state),
         }
-        let read = tokio::time::timeout(REFUSED_WITHIN, serializable_read(target)).await;
+        let read = tokio::time::timeout(REFUSED_WITHIN, stale_read(target)).await;
         match read {
-            Ok(Ok(())) => self.shared.count("serializable read in a minority", "ok"),
+            Ok(Ok(())) => self.shared.count("stale read in a minority", "ok"),
             // Only nodes that have a replica can read its views; with three nodes each has one.
             Ok(Err(state)) if state == "57P03" && self.mesh.count() > 3 => {
-                self.shared.count("serializable read in a minority", &state);
+                self.shared.count("stale read in a minority", &state);
             }
             Ok(Err(state)) => self.shared.finding(format!(
-                "the cut-off place {place} refuses a serializable read: {state}"
+                "the cut-off place {place} refuses a stale read: {state}"
             )),
-            Err(_) => self.shared.finding(format!(
-                "the cut-off place {place} lets a serializable read wait"
-            )),
+            Err(_) => self
+                .shared
+                .finding(format!("the cut-off place {place} lets a stale read wait")),
         }
         took
     }
@@ -625,12 +626,11 @@ async fn strict_refusal(target: &Target) -> Result<String, String> {
     }
 }
 
-async fn serializable_read(target: &Target) -> Result<(), String> {
+async fn stale_read(target: &Target) -> Result<(), String> {
     let state = |error: tokio_postgres::Error| sqlstate(&error);
     let sql = target.connect().await.map_err(state)?;
-    sql.run("begin isolation level serializable")
-        .await
-        .map_err(state)?;
+    let begin = begin_stale(has_strict_serializable(&sql).await.map_err(state)?);
+    sql.run(begin).await.map_err(state)?;
     // What a gateway has itself, and what its replica has. A query that is neither needs the
     // CLUSTER's leader.
     sql.rows("select balance from account where id = 3")

@@ -142,7 +142,8 @@ async fn transaction(
         return done.map(|read| vec![read]).map_err(at_commit);
     }
     let mut read = Vec::new();
-    let begun = hopper.attempt("begin", sql.run("begin")).await;
+    let begin = hopper.begin();
+    let begun = hopper.attempt("begin", sql.run(begin)).await;
     begun.map_err(|failure| (Outcome::Fail, failure))?;
     for step in steps {
         match hopper

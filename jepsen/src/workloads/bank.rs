@@ -86,8 +86,9 @@ async fn transfer(
 ) -> Result<(), Failure> {
     let (from, amount) = (rng.random_range(0..ACCOUNTS), rng.random_range(1..50));
     let to = (from + rng.random_range(1..ACCOUNTS)) % ACCOUNTS;
+    let begin = hopper.begin();
     let steps = async {
-        sql.run("begin").await?;
+        sql.run(begin).await?;
         sql.run(&format!(
             "update account set balance = balance - {amount} where id = {from}"
         ))

@@ -12,8 +12,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_postgres::Error;
 
+use super::entries::WriteOutcome;
 use crate::endpoint::Endpoint;
 use crate::history::{Outcome, Recorder};
+use crate::release::{FeatureLevel, has_strict_serializable};
 
 /// A single address may be a load balancer. Each client has so many sessions there, to reach
 /// several nodes.
@@ -47,6 +49,7 @@ pub struct Policy {
     /// Operations per second of all clients.
     rate: Option<NonZeroU32>,
     faults_are_known: bool,
+    states_allowed: &'static [&'static str],
 }
 
 impl Policy {
@@ -56,6 +59,13 @@ impl Policy {
         connect_timeout: Duration::from_secs(1),
         rate: None,
         faults_are_known: true,
+        states_allowed: &STATES_ALLOWED,
+    };
+
+    /// No request may fail, unless its workload provokes the error.
+    pub const NO_FAILURES: Policy = Policy {
+        states_allowed: &[],
+        ..Policy::OWN_NODES
     };
 
     /// For somebody else's nodes and faults.
@@ -65,12 +75,13 @@ impl Policy {
             connect_timeout: request_timeout / 3,
             rate,
             faults_are_known: false,
+            states_allowed: &STATES_ALLOWED,
         }
     }
 
     /// Whether a request may end so. Everything else is a finding.
     pub fn allows(&self, state: &str) -> bool {
-        STATES_ALLOWED.contains(&state) || self.excuses(state)
+        self.states_allowed.contains(&state) || self.excuses(state)
     }
 
     /// Whether a fault of unknown kind and length explains this end of a request: silence, or an
@@ -86,6 +97,7 @@ pub struct Shared {
     pub history: Recorder,
     pub endpoints: Vec<Endpoint>,
     pub policy: Policy,
+    pub level: FeatureLevel,
     stopped: watch::Sender<bool>,
     /// When the last operation that has asked for its turn may begin.
     last_turn: Mutex<Instant>,
@@ -93,11 +105,17 @@ pub struct Shared {
 }
 
 impl Shared {
-    pub fn new(history: Recorder, endpoints: Vec<Endpoint>, policy: Policy) -> Arc<Shared> {
+    pub fn new(
+        history: Recorder,
+        endpoints: Vec<Endpoint>,
+        policy: Policy,
+        level: FeatureLevel,
+    ) -> Arc<Shared> {
         Arc::new(Shared {
             history,
             endpoints,
             policy,
+            level,
             stopped: watch::Sender::new(false),
             last_turn: Mutex::new(Instant::now()),
             counts: Mutex::default(),
@@ -227,6 +245,10 @@ pub struct Hopper {
     shared: Arc<Shared>,
     /// `None`: that of the endpoints.
     role: Option<String>,
+    /// Whether single statements ask for SERIALIZABLE, where that is strict.
+    defaults_to_serializable: bool,
+    /// Transactions that [`Hopper::begin`] has begun.
+    begun: u64,
     sessions: Vec<Option<Session>>,
     at: usize,
     node: String,
@@ -236,6 +258,7 @@ struct Session {
     sql: Arc<Sql>,
     node: String,
     expires: Option<Instant>,
+    has_strict_serializable: bool,
 }
 
 impl Session {
@@ -250,6 +273,8 @@ impl Hopper {
         Hopper {
             shared: Arc::clone(shared),
             role: None,
+            defaults_to_serializable: false,
+            begun: 0,
             sessions: (0..shared.sessions_per_client()).map(|_| None).collect(),
             at: first,
             node: String::new(),
@@ -260,6 +285,14 @@ impl Hopper {
     pub fn of_role(shared: &Arc<Shared>, first: usize, role: &str) -> Hopper {
         Hopper {
             role: Some(role.to_owned()),
+            ..Hopper::new(shared, first)
+        }
+    }
+
+    /// The same with SERIALIZABLE as the default level, in releases where that is strict.
+    pub fn serializable(shared: &Arc<Shared>, first: usize) -> Hopper {
+        Hopper {
+            defaults_to_serializable: true,
             ..Hopper::new(shared, first)
         }
     }
@@ -286,8 +319,26 @@ impl Hopper {
         None
     }
 
+    /// Hops until a node takes a session; `None` when the run is stopped.
+    pub async fn hop_while_running(&mut self) -> Option<Arc<Sql>> {
+        while self.shared.is_running() {
+            if let Some(sql) = self.hop().await {
+                return Some(sql);
+            }
+        }
+        None
+    }
+
     async fn open(&self) -> Result<Session, Error> {
         let (sql, node) = self.shared.connect(self.at).await?;
+        let has_strict_serializable = has_strict_serializable(&sql).await?;
+        if has_strict_serializable {
+            sql.run("set clusterd.stale_read_fallback = off").await?;
+            if self.defaults_to_serializable {
+                sql.run("set default_transaction_isolation = 'serializable'")
+                    .await?;
+            }
+        }
         if let Some(role) = &self.role {
             sql.run(&format!("set role {role}")).await?;
         }
@@ -297,7 +348,64 @@ impl Hopper {
             sql: Arc::new(sql),
             node,
             expires,
+            has_strict_serializable,
         })
+    }
+
+    /// The statement that begins a strict transaction in the session of the last hop. Every other
+    /// one asks for SERIALIZABLE, unless that is a weaker level in the node's release.
+    pub fn begin(&mut self) -> &'static str {
+        self.begun += 1;
+        let session = self.sessions[self.at].as_ref();
+        if self.begun.is_multiple_of(2) && session.is_some_and(|s| s.has_strict_serializable) {
+            "begin isolation level serializable"
+        } else {
+            "begin"
+        }
+    }
+
+    /// Runs the steps in a strict transaction, which may also end with this SQLSTATE. Returns its
+    /// outcome, and the result of the steps if they succeeded. The COMMIT is counted as
+    /// "`what` commit".
+    pub async fn transaction<T>(
+        &mut self,
+        what: &str,
+        state: &str,
+        sql: &Sql,
+        steps: impl Future<Output = Result<T, Error>>,
+    ) -> (WriteOutcome, Option<T>) {
+        let begin = self.begin();
+        let steps = async {
+            sql.run(begin).await?;
+            steps.await
+        };
+        self.commit_after(what, state, sql, steps).await
+    }
+
+    /// The same for steps that begin the transaction themselves.
+    pub async fn commit_after<T>(
+        &mut self,
+        what: &str,
+        state: &str,
+        sql: &Sql,
+        steps: impl Future<Output = Result<T, Error>>,
+    ) -> (WriteOutcome, Option<T>) {
+        match self.attempt_or(what, state, steps).await {
+            Ok(result) => {
+                let what = format!("{what} commit");
+                let commit = self.attempt_or(&what, state, sql.run("commit")).await;
+                (WriteOutcome::of(&commit), Some(result))
+            }
+            Err(failure) => {
+                if failure.state == "08007" && self.shared.level == FeatureLevel::From3 {
+                    let (node, text) = (&self.node, failure.text);
+                    self.shared
+                        .finding(format!("{what} at {node}, before any COMMIT: {text}"));
+                }
+                self.roll_back(sql).await;
+                (WriteOutcome::Refused, None)
+            }
+        }
     }
 
     /// Waits for the answer to a statement of the session that [`Hopper::hop`] gave. What no fault

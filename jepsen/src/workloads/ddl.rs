@@ -57,12 +57,12 @@ impl Life<'_> {
 
     /// A step that only a fault can keep from succeeding.
     async fn done(&self, hopper: &mut Hopper, statement: &str) -> Result<(), Failure> {
-        let sql = next(self.shared, hopper).await?;
+        let sql = next(hopper).await?;
         hopper.attempt("ddl", sql.run(statement)).await
     }
 
     async fn answer(&self, hopper: &mut Hopper, query: &str, wanted: &str) -> Result<(), Failure> {
-        let sql = next(self.shared, hopper).await?;
+        let sql = next(hopper).await?;
         let answer = hopper.attempt("read after ddl", sql.one(query)).await?;
         if answer != wanted {
             let node = hopper.node();
@@ -78,7 +78,7 @@ impl Life<'_> {
         statement: &str,
         state: &str,
     ) -> Result<(), Failure> {
-        let sql = next(self.shared, hopper).await?;
+        let sql = next(hopper).await?;
         let found = hopper
             .attempt_or("read after drop", state, sql.run(statement))
             .await;
@@ -92,13 +92,8 @@ impl Life<'_> {
     }
 }
 
-async fn next(shared: &Shared, hopper: &mut Hopper) -> Result<Arc<Sql>, Failure> {
-    while shared.is_running() {
-        if let Some(sql) = hopper.hop().await {
-            return Ok(sql);
-        }
-    }
-    Err(Failure {
+async fn next(hopper: &mut Hopper) -> Result<Arc<Sql>, Failure> {
+    hopper.hop_while_running().await.ok_or_else(|| Failure {
         state: "connection".to_owned(),
         text: "the run has stopped".to_owned(),
     })

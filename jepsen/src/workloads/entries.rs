@@ -2,10 +2,11 @@
 //! once, or not at all.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result, bail, ensure};
-use harness::Sql;
+use harness::{Answer, Sql};
 
 use super::client::{Failure, Hopper, Shared, think};
 
@@ -22,9 +23,9 @@ pub enum WriteOutcome {
 }
 
 impl WriteOutcome {
-    pub fn of(commit: &Result<(), Failure>) -> WriteOutcome {
+    pub fn of<T>(commit: &Result<T, Failure>) -> WriteOutcome {
         match commit {
-            Ok(()) => WriteOutcome::Acknowledged,
+            Ok(_) => WriteOutcome::Acknowledged,
             Err(failure) if failure.is_unknown() => WriteOutcome::Unknown,
             Err(_) => WriteOutcome::Refused,
         }
@@ -34,6 +35,30 @@ impl WriteOutcome {
 /// What all clients were told, by client and number.
 #[derive(Default)]
 pub struct Entries(Mutex<BTreeMap<(u64, u64), WriteOutcome>>);
+
+/// Writes that all clients of a workload number from one counter. Each leaves a row with its number
+/// in a column `seq`.
+#[derive(Default)]
+pub struct NumberedWrites {
+    next: AtomicU64,
+    entries: Entries,
+}
+
+impl NumberedWrites {
+    pub fn next(&self) -> u64 {
+        self.next.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub fn tell(&self, seq: u64, told: WriteOutcome) {
+        self.entries.tell(0, seq, told);
+    }
+
+    /// As [`Entries::check`]. `rows` is a table, perhaps with a WHERE clause.
+    pub async fn check(&self, sql: &Sql, rows: &str) -> Result<()> {
+        let query = format!("select 0, seq, count(*) from {rows} group by seq");
+        self.entries.check_query(sql, &query).await.map(drop)
+    }
+}
 
 /// Inserts until the run is stopped.
 pub async fn run(shared: Arc<Shared>, entries: Arc<Entries>, number: usize) {
@@ -70,7 +95,10 @@ impl Entries {
     /// The same for the rows of a query: client, number, and how often that write is there.
     pub async fn check_query(&self, sql: &Sql, query: &str) -> Result<String> {
         let answer = sql.rows(query).await;
-        let answer = answer.with_context(|| query.to_owned())?;
+        self.compare(&answer.with_context(|| query.to_owned())?)
+    }
+
+    fn compare(&self, answer: &Answer) -> Result<String> {
         let mut there = BTreeMap::new();
         for row in answer.rows() {
             let cell = |n: usize| row[n].as_deref().unwrap_or_default().parse::<u64>();
@@ -93,5 +121,25 @@ impl Entries {
         Ok(format!(
             "{acknowledged} acknowledged, {unknown} unknown of which {applied} are there"
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workloads::answer;
+
+    #[test]
+    fn rows_are_there_as_their_clients_were_told() {
+        let entries = Entries::default();
+        entries.tell(0, 1, WriteOutcome::Acknowledged);
+        entries.tell(0, 2, WriteOutcome::Refused);
+        entries.tell(0, 3, WriteOutcome::Unknown);
+        for right in ["0|1|1", "0|1|1 0|3|1"] {
+            assert!(entries.compare(&answer(right)).is_ok(), "{right}");
+        }
+        for wrong in ["0|3|1", "0|1|2", "0|1|1 0|2|1", "0|1|1 0|4|1"] {
+            assert!(entries.compare(&answer(wrong)).is_err(), "{wrong}");
+        }
     }
 }

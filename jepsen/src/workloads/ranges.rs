@@ -35,8 +35,9 @@ pub async fn run(shared: Arc<Shared>, number: usize, seed: u64) {
         } else {
             format!("select n from voucher_count where bucket = {bucket}")
         };
+        let begin = hopper.begin();
         let steps = async {
-            sql.run("begin").await?;
+            sql.run(begin).await?;
             let seen = sql.rows(&query).await?.line();
             // The view has no row for an empty bucket.
             sql.run(&format!(

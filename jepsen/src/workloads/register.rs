@@ -33,7 +33,11 @@ pub struct Registers {
 /// Runs statements until the run is stopped.
 pub async fn run(shared: Arc<Shared>, registers: Arc<Registers>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = if number.is_multiple_of(2) {
+        Hopper::new(&shared, number)
+    } else {
+        Hopper::serializable(&shared, number)
+    };
     let mut process = shared.history.process();
     while shared.is_running() {
         think().await;
