@@ -148,11 +148,13 @@ async fn upgrade(
     set_up(mesh).await?;
     let entries = Arc::new(Entries::default());
     let chosen = options.workloads(old.level);
-    println!("beside the probes: {chosen:?}");
-    let applications = Applications::set_up(mesh, "during", &chosen, FeatureLevel::Below3).await?;
+    println!("workloads beside the probes: {chosen:?}");
+    let applications = Applications::set_up(mesh, "during", &chosen).await?;
     let replace = async |mesh: &mut Mesh, place: usize, release: &Release<'_>, level: u32| {
         let others: Vec<usize> = (0..mesh.count()).filter(|other| *other != place).collect();
-        let running = applications.start(mesh, &others).await?;
+        let running = applications
+            .start(mesh, &others, FeatureLevel::Below3)
+            .await?;
         let probes = Probes::start(&options.clients, mesh, &others, &entries).await?;
         tokio::time::sleep(AROUND).await;
         let leads = leader(mesh).await? == place;
@@ -177,10 +179,7 @@ async fn upgrade(
             "statements failed: {errors:?}; {} with an unknown outcome",
             seen.unknown
         );
-        let operations = running.finish().await?;
-        if !operations.is_empty() {
-            println!("  {operations}");
-        }
+        running.finish().await?;
         check(mesh, &entries).await?;
         options.parts.observe_mesh(mesh);
         anyhow::Ok(())
@@ -200,7 +199,9 @@ async fn upgrade(
         replace(mesh, place, new, level).await?;
     }
     if new.level >= 3 {
-        check_level_3(mesh).await.context("at feature level 3")?;
+        check_level_3(mesh, &applications)
+            .await
+            .context("at feature level 3")?;
     }
     if old.newest < new.level {
         stop(mesh, 0)?;
@@ -213,14 +214,19 @@ async fn upgrade(
     Ok(())
 }
 
-/// The guarantees of level 3 hold on nodes that have reached it without a restart.
-async fn check_level_3(mesh: &Mesh) -> Result<()> {
-    let applications =
-        Applications::set_up(mesh, "after", &AT_LEVEL_3, FeatureLevel::From3).await?;
+/// The guarantees of level 3 hold on nodes that have reached it without a restart. They also hold
+/// for the tables of `earlier`, of whose sequences the nodes may still have ranges.
+async fn check_level_3(mesh: &Mesh, earlier: &Applications) -> Result<()> {
+    let new = Applications::set_up(mesh, "after", &AT_LEVEL_3).await?;
     let places: Vec<usize> = (0..mesh.count()).collect();
-    let running = applications.start(mesh, &places).await?;
-    tokio::time::sleep(3 * AROUND).await;
-    println!("at level 3: {}", running.finish().await?);
+    println!("all nodes at level 3:");
+    for applications in [earlier, &new] {
+        let running = applications
+            .start(mesh, &places, FeatureLevel::From3)
+            .await?;
+        tokio::time::sleep(2 * AROUND).await;
+        running.finish().await?;
+    }
     migrations::beside_writers(mesh, &MigrationLoad::SMALL).await
 }
 

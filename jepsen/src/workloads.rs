@@ -419,7 +419,7 @@ impl Workloads {
             Workload::Predicates => self.seats.check(sql).await?,
             Workload::Locking => self.latch.check(sql).await?,
             Workload::Jobs => self.jobs.check(sql).await?,
-            Workload::Ids => self.ids.check(sql, shared.level).await?,
+            Workload::Ids => self.ids.check(sql).await?,
             Workload::Migrations => migrations::check(sql, &self.migrated).await?,
             Workload::Pgbench => pgbench::check(sql, &self.payments).await?,
             Workload::Rights | Workload::Ddl | Workload::Follow | Workload::Views => {}

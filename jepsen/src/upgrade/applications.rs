@@ -24,7 +24,6 @@ const SEED: u64 = 0;
 pub struct Applications {
     workloads: Workloads,
     database: &'static str,
-    level: FeatureLevel,
 }
 
 /// The clients of [`Applications`] on some nodes.
@@ -40,14 +39,12 @@ impl Applications {
         mesh: &Mesh,
         database: &'static str,
         chosen: &[Workload],
-        level: FeatureLevel,
     ) -> Result<Applications> {
         let create = format!("create database {database}");
         mesh.sql(0).await?.run(&create).await?;
         let applications = Applications {
             workloads: Workloads::new(chosen, GUEST, SEED),
             database,
-            level,
         };
         let nodes = applications.endpoints(mesh, &[0])?;
         applications.workloads.set_up(&nodes).await?;
@@ -55,10 +52,15 @@ impl Applications {
     }
 
     /// Starts clients on the nodes at these places, and waits until each workload has succeeded.
-    pub async fn start(&self, mesh: &Mesh, places: &[usize]) -> Result<RunningApplications<'_>> {
+    pub async fn start(
+        &self,
+        mesh: &Mesh,
+        places: &[usize],
+        level: FeatureLevel,
+    ) -> Result<RunningApplications<'_>> {
         let (workloads, nodes) = (&self.workloads, self.endpoints(mesh, places)?);
         let history = workloads.recorder(&nodes);
-        let shared = Shared::new(history, nodes, Policy::NO_FAILURES, self.level);
+        let shared = Shared::new(history, nodes, Policy::NO_FAILURES, level);
         let clients = workloads.start(&shared, CLIENTS);
         workloads.wait_for_progress(&shared, PROGRESS_WITHIN).await;
         Ok(RunningApplications {
@@ -79,8 +81,8 @@ impl Applications {
 
 impl RunningApplications<'_> {
     /// Waits until each workload has succeeded once more, stops the clients, and checks the tables
-    /// through their nodes. Returns the counts of operations.
-    pub async fn finish(self) -> Result<String> {
+    /// through their nodes. Prints the counts of operations.
+    pub async fn finish(self) -> Result<()> {
         let (workloads, shared) = (self.workloads, &self.shared);
         workloads.wait_for_progress(shared, PROGRESS_WITHIN).await;
         workloads.stop(shared, self.clients).await?;
@@ -88,12 +90,11 @@ impl RunningApplications<'_> {
             workloads.check(shared, place).await?;
         }
         let (history, counts) = (shared.history.snapshot(), shared.show_counts());
+        if !counts.is_empty() {
+            println!("  {counts}");
+        }
         let problems = [history.findings, history.gaps].concat();
-        ensure!(
-            problems.is_empty(),
-            "{}\noperations: {counts}",
-            problems.join("\n")
-        );
-        Ok(counts)
+        ensure!(problems.is_empty(), problems.join("\n"));
+        Ok(())
     }
 }

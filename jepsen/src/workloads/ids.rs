@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use harness::Sql;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -32,6 +32,8 @@ struct Request {
     /// `None` if it was not acknowledged: it may draw at any later time.
     ended: Option<Time>,
     returned: Option<i64>,
+    /// Only requests at level 3 are ordered.
+    level: FeatureLevel,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +60,7 @@ pub async fn run(shared: Arc<Shared>, ids: Arc<Ids>, number: usize, seed: u64) {
                 .filter(|id| !id.is_empty())
                 .as_deref()
                 .map(parse_value),
+            level: shared.level,
         };
         ids.requests().insert(seq, request);
     }
@@ -102,7 +105,7 @@ impl Ids {
     /// # Errors
     /// If the rows at the node of this session are not the acknowledged ones, or if a number was
     /// drawn twice or out of order.
-    pub async fn check(&self, sql: &Sql, level: FeatureLevel) -> Result<()> {
+    pub async fn check(&self, sql: &Sql) -> Result<()> {
         self.inserts.check(sql, "numbered where is_first").await?;
         let rows = sql.rows("select seq, id from numbered").await?;
         let requests = self.requests();
@@ -119,29 +122,27 @@ impl Ids {
             let request = *requests.get(&seq).context("a row that nobody wrote")?;
             draws.push(Draw { id, request });
         }
-        check_draws(draws, level)
+        check_draws(draws)
     }
 }
 
-fn check_draws(mut draws: Vec<Draw>, level: FeatureLevel) -> Result<()> {
+fn check_draws(mut draws: Vec<Draw>) -> Result<()> {
     draws.sort_by_key(|draw| draw.id);
-    let Some((mut latest, rest)) = draws.split_first() else {
-        return Ok(());
-    };
-    // `latest` is the draw that began last among those with smaller ids.
-    for (previous, draw) in draws.iter().zip(rest) {
+    if let Some(pair) = draws.windows(2).find(|pair| pair[0].id == pair[1].id) {
+        bail!("an id was drawn twice: {pair:?}");
+    }
+    draws.retain(|draw| draw.request.level == FeatureLevel::From3);
+    // The draw that began last, of those up to the current id.
+    let mut latest: Option<&Draw> = None;
+    for draw in &draws {
+        let later = latest.filter(|latest| latest.request.begun > draw.request.begun);
+        let latest = *latest.insert(later.unwrap_or(draw));
         ensure!(
-            previous.id != draw.id,
-            "an id was drawn twice: {previous:?} and {draw:?}"
-        );
-        let ended = draw.request.ended;
-        ensure!(
-            level == FeatureLevel::Below3 || ended.is_none_or(|at| at > latest.request.begun),
+            draw.request
+                .ended
+                .is_none_or(|at| at > latest.request.begun),
             "ids go backwards: {latest:?} began after the end of {draw:?}"
         );
-        if draw.request.begun > latest.request.begun {
-            latest = draw;
-        }
     }
     Ok(())
 }
@@ -150,30 +151,30 @@ fn check_draws(mut draws: Vec<Draw>, level: FeatureLevel) -> Result<()> {
 mod tests {
     use super::*;
 
-    fn draws(draws: &[(i64, Time, Option<Time>)]) -> Vec<Draw> {
+    fn check(level: FeatureLevel, draws: &[(i64, Time, Option<Time>)]) -> Result<()> {
         let draw = |&(id, begun, ended)| Draw {
             id,
             request: Request {
                 begun,
                 ended,
                 returned: None,
+                level,
             },
         };
-        draws.iter().map(draw).collect()
+        check_draws(draws.iter().map(draw).collect())
     }
 
     #[test]
     fn only_concurrent_or_unknown_draws_may_be_out_of_order() {
-        let concurrent = draws(&[(2, 0, Some(10)), (1, 5, Some(15)), (9, 1, None)]);
-        assert!(check_draws(concurrent, FeatureLevel::From3).is_ok());
-        let backwards = draws(&[(3, 0, Some(10)), (2, 5, Some(30)), (1, 11, Some(20))]);
-        assert!(check_draws(backwards.clone(), FeatureLevel::From3).is_err());
-        assert!(check_draws(backwards, FeatureLevel::Below3).is_ok());
+        let concurrent = [(2, 0, Some(10)), (1, 5, Some(15)), (9, 1, None)];
+        assert!(check(FeatureLevel::From3, &concurrent).is_ok());
+        let backwards = [(3, 0, Some(10)), (2, 5, Some(30)), (1, 11, Some(20))];
+        assert!(check(FeatureLevel::From3, &backwards).is_err());
+        assert!(check(FeatureLevel::Below3, &backwards).is_ok());
     }
 
     #[test]
     fn no_level_draws_an_id_twice() {
-        let twice = draws(&[(1, 0, Some(10)), (1, 5, None)]);
-        assert!(check_draws(twice, FeatureLevel::Below3).is_err());
+        assert!(check(FeatureLevel::Below3, &[(1, 0, Some(10)), (1, 5, None)]).is_err());
     }
 }
