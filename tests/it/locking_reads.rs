@@ -407,3 +407,24 @@ fn commits_that_repeat_their_queries_do_not_deadlock() {
         futures::future::join_all((0..6).map(book)).await;
     });
 }
+
+#[test]
+fn an_insert_locks_its_parent_at_once() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table p (id int primary key); create table c (p int references p); insert into p values (1)";
+        let (a, b) = two_sessions(&node, setup).await;
+        must(&a, "begin").await;
+        must(&a, "insert into c values (1)").await;
+        assert_eq!(
+            after_wait(
+                &b,
+                "begin; select from p where id = 1 for update",
+                &a,
+                "commit"
+            )
+            .await,
+            OK
+        );
+    });
+}

@@ -540,3 +540,72 @@ fn ddl_waits_for_a_copy_that_is_receiving_rows() {
         );
     });
 }
+
+#[test]
+fn writers_that_have_waited_use_the_new_type_of_a_column() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (s varchar(5), n int, at timestamp); insert into t values ('a', '1', '2026-01-01')";
+        let (a, b) = (node.sql_after(setup).await, node.sql().await);
+        must(&b, "prepare add as insert into t (s) values ($1)").await;
+        let alter =
+            "begin; alter table t alter s type text, alter n type text, alter at type timestamptz";
+        must(&a, alter).await;
+        let insert = "insert into t values ('b', '007', '2026-01-01 10:00+02')";
+        assert_eq!(after_wait(&b, insert, &a, "commit").await, OK);
+        must(&b, "execute add ('c')").await;
+        assert_eq!(
+            column(&b, "select s, n, at from t where s > 'a' order by s").await,
+            "b|007|2026-01-01 08:00:00+00 c|NULL|NULL"
+        );
+    });
+}
+
+#[test]
+fn a_statement_that_finds_no_row_waits_for_a_locked_table() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(&a, "begin; truncate t").await;
+        let insert = "insert into t values (3, 3) on conflict do nothing";
+        assert_eq!(after_wait(&b, insert, &a, "commit").await, OK);
+        must(
+            &a,
+            "begin; lock t in exclusive mode; insert into t values (4, 4)",
+        )
+        .await;
+        assert_eq!(
+            after_wait(&b, "update t set v = 0 where k = 4", &a, "commit").await,
+            OK
+        );
+        assert_eq!(column(&b, "select k, v from t order by k").await, "3|3 4|0");
+    });
+}
+
+#[test]
+fn a_migration_that_has_read_the_catalog_passes_unrelated_ddl() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(
+            &a,
+            "begin; select relname from pg_class where relname = 't'",
+        )
+        .await;
+        must(&b, "create temp table unrelated (n int)").await;
+        must(&b, "insert into t values (4, 4)").await;
+        must(&a, "alter table t add check (v >= 0); commit").await;
+
+        // Without a write, a block that has seen newer rows still fails if its answer from the catalog is outdated.
+        must(
+            &a,
+            "begin; select relname from pg_class where relname = 'late'",
+        )
+        .await;
+        must(&b, "create table late (n int)").await;
+        must(&b, "insert into t values (5, 5)").await;
+        must(&a, "lock t").await;
+        assert_eq!(column(&a, "select count(*) from t").await, "5");
+        assert_eq!(a.state("commit").await, "40001");
+    });
+}

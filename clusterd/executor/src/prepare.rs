@@ -390,8 +390,18 @@ pub fn current_plan(
 
 /// Plans a statement again, which must keep the parameters and columns that the client knows.
 fn replan(attempt: &Attempt<'_>, prepared: &Prepared, point: &ReadPoint) -> Result<Arc<Prepared>> {
-    let source = prepared.source.clone();
-    let (mut again, _) = preparer(attempt).plan(point, source, Sources::Any)?;
+    let plan = |source| preparer(attempt).plan(point, source, Sources::Any);
+    let (mut again, _) = plan(prepared.source.clone())?;
+    if prepared.promised && again.param_types != prepared.param_types {
+        // As in PostgreSQL, the parameters keep their types, and are cast to those of the altered columns.
+        let declared = prepared.param_types.iter().cloned().map(Some).collect();
+        if let Ok((cast, _)) = plan(Source {
+            declared,
+            ..prepared.source.clone()
+        }) {
+            again = cast;
+        }
+    }
     again.desc = session_desc(attempt.statements(), attempt.cursors(), &again)?.or(again.desc);
     again.promised = prepared.promised;
     prepared.check_promise(&again)?;

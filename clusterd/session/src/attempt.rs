@@ -24,7 +24,7 @@ use crate::statement::prepared::Statements;
 use crate::transaction::attempt::AttemptStart;
 use crate::transaction::claims::Claim;
 use crate::transaction::{Block, Transaction};
-use crate::{Lasting, Session};
+use crate::{Session, SessionParts};
 use plan::Mfp;
 use plan::memory::{MemoryAccount, Pool};
 use plan::mfp::MfpPlan;
@@ -41,7 +41,7 @@ pub struct Attempt<'s> {
     pub context: &'s mut Context,
     pub txn: &'s mut Transaction,
     pub messages: &'s mut Messages,
-    parts: &'s mut Lasting,
+    parts: &'s mut SessionParts,
     /// Where the attempt's additions to the transaction begin; `None` if there is nothing to take back.
     start: Option<AttemptStart>,
 }

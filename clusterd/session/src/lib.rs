@@ -81,14 +81,14 @@ pub struct Session {
     context: Context,
     txn: Transaction,
     messages: Messages,
-    parts: Lasting,
+    parts: SessionParts,
 
     statistics: SessionEntries,
     portals: Portals,
 }
 
 /// The parts of a session that an [`Attempt`] uses, and that outlast it even if it is dropped.
-struct Lasting {
+struct SessionParts {
     key: SessionKey,
     activity: Arc<Activity>,
     client: String,
@@ -243,7 +243,7 @@ impl Session {
             .map(|client| client.ip().to_canonical().to_string());
         let client = client.unwrap_or_default();
         let context = Context::new(session, key.pid, start.user, database, settings);
-        let parts = Lasting {
+        let parts = SessionParts {
             key,
             activity,
             client,
@@ -470,20 +470,12 @@ impl Session {
         &self.parts.kept
     }
 
-    pub fn held_locks(&self) -> &HeldLocks {
-        &self.parts.held_locks
-    }
-
     pub fn held_locks_mut(&mut self) -> &mut HeldLocks {
         &mut self.parts.held_locks
     }
 
     pub fn durable_locks(&self) -> &DurableLocks {
         &self.parts.durable_locks
-    }
-
-    pub fn durable_locks_mut(&mut self) -> &mut DurableLocks {
-        &mut self.parts.durable_locks
     }
 
     pub fn statements(&self) -> &Statements {

@@ -59,6 +59,7 @@ pub struct Transaction {
     read_point: Option<ReadPoint>,
     /// Whether the transaction has left its first read point.
     has_moved: bool,
+    has_older_catalog: bool,
     /// Each statement gets a new read point, and what queries read is not checked at commit.
     read_committed: bool,
     /// Whether this is a single statement that runs again if its commit is refused.
@@ -124,6 +125,7 @@ impl Transaction {
             read_committed: false,
             is_retried: false,
             has_moved: false,
+            has_older_catalog: false,
             claims: vec![],
 
             catalog_ops: vec![],

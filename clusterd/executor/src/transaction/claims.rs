@@ -173,6 +173,27 @@ pub async fn lock_statement(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Res
     Ok(())
 }
 
+/// Locks the keys that a plain INSERT of a block refers to. If it left them to its commit, it could deadlock with a
+/// transaction that locks one of them later.
+pub async fn lock_references(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
+    if !locks::has_table_locks(attempt.adapter) {
+        return Ok(());
+    }
+    let is_reference = |claim: &&Claim| {
+        matches!(
+            claim.target,
+            ClaimTarget::Reference { .. } | ClaimTarget::KeylessReference
+        )
+    };
+    let wanted = attempt
+        .claims()
+        .iter()
+        .filter(is_reference)
+        .flat_map(|claim| claim.locks(Writer::Block))
+        .collect();
+    Ok(locks::lock_and_wait(attempt, wanted).await?)
+}
+
 /// Locks a whole table before it is truncated, which cannot be discarded. The truncation does not name the rows, so
 /// its commit depends on the whole table.
 pub(crate) async fn lock_table(

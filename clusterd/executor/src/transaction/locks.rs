@@ -54,7 +54,7 @@ pub(crate) fn in_order(mut locks: Vec<Lock>, level: Level) -> Vec<Lock> {
     locks
 }
 
-/// Those of the locks that the session has to ask for, in order.
+/// The locks that the session still has to ask for, in order.
 pub(crate) fn missing(attempt: &mut Attempt<'_>, locks: Vec<Lock>) -> Vec<Lock> {
     let locks = in_order(locks, level(attempt.adapter));
     attempt.held_locks_mut().missing(locks)

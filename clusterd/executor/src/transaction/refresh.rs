@@ -63,13 +63,12 @@ fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshE
         .reads()
         .checks(old)
         .find(|check| new.state.check(check).is_err());
-    let keeps_catalog = || {
-        txn.is_read_committed() && txn.depends_on_catalog()
-            // A serializable block must see the newer rows of all tables.
-            || !txn.catalog_ops().is_empty() && old.state.can_take_all_rows_of(&new.state)
-    };
-    if new.state.catalog().version != version && keeps_catalog() {
-        // COMMIT plans the block's DDL again for the newest catalog.
+    // A serializable block must see the newer rows of all tables.
+    let keeps_catalog = new.state.catalog().version != version
+        && txn.depends_on_catalog()
+        && (txn.is_read_committed() || old.state.can_take_all_rows_of(&new.state));
+    if keeps_catalog {
+        // COMMIT plans the block's statements again for the newest catalog.
         new.state = Arc::new(old.state.with_rows_of(&new.state));
     }
     let catalog = new.state.catalog();
@@ -88,10 +87,11 @@ fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshE
     if planted::is("h55") {
         new.state = Arc::clone(&old.state);
     }
-    txn.move_to(new).map_err(|error| match error {
-        RebaseError::Conflict => RefreshError::Other,
-        RebaseError::Storage(error) => RefreshError::Storage(error),
-    })
+    txn.move_to(new, keeps_catalog)
+        .map_err(|error| match error {
+            RebaseError::Conflict => RefreshError::Other,
+            RebaseError::Storage(error) => RefreshError::Storage(error),
+        })
 }
 
 /// Whether the objects that the transaction has used are the same in this catalog.

@@ -5,10 +5,12 @@ use crate::run;
 use executor::prepare::{self, Sources};
 use executor::transaction::block::fail_transaction;
 use executor::transaction::snapshot::{known_point, statement_read_point};
+use repr::Datum;
 use repr::error::Result;
 use repr::{Row, RowArena, SqlType};
 use session::Attempt;
 use session::adapter::plan_cache;
+use session::adapter::plan_cache::Literal;
 use session::adapter::read_point::ReadPoint;
 use session::statement::output::Output;
 use session::statement::params::Params;
@@ -72,7 +74,7 @@ pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Outpu
     };
     let params = literal_params(&session.attempt(), &lifted.literals, &prepared.param_types);
     match params {
-        Ok(params) => Some(run::run(session, prepared, &params.into()).await),
+        Ok(params) => Some(run::run(session, prepared, &params).await),
         // Without the cache the error is reported as in PostgreSQL, with its position.
         Err(_) => None,
     }
@@ -102,11 +104,7 @@ fn plan_shared(
     parsed: Parsed,
     point: &ReadPoint,
 ) -> Option<Arc<Prepared>> {
-    let declared = lifted
-        .literals
-        .iter()
-        .map(plan_cache::Literal::declared)
-        .collect();
+    let declared = lifted.literals.iter().map(Literal::declared).collect();
     let source = Source::new(parsed.statement, &lifted.text, declared);
     let (mut prepared, volatile) = prepare::preparer(attempt)
         .plan(point, source, Sources::Any)
@@ -118,25 +116,25 @@ fn plan_shared(
 
 fn literal_params(
     attempt: &Attempt<'_>,
-    literals: &[plan_cache::Literal<'_>],
+    literals: &[Literal<'_>],
     types: &[SqlType],
-) -> Result<Vec<(Row, SqlType)>> {
-    let arena = RowArena::new();
-    literals
-        .iter()
-        .zip(types)
-        .map(|(literal, ty)| {
-            let datum = match literal {
-                plan_cache::Literal::Int4(n) => repr::Datum::Int32(*n),
-                plan_cache::Literal::Int8(n) => repr::Datum::Int64(*n),
-                plan_cache::Literal::Unknown(text) => repr::format::read_datum(
-                    ty,
-                    text,
-                    &prepare::preparer(attempt).input_format(),
-                    &arena,
-                )?,
-            };
-            Ok((Row::pack_slice(&[datum]), ty.clone()))
-        })
-        .collect()
+) -> Result<Params> {
+    let (arena, mut params) = (RowArena::new(), Params::default());
+    params.values.reserve_exact(literals.len());
+    for (index, (literal, ty)) in literals.iter().zip(types).enumerate() {
+        let datum = match literal {
+            Literal::Int4(n) => Datum::Int32(*n),
+            Literal::Int8(n) => Datum::Int64(*n),
+            Literal::Unknown(text) => {
+                let format = prepare::preparer(attempt).input_format();
+                let datum = repr::format::read_datum(ty, text, &format, &arena)?;
+                if datum != Datum::String(text) {
+                    params.literals.push((index, text.to_string()));
+                }
+                datum
+            }
+        };
+        params.values.push((Row::pack_slice(&[datum]), ty.clone()));
+    }
+    Ok(params)
 }

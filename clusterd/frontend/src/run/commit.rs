@@ -65,31 +65,39 @@ pub(crate) async fn commit_block(session: &mut Session, chain: bool) -> Result<O
 
 /// Proposes the transaction's effects to the log. Without effects there is nothing to commit.
 pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
-    if session.txn().is_block() {
-        session.txn_mut().end_savepoints();
+    let mut attempt = session.attempt();
+    if attempt.txn.is_block() {
+        attempt.txn.end_savepoints();
     }
-    if !session.txn().has_effects() && !session.txn().notifications().is_empty() {
-        // What the transaction has read does not matter to those who are notified.
-        session.txn_mut().forget_reads();
+    if attempt.txn.has_effects() {
+        empty_temporary_tables(&mut attempt)?;
+    }
+    if !attempt.txn.has_effects() {
+        return commit_without_effects(&mut attempt).await;
+    }
+    settle_deferred(&mut attempt)?;
+    let txn = &*attempt.txn;
+    if txn.is_single() || !txn.depends_on_catalog() && txn.reads().repeatable_count() == 0 {
+        return send_transaction(&mut attempt).await;
+    }
+    drop(attempt);
+    let committed = Box::pin(retry::run(session, BlockCommit::default())).await;
+    committed.map_err(Failure::Final)
+}
 
-        return send_transaction(&mut session.attempt()).await;
+async fn commit_without_effects(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
+    if attempt.txn.has_older_catalog() {
+        Box::pin(plan_again(attempt)).await?;
     }
-    if session.txn().has_effects() {
-        empty_temporary_tables(&mut session.attempt())?;
+    if !attempt.txn.notifications().is_empty() {
+        // The transaction's reads do not matter to those who are notified.
+        attempt.txn.forget_reads();
+        return Box::pin(send_transaction(attempt)).await;
     }
-    if !session.txn().has_effects() {
-        if session.txn().is_single() {
-            session.attempt().reset_transaction(Block::Auto);
-        }
-        return Ok(());
+    if attempt.txn.is_single() {
+        attempt.reset_transaction(Block::Auto);
     }
-    settle_deferred(&mut session.attempt())?;
-    let txn = session.txn();
-    if txn.is_block() && (txn.depends_on_catalog() || txn.reads().repeatable_count() > 0) {
-        let committed = Box::pin(retry::run(session, BlockCommit::default())).await;
-        return committed.map_err(Failure::Final);
-    }
-    send_transaction(&mut session.attempt()).await
+    Ok(())
 }
 
 /// How often a block closes the gates of its tables. Once is enough, unless a gate expires or is lost.

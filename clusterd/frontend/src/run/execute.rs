@@ -27,6 +27,7 @@ use session::statement::output::{self, Output};
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
 use session::transaction::failure::Failure;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 pub(super) async fn execute(
@@ -54,7 +55,13 @@ pub(super) async fn execute(
     attempt.txn.read_catalog_if(current.reads_catalog);
     attempt.txn.history_mut().complete &= params.names.is_empty();
     let params = &*named_params(attempt.context, attempt.txn, params, &point)?;
-    let params = &*params.relabeled(&current.param_types)?;
+    let is_retyped =
+        !Arc::ptr_eq(&current, prepared) && current.param_types != prepared.param_types;
+    let params = &*if is_retyped {
+        Cow::Owned(params.retyped(&current.param_types, &attempt.context.eval.format)?)
+    } else {
+        params.relabeled(&current.param_types)?
+    };
     if let Compiled::Dml(dml) = &current.compiled
         && dml.links
         && attempt.txn.is_in_round()

@@ -32,11 +32,11 @@ pub(super) trait Retryable {
         round: Option<Place>,
     ) -> impl Future<Output = Result<Self::Output, Failure>> + Send;
 
-    /// Discards a failed attempt and says what has to happen before the next one, or returns the client's error.
+    /// Cleans up after a failed attempt and says what has to happen before the next one, or returns the client's error.
     fn discard(&mut self, session: &mut Session, failure: Failure) -> Result<Retry>;
 }
 
-/// What happens between two attempts.
+/// The step between two attempts.
 pub(super) enum Retry {
     /// The next attempt only needs a newer read point.
     Stale,

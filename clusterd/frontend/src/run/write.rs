@@ -1,6 +1,7 @@
 //! Runs a statement that changes rows, and decides when it locks them.
 
 use executor::dml::{self, with};
+use executor::transaction::claims::lock_references;
 use executor::transaction::claims::{lock_before_writing, lock_statement};
 use executor::transaction::references::settle_references;
 use planner::Plan;
@@ -84,6 +85,17 @@ async fn write_and_lock(
         // The actions of foreign keys write further rows.
         settle_references(attempt, point)?;
         Box::pin(lock_statement(attempt, point)).await?;
+    } else if let Compiled::Dml(dml) = compiled {
+        if attempt.txn.is_block() && dml.links {
+            settle_references(attempt, point)?;
+            Box::pin(lock_references(attempt)).await?;
+        } else if attempt.txn.is_single()
+            && !attempt.txn.has_effects()
+            && !attempt.txn.is_in_round()
+        {
+            // No commit asks for the table's lock, whose holder may be about to add the rows that are missing.
+            Box::pin(lock_before_writing(attempt, point, Some(dml.table), [])).await?;
+        }
     }
     Ok(output)
 }

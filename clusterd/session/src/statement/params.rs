@@ -14,13 +14,15 @@ pub struct Params {
     /// no label which this node knows of an enum type. The name is resolved at the statement's read
     /// point; until then the value is NULL.
     pub names: Vec<(usize, String)>,
+    /// Index and text of the quoted literals of a simple query, unless the value is that text.
+    pub literals: Vec<(usize, String)>,
 }
 
 impl From<Vec<(Row, SqlType)>> for Params {
     fn from(values: Vec<(Row, SqlType)>) -> Self {
         Params {
             values,
-            names: vec![],
+            ..Params::default()
         }
     }
 }
@@ -32,7 +34,24 @@ impl Params {
         Params {
             values: own.chain([(Row::pack_slice(&[value]), ty)]).collect(),
             names: self.names.clone(),
+            literals: vec![],
         }
+    }
+
+    /// Reads the literals of a simple query again, because DDL has changed the types of their columns.
+    pub fn retyped(&self, types: &[SqlType], format: &FormatCtx) -> Result<Params> {
+        let (mut params, arena) = (self.clone(), RowArena::new());
+        for (index, ((value, ty), now)) in params.values.iter_mut().zip(types).enumerate() {
+            if ty != now && !value.column(0).is_null() {
+                let text = match self.literals.iter().find(|(at, _)| *at == index) {
+                    Some((_, text)) => text.clone(),
+                    None => repr::format::to_text(ty, value.column(0), format),
+                };
+                *value = Row::pack_slice(&[repr::format::read_datum(now, &text, format, &arena)?]);
+            }
+            ty.clone_from(now);
+        }
+        Ok(params)
     }
 
     /// The values with the labels that enum types have in these types. The statement may have been

@@ -116,7 +116,7 @@ impl Prepared {
             }
             (None, Some(_)) | (Some(_), None) => false,
         };
-        if self.param_types == again.param_types && (same_columns || !self.promised) {
+        if !self.promised || self.param_types == again.param_types && same_columns {
             return Ok(());
         }
         // Drivers recognize this routine name and prepare the statement again.

@@ -64,7 +64,8 @@ impl Transaction {
     }
 
     /// Moves the transaction's own changes to a later read point. The caller has checked its reads.
-    pub fn move_to(&mut self, new: ReadPoint) -> Result<(), RebaseError> {
+    /// `keeps_catalog`: the new state has later rows, but still the catalog of the old one.
+    pub fn move_to(&mut self, new: ReadPoint, keeps_catalog: bool) -> Result<(), RebaseError> {
         if let Some(scratch) = &mut self.scratch {
             let rebase = || scratch.rebased(&new.state);
             let rebased = if self.loads.is_some() {
@@ -86,7 +87,14 @@ impl Transaction {
             self.planned_at = self.planned_at.or(old_version);
         }
         (self.read_point, self.has_moved) = (Some(new), true);
+        self.has_older_catalog |= keeps_catalog && !self.read_committed;
         Ok(())
+    }
+
+    /// Whether a serializable block has read rows that are newer than its catalog. Then its answers have to be
+    /// checked even if it writes nothing.
+    pub fn has_older_catalog(&self) -> bool {
+        self.has_older_catalog
     }
 
     /// Called after ROLLBACK TO: the savepoint's scratch state may be that of an earlier read point.
