@@ -8,6 +8,8 @@
 //! tests a deployment that it did not start, and `check` and `plant` work on saved histories. What
 //! this is not: a part of the server; it links none of it.
 //!
+//! `interleave` breaks nothing: it runs small transactions in every order of their steps.
+//!
 //! Every run prints its seed and the arguments that replay it, and ends with exit status 0 only if
 //! everything was checked and held.
 
@@ -26,6 +28,7 @@ mod endpoint;
 mod failover;
 mod flip;
 mod history;
+mod interleave;
 mod kill9;
 mod mesh;
 mod migrations;
@@ -86,6 +89,9 @@ enum Command {
     Source(source::Options),
     /// Random queries: the view, the interpreter and PostgreSQL must agree.
     Random(random::Options),
+    /// Small transactions in every order of their steps: each outcome must be that of a serial
+    /// order.
+    Interleave(interleave::Options),
 }
 
 #[tokio::main]
@@ -129,6 +135,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Migrations(options) => migrations::run(&options).await,
         Command::Source(options) => source::run(&options).await,
         Command::Random(options) => random::run(&options).await,
+        Command::Interleave(options) => interleave::run(&options),
     }?;
     Ok(ExitCode::SUCCESS)
 }
