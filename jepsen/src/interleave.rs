@@ -4,7 +4,8 @@
 //! The [`runner`] sends its steps in the order of one schedule, and records a [`history`]. That
 //! history must equal a serial run of the same statements on the same server ([`serial`]), and must
 //! have no needless failures or waits ([`progress`]). A case that fails is run again with ever
-//! fewer steps, and printed with the command that repeats it.
+//! fewer steps, and printed with the command that repeats it. With three nodes, [`outages`] adds
+//! cases in which nodes stop.
 //!
 //! Caveat: the server is its own reference, so a statement that is wrong without any concurrency is
 //! noticed only by a fixed case.
@@ -16,6 +17,7 @@ mod finding;
 mod fixed;
 mod history;
 mod locks;
+mod outages;
 mod progress;
 mod runner;
 mod serial;
@@ -34,6 +36,7 @@ use clap::builder::PossibleValuesParser;
 
 use case::{Case, Schedule};
 use checker::{Checker, Demands, Tally};
+use outages::Outage;
 use runner::Runner;
 use servers::Servers;
 use session::Dialect;
@@ -85,17 +88,21 @@ pub struct Options {
     planted: Option<String>,
 }
 
-pub fn run(options: &Options) -> Result<()> {
+pub async fn run(options: &Options) -> Result<()> {
     let seed = options.seed.unwrap_or_else(rand::random);
-    let cases = choose_cases(options, seed)?;
+    let outages = choose_outages(options);
+    let cases = match options.case {
+        Some(_) if !outages.is_empty() => Vec::new(),
+        Some(_) | None => choose_cases(options, seed)?,
+    };
     say!(
         "jepsen interleave: {} cases, seed {seed} (replay with --seed {seed})",
-        cases.len()
+        outages.len() + cases.len()
     );
     let started = Instant::now();
     let work = Mutex::new(Work {
         cases: cases.into_iter(),
-        tally: Tally::default(),
+        tally: check_outages(options, &outages).await?,
     });
     // A thread for each job: a statement takes less time than passing its answer to another thread.
     std::thread::scope(|scope| {
@@ -117,6 +124,14 @@ struct Work {
 
 fn lock(work: &Mutex<Work>) -> std::sync::MutexGuard<'_, Work> {
     work.lock().expect("no job panics with the lock")
+}
+
+fn choose_outages(options: &Options) -> Vec<Outage> {
+    let is_chosen = |outage: &Outage| {
+        let is_named = (options.case.as_ref()).is_none_or(|name| name == outage.name());
+        options.nodes == 3 && !options.drawn_only && is_named
+    };
+    Outage::ALL.into_iter().filter(is_chosen).collect()
 }
 
 fn choose_cases(options: &Options, seed: u64) -> Result<Vec<Case>> {
@@ -155,6 +170,20 @@ fn choose_cases(options: &Options, seed: u64) -> Result<Vec<Case>> {
     Ok(cases)
 }
 
+async fn check_outages(options: &Options, outages: &[Outage]) -> Result<Tally> {
+    let mut tally = Tally::default();
+    for outage in outages {
+        let (name, servers) = (outage.name(), options.start_servers().await?);
+        let checked = outage.check(servers.mesh().context("no mesh")?).await;
+        if let Some(finding) = checked.with_context(|| format!("in case {name}"))? {
+            say!("\nFINDING in case {name}: {finding}");
+            say!("repeat with: {}\n", options.command(name));
+            tally.count_finding();
+        }
+    }
+    Ok(tally)
+}
+
 fn run_job(options: &Options, seed: u64, work: &Mutex<Work>) -> Result<()> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let end = runtime.enable_all().build()?.block_on(async {
@@ -190,9 +219,9 @@ async fn check_cases(
         let checked = checker.check(&case).await;
         let (tally, failure) = checked.with_context(|| format!("in case {}", case.name()))?;
         if let Some(failure) = failure {
-            let command = options.command(seed, &case, failure.schedule());
+            let (command, schedule) = (options.command(case.name()), failure.schedule());
             say!("\nFINDING in case {}: {failure}", case.name());
-            say!("repeat with: {command}\n");
+            say!("repeat with: {command} --seed {seed} --schedule {schedule}\n");
         }
         lock(work).tally.add(&tally);
     }
@@ -241,8 +270,8 @@ impl Options {
         }
     }
 
-    /// The command that runs one interleaving of a case again.
-    fn command(&self, seed: u64, case: &Case, schedule: &Schedule) -> String {
+    /// The command that runs one case again.
+    fn command(&self, case: &str) -> String {
         let flag = |name: &str, value: Option<String>| Some(format!(" --{name} {}", value?));
         let binary = self.binary.as_ref().map(|path| path.display().to_string());
         let flags = [
@@ -254,7 +283,6 @@ impl Options {
             self.lose_locks.then(|| " --lose-locks".to_owned()),
         ];
         let flags: String = flags.into_iter().flatten().collect();
-        let name = case.name();
-        format!("jepsen interleave{flags} --seed {seed} --case {name} --schedule {schedule}")
+        format!("jepsen interleave{flags} --case {case}")
     }
 }

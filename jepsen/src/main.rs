@@ -135,7 +135,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Migrations(options) => migrations::run(&options).await,
         Command::Source(options) => source::run(&options).await,
         Command::Random(options) => random::run(&options).await,
-        Command::Interleave(options) => interleave::run(&options),
+        Command::Interleave(options) => interleave::run(&options).await,
     }?;
     Ok(ExitCode::SUCCESS)
 }

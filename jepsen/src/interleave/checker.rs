@@ -41,7 +41,7 @@ impl Checker {
             let history = self.runner.interleave(case, &schedule).await?;
             tally.count(&history);
             if let Some(finding) = self.judge(case, &history, &mut serial).await? {
-                tally.findings += 1;
+                tally.count_finding();
                 let found = Failure {
                     schedule,
                     reset: case.theme().reset(),
@@ -166,6 +166,10 @@ impl Tally {
 
     pub fn tolerated(&self) -> usize {
         self.tolerated
+    }
+
+    pub fn count_finding(&mut self) {
+        self.findings += 1;
     }
 
     pub fn add(&mut self, other: &Tally) {

@@ -129,3 +129,70 @@ fn unmet(case: &Case, history: &History, expectation: &Expectation) -> Option<Fi
     };
     (!is_met).then(|| Finding::new(Rule::Expectation, demand))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::interleave::case::StepId;
+    use crate::interleave::history::Ending;
+    use crate::interleave::locks::{RowMode, Rows};
+    use crate::interleave::session::Outcome;
+    use crate::interleave::themes::COUNTERS;
+
+    fn lock(key: u32, mode: RowMode) -> Step {
+        Step::new("").locking("counter", Rows::Key(key), mode)
+    }
+
+    /// Each session takes its first lock. Then B waits for its second one, and A gets 40P01.
+    fn broken_rule(a: [Step; 2], b: [Step; 2]) -> Option<Rule> {
+        let steps = |steps: [Step; 2]| steps.into_iter().chain([Step::commit()]).collect();
+        let case = Case::new(String::new(), &COUNTERS, vec![steps(a), steps(b)]);
+        let event = |session, position, sent, answered| {
+            let id = StepId { session, position };
+            let outcome = match (session, position) {
+                (0, 1) => Outcome::Failed {
+                    state: DEADLOCK_DETECTED.to_owned(),
+                    message: String::new(),
+                },
+                _ => Outcome::Done {
+                    rows: None,
+                    count: 1,
+                    notices: Vec::new(),
+                },
+            };
+            Event {
+                id,
+                statement: case.step(id).statement(0),
+                last: 0,
+                sent,
+                answered,
+                waited: (session, position) == (1, 1),
+                outcome,
+            }
+        };
+        let events = vec![
+            event(0, 0, 1, 2),
+            event(1, 0, 3, 4),
+            event(0, 1, 6, 7),
+            event(1, 1, 5, 8),
+            event(1, 2, 9, 10),
+        ];
+        let history = History::new(events, Ending::Hung(Vec::new()));
+        judge(&case, &history).map(|finding| finding.rule())
+    }
+
+    #[test]
+    fn opposite_orders_and_two_upgrades_may_deadlock() {
+        let update = |key| lock(key, RowMode::Update);
+        let upgrade = || [lock(1, RowMode::Share), update(1)];
+        let opposite = broken_rule([update(1), update(2)], [update(2), update(1)]);
+        assert_eq!((opposite, broken_rule(upgrade(), upgrade())), (None, None));
+    }
+
+    #[test]
+    fn an_upgrade_in_front_of_a_waiter_must_not_deadlock() {
+        let holder = [lock(1, RowMode::KeyShare), lock(1, RowMode::NoKeyUpdate)];
+        let waiter = [lock(2, RowMode::Update), lock(1, RowMode::Update)];
+        assert_eq!(broken_rule(holder, waiter), Some(Rule::NoFalseDeadlock));
+    }
+}

@@ -57,6 +57,13 @@ impl Servers {
         }
     }
 
+    pub fn mesh(&self) -> Option<&Mesh> {
+        match self {
+            Servers::Several { mesh, .. } => Some(mesh),
+            Servers::One { .. } | Servers::Running(_) => None,
+        }
+    }
+
     pub fn output_end(&self) -> String {
         match self {
             Servers::One { server, .. } => server.output_end(),
