@@ -19,6 +19,7 @@ mod history;
 mod locks;
 mod outages;
 mod progress;
+mod query;
 mod runner;
 mod serial;
 mod servers;

@@ -4,7 +4,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::case::Case;
-use super::locks::{RowMode, Rows};
+use super::locks::RowMode;
+use super::query::{Query, WaitPolicy};
 use super::session::{Dialect, Scope};
 use super::step::{Step, When};
 use super::themes::Theme;
@@ -12,6 +13,9 @@ use super::themes::Theme;
 /// One case in so many has three sessions. It has as many interleavings as 24 cases of two. The
 /// number is a prime, so that these cases go through all themes.
 const THREE_SESSIONS_EVERY: u64 = 59;
+
+/// The table that `Shape::Marked` adds to every theme.
+pub const MARK_TABLE: &str = "create table mark (id int primary key)";
 
 /// A case depends only on these arguments, so it can be run without those before it.
 pub fn case(seed: u64, number: u64, themes: &[&'static Theme], dialect: Dialect) -> Case {
@@ -24,26 +28,47 @@ pub fn case(seed: u64, number: u64, themes: &[&'static Theme], dialect: Dialect)
         0 => (3, 3),
         _ => (2, 4),
     };
-    // Write skew needs sessions that do the same, each to its own rows.
-    let common_seed: Option<u64> = random.random_bool(0.25).then(|| random.random());
-    let has_singles = common_seed.is_none() && random.random_bool(0.2);
+    let shape = match random.random_range(0..20) {
+        0..7 => Shape::Marked,
+        7..11 => Shape::Mirrored(random.random()),
+        11..14 => Shape::WithSingles,
+        _ => Shape::Independent,
+    };
     let draw_session = |session| {
-        let seed = common_seed.unwrap_or_else(|| random.random());
+        let seed = match shape {
+            Shape::Mirrored(seed) => seed,
+            Shape::Marked | Shape::WithSingles | Shape::Independent => random.random(),
+        };
         let mut draw = Draw {
             random: StdRng::seed_from_u64(seed),
             dialect,
             session,
             position: 0,
-            is_single: has_singles && session == 1,
+            is_single: shape == Shape::WithSingles && session == 1,
         };
-        if draw.is_single {
-            draw.singles(theme, steps)
-        } else {
-            draw.block(theme, steps)
+        match shape {
+            Shape::WithSingles if draw.is_single => draw.singles(theme, steps),
+            Shape::Marked if session < 2 => draw.marked_block(theme, steps),
+            Shape::Marked | Shape::Mirrored(_) | Shape::WithSingles | Shape::Independent => {
+                draw.block(theme, steps)
+            }
         }
     };
     let sessions = (0..sessions).map(draw_session).collect();
     Case::new(number.to_string(), theme, sessions)
+}
+
+/// An anomaly needs a cycle of dependencies, which independent steps rarely form.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shape {
+    Independent,
+    /// All sessions draw with this seed, so they do the same to different rows, as in write skew.
+    Mirrored(u64),
+    /// A reads and leaves a mark; B writes and looks for the mark. That is one half of a cycle, so
+    /// any read of A that the server does not check against B's writes shows.
+    Marked,
+    /// B sends single statements.
+    WithSingles,
 }
 
 /// The choices of one session.
@@ -59,16 +84,8 @@ impl Draw {
     fn block(&mut self, theme: &Theme, steps: u32) -> Vec<Step> {
         let mut block = Vec::new();
         for position in 0..steps - 1 {
-            let step = self.step(theme, position);
-            let scope = match self.below(100) {
-                // In PostgreSQL, a failed or undone write is not a read.
-                _ if self.dialect == Dialect::Postgres => Scope::Block,
-                0..5 => Scope::Undone,
-                5..15 => Scope::Savepoint,
-                15..50 if theme.provokes_errors() => Scope::Savepoint,
-                _ => Scope::Block,
-            };
-            block.push(step.in_scope(scope));
+            let step = self.step(theme, position, read_percent(position));
+            block.push(step.in_scope(self.scope(theme, 35)));
         }
         block.push(match self.below(15) {
             0 => Step::rollback(),
@@ -77,19 +94,47 @@ impl Draw {
         block
     }
 
+    fn marked_block(&mut self, theme: &Theme, steps: u32) -> Vec<Step> {
+        let (mark, read_percent) = match self.session {
+            0 => (leave_mark(), 85),
+            _ => (Step::read("select count(*) from mark"), 0),
+        };
+        let mut block = Vec::new();
+        for position in 0..steps - 2 {
+            let step = self.step(theme, position, read_percent);
+            block.push(step.in_scope(self.scope(theme, 85)));
+        }
+        block.insert(self.below(steps - 1) as usize, mark);
+        block.push(Step::commit());
+        block
+    }
+
     fn singles(&mut self, theme: &Theme, steps: u32) -> Vec<Step> {
-        let single = |position| self.step(theme, position).in_scope(Scope::Single);
+        let single = |position| {
+            let step = self.step(theme, position, read_percent(position));
+            step.in_scope(Scope::Single)
+        };
         (0..steps).map(single).collect()
     }
 
-    /// Most transactions read first and write afterwards.
-    fn step(&mut self, theme: &Theme, position: u32) -> Step {
+    fn step(&mut self, theme: &Theme, position: u32, read_percent: u32) -> Step {
         self.position = position;
-        let read_percent = if position == 0 { 65 } else { 25 };
         if self.below(100) < read_percent {
             theme.draw_read(self)
         } else {
             theme.draw_write(self)
+        }
+    }
+
+    /// In a theme that provokes errors, `guarded_percent` more of the steps get a savepoint.
+    fn scope(&mut self, theme: &Theme, guarded_percent: u32) -> Scope {
+        match self.below(100) {
+            // In PostgreSQL, a failed or undone write is not a read.
+            _ if self.dialect == Dialect::Postgres => Scope::Block,
+            0..5 => Scope::Undone,
+            5..15 => Scope::Savepoint,
+            share if theme.provokes_errors() && share < 15 + guarded_percent => Scope::Savepoint,
+            _ => Scope::Block,
         }
     }
 
@@ -125,7 +170,7 @@ impl Draw {
     /// A query with a drawn locking clause, or with none.
     pub fn query(&mut self, query: Query) -> Step {
         if self.below(4) == 0 {
-            return Step::read(query.with_limit());
+            return query.plain();
         }
         let mode = self.pick(&RowMode::ALL);
         let policy = match self.below(10) {
@@ -137,95 +182,12 @@ impl Draw {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum WaitPolicy {
-    Wait,
-    NoWait,
-    SkipLocked,
+/// Most transactions read first and write afterwards.
+fn read_percent(position: u32) -> u32 {
+    if position == 0 { 65 } else { 25 }
 }
 
-/// A query to which a locking clause for one table can be added. Its first column is the key `id`
-/// of that table, and its condition ends with `:pin`.
-pub struct Query {
-    table: &'static str,
-    rows: Rows,
-    text: String,
-    limit: Option<u64>,
-    has_other_inputs: bool,
-    uses_only_key: bool,
-}
-
-impl Query {
-    pub fn new(table: &'static str, text: impl Into<String>) -> Query {
-        Query {
-            table,
-            rows: Rows::Any,
-            text: text.into(),
-            limit: None,
-            has_other_inputs: false,
-            uses_only_key: false,
-        }
-    }
-
-    pub fn by_key(table: &'static str, columns: &str, key: u32) -> Query {
-        let text = format!("select {columns} from {table} where id = {key}:pin");
-        Query {
-            rows: Rows::Key(key),
-            uses_only_key: columns == "id",
-            ..Query::new(table, text)
-        }
-    }
-
-    pub fn limit(mut self, rows: u64) -> Query {
-        self.limit = Some(rows);
-        self
-    }
-
-    /// It also reads a view, a subquery or another table, whose rows it does not lock.
-    pub fn with_other_inputs(mut self) -> Query {
-        self.has_other_inputs = true;
-        self
-    }
-
-    pub fn locking(self, mode: RowMode, policy: WaitPolicy) -> Step {
-        let is_exclusive = matches!(mode, RowMode::NoKeyUpdate | RowMode::Update);
-        let queue_read = match (policy, self.limit) {
-            (WaitPolicy::SkipLocked, _) => When::Always,
-            (WaitPolicy::Wait | WaitPolicy::NoWait, Some(limit)) if is_exclusive => {
-                When::AtLeast(limit)
-            }
-            (WaitPolicy::Wait | WaitPolicy::NoWait, _) => When::Never,
-        };
-        let conflict_free = match self.rows {
-            _ if self.has_other_inputs => When::Never,
-            Rows::Key(_) => When::AtLeast(1),
-            Rows::Any => queue_read,
-        };
-        let policy = match policy {
-            WaitPolicy::Wait => "",
-            WaitPolicy::NoWait => " nowait",
-            WaitPolicy::SkipLocked => " skip locked",
-        };
-        let (query, clause, table) = (self.with_limit(), mode.clause(), self.table);
-        let of = match self.has_other_inputs {
-            true => format!(" of {table}"),
-            false => String::new(),
-        };
-        // FOR KEY SHARE locks as FOR SHARE if the query uses other columns than the key.
-        let mode = match mode {
-            RowMode::KeyShare if !self.uses_only_key => RowMode::Share,
-            mode => mode,
-        };
-        Step::new(format!("{query} {clause}{of}{policy}"))
-            .locking(table, self.rows, mode)
-            .queue_read(queue_read)
-            .conflict_free(conflict_free)
-    }
-
-    fn with_limit(&self) -> String {
-        match self.limit {
-            Some(rows) => format!("{} limit {rows}", self.text),
-            None => self.text.clone(),
-        }
-    }
+fn leave_mark() -> Step {
+    let step = Step::new("insert into mark values (1)").undone_by("delete from mark");
+    step.conflict_free(When::Always)
 }

@@ -104,7 +104,7 @@ async fn lost_majority(
     for follower in followers {
         mesh.pause(follower);
     }
-    let outcome = in_block(&session, LOCK).await?;
+    let outcome = session.send(LOCK).await?;
     let is_refused = outcome.state() == Some(CANNOT_CONNECT_NOW);
     Ok((!is_refused).then(|| format!("`{LOCK}` must give 57P03, not {outcome}")))
 }

@@ -14,6 +14,7 @@ use futures::{FutureExt, StreamExt};
 use harness::Target;
 
 use super::case::{Case, SESSIONS, Schedule, StepId};
+use super::draw::MARK_TABLE;
 use super::history::{Ending, Event, History};
 use super::session::{Dialect, Outcome, Scope, Session, Statement};
 use super::themes::Theme;
@@ -40,7 +41,7 @@ pub struct Runner {
     blocking_pids: tokio_postgres::Statement,
     /// The themes whose tables exist.
     created: BTreeSet<&'static str>,
-    /// Statements that take back the DDL of the last run.
+    /// Statements that take back what the last run has done outside of its theme's rows.
     undo: BTreeSet<String>,
     /// A moving average of the time that steps take if they do not wait.
     step_time: Duration,
@@ -51,6 +52,7 @@ impl Runner {
         let control = Session::connect(&targets[0], dialect).await?;
         let schema = "drop schema if exists interleave cascade; create schema interleave";
         control.must(schema).await?;
+        control.must(MARK_TABLE).await?;
         let question = control.client().prepare("select pg_blocking_pids($1)");
         Ok(Runner {
             blocking_pids: question.await?,

@@ -49,7 +49,7 @@ impl Scope {
 pub struct Statement {
     pub text: String,
     pub scope: Scope,
-    /// What takes its change of the catalog back before the next run.
+    /// Takes back what the reset of the theme does not, such as a change of the catalog.
     pub undo: Option<String>,
 }
 
@@ -232,8 +232,8 @@ impl Session {
         }
     }
 
-    /// Fails only if the connection breaks.
-    async fn send(&self, text: &str) -> Result<Outcome> {
+    /// Sends the text as it is. Fails only if the connection breaks.
+    pub async fn send(&self, text: &str) -> Result<Outcome> {
         let answer = self.client.simple_query(text).await;
         let notices = self.notices.try_iter().collect();
         let messages = match answer {

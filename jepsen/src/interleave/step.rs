@@ -71,9 +71,7 @@ impl Step {
 
     /// A change of the catalog, and the statement that takes it back.
     pub fn ddl(text: impl Into<String>, undo: impl Into<String>) -> Step {
-        let mut step = Step::new(text).of_kind(Kind::Ddl);
-        step.undo = Some(undo.into());
-        step
+        Step::new(text).of_kind(Kind::Ddl).undone_by(undo)
     }
 
     pub fn commit() -> Step {
@@ -91,6 +89,11 @@ impl Step {
 
     pub fn of_kind(self, kind: Kind) -> Step {
         Step { kind, ..self }
+    }
+
+    pub fn undone_by(mut self, statement: impl Into<String>) -> Step {
+        self.undo = Some(statement.into());
+        self
     }
 
     pub fn queue_read(self, queue_read: When) -> Step {

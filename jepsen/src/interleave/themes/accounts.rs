@@ -1,8 +1,9 @@
 //! Joins, views and materialized views: a query locks one row and reads others through them.
 
 use super::Theme;
-use crate::interleave::draw::{Draw, Query};
+use crate::interleave::draw::Draw;
 use crate::interleave::locks::Rows;
+use crate::interleave::query::Query;
 use crate::interleave::step::{Step, When};
 
 pub static ACCOUNTS: Theme = Theme {

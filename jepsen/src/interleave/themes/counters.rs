@@ -1,8 +1,9 @@
 //! Rows by key: the modes of row locks, their upgrades, deadlocks, and lost updates.
 
 use super::Theme;
-use crate::interleave::draw::{Draw, Query};
+use crate::interleave::draw::Draw;
 use crate::interleave::locks::Rows;
+use crate::interleave::query::Query;
 use crate::interleave::step::{Step, When};
 
 pub static COUNTERS: Theme = Theme {

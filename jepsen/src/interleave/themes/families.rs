@@ -2,8 +2,9 @@
 //! `parked` has rows that wait for a parent.
 
 use super::Theme;
-use crate::interleave::draw::{Draw, Query};
+use crate::interleave::draw::Draw;
 use crate::interleave::locks::{RowMode, Rows};
+use crate::interleave::query::Query;
 use crate::interleave::step::{Kind, Step, When};
 
 pub static FAMILIES: Theme = Theme {

@@ -1,8 +1,9 @@
 //! A job queue: workers take jobs while producers add more urgent ones.
 
 use super::Theme;
-use crate::interleave::draw::{Draw, Query, WaitPolicy};
+use crate::interleave::draw::Draw;
 use crate::interleave::locks::{RowMode, Rows};
+use crate::interleave::query::{Query, WaitPolicy};
 use crate::interleave::step::{Step, When};
 
 pub static JOBS: Theme = Theme {

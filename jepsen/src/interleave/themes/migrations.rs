@@ -1,8 +1,9 @@
 //! DDL beside writers: constraints that rows may violate, rewrites, TRUNCATE and LOCK TABLE.
 
 use super::Theme;
-use crate::interleave::draw::{Draw, Query};
+use crate::interleave::draw::Draw;
 use crate::interleave::locks::{Rows, TableMode};
+use crate::interleave::query::Query;
 use crate::interleave::step::{Kind, Step, When};
 
 pub static MIGRATIONS: Theme = Theme {

@@ -1,8 +1,9 @@
 //! Predicates and phantoms: rows enter and leave the conditions of queries.
 
 use super::Theme;
-use crate::interleave::draw::{Draw, Query};
+use crate::interleave::draw::Draw;
 use crate::interleave::locks::Rows;
+use crate::interleave::query::Query;
 use crate::interleave::step::{Step, When};
 
 pub static SEATS: Theme = Theme {
