@@ -168,7 +168,8 @@ fn row_locks() -> Vec<Case> {
     ]
 }
 
-/// A row that refers to a locked parent waits, by whichever key it refers to it.
+/// A row that refers to a locked parent waits, by whichever key it refers to it. At the default
+/// level, a block takes the locks of a plain INSERT only at COMMIT.
 fn children_wait() -> Vec<Case> {
     let case = |name, insert: &str, scope| {
         let script = Script::new(name, &FAMILIES)
@@ -191,8 +192,8 @@ fn children_wait() -> Vec<Case> {
     vec![
         case("child-read-committed", child, Scope::Block).read_committed(),
         case("single-child-read-committed", child, Scope::Single).read_committed(),
-        case("child", child, Scope::Block),
-        case("child-of-second-key", pet, Scope::Block),
+        case("second-key-read-committed", pet, Scope::Block).read_committed(),
+        case("single-child", child, Scope::Single),
     ]
 }
 

@@ -1,5 +1,5 @@
-//! The locks that a step may take, in PostgreSQL's modes. They are an upper bound, which is used
-//! only to decide whether a deadlock can be real.
+//! The locks that a step may take, as docs/reference/locks.md lists them. They are an upper bound,
+//! which is used only to decide whether a deadlock can be real.
 
 /// The modes of the four locking clauses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +39,7 @@ pub enum TableMode {
     RowExclusive,
     Share,
     ShareRowExclusive,
+    Exclusive,
     AccessExclusive,
 }
 
@@ -50,17 +51,18 @@ impl TableMode {
             Self::RowExclusive => "row exclusive",
             Self::Share => "share",
             Self::ShareRowExclusive => "share row exclusive",
+            Self::Exclusive => "exclusive",
             Self::AccessExclusive => "access exclusive",
         }
     }
 
     fn conflicts_with(self, other: TableMode) -> bool {
         match self {
-            Self::RowShare => other == Self::AccessExclusive,
+            Self::RowShare => matches!(other, Self::Exclusive | Self::AccessExclusive),
             Self::RowExclusive => !matches!(other, Self::RowShare | Self::RowExclusive),
             Self::Share => !matches!(other, Self::RowShare | Self::Share),
             Self::ShareRowExclusive => other != Self::RowShare,
-            Self::AccessExclusive => true,
+            Self::Exclusive | Self::AccessExclusive => true,
         }
     }
 }

@@ -76,9 +76,9 @@ impl Wait {
 }
 
 fn possible_waits(case: &Case, event: &Event, earlier: &[&Event]) -> Vec<Wait> {
-    let is_kept = |e: &&&Event| e.outcome.state().is_none() && e.statement.scope != Scope::Undone;
+    // Undone steps count too: ROLLBACK TO keeps the locks of locking clauses.
     let locks_of = |event: &&Event| case.step(event.id).locks().iter().copied();
-    let kept: Vec<Lock> = earlier.iter().filter(is_kept).flat_map(locks_of).collect();
+    let kept: Vec<Lock> = earlier.iter().flat_map(locks_of).collect();
     // The keys of a plain INSERT are locked at COMMIT.
     let requested = match event.statement.scope {
         Scope::End => &kept,

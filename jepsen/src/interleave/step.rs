@@ -144,7 +144,7 @@ impl Step {
         self.conflict_free != When::Never
     }
 
-    /// ROLLBACK TO releases the locks of a step and keeps its reads, which can then conflict.
+    /// ROLLBACK TO releases the locks of a write and keeps its reads, which can then conflict.
     pub fn was_conflict_free(&self, outcome: &Outcome) -> bool {
         self.scope != Scope::Undone && self.conflict_free.holds(outcome)
     }

@@ -73,9 +73,9 @@ fn migrate(draw: &mut Draw) -> Step {
         ),
         3 if draw.is_single() => (
             create_unique_index("concurrently ", &name),
-            TableMode::ShareRowExclusive,
+            TableMode::Exclusive,
         ),
-        3 | 4 => (create_unique_index("", &name), TableMode::Share),
+        3 | 4 => (create_unique_index("", &name), TableMode::Exclusive),
         5 | 6 => (
             alter_type(draw.pick(&["smallint", "bigint using qty + 1"])),
             TableMode::AccessExclusive,
