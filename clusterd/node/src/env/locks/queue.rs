@@ -46,6 +46,12 @@ impl LockQueue {
         !self.waiters.is_empty()
     }
 
+    pub fn is_last(&self, session: &Session) -> bool {
+        self.waiters
+            .back()
+            .is_some_and(|waiter| waiter.session == *session)
+    }
+
     pub fn holding(&self, session: &Session) -> Holding {
         self.holders.get(session).copied().unwrap_or_default()
     }

@@ -46,11 +46,14 @@ impl LockTable {
         }
     }
 
-    /// Most waiters hold nothing that others want, and need no search.
+    /// Most waiters are the last in their queue and hold nothing that others want. They need no search.
     fn may_be_awaited(&self, session: &Session) -> bool {
         let owner = &self.owners[session];
         let mut held = owner.granted.iter().chain(&owner.durable);
         held.any(|object| self.queues[object].has_waiters())
+            || self
+                .awaited(session)
+                .is_some_and(|lock| !self.queues[&lock.object].is_last(session))
     }
 
     fn resolve(&mut self, start: Session, cycle: &[(Session, WaitReason)]) {
