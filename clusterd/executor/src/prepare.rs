@@ -104,7 +104,7 @@ impl Preparer<'_> {
             self.attempt.cancel.check()?;
             let is_reusable = compiled.plan().is_none() && !values.is_single_use.get();
             let prepared = Prepared {
-                scope: is_reusable.then(|| PlanScope::new(&self.attempt.txn, catalog)),
+                scope: is_reusable.then(|| PlanScope::new(self.attempt.txn, catalog)),
                 source,
                 param_types,
                 desc,
@@ -177,7 +177,7 @@ impl Preparer<'_> {
 
     /// As [`Preparer::limited`], with the reservation of the session's memory that the result takes.
     fn measured<T>(self, work: impl FnOnce() -> T) -> Result<(T, Option<Reservation>)> {
-        let interrupt: Arc<CancelHandle> = Arc::clone(&self.attempt.cancel);
+        let interrupt: Arc<CancelHandle> = Arc::clone(self.attempt.cancel);
         plan::budget::within(interrupt, work).map_err(|error| {
             if self.attempt.cancel.is_stopping() {
                 SqlError::shutdown()

@@ -286,7 +286,7 @@ impl once::Relations for GatewayRelations<'_> {
             columns: index.columns.clone(),
             space: spaces.iter().position(is_whole),
             ordered: OnceLock::new(),
-            cancel: &self.attempt.cancel,
+            cancel: self.attempt.cancel,
         }))
     }
 }

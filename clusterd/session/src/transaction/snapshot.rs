@@ -60,7 +60,7 @@ impl Transaction {
         step: Txn,
     ) -> Result<Result<(), Outcome>> {
         let scratch = self.scratch.get_or_insert_with(|| Arc::clone(&point.state));
-        Ok(Arc::make_mut(scratch).apply_private(step, self.references.unchecked())?)
+        Arc::make_mut(scratch).apply_private(step, self.references.unchecked())
     }
 
     /// Moves the transaction's own changes to a later read point. The caller has checked its reads.

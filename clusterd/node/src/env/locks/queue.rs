@@ -91,7 +91,7 @@ impl LockQueue {
             let mut earlier = self.waiters.range(..self.place_for(session));
             earlier.any(|waiter| waiter.mode.conflicts_with(mode))
         };
-        !self.is_held_against(session, mode) && !(self.has_waiters() && has_earlier_waiter())
+        !(self.is_held_against(session, mode) || self.has_waiters() && has_earlier_waiter())
     }
 
     /// A holder goes before the first waiter that waits for it. Other sessions go to the end.
