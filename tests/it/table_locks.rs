@@ -364,8 +364,12 @@ fn locks_outlast_the_leader_and_end_with_their_gateway() {
             must(&sql[holder], "commit").await;
         };
         tokio::join!(
-            must(&sql[waiter], "begin; update t set v = 5000000000; commit"),
+            must(&sql[waiter], "begin; update t set v = 5; commit"),
             failover
+        );
+        assert_eq!(
+            column(&sql[waiter], "select v, pg_typeof(v) from t where k = 1").await,
+            "5|bigint"
         );
         assert_eq!(
             column(&sql[waiter], "select pg_try_advisory_lock(1)").await,
@@ -409,7 +413,7 @@ fn a_lock_without_a_majority_is_no_commit_of_unknown_outcome() {
 #[ignore = "slow"]
 fn a_thousand_writers_wait_for_one_migration() {
     run(async {
-        let node = Node::start_with(|launch| launch.args(&["--max-connections", "1100"]));
+        let node = Node::start();
         let admin = node.sql_after(TABLE).await;
         let mut writers = vec![];
         for _ in 0..1000 {
