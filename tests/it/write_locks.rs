@@ -178,6 +178,8 @@ fn a_deadlock_with_an_advisory_lock_is_found() {
         let node = Node::start();
         let (a, b) = (node.sql().await, node.sql().await);
         must(&a, TABLE).await;
+        // A deadlock that is not found ends here, with another SQLSTATE.
+        must(&a, "set statement_timeout = '20s'").await;
         must(&a, &format!("begin; {}", add(1))).await;
         let lock = "select pg_advisory_xact_lock(1)";
         must(&b, &format!("begin; {lock}")).await;
