@@ -117,7 +117,7 @@ pub async fn run(options: &Options) -> Result<()> {
     conclude(options, tally, seed)
 }
 
-/// What the jobs share.
+/// The state that the jobs share.
 struct Work {
     cases: std::vec::IntoIter<Case>,
     tally: Tally,

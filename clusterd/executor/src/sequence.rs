@@ -515,7 +515,7 @@ async fn commit_position(
         }],
         ..empty_txn(attempt.context)
     };
-    // Its outcome is decided by the log, so it cannot be cancelled.
+    // The log decides the outcome, so the statement cannot be cancelled now.
     let committing = attempt.cancel.commit();
     let outcome = attempt.adapter.committer.commit(txn).await;
     drop(committing);

@@ -145,7 +145,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// What was run.
+/// Counts of the work that the checker has run.
 #[derive(Default)]
 pub struct Tally {
     interleavings: usize,

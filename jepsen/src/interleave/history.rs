@@ -1,4 +1,4 @@
-//! What the sessions sent and received in one interleaving.
+//! The statements and answers of all sessions in one interleaving.
 
 use std::fmt;
 

@@ -44,7 +44,7 @@ pub enum TableMode {
 }
 
 impl TableMode {
-    /// Its name in LOCK TABLE.
+    /// The mode's name in LOCK TABLE.
     pub fn words(self) -> &'static str {
         match self {
             Self::RowShare => "row share",

@@ -11,9 +11,9 @@ pub struct DurableLocks {
     pub counts: BTreeMap<(LockObject, RowLockMode), u64>,
     /// Since which log index it has had locks without interruption; `None` if it has none.
     pub since: Option<u64>,
-    /// It has locks that end with the transaction.
+    /// The session has locks that end with the transaction.
     pub in_transaction: bool,
-    /// It may have such locks, or wait for some: ENV has to be told when the transaction ends.
+    /// The session may have such locks, or wait for some: ENV has to be told when the transaction ends.
     pub asked_in_transaction: bool,
     /// Another lock that it has asked for, until it knows the answer.
     pub asked: Option<(LockObject, RowLockMode)>,

@@ -44,9 +44,9 @@ impl Status {
 pub enum Queued {
     #[default]
     No,
-    /// It is this statement's turn: others that would change the same data wait.
+    /// The statement has its turn: others that would change the same data wait.
     Alone,
-    /// It is this statement's turn within a round. `shared`: earlier statements of the round have
+    /// The statement has its turn within a round. `shared`: earlier statements of the round have
     /// written, or later ones will read what this one writes.
     InRound { shared: bool },
 }
