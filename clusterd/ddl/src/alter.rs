@@ -217,11 +217,10 @@ async fn validate(attempt: &mut Attempt<'_>, checks: &RowChecks, point: &ReadPoi
     release_unused(attempt);
     let scope = attempt.txn.reads_mut().open_scope();
     check_rows(attempt, checks, point).await?;
-    let reads = attempt.txn.reads_mut().close_scope(scope);
     attempt
         .txn
         .reads_mut()
-        .add(reads.without_rows(UncheckedRead::EnforcedConstraint));
+        .close_without_rows(scope, UncheckedRead::EnforcedConstraint);
     Ok(())
 }
 

@@ -142,7 +142,7 @@ fn add_upstream_ops(
     attempt.txn.begin_writing();
     attempt.txn.read(Read::Catalog);
     // Planning it again would not show whether it makes the same tables.
-    attempt.txn.history_mut().complete = false;
+    attempt.txn.history_mut().give_up();
     add_ops(attempt, ops, point, |_| false)?;
     Ok(Output::Complete(tag.to_owned()))
 }

@@ -129,7 +129,7 @@ async fn switch(
     attempt.messages.planner_notices(&change.notices);
     warn_of_lost_history(attempt.txn, attempt.messages, &ops, point);
     // A later COMMIT of the pipeline cannot plan this statement again.
-    attempt.txn.history_mut().complete = false;
+    attempt.txn.history_mut().give_up();
     build::wait_for_sinks(attempt.adapter, attempt.last_commit()).await;
     Ok(true)
 }

@@ -24,6 +24,6 @@ pub(crate) fn retain_created(
     let ops = attempt.txn.catalog_ops().iter().skip(first);
     let ops = ops.filter_map(retain).collect();
     // COMMIT could plan only the CREATE again.
-    attempt.txn.history_mut().complete = false;
+    attempt.txn.history_mut().give_up();
     add_ops(attempt, ops, point, |_| false)
 }

@@ -118,11 +118,10 @@ pub(super) async fn check_rows(
     let scope = attempt.txn.reads_mut().open_scope();
     match select_rows(attempt, &select, &Params::default(), point).await {
         Ok(_) => {
-            let reads = attempt.txn.reads_mut().close_scope(scope);
             attempt
                 .txn
                 .reads_mut()
-                .add(reads.without_rows(UncheckedRead::UniqueIndexOfView));
+                .close_without_rows(scope, UncheckedRead::UniqueIndexOfView);
             Ok(())
         }
         Err(Failure::Sql(error)) if error.sqlstate == SqlState::UNIQUE_VIOLATION => {

@@ -80,17 +80,15 @@ async fn lock_for_session(
     mode: RowLockMode,
     action: LockAction,
 ) -> Result<bool, Failure> {
-    let is_new = !attempt.durable_locks().counts.contains_key(&(object, mode));
+    let is_new = !attempt
+        .durable_locks()
+        .session_locks()
+        .contains_key(&(object, mode));
     let scope = LockScope::Session;
     if is_new && !lock_one(attempt, object, mode, scope, action).await? {
         return Ok(false);
     }
-    attempt.durable_locks_mut().asked = None;
-    *attempt
-        .durable_locks_mut()
-        .counts
-        .entry((object, mode))
-        .or_default() += 1;
+    attempt.durable_locks_mut().add_session_lock((object, mode));
     Ok(true)
 }
 
@@ -105,11 +103,11 @@ async fn lock_one(
     let is_held = {
         let view = attempt.adapter.env.storage().view();
         let asked = scope == LockScope::Transaction
-            || attempt.durable_locks().asked == Some((object, mode));
+            || attempt.durable_locks().has_asked_for((object, mode));
         asked && view.locks().holds(&identity(attempt), &object, mode, scope)
     };
     if is_held {
-        attempt.durable_locks_mut().is_newer = true;
+        attempt.durable_locks_mut().note_granted();
         return Ok(true);
     }
     let target = LockTarget {
@@ -118,7 +116,7 @@ async fn lock_one(
         read: None,
     };
     // A queue may have many jobs that others have locked. Asking for each would be a write.
-    if action == LockAction::TryLock && attempt.durable_locks().are_known {
+    if action == LockAction::TryLock && attempt.running().knows_locks() {
         let view = attempt.adapter.env.storage().view();
         if !view.locks().free_for(&identity(attempt))(&target) {
             return Ok(false);
@@ -143,7 +141,7 @@ async fn lock_one(
     locks::release(attempt, &granted);
     match reply? {
         LockReply::Locked => {
-            attempt.durable_locks_mut().is_newer = true;
+            attempt.durable_locks_mut().note_granted();
             Ok(true)
         }
         LockReply::Waits => Err(Failure::Locking(LockRetry::WaitsInLog)),
@@ -157,7 +155,10 @@ async fn unlock(
     object: LockObject,
     mode: RowLockMode,
 ) -> Result<bool, SqlError> {
-    let Some(count) = attempt.durable_locks_mut().counts.get_mut(&(object, mode)) else {
+    let Some(left) = attempt
+        .durable_locks_mut()
+        .remove_session_lock((object, mode))
+    else {
         let name = match mode {
             RowLockMode::Share => "ShareLock",
             _ => "ExclusiveLock",
@@ -168,19 +169,16 @@ async fn unlock(
             .notice(Notice::warning(SqlState::WARNING, message));
         return Ok(false);
     };
-    *count -= 1;
-    if *count == 0 {
-        attempt.durable_locks_mut().counts.remove(&(object, mode));
-        release_locks(attempt, Unlock::One(object, mode)).await?;
+    if left == 0 {
+        release_locks(attempt, &[Unlock::One(object, mode)]).await?;
     }
     Ok(true)
 }
 
 /// `pg_advisory_unlock_all()`
 pub async fn unlock_all(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
-    if !attempt.durable_locks().counts.is_empty() {
-        attempt.durable_locks_mut().counts.clear();
-        release_locks(attempt, Unlock::Session).await?;
+    if attempt.durable_locks_mut().clear_session_locks() {
+        release_locks(attempt, &[Unlock::Session]).await?;
     }
     Ok(())
 }

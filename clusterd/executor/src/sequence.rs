@@ -95,7 +95,7 @@ pub(super) async fn catch_up(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     if !is_new && !is_only_node(attempt.adapter) {
         attempt.adapter.read_points.join().await?;
     }
-    attempt.durable_locks_mut().are_known = true;
+    attempt.running_mut().note_locks_known();
     Ok(())
 }
 

@@ -24,7 +24,7 @@ use crate::script::run_simple;
 use bytes::{Bytes, BytesMut};
 
 use executor::prepare::parse_held;
-use executor::transaction::block::{begin_pipeline, fail_transaction, is_between_transactions};
+use executor::transaction::block::{begin_pipeline, fail_transaction};
 use executor::transaction::durable_locks::settle_locks;
 use executor::transaction::rejection::with_domain;
 use frame::{Message, Target};
@@ -783,7 +783,7 @@ impl Connection {
             .filter(|n| *n > 0)
             .unwrap_or(usize::MAX);
         // Within a transaction block it does not matter whether a Sync follows.
-        if is_between_transactions(self.session.txn()) && !self.sync_follows(&name).await? {
+        if self.session.txn().is_single() && !self.sync_follows(&name).await? {
             begin_pipeline(&mut self.session.attempt());
         }
         let mut portal = match take_portal(self.session.portals_mut(), &name) {

@@ -22,7 +22,7 @@ use executor::advisory;
 use executor::prepare::authorize::Occasion;
 use executor::prepare::params::named_params;
 use executor::prepare::{self, current_plan};
-use executor::transaction::block::fail_transaction;
+use executor::transaction::block::{end_single_statement, fail_transaction};
 use executor::transaction::durable_locks::settle_locks;
 use executor::transaction::locks;
 use executor::transaction::snapshot::{known_point, statement_read_point};
@@ -36,7 +36,6 @@ use session::statement::access::needs_read_point;
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
-use session::transaction::Block;
 use session::transaction::failure::Failure;
 use session::{Session, limits, secrecy};
 use statement::run_with_retries;
@@ -171,14 +170,14 @@ async fn attempt_control(
     attempt.txn.read_catalog_if(current.reads_catalog);
     // The values depend on the catalog but are used in another statement, so that planning this
     // one again would not check them.
-    attempt.txn.history_mut().complete = false;
+    attempt.txn.history_mut().give_up();
     let params = named_params(attempt.context, attempt.txn, params, &point)?;
     prepare::preparer(&attempt).check_transaction(&current.compiled, &[], &point, Occasion::Run)?;
     drop(attempt);
     let output = control::run_control(session, &current, &params).await?;
     // In autocommit mode the next statement needs a new read point.
-    if session.txn().is_single() && !matches!(output, Output::CopyIn(_) | Output::Subscribe(_)) {
-        session.attempt().reset_transaction(Block::Auto);
+    if !matches!(output, Output::CopyIn(_) | Output::Subscribe(_)) {
+        end_single_statement(&mut session.attempt());
     }
     Ok(output)
 }

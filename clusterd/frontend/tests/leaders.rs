@@ -9,7 +9,6 @@
 use catalog::DEFAULT_CLUSTER;
 use catalog::session::Gateway;
 use config::StartArgs;
-use executor::transaction::block::is_between_transactions;
 use frontend::script::run_request;
 use frontend::script::run_script;
 use host::{BoxFuture, Clock, Host};
@@ -867,12 +866,9 @@ async fn a_script_that_fails_leaves_no_implicit_transaction_open() {
     drop(created.expect("created"));
     let failed = run_script(&mut session, "insert into t values (1); select 1/0");
     assert!(failed.await.is_err());
-    assert!(is_between_transactions(session.txn()));
+    assert!(session.txn().is_single());
     let left = run_script(&mut session, "select k from t").await;
     assert!(rows(left.expect("read")).is_empty());
     assert!(run_script(&mut session, "begin; select 1/0").await.is_err());
-    assert!(
-        !is_between_transactions(session.txn()),
-        "a block stays open"
-    );
+    assert!(!session.txn().is_single(), "a block stays open");
 }

@@ -5,6 +5,8 @@
 pub struct RunningStatement {
     retries: u32,
     has_run_effects: bool,
+    misses: u32,
+    knows_locks: bool,
 }
 
 impl RunningStatement {
@@ -15,6 +17,24 @@ impl RunningStatement {
 
     pub fn count_retry(&mut self) {
         self.retries = self.retries.saturating_add(1);
+    }
+
+    /// The number of attempts at a query with SKIP LOCKED that found too few free rows.
+    pub fn misses(&self) -> u32 {
+        self.misses
+    }
+
+    pub fn count_miss(&mut self) {
+        self.misses += 1;
+    }
+
+    /// Whether this node knows all locks that the log had when the statement began.
+    pub fn knows_locks(&self) -> bool {
+        self.knows_locks
+    }
+
+    pub fn note_locks_known(&mut self) {
+        self.knows_locks = true;
     }
 
     /// Returns true only the first time, so that a retry does not repeat side effects such as `pg_sleep`.

@@ -86,7 +86,7 @@ impl ChangedReferences {
     /// # Errors
     /// 55006 if checks of old values are deferred to the commit.
     pub fn add_to(&self, txn: &mut Transaction) -> Result<()> {
-        for ((_, (_, id)), pending) in &txn.references().deferred {
+        for ((_, (_, id)), pending) in txn.references().deferred() {
             if !pending.is_empty() && self.keys.iter().any(|(_, key)| key.id == *id) {
                 let name = self.after.item(self.table).map_or("", |item| &item.name);
                 let message =

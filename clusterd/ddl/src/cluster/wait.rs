@@ -64,7 +64,7 @@ pub(crate) async fn alter_and_wait(
             .notice(Notice::warning(sqlstate, format!("{message}. {STAYS}")));
     }
     // A later COMMIT of the pipeline cannot plan this statement again.
-    attempt.txn.history_mut().complete = false;
+    attempt.txn.history_mut().give_up();
     Ok(Output::Complete("ALTER CLUSTER".to_owned()))
 }
 

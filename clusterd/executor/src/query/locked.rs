@@ -23,7 +23,6 @@ use repr::{Datum, Row, RowArena, ShardId, SqlError, SqlState, SqlType, Timestamp
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
-use session::locks::durable::DurableLocks;
 use session::statement::params::Params;
 use session::transaction::Transaction;
 use session::transaction::failure::{Failure, LockRetry};
@@ -87,7 +86,7 @@ pub(super) async fn select_locked(
     }
     let skips = locked.otherwise == LockWait::Skip && !tables.is_empty();
     let spare = if skips {
-        spare_rows(attempt.adapter, attempt.durable_locks(), &tables)
+        spare_rows(attempt.adapter, attempt.running().misses(), &tables)
     } else {
         0
     };
@@ -131,7 +130,7 @@ pub(super) async fn select_locked(
         attempt
             .txn
             .reads_mut()
-            .add(reads.without_rows(UncheckedRead::LockError));
+            .add_without_rows(reads, UncheckedRead::LockError);
         return Err(failure);
     }
     query.record(attempt, &tables, reads, &rows, (&wider, &params), point);
@@ -179,12 +178,12 @@ fn tables_to_lock<'a>(
 }
 
 /// How many rows may have to be skipped.
-fn spare_rows(adapter: &Adapter, locks: &DurableLocks, tables: &[Table<'_>]) -> u64 {
+fn spare_rows(adapter: &Adapter, misses: u32, tables: &[Table<'_>]) -> u64 {
     let view = adapter.env.storage().view();
     let locked = tables.iter().map(|t| view.locks().rows_of(t.shard) as u64);
     let rows = locked.sum::<u64>() + SPARE_ROWS;
     // Each miss doubles it.
-    let rows = rows.checked_shl(locks.misses.min(32));
+    let rows = rows.checked_shl(misses.min(32));
     rows.unwrap_or(u64::MAX).min(i64::MAX as u64)
 }
 
@@ -253,7 +252,7 @@ async fn lock_rows(
             LockReply::Refused(why) => return Err(refused(why).into()),
         }
     }
-    attempt.durable_locks_mut().is_newer = true;
+    attempt.durable_locks_mut().note_granted();
     check_as_read(attempt.adapter, tables, targets.values(), since)
 }
 
@@ -286,13 +285,12 @@ async fn lock_free_rows(
             }
         }
     }
-    let may_find_more = !is_all || has_changed && attempt.durable_locks().misses < MISSES_MAX;
+    let may_find_more = !is_all || has_changed && attempt.running().misses() < MISSES_MAX;
     if free.len() < wanted && may_find_more {
         return Err(Failure::Locking(LockRetry::Missed));
     }
     // Writers' locks are not known here, so each miss doubles the offer.
-    let most =
-        wanted.saturating_add((SPARE_ROWS as usize) << attempt.durable_locks().misses.min(32));
+    let most = wanted.saturating_add((SPARE_ROWS as usize) << attempt.running().misses().min(32));
     let mut enough = if is_all && free.len() <= most {
         0
     } else {
@@ -336,7 +334,7 @@ async fn lock_free_rows(
         i += 1;
         mine.next_if(|mine| **mine == i - 1).is_some()
     });
-    attempt.durable_locks_mut().is_newer = true;
+    attempt.durable_locks_mut().note_granted();
     let locked = free.iter().flat_map(|i| &choices[*i]);
     check_as_read(attempt.adapter, tables, locked, since)
 }

@@ -31,11 +31,6 @@ fn import_snapshot(attempt: &mut Attempt<'_>, id: SnapshotId) -> Result<()> {
     Ok(())
 }
 
-/// Whether the next statement begins a transaction, for itself or for a pipeline.
-pub fn is_between_transactions(txn: &Transaction) -> bool {
-    txn.is_single()
-}
-
 /// Begins an implicit transaction, which all statements up to
 /// `frontend::run::commit::finish_pipeline` share.
 pub fn begin_pipeline(attempt: &mut Attempt<'_>) {

@@ -74,7 +74,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
     let mut catalog_ops = attempt.txn.take_catalog_ops();
     catalog_ops.extend(attempt.txn.sequences().ops());
     catalog_ops.extend(attempt.txn.notifications_mut().take_ops());
-    if attempt.durable_locks().asked_in_transaction {
+    if attempt.durable_locks().asked_in_transaction() {
         catalog_ops.push(CatalogOp::Unlock(Unlock::Transaction));
     }
     catalog_ops.extend(audit::audited(attempt, &catalog_ops));
@@ -161,7 +161,9 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
     };
     if failed.is_none() {
         attempt.numbers_mut().committed();
-        attempt.durable_locks_mut().end_transaction();
+        attempt
+            .durable_locks_mut()
+            .note_released(&Unlock::Transaction);
     }
     if attempt.txn.is_single() {
         attempt.reset_transaction(Block::Auto);

@@ -14,7 +14,7 @@ use repr::{SqlError, SqlState};
 use session::Attempt;
 use session::adapter::notification_hub::lost_locks;
 use state::command::{CatalogOp, Check};
-use state::lock::{LockRequest, LockScope, NotLocked, Unlock};
+use state::lock::{LockRequest, NotLocked, Unlock};
 use state::{Outcome, State, Txn};
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub(crate) fn identity(attempt: &Attempt<'_>) -> catalog::session::Session {
 
 /// Fails if others may have got this session's locks before the state that a statement reads.
 pub fn check_locks(attempt: &Attempt<'_>, state: &State) -> Result<()> {
-    let Some(since) = attempt.durable_locks().since else {
+    let Some(since) = attempt.durable_locks().since() else {
         return Ok(());
     };
     let held = state.locks().since(&identity(attempt));
@@ -54,7 +54,7 @@ pub fn check_locks(attempt: &Attempt<'_>, state: &State) -> Result<()> {
 
 /// The condition for commits of a session with locks.
 pub(crate) fn locks_held(attempt: &Attempt<'_>) -> Option<Check> {
-    let since = attempt.durable_locks().since?;
+    let since = attempt.durable_locks().since()?;
     Some(Check::LocksHeld {
         session: identity(attempt),
         since,
@@ -101,19 +101,13 @@ pub(crate) async fn request_locks(
     request: LockRequest,
 ) -> Result<LockReply> {
     attempt.open_inbox();
-    match request.scope {
-        LockScope::Transaction => attempt.durable_locks_mut().asked_in_transaction = true,
-        LockScope::Session => {
-            let target = request.choices.iter().flatten().next();
-            attempt.durable_locks_mut().asked = target.map(|target| (target.object, target.mode));
-        }
-    }
+    attempt.durable_locks_mut().begin_request(&request);
     let request = vec![CatalogOp::Lock(Box::new(request))];
     let checks = Vec::from_iter(locks_held(attempt));
     let ts = match change_locks(attempt, request, checks).await? {
         Outcome::Committed { ts } => ts,
         Outcome::NotLocked(why) => {
-            attempt.durable_locks_mut().asked = None;
+            attempt.durable_locks_mut().note_refused();
             return Ok(LockReply::Refused(why));
         }
         other => {
@@ -132,7 +126,7 @@ pub(crate) async fn request_locks(
         view.locks().is_waiting(&identity(attempt))
     };
     if waits {
-        attempt.durable_locks_mut().waits = true;
+        attempt.durable_locks_mut().note_waiting();
         return Ok(LockReply::Waits);
     }
     refresh_own_locks(attempt)?;
@@ -143,16 +137,10 @@ pub(crate) async fn request_locks(
 fn refresh_own_locks(attempt: &mut Attempt<'_>) -> Result<()> {
     let view = attempt.adapter.env.storage().view();
     let (locks, me) = (view.locks(), identity(attempt));
-    let since = locks.since(&me);
-    if since.is_none()
-        && attempt.durable_locks().since.is_some()
-        && !attempt.durable_locks().counts.is_empty()
-    {
-        return Err(lost_locks());
-    }
-    attempt.durable_locks_mut().since = since;
-    attempt.durable_locks_mut().in_transaction = locks.holds_for_transaction(&me);
-    Ok(())
+    let are_kept = attempt
+        .durable_locks_mut()
+        .follow_log(locks.since(&me), locks.holds_for_transaction(&me));
+    are_kept.then_some(()).ok_or_else(lost_locks)
 }
 
 /// Waits in the log's own queue. That happens below feature level 3, and if a new leader has granted a lock
@@ -181,9 +169,8 @@ pub async fn wait_in_log(attempt: &mut Attempt<'_>) -> Result<()> {
             }
         }
     }
-    attempt.durable_locks_mut().waits = false;
     refresh_own_locks(attempt)?;
-    match attempt.durable_locks().since {
+    match attempt.durable_locks().since() {
         Some(_) => Ok(()),
         None => Err(lost_locks()),
     }
@@ -196,41 +183,26 @@ pub async fn wait_in_log(attempt: &mut Attempt<'_>) -> Result<()> {
 /// Fatal ones: ENV cannot be told, so only the end of the session ends its locks.
 pub async fn settle_locks(attempt: &mut Attempt<'_>) -> Result<()> {
     locks::settle(attempt);
-    let ends = attempt.durable_locks().asked_in_transaction && attempt.txn.has_ended();
-    let mut back = vec![];
-    if attempt.durable_locks().waits {
-        back.push(Unlock::Request);
-    }
-    if ends {
-        back.push(Unlock::Transaction);
-    }
-    if let Some((object, mode)) = attempt.durable_locks().asked {
-        back.push(Unlock::One(object, mode));
-    }
-    if back.is_empty() {
-        return Ok(());
-    }
-    let back = back.into_iter().map(CatalogOp::Unlock).collect();
-    let done = Box::pin(change_locks(attempt, back, vec![])).await;
-    done.map_err(|error| error.into_fatal())?;
-    let locks = attempt.durable_locks_mut();
-    (locks.asked, locks.waits) = (None, false);
-    if ends {
-        attempt.durable_locks_mut().end_transaction()
-    } else {
-        attempt.durable_locks_mut().forget_since()
+    let owed = attempt
+        .durable_locks()
+        .owed_releases(attempt.txn.has_ended());
+    if !owed.is_empty() {
+        Box::pin(release_locks(attempt, &owed)).await?;
     }
     Ok(())
 }
 
-/// Releases locks that do not end with the transaction.
+/// Releases locks in the log.
 ///
 /// # Errors
 /// As [`settle_locks`].
-pub(crate) async fn release_locks(attempt: &mut Attempt<'_>, what: Unlock) -> Result<()> {
-    let done = change_locks(attempt, vec![CatalogOp::Unlock(what)], vec![]).await;
+pub(crate) async fn release_locks(attempt: &mut Attempt<'_>, releases: &[Unlock]) -> Result<()> {
+    let ops = releases.iter().cloned().map(CatalogOp::Unlock).collect();
+    let done = change_locks(attempt, ops, vec![]).await;
     done.map_err(|error| error.into_fatal())?;
-    attempt.durable_locks_mut().forget_since();
+    for released in releases {
+        attempt.durable_locks_mut().note_released(released);
+    }
     Ok(())
 }
 

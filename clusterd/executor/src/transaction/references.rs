@@ -18,9 +18,9 @@ use session::transaction::Transaction;
 use session::transaction::claims::{Claim, ClaimTarget};
 use session::transaction::reads::Read;
 use session::transaction::references::link::{Link, Referred};
-use session::transaction::references::{KEYS_LISTED_MAX, Name, ROWS_PER_CHECK, Side};
+use session::transaction::references::{DeferredKeys, KEYS_LISTED_MAX, Name, ROWS_PER_CHECK, Side};
 use state::Outcome;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Approximate memory of a key that waits for the end of its statement.
@@ -29,7 +29,7 @@ const NOTED_KEY_BYTES: usize = 96;
 /// Ends a statement: carries out the actions of foreign keys and checks the keys that the
 /// statement has referred to or removed.
 pub fn settle_references(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> {
-    match attempt.txn.references().noted.count() {
+    match attempt.txn.references().noted().count() {
         0 => Ok(()),
         count if count > KEYS_LISTED_MAX => host::block_in_place(|| settle(attempt, point)),
         _ => settle(attempt, point),
@@ -46,11 +46,11 @@ pub(super) fn note_chunk(
 ) -> Result<()> {
     let (state, ts) = attempt.txn.view(point);
     let state = Arc::clone(state);
-    let mut left = std::mem::take(&mut attempt.txn.references_mut().noted);
+    let mut left = attempt.txn.references_mut().take_noted();
     attempt
         .txn
         .note_references(state.catalog(), item, updates, false)?;
-    let new = std::mem::take(&mut attempt.txn.references_mut().noted);
+    let new = attempt.txn.references_mut().take_noted();
     let link = |name| Link::named(state.catalog(), name).ok_or_else(SqlError::conflict);
     for (name, keys) in new.referenced {
         let link = link(name)?;
@@ -86,7 +86,7 @@ pub(super) fn note_chunk(
         }
     }
     let noted_bytes = left.count() * NOTED_KEY_BYTES;
-    attempt.txn.references_mut().noted = left;
+    attempt.txn.references_mut().restore_noted(left);
     attempt.txn.reserve(attempt.memory, 0, noted_bytes)
 }
 
@@ -94,8 +94,8 @@ fn settle(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> {
     let mut owed: BTreeMap<(Side, Name), Vec<Row>> = BTreeMap::new();
     check_own_removals(attempt, point)?;
     // Actions write rows, which may lead to further actions.
-    while attempt.txn.references().noted.count() > 0 {
-        let noted = std::mem::take(&mut attempt.txn.references_mut().noted);
+    while attempt.txn.references().noted().count() > 0 {
+        let noted = attempt.txn.references_mut().take_noted();
         for (name, keys) in noted.referenced {
             let owed = owed.entry((Side::Referenced, name)).or_default();
             owed.extend(keys.in_order());
@@ -117,8 +117,7 @@ fn settle(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> {
                 .references()
                 .is_deferred(link.key.id, link.key.deferral)
         {
-            let deferred = attempt.txn.references_mut().deferred.entry((side, name));
-            deferred.or_default().extend(keys);
+            attempt.txn.references_mut().defer(side, name, keys);
             continue;
         }
         for key in keys {
@@ -134,13 +133,13 @@ pub fn settle_deferred(attempt: &mut Attempt<'_>) -> Result<()> {
         return Ok(());
     };
     settle_references(attempt, &point)?;
-    let deferred = std::mem::take(&mut attempt.txn.references_mut().deferred);
+    let deferred = attempt.txn.references_mut().take_deferred();
     check_deferred(attempt, deferred, &point)
 }
 
 fn check_deferred(
     attempt: &mut Attempt<'_>,
-    deferred: BTreeMap<(Side, Name), BTreeSet<Row>>,
+    deferred: DeferredKeys,
     point: &ReadPoint,
 ) -> Result<()> {
     if deferred.is_empty() {
@@ -168,7 +167,7 @@ fn check_unchecked(
     let (state, ts) = attempt.txn.view(point);
     let (state, deferred) = (
         &Arc::clone(state),
-        attempt.txn.references().were_unchecked.clone(),
+        attempt.txn.references().were_unchecked().clone(),
     );
     let deferred = deferred.iter();
     for (table, key) in deferred.filter(|(_, key)| keys.is_none_or(|keys| keys.contains(key))) {
@@ -237,26 +236,10 @@ pub fn set_constraints(
     }
     let may_be_undone = attempt.txn.savepoints().are_open();
     let references = attempt.txn.references_mut();
-    match keys {
-        None => {
-            references.modes.all_deferred = Some(deferred);
-            references.modes.some_deferred.clear();
-        }
-        Some(keys) => {
-            let keys = keys.iter().map(|key| (*key, deferred));
-            references.modes.some_deferred.extend(keys);
-        }
-    }
+    references.set_deferred(keys, deferred);
     if !deferred {
-        let all = std::mem::take(&mut references.deferred).into_iter();
-        let (now, mut later): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            all.partition(|((_, (_, id)), _)| keys.is_none_or(|keys| keys.contains(id)));
-        if may_be_undone {
-            // A rollback to a savepoint may remove what satisfies them now.
-            later.extend(now.clone());
-        }
-        references.deferred = later;
-        check_deferred(attempt, now, point)?;
+        let due = references.take_due(keys, may_be_undone);
+        check_deferred(attempt, due, point)?;
         check_unchecked(attempt, keys, point)?;
     }
     Ok(Output::Complete("SET CONSTRAINTS".to_owned()))
@@ -352,9 +335,9 @@ fn remaining_child(
 fn check_own_removals(attempt: &Attempt<'_>, point: &ReadPoint) -> Result<()> {
     let (state, ts) = attempt.txn.view(point);
     let (state, references) = (Arc::clone(state), attempt.txn.references());
-    for (name, removed) in &references.noted.removed {
+    for (name, removed) in &references.noted().removed {
         let (Some(referenced), Some(link)) = (
-            references.noted.referenced.get(name),
+            references.noted().referenced.get(name),
             Link::named(state.catalog(), *name),
         ) else {
             continue;

@@ -31,7 +31,7 @@ pub enum RefreshError {
 
 /// Moves to a state of this node that includes all grants of the session's locks.
 pub(crate) fn refresh(attempt: &mut Attempt<'_>, latest: ReadPoint) -> Result<(), RefreshError> {
-    attempt.durable_locks_mut().is_newer = false;
+    attempt.durable_locks_mut().note_advance();
     move_to(attempt, latest)?;
     attempt.held_locks_mut().note_advance();
     Ok(())

@@ -34,7 +34,7 @@ pub fn release_savepoint(attempt: &mut Attempt<'_>, name: &str) -> Result<Output
 pub fn end_subtransaction(attempt: &mut Attempt<'_>, name: &str) -> Result<()> {
     let txn = &mut *attempt.txn;
     let at = txn.savepoints().find(name)?;
-    let read_only = txn.savepoints().open[at].read_only;
+    let read_only = txn.savepoints().was_read_only(at);
     txn.release(at);
     txn.shrink();
     // SET TRANSACTION READ ONLY ends with the savepoint, unlike other SET statements.

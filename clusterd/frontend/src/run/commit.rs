@@ -6,7 +6,7 @@ use crate::run::retry::{self, QUEUED_RETRIES_MAX, Retry, Retryable};
 use crate::run::rollback::rollback_block;
 use executor::notify::{begin_to_listen, settle_listening};
 use executor::query::advance::advance;
-use executor::transaction::block::{begin_chained, check_begun, modes};
+use executor::transaction::block::{begin_chained, check_begun, end_single_statement, modes};
 use executor::transaction::commit::send_transaction;
 use executor::transaction::conflict;
 use executor::transaction::references::settle_deferred;
@@ -94,9 +94,7 @@ async fn commit_without_effects(attempt: &mut Attempt<'_>) -> Result<(), Failure
         attempt.txn.forget_reads();
         return Box::pin(send_transaction(attempt)).await;
     }
-    if attempt.txn.is_single() {
-        attempt.reset_transaction(Block::Auto);
-    }
+    end_single_statement(attempt);
     Ok(())
 }
 

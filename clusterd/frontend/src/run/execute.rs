@@ -53,7 +53,9 @@ pub(super) async fn execute(
         attempt.begin();
     }
     attempt.txn.read_catalog_if(current.reads_catalog);
-    attempt.txn.history_mut().complete &= params.names.is_empty();
+    if !params.names.is_empty() {
+        attempt.txn.history_mut().give_up();
+    }
     let params = &*named_params(attempt.context, attempt.txn, params, &point)?;
     let is_retyped =
         !Arc::ptr_eq(&current, prepared) && current.param_types != prepared.param_types;
@@ -113,10 +115,11 @@ pub(super) async fn execute(
         }
         Compiled::Plan(plan) => {
             let text = &current.source.text;
-            Box::pin(run_plan(attempt, plan, text, params, &point)).await?
+            let output = Box::pin(run_plan(attempt, plan, text, params, &point)).await?;
+            settle_references(attempt, &point)?;
+            output
         }
     };
-    settle_references(attempt, &point)?;
 
     if !matches!(current.compiled, Compiled::Plan(_)) && !attempt.txn.is_in_round() {
         // A statement that never awaits has not noticed a cancellation or timeout. It can still
@@ -133,7 +136,7 @@ pub(super) async fn execute(
         remember_step(attempt, &current, params, &point, &output, notices);
         let has_waited_for_tables = matches!(current.compiled.plan(), Some(Plan::Ddl(_)))
             && attempt.held_locks().are_newer();
-        if attempt.durable_locks().is_newer || has_waited_for_tables {
+        if attempt.durable_locks().are_newer() || has_waited_for_tables {
             // If it cannot see what the last holder has committed, its commit fails.
             let _ = Box::pin(advance(attempt)).await;
         }

@@ -60,11 +60,11 @@ pub(crate) fn remember_step(
     output: &Output,
     notices: usize,
 ) {
-    if !attempt.txn.history().complete {
+    if !attempt.txn.history().is_complete() {
         return;
     }
     let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
-    let locked = attempt.txn.history_mut().locked.take();
+    let locked = attempt.txn.history().locked_rows_hash();
     let answer = match (locked, locks_of(&prepared.compiled), output) {
         (Some(hash), Some(_), Output::Rows(rows)) if rows.names.is_none() => {
             let params = params.clone();
@@ -72,7 +72,8 @@ pub(crate) fn remember_step(
         }
         (_, _, _) => answer_of(attempt, prepared, params, &catalog, output, notices),
     };
-    attempt.txn.history_mut().ops = attempt.txn.catalog_ops().len();
+    let ops = attempt.txn.catalog_ops().len();
+    attempt.txn.history_mut().end_statement(ops);
     match answer {
         Some(answer) => attempt.txn.history_mut().push(Step::Planned(PlannedStep {
             prepared: Arc::clone(prepared),
@@ -139,7 +140,7 @@ fn answer_of(
             Some(Answer::Changed {
                 tag,
                 notices: attempt.messages.notices_since(notices),
-                ops: attempt.txn.ops_since(attempt.txn.history().ops),
+                ops: attempt.txn.ops_since(attempt.txn.history().earlier_ops()),
             })
         }
         // Object names in these rows are looked up only when the rows are sent.
@@ -164,7 +165,7 @@ pub(super) async fn plan_again(attempt: &mut Attempt<'_>) -> Result<(), Failure>
         return Ok(());
     }
     let mut history = std::mem::take(attempt.txn.history_mut());
-    if !history.complete {
+    if !history.is_complete() {
         return Err(Failure::Conflict(ReadConflict::CATALOG));
     }
     let old = Arc::clone(
@@ -187,7 +188,7 @@ pub(super) async fn plan_again(attempt: &mut Attempt<'_>) -> Result<(), Failure>
     }
     let mut made = CreatedIds::default();
     let mut seen = history.seen_again();
-    for (index, step) in history.steps.iter_mut().enumerate() {
+    for (index, step) in history.iter_mut().enumerate() {
         if let Some(seen) = seen.get_mut(&index) {
             *seen = Some((attempt.txn.own_catalog(), made.clone()));
         }

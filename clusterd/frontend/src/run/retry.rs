@@ -91,7 +91,7 @@ async fn wait_and_advance(attempt: &mut Attempt<'_>, why: LockRetry) -> Result<(
             wait_in_log(attempt).await?;
         }
         LockRetry::Missed => {
-            attempt.durable_locks_mut().misses += 1;
+            attempt.running_mut().count_miss();
             // This node may not know yet who has locked the rows.
             attempt.adapter.read_points.join().await?;
         }

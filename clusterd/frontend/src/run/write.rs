@@ -81,13 +81,12 @@ async fn write_and_lock(
             return Err(SqlError::internal("the statement is no write").into());
         }
     };
+    // The actions of foreign keys write further rows, which need locks, too.
+    settle_references(attempt, point)?;
     if attempt.are_writes_protected() && attempt.txn.is_writing() {
-        // The actions of foreign keys write further rows.
-        settle_references(attempt, point)?;
         Box::pin(lock_statement(attempt, point)).await?;
     } else if let Compiled::Dml(dml) = compiled {
         if attempt.txn.is_block() && dml.links {
-            settle_references(attempt, point)?;
             Box::pin(lock_references(attempt)).await?;
         } else if attempt.txn.is_single()
             && !attempt.txn.has_effects()

@@ -30,16 +30,15 @@ const STEPS_MAX: usize = 10_000;
 /// A block that has written more is not copied for a second attempt.
 const KEPT_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What a block has used of the catalog: one step for each statement, in order.
+/// A block's uses of the catalog: one step for each statement, in order.
 #[derive(Clone, Debug)]
 pub struct Steps {
-    pub steps: Vec<Step>,
+    steps: Vec<Step>,
     /// Number of the transaction's catalog operations that belong to these steps.
-    pub ops: usize,
-    /// False if one of them cannot be checked by planning it again.
-    pub complete: bool,
+    ops: usize,
+    complete: bool,
     /// The hash for [`Answer::Locked`] of the statement that is running.
-    pub locked: Option<u64>,
+    locked: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -98,6 +97,30 @@ impl Default for Steps {
 impl Steps {
     pub fn count(&self) -> usize {
         self.steps.len()
+    }
+
+    /// Whether every statement of the block can be checked by planning it again.
+    pub fn is_complete(&self) -> bool {
+        self.complete
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Step> {
+        self.steps.iter_mut()
+    }
+
+    /// Number of the transaction's catalog operations before the running statement.
+    pub fn earlier_ops(&self) -> usize {
+        self.ops
+    }
+
+    /// Called when a statement has ended, after which the transaction has `ops` catalog operations.
+    pub fn end_statement(&mut self, ops: usize) {
+        (self.ops, self.locked) = (ops, None);
+    }
+
+    /// The hash that [`Steps::note_calls`] has recorded for the running statement.
+    pub fn locked_rows_hash(&self) -> Option<u64> {
+        self.locked
     }
 
     /// Whether the statements so far would mean the same with any other catalog, as those that only

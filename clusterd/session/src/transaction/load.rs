@@ -65,10 +65,7 @@ impl Transaction {
 
     /// The size of the writes before the newest savepoint.
     pub fn saved_write_bytes(&self) -> usize {
-        self.savepoints
-            .open
-            .last()
-            .map_or(0, |savepoint| savepoint.write_bytes)
+        self.savepoints.write_bytes()
     }
 
     /// Copies the parts of all loads to other nodes.
@@ -99,7 +96,7 @@ impl Transaction {
         let state = Arc::clone(self.view(&point).0);
         let knows_tables = self.scratch.is_some() || self.catalog_ops.is_empty();
         let checked_at = self.loads.as_ref().map(|loads| loads.checked_at);
-        let checked_at = checked_at.filter(|_| self.references.were_unchecked.is_empty());
+        let checked_at = checked_at.filter(|_| self.references.were_unchecked().is_empty());
         let mut checks = vec![];
         for (&shard, writes) in &mut self.writes {
             let has_parts = state.shard(shard).is_some_and(|shard| shard.has_parts());

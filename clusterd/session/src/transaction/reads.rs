@@ -152,6 +152,21 @@ impl ReadSet {
         self.innermost().extend(reads);
     }
 
+    /// Adds only the reads of the catalog.
+    pub fn add_without_rows(&mut self, reads: Reads, _why: UncheckedRead) {
+        self.add(Reads {
+            definitions: reads.definitions,
+            catalog: reads.catalog,
+            ..Reads::default()
+        });
+    }
+
+    /// Ends a scope, and keeps only its reads of the catalog.
+    pub fn close_without_rows(&mut self, scope: ReadScope, why: UncheckedRead) {
+        let reads = self.close_scope(scope);
+        self.add_without_rows(reads, why);
+    }
+
     /// Adds the reads of a query that can be repeated.
     pub fn add_repeatable(
         &mut self,
@@ -358,16 +373,6 @@ impl Reads {
         self.tables.remove(&shard);
         self.ranges.remove(&shard);
         self.keys.retain(|(of, ..)| *of != shard);
-    }
-
-    /// Leaves out all rows.
-    #[must_use]
-    pub fn without_rows(self, _why: UncheckedRead) -> Reads {
-        Reads {
-            definitions: self.definitions,
-            catalog: self.catalog,
-            ..Reads::default()
-        }
     }
 
     /// Whether only lookups in this key space were recorded.

@@ -31,30 +31,30 @@ pub const ROWS_PER_CHECK: usize = 1 << 12;
 /// The keys that a transaction's writes have referred to or removed.
 #[derive(Clone, Debug, Default)]
 pub struct References {
-    /// By the running statement.
-    pub noted: KeyChanges,
-    /// To be checked at COMMIT.
-    pub deferred: BTreeMap<(Side, Name), BTreeSet<Row>>,
-    pub modes: Modes,
+    /// The keys that the running statement has not settled yet.
+    noted: KeyChanges,
+    deferred: DeferredKeys,
+    modes: Modes,
     /// Conditions for the commit, by table and key constraint.
-    pub referenced: BTreeMap<(ShardId, GlobalId), Keys>,
-    pub removed: BTreeMap<(ShardId, GlobalId), Keys>,
+    referenced: BTreeMap<(ShardId, GlobalId), Keys>,
+    removed: BTreeMap<(ShardId, GlobalId), Keys>,
     /// The listed keys of those conditions, in the order in which they were added.
     uses: Vec<(Side, (ShardId, GlobalId), Row)>,
     /// Whether checks need a state with the transaction's own writes.
     reads_own: bool,
     /// PRIMARY KEY and UNIQUE constraints that are checked at COMMIT.
     unchecked: Arc<BTreeSet<(ShardId, u32)>>,
-    /// Those that were so at any write, each after its table: ROLLBACK TO may bring duplicates
-    /// back.
-    pub were_unchecked: BTreeSet<(GlobalId, GlobalId)>,
+    were_unchecked: BTreeSet<(GlobalId, GlobalId)>,
 }
 
-/// What SET CONSTRAINTS has said: for all constraints, and for single ones.
+/// The keys that are checked at COMMIT, by foreign key.
+pub type DeferredKeys = BTreeMap<(Side, Name), BTreeSet<Row>>;
+
+/// The modes that SET CONSTRAINTS has set: for all constraints, and for single ones.
 #[derive(Clone, Debug, Default)]
 pub struct Modes {
-    pub all_deferred: Option<bool>,
-    pub some_deferred: BTreeMap<GlobalId, bool>,
+    all_deferred: Option<bool>,
+    some_deferred: BTreeMap<GlobalId, bool>,
 }
 
 /// A foreign key, by its table and its id.
@@ -71,7 +71,7 @@ pub enum Side {
 
 /// Keys of a table, each with the time at which the transaction has read it.
 #[derive(Clone, Debug)]
-pub enum Keys {
+enum Keys {
     Listed(BTreeMap<Row, Timestamp>),
     /// With the earliest of these times.
     Many(Timestamp),
@@ -133,6 +133,70 @@ impl Keys {
 }
 
 impl References {
+    /// The keys that the running statement has not settled yet.
+    pub fn noted(&self) -> &KeyChanges {
+        &self.noted
+    }
+
+    pub fn take_noted(&mut self) -> KeyChanges {
+        std::mem::take(&mut self.noted)
+    }
+
+    /// Puts back keys that cannot be settled before the statement ends.
+    pub fn restore_noted(&mut self, noted: KeyChanges) {
+        self.noted = noted;
+    }
+
+    pub fn defer(&mut self, side: Side, name: Name, keys: Vec<Row>) {
+        self.deferred.entry((side, name)).or_default().extend(keys);
+    }
+
+    pub fn deferred(&self) -> &DeferredKeys {
+        &self.deferred
+    }
+
+    pub fn take_deferred(&mut self) -> DeferredKeys {
+        std::mem::take(&mut self.deferred)
+    }
+
+    /// SET CONSTRAINTS, for these constraints or for all.
+    pub fn set_deferred(&mut self, constraints: Option<&[GlobalId]>, is_deferred: bool) {
+        match constraints {
+            None => {
+                self.modes.all_deferred = Some(is_deferred);
+                self.modes.some_deferred.clear();
+            }
+            Some(ids) => self
+                .modes
+                .some_deferred
+                .extend(ids.iter().map(|id| (*id, is_deferred))),
+        }
+    }
+
+    /// Returns the deferred keys of these constraints, or of all, for a check now. They also stay for COMMIT if a
+    /// rollback to a savepoint may remove the rows that satisfy them.
+    pub fn take_due(
+        &mut self,
+        constraints: Option<&[GlobalId]>,
+        may_be_undone: bool,
+    ) -> DeferredKeys {
+        let is_due = |id: &GlobalId| constraints.is_none_or(|ids| ids.contains(id));
+        let due: DeferredKeys = self
+            .deferred
+            .extract_if(.., |(_, (_, id)), _| is_due(id))
+            .collect();
+        if may_be_undone {
+            self.deferred.extend(due.clone());
+        }
+        due
+    }
+
+    /// The PRIMARY KEY and UNIQUE constraints that were deferred at any write, each after its table. ROLLBACK TO
+    /// may bring their duplicates back.
+    pub fn were_unchecked(&self) -> &BTreeSet<(GlobalId, GlobalId)> {
+        &self.were_unchecked
+    }
+
     /// Whether the transaction's own writes must be visible to the checks.
     pub fn read_own_writes(&self) -> bool {
         self.reads_own

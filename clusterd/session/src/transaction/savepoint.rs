@@ -49,19 +49,19 @@ type Writes = BTreeMap<ShardId, ShardWrites>;
 #[derive(Default)]
 pub struct Savepoints {
     /// The oldest first. Several may have the same name.
-    pub open: Vec<Savepoint>,
+    open: Vec<Savepoint>,
     /// Number of savepoints that the block has set so far.
     count: u64,
 }
 
-pub struct Savepoint {
+struct Savepoint {
     name: String,
     /// The block's first savepoint has number 1.
     number: u64,
-    pub read_only: bool,
+    read_only: bool,
     /// Whether a rollback to this savepoint or to an older one lets the transaction write.
     can_write: bool,
-    pub settings: SavedSettings,
+    settings: SavedSettings,
     constraints: Modes,
     catalog: OwnCatalog,
     /// Number of steps in the transaction's history.
@@ -74,7 +74,7 @@ pub struct Savepoint {
     key_uses: usize,
     /// Under `read committed`: the tables that DDL had read before the savepoint.
     tables_read: BTreeSet<ShardId>,
-    pub write_bytes: usize,
+    write_bytes: usize,
     /// How many notifications, and LISTEN and UNLISTEN statements there were before it.
     notifications: (usize, usize),
     /// Approximate memory of this savepoint and all older ones.
@@ -86,7 +86,7 @@ pub struct Savepoint {
 pub struct OwnCatalog {
     scratch: Option<Arc<State>>,
     /// Number of catalog operations so far.
-    pub ops: usize,
+    pub(super) ops: usize,
     unreadable: Arc<BTreeSet<GlobalId>>,
     sequences: OwnSequences,
 }
@@ -123,7 +123,17 @@ impl Savepoints {
         self.open.first().map_or(now, |oldest| oldest.read_only)
     }
 
-    /// Approximate memory that they hold.
+    /// Whether the transaction was read-only when it set the savepoint at this position.
+    pub fn was_read_only(&self, at: usize) -> bool {
+        self.open[at].read_only
+    }
+
+    /// The size of the writes before the newest savepoint.
+    pub(super) fn write_bytes(&self) -> usize {
+        self.open.last().map_or(0, |newest| newest.write_bytes)
+    }
+
+    /// Approximate memory that the savepoints hold.
     pub fn bytes(&self) -> usize {
         self.open.last().map_or(0, |newest| newest.bytes)
     }

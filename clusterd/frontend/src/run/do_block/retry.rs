@@ -46,11 +46,11 @@ impl Retryable for SingleDo<'_> {
     async fn attempt(&mut self, session: &mut Session, _: Option<Place>) -> Result<(), Failure> {
         settle_locks(&mut session.attempt()).await?;
         // Advisory locks of the session outlast a rollback.
-        let locks = session.durable_locks().counts.clone();
+        let locks = session.durable_locks().session_locks().clone();
         begin_pipeline(&mut session.attempt());
         let mut frame = Frame::default();
         let done = run_outermost(session, self.block, &mut frame, self.deadline).await;
-        self.is_undone = !frame.forbids_retry && session.durable_locks().counts == locks;
+        self.is_undone = !frame.forbids_retry && *session.durable_locks().session_locks() == locks;
         drop(frame);
         if done.is_err() {
             fail_transaction(&mut session.attempt());
