@@ -613,3 +613,20 @@ fn a_migration_that_has_read_the_catalog_passes_unrelated_ddl() {
         assert_eq!(a.state("commit").await, "40001");
     });
 }
+
+#[test]
+fn a_migration_that_has_watched_its_waiters_passes_unrelated_ddl() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(
+            &a,
+            "begin; alter table t add w int; select relation::regclass, mode from pg_locks; \
+             select query from pg_stat_activity",
+        )
+        .await;
+        must(&b, "create table u (n int)").await;
+        must(&b, "begin; insert into u values (1)").await;
+        must(&a, "commit").await;
+    });
+}

@@ -31,6 +31,27 @@ use std::sync::Arc;
 use system_catalog::BuiltinCtx;
 use system_catalog::table::Table;
 
+/// Relations that [show activity](shows_activity), besides statistics and statuses.
+const ACTIVITY_RELATIONS: [&str; 17] = [
+    "pg_locks",
+    "mz_lock_waits",
+    "mz_session_activity",
+    "mz_load_progress",
+    "mz_table_storage",
+    "mz_parts",
+    "mz_node_storage",
+    "mz_events",
+    "mz_metrics_history",
+    "mz_node_round_trips",
+    "mz_object_lag",
+    "mz_frontiers",
+    "mz_node_liveness",
+    "mz_groups",
+    "mz_cluster_leaders",
+    "mz_cluster_replica_processes",
+    "mz_mesh_links",
+];
+
 /// A built-in relation with its rows.
 pub(crate) fn system_relation(
     attempt: &Attempt<'_>,
@@ -69,6 +90,18 @@ pub(crate) fn system_relation(
         None => node_rows(attempt, id, &ctx, view)?,
     };
     Ok(Arc::new(SystemRelation::new(Arc::new(counted(rows)))))
+}
+
+/// Whether a system relation shows the current activity of sessions and nodes. Its rows are part of no snapshot, so
+/// a commit does not depend on them.
+pub fn shows_activity(id: GlobalId) -> bool {
+    builtin::by_id(id).is_some_and(|relation| {
+        let name = relation.name;
+        name.starts_with("pg_stat_")
+            || name.ends_with("_statuses")
+            || name.ends_with("_statistics")
+            || ACTIVITY_RELATIONS.contains(&name)
+    })
 }
 
 /// The rows of relations that are not made from the catalog.

@@ -18,6 +18,7 @@ mod tables;
 
 use catalog::Catalog;
 use ddl::replay_ddl;
+use executor::introspection::shows_activity;
 use executor::prepare::authorize::Occasion;
 use executor::prepare::{self, Sources, current_plan};
 use executor::query::{rows_before_calls, select_rows};
@@ -60,7 +61,7 @@ pub(crate) fn remember_step(
     output: &Output,
     notices: usize,
 ) {
-    if !attempt.txn.history().is_complete() {
+    if !attempt.txn.history().is_complete() || monitors_activity(&prepared.compiled) {
         return;
     }
     let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
@@ -435,6 +436,15 @@ fn reads_only_catalog(compiled: &Compiled) -> bool {
         return false;
     };
     select.effects.is_empty() && reads_only_system_relations(select)
+}
+
+/// Whether the statement is a query over system relations only, whose answer changes without any commit.
+fn monitors_activity(compiled: &Compiled) -> bool {
+    let Compiled::Select(select) = compiled else {
+        return false;
+    };
+    reads_only_system_relations(select)
+        && select.exec.depends_on.iter().copied().any(shows_activity)
 }
 
 fn locks_of(compiled: &Compiled) -> Option<&SequenceCalls> {
