@@ -270,6 +270,9 @@ fn ddl_collects_the_locks_that_other_nodes_have_granted() {
             )
             .await;
             let other = &sql[(writer + 1) % 3];
+            let pid = column(&sql[writer], "select pg_backend_pid()").await;
+            let shown = format!("select mode from pg_locks where pid = {pid}");
+            assert_eq!(column(other, &shown).await, "RowExclusiveLock");
             assert_eq!(other.state("begin; lock t nowait").await, "55P03");
             must(other, "rollback").await;
             let alter = format!("alter table t add c{key} int");
@@ -628,5 +631,33 @@ fn a_migration_that_has_watched_its_waiters_passes_unrelated_ddl() {
         must(&b, "create table u (n int)").await;
         must(&b, "begin; insert into u values (1)").await;
         must(&a, "commit").await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_migration_keeps_its_lock_while_its_gateway_stalls() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let sql = sessions(&mesh).await;
+        must(&sql[0], &format!("{TABLE}; create table u as table t")).await;
+        let leader = mesh.roles(0, None).await.expect("roles").env_leader;
+        let leader = mesh.place(leader).expect("a node");
+        let [stalled, other] = [1, 2].map(|offset| (leader + offset) % 3);
+        let writer = mesh.sql(stalled).await.expect("a session");
+        must(&writer, "begin; update u set v = 1").await;
+        must(&sql[stalled], "begin; alter table t alter v type bigint").await;
+        let stall = async {
+            waiting(&sql[leader], 1).await;
+            mesh.pause(stalled);
+            // This ends when the leader has given up the gateway's stream.
+            must(&sql[leader], "update u set v = 2").await;
+            mesh.resume(stalled);
+            // The restored lock does not expire.
+            must(&sql[leader], "set lock_timeout = '6s'").await;
+            assert_eq!(sql[leader].state("delete from t").await, "55P03");
+            must(&sql[stalled], "commit").await;
+        };
+        tokio::join!(must(&sql[other], "insert into t values (4, 4)"), stall);
     });
 }

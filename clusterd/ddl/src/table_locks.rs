@@ -20,7 +20,7 @@ use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::output::Output;
 use session::transaction::claims::ClaimTarget;
-use session::transaction::failure::{Failure, LockRetry};
+use session::transaction::failure::{Failure, LockRetry, WaitManner, WantedLocks};
 use state::State;
 use state::command::CatalogOp;
 use state::lock::{Lock, LockMode};
@@ -29,8 +29,8 @@ use std::time::Duration;
 
 /// The first wait of a [`BriefLock`].
 const FIRST_WAIT: Duration = Duration::from_millis(100);
-/// The longest pause between two tries of a [`BriefLock`].
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The longest time for which a [`BriefLock`] lets writers pass between two tries.
+const YIELD_MAX: Duration = Duration::from_secs(1);
 
 /// Takes the locks that a statement needs before it reads or replaces rows, or restarts sequences.
 pub(super) async fn lock_before(
@@ -160,7 +160,7 @@ pub(super) async fn lock_changed(
         .collect();
     let is_validation = matches!(plan, DdlPlan::Alter(plan) if alter::locking(attempt, plan, point) == AlterLocking::AfterValidation);
     if !is_validation {
-        return lock_and_wait(attempt, locks_of(point, changed)).await;
+        return lock_and_wait(attempt, locks_of(point, changed).into()).await;
     }
     if attempt.txn.is_single() {
         let mut lock = BriefLock::new(locks_of(point, changed));
@@ -201,7 +201,7 @@ fn changed_tables(state: &State, op: &CatalogOp) -> Vec<(GlobalId, LockMode)> {
     ids.into_iter().map(|id| (id, mode)).collect()
 }
 
-/// Locks that are needed only for a moment. New writers queue behind a request, so it is withdrawn if an open
+/// Locks that are needed only for a moment. New writers queue behind a request, so it lets them pass if an open
 /// transaction keeps it waiting. Each try waits twice as long as the one before, so that one of them succeeds.
 pub(super) struct BriefLock {
     locks: Vec<Lock>,
@@ -225,16 +225,19 @@ impl BriefLock {
             .timeout
             .get_or_insert_with(|| Box::pin(lock_timeout(attempt.adapter, attempt.context)));
         let once = async {
-            let is_locked = lock_within(attempt, self.locks.clone(), self.limit).await?;
-            if !is_locked {
-                attempt
-                    .adapter
-                    .host
-                    .clock
-                    .sleep(self.limit.min(PAUSE_MAX))
-                    .await;
-            }
-            Ok(is_locked)
+            let wanted = |manner| WantedLocks {
+                locks: self.locks.clone(),
+                manner,
+            };
+            Ok(
+                lock_within(attempt, wanted(WaitManner::InOrder), self.limit).await?
+                    || lock_within(
+                        attempt,
+                        wanted(WaitManner::Yielding),
+                        self.limit.min(YIELD_MAX),
+                    )
+                    .await?,
+            )
         };
         let is_locked = tokio::select! {
             biased;

@@ -75,6 +75,8 @@ pub enum Acquisition {
     /// As [`Acquisition::Wait`], for a session that needs all of the locks. A large write can go on without the
     /// exclusive lock on its table, so a deadlock refuses its `Wait` first. Since feature level 3.
     Require(Vec<Lock>),
+    /// As [`Acquisition::Require`], but later requests pass this one while it waits. Since feature level 3.
+    Yield(Vec<Lock>),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -103,7 +105,9 @@ pub enum LockAnswer {
 impl Acquisition {
     pub fn locks(&self) -> impl Iterator<Item = &Lock> {
         match self {
-            Acquisition::Wait(locks) | Acquisition::Require(locks) => std::slice::from_ref(locks),
+            Acquisition::Wait(locks) | Acquisition::Require(locks) | Acquisition::Yield(locks) => {
+                std::slice::from_ref(locks)
+            }
             Acquisition::Try { choices, .. } => choices,
         }
         .iter()
@@ -111,6 +115,7 @@ impl Acquisition {
     }
 }
 
+/// The leader reports its manager's locks and waits. Another node reports the locks that it has granted itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LockReport {
     /// The locks on tables, by pid. Those on rows are too many.

@@ -50,7 +50,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         when(reads(&["mz_object_lag"]), request_lags()),
         when(
             activity || reads(&["pg_locks", "mz_lock_waits"]),
-            locks::report(&adapter.env)
+            locks::report(&adapter.env, reads(&["pg_locks"]))
         ),
         when(
             reads(&["mz_frontiers", "mz_cluster_leaders", "mz_replica_statuses"]),
@@ -88,7 +88,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         round_trips,
         storage,
         lags,
-        locks: locks.unwrap_or_default(),
+        locks,
     }
 }
 

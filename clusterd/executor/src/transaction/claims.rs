@@ -16,7 +16,7 @@ use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::transaction::Transaction;
 use session::transaction::claims::{Claim, ClaimTarget, Writer};
-use session::transaction::failure::{Failure, LockRetry, WantedLocks};
+use session::transaction::failure::{Failure, LockRetry, WaitManner, WantedLocks};
 use session::transaction::reads::Read;
 use state::Shard;
 use state::command::CatalogOp;
@@ -190,8 +190,8 @@ pub async fn lock_references(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
         .iter()
         .filter(is_reference)
         .flat_map(|claim| claim.locks(Writer::Block))
-        .collect();
-    Ok(locks::lock_and_wait(attempt, wanted).await?)
+        .collect::<Vec<_>>();
+    Ok(locks::lock_and_wait(attempt, wanted.into()).await?)
 }
 
 /// Locks a whole table before it is truncated, which cannot be discarded. The truncation does not name the rows, so
@@ -277,8 +277,13 @@ fn locks_of(claims: &[Claim], writer: Writer, level: Level) -> WantedLocks {
     };
     WantedLocks {
         locks: claims.iter().flat_map(of_claim).collect(),
-        is_escalation: claims
+        manner: if claims
             .iter()
-            .any(|claim| claim.target == ClaimTarget::Table),
+            .any(|claim| claim.target == ClaimTarget::Table)
+        {
+            WaitManner::Escalation
+        } else {
+            WaitManner::InOrder
+        },
     }
 }

@@ -17,7 +17,7 @@ use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
-use session::transaction::failure::{Failure, LockRetry, WantedLocks};
+use session::transaction::failure::{Failure, LockRetry, WaitManner, WantedLocks};
 use state::State;
 use state::lock::{Lock, LockMode, LockObject, NotLocked, TABLE_LOCKS_LEVEL};
 use std::sync::Arc;
@@ -157,9 +157,9 @@ pub(crate) async fn try_choices(
 }
 
 /// Waits for locks in the middle of an attempt, for a statement that does not depend on what their holders do.
-pub async fn lock_and_wait(attempt: &mut Attempt<'_>, locks: Vec<Lock>) -> Result<()> {
+pub async fn lock_and_wait(attempt: &mut Attempt<'_>, wanted: WantedLocks) -> Result<()> {
     // The statement keeps its turn and its gates unless it really has to wait.
-    match lock_or_retry(attempt, locks.into()).await {
+    match lock_or_retry(attempt, wanted).await {
         Err(Failure::Locking(LockRetry::Blocked(wanted))) => wait(attempt, wanted).await,
         locked => locked.map(drop).map_err(Failure::into_error),
     }
@@ -168,13 +168,13 @@ pub async fn lock_and_wait(attempt: &mut Attempt<'_>, locks: Vec<Lock>) -> Resul
 /// As [`lock_and_wait`], but withdraws the request after `limit`. Returns whether the session has the locks.
 pub async fn lock_within(
     attempt: &mut Attempt<'_>,
-    locks: Vec<Lock>,
+    wanted: WantedLocks,
     limit: Duration,
 ) -> Result<bool> {
     let clock = Arc::clone(&attempt.adapter.host.clock);
     tokio::select! {
         biased;
-        locked = lock_and_wait(attempt, locks) => return locked.map(|()| true),
+        locked = lock_and_wait(attempt, wanted) => return locked.map(|()| true),
         () = clock.sleep(limit) => {}
     }
     release_unused(attempt);
@@ -195,7 +195,7 @@ pub async fn close_gates(
     };
     lock_within(
         attempt,
-        tables.into_iter().map(gate).collect(),
+        Vec::from_iter(tables.into_iter().map(gate)).into(),
         GATE_WAIT_MAX,
     )
     .await
@@ -212,10 +212,7 @@ pub fn step_aside(attempt: &mut Attempt<'_>) {
 /// Waits until the session has the [missing] locks. `lock_timeout`, `statement_timeout` and a cancel end the wait.
 pub async fn wait(
     attempt: &mut Attempt<'_>,
-    WantedLocks {
-        locks,
-        is_escalation,
-    }: WantedLocks,
+    WantedLocks { locks, manner }: WantedLocks,
 ) -> Result<()> {
     if locks.is_empty() {
         return Ok(());
@@ -225,10 +222,12 @@ pub async fn wait(
     let is_gate = |lock: &Lock| matches!(lock.object, LockObject::CommitGate { .. });
     let has_timeout = !locks.iter().all(is_gate);
 
-    let wanted = if is_escalation || !has_table_locks(attempt.adapter) {
-        Acquisition::Wait(locks.clone())
-    } else {
-        Acquisition::Require(locks.clone())
+    let is_escalation = manner == WaitManner::Escalation;
+    let wanted = match manner {
+        _ if !has_table_locks(attempt.adapter) => Acquisition::Wait(locks.clone()),
+        WaitManner::Escalation => Acquisition::Wait(locks.clone()),
+        WaitManner::InOrder => Acquisition::Require(locks.clone()),
+        WaitManner::Yielding => Acquisition::Yield(locks.clone()),
     };
     match request(attempt, wanted, has_timeout).await? {
         Some(LockAnswer::Granted) => note_granted(attempt, &locks),

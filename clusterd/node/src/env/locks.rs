@@ -24,6 +24,7 @@ use crate::env::Env;
 use bytes::Bytes;
 use catalog::session::Gateway;
 use catalog::session::Session;
+use futures::future::join_all;
 use granted::GrantedLocks;
 use host::BoxFuture;
 use manager::LockManager;
@@ -49,7 +50,7 @@ use tokio::sync::{Notify, oneshot};
 
 /// The feature level from which ENV's leader has a lock manager.
 pub const SINCE: Level = Level(2);
-/// How often the manager ends expired locks, and checks whether this node still leads.
+/// How often the manager ends expired locks, and a gateway replaces a broken stream.
 const TICK: Duration = Duration::from_millis(250);
 const REPORT_WITHIN: Duration = Duration::from_secs(2);
 
@@ -118,7 +119,10 @@ pub async fn acquire(
     }) = kept
     {
         let granted = match (&wanted, &answer) {
-            (Acquisition::Wait(locks) | Acquisition::Require(locks), LockAnswer::Granted) => {
+            (
+                Acquisition::Wait(locks) | Acquisition::Require(locks) | Acquisition::Yield(locks),
+                LockAnswer::Granted,
+            ) => {
                 vec![locks]
             }
             (Acquisition::Try { choices, .. }, LockAnswer::Chosen(chosen)) => {
@@ -207,14 +211,37 @@ pub fn release(env: &Env, session: Session, command: LockCommand) {
     }
 }
 
-/// The manager's locks and waits; `None` if the leader does not answer.
-pub async fn report(env: &Env) -> Option<LockReport> {
-    if env.storage.view().catalog().level < SINCE {
-        return None;
+/// The manager's locks and waits, and if `with_delegated`, the locks that gateways have granted themselves. Nodes
+/// that do not answer are left out.
+pub async fn report(env: &Env, with_delegated: bool) -> LockReport {
+    let nodes: Vec<NodeId> = {
+        let state = env.storage.view();
+        let nodes = state.core_nodes().filter(|node| {
+            state.catalog().level >= SINCE
+                && (Some(node.id) == env.leader()
+                    || with_delegated && node.status != NodeStatus::Removed)
+        });
+        nodes.map(|node| node.id).collect()
+    };
+    let reports = nodes.into_iter().map(|node| async move {
+        let message = Message::new(Lane::Control, Kind::LOCK_REPORT, Bytes::new());
+        LockReport::decode(&env.request_report(node, message, REPORT_WITHIN).await?).ok()
+    });
+    let mut all = LockReport::default();
+    for LockReport { held, waits } in join_all(reports).await.into_iter().flatten() {
+        all.held.extend(held);
+        all.waits.extend(waits);
     }
-    let message = Message::new(Lane::Control, Kind::LOCK_REPORT, Bytes::new());
-    let answer = env.request_report(env.leader()?, message, REPORT_WITHIN);
-    LockReport::decode(&answer.await?).ok()
+    // A lock may have passed from its gateway to the manager between their answers.
+    all.held.sort_unstable();
+    all.held.dedup();
+    all
+}
+
+fn own_report(env: &Env) -> LockReport {
+    with_manager(env, |manager| manager.report())
+        .or_else(|| env.locks.link.lock().as_ref().map(LeaderLink::report))
+        .unwrap_or_default()
 }
 
 pub fn metrics(env: &Env) -> &LockMetrics {
@@ -265,6 +292,18 @@ fn new_manager(env: &Env, term: u64) -> LockManager {
     manager
 }
 
+/// Opens a stream if the leader has changed or the last one has broken, which restores this node's locks.
+fn keep_link(env: &Arc<Env>) {
+    let state = env.storage.view();
+    if let Some(leader) = env.leader().filter(|leader| *leader != env.node())
+        && let Some(&gateway) = env.locks.gateway.get()
+        && state.catalog().level >= SINCE
+        && !state.is_pool_node(env.node())
+    {
+        with_link(env, gateway, leader, |_| {});
+    }
+}
+
 /// Tells each new leader of this node's locks at once.
 async fn follow_leaders(env: Weak<Env>) {
     let Some(mut status) = env.upgrade().map(|env| env.group.status()) else {
@@ -279,14 +318,9 @@ async fn follow_leaders(env: Weak<Env>) {
         let (Some(env), Some((_, Some(leader)))) = (env.upgrade(), known) else {
             return;
         };
-        let (leader, state) = (NodeId(leader), env.storage.view());
-        let has_sessions = state.catalog().level >= SINCE && !state.is_pool_node(env.node());
-        drop(state);
-        if leader != env.node() {
-            *env.locks.last_leader.lock() = Some(leader);
-            if let Some(&gateway) = env.locks.gateway.get().filter(|_| has_sessions) {
-                with_link(&env, gateway, leader, |_| {});
-            }
+        if NodeId(leader) != env.node() {
+            *env.locks.last_leader.lock() = Some(NodeId(leader));
+            keep_link(&env);
         } else if with_manager(&env, |manager| manager.is_restoring()) == Some(true) {
             // The next holder of a row must see the commits of the last term.
             let _ = env.group.read_index().await;
@@ -303,7 +337,7 @@ pub(super) fn serve(env: &Arc<Env>) {
     };
     let served = Arc::clone(env);
     let report = move |_: Request| -> BoxFuture<'static, Result<Bytes, Refusal>> {
-        let report = with_manager(&served, |manager| manager.report()).unwrap_or_default();
+        let report = own_report(&served);
         Box::pin(async move { Ok(report.encode().into()) })
     };
     (env.transport).serve_streams(Lane::Control, Kind::WRITE_LOCKS, Arc::new(open));
@@ -322,6 +356,7 @@ async fn tick(env: Weak<Env>) {
         if env.locks.manager.lock().is_some() {
             with_manager(&env, LockManager::tick);
         }
+        keep_link(&env);
         let clock = Arc::clone(&env.host.clock);
         drop(env);
         clock.sleep(TICK).await;

@@ -111,16 +111,25 @@ pub enum LockRetry {
 #[derive(Debug)]
 pub struct WantedLocks {
     pub locks: Vec<Lock>,
-    /// Exclusive table locks among them only stand for many rows. The statement goes on without such a lock
-    /// rather than fail with a deadlock.
-    pub is_escalation: bool,
+    pub manner: WaitManner,
+}
+
+/// How a statement waits for its locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitManner {
+    InOrder,
+    /// The exclusive table locks only stand for many rows. The statement goes on without such a lock rather than
+    /// fail with a deadlock.
+    Escalation,
+    /// Later requests pass this one.
+    Yielding,
 }
 
 impl From<Vec<Lock>> for WantedLocks {
     fn from(locks: Vec<Lock>) -> WantedLocks {
         WantedLocks {
             locks,
-            is_escalation: false,
+            manner: WaitManner::InOrder,
         }
     }
 }

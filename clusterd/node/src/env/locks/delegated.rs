@@ -4,7 +4,7 @@
 //! delegates a relation to a gateway, which then grants writers' locks on it without a round trip. Before
 //! a conflicting request is queued, the manager recalls the delegation, and the gateway reports the holders.
 
-use protocol::locks::{DelegatedLock, LockCommand};
+use protocol::locks::{DelegatedLock, LockCommand, LockReport};
 use state::lock::{Lock, LockObject};
 use std::collections::BTreeMap;
 
@@ -92,6 +92,24 @@ impl Delegations {
             if held.is_empty() {
                 delegation.holders.remove(&session);
             }
+        }
+    }
+
+    /// The granted locks on tables.
+    pub fn report(&self) -> LockReport {
+        let tables = self
+            .0
+            .iter()
+            .filter_map(|(object, of)| Some((object.shard()?, of)));
+        let held = tables.flat_map(|(shard, of)| {
+            of.holders
+                .values()
+                .flatten()
+                .map(move |lock| (lock.pid, shard, lock.mode))
+        });
+        LockReport {
+            held: held.collect(),
+            waits: vec![],
         }
     }
 

@@ -20,6 +20,10 @@ use tokio::sync::{Notify, mpsc, oneshot};
 const GATE_TICKS_MAX: u32 = 4;
 /// A turn ends after this many ticks, so that a gateway that hangs does not block the others.
 const TURN_TICKS_MAX: u32 = 40;
+/// Locks that exclude the writers of a table outlast their gateway's stream by this many ticks. A pause of under a
+/// second can break the stream, and a migration is costly to repeat. Writes are cheap to repeat, so their locks end
+/// at once.
+const GRACE_TICKS: u32 = 20;
 
 /// A new leader waits this many ticks for the gateways to restore their locks.
 const RESTORE_TICKS_MAX: u32 = 2;
@@ -43,7 +47,8 @@ pub(super) struct LockManager {
     delegations: BTreeMap<LockObject, BTreeSet<Gateway>>,
     /// Requests that enter the table when the gateways have reported the locks that they have granted.
     deferred: Vec<(Session, AcquireRequest)>,
-    /// Exclusive gates and turns that were requested, with the ticks for which each has been held.
+    /// Locks that expire, with the ticks for which each may still be held: exclusive gates, turns, and locks that
+    /// have outlasted their stream.
     timed: BTreeMap<(Session, Lock), u32>,
     /// Notified when a session begins to wait while there are locks in the log.
     waits_for_log: Arc<Notify>,
@@ -104,6 +109,7 @@ impl LockManager {
             }
             LockCommand::ReleaseModes(locks) => self.table.release(session, &locks),
             LockCommand::ReleaseAll if session.number == GATEWAY_SESSION => {
+                self.end_grace(session.gateway.node);
                 self.has_restored(session.gateway.node)
             }
             LockCommand::ReleaseAll => self.table.release_all(session),
@@ -138,7 +144,7 @@ impl LockManager {
         self.send_answers();
     }
 
-    /// A gateway has opened a stream. Commands on its earlier one may be lost, so those locks end.
+    /// A gateway has opened a stream. Commands on its earlier one may be lost, so it has to restore its locks.
     pub fn connect(&mut self, gateway: Gateway, replies: ReplyQueue) {
         self.disconnect(gateway);
         self.remote.insert(gateway, replies);
@@ -151,13 +157,33 @@ impl LockManager {
         self.deferred
             .retain(|(session, _)| session.gateway != gateway);
         let sessions = self.table.sessions().filter(|s| s.gateway == gateway);
-        for session in sessions.collect::<Vec<_>>() {
-            self.table.release_all(session);
+        let sessions = Vec::from_iter(sessions);
+        // All requests are withdrawn first, so that no session gets the locks of another one of this gateway.
+        for session in &sessions {
+            self.table.release(*session, &[]);
+        }
+        for session in sessions {
+            let (kept, ended): (Vec<Lock>, Vec<Lock>) =
+                self.table.granted(&session).partition(Lock::needs_recall);
+            self.table.release(session, &ended);
+            for lock in kept {
+                self.timed.entry((session, lock)).or_insert(GRACE_TICKS);
+            }
         }
         for relation in Vec::from_iter(self.delegations.keys().copied()) {
             self.take_back(gateway, relation, vec![]);
         }
         self.send_answers();
+    }
+
+    /// Ends the locks that have outlasted a stream of this node, and that its new stream has not restored.
+    fn end_grace(&mut self, node: NodeId) {
+        let left = self.timed.extract_if(.., |(session, lock), _| {
+            session.gateway.node == node && lock.object.is_relation()
+        });
+        for ((session, lock), _) in left {
+            self.table.revoke(session, lock);
+        }
     }
 
     /// Brings the table's copy of the locks in the log up to date. So a new leader knows them before it
@@ -200,8 +226,8 @@ impl LockManager {
         }
         for ((session, lock), ticks) in std::mem::take(&mut self.timed) {
             let is_held = self.table.holds(&session, &lock);
-            let ticks = ticks + u32::from(is_held);
-            if Some(ticks) == ticks_max(&lock) {
+            let ticks = ticks - u32::from(is_held);
+            if ticks == 0 {
                 self.table.revoke(session, lock);
             } else if is_held || self.table.awaited(&session).is_some() {
                 self.timed.insert((session, lock), ticks);
@@ -239,11 +265,12 @@ impl LockManager {
                 .into_iter()
                 .for_each(|other| self.table.release_all(other));
         }
-        let timed = request
-            .wanted
-            .locks()
-            .filter(|lock| ticks_max(lock).is_some());
-        self.timed.extend(timed.map(|lock| ((session, *lock), 0)));
+        for lock in request.wanted.locks() {
+            match ticks_max(lock) {
+                Some(ticks) => self.timed.insert((session, *lock), ticks),
+                None => self.timed.remove(&(session, *lock)),
+            };
+        }
         self.table.acquire(session, request);
         if let Some(lock) = self.table.awaited(&session) {
             self.metrics.count_wait(&self.storage.view(), lock.object);
@@ -272,6 +299,7 @@ impl LockManager {
             .flat_map(|(_, request)| request.wanted.locks());
         let is_free = !self.is_restoring()
             && self.table.admits(&nobody, &lock)
+            && !self.table.is_awaited(&object)
             && !wanted.any(|other| other.object == object);
         if is_free && self.delegations.entry(object).or_default().insert(gateway) {
             self.tell(gateway, LockAnswer::Delegated(object));

@@ -28,7 +28,16 @@ pub(super) struct Waiter {
     pub session: Session,
     pub mode: LockMode,
     /// The waiter waits only for holders, because its place in the queue was part of a cycle.
-    pub passes_queue: bool,
+    passes_queue: bool,
+    /// Later requests pass this waiter.
+    yields: bool,
+}
+
+impl Waiter {
+    /// Whether a later request in this mode has to wait behind this one.
+    pub fn blocks(&self, mode: LockMode) -> bool {
+        !self.yields && self.mode.conflicts_with(mode)
+    }
 }
 
 impl Holding {
@@ -89,7 +98,7 @@ impl LockQueue {
     pub fn admits(&self, session: &Session, mode: LockMode) -> bool {
         let has_earlier_waiter = || {
             let mut earlier = self.waiters.range(..self.place_for(session));
-            earlier.any(|waiter| waiter.mode.conflicts_with(mode))
+            earlier.any(|waiter| waiter.blocks(mode))
         };
         !(self.is_held_against(session, mode) || self.has_waiters() && has_earlier_waiter())
     }
@@ -107,11 +116,12 @@ impl LockQueue {
         first.unwrap_or(self.waiters.len())
     }
 
-    pub fn enqueue(&mut self, session: Session, mode: LockMode) {
+    pub fn enqueue(&mut self, session: Session, mode: LockMode, yields: bool) {
         let waiter = Waiter {
             session,
             mode,
             passes_queue: false,
+            yields,
         };
         self.waiters.insert(self.place_for(&session), waiter);
     }
@@ -133,7 +143,9 @@ impl LockQueue {
         let mut wanted = LockModes::default();
         let place = self.waiters.iter().position(|waiter| {
             let is_next = waiter.passes_queue || !wanted.blocks(waiter.mode);
-            wanted.insert(waiter.mode);
+            if !waiter.yields {
+                wanted.insert(waiter.mode);
+            }
             is_next && !self.is_held_against(&waiter.session, waiter.mode)
         })?;
         self.waiters.remove(place).map(|waiter| waiter.session)

@@ -1,7 +1,7 @@
 //! Both ends of the stream between a gateway and the lock manager.
 //!
-//! All sessions of a gateway share it, so their commands arrive in order and in batches. Whatever
-//! ends it ends their locks, so a lost message cannot leave a lock behind.
+//! All sessions of a gateway share it, so their commands arrive in order and in batches. A lock outlasts
+//! the stream only if the next stream restores it, so a lost message cannot leave a lock behind.
 
 use super::delegated::Delegations;
 use super::with_manager;
@@ -11,7 +11,7 @@ use catalog::session::{Gateway, Session};
 use mesh::{Message, Refusal, Request, Stream, StreamReceiver, StreamSender};
 use parking_lot::Mutex;
 use protocol::locks::{
-    DelegatedLock, GATEWAY_SESSION, LockAnswer, LockCommand, LockCommands, LockReplies,
+    DelegatedLock, GATEWAY_SESSION, LockAnswer, LockCommand, LockCommands, LockReplies, LockReport,
     LockStreamCall,
 };
 use protocol::{Kind, Lane};
@@ -86,6 +86,11 @@ impl LeaderLink {
 
     pub fn reaches(&self, leader: NodeId, term: u64) -> bool {
         (self.leader, self.term) == (leader, term) && !self.commands.is_closed()
+    }
+
+    /// The locks that this gateway has granted itself.
+    pub fn report(&self) -> LockReport {
+        self.delegations.lock().report()
     }
 
     /// If the stream has ended, `reply` is dropped.

@@ -54,6 +54,8 @@ struct OpenRequest {
     is_preempted: bool,
     /// See [`Acquisition::Require`].
     is_required: bool,
+    /// See [`Acquisition::Yield`].
+    yields: bool,
 }
 
 impl LockTable {
@@ -61,15 +63,17 @@ impl LockTable {
     pub fn acquire(&mut self, session: Session, request: AcquireRequest) {
         self.withdraw(session);
         self.identify(session, request.pid, request.token_seq);
-        let is_required = matches!(request.wanted, Acquisition::Require(_));
+        let is_required = !matches!(request.wanted, Acquisition::Wait(_));
+        let yields = matches!(request.wanted, Acquisition::Yield(_));
         match request.wanted {
-            Acquisition::Wait(locks) | Acquisition::Require(locks) => {
+            Acquisition::Wait(locks) | Acquisition::Require(locks) | Acquisition::Yield(locks) => {
                 let open = OpenRequest {
                     id: request.id,
                     missing: locks.into(),
                     provisional: vec![],
                     is_preempted: false,
                     is_required,
+                    yields,
                 };
                 self.proceed(session, open, false);
             }
@@ -191,6 +195,23 @@ impl LockTable {
         self.owners.keys().copied()
     }
 
+    /// The locks that the manager has granted to the session.
+    pub fn granted(&self, session: &Session) -> impl Iterator<Item = Lock> {
+        let objects = self
+            .owners
+            .get(session)
+            .into_iter()
+            .flat_map(|owner| &owner.granted);
+        objects.flat_map(move |&object| {
+            let modes = self.queues[&object].holding(session).granted.iter();
+            modes.map(move |mode| Lock { object, mode })
+        })
+    }
+
+    pub fn is_awaited(&self, object: &LockObject) -> bool {
+        self.queues.get(object).is_some_and(LockQueue::has_waiters)
+    }
+
     /// Whether the manager has granted this lock to the session.
     pub fn holds(&self, session: &Session, lock: &Lock) -> bool {
         let queue = self.queues.get(&lock.object);
@@ -245,7 +266,7 @@ impl LockTable {
                 .take(BLOCKERS_MAX);
             let nearest = queue
                 .earlier_waiters(*session)
-                .rfind(|waiter| waiter.mode.conflicts_with(lock.mode));
+                .rfind(|waiter| waiter.blocks(lock.mode));
             let blockers: BTreeSet<Session> = holders
                 .chain(nearest.map(|waiter| waiter.session))
                 .collect();
@@ -326,7 +347,8 @@ impl LockTable {
                 .answers
                 .push((session, request.id, LockAnswer::Granted));
         };
-        self.queue(&next.object).enqueue(session, next.mode);
+        self.queue(&next.object)
+            .enqueue(session, next.mode, request.yields);
         self.owners.entry(session).or_default().request = Some(request);
         self.unchecked.push(session);
     }

@@ -124,7 +124,7 @@ impl LockTable {
                     .into_iter()
                     .flatten()
                 {
-                    if earlier.mode.conflicts_with(lock.mode) {
+                    if earlier.blocks(lock.mode) {
                         awaited.push((earlier.session, WaitReason::EarlierWaiter));
                     }
                     covered.extend(

@@ -125,6 +125,28 @@ fn a_cycle_through_the_order_of_a_queue_is_no_deadlock() {
 }
 
 #[test]
+fn later_requests_pass_a_waiter_that_yields() {
+    let table = &mut LockTable::default();
+    wait(table, 1, &[row(1, Share)]);
+    let wanted = Acquisition::Yield(vec![row(1, Exclusive)]);
+    table.acquire(
+        session(2),
+        AcquireRequest {
+            id: 1,
+            pid: 2,
+            token_seq: 5,
+            wanted,
+        },
+    );
+    assert_eq!(wait(table, 3, &[row(1, Share)]), Some(LockAnswer::Granted));
+    assert_eq!(table.report().waits[0].blocked_by, [1, 3]);
+    table.release_all(session(1));
+    assert!(answered(table).is_empty());
+    table.release_all(session(3));
+    assert_eq!(answered(table), [2]);
+}
+
+#[test]
 fn only_the_log_ends_durable_locks() {
     let table = &mut LockTable::default();
     table.set_durable(session(1), Some(1), &[row(1, Exclusive)]);
