@@ -225,26 +225,38 @@ fn the_last_pass_finds_a_duplicate_that_was_committed_while_it_waited() {
 }
 
 #[test]
-fn validating_a_constraint_lets_writers_go_on_until_the_commit() {
+fn validating_a_constraint_excludes_ddl_but_no_writer() {
     run(async {
         let node = Node::start();
         let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
         must(
             &a,
-            "alter table t add constraint small check (v < 9) not valid",
+            "create table p (k int primary key); insert into p values (0), (1), (2), (3); \
+             alter table t add constraint small check (v < 9) not valid, \
+             add constraint known foreign key (v) references p not valid; set lock_timeout = '5s'",
         )
         .await;
-        must(&a, "begin; alter table t validate constraint small").await;
+        must(
+            &a,
+            "begin; alter table t validate constraint small, validate constraint known",
+        )
+        .await;
+        must(&b, "set lock_timeout = '20ms'").await;
+        assert_eq!(
+            b.state("alter table t drop constraint small").await,
+            "55P03"
+        );
         must(&b, "insert into t values (4, 1)").await;
-        must(&b, "begin; update t set v = 2").await;
-        assert_eq!(after_wait(&a, "commit", &b, "commit").await, OK);
+        must(&b, "begin; update t set v = 2; delete from p where k = 3").await;
+        must(&a, "commit").await;
+        must(&b, "commit").await;
         assert_eq!(
             column(
                 &a,
-                "select convalidated from pg_constraint where conname = 'small'"
+                "select convalidated from pg_constraint where conname in ('small', 'known')"
             )
             .await,
-            "t"
+            "t t"
         );
     });
 }

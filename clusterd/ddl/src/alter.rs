@@ -19,7 +19,7 @@ use executor::sequence::written_numbers;
 use executor::transaction::catalog_ops::{
     add_ops, check_keeps_history, has_other_dataflow, show_ops,
 };
-use executor::transaction::locks::{has_table_locks, release_unused};
+use executor::transaction::locks::has_table_locks;
 use executor::transaction::scratch::write_unlinked;
 use host::block_in_place;
 use planner::plans::{AlterLocking, AlterPlan, SequenceChanges};
@@ -129,7 +129,7 @@ pub(super) async fn alter(
             show_ops(attempt.context, attempt.txn, &ops, point)?;
         }
         add_ops(attempt, ops, point, has_new_dataflow)?;
-        if locking == AlterLocking::AfterValidation {
+        if locking == AlterLocking::BesideWriters {
             validate(attempt, &checks, point).await?;
         } else {
             check_rows(attempt, &checks, point).await?;
@@ -183,7 +183,7 @@ pub(super) fn locking(attempt: &Attempt<'_>, plan: &AlterPlan, point: &ReadPoint
     let is_possible = match plan.locking {
         AlterLocking::First(_) => return plan.locking,
         AlterLocking::ForLastPass => attempt.txn.is_single(),
-        AlterLocking::AfterValidation => are_enforced(),
+        AlterLocking::BesideWriters => are_enforced(),
     };
     if is_possible && has_table_locks(attempt.adapter) {
         plan.locking
@@ -213,8 +213,6 @@ async fn check_rows(
 
 /// VALIDATE CONSTRAINT. If the rows of the snapshot are valid, so are all later ones.
 async fn validate(attempt: &mut Attempt<'_>, checks: &RowChecks, point: &ReadPoint) -> Result<()> {
-    // An earlier attempt may have locked the table.
-    release_unused(attempt);
     let scope = attempt.txn.reads_mut().open_scope();
     check_rows(attempt, checks, point).await?;
     attempt

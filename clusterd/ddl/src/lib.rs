@@ -85,7 +85,7 @@ pub fn run_ddl<'a>(
             attempt.txn.catalog_ops().len(),
         );
         let output = run_locked(attempt, plan, params, point).await?;
-        table_locks::lock_changed(attempt, plan, &before, first, point).await?;
+        table_locks::lock_changed(attempt, &before, first, point).await?;
         Ok(output)
     })
 }

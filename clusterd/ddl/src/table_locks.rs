@@ -8,10 +8,8 @@
 
 use crate::alter;
 use catalog::Catalog;
-use executor::transaction::claims::{claim_table, relation_lock};
-use executor::transaction::locks::lock_timeout;
-use executor::transaction::locks::{has_table_locks, lock_and_wait, lock_relations, lock_within};
-use host::BoxFuture;
+use executor::transaction::claims::relation_lock;
+use executor::transaction::locks::{has_table_locks, lock_and_wait, lock_relations};
 use planner::plans::{AlterLocking, AlterPlan, DdlPlan};
 use planner::statement::TypeStep;
 use repr::error::Result;
@@ -19,18 +17,11 @@ use repr::{GlobalId, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::output::Output;
-use session::transaction::claims::ClaimTarget;
-use session::transaction::failure::{Failure, LockRetry, WaitManner, WantedLocks};
+use session::transaction::failure::{Failure, LockRetry};
 use state::State;
 use state::command::CatalogOp;
 use state::lock::{Lock, LockMode};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// The first wait of a [`BriefLock`].
-const FIRST_WAIT: Duration = Duration::from_millis(100);
-/// The longest time for which a [`BriefLock`] lets writers pass between two tries.
-const YIELD_MAX: Duration = Duration::from_secs(1);
 
 /// Takes the locks that a statement needs before it reads or replaces rows, or restarts sequences.
 pub(super) async fn lock_before(
@@ -42,7 +33,15 @@ pub(super) async fn lock_before(
     let restarts = |sequence: GlobalId| (sequence, LockMode::ShareRowExclusive);
     let of_alter = |plan: &AlterPlan| match alter::locking(attempt, plan, point) {
         AlterLocking::First(mode) => altered_relations(&state, plan, mode),
-        AlterLocking::ForLastPass | AlterLocking::AfterValidation => vec![],
+        AlterLocking::ForLastPass | AlterLocking::BesideWriters => {
+            let parents = plan
+                .references
+                .iter()
+                .map(|key| (key.references, LockMode::RowShare));
+            parents
+                .chain([(plan.id, LockMode::ShareUpdateExclusive)])
+                .collect()
+        }
     };
     let wanted: Vec<(GlobalId, LockMode)> = match plan {
         DdlPlan::Truncate {
@@ -140,7 +139,6 @@ async fn lock_and_advance(
 /// the state without these.
 pub(super) async fn lock_changed(
     attempt: &mut Attempt<'_>,
-    plan: &DdlPlan,
     before: &State,
     first: usize,
     point: &ReadPoint,
@@ -158,23 +156,7 @@ pub(super) async fn lock_changed(
         .iter()
         .flat_map(|op| changed_tables(before, op))
         .collect();
-    let is_validation = matches!(plan, DdlPlan::Alter(plan) if alter::locking(attempt, plan, point) == AlterLocking::AfterValidation);
-    if !is_validation {
-        return lock_and_wait(attempt, locks_of(point, changed).into()).await;
-    }
-    if attempt.txn.is_single() {
-        let mut lock = BriefLock::new(locks_of(point, changed));
-        while !lock.try_once(attempt).await? {}
-    } else {
-        // Writers go on until the block commits.
-        for table in changed
-            .into_iter()
-            .filter_map(|(id, _)| point.state.catalog().item(id))
-        {
-            claim_table(attempt.txn, point, table, ClaimTarget::Definition);
-        }
-    }
-    Ok(())
+    lock_and_wait(attempt, locks_of(point, changed).into()).await
 }
 
 fn changed_tables(state: &State, op: &CatalogOp) -> Vec<(GlobalId, LockMode)> {
@@ -199,54 +181,6 @@ fn changed_tables(state: &State, op: &CatalogOp) -> Vec<(GlobalId, LockMode)> {
         _ => return vec![],
     };
     ids.into_iter().map(|id| (id, mode)).collect()
-}
-
-/// Locks that are needed only for a moment. New writers queue behind a request, so it lets them pass if an open
-/// transaction keeps it waiting. Each try waits twice as long as the one before, so that one of them succeeds.
-pub(super) struct BriefLock {
-    locks: Vec<Lock>,
-    limit: Duration,
-    /// `lock_timeout` for all tries together. It begins with the first.
-    timeout: Option<BoxFuture<'static, SqlError>>,
-}
-
-impl BriefLock {
-    pub fn new(locks: Vec<Lock>) -> BriefLock {
-        BriefLock {
-            locks,
-            limit: FIRST_WAIT,
-            timeout: None,
-        }
-    }
-
-    /// Returns whether the session has the locks. If not, the writers that have queued have had time to run.
-    pub async fn try_once(&mut self, attempt: &mut Attempt<'_>) -> Result<bool> {
-        let timeout = self
-            .timeout
-            .get_or_insert_with(|| Box::pin(lock_timeout(attempt.adapter, attempt.context)));
-        let once = async {
-            let wanted = |manner| WantedLocks {
-                locks: self.locks.clone(),
-                manner,
-            };
-            Ok(
-                lock_within(attempt, wanted(WaitManner::InOrder), self.limit).await?
-                    || lock_within(
-                        attempt,
-                        wanted(WaitManner::Yielding),
-                        self.limit.min(YIELD_MAX),
-                    )
-                    .await?,
-            )
-        };
-        let is_locked = tokio::select! {
-            biased;
-            is_locked = once => is_locked,
-            error = timeout => Err(error),
-        };
-        self.limit = self.limit.saturating_mul(2);
-        is_locked
-    }
 }
 
 /// LOCK TABLE.

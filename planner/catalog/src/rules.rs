@@ -148,6 +148,18 @@ impl Rule {
         }
     }
 
+    /// The rule as VALIDATE CONSTRAINT leaves it.
+    #[must_use]
+    pub fn validated(&self) -> Rule {
+        let mut rule = self.clone();
+        if let Rule::Check(CheckRule { is_valid, .. })
+        | Rule::ForeignKey(ForeignKey { is_valid, .. }) = &mut rule
+        {
+            *is_valid = true;
+        }
+        rule
+    }
+
     /// The index that the rule belongs to.
     pub fn index(&self) -> Option<GlobalId> {
         match self {

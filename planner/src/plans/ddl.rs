@@ -303,9 +303,8 @@ pub enum AlterLocking {
     /// CREATE UNIQUE INDEX CONCURRENTLY checks the rows, then those that have changed since, and locks
     /// the table for the last of these passes.
     ForLastPass,
-    /// VALIDATE CONSTRAINT locks the table after it has checked the rows, because writers already keep
-    /// the constraint.
-    AfterValidation,
+    /// VALIDATE CONSTRAINT excludes only other DDL, because writers already keep the constraint.
+    BesideWriters,
 }
 
 /// The sequences that belong to columns of a changed table.

@@ -6,23 +6,27 @@
 //! after that.
 
 use super::checks::{self, RowChecks};
-use crate::table_locks::BriefLock;
 use executor::transaction::catalog_ops::show_ops;
 use executor::transaction::claims::relation_lock;
-use executor::transaction::locks::release_unused;
-use host::block_in_place;
+use executor::transaction::locks::{lock_timeout, lock_within, release_unused};
+use host::{BoxFuture, block_in_place};
 use repr::SqlError;
 use repr::error::Result;
 use session::Attempt;
 use session::adapter::lease::ReadLease;
 use session::adapter::read_point::{ReadPoint, latest_state};
-use session::transaction::failure::{Failure, ReadConflict};
+use session::transaction::failure::{Failure, ReadConflict, WaitManner, WantedLocks};
 use state::command::CatalogOp;
-use state::lock::LockMode;
+use state::lock::{Lock, LockMode};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A pass over this many changed rows takes about a millisecond.
 const FEW_CHANGES: usize = 1_000;
+/// The first wait of a [`BriefLock`].
+const FIRST_WAIT: Duration = Duration::from_millis(100);
+/// The longest time for which a [`BriefLock`] lets writers pass between two tries.
+const YIELD_MAX: Duration = Duration::from_secs(1);
 
 /// Moves a single statement's transaction to a read point at which its table is locked and has no duplicates.
 pub(super) async fn check_in_passes(
@@ -31,7 +35,7 @@ pub(super) async fn check_in_passes(
     checks: &RowChecks,
     first: &ReadPoint,
 ) -> Result<ReadPoint, Failure> {
-    // An earlier attempt may have locked the table.
+    // An earlier attempt may have locked out the writers.
     release_unused(attempt);
     let _history = ReadLease::new(&attempt.adapter.leases, attempt.key().number, first.ts);
     let shard = first
@@ -77,5 +81,53 @@ pub(super) async fn check_in_passes(
             is_locked = lock.try_once(attempt).await?;
         }
         (checked_at, changes) = (point.ts, changed);
+    }
+}
+
+/// Locks that are needed only for a moment. New writers queue behind a request, so it lets them pass if an open
+/// transaction keeps it waiting. Each try waits twice as long as the one before, so that one of them succeeds.
+struct BriefLock {
+    locks: Vec<Lock>,
+    limit: Duration,
+    /// `lock_timeout` for all tries together. It begins with the first.
+    timeout: Option<BoxFuture<'static, SqlError>>,
+}
+
+impl BriefLock {
+    fn new(locks: Vec<Lock>) -> BriefLock {
+        BriefLock {
+            locks,
+            limit: FIRST_WAIT,
+            timeout: None,
+        }
+    }
+
+    /// Returns whether the session has the locks. If not, the writers that have queued have had time to run.
+    async fn try_once(&mut self, attempt: &mut Attempt<'_>) -> Result<bool> {
+        let timeout = self
+            .timeout
+            .get_or_insert_with(|| Box::pin(lock_timeout(attempt.adapter, attempt.context)));
+        let once = async {
+            let wanted = |manner| WantedLocks {
+                locks: self.locks.clone(),
+                manner,
+            };
+            Ok(
+                lock_within(attempt, wanted(WaitManner::InOrder), self.limit).await?
+                    || lock_within(
+                        attempt,
+                        wanted(WaitManner::Yielding),
+                        self.limit.min(YIELD_MAX),
+                    )
+                    .await?,
+            )
+        };
+        let is_locked = tokio::select! {
+            biased;
+            is_locked = once => is_locked,
+            error = timeout => Err(error),
+        };
+        self.limit = self.limit.saturating_mul(2);
+        is_locked
     }
 }

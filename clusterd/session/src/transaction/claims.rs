@@ -27,8 +27,6 @@ pub enum ClaimTarget {
     KeylessReference,
     /// More rows change than can be locked one by one.
     Table,
-    /// The table gets a new version when the transaction commits.
-    Definition,
     /// A row with this key is inserted, updated or deleted.
     Key {
         space: u32,
@@ -127,7 +125,7 @@ impl Claim {
                 table(LockMode::RowShare),
                 Lock::all_rows(shard, LockMode::RowShare),
             ],
-            ClaimTarget::Table | ClaimTarget::Definition => [table(LockMode::Exclusive); 2],
+            ClaimTarget::Table => [table(LockMode::Exclusive); 2],
             ClaimTarget::Key {
                 space,
                 key,
@@ -159,10 +157,7 @@ impl Claim {
             return false;
         };
         match &self.target {
-            ClaimTarget::NewRows
-            | ClaimTarget::KeylessRows
-            | ClaimTarget::KeylessReference
-            | ClaimTarget::Definition => true,
+            ClaimTarget::NewRows | ClaimTarget::KeylessRows | ClaimTarget::KeylessReference => true,
             ClaimTarget::Table => now.last_write() <= point.ts,
             ClaimTarget::Key { space, key, .. } => {
                 latest.key_is_unchanged(shard, *space, key, point.ts)

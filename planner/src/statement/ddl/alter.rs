@@ -228,7 +228,7 @@ fn locking_of(actions: &[AlterAction]) -> AlterLocking {
     let validates = |action: &AlterAction| matches!(action, AlterAction::ValidateConstraint(_));
     let adds_foreign_key = |action: &AlterAction| matches!(action, AlterAction::AddConstraint { constraint, .. } if matches!(**constraint, TableConstraint::ForeignKey(_)));
     if actions.iter().all(validates) {
-        AlterLocking::AfterValidation
+        AlterLocking::BesideWriters
     } else if actions
         .iter()
         .all(|action| validates(action) || adds_foreign_key(action))

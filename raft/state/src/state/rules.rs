@@ -43,7 +43,16 @@ impl State {
     /// The relations that get a new version if `table` gets these rules.
     pub fn changed_by_rules(&self, table: GlobalId, rules: &[Rule]) -> BTreeSet<GlobalId> {
         let before = self.catalog.rules.of(table);
-        // Whoever writes to a referenced table has to know the foreign key.
+        // Writers keep a constraint before it is validated, so VALIDATE CONSTRAINT need not wait for them.
+        let is_kept = |(old, new): (&Rule, &Rule)| old == new || old.validated() == *new;
+        if self.catalog.level >= TABLE_LOCKS_LEVEL
+            && self.table(table).is_some()
+            && before.len() == rules.len()
+            && before.iter().zip(rules).all(is_kept)
+        {
+            return BTreeSet::new();
+        }
+        // The writers of a referenced table have to know the foreign key.
         let gone = before.iter().filter(|rule| !rules.contains(rule));
         let changed = gone.chain(rules.iter().filter(|rule| !before.contains(rule)));
         let keys = changed.clone().filter_map(Rule::as_foreign_key);

@@ -98,18 +98,9 @@ pub(super) fn validate_constraint(draft: &mut Draft, name: &Ident) -> Result<(),
         };
         return Err(error.at(position(name.span)));
     };
-    let is_valid = match rule {
-        Rule::Check(check) => &mut check.is_valid,
-        Rule::ForeignKey(key) => &mut key.is_valid,
-        Rule::Generated(_)
-        | Rule::IndexPredicate { .. }
-        | Rule::IndexOrder { .. }
-        | Rule::Declared(_)
-        | Rule::Domain { .. } => return Ok(()),
-    };
-    if !std::mem::replace(is_valid, true) {
-        let rule = rule.clone();
-        draft.check_later(&rule);
+    let validated = rule.validated();
+    if std::mem::replace(rule, validated.clone()) != validated {
+        draft.check_later(&validated);
     }
     Ok(())
 }
