@@ -408,3 +408,105 @@ fn a_single_do_runs_again_unless_it_has_changed_the_session() {
         assert_eq!(column(&a, "select nextval('runs')").await, "2");
     });
 }
+
+#[test]
+fn a_cancelled_with_statement_does_not_swallow_later_writes() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql_after(TABLE).await;
+        must(
+            &sql,
+            "begin; savepoint s; set local statement_timeout = '200ms'",
+        )
+        .await;
+        let slow = "with new as (insert into t values (4, 0) returning k) select pg_sleep(30)";
+        assert_eq!(sql.state(slow).await, "57014");
+        must(&sql, "rollback to s").await;
+        must(&sql, "insert into t values (5, 0); commit").await;
+        assert_eq!(column(&sql, "select k from t where k > 3").await, "5");
+    });
+}
+
+#[test]
+fn a_statement_that_has_waited_stores_later_numbers() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(
+            &a,
+            "create sequence s; create table log (id serial, who text)",
+        )
+        .await;
+        let stamp = "update t set v = nextval('s') where k = 1";
+        must(&a, &format!("begin; {}", add(1))).await;
+        assert_eq!(
+            after_wait(&b, stamp, &a, &format!("{stamp}; commit")).await,
+            OK
+        );
+        assert_eq!(
+            column(&a, "select v > currval('s') from t where k = 1").await,
+            "t"
+        );
+        for rows in ["values ('b')", "select 'b' from t where k = 1"] {
+            must(&a, "begin; truncate log").await;
+            let insert = format!("insert into log (who) {rows}");
+            assert_eq!(
+                after_wait(
+                    &b,
+                    &insert,
+                    &a,
+                    "insert into log (who) values ('a'); commit"
+                )
+                .await,
+                OK
+            );
+            assert_eq!(column(&a, "select who from log order by id").await, "a b");
+        }
+    });
+}
+
+#[test]
+fn a_wait_changes_neither_lastval_nor_the_next_number() {
+    run(async {
+        let node = Node::start();
+        let setup = "create sequence s start 100; create table child (parent bigint, id serial)";
+        let (a, b) = (node.sql_after(setup).await, node.sql().await);
+        must(&b, "select nextval('s')").await;
+        must(&a, "begin; lock child").await;
+        assert_eq!(
+            after_wait(
+                &b,
+                "insert into child (parent) values (lastval())",
+                &a,
+                "commit"
+            )
+            .await,
+            OK
+        );
+        assert_eq!(column(&a, "table child").await, "100|1");
+    });
+}
+
+const MANY_PARENTS: &str =
+    "create table p (id int primary key); insert into p select generate_series(1, 2000);
+    create table c (p int references p on delete cascade)";
+
+#[test]
+fn a_deletion_of_many_parents_commits_after_it_has_waited_for_a_child() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(MANY_PARENTS).await, node.sql().await);
+        must(&b, "begin; insert into c values (5)").await;
+        assert_eq!(
+            after_wait(
+                &a,
+                "begin; delete from p where id > 0; commit",
+                &b,
+                "commit"
+            )
+            .await,
+            OK
+        );
+        assert_eq!(column(&a, "select count(*) from c").await, "0");
+    });
+}

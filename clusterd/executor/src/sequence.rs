@@ -366,6 +366,21 @@ async fn run_sequence_call(
     }
 }
 
+/// Makes the next attempt draw again where other sessions have drawn later numbers. PostgreSQL, too, evaluates a
+/// statement after the transaction that it has waited for.
+pub fn forget_overtaken_numbers(attempt: &mut Attempt<'_>) {
+    let adapter = attempt.adapter;
+    attempt.numbers_mut().forget_overtaken(|id| {
+        let view = adapter.env.storage().view();
+        Some(
+            adapter
+                .sequences
+                .position(id, view.sequence(id)?)
+                .last_value,
+        )
+    });
+}
+
 /// The next number of a sequence. If the statement has none left, it takes up to `wanted`.
 async fn next_number(
     attempt: &mut Attempt<'_>,

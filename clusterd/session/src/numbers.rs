@@ -1,8 +1,8 @@
 //! What a session knows of sequences: `currval`, `lastval`, and the numbers that its running
 //! statement has taken.
 //!
-//! A statement that runs again after a conflict uses the same numbers again, so that conflicts
-//! leave no gaps.
+//! A statement that runs again uses the same numbers again, so that conflicts leave no gaps, unless it has to
+//! come after a transaction with later numbers.
 
 use crate::adapter::sequences::{Draw, Numbers};
 use catalog::Catalog;
@@ -21,7 +21,11 @@ pub struct SessionNumbers {
     current: BTreeMap<GlobalId, i64>,
     /// The sequence that has given a number last.
     last: Option<GlobalId>,
-    /// Those that the running transaction has created.
+    /// The value of `last` when the running statement began.
+    last_before: Option<GlobalId>,
+    /// The entries of `current` that the running statement has changed, as they were before.
+    current_before: Vec<(GlobalId, Option<i64>)>,
+    /// The sequences that the running transaction has created.
     uncommitted: BTreeSet<GlobalId>,
     /// What the running statement has taken.
     taken: Vec<StatementNumbers>,
@@ -66,6 +70,8 @@ impl SessionNumbers {
     pub fn begin_statement(&mut self) {
         self.taken.clear();
         self.expected.clear();
+        self.current_before.clear();
+        self.last_before = self.last;
     }
 
     pub fn expect(&mut self, counts: BTreeMap<GlobalId, u64>) {
@@ -93,8 +99,25 @@ impl SessionNumbers {
         self.taken.retain(|taken| taken.sequence != sequence);
     }
 
+    /// Forgets the statement's numbers of each sequence that has given out others since. `last_drawn` tells the
+    /// last number of a sequence.
+    pub fn forget_overtaken(&mut self, last_drawn: impl Fn(GlobalId) -> Option<i64>) {
+        self.taken.retain(|taken| {
+            let own = taken.unused.back().or(taken.used.last());
+            own.and_then(|own| own.after()?.checked_sub(own.increment))
+                == last_drawn(taken.sequence)
+        });
+    }
+
     /// Called before another attempt.
     pub fn use_again(&mut self) {
+        self.last = self.last_before;
+        for (sequence, number) in self.current_before.drain(..) {
+            match number {
+                Some(number) => self.current.insert(sequence, number),
+                None => self.current.remove(&sequence),
+            };
+        }
         for taken in &mut self.taken {
             for numbers in taken.used.drain(..).rev() {
                 taken.unused.push_front(numbers);
@@ -136,7 +159,7 @@ impl SessionNumbers {
     /// The session has got a number.
     pub fn got(&mut self, sequence: GlobalId, number: i64) {
         self.last = Some(sequence);
-        self.current.insert(sequence, number);
+        self.set(sequence, number);
     }
 
     /// The running transaction has created the sequence.
@@ -158,7 +181,10 @@ impl SessionNumbers {
 
     /// `setval` also sets the session's `currval`.
     pub fn set(&mut self, sequence: GlobalId, number: i64) {
-        self.current.insert(sequence, number);
+        let before = self.current.insert(sequence, number);
+        if self.current_before.iter().all(|(id, _)| *id != sequence) {
+            self.current_before.push((sequence, before));
+        }
     }
 
     /// The numbers of this attempt are valid if their sequences were not set after these log

@@ -7,10 +7,12 @@ use crate::run;
 use crate::run::replay::remember_failure;
 use crate::run::retry::{self, QUEUED_RETRIES_MAX, RETRIES_MAX, Retry, Retryable};
 use crate::run::round::{attempt_in_round, joins_rounds};
+use executor::sequence::forget_overtaken_numbers;
 use repr::error::Result;
 use session::Attempt;
 use session::Session;
 use session::adapter::fair::Place;
+use session::statement::compiled::{Compiled, DmlKind};
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
@@ -31,6 +33,8 @@ struct Statement<'a> {
     is_behind: bool,
     /// Whether the next attempt has a turn or a gate, and need not queue again.
     has_priority: bool,
+    /// Whether the next attempt must not store smaller numbers than the transactions that it follows.
+    needs_later_numbers: bool,
     is_first_attempt: bool,
     rejections: u32,
     rejections_max: u32,
@@ -51,6 +55,7 @@ pub(crate) async fn run_with_retries(
         params,
         is_behind: false,
         has_priority: false,
+        needs_later_numbers: false,
         is_first_attempt: true,
         rejections: 0,
         rejections_max: RETRIES_MAX,
@@ -69,6 +74,9 @@ impl Retryable for Statement<'_> {
     ) -> Result<Output, Failure> {
         if !std::mem::take(&mut self.is_first_attempt) {
             session.begin_retry();
+            if std::mem::take(&mut self.needs_later_numbers) {
+                forget_overtaken_numbers(&mut session.attempt());
+            }
             session.txn_mut().set_behind(self.is_behind);
             session.txn_mut().set_queued(if self.has_priority {
                 Queued::Alone
@@ -103,6 +111,14 @@ impl Retryable for Statement<'_> {
                 self.rejections += 1;
                 self.after_rejection(&mut session.attempt(), failure)?
             }
+        };
+        // A single INSERT that reads rows has locked its table before it drew numbers.
+        self.needs_later_numbers = match &self.prepared.compiled {
+            Compiled::Dml(dml) if dml.kind == DmlKind::Insert => {
+                matches!(retry, Retry::Locking(_))
+                    && (dml.conflict.is_some() || self.prepared.is_blind_insert())
+            }
+            Compiled::Dml(_) | Compiled::With(_) | Compiled::Select(_) | Compiled::Plan(_) => true,
         };
         self.is_blind = false;
         if is_single {

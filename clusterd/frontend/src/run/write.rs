@@ -18,17 +18,24 @@ use session::transaction::failure::Failure;
 use session::transaction::Queued;
 
 /// Takes the locks on tables and sequences that a statement needs before it runs. A single statement does without,
-/// because it can run again; COPY FROM cannot.
+/// because it can run again. The exceptions are COPY FROM, and an INSERT that reads rows, which keeps its numbers.
 pub(super) async fn lock_relations(
     attempt: &mut Attempt<'_>,
     compiled: &Compiled,
     point: &ReadPoint,
 ) -> Result<(), Failure> {
+    let keeps_numbers = || {
+        is_plain_insert(compiled)
+            && !compiled.is_blind_insert()
+            && compiled.sequence_calls().next().is_some()
+    };
     let (inserts_into, copied) = match (compiled, compiled.plan()) {
         (_, Some(Plan::Write(WritePlan::CopyFrom(copy)))) => {
             (Some(copy.table), copy.sequences.as_ref())
         }
-        (_, _) if attempt.txn.is_single() => return Ok(()),
+        (_, _) if attempt.txn.is_in_round() || attempt.txn.is_single() && !keeps_numbers() => {
+            return Ok(());
+        }
         (Compiled::Dml(dml), _) if is_plain_insert(compiled) => (Some(dml.table), None),
         (_, _) => (None, None),
     };

@@ -97,6 +97,8 @@ impl Transaction {
             writes,
         } = start;
         drop(self.reads.close_scope(reads));
+        // A cancel may have ended the attempt between two parts of a WITH statement.
+        drop(self.end_parts());
         self.claims.truncate(claims);
         self.references.forget_uses(key_uses);
         self.notifications.truncate(notifications);

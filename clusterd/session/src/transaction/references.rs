@@ -38,8 +38,8 @@ pub struct References {
     /// Conditions for the commit, by table and key constraint.
     referenced: BTreeMap<(ShardId, GlobalId), Keys>,
     removed: BTreeMap<(ShardId, GlobalId), Keys>,
-    /// The listed keys of those conditions, in the order in which they were added.
-    uses: Vec<(Side, (ShardId, GlobalId), Row)>,
+    /// The changes of these conditions, in order, so that they can be taken back.
+    uses: Vec<(Side, (ShardId, GlobalId), KeyUse)>,
     /// Whether checks need a state with the transaction's own writes.
     reads_own: bool,
     /// PRIMARY KEY and UNIQUE constraints that are checked at COMMIT.
@@ -83,24 +83,39 @@ impl Default for Keys {
     }
 }
 
+/// A change of [`Keys`].
+#[derive(Clone, Debug)]
+enum KeyUse {
+    Listed(Row),
+    /// A key was one too many for the list, which this was.
+    Overflowed(Keys),
+}
+
 impl Keys {
-    /// Returns whether the key is listed now, and was not before.
-    fn add(&mut self, key: &Row, since: Timestamp) -> bool {
+    fn add(&mut self, key: &Row, since: Timestamp) -> Option<KeyUse> {
         match self {
-            Keys::Listed(keys) if keys.contains_key(key) => false,
+            Keys::Listed(keys) if keys.contains_key(key) => None,
             Keys::Listed(keys) if keys.len() < KEYS_LISTED_MAX => {
-                keys.insert(key.clone(), since).is_none()
+                keys.insert(key.clone(), since);
+                Some(KeyUse::Listed(key.clone()))
             }
-            Keys::Listed(_) | Keys::Many(_) => {
+            Keys::Listed(_) => {
+                let listed = self.clone();
                 self.add_all(since);
-                false
+                Some(KeyUse::Overflowed(listed))
+            }
+            Keys::Many(_) => {
+                self.add_all(since);
+                None
             }
         }
     }
 
-    fn remove(&mut self, key: &Row) {
-        if let Keys::Listed(keys) = self {
-            keys.remove(key);
+    fn take_back(&mut self, used: KeyUse) {
+        match (used, self) {
+            (KeyUse::Listed(key), Keys::Listed(keys)) => _ = keys.remove(&key),
+            (KeyUse::Listed(_), Keys::Many(_)) => {}
+            (KeyUse::Overflowed(listed), keys) => *keys = listed,
         }
     }
 
@@ -216,9 +231,9 @@ impl References {
         key: &Row,
         since: Timestamp,
     ) -> bool {
-        let is_new = self.keys(side, constraint).add(key, since);
-        self.uses
-            .extend(is_new.then(|| (side, constraint, key.clone())));
+        let used = self.keys(side, constraint).add(key, since);
+        let is_new = matches!(used, Some(KeyUse::Listed(_)));
+        self.uses.extend(used.map(|used| (side, constraint, used)));
         is_new
     }
 
@@ -229,8 +244,9 @@ impl References {
     /// Forgets the keys that were noted, and those that were used after the first `count`.
     pub(super) fn forget_uses(&mut self, count: usize) {
         self.noted = KeyChanges::default();
-        for (side, constraint, key) in self.uses.split_off(count.min(self.uses.len())) {
-            self.keys(side, constraint).remove(&key);
+        let later = self.uses.split_off(count.min(self.uses.len()));
+        for (side, constraint, used) in later.into_iter().rev() {
+            self.keys(side, constraint).take_back(used);
         }
     }
 
