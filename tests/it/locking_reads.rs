@@ -428,3 +428,36 @@ fn an_insert_locks_its_parent_at_once() {
         );
     });
 }
+
+#[test]
+fn a_phantom_in_a_table_without_a_key_is_no_deadlock() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = two_sessions(
+            &node,
+            "create table seat (room int); insert into seat values (7)",
+        )
+        .await;
+        for sql in [&a, &b] {
+            must(
+                sql,
+                "begin; select from seat where room = 7 for share; insert into seat values (7)",
+            )
+            .await;
+        }
+        let mut states = <[String; 2]>::from(tokio::join!(a.state("commit"), b.state("commit")));
+        states.sort();
+        assert_eq!(states, [OK, "40001"]);
+    });
+}
+
+#[test]
+fn a_table_lock_that_was_rolled_back_is_no_read() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = two_sessions(&node, "create table t (n int)").await;
+        must(&a, "begin; savepoint s; lock t; rollback to s").await;
+        must(&b, "insert into t values (1)").await;
+        must(&a, "insert into t values (2); commit").await;
+    });
+}

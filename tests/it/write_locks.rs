@@ -510,3 +510,19 @@ fn a_deletion_of_many_parents_commits_after_it_has_waited_for_a_child() {
         assert_eq!(column(&a, "select count(*) from c").await, "0");
     });
 }
+
+#[test]
+fn a_child_locks_its_parent_among_thousands_and_again_after_a_rollback() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(MANY_PARENTS).await, node.sql().await);
+        for inserts in [
+            "insert into c select generate_series(1, 2000)",
+            "savepoint s; insert into c values (1999); rollback to s; insert into c values (1999)",
+        ] {
+            must(&b, &format!("begin; {inserts}")).await;
+            let lock = "begin; select from p where id = 1999 for update; commit";
+            assert_eq!(after_wait(&a, lock, &b, "commit").await, OK);
+        }
+    });
+}

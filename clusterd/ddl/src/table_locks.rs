@@ -211,8 +211,8 @@ pub(super) async fn lock_table(
         }
         locked => locked?,
     }
-    if mode.excludes_writers() {
-        // If the lock is lost in a failover, the commit finds the writes that it should have excluded.
+    if mode.excludes_writers() && attempt.txn.is_read_committed() {
+        // This level checks no reads. If the lock is lost, the commit must find the writes that it should have excluded.
         attempt
             .txn
             .read_tables(locks.iter().filter_map(|lock| lock.object.shard()));

@@ -15,8 +15,7 @@ use node::env::commit::txn_bytes;
 use node::maintenance::{build_trees, lacking_trees};
 use node::outcome::unknown_outcome;
 use repr::error::Result;
-use repr::{GlobalId, SqlError};
-use repr::{Notice, ShardId};
+use repr::{GlobalId, Notice, ShardId, SqlError, SqlState};
 use session::registry::Committing;
 
 use session::adapter::notification_hub::lost_locks;
@@ -25,7 +24,7 @@ use session::rights::rights_check;
 use session::transaction::failure::{Failure, LockRetry, ReadConflict, WantedLocks};
 use session::transaction::{Block, Transaction};
 use state::command::{CatalogOp, Check};
-use state::lock::{NotLocked, Unlock};
+use state::lock::{Lock, LockMode, NotLocked, Unlock};
 use state::shard::TreeKey;
 use state::{Outcome, Txn};
 use std::collections::BTreeMap;
@@ -104,7 +103,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
     if let (Outcome::NotLocked(NotLocked::Taken), Some(mut txn)) = (&outcome, spare) {
         drop(committing);
         let locks = unlocked.locks.clone();
-        Box::pin(locks::wait(attempt, WantedLocks { locks, ..unlocked })).await?;
+        Box::pin(wait_at_commit(attempt, WantedLocks { locks, ..unlocked })).await?;
         txn.checks.remove(0);
         txn.token = attempt.next_token();
         (outcome, committing) = Box::pin(propose(attempt, txn)).await?;
@@ -226,7 +225,7 @@ async fn lock_commit(attempt: &mut Attempt<'_>) -> Result<WantedLocks, Failure> 
         match failure {
             // The other statements of a round must not wait for this one.
             Failure::Locking(LockRetry::Blocked(blocked)) if !attempt.txn.is_in_round() => {
-                Box::pin(locks::wait(attempt, blocked)).await?;
+                Box::pin(wait_at_commit(attempt, blocked)).await?;
             }
             failure => return Err(failure),
         }
@@ -237,6 +236,26 @@ async fn lock_commit(attempt: &mut Attempt<'_>) -> Result<WantedLocks, Failure> 
         Box::pin(legacy_locks::wait_for_written_rows(attempt)).await?;
     }
     Ok(vec![].into())
+}
+
+/// In a table without a key, new rows wait for locking clauses on any row. A deadlock over that is a phantom, not a
+/// fault in the client's order of locks.
+async fn wait_at_commit(attempt: &mut Attempt<'_>, wanted: WantedLocks) -> Result<()> {
+    let keyless = wanted.locks.iter().find_map(|lock| {
+        lock.object
+            .shard()
+            .filter(|shard| *lock == Lock::all_rows(*shard, LockMode::RowExclusive))
+    });
+    locks::wait(attempt, wanted)
+        .await
+        .map_err(|error| match keyless {
+            Some(shard)
+                if error.sqlstate == SqlState::DEADLOCK_DETECTED && attempt.txn.is_block() =>
+            {
+                conflict::at_commit(attempt, shard)
+            }
+            Some(_) | None => error,
+        })
 }
 
 /// Sends the transaction to the log. The statement cannot be cancelled while the returned guard exists, because

@@ -61,7 +61,7 @@ pub(super) fn note_chunk(
                 .is_deferred(link.key.id, link.key.deferral);
         for key in keys.in_order() {
             if link.exists(&state, &key, ts)? {
-                depend_on(attempt.txn, &link, &key, point, point.ts);
+                depend_on(attempt, &link, &key, point, point.ts);
             } else if may_come
                 || link.exists(&attempt.adapter.env.storage().view(), &key, Timestamp::MAX)?
             {
@@ -275,7 +275,7 @@ fn check_key(
         };
     }
     if exists {
-        depend_on(attempt.txn, link, key, point, point.ts);
+        depend_on(attempt, link, key, point, point.ts);
         return Ok(());
     }
     // The rows may be gone again.
@@ -290,7 +290,7 @@ fn check_key(
         && !attempt.txn.references().has_removed(link, key)
         && link.exists(&latest, key, latest.last_ts())?
     {
-        depend_on(attempt.txn, link, key, point, latest.last_ts());
+        depend_on(attempt, link, key, point, latest.last_ts());
         return Ok(());
     }
     // A duplicate key would have been noticed before this.
@@ -363,12 +363,14 @@ fn check_own_removals(attempt: &Attempt<'_>, point: &ReadPoint) -> Result<()> {
 
 /// Makes the commit depend on a key that exists at `since`.
 fn depend_on(
-    txn: &mut Transaction,
+    attempt: &mut Attempt<'_>,
     link: &Link<'_>,
     key: &Row,
     point: &ReadPoint,
     since: Timestamp,
 ) {
+    let locks = attempt.held_locks().count() + attempt.txn.claims().len();
+    let txn = &mut *attempt.txn;
     // The table must still have the same keys.
     if let Some(parent) = point.state.catalog().item(link.parent.id) {
         txn.read(Read::Definition {
@@ -378,11 +380,11 @@ fn depend_on(
     }
     if link.is_known(point.state.catalog()) {
         let (shard, _) = link.constraint();
-        if !use_key(txn, Side::Referenced, link, key, since)
-            && point.state.locks().rows_of(shard) > 0
-            && txn.claims().len() < LOCKS_MAX
-        {
-            // The key may be one of too many to be listed, and its row may be locked.
+        // Most locks are left for changed rows, unless the parent is known to have locked rows.
+        let has_room =
+            locks < LOCKS_MAX / 4 || locks < LOCKS_MAX && point.state.locks().rows_of(shard) > 0;
+        if !use_key(txn, Side::Referenced, link, key, since) && has_room {
+            // The key is one of too many to be listed, or ROLLBACK TO may have released its lock.
             txn.add_claims([claim_of(Side::Referenced, link, key, since)]);
         }
         let keyless = Claim {
