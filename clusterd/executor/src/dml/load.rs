@@ -32,13 +32,13 @@ pub(super) fn threshold(
     shard: ShardId,
 ) -> Option<usize> {
     let bytes = load::threshold(attempt, point, shard)?;
-    // On a full disk, the deletions from a table in memory go to the log by position.
+    // The log needs less free space than parts, and takes the deletions from a table in memory by position.
     let (files, table) = (
         attempt.adapter.env.files(),
         attempt.txn.view(point).0.shard(shard),
     );
     let is_in_memory = |table: &&Arc<Shard>| !table.has_parts() && table.bytes() > bytes as u64 / 4;
-    if dml.kind == DmlKind::Delete
+    if matches!(dml.kind, DmlKind::Delete | DmlKind::Update)
         && table
             .filter(is_in_memory)
             .is_some_and(|table| !files.has_room_for(2 * table.bytes()))
