@@ -23,8 +23,12 @@ pub async fn statement_read_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint
     if let Some(point) = attempt.txn.read_point() {
         return Ok(point.clone());
     }
-    let point = new_point(attempt.adapter, attempt.context, attempt.messages);
-    let mut point = point.await?;
+    // The other statements of a round may not accept a stale read.
+    let mut point = if attempt.txn.is_in_round() {
+        attempt.adapter.read_points.join().await?
+    } else {
+        new_point(attempt.adapter, attempt.context, attempt.messages).await?
+    };
     if !point.is_confirmed() {
         own_commits(attempt).await?;
         confirm_rights(attempt).await?;

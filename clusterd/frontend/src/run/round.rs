@@ -8,6 +8,7 @@ use repr::error::Result;
 use session::Attempt;
 use session::Session;
 use session::adapter::fair::Place;
+use session::settings::StaleReads;
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
@@ -22,7 +23,7 @@ pub(crate) fn joins_rounds(attempt: &Attempt<'_>, prepared: &Prepared, params: &
     prepared.compiled.is_small_write()
             && !prepared.reads_catalog
             && params.names.is_empty()
-            && !attempt.context.settings.relaxed_reads()
+            && attempt.context.settings.stale_reads() != StaleReads::Always
             // The commit depends on the locks of one session.
             && !attempt.durable_locks().any()
             && !scans_large_table(attempt.adapter, &prepared.compiled)
