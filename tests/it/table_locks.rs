@@ -673,3 +673,97 @@ fn a_migration_keeps_its_lock_while_its_gateway_stalls() {
         tokio::join!(must(&sql[other], "insert into t values (4, 4)"), stall);
     });
 }
+
+#[test]
+fn a_migration_goes_on_after_it_has_waited_for_another() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        for (n, level) in ["strict serializable", "read committed"]
+            .into_iter()
+            .enumerate()
+        {
+            must(
+                &a,
+                &format!(
+                    "begin; create table other{n} (k int); alter table t add a{n} int default 1"
+                ),
+            )
+            .await;
+            must(&b, &format!("set clusterd.isolation = '{level}'")).await;
+            must(&b, &format!("begin; create table own{n} (k serial primary key); insert into own{n} default values")).await;
+            assert_eq!(
+                after_wait(
+                    &b,
+                    &format!("alter table t add b{n} int default 2"),
+                    &a,
+                    "commit"
+                )
+                .await,
+                OK
+            );
+            must(&b, &format!("insert into own{n} default values")).await;
+            let both = format!("select k, a{n}, b{n} from t join own{n} using (k) order by k");
+            assert_eq!(column(&b, &both).await, "1|1|2 2|1|2");
+            must(&b, "commit").await;
+            assert_eq!(column(&a, &both).await, "1|1|2 2|1|2");
+        }
+        must(&a, "begin; drop table t").await;
+        must(&b, "begin; create table last (k int)").await;
+        assert_eq!(after_wait(&b, "drop table t", &a, "commit").await, "42P01");
+    });
+}
+
+#[test]
+fn a_block_that_has_read_a_table_updates_it_under_a_new_constraint() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        for (migration, value, state) in [
+            ("alter table t add check (v < 9)", 1, OK),
+            ("alter table t add check (v < 5)", 7, "23514"),
+            ("create unique index on t (v, k)", 2, OK),
+            ("alter table t add w int", 3, "40001"),
+            ("alter table t alter v type int using v + 1", 3, "40001"),
+        ] {
+            must(&b, "begin; select * from t where k = 1").await;
+            must(&a, &format!("begin; {migration}")).await;
+            let update = format!("update t set v = {value} where k = 1; commit");
+            assert_eq!(
+                after_wait(&b, &update, &a, "commit").await,
+                state,
+                "{migration}"
+            );
+            must(&b, "rollback").await;
+        }
+    });
+}
+
+#[test]
+fn a_single_rewrite_does_not_start_again_after_unrelated_ddl() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t as select generate_series(1, 20000) k; create sequence s";
+        let (a, b) = (node.sql_after(setup).await, node.sql().await);
+        // The rewrite draws its numbers before it reads the rows. A second run would draw again, after the other session.
+        let disturb = async {
+            let has_begun = b.wait_for("select is_called from s", Duration::from_secs(60), |is| {
+                is == "t"
+            });
+            has_begun.await.expect("a rewrite");
+            must(
+                &b,
+                "select nextval('s'); create temporary table unrelated ()",
+            )
+            .await;
+        };
+        tokio::join!(
+            must(&a, "alter table t add n int default nextval('s')"),
+            disturb
+        );
+        assert_eq!(
+            column(&a, "select min(n), count(distinct n) from t").await,
+            "1|20000"
+        );
+    });
+}

@@ -17,7 +17,7 @@ use catalog::{Catalog, Item, ItemKind, SequencePosition, Table};
 use checks::RowChecks;
 use executor::sequence::written_numbers;
 use executor::transaction::catalog_ops::{
-    add_ops, check_keeps_history, has_other_dataflow, show_ops,
+    add_ops, check_keeps_history, has_other_dataflow, show_ops, show_own_ops,
 };
 use executor::transaction::locks::has_table_locks;
 use executor::transaction::scratch::write_unlinked;
@@ -115,7 +115,8 @@ pub(super) async fn alter(
         attempt.txn.sequences_mut().start_all(numbered);
 
         let (item, shard) = (rewrite.item(), rewrite.shard());
-        return Ok(write_unlinked(attempt, point, item, shard, rows, true)?);
+        write_unlinked(attempt, point, item, shard, rows, true)?;
+        return Ok(show_own_ops(attempt.context, attempt.txn, point)?);
     }
     let Some(checks) = checks else {
         return Ok(add_ops(attempt, ops, point, has_new_dataflow)?);
@@ -134,9 +135,6 @@ pub(super) async fn alter(
         } else {
             check_rows(attempt, &checks, point).await?;
         }
-    }
-    if attempt.txn.is_single() {
-        attempt.txn.forget_scratch();
     }
     Ok(())
 }

@@ -179,7 +179,7 @@ async fn add_changes(
     if is_dropped_at_once(attempt.txn, plan) {
         return Ok(Output::Complete(tag.to_owned()));
     }
-    if attempt.txn.is_single() {
+    if attempt.txn.is_single() && attempt.txn.replaying().is_none() {
         attempt.txn.begin_writing();
         attempt.txn.read(Read::Catalog);
         check_queues(attempt.adapter, attempt.txn)?;

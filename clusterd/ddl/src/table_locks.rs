@@ -23,7 +23,7 @@ use state::command::CatalogOp;
 use state::lock::{Lock, LockMode};
 use std::sync::Arc;
 
-/// Takes the locks that a statement needs before it reads or replaces rows, or restarts sequences.
+/// Takes the locks that a statement needs before it reads, replaces or drops rows, or restarts sequences.
 pub(super) async fn lock_before(
     attempt: &mut Attempt<'_>,
     plan: &DdlPlan,
@@ -56,6 +56,12 @@ pub(super) async fn lock_before(
         }
         _ if !has_table_locks(attempt.adapter) => vec![],
         DdlPlan::Alter(plan) => of_alter(plan),
+        // DROP DATABASE refuses or ends the sessions that use the tables.
+        DdlPlan::Drop(plan) if plan.databases.is_empty() => plan
+            .ids
+            .iter()
+            .map(|id| (*id, LockMode::AccessExclusive))
+            .collect(),
         DdlPlan::AlterSequence(plan) => vec![restarts(plan.item.id)],
         DdlPlan::Type(plan) => match &plan.step {
             TypeStep::Alter(alter) => alter

@@ -8,14 +8,14 @@
 use super::checks::{self, RowChecks};
 use executor::transaction::catalog_ops::show_ops;
 use executor::transaction::claims::relation_lock;
-use executor::transaction::locks::{lock_timeout, lock_within, release_unused};
+use executor::transaction::locks::{check_definitions, lock_timeout, lock_within, release_unused};
 use host::{BoxFuture, block_in_place};
 use repr::SqlError;
 use repr::error::Result;
 use session::Attempt;
 use session::adapter::lease::ReadLease;
 use session::adapter::read_point::{ReadPoint, latest_state};
-use session::transaction::failure::{Failure, ReadConflict, WaitManner, WantedLocks};
+use session::transaction::failure::{Failure, WaitManner, WantedLocks};
 use state::command::CatalogOp;
 use state::lock::{Lock, LockMode};
 use std::sync::Arc;
@@ -53,13 +53,15 @@ pub(super) async fn check_in_passes(
     super::check_rows(attempt, checks, first).await?;
     let (mut checked_at, mut changes, mut is_locked) = (first.ts, usize::MAX, false);
     loop {
-        let point = latest_state(attempt.adapter);
+        let mut point = latest_state(attempt.adapter);
         let latest = Arc::clone(&point.state);
+        check_definitions(first, &latest, [shard])?;
+        if latest.catalog().version != first.state.catalog().version {
+            // The operations were planned for the first catalog. The commit plans them again.
+            point.state = Arc::new(first.state.with_rows_of(&latest));
+        }
         attempt.txn.set_read_point(point.clone());
         attempt.txn.forget_scratch();
-        if latest.catalog().version != first.state.catalog().version {
-            return Err(Failure::Conflict(ReadConflict::CATALOG));
-        }
         if is_locked && planted::is("h78") {
             return Ok(point);
         }

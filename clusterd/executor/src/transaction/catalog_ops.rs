@@ -30,7 +30,7 @@ pub fn add_ops(
     check_keeps_unsent(attempt.txn.view(point).0, &ops)?;
     warn_of_lost_history(attempt.txn, attempt.messages, &ops, point);
     ops.extend(default_grants(attempt.txn.view(point).0.catalog(), &ops));
-    if attempt.txn.is_block() {
+    if attempt.txn.is_block() || attempt.txn.replaying().is_some() {
         show_ops(attempt.context, attempt.txn, &ops, point)?;
         let created = ops.iter().filter_map(|op| match op {
             CatalogOp::CreateItem(item) if item.plan().is_some() => Some(item.id),
@@ -65,6 +65,15 @@ pub fn show_ops(
         ..empty_txn(context)
     };
     apply_to_scratch(context, txn, point, step)
+}
+
+/// Gives a single statement a state with its own operations. A block always has one.
+pub fn show_own_ops(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> Result<()> {
+    if txn.scratch().is_some() || txn.catalog_ops().is_empty() {
+        return Ok(());
+    }
+    let ops = txn.catalog_ops().to_vec();
+    show_ops(context, txn, &ops, point)
 }
 
 /// Whether an update gives the item another dataflow.

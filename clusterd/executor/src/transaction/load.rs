@@ -23,7 +23,7 @@ use state::command::{Check, Holders, Load, Write};
 use state::state::PARTS_LEVEL;
 use state::table::LoadWriter;
 
-use super::catalog_ops::show_ops;
+use super::catalog_ops::show_own_ops;
 use super::claims::claim_table;
 use super::references::note_chunk;
 use super::scratch::{apply_to_scratch, empty_txn, show_writes};
@@ -49,10 +49,7 @@ pub fn begin(
     attempt.activity().reset_load();
     let (leases, number) = (&attempt.adapter.leases, attempt.key().number);
     let (context, txn) = (&*attempt.context, &mut *attempt.txn);
-    if txn.scratch().is_none() && !txn.catalog_ops().is_empty() {
-        let ops = txn.catalog_ops().to_vec();
-        show_ops(context, txn, &ops, point)?;
-    }
+    show_own_ops(context, txn, point)?;
     show_writes(context, txn, point)?;
     txn.begin_load(point, || ReadLease::new(leases, number, point.ts));
     txn.view(point).0.load_writer(shard, truncate)

@@ -111,7 +111,7 @@ pub async fn lock_relations(
 }
 
 /// Fails if DDL has changed one of the tables between the read point and the lock.
-pub(super) fn check_definitions(
+pub fn check_definitions(
     point: &ReadPoint,
     latest: &State,
     tables: impl IntoIterator<Item = ShardId>,

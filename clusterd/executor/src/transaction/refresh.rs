@@ -6,15 +6,17 @@
 //!
 //! The lease stays at the first read point: foreign keys and large changes refer to earlier times.
 
-use catalog::Catalog;
-use repr::SqlError;
+use catalog::item::keys_of;
+use catalog::{Catalog, Item};
 use repr::error::Result;
+use repr::{GlobalId, SqlError};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::rights::rights_check;
 use session::transaction::Transaction;
 use state::command::Check;
 use state::shard::RebaseError;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Why a block keeps its read point.
@@ -72,10 +74,12 @@ fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshE
         new.state = Arc::new(old.state.with_rows_of(&new.state));
     }
     let catalog = new.state.catalog();
+    let mut definitions = None;
     if catalog.version != version {
         let rights = rights_check(attempt.context, txn);
+        definitions = later_definitions(txn, old.state.catalog(), catalog);
         if txn.depends_on_catalog()
-            || !keeps_definitions(txn, catalog)
+            || definitions.is_none()
             || rights.is_some_and(|rights| new.state.check(&rights).is_err())
         {
             return Err(RefreshError::Catalog);
@@ -91,11 +95,38 @@ fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshE
         .map_err(|error| match error {
             RebaseError::Conflict => RefreshError::Other,
             RebaseError::Storage(error) => RefreshError::Storage(error),
-        })
+        })?;
+    if let Some(definitions) = definitions {
+        txn.reads_mut().set_definitions(definitions);
+    }
+    Ok(())
+}
+
+/// The versions in `new` of the objects that the transaction has used; `None` if its answers may differ there.
+///
+/// Readers take no locks, so a table may get a constraint between a block's SELECT and its UPDATE. That changes no
+/// answer of a query. It might have changed that of a write, also of one that was undone.
+fn later_definitions(
+    txn: &Transaction,
+    old: &Catalog,
+    new: &Catalog,
+) -> Option<BTreeMap<GlobalId, u64>> {
+    let reads_the_same = |old: &Item, new: &Item| {
+        (old.schema, &old.name, old.owner) == (new.schema, &new.name, new.owner)
+            && old.columns() == new.columns()
+            && keys_of(new).starts_with(keys_of(old))
+            && old.shard().is_some_and(|shard| txn.has_only_read(shard))
+    };
+    let later = |(id, version)| {
+        let item = new.item(id)?;
+        (item.version == version || reads_the_same(old.item(id)?, item))
+            .then_some((id, item.version))
+    };
+    txn.reads().definitions().into_iter().map(later).collect()
 }
 
 /// Whether the objects that the transaction has used are the same in this catalog.
-pub(crate) fn keeps_definitions(txn: &Transaction, catalog: &Catalog) -> bool {
+pub fn keeps_definitions(txn: &Transaction, catalog: &Catalog) -> bool {
     let is_same = |(id, version)| catalog.item(id).is_some_and(|item| item.version == version);
     txn.reads().definitions().into_iter().all(is_same)
 }

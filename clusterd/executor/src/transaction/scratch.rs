@@ -190,7 +190,15 @@ fn remember_own_keys(
 
 /// Applies what was written before the transaction needed a scratch state.
 pub fn show_writes(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> Result<()> {
-    if txn.scratch().is_some() || txn.writes().is_empty() {
+    if txn.scratch().is_some() {
+        return Ok(());
+    }
+    apply_writes(context, txn, point)
+}
+
+/// Applies all of the transaction's writes to a scratch state that has none of them.
+pub fn apply_writes(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> Result<()> {
+    if txn.writes().is_empty() {
         return Ok(());
     }
     let writes = txn.writes().iter().map(|(shard, pending)| Write {

@@ -11,14 +11,14 @@ use executor::transaction::commit::send_transaction;
 use executor::transaction::conflict;
 use executor::transaction::references::settle_deferred;
 use executor::transaction::temporary::empty_temporary_tables;
-use repr::ShardId;
+use repr::{ShardId, SqlState};
 use session::Attempt;
 use session::adapter::fair::{Contended, Place};
 
 use repr::error::Result;
 use session::Session;
 use session::statement::output::Output;
-use session::transaction::failure::{Failure, LockRetry};
+use session::transaction::failure::{Failure, LockRetry, ReadConflict};
 use session::transaction::{Block, Transaction};
 
 /// Commits the implicit transaction, if there is one.
@@ -77,12 +77,22 @@ pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
     }
     settle_deferred(&mut attempt)?;
     let txn = &*attempt.txn;
-    if txn.is_single() || !txn.depends_on_catalog() && txn.reads().repeatable_count() == 0 {
+    let is_single = txn.is_single();
+    if is_single && txn.history().count() == 0
+        || !txn.depends_on_catalog() && txn.reads().repeatable_count() == 0
+    {
         return send_transaction(&mut attempt).await;
     }
     drop(attempt);
-    let committed = Box::pin(retry::run(session, BlockCommit::default())).await;
-    committed.map_err(Failure::Final)
+    let committed = Box::pin(retry::run(session, RevalidatingCommit::default())).await;
+    committed.map_err(|error| {
+        if is_single && error.sqlstate == SqlState::SERIALIZATION_FAILURE {
+            // A single statement can still run again as a whole.
+            Failure::Conflict(ReadConflict::CATALOG)
+        } else {
+            Failure::Final(error)
+        }
+    })
 }
 
 async fn commit_without_effects(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
@@ -101,9 +111,9 @@ async fn commit_without_effects(attempt: &mut Attempt<'_>) -> Result<(), Failure
 /// How often a block closes the gates of its tables. Once is enough, unless a gate expires or is lost.
 const GATES_MAX: u32 = 3;
 
-/// The commit of a block whose answers may still hold although a check fails.
+/// The commit of a transaction whose answers may still hold although a check fails.
 #[derive(Default)]
-struct BlockCommit {
+struct RevalidatingCommit {
     /// The transaction as it was sent; `None` if it is too large to be copied.
     kept: Option<Transaction>,
     turns: u32,
@@ -112,7 +122,7 @@ struct BlockCommit {
     changed: Option<ShardId>,
 }
 
-impl Retryable for BlockCommit {
+impl Retryable for RevalidatingCommit {
     type Output = ();
 
     async fn attempt(&mut self, session: &mut Session, _: Option<Place>) -> Result<(), Failure> {

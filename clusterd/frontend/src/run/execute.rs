@@ -15,7 +15,7 @@ use executor::transaction::refresh::refresh_if_read_committed;
 use executor::transaction::snapshot::{local_read_point, statement_read_point};
 use executor::transaction::unapplied::{apply_inserts, only_inserts};
 use planner::Plan;
-use planner::plans::{CopyToSource, DeclareSource, QueryPlan, WritePlan};
+use planner::plans::{CopyToSource, DdlPlan, DeclareSource, QueryPlan, WritePlan};
 use repr::SqlError;
 use repr::error::Result;
 use session::Attempt;
@@ -140,6 +140,11 @@ pub(super) async fn execute(
             // If it cannot see what the last holder has committed, its commit fails.
             let _ = Box::pin(advance(attempt)).await;
         }
+    } else if matches!(current.compiled.plan(), Some(Plan::Ddl(DdlPlan::Alter(_))))
+        && attempt.txn.scratch().is_some()
+    {
+        // The ALTER has checked or rewritten rows. Beside frequent other DDL, it would repeat that for ever.
+        remember_step(attempt, &current, params, &point, &output, notices);
     }
     Ok(output)
 }

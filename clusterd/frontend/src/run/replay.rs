@@ -10,6 +10,8 @@
 //! usual. Rows are not written or checked again, so the tables that they were checked for must be
 //! the same, with the same rules (`tables`).
 //!
+//! A single ALTER that has checked or rewritten rows commits in the same way, so that it need not repeat that work.
+//!
 //! The client has also received the answers of statements that it has undone with ROLLBACK TO, and
 //! of those that have failed. So they are planned again like all others. Their changes of the
 //! catalog are then undone at the same point as before.
@@ -25,7 +27,11 @@ use executor::query::{rows_before_calls, select_rows};
 use session::Attempt;
 use session::transaction::reads::Read;
 
+use executor::transaction::locks::check_definitions;
+use executor::transaction::refresh::keeps_definitions;
+use executor::transaction::scratch::apply_writes;
 use executor::transaction::snapshot::known_point;
+use executor::transaction::unapplied::apply_inserts;
 
 use planner::Plan;
 use planner::plans::{CreateTableAsPlan, DdlPlan};
@@ -33,7 +39,7 @@ use planner::statement::{SequenceCalls, TypeStep};
 use repr::error::Result;
 use repr::{GlobalId, SqlError};
 
-use session::adapter::read_point::ReadPoint;
+use session::adapter::read_point::{ReadPoint, latest_state};
 
 use session::statement::access::needs_read_point;
 use session::statement::compiled::Compiled;
@@ -165,6 +171,41 @@ pub(super) async fn plan_again(attempt: &mut Attempt<'_>) -> Result<(), Failure>
     if point.state.catalog().version == attempt.txn.catalog_version() {
         return Ok(());
     }
+    plan_at(attempt, &point).await
+}
+
+/// Moves a block that depends on the whole catalog to the newest one, if another transaction has altered or dropped a
+/// table that the block has just locked. The running statement then works with the table's new definition.
+///
+/// # Errors
+/// As [`plan_again`]. The commit would have failed, too.
+pub(super) async fn follow_altered_tables(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
+    let txn = &*attempt.txn;
+    let Some(old) = txn
+        .read_point()
+        .filter(|_| txn.depends_on_catalog() && txn.can_change_catalog())
+        .cloned()
+    else {
+        return Ok(());
+    };
+    let new = latest_state(attempt.adapter);
+    if check_definitions(&old, &new.state, attempt.held_locks().tables()).is_ok()
+        || !keeps_definitions(txn, new.state.catalog())
+        || txn
+            .reads()
+            .checks(&old)
+            .any(|check| new.state.check(&check).is_err())
+    {
+        return Ok(());
+    }
+    apply_inserts(attempt, &old)?;
+    attempt.txn.forget_dropped();
+    plan_at(attempt, &new).await?;
+    attempt.txn.continue_at(new.clone());
+    Ok(apply_writes(attempt.context, attempt.txn, &new)?)
+}
+
+async fn plan_at(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<(), Failure> {
     let mut history = std::mem::take(attempt.txn.history_mut());
     if !history.is_complete() {
         return Err(Failure::Conflict(ReadConflict::CATALOG));
@@ -195,12 +236,12 @@ pub(super) async fn plan_again(attempt: &mut Attempt<'_>) -> Result<(), Failure>
         }
         let notices = attempt.messages.notice_count();
         let same = match step {
-            Step::Planned(step) => step_again(attempt, step, &point, &mut made).await,
+            Step::Planned(step) => step_again(attempt, step, point, &mut made).await,
             Step::Refused {
                 source,
                 context,
                 error,
-            } => refused_again(attempt, source, *context, error, &point),
+            } => refused_again(attempt, source, *context, error, point),
             Step::Undo { to } => {
                 if let Some(Some((catalog, then))) = seen.get(to).cloned() {
                     attempt.txn.restore_catalog(catalog);
@@ -224,7 +265,7 @@ pub(super) async fn plan_again(attempt: &mut Attempt<'_>) -> Result<(), Failure>
     }
     let catalogs = Catalogs {
         old: &old,
-        new: attempt.txn.view(&point).0.catalog(),
+        new: attempt.txn.view(point).0.catalog(),
         ids: &made.ids,
     };
     if !tables.into_iter().all(|table| catalogs.keep_rows_of(table)) {

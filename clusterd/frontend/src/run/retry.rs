@@ -3,6 +3,7 @@
 //! Statements, DO and the commit of a block say which failures they retry ([`Retryable`]). The driver takes back
 //! the notices of the failed attempt, waits for what the next one needs, and moves a block to a later read point.
 
+use super::replay::follow_altered_tables;
 use executor::query::advance::advance;
 use executor::transaction::conflict;
 use executor::transaction::durable_locks::wait_in_log;
@@ -98,6 +99,9 @@ async fn wait_and_advance(attempt: &mut Attempt<'_>, why: LockRetry) -> Result<(
         LockRetry::Changed(shard) => changed = Some(shard),
         LockRetry::Outdated => {}
     }
+    follow_altered_tables(attempt)
+        .await
+        .map_err(Failure::into_error)?;
     match (advance(attempt).await, changed) {
         (Err(error), Some(shard)) => Err(conflict::at_statement(attempt, shard, error)),
         // The next attempt finds out whether its rows have changed.

@@ -2,6 +2,7 @@
 
 use crate::adapter::fair::{Contended, QueuePermit};
 use catalog::lock_mode::LockModes;
+use repr::ShardId;
 use state::lock::{Lock, LockMode, LockObject};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +33,14 @@ impl HeldLocks {
     /// The number of locked objects.
     pub fn count(&self) -> usize {
         self.modes.len()
+    }
+
+    /// The tables that are locked in any mode.
+    pub fn tables(&self) -> impl Iterator<Item = ShardId> {
+        self.modes
+            .keys()
+            .filter(|object| object.is_relation())
+            .filter_map(|object| object.shard())
     }
 
     pub fn is_locked(&self, object: &LockObject) -> bool {

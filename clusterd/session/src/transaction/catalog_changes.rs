@@ -2,6 +2,7 @@
 
 use super::Transaction;
 use super::history::Steps;
+use crate::adapter::read_point::ReadPoint;
 use repr::GlobalId;
 use state::command::CatalogOp;
 use std::collections::BTreeSet;
@@ -49,6 +50,24 @@ impl Transaction {
     /// Notes that all statements have been planned again at this version of the catalog.
     pub fn note_planned_again(&mut self, version: u64, history: Steps) {
         (self.planned_at, self.history) = (Some(version), history);
+    }
+
+    /// Whether a block can go on after it has been planned again. Savepoints, loads and deferred checks would still
+    /// refer to the earlier catalog.
+    pub fn can_change_catalog(&self) -> bool {
+        self.is_block()
+            && self.may_write()
+            && self.history.is_complete()
+            && !self.savepoints.are_open()
+            && !self.has_loads()
+            && !self.references.has_deferrals()
+    }
+
+    /// Moves to the read point for whose catalog all statements have just been planned again.
+    pub fn continue_at(&mut self, point: ReadPoint) {
+        (self.read_point, self.has_moved) = (Some(point), true);
+        (self.planned_at, self.has_older_catalog) = (None, false);
+        self.history.end_statement(self.catalog_ops.len());
     }
 
     /// Whether the commit checks the version of the whole catalog.

@@ -244,8 +244,8 @@ impl ReadSet {
             .collect()
     }
 
-    /// Replaces the definitions, for a transaction that is planned again.
-    pub(super) fn set_definitions(&mut self, definitions: BTreeMap<GlobalId, u64>) {
+    /// Replaces the definitions, for a transaction whose answers hold in a later catalog.
+    pub fn set_definitions(&mut self, definitions: BTreeMap<GlobalId, u64>) {
         self.all_mut().for_each(|reads| reads.definitions.clear());
         self.settled.definitions = definitions;
     }
@@ -254,6 +254,10 @@ impl ReadSet {
     pub fn renumber(&mut self, now: impl Fn(ShardId) -> ShardId) {
         for reads in self.all_mut() {
             reads.tables = reads.tables.iter().copied().map(&now).collect();
+            let keys = std::mem::take(&mut reads.keys).into_iter();
+            reads.keys = keys
+                .map(|(shard, space, key)| (now(shard), space, key))
+                .collect();
         }
     }
 

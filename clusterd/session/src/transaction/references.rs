@@ -170,6 +170,13 @@ impl References {
         &self.deferred
     }
 
+    /// Whether the transaction has deferred a check, or set the mode of a single constraint.
+    pub(super) fn has_deferrals(&self) -> bool {
+        !self.deferred.is_empty()
+            || !self.were_unchecked.is_empty()
+            || !self.modes.some_deferred.is_empty()
+    }
+
     pub fn take_deferred(&mut self) -> DeferredKeys {
         std::mem::take(&mut self.deferred)
     }

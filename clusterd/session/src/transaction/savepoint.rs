@@ -52,6 +52,7 @@ pub struct Savepoints {
     open: Vec<Savepoint>,
     /// Number of savepoints that the block has set so far.
     count: u64,
+    were_rolled_back: bool,
 }
 
 struct Savepoint {
@@ -101,6 +102,11 @@ impl Savepoints {
     /// rollback to a savepoint with this or a lower number closes what was opened after it.
     pub fn count(&self) -> u64 {
         self.count
+    }
+
+    /// Whether the block has run ROLLBACK TO.
+    pub(super) fn were_rolled_back(&self) -> bool {
+        self.were_rolled_back
     }
 
     /// The number of the newest open savepoint.
@@ -266,6 +272,7 @@ impl Transaction {
     /// Undoes what was done since the savepoint at this position, which remains. Returns its number
     /// and settings.
     pub fn undo(&mut self, at: usize) -> (u64, SavedSettings) {
+        self.savepoints.were_rolled_back = true;
         let undone = self.savepoints.open.split_off(at + 1).into_iter();
         let last = std::mem::take(&mut self.writes);
         for (shard, writes) in undone.flat_map(|later| later.writes).chain(last) {

@@ -74,6 +74,13 @@ impl Transaction {
         self.writes.contains_key(&shard) || self.savepoints.have_writes()
     }
 
+    /// Whether no statement can have written to the table or used its keys, not even one that was undone.
+    pub fn has_only_read(&self, shard: ShardId) -> bool {
+        !self.may_have_written(shard)
+            && !self.savepoints.were_rolled_back()
+            && self.references.tables().all(|table| table != shard)
+    }
+
     /// Reserves memory for the transaction as it is, for `new_write_bytes` of rows, and for `other_bytes`.
     pub fn reserve(
         &mut self,
