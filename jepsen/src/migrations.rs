@@ -20,6 +20,8 @@ use crate::workloads::migrations::BEGINNINGS;
 
 const NODES: usize = 3;
 const ROWS_PER_INSERT: u64 = 100_000;
+/// A write may take this long on a busy machine without waiting for any lock.
+const ORDINARY_PAUSE_MS_MAX: u128 = 1000;
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
 /// Each of these runs alone and in transactions. The second statement undoes the first.
@@ -118,6 +120,10 @@ pub async fn beside_writers(mesh: &Mesh, load: &MigrationLoad) -> Result<()> {
         let pause = writers.longest_pause().await.context(shown.clone())?;
         let pause = pause.as_millis();
         println!("{took:6} ms, longest pause of a writer {pause:6} ms: {shown}");
+        ensure!(
+            !ONLINE.contains(&shown.as_str()) || pause <= ORDINARY_PAUSE_MS_MAX.max(took / 2),
+            "{shown} has stopped a writer for {pause} of its {took} ms"
+        );
     }
     let (inserts, updates) = writers.stop().await?;
     let expected = format!("{}|{updates}", rows + inserts);

@@ -117,7 +117,7 @@ impl Workload {
             Workload::Jobs => &[("job", "done")],
             Workload::Ids => &[("serial insert", "ok")],
             Workload::Migrations => &[
-                ("check of a migration", "ok"),
+                ("check of a constraint", "ok"),
                 ("write beside migrations", "ok"),
             ],
             Workload::Pgbench => &[("pgbench commit", "ok")],

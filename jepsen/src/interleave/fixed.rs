@@ -165,6 +165,14 @@ fn row_locks() -> Vec<Case> {
             .gives("ok NOTICE counting")
             .commit(&[A, B])
             .expecting(AllCommit),
+        // The read makes the whole DO run again, and not only its UPDATE.
+        Script::new("one-notice-after-conflict", &COUNTERS)
+            .run(A, increment)
+            .single(B, &format!("do $$ begin perform n from counter where id = 1; raise notice 'counting'; {increment}; end $$"))
+            .waits()
+            .gives("ok NOTICE counting")
+            .commit(&[A])
+            .into_case(),
     ]
 }
 
@@ -238,8 +246,21 @@ fn migrations() -> Vec<Case> {
             .commit(&[B, A])
             .expecting(AllCommit)
     };
+    // After its first writes, a gateway grants the table's lock itself. One of two nodes is not the leader.
+    let behind_gateway = |name, writer| {
+        Script::new(name, &MIGRATIONS)
+            .single(writer, "delete from item where id = 98")
+            .single(writer, "delete from item where id = 99")
+            .run(writer, "insert into item values (20, 5, 20)")
+            .step(A, add_check("small", 1000))
+            .waits()
+            .commit(&[writer, A])
+            .expecting(AllCommit)
+    };
     let concurrently = create_unique_index("concurrently ", "tags");
     vec![
+        behind_gateway("second-gateway", B),
+        behind_gateway("third-gateway", C),
         between_writers("add-check", add_check("small", 1000)),
         between_writers("unique-index", create_unique_index("", "tags")),
         between_writers("rewrite", alter_type("bigint using qty + 1")),

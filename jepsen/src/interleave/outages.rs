@@ -19,16 +19,19 @@ const LOCK: &str = "select n from counter where id = 1 for update";
 pub enum Outage {
     /// The lock of a locking clause outlasts the leader that has granted it.
     Failover,
+    /// It does so even if its holder is on that leader, so that only the log knows it.
+    SilentHolder,
     /// Without a majority, a locking clause gets 57P03. 08007 would claim that a commit was sent.
     LostMajority,
 }
 
 impl Outage {
-    pub const ALL: [Outage; 2] = [Outage::Failover, Outage::LostMajority];
+    pub const ALL: [Outage; 3] = [Outage::Failover, Outage::SilentHolder, Outage::LostMajority];
 
     pub fn name(self) -> &'static str {
         match self {
             Outage::Failover => "failover",
+            Outage::SilentHolder => "silent-holder",
             Outage::LostMajority => "lost-majority",
         }
     }
@@ -45,6 +48,7 @@ impl Outage {
             let followers = [(leader + 1) % 3, (leader + 2) % 3];
             match self {
                 Outage::Failover => failover(mesh, leader, followers).await,
+                Outage::SilentHolder => silent_holder(mesh, leader, followers[0]).await,
                 Outage::LostMajority => lost_majority(mesh, leader, followers).await,
             }
         };
@@ -92,6 +96,22 @@ async fn failover(mesh: &Mesh, leader: usize, followers: [usize; 2]) -> Result<O
         }
     }
     Ok(None)
+}
+
+async fn silent_holder(mesh: &Mesh, leader: usize, follower: usize) -> Result<Option<String>> {
+    let (holder, rival) = (connect(mesh, leader).await?, connect(mesh, follower).await?);
+    let locked = in_block(&holder, LOCK).await?;
+    ensure!(locked.state().is_none(), "{LOCK}: {locked}");
+    // Longer than the next leader holds requests back, and shorter than the holder's session lasts.
+    rival.must("set lock_timeout = '1s'").await?;
+    mesh.pause(leader);
+    while rival.send("select from counter").await?.state() == Some(CANNOT_CONNECT_NOW) {}
+    let outcome = in_block(&rival, "update counter set n = 0 where id = 1").await?;
+    let has_waited = outcome.state() == Some(LOCK_NOT_AVAILABLE);
+    Ok(
+        (!has_waited)
+            .then(|| format!("an UPDATE of the locked row must wait, but gives {outcome}")),
+    )
 }
 
 async fn lost_majority(

@@ -161,10 +161,13 @@ impl Migration {
     }
 
     async fn verify(self, shared: &Shared, hopper: &mut Hopper, begin: Option<&str>) {
+        let what = if self.violation().is_empty() {
+            "check of a rewrite"
+        } else {
+            "check of a constraint"
+        };
         if let Some(sql) = hopper.hop().await
-            && let Ok(summary) = hopper
-                .attempt("check of a migration", sql.rows(SUMMARY))
-                .await
+            && let Ok(summary) = hopper.attempt(what, sql.rows(SUMMARY)).await
             && let Err(error) = check_summary(&summary, self.violation())
         {
             let node = hopper.node();
