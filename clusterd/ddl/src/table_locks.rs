@@ -169,6 +169,7 @@ fn changed_tables(state: &State, op: &CatalogOp) -> Vec<(GlobalId, LockMode)> {
     let catalog: &Catalog = state.catalog();
     let (ids, mode) = match op {
         CatalogOp::DropItems(ids) => (ids.clone(), LockMode::AccessExclusive),
+        CatalogOp::UpdateItem(item) if state.changes_only_text(item) => return vec![],
         CatalogOp::UpdateItem(item) | CatalogOp::ChangeTable { item, .. } => {
             (vec![item.id], LockMode::Exclusive)
         }

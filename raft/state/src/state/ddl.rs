@@ -8,6 +8,7 @@ use repr::{ClusterId, GlobalId, Level, NodeId, RoleId, Row, ShardId, SqlType, Ti
 use super::stage::Stages;
 use super::{ROW_OVERHEAD_BYTES, State};
 use crate::command::{CatalogOp, Outcome};
+use crate::lock::TABLE_LOCKS_LEVEL;
 use crate::shard::{KeySpace, Shard};
 use catalog::access::{Membership, RoleDetails};
 use catalog::grants::{DefaultsOf, Grant, Grants};
@@ -615,6 +616,10 @@ impl State {
         if let ItemKind::Sequence(sequence) = &item.kind {
             check_sequence(sequence)?;
         }
+        if self.changes_only_text(item) {
+            self.catalog_mut().items.put(Arc::new(item.clone()));
+            return Ok(());
+        }
         if !same_storage(&old, item) {
             return Err(invalid(format!(
                 "the stored columns or keys of {} cannot change",
@@ -682,6 +687,21 @@ impl State {
             self.catalog_mut().narrow_indexes.extend(indexes);
         }
         self.replace_item(old, item, ts)
+    }
+
+    /// Whether an update of a table changes nothing but its SQL text, as VALIDATE CONSTRAINT does. Writers do not
+    /// depend on the text, so the table keeps its version. An update without any change asks for a new version.
+    pub fn changes_only_text(&self, new: &Item) -> bool {
+        self.catalog.level >= TABLE_LOCKS_LEVEL
+            && matches!(new.kind, ItemKind::Table(_))
+            && self.catalog.item(new.id).is_some_and(|old| {
+                old.create_sql != new.create_sql
+                    && **old
+                        == Item {
+                            create_sql: old.create_sql.clone(),
+                            ..new.clone()
+                        }
+            })
     }
 
     fn replace_item(&mut self, old: Arc<Item>, item: &Item, ts: Timestamp) -> Result<(), Outcome> {
