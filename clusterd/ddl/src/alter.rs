@@ -12,6 +12,7 @@ use super::readers::{importing, is_planned_otherwise, update_ops, with_old_dataf
 use super::replace::{update_with_dependents, updated_item};
 use super::{PlanOptions, alter_sequence_ops, check_level, drop_ops};
 use crate::alter_sequence;
+use catalog::item::keys_of;
 use catalog::replan::{BY_STATEMENT, Replans};
 use catalog::{Catalog, Item, ItemKind, SequencePosition, Table};
 use checks::RowChecks;
@@ -22,10 +23,11 @@ use executor::transaction::catalog_ops::{
 use executor::transaction::locks::has_table_locks;
 use executor::transaction::scratch::write_unlinked;
 use host::block_in_place;
+use node::env::new_keys::index_everywhere;
 use planner::plans::{AlterLocking, AlterPlan, SequenceChanges};
 use references::ChangedReferences;
 use repr::error::Result;
-use repr::{Datum, Diff, GlobalId, Level, Row, RowArena};
+use repr::{Datum, Diff, GlobalId, Level, Row, RowArena, SqlError};
 use rewrite::Rewrite;
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
@@ -39,6 +41,7 @@ use session::transaction::reads::Read;
 use session::transaction::reads::UncheckedRead;
 use state::command::CatalogOp;
 use state::lock::LockMode;
+use state::shard::NewKeys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -190,7 +193,7 @@ pub(super) fn locking(attempt: &Attempt<'_>, plan: &AlterPlan, point: &ReadPoint
     }
 }
 
-/// Checks the rows for the constraints that the transaction's own state has, and builds the trees of new keys.
+/// Checks the rows for the constraints that the transaction's own state has, and builds the indexes of new keys.
 async fn check_rows(
     attempt: &mut Attempt<'_>,
     checks: &RowChecks,
@@ -198,10 +201,20 @@ async fn check_rows(
 ) -> Result<()> {
     block_in_place(|| checks::check_rows(attempt, checks, point))?;
     let own = attempt.txn.view(point).0;
-    let shard = own
+    let table = own
         .catalog()
         .item(checks.table)
-        .and_then(|item| own.shard(item.shard()?));
+        .ok_or_else(SqlError::conflict)?;
+    let new_keys = NewKeys {
+        table: table.id,
+        keys: checks
+            .keys
+            .iter()
+            .map(|key| keys_of(table)[*key].clone())
+            .collect(),
+    };
+    index_everywhere(&attempt.adapter.env, &new_keys).await;
+    let shard = table.shard().and_then(|shard| own.shard(shard));
     if let Some(shard) = shard.filter(|shard| shard.has_parts()) {
         node::maintenance::add_trees(&attempt.adapter.env, shard.id, &own.wanted_trees(shard))
             .await?;

@@ -13,6 +13,7 @@ pub mod commit;
 mod growth;
 mod leader;
 pub mod locks;
+pub mod new_keys;
 pub mod outage;
 pub mod reports;
 mod serve;

@@ -39,7 +39,7 @@ pub(crate) use order::Ordered;
 pub use order::{KeepRunning, Range};
 pub use overlay::RebaseError;
 pub(crate) use pieces::BatchPieces;
-pub use rekey::Uniqueness;
+pub use rekey::{NewKeys, Uniqueness};
 pub(crate) use stored::{Seal, StoreHandle, StoredHeader};
 pub(crate) use tree_key::{Projection, encode_values};
 pub use tree_key::{RowSplits, TreeKey};

@@ -47,6 +47,7 @@ impl Env {
         transport.serve_calls(Lane::Control, Kind::PROPOSE, Arc::new(propose));
         transport.serve_calls(Lane::Control, Kind::READ_POINT, Arc::new(read));
         super::locks::serve(self);
+        super::new_keys::serve(self);
         super::transfer::serve(self);
     }
 
