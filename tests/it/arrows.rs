@@ -280,6 +280,9 @@ fn guarded_crates_have_their_clippy_bans() {
         "clusterd/storage",
         "clusterd/connect",
         "clusterd/system_catalog",
+        "clusterd/session",
+        "clusterd/executor",
+        "clusterd/ddl",
     ];
     for folder in folders {
         let path = root().join(folder).join("clippy.toml");

@@ -22,6 +22,7 @@ use session::registry::CancelHandle;
 use session::statement::values::with_values;
 use session::transaction::Transaction;
 use session::transaction::reads::Read;
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::command::CatalogOp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -145,7 +146,8 @@ fn relabeled(
         let columns = columns.filter(|(_, c)| !c.is_dropped() && c.ty.mentions(ty.oid));
         let columns: Vec<(usize, &SqlType)> = columns.map(|(at, c)| (at, &c.ty)).collect();
         let shard = state.shard(table.shard).ok_or_else(SqlError::conflict)?;
-        let (mut cursor, mut rows, mut count) = (shard.table().cursor(ts)?, vec![], 0usize);
+        let (mut cursor, mut rows, mut count) =
+            (shard.read(CoveredBy::TableRead).cursor(ts)?, vec![], 0usize);
         while let Some((row, times)) = cursor.next_row()? {
             count += 1;
             if count.is_multiple_of(CHECK_ROWS) {
@@ -193,7 +195,7 @@ fn scan_domain(
         let shard = shard.ok_or_else(SqlError::conflict)?;
         // The commit fails if rows have changed since.
         attempt.txn.read(Read::Table(shard.id()));
-        let (mut cursor, mut count) = (shard.table().cursor(ts)?, 0usize);
+        let (mut cursor, mut count) = (shard.read(CoveredBy::TableRead).cursor(ts)?, 0usize);
         while let Some((row, _)) = cursor.next_row()? {
             count += 1;
             if count.is_multiple_of(CHECK_ROWS) {

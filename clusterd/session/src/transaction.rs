@@ -19,6 +19,7 @@ pub mod pending;
 pub mod reads;
 pub mod references;
 pub mod round;
+pub mod row_access;
 pub mod savepoint;
 pub mod sequences;
 

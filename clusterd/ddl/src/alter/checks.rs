@@ -15,6 +15,7 @@ use session::registry::CancelHandle;
 use session::statement::new_rows::new_rows_by;
 use session::transaction::reads::Read;
 use session::transaction::references::violated;
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::shard::Shard;
 use std::sync::Arc;
 
@@ -92,7 +93,10 @@ pub(super) fn check_rows(
     }
     let go_on = || attempt.cancel.check().is_ok();
     for key in &checks.keys {
-        match shard.table().check_unique(*key, ts, &go_on)? {
+        match shard
+            .read(CoveredBy::TableRead)
+            .check_unique(*key, ts, &go_on)?
+        {
             None => attempt.cancel.check()?,
             Some(Ok(())) => {}
             Some(Err(value)) => {
@@ -110,7 +114,7 @@ pub(super) fn check_rows(
     }
     if checks.rules.exprs().next().is_some() {
         let rules = new_rows_by(attempt, checks.rules.clone(), item, catalog);
-        let mut cursor = shard.table().cursor(ts)?;
+        let mut cursor = shard.read(CoveredBy::TableRead).cursor(ts)?;
         for number in 0usize.. {
             if number.is_multiple_of(CHECK_ROWS) {
                 attempt.cancel.check()?;
@@ -146,7 +150,7 @@ pub(super) fn check_changed_keys(
     let mut changed = 0;
     for key in &checks.keys {
         changed = shard
-            .table()
+            .read(CoveredBy::TableRead)
             .check_unique_since(*key, since)?
             .map_err(|value| {
                 let table = (&**item, catalog.rules.of(item.id));
@@ -220,7 +224,7 @@ fn first_null(
     if columns.is_empty() {
         return Ok(None);
     }
-    let mut cursor = shard.table().cursor(ts)?;
+    let mut cursor = shard.read(CoveredBy::TableRead).cursor(ts)?;
     let mut rows = 0usize;
     while let Some((row, _)) = cursor.next_row()? {
         let is_null = |column: &&usize| row.column(**column).is_null();

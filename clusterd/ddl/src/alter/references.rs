@@ -13,6 +13,7 @@ use repr::{GlobalId, Row, RowRef, SqlError, SqlState, Timestamp};
 use session::Attempt;
 use session::transaction::references::link::{Link, Referred};
 use session::transaction::references::{ROWS_PER_CHECK, Side};
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use session::transaction::{ROW_BYTES, Transaction};
 use state::State;
 use state::command::CatalogOp;
@@ -164,7 +165,7 @@ impl ReferenceCheck<'_> {
         let shard = self.state.shard(self.link.child_table.shard);
         let mut rows = shard
             .ok_or_else(SqlError::conflict)?
-            .table()
+            .read(CoveredBy::TableRead)
             .cursor(self.ts)?;
         for number in 0usize.. {
             if number.is_multiple_of(ROWS_PER_CHECK) {

@@ -21,6 +21,7 @@ use repr::error::Result;
 use repr::{Datum, Diff, Row, RowArena, ShardId, SqlError, Timestamp};
 use session::adapter::read_point::ReadPoint;
 use session::statement::new_rows::{NewRows, new_rows_by};
+use session::transaction::row_access::{CoveredBy, RowAccess};
 
 use session::transaction::ROW_BYTES;
 use state::State;
@@ -231,7 +232,7 @@ impl Rewrite {
         Ok(Walk {
             rewrite: self,
             table,
-            cursor: self.shard.table().cursor(self.ts)?,
+            cursor: self.shard.read(CoveredBy::TableRead).cursor(self.ts)?,
             number: 0,
             keys: keys.collect(),
             references: self.references.checks(&self.state, self.ts)?,

@@ -7,6 +7,7 @@ use repr::{Datum, Diff, Row, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::CompiledDml;
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::shard::Shard;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,7 +51,7 @@ pub(super) fn merge_rows(
                 .as_ref()
                 .map_or(Ok(0), |earlier| earlier.get(&key))?;
         let pending = attempt.txn.pending();
-        if hit > 1 && hit > table.table().copies_of(old.as_ref())?
+        if hit > 1 && hit > table.read(CoveredBy::QueryPlan).copies_of(old.as_ref())?
             || pending.is_some_and(|pending| pending.has_changed(table.id(), &old))
         {
             return Err(affected_twice());

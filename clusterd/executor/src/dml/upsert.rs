@@ -27,6 +27,7 @@ use session::statement::params::Params;
 use session::transaction::Transaction;
 use session::transaction::failure::Failure;
 use session::transaction::reads::Read;
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::shard::Shard;
 use std::sync::Arc;
 use touched::{ArbiterKey, KeyState, TouchedKeys};
@@ -150,8 +151,8 @@ fn remember_keys(
         return txn.read(Read::Table(shard));
     }
     for (space, key) in keys {
-        let is_taken =
-            committed.is_some_and(|table| table.table().has_key(*space, key) == Ok(true));
+        let is_taken = committed
+            .is_some_and(|table| table.read(CoveredBy::Nothing).has_key(*space, key) == Ok(true));
         let (space, key) = (*space, key.clone());
         txn.read(if is_taken {
             Read::Existence { shard, space, key }
@@ -235,11 +236,14 @@ impl Proposed {
             };
             let key = (*space, key);
             if touched.fetch(&key)?.is_none() {
-                table
-                    .table()
-                    .lookup(*space as usize, key.1.as_ref(), ts, |found, _| {
+                table.read(CoveredBy::KeyChecks).lookup(
+                    *space as usize,
+                    key.1.as_ref(),
+                    ts,
+                    |found, _| {
                         stored = Some(found.to_row());
-                    })?;
+                    },
+                )?;
             }
             keys.push(key);
             if stored.is_some() {

@@ -27,6 +27,7 @@ use session::statement::params::Params;
 use session::transaction::Transaction;
 use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::reads::{Reads, UncheckedRead};
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::State;
 use state::lock::LockMode;
 use state::lock::{
@@ -390,9 +391,11 @@ fn manager_locks<'t>(
         else {
             continue;
         };
-        table
-            .table()
-            .lookup(space as usize, read.key.as_ref(), ts, |row, _| {
+        table.read(CoveredBy::Nothing).lookup(
+            space as usize,
+            read.key.as_ref(),
+            ts,
+            |row, _| {
                 let keys = (0..)
                     .zip(table.key_spaces())
                     .filter_map(|(space, keys)| Some((space, keys.key(row)?.hash64())));
@@ -400,7 +403,8 @@ fn manager_locks<'t>(
                     object: LockObject::Row { shard, space, key },
                     mode: target.mode.lock_mode(),
                 }));
-            })?;
+            },
+        )?;
     }
     Ok(locks)
 }
@@ -442,9 +446,11 @@ fn check_as_read<'t>(
         .map(|table| table.shard);
     // FOR KEY SHARE does not keep others from changing the other columns, so waiting for that to end is futile.
     let keeps_key = |target: &LockTarget| match (target.mode, target.object, &target.read) {
-        (RowLockMode::KeyShare, LockObject::Row { shard, space, .. }, Some(read)) => view
-            .shard(shard)
-            .is_some_and(|table| table.table().has_key(space, &read.key) == Ok(true)),
+        (RowLockMode::KeyShare, LockObject::Row { shard, space, .. }, Some(read)) => {
+            view.shard(shard).is_some_and(|table| {
+                table.read(CoveredBy::Nothing).has_key(space, &read.key) == Ok(true)
+            })
+        }
         _ => false,
     };
     let changed = table.or_else(|| {

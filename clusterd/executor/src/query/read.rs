@@ -9,6 +9,7 @@ use repr::error::Result;
 use repr::{Diff, Row, ShardId, SqlError};
 use session::registry::CancelHandle;
 use session::statement::output::{CHECK_BYTES, result_too_large};
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use std::sync::Arc;
 
 impl TableView {
@@ -21,11 +22,12 @@ impl TableView {
     ) -> Result<Rows> {
         let shard = self.check(shard)?;
         for key in keys {
-            shard
-                .table()
-                .lookup(space as usize, key.as_ref(), self.ts, |row, diff| {
-                    reader.read(row, diff)
-                })?;
+            shard.read(CoveredBy::QueryPlan).lookup(
+                space as usize,
+                key.as_ref(),
+                self.ts,
+                |row, diff| reader.read(row, diff),
+            )?;
         }
         reader.finish()
     }
@@ -37,7 +39,7 @@ impl TableView {
         cancel: &CancelHandle,
     ) -> Result<Rows> {
         let shard = self.check(shard)?;
-        let mut cursor = shard.table().cursor(self.ts)?;
+        let mut cursor = shard.read(CoveredBy::QueryPlan).cursor(self.ts)?;
         let mut count = 0u32;
         while let Some((row, diff)) = cursor.next_row()? {
             reader.read(row, diff);

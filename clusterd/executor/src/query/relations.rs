@@ -16,6 +16,7 @@ use session::Attempt;
 use session::adapter::system_relations;
 use session::adapter::system_relations::{SystemIndex, SystemRelation};
 use session::registry::CancelHandle;
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::Shard;
 use state::table::{IndexReader, Pieces};
 use std::cell::RefCell;
@@ -165,7 +166,10 @@ impl once::Relations for GatewayRelations<'_> {
             }
             return Ok(Next::More);
         }
-        let mut cursor = self.whole_shard(id)?.table().cursor(self.view.ts)?;
+        let mut cursor = self
+            .whole_shard(id)?
+            .read(CoveredBy::QueryPlan)
+            .cursor(self.view.ts)?;
         while let Some((row, diff)) = cursor.next_row()? {
             if sink(row, diff)? == Next::Enough {
                 return Ok(Next::Enough);
@@ -181,7 +185,10 @@ impl once::Relations for GatewayRelations<'_> {
         if id.is_system() {
             return Ok(None);
         }
-        let parts = self.whole_shard(id)?.table().pieces(self.view.ts)?;
+        let parts = self
+            .whole_shard(id)?
+            .read(CoveredBy::QueryPlan)
+            .pieces(self.view.ts)?;
         Ok(parts.map(|parts| Box::new(TableParts(parts)) as Box<dyn once::Parts>))
     }
 
@@ -204,7 +211,9 @@ impl once::Relations for GatewayRelations<'_> {
             taken.for_each(|(row, diff)| take(row.as_ref(), *diff));
         } else {
             let shard = self.shard(id)?;
-            shard.table().sample(self.view.ts, rows, take)?;
+            shard
+                .read(CoveredBy::QueryPlan)
+                .sample(self.view.ts, rows, take)?;
         }
         result
     }
@@ -230,7 +239,11 @@ impl once::Relations for GatewayRelations<'_> {
         // A scan is faster than waiting for a tree that is being built.
         let shard = self.view.state.shard(table.shard);
         let is_built = |index: &Index| {
-            shard.is_none_or(|shard| shard.table().has_order(&index.columns, self.view.ts))
+            shard.is_none_or(|shard| {
+                shard
+                    .read(CoveredBy::QueryPlan)
+                    .has_order(&index.columns, self.view.ts)
+            })
         };
         keys.chain(indexes).filter(is_built).collect()
     }
@@ -336,10 +349,18 @@ impl TableIndex<'_> {
             return Ok(ordered);
         }
         if let Some(inline) = self.inline {
-            inline.spend(self.shard.table().unsorted_rows(&self.columns) as u64)?;
+            inline.spend(
+                self.shard
+                    .read(CoveredBy::QueryPlan)
+                    .unsorted_rows(&self.columns) as u64,
+            )?;
         }
         let go_on = || self.cancel.check().is_ok();
-        match self.shard.table().ordered(&self.columns, self.ts, &go_on)? {
+        match self
+            .shard
+            .read(CoveredBy::QueryPlan)
+            .ordered(&self.columns, self.ts, &go_on)?
+        {
             Some(ordered) => Ok(self.ordered.get_or_init(|| ordered)),
             None => {
                 let ended = self.cancel.check().err();
@@ -363,11 +384,14 @@ impl OpenIndex for TableIndex<'_> {
         };
         match self.space {
             Some(space) if key.arity() == self.columns.len() => {
-                self.shard
-                    .table()
-                    .lookup(space, key, self.ts, |row, diff| {
+                self.shard.read(CoveredBy::QueryPlan).lookup(
+                    space,
+                    key,
+                    self.ts,
+                    |row, diff| {
                         take(row, diff);
-                    })?;
+                    },
+                )?;
             }
             _ => self.ordered()?.find(&key.unpack(), take)?,
         }

@@ -2,6 +2,7 @@
 
 use repr::error::Result;
 use repr::{Diff, Row, ShardId, SqlError, SqlState, Timestamp};
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::State;
 use std::sync::Arc;
 
@@ -33,7 +34,10 @@ impl TableView {
     /// All rows of a shard, or `None` if they have more than `bytes_max` bytes.
     pub fn all(&self, shard: ShardId, bytes_max: u64) -> Result<Option<Vec<(Row, Diff)>>> {
         let (mut rows, mut bytes) = (vec![], 0);
-        let mut cursor = self.check(shard)?.table().cursor(self.ts)?;
+        let mut cursor = self
+            .check(shard)?
+            .read(CoveredBy::QueryPlan)
+            .cursor(self.ts)?;
         while let Some((row, diff)) = cursor.next_row()? {
             bytes += row.byte_len() as u64;
             if bytes > bytes_max {

@@ -4,6 +4,7 @@
 use crate::transaction::commit::CHUNK_BYTES;
 use repr::{Diff, Row, RowRef, Timestamp};
 use session::transaction::ROW_BYTES;
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::Shard;
 
 /// A chunk of deletions ends when this many consecutive rows are kept. The next chunk starts after
@@ -73,7 +74,7 @@ pub(crate) fn take_deletions(
     at: Timestamp,
     updates: &mut Vec<(Row, Diff)>,
 ) -> Vec<(Row, Vec<u32>)> {
-    let Some(mut cursor) = shard.table().memory_cursor(at) else {
+    let Some(mut cursor) = shard.read(CoveredBy::Nothing).memory_cursor(at) else {
         return vec![];
     };
     let (mut gone, mut kept): (Vec<_>, Vec<_>) = std::mem::take(updates)

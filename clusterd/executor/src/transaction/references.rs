@@ -19,6 +19,7 @@ use session::transaction::claims::{Claim, ClaimTarget};
 use session::transaction::reads::Read;
 use session::transaction::references::link::{Link, Referred};
 use session::transaction::references::{DeferredKeys, KEYS_LISTED_MAX, Name, ROWS_PER_CHECK, Side};
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::Outcome;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -182,8 +183,12 @@ fn check_unchecked(
         };
         let mut duplicate = None;
         if attempt.txn.has_loads() {
-            duplicate = host::block_in_place(|| shard.table().check_unique(space, ts, &|| true))?
-                .and_then(|unique| unique.err());
+            duplicate = host::block_in_place(|| {
+                shard
+                    .read(CoveredBy::KeyChecks)
+                    .check_unique(space, ts, &|| true)
+            })?
+            .and_then(|unique| unique.err());
         }
         let mut keys = attempt
             .txn
@@ -193,7 +198,11 @@ fn check_unchecked(
             && let Some(key) = keys.next()
         {
             attempt.cancel.check()?;
-            duplicate = (shard.table().count_key(space, key.as_ref(), ts)? > 1).then_some(key);
+            duplicate = (shard
+                .read(CoveredBy::KeyChecks)
+                .count_key(space, key.as_ref(), ts)?
+                > 1)
+            .then_some(key);
         }
         drop(keys);
         if let Some(key) = duplicate {
@@ -450,7 +459,10 @@ pub fn check_references(
     let shards = [link.child_table.shard, link.parent_table.shard];
     attempt.txn.read_tables(shards);
     let rows = state.shard(link.child_table.shard);
-    let mut rows = rows.ok_or_else(SqlError::conflict)?.table().cursor(ts)?;
+    let mut rows = rows
+        .ok_or_else(SqlError::conflict)?
+        .read(CoveredBy::TableRead)
+        .cursor(ts)?;
     host::block_in_place(|| {
         for number in 0usize.. {
             if number.is_multiple_of(ROWS_PER_CHECK) {

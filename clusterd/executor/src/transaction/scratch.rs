@@ -10,6 +10,7 @@ use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::transaction::bytes_of;
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use session::transaction::{Transaction, consolidate, sort_by_row};
 use state::Txn;
 use state::command::{Token, Write};
@@ -176,7 +177,7 @@ fn remember_own_keys(
     let is_own = |row: &Row| {
         committed.is_none_or(|table| {
             !table
-                .table()
+                .read(CoveredBy::Nothing)
                 .copies_of(row.as_ref())
                 .is_ok_and(|copies| copies > 0)
         })

@@ -4,6 +4,7 @@
 //! ends.
 
 use crate::registry::CancelHandle;
+use crate::transaction::row_access::{CoveredBy, RowAccess};
 use plan::Mfp;
 use plan::mfp::{MfpPlan, MfpScratch};
 use plan::scalar::EvalCtx;
@@ -39,7 +40,7 @@ impl TableScan {
         let cursor = state
             .readable(shard, ts)
             .map_err(|error| SqlError::internal(error.to_string()))?
-            .table()
+            .read(CoveredBy::QueryPlan)
             .cursor(ts)?;
         mfp.fix_time(ts);
         Ok(TableScan {

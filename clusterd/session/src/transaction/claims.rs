@@ -2,6 +2,7 @@
 
 use crate::adapter::read_point::ReadPoint;
 use crate::transaction::references::Side;
+use crate::transaction::row_access::{CoveredBy, RowAccess};
 use catalog::lock_mode::RowLockMode;
 use repr::{Diff, GlobalId, Row, ShardId, Timestamp};
 use state::command::Check;
@@ -163,7 +164,7 @@ impl Claim {
                 latest.key_is_unchanged(shard, *space, key, point.ts)
             }
             ClaimTarget::Row(row) => {
-                let copies = |shard: &Shard| shard.table().copies_of(row.as_ref());
+                let copies = |shard: &Shard| shard.read(CoveredBy::Nothing).copies_of(row.as_ref());
                 now.is_defined_like(then) && copies(now).is_ok_and(|now| copies(then) == Ok(now))
             }
             ClaimTarget::Reference {

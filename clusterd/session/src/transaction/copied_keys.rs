@@ -1,6 +1,7 @@
 //! Finds the line of a COPY FROM that contains a duplicate key. S reports only the key, at a time
 //! when the lines are no longer in memory.
 
+use crate::transaction::row_access::{CoveredBy, RowAccess};
 use catalog::Table;
 use copy_format::decode::DecodedRow;
 use copy_format::origins::Origins;
@@ -40,12 +41,13 @@ impl CopiedKeys {
             .filter(|(found, _)| **found == Some(hash))
             .map(|(_, line)| *line);
         let first = lines.next()?;
-        let line =
-            if shard.is_some_and(|shard| shard.table().has_key(space as u32, key) == Ok(true)) {
-                first
-            } else {
-                lines.next().unwrap_or(first)
-            };
+        let line = if shard.is_some_and(|shard| {
+            shard.read(CoveredBy::KeyChecks).has_key(space as u32, key) == Ok(true)
+        }) {
+            first
+        } else {
+            lines.next().unwrap_or(first)
+        };
         Some(self.origins.context(line))
     }
 }

@@ -20,6 +20,7 @@ use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
 use session::transaction::Transaction;
 use session::transaction::reads::{Read, Reads, RepeatableQuery, UncheckedRead};
+use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::lock::{LockObject, TABLE_LOCKS_LEVEL};
 use std::collections::BTreeSet;
 
@@ -137,7 +138,9 @@ impl<'a> LockingQuery<'a> {
                 // The commit checks existence before it applies the transaction's own rows.
                 let committed = txn.committed_shard(point, tables[0].shard);
                 reads.reduce_to_existence(|space, key| {
-                    committed.is_some_and(|table| table.table().has_key(space, key) == Ok(true))
+                    committed.is_some_and(|table| {
+                        table.read(CoveredBy::Nothing).has_key(space, key) == Ok(true)
+                    })
                 });
             }
             Recording::Queue(queues) => {

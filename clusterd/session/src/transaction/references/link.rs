@@ -3,6 +3,7 @@
 use super::{Name, Side};
 use crate::registry::CancelHandle;
 use crate::transaction::references::violated;
+use crate::transaction::row_access::{CoveredBy, RowAccess};
 use catalog::rules::ForeignKey;
 use catalog::{Catalog, Item, ItemKind, Table};
 use optimizer::optimize::key_datum;
@@ -182,7 +183,10 @@ impl<'c> Link<'c> {
     pub fn exists(&self, state: &State, key: &Row, ts: Timestamp) -> Result<bool> {
         let shard = state.shard(self.parent_table.shard);
         shard.map_or(Ok(false), |shard| {
-            Ok(shard.table().count_key(self.space, key.as_ref(), ts)? > 0)
+            Ok(shard
+                .read(CoveredBy::KeyChecks)
+                .count_key(self.space, key.as_ref(), ts)?
+                > 0)
         })
     }
 
@@ -209,7 +213,10 @@ impl<'c> Link<'c> {
             }
         }
         let go_on = || cancel.check().is_ok();
-        let Some(ordered) = shard.table().ordered(&self.order(), ts, &go_on)? else {
+        let Some(ordered) = shard
+            .read(CoveredBy::KeyChecks)
+            .ordered(&self.order(), ts, &go_on)?
+        else {
             cancel.check()?;
             return Err(SqlError::cancelled());
         };
