@@ -231,7 +231,8 @@ fn validating_a_constraint_excludes_ddl_but_no_writer() {
         let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
         must(
             &a,
-            "create table p (k int primary key); insert into p values (0), (1), (2), (3); \
+            "alter table t add gone int; alter table t drop gone; \
+             create table p (k int primary key); insert into p values (0), (1), (2), (3); \
              alter table t add constraint small check (v < 9) not valid, \
              add constraint known foreign key (v) references p not valid; set lock_timeout = '5s'",
         )
@@ -702,6 +703,7 @@ fn a_migration_goes_on_after_it_has_waited_for_another() {
                 .await,
                 OK
             );
+            assert_eq!(column(&b, "select lastval()").await, "1");
             must(&b, &format!("insert into own{n} default values")).await;
             let both = format!("select k, a{n}, b{n} from t join own{n} using (k) order by k");
             assert_eq!(column(&b, &both).await, "1|1|2 2|1|2");
@@ -765,5 +767,30 @@ fn a_single_rewrite_does_not_start_again_after_unrelated_ddl() {
             column(&a, "select min(n), count(distinct n) from t").await,
             "1|20000"
         );
+        let metrics = node.server.metrics().expect("metrics");
+        assert_eq!(metrics["clusterd_statement_retries_total"], 0.0);
+    });
+}
+
+#[test]
+fn a_new_constraint_conflicts_with_the_replacement_of_its_function() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        let define = |name: &str, body: &str| {
+            format!("create or replace function {name}(x int) returns int immutable return {body}")
+        };
+        for (migration, replaced, state) in [
+            ("create unique index on t (f(k))", "f", "40001"),
+            ("alter table t add check (f(k) > 0)", "g", "40001"),
+            ("create unique index on t (f(k))", "h", OK),
+        ] {
+            for (name, body) in [("g", "x"), ("f", "g(x)"), ("h", "x")] {
+                must(&b, &define(name, body)).await;
+            }
+            must(&a, &format!("begin; {migration}")).await;
+            must(&b, &define(replaced, "0")).await;
+            assert_eq!(a.state("commit").await, state, "{migration}, {replaced}");
+        }
     });
 }

@@ -417,7 +417,7 @@ fn table_op(
             .collect::<Vec<_>>()
     };
     let stays = types(old) == types(new) && keys(old) == keys(new) && !columns.fills;
-    if stays && new.columns.iter().all(|column| !column.is_dropped()) {
+    if stays && (old == new || new.columns.iter().all(|column| !column.is_dropped())) {
         return Ok(CatalogOp::UpdateItem(Arc::clone(item)));
     }
     check_level(catalog, "ALTER TABLE of this form")?;

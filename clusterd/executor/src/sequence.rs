@@ -368,8 +368,11 @@ async fn run_sequence_call(
 
 /// Makes the next attempt draw again where other sessions have drawn later numbers. PostgreSQL, too, evaluates a
 /// statement after the transaction that it has waited for.
-pub fn forget_overtaken_numbers(attempt: &mut Attempt<'_>) {
+pub async fn forget_overtaken_numbers(attempt: &mut Attempt<'_>) {
     let adapter = attempt.adapter;
+    if attempt.numbers().has_taken() {
+        Box::pin(adapter.sequences.refresh_positions()).await;
+    }
     attempt.numbers_mut().forget_overtaken(|id| {
         let view = adapter.env.storage().view();
         Some(

@@ -99,6 +99,10 @@ impl SessionNumbers {
         self.taken.retain(|taken| taken.sequence != sequence);
     }
 
+    pub fn has_taken(&self) -> bool {
+        !self.taken.is_empty()
+    }
+
     /// Forgets the statement's numbers of each sequence that has given out others since. `last_drawn` tells the
     /// last number of a sequence.
     pub fn forget_overtaken(&mut self, last_drawn: impl Fn(GlobalId) -> Option<i64>) {
@@ -240,7 +244,10 @@ impl SessionNumbers {
         let now = |id: GlobalId| ids.get(&id).copied().unwrap_or(id);
         let current = std::mem::take(&mut self.current);
         self.current = current.into_iter().map(|(id, n)| (now(id), n)).collect();
-        self.last = self.last.map(now);
+        (self.last, self.last_before) = (self.last.map(now), self.last_before.map(now));
+        self.current_before
+            .iter_mut()
+            .for_each(|(id, _)| *id = now(*id));
         let uncommitted = std::mem::take(&mut self.uncommitted);
         self.uncommitted = uncommitted.into_iter().map(now).collect();
     }

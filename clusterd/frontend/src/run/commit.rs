@@ -84,11 +84,12 @@ pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
         return send_transaction(&mut attempt).await;
     }
     drop(attempt);
-    let committed = Box::pin(retry::run(session, RevalidatingCommit::default())).await;
+    let mut commit = RevalidatingCommit::default();
+    let committed = Box::pin(retry::run(session, &mut commit)).await;
     committed.map_err(|error| {
         if is_single && error.sqlstate == SqlState::SERIALIZATION_FAILURE {
             // A single statement can still run again as a whole.
-            Failure::Conflict(ReadConflict::CATALOG)
+            Failure::Conflict(commit.lost.unwrap_or(ReadConflict::CATALOG))
         } else {
             Failure::Final(error)
         }
@@ -120,9 +121,11 @@ struct RevalidatingCommit {
     gates: u32,
     /// The table over which the last attempt has conflicted.
     changed: Option<ShardId>,
+    /// The last conflict that the log has reported.
+    lost: Option<ReadConflict>,
 }
 
-impl Retryable for RevalidatingCommit {
+impl Retryable for &mut RevalidatingCommit {
     type Output = ();
 
     async fn attempt(&mut self, session: &mut Session, _: Option<Place>) -> Result<(), Failure> {
@@ -148,6 +151,9 @@ impl Retryable for RevalidatingCommit {
     }
 
     fn discard(&mut self, session: &mut Session, failure: Failure) -> Result<Retry> {
+        if let Failure::Conflict(lost) = failure {
+            self.lost = Some(lost);
+        }
         let changed = match (failure, self.kept.take()) {
             (Failure::Queued(_), _) => None,
             (Failure::Locking(LockRetry::Changed(shard)), _) => Some(shard),

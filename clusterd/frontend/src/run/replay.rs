@@ -53,7 +53,7 @@ use session::transaction::history::{
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tables::Catalogs;
+use tables::{Catalogs, calls_same_functions};
 
 /// Number of characters of a statement that an error shows.
 const STATEMENT_CHARS_SHOWN: usize = 200;
@@ -374,6 +374,11 @@ async fn step_again(
             same && made.follow(&before, ops)
         }
     };
+    // Rows are not computed or checked again. Other DDL only stores the calls.
+    let uses_rows = !altered_by(&old.compiled, &step.catalog).is_empty()
+        || uses(&old.compiled, &step.catalog).is_some();
+    let now = attempt.txn.view(point).0.catalog();
+    let same = same && (!uses_rows || calls_same_functions(&old.source.text, &step.catalog, now));
     // If the catalog changes once more, the next comparison is with this plan.
     step.prepared = Arc::new(again);
     step.catalog = Arc::clone(attempt.txn.view(point).0.catalog());

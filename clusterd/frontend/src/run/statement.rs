@@ -75,7 +75,7 @@ impl Retryable for Statement<'_> {
         if !std::mem::take(&mut self.is_first_attempt) {
             session.begin_retry();
             if std::mem::take(&mut self.needs_later_numbers) {
-                forget_overtaken_numbers(&mut session.attempt());
+                forget_overtaken_numbers(&mut session.attempt()).await;
             }
             session.txn_mut().set_behind(self.is_behind);
             session.txn_mut().set_queued(if self.has_priority {
