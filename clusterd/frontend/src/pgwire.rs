@@ -352,8 +352,8 @@ impl Connection {
         }
         self.writer
             .message(Backend::Authentication(Authentication::Ok))?;
-        for (name, value) in self.session.settings().reported() {
-            self.writer.parameter(name, &value)?;
+        for (name, value) in self.session.settings().reported().iter() {
+            self.writer.parameter(name, value)?;
         }
         let key = self.session.key();
         let secret = SecretKey::Bytes(Bytes::copy_from_slice(key.secret.as_bytes()));

@@ -151,7 +151,7 @@ impl Attempt<'_> {
     /// Called after settings have changed. `before` has the old values of reported settings.
     pub fn report_changes(&mut self, before: &[(&'static str, String)]) {
         let after = self.context.settings.reported();
-        self.messages.report_changes(before, after);
+        self.messages.report_changes(before, &after);
         self.context.derive();
     }
 

@@ -87,10 +87,7 @@ impl Context {
 
     /// The role whose privileges count: `current_user`.
     pub fn role(&self) -> &str {
-        match self.settings.known("role") {
-            "none" => self.session_role(),
-            role => role,
-        }
+        self.settings.role()
     }
 
     /// Notes which role SET ROLE has named.

@@ -67,15 +67,11 @@ impl Messages {
     pub fn report_changes(
         &mut self,
         before: &[(&'static str, String)],
-        after: Vec<(&'static str, String)>,
+        after: &[(&'static str, String)],
     ) {
-        self.parameter_changes.extend(
-            after
-                .into_iter()
-                .zip(before)
-                .filter(|(a, b)| a != *b)
-                .map(|(a, _)| a),
-        );
+        let changed = after.iter().zip(before).filter(|(new, old)| new != old);
+        self.parameter_changes
+            .extend(changed.map(|(new, _)| new.clone()));
     }
 
     pub fn take_parameter_changes(&mut self) -> Vec<(&'static str, String)> {

@@ -711,8 +711,11 @@ pub struct TcpSettings {
     pub user_timeout_ms: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Hot {
+    role: Arc<str>,
+    reported: Arc<[(&'static str, String)]>,
+    lock_timeout: Option<Duration>,
     statement_timeout: Option<Duration>,
     idle_in_transaction_timeout: Option<Duration>,
     idle_timeout: Option<Duration>,
@@ -784,7 +787,16 @@ impl Settings {
 
     fn changed(&mut self) {
         self.generation += 1;
+        let reported = SETTINGS.iter().filter(|def| def.reported);
         self.hot = Hot {
+            role: match self.known("role") {
+                "none" => self.known("session_authorization").into(),
+                role => role.into(),
+            },
+            reported: reported
+                .map(|def| (display_name(def.name), self.value(def).to_owned()))
+                .collect(),
+            lock_timeout: self.millis("lock_timeout"),
             statement_timeout: self.millis("statement_timeout"),
             idle_in_transaction_timeout: self.millis("idle_in_transaction_session_timeout"),
             idle_timeout: self.millis("idle_session_timeout"),
@@ -1005,12 +1017,13 @@ impl Settings {
     }
 
     /// (name, value) of the settings that clients are told about.
-    pub fn reported(&self) -> Vec<(&'static str, String)> {
-        SETTINGS
-            .iter()
-            .filter(|d| d.reported)
-            .map(|d| (display_name(d.name), self.value(d).to_owned()))
-            .collect()
+    pub fn reported(&self) -> Arc<[(&'static str, String)]> {
+        Arc::clone(&self.hot.reported)
+    }
+
+    /// The role that SET ROLE has named, or else that of the session.
+    pub fn role(&self) -> &str {
+        &self.hot.role
     }
 
     pub fn generation(&self) -> u64 {
@@ -1131,7 +1144,7 @@ impl Settings {
 
     /// How long a statement may wait for a lock.
     pub fn lock_timeout(&self) -> Option<Duration> {
-        self.millis("lock_timeout")
+        self.hot.lock_timeout
     }
 
     fn millis(&self, name: &'static str) -> Option<Duration> {

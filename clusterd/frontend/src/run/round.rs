@@ -109,6 +109,9 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
     } else {
         Ok(read_at)
     };
+    if statements > 1 {
+        turn.linger();
+    }
     // The next round may begin before the clients of this one are answered.
     drop(turn);
     fate.send_replace(match committed {

@@ -39,7 +39,7 @@ use repr::Level;
 use repr::NodeId;
 use state::NodeStatus;
 use state::command::{CatalogOp, Check, Token};
-use state::lock::{Lock, TABLE_LOCKS_LEVEL, Unlock};
+use state::lock::{Lock, LockObject, TABLE_LOCKS_LEVEL, Unlock};
 use state::{Outcome, Txn};
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -95,6 +95,11 @@ pub async fn acquire(
     let (leader, term) = (env.leader()?, env.term());
     // A lone voter has no successor.
     let kept = (!env.group.is_readable_alone()).then(|| request.clone());
+    // The holder of a turn asks for a read point next, which waits for the same commits.
+    let is_turn = request
+        .wanted
+        .locks()
+        .all(|lock| matches!(lock.object, LockObject::Turn { .. }));
     let (answer, index) = if leader == env.node() {
         let (reply, answer) = oneshot::channel();
         with_manager(env, |manager| {
@@ -141,7 +146,7 @@ pub async fn acquire(
             return None;
         }
     }
-    if let Some(index) = index {
+    if let Some(index) = index.filter(|_| !is_turn) {
         env.applied_in_time(index).await?.ok()?;
     }
     Some(answer)

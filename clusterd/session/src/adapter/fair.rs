@@ -21,6 +21,9 @@ use xxhash_rust::xxh3::Xxh3;
 /// entry, and the first statement must not wait long for the last.
 const ROUND_STATEMENTS_MAX: u64 = 64;
 
+/// After a shared round, its data counts as queued for this many lookups of any queue on the node.
+const LINGER_LOOKUPS: usize = 8;
+
 /// A hash of what statements compete for. Two things with the same hash share a queue, which is
 /// slower but correct.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,6 +68,9 @@ struct Shared {
     queues: Mutex<BTreeMap<Contended, Queue>>,
     /// Number of queues. While it is zero, statements do not look for their queue.
     count: AtomicUsize,
+    /// The data of the last shared round, and the lookups for which it still counts as queued. Both are only hints.
+    lingering: AtomicU64,
+    lingering_lookups: AtomicUsize,
     /// Number of turns that were requested from the lock manager.
     leader_turns: AtomicU64,
     waiting: IntGauge,
@@ -118,6 +124,8 @@ impl Default for FairQueues {
             shared: Arc::new(Shared {
                 queues: Mutex::default(),
                 count: AtomicUsize::new(0),
+                lingering: AtomicU64::new(0),
+                lingering_lookups: AtomicUsize::new(0),
                 leader_turns: AtomicU64::new(0),
                 waiting: gauge(
                     "clusterd_conflicting_writers",
@@ -167,14 +175,24 @@ impl FairQueues {
         1 << 62 | self.shared.leader_turns.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Whether any queue exists.
+    /// Whether any data may be [queued](FairQueues::is_queued).
     pub fn is_busy(&self) -> bool {
         self.shared.count.load(Ordering::Relaxed) > 0
+            || self.shared.lingering_lookups.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether a statement has its turn in this queue.
+    /// Whether a statement has its turn in this queue, or the queue [lingers](QueuePermit::linger).
     pub fn is_queued(&self, of: Contended) -> bool {
-        self.is_busy() && self.shared.queues.lock().contains_key(&of)
+        let shared = &self.shared;
+        let lingers = || {
+            let counted = shared.lingering_lookups.fetch_update(
+                Ordering::Relaxed,
+                Ordering::Relaxed,
+                |left| left.checked_sub(1),
+            );
+            counted.is_ok() && shared.lingering.load(Ordering::Relaxed) == of.0
+        };
+        self.is_busy() && (lingers() || shared.queues.lock().contains_key(&of))
     }
 }
 
@@ -200,6 +218,15 @@ impl QueuePermit {
         let queue = queues.get(&self.of).expect("it is somebody's turn");
         let first = queue.waiting.front().map_or(queue.arrived, |w| w.number);
         self.until = queue.arrived.min(first + ROUND_STATEMENTS_MAX);
+    }
+
+    /// Makes the next statements queue even if none is waiting. A round answers all its clients at once, and without
+    /// a turn their next statements would conflict with each other, and with the round of another node.
+    pub fn linger(&self) {
+        self.shared.lingering.store(self.of.0, Ordering::Relaxed);
+        self.shared
+            .lingering_lookups
+            .store(LINGER_LOOKUPS, Ordering::Relaxed);
     }
 
     /// Whether a statement is waiting.
@@ -284,6 +311,15 @@ mod tests {
         let second = second.now_or_never().expect("its turn");
         drop(second);
         drop(third.now_or_never().expect("its turn"));
+        assert!(!fair.is_busy());
+    }
+
+    #[tokio::test]
+    async fn a_queue_lingers_for_a_few_lookups() {
+        let fair = FairQueues::default();
+        fair.turn(THING).await.linger();
+        assert!(fair.is_queued(THING));
+        assert!((1..LINGER_LOOKUPS).all(|_| !fair.is_queued(Contended(2))));
         assert!(!fair.is_busy());
     }
 

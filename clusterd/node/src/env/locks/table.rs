@@ -9,9 +9,10 @@ mod deadlock;
 use super::queue::LockQueue;
 use catalog::lock_mode::LockModes;
 use catalog::session::Session;
+use hashbrown::HashMap;
 use protocol::locks::{AcquireRequest, Acquisition, LockAnswer, LockReport, LockWait};
 use state::lock::{Lock, LockMode, LockObject};
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub(super) use deadlock::WaitsInLog;
 
@@ -22,7 +23,8 @@ const BLOCKERS_MAX: usize = 100;
 pub(super) struct LockTable {
     /// Never iterated: the order would differ between the runs of a simulation.
     queues: HashMap<LockObject, LockQueue>,
-    owners: BTreeMap<Session, Owner>,
+    /// Iterated only through [`LockTable::sessions`] where the order matters.
+    owners: HashMap<Session, Owner>,
     /// Waiters that may be part of a cycle.
     unchecked: Vec<Session>,
     /// Answers that have not been sent, with the ids of their requests.
@@ -191,8 +193,9 @@ impl LockTable {
         self.resolve_cycles(&WaitsInLog::new());
     }
 
-    pub fn sessions(&self) -> impl Iterator<Item = Session> {
-        self.owners.keys().copied()
+    /// The sessions that hold or want locks, in order.
+    pub fn sessions(&self) -> impl Iterator<Item = Session> + use<> {
+        BTreeSet::from_iter(self.owners.keys().copied()).into_iter()
     }
 
     /// The locks that the manager has granted to the session.
@@ -247,7 +250,8 @@ impl LockTable {
     pub fn report(&self) -> LockReport {
         let mut report = LockReport::default();
         let pid_of = |session: Session| self.owners.get(&session)?.pid;
-        for (session, owner) in &self.owners {
+        for session in self.sessions() {
+            let (session, owner) = (&session, &self.owners[&session]);
             let Some(pid) = owner.pid else { continue };
             for object in &owner.granted {
                 if let LockObject::Table { shard } = object {

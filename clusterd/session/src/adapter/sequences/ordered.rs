@@ -93,6 +93,8 @@ impl Sequences {
     }
 
     async fn run_rounds(self: Arc<Self>) {
+        // The scheduler runs a new task before the sessions that are ready, too. Let them join the first round.
+        tokio::task::yield_now().await;
         while let Some(members) = self.rounds.next_round() {
             self.rounds.batch_size.observe(members.len() as f64);
             let draws = members.iter().flat_map(|member| &member.draws);

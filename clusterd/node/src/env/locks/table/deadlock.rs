@@ -30,7 +30,7 @@ enum WaitReason {
 impl LockTable {
     /// Resolves the cycles that include waits in the log.
     pub fn break_cycles(&mut self, in_log: &WaitsInLog) {
-        self.unchecked.extend(self.owners.keys());
+        self.unchecked.extend(self.sessions());
         self.resolve_cycles(in_log);
     }
 
