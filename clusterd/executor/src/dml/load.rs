@@ -5,6 +5,7 @@ use state::Shard;
 use std::sync::Arc;
 
 use catalog::Item;
+use optimizer::optimize::{SelectPath, TableAccess};
 use parts::{Group, Merge, RunWriter, Scan, SpillingCounts};
 use repr::error::Result;
 use repr::{Row, ShardId, SqlError};
@@ -38,7 +39,10 @@ pub(super) fn threshold(
         attempt.txn.view(point).0.shard(shard),
     );
     let is_in_memory = |table: &&Arc<Shard>| !table.has_parts() && table.bytes() > bytes as u64 / 4;
+    // Asking for the free space is a system call, which a change by key need not pay for.
+    let is_by_key = matches!(&dml.exec.path, SelectPath::Table { access, .. } if !matches!(access, TableAccess::Scan));
     if matches!(dml.kind, DmlKind::Delete | DmlKind::Update)
+        && !is_by_key
         && table
             .filter(is_in_memory)
             .is_some_and(|table| !files.has_room_for(2 * table.bytes()))

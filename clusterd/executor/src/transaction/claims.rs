@@ -257,6 +257,9 @@ pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
 /// write is not compared row by row, so these may be rows that it has not claimed.
 pub(super) fn locked_by_others(attempt: &Attempt<'_>) -> Vec<LockObject> {
     let view = attempt.adapter.env.storage().view();
+    if view.locks().is_empty() {
+        return vec![];
+    }
     let locked = attempt.txn.writes().iter().flat_map(|(shard, writes)| {
         let changes_many =
             writes.truncate || writes.loads.iter().any(state::shard::Forest::has_deletions);

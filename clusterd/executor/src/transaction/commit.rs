@@ -83,7 +83,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
     };
     let txn = Txn {
         token,
-        schema: attempt.txn.reads().definitions().into_iter().collect(),
+        schema: attempt.txn.reads().definitions().collect(),
         catalog_ops,
         checks,
         writes,

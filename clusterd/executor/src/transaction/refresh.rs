@@ -122,11 +122,11 @@ fn later_definitions(
         (item.version == version || reads_the_same(old.item(id)?, item))
             .then_some((id, item.version))
     };
-    txn.reads().definitions().into_iter().map(later).collect()
+    txn.reads().definitions().map(later).collect()
 }
 
 /// Whether the objects that the transaction has used are the same in this catalog.
 pub fn keeps_definitions(txn: &Transaction, catalog: &Catalog) -> bool {
     let is_same = |(id, version)| catalog.item(id).is_some_and(|item| item.version == version);
-    txn.reads().definitions().into_iter().all(is_same)
+    txn.reads().definitions().all(is_same)
 }

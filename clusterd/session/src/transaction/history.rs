@@ -280,7 +280,7 @@ impl Transaction {
         self.scratch = None;
         self.unreadable = Arc::default();
         self.catalog_ops.clear();
-        let schema = self.reads.definitions();
+        let schema = self.reads.definitions().collect();
         self.reads.set_definitions(BTreeMap::new());
         SavedWrites {
             writes: std::mem::take(&mut self.writes),

@@ -237,11 +237,10 @@ impl ReadSet {
     }
 
     /// The objects whose definitions must stay, with their versions.
-    pub fn definitions(&self) -> BTreeMap<GlobalId, u64> {
+    pub fn definitions(&self) -> impl Iterator<Item = (GlobalId, u64)> {
         self.all()
             .flat_map(|reads| &reads.definitions)
             .map(|(id, version)| (*id, *version))
-            .collect()
     }
 
     /// Replaces the definitions, for a transaction whose answers hold in a later catalog.

@@ -3,6 +3,7 @@
 use catalog::lock_mode::LockModes;
 use catalog::session::Session;
 use state::lock::LockMode;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A request is granted if it conflicts neither with a holder nor with an earlier waiter.
@@ -67,7 +68,11 @@ impl LockQueue {
 
     /// Changes the modes that a session holds, and returns them as they were before.
     pub fn change(&mut self, session: Session, change: impl FnOnce(&mut Holding)) -> Holding {
-        let holding = self.holders.entry(session).or_default();
+        let mut entry = match self.holders.entry(session) {
+            Entry::Occupied(entry) => entry,
+            Entry::Vacant(entry) => entry.insert_entry(Holding::default()),
+        };
+        let holding = entry.get_mut();
         let before = *holding;
         change(holding);
         let after = holding.modes();
@@ -79,7 +84,7 @@ impl LockQueue {
             .iter()
             .for_each(|mode| self.counts[mode as usize] += 1);
         if after.is_empty() {
-            self.holders.remove(&session);
+            entry.remove();
         }
         before
     }
