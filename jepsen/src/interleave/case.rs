@@ -19,7 +19,7 @@ pub struct StepId {
     pub position: usize,
 }
 
-/// What a fixed case must show in its schedule, besides the rules for all cases.
+/// An outcome that a fixed case must have in its schedule, besides the rules for all cases.
 #[derive(Clone, Debug)]
 pub enum Expectation {
     /// The step waits for a lock.

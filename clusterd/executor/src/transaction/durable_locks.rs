@@ -73,7 +73,7 @@ async fn change_locks(
         checks,
         ..empty_txn(attempt.context)
     };
-    // Its outcome is decided by the log, so it cannot be cancelled.
+    // The log decides the outcome, so the statement cannot be cancelled meanwhile.
     let committing = attempt.cancel.commit();
     let outcome = attempt.adapter.committer.commit(txn).await;
     drop(committing);
