@@ -794,3 +794,69 @@ fn a_new_constraint_conflicts_with_the_replacement_of_its_function() {
         }
     });
 }
+
+#[test]
+fn single_statements_wait_for_an_open_restart() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (
+            node.sql_after("create table t (id serial)").await,
+            node.sql().await,
+        );
+        for draw in ["insert into t default values", "select nextval('t_id_seq')"] {
+            must(
+                &a,
+                "begin; alter sequence t_id_seq restart 1; insert into t default values",
+            )
+            .await;
+            assert_eq!(after_wait(&b, draw, &a, "commit").await, OK);
+            assert_eq!(column(&b, "select lastval()").await, "2", "{draw}");
+        }
+    });
+}
+
+#[test]
+fn a_migration_with_its_own_settings_passes_the_rewrite_of_another_table() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after(TABLE).await, node.sql().await);
+        must(&b, "create table other as table t; create schema app").await;
+        must(&a, "begin; create table made (n int); set search_path = app, public; set local lock_timeout = '9s'").await;
+        must(&b, "alter table other alter v type bigint").await;
+        must(&b, "insert into t values (4, 4)").await;
+        must(&a, "alter table t add check (v >= 0); commit").await;
+        assert_eq!(
+            column(&a, "select count(*), current_schema from public.made").await,
+            "0|app"
+        );
+    });
+}
+
+#[test]
+fn a_writer_passes_changes_of_rights_that_it_does_not_need() {
+    run(async {
+        let node = Node::start();
+        let (admin, writer) = (node.sql_after(TABLE).await, node.sql().await);
+        must(&admin, "create role app; grant all on t to app").await;
+        must(&writer, "set role app").await;
+        must(&admin, "begin; alter table t add w int; create role other").await;
+        assert_eq!(
+            after_wait(
+                &writer,
+                "begin; update t set v = 1; commit",
+                &admin,
+                "commit"
+            )
+            .await,
+            OK
+        );
+        for (change, state) in [
+            ("grant select on t to other", OK),
+            ("revoke update on t from app", "40001"),
+        ] {
+            must(&writer, "begin; update t set v = v + 1 where k = 1").await;
+            must(&admin, change).await;
+            assert_eq!(writer.state("commit").await, state, "{change}");
+        }
+    });
+}

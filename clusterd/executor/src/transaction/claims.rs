@@ -211,7 +211,7 @@ pub(crate) async fn lock_table(
     Ok(())
 }
 
-/// The locks that the commit still needs: those of its claims, and a share in the gates of its tables.
+/// The locks that the commit still needs: those of its claims and sequences, and a share in the gates of its tables.
 pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
     let (level, txn) = (locks::level(attempt.adapter), &mut *attempt.txn);
     let mut claims = txn.take_claims();
@@ -233,6 +233,15 @@ pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
         .chain(txn.references().tables());
     wanted.locks.extend(tables.map(|shard| Lock {
         object: LockObject::CommitGate { shard },
+        mode: LockMode::RowExclusive,
+    }));
+    // A transaction that has restarted one of these sequences may be using the same numbers.
+    let sequences = txn
+        .sequences()
+        .written()
+        .filter(|_| level >= TABLE_LOCKS_LEVEL);
+    wanted.locks.extend(sequences.map(|id| Lock {
+        object: LockObject::Sequence { id },
         mode: LockMode::RowExclusive,
     }));
     let for_locked = locked_by_others(attempt)

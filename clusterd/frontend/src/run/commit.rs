@@ -1,7 +1,7 @@
 //! COMMIT. It is here because a block may have to run statements again first: all of them for a newer catalog
 //! ([`super::replay`]), or its locking queries for newer rows ([`executor::query::advance`]).
 
-use crate::run::replay::plan_again;
+use crate::run::replay::{notice_changed_rights, plan_again};
 use crate::run::retry::{self, QUEUED_RETRIES_MAX, Retry, Retryable};
 use crate::run::rollback::rollback_block;
 use executor::notify::{begin_to_listen, settle_listening};
@@ -76,6 +76,7 @@ pub(crate) async fn commit(session: &mut Session) -> Result<(), Failure> {
         return commit_without_effects(&mut attempt).await;
     }
     settle_deferred(&mut attempt)?;
+    notice_changed_rights(&mut attempt);
     let txn = &*attempt.txn;
     let is_single = txn.is_single();
     if is_single && txn.history().count() == 0

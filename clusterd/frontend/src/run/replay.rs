@@ -41,6 +41,8 @@ use repr::{GlobalId, SqlError};
 
 use session::adapter::read_point::{ReadPoint, latest_state};
 
+use session::rights::rights_check;
+use session::settings::SavedSettings;
 use session::statement::access::needs_read_point;
 use session::statement::compiled::Compiled;
 use session::statement::output::{Output, no_op};
@@ -85,6 +87,7 @@ pub(crate) fn remember_step(
         Some(answer) => attempt.txn.history_mut().push(Step::Planned(PlannedStep {
             prepared: Arc::clone(prepared),
             catalog,
+            settings: attempt.context.settings.save(),
             answer,
         })),
         None => attempt.txn.history_mut().give_up(),
@@ -116,6 +119,7 @@ pub(crate) fn remember_failure(
             attempt.txn.history_mut().push(Step::Planned(PlannedStep {
                 prepared: current,
                 catalog,
+                settings: attempt.context.settings.save(),
                 answer: Answer::OfRows,
             }));
         }
@@ -174,8 +178,20 @@ pub(super) async fn plan_again(attempt: &mut Attempt<'_>) -> Result<(), Failure>
     plan_at(attempt, &point).await
 }
 
-/// Moves a block that depends on the whole catalog to the newest one, if another transaction has altered or dropped a
-/// table that the block has just locked. The running statement then works with the table's new definition.
+/// If any rights have changed since a block's read point, has the block planned again instead of rejected. That
+/// checks the rights which it needs.
+pub(super) fn notice_changed_rights(attempt: &mut Attempt<'_>) {
+    if attempt.txn.is_block()
+        && attempt.txn.history().is_complete()
+        && let Some(rights) = rights_check(attempt.context, attempt.txn)
+        && attempt.adapter.env.storage().view().check(&rights).is_err()
+    {
+        attempt.txn.read(Read::Catalog);
+    }
+}
+
+/// Moves a block that depends on the whole catalog to the newest one, if it cannot go on with its own: another
+/// transaction has altered a table that the block has just locked, or has rows that need the new catalog.
 ///
 /// # Errors
 /// As [`plan_again`]. The commit would have failed, too.
@@ -189,7 +205,9 @@ pub(super) async fn follow_altered_tables(attempt: &mut Attempt<'_>) -> Result<(
         return Ok(());
     };
     let new = latest_state(attempt.adapter);
-    if check_definitions(&old, &new.state, attempt.held_locks().tables()).is_ok()
+    let keeps_catalog = check_definitions(&old, &new.state, attempt.held_locks().tables()).is_ok()
+        && (txn.is_read_committed() || old.state.can_take_all_rows_of(&new.state));
+    if keeps_catalog
         || !keeps_definitions(txn, new.state.catalog())
         || txn
             .reads()
@@ -236,7 +254,10 @@ async fn plan_at(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<(), Fai
         }
         let notices = attempt.messages.notice_count();
         let same = match step {
-            Step::Planned(step) => step_again(attempt, step, point, &mut made).await,
+            Step::Planned(step) => {
+                let earlier = EarlierSettings::of(step, attempt);
+                step_again(earlier.attempt, step, point, &mut made).await
+            }
             Step::Refused {
                 source,
                 context,
@@ -287,6 +308,33 @@ async fn plan_at(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<(), Fai
     Ok(())
 }
 
+/// Gives the session the settings of an earlier statement until it is dropped, also by a cancel.
+struct EarlierSettings<'a, 's> {
+    attempt: &'a mut Attempt<'s>,
+    latest: Option<SavedSettings>,
+}
+
+impl<'a, 's> EarlierSettings<'a, 's> {
+    fn of(step: &PlannedStep, attempt: &'a mut Attempt<'s>) -> Self {
+        let context = &mut *attempt.context;
+        let latest = (context.hash != step.prepared.context).then(|| context.settings.save());
+        if latest.is_some() {
+            context.settings.restore(step.settings.clone());
+            context.derive();
+        }
+        EarlierSettings { attempt, latest }
+    }
+}
+
+impl Drop for EarlierSettings<'_, '_> {
+    fn drop(&mut self) {
+        if let Some(latest) = self.latest.take() {
+            self.attempt.context.settings.restore(latest);
+            self.attempt.context.derive();
+        }
+    }
+}
+
 /// Returns whether a statement that could not be planned still gives the same error.
 fn refused_again(
     attempt: &Attempt<'_>,
@@ -312,13 +360,7 @@ async fn step_again(
 ) -> Result<bool, Failure> {
     let old = &step.prepared;
     let (again, _) = prepare::preparer(attempt).plan(point, old.source.clone(), Sources::Any)?;
-    // Names are resolved according to the settings, which the block may have changed since.
-    let names_nothing = matches!(
-        &again.compiled,
-        Compiled::Plan(plan) if matches!(**plan, Plan::Ddl(DdlPlan::CreateSchema { .. }))
-    );
-    let means_the_same = old.context == again.context || names_nothing;
-    if !means_the_same || old.param_types != again.param_types {
+    if old.context != again.context || old.param_types != again.param_types {
         return Ok(false);
     }
     let planner = prepare::preparer(attempt);

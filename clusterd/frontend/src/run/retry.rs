@@ -3,7 +3,7 @@
 //! Statements, DO and the commit of a block say which failures they retry ([`Retryable`]). The driver takes back
 //! the notices of the failed attempt, waits for what the next one needs, and moves a block to a later read point.
 
-use super::replay::follow_altered_tables;
+use super::replay::{follow_altered_tables, notice_changed_rights};
 use executor::query::advance::advance;
 use executor::transaction::conflict;
 use executor::transaction::durable_locks::wait_in_log;
@@ -99,6 +99,7 @@ async fn wait_and_advance(attempt: &mut Attempt<'_>, why: LockRetry) -> Result<(
         LockRetry::Changed(shard) => changed = Some(shard),
         LockRetry::Outdated => {}
     }
+    notice_changed_rights(attempt);
     follow_altered_tables(attempt)
         .await
         .map_err(Failure::into_error)?;

@@ -17,8 +17,9 @@ use session::transaction::failure::Failure;
 
 use session::transaction::Queued;
 
-/// Takes the locks on tables and sequences that a statement needs before it runs. A single statement does without,
-/// because it can run again. The exceptions are COPY FROM, and an INSERT that reads rows, which keeps its numbers.
+/// Takes the locks on tables and sequences that a statement needs before it runs. A single write leaves them to its
+/// commit, because it can run again. The exceptions are COPY FROM, and an INSERT that reads rows, which keeps its
+/// numbers.
 pub(super) async fn lock_relations(
     attempt: &mut Attempt<'_>,
     compiled: &Compiled,
@@ -32,6 +33,10 @@ pub(super) async fn lock_relations(
     let (inserts_into, copied) = match (compiled, compiled.plan()) {
         (_, Some(Plan::Write(WritePlan::CopyFrom(copy)))) => {
             (Some(copy.table), copy.sequences.as_ref())
+        }
+        // A node without a majority still gives out the numbers that it has cached.
+        (Compiled::Select(select), _) if !select.effects.is_empty() && point.is_confirmed() => {
+            (None, None)
         }
         (_, _) if attempt.txn.is_in_round() || attempt.txn.is_single() && !keeps_numbers() => {
             return Ok(());

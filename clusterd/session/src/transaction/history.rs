@@ -3,6 +3,7 @@
 
 use crate::Attempt;
 use crate::adapter::read_point::ReadPoint;
+use crate::settings::SavedSettings;
 use crate::statement::access::AccessMode;
 use crate::statement::compiled::{Compiled, CompiledSelect};
 use crate::statement::params::Params;
@@ -62,6 +63,8 @@ pub struct PlannedStep {
     pub prepared: Arc<Prepared>,
     /// The catalog that the statement saw, with the changes of the block's earlier statements.
     pub catalog: Arc<Catalog>,
+    /// The settings by which its names and literals were resolved.
+    pub settings: SavedSettings,
     pub answer: Answer,
 }
 
@@ -130,6 +133,7 @@ impl Steps {
             Step::Planned(PlannedStep {
                 prepared,
                 catalog,
+                settings: _,
                 answer: Answer::OfRows,
             }) => uses(&prepared.compiled, catalog).is_some_and(|used| used.is_empty()),
             Step::Planned(_) | Step::Refused { .. } | Step::Undo { .. } => false,

@@ -63,6 +63,11 @@ impl OwnSequences {
         }
     }
 
+    /// The sequences whose numbers are in the written rows.
+    pub fn written(&self) -> impl Iterator<Item = GlobalId> {
+        self.relied_on.keys().copied()
+    }
+
     /// Moves the checks of written numbers to the log index that `later` returns, if any.
     pub(crate) fn renew_checks(&mut self, later: impl Fn(GlobalId, u64) -> Option<u64>) {
         for (sequence, set_at) in &mut self.relied_on {
