@@ -7,7 +7,7 @@ use catalog::{Catalog, Item, ItemKind};
 use executor::transaction::catalog_ops::add_ops;
 use planner::plans::DdlPlan;
 use planner::statement::ddl::function::callers::{check_bindings, may_call};
-use planner::statement::ddl::function::{FunctionPlan, follow_renames};
+use planner::statement::ddl::function::{Affected, FunctionPlan, follow_renames};
 use planner::statement::{TypeStep, plan_stored_expr};
 use repr::GlobalId;
 use repr::error::Result;
@@ -103,7 +103,10 @@ pub(super) fn with_wider_rows(
     table: Arc<Item>,
     maker: &PlanOptions<'_>,
 ) -> Result<Vec<Arc<Item>>> {
-    let stale = &calling_views(before) & &dependents(before, table.id);
+    let mut stale = dependents(before, table.id);
+    if !stale.is_empty() {
+        stale = &stale & &calling_views(before);
+    }
     // Its indexes lack the new columns. They are left out of both plans that are compared.
     let mut narrowed = before.clone();
     narrowed
@@ -155,8 +158,9 @@ pub(super) fn keep_callers(
     let mut after = with_definitions(before, ops);
     let cancel = Arc::clone(attempt.cancel);
     let follow = || {
-        let renamed = follow_renames(before, &mut after);
-        check_bindings(before, &after, redefined(plan, before)).map(|()| renamed)
+        let affected = Affected::between(before, &after);
+        let renamed = follow_renames(before, &mut after, &affected);
+        check_bindings(before, &after, &affected, redefined(plan, before)).map(|()| renamed)
     };
     let renamed = host::block_in_place(|| plan::budget::within(cancel, follow))?.0?;
     if renamed.is_empty() {

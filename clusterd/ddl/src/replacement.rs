@@ -67,6 +67,7 @@ pub(crate) async fn replace(
                 pending,
                 catalog,
                 change.view,
+                attempt.context.role(),
             );
             // The statement's own limits do not end it if they were reached during a commit.
             is_built = tokio::select! {

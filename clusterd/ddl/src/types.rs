@@ -12,6 +12,7 @@ use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other
 use executor::transaction::scratch;
 use host::block_in_place;
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
+use planner::statement::ddl::function::Affected;
 use planner::statement::ddl::function::follow_renames;
 use planner::statement::{AlterTypePlan, DomainScan, TypePlan, TypeStep};
 use repr::error::Result;
@@ -90,7 +91,7 @@ fn type_ops(
     let types: Vec<_> = types.cloned().map(Arc::new).collect();
     let mut before = catalog.clone();
     types.iter().for_each(|ty| before.change_type(ty));
-    follow_renames(catalog, &mut before);
+    follow_renames(catalog, &mut before, &Affected::by(catalog, [alter.ty.id]));
     let mut after = before.clone();
     let mut updates: BTreeMap<_, _> = (alter.updates.iter().cloned())
         .map(|item| (item.id, Arc::new(item)))

@@ -12,6 +12,7 @@ use catalog::functions::{
 use catalog::{Catalog, Schema, Subject};
 use planner::builtin::functions::by_name;
 use planner::signature::current_type;
+use planner::statement::ddl::function::Affected;
 use planner::statement::ddl::function::callers::{Caller, callers};
 use repr::{Datum, GlobalId, RowArena, SqlType};
 use syntax::name::quote;
@@ -191,7 +192,7 @@ pub(super) fn dependencies(
         )
     });
     let mut found: Vec<Dependency> = in_schemas.collect();
-    for (caller, bindings) in callers(catalog) {
+    for (caller, bindings) in callers(catalog, &Affected::everything(catalog)) {
         let dependent = match caller {
             Caller::View(id) => ("pg_rewrite", id.oid()),
             Caller::Index(id) | Caller::Key { id, .. } => ("pg_class", id.oid()),

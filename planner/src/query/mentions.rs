@@ -35,6 +35,8 @@ pub struct Mentions {
     pub inlined_fields: BTreeSet<(GlobalId, i16)>,
     /// The types and sequences that they name.
     pub inlined_objects: BTreeSet<GlobalId>,
+    /// The objects that string bodies name. Nobody has checked USAGE on their schemas yet.
+    pub looked_up: Vec<GlobalId>,
     /// An alias gives names to columns of these relations by their places.
     pub counted: BTreeSet<usize>,
     joined: Vec<JoinedColumn>,
@@ -152,6 +154,7 @@ impl Mentions {
                 .into_iter()
                 .map(|of| CallMention { place: 0..0, ..of }),
         );
+        self.looked_up.extend(body.looked_up);
         self.inlined_columns.extend(body.inlined_columns);
         self.inlined_fields.extend(body.inlined_fields);
         self.inlined_objects.extend(
@@ -161,6 +164,16 @@ impl Mentions {
                 .chain(body.sequences)
                 .chain(body.inlined_objects),
         );
+    }
+
+    /// Records that the text is a string body, whose own names are looked up for each call.
+    pub(crate) fn look_up_own_names(&mut self) {
+        let relations = self.relations.iter().filter(|of| !of.place.is_empty());
+        let calls = self.calls.iter().filter(|call| !call.place.is_empty());
+        self.looked_up
+            .extend(relations.map(|of| of.id).chain(calls.map(|call| call.id)));
+        self.looked_up.extend(self.types.iter().map(|ty| ty.id));
+        self.looked_up.extend(&self.sequences);
     }
 
     /// The relations that the bodies of a query's functions read.

@@ -1,11 +1,12 @@
 //! Notes the privileges that the names in a query need.
 
 use super::QueryContext;
+use super::inline::InlineMode;
 use crate::scope::{RelationName, Scope};
 use crate::session::SessionView;
 use crate::statement::rights::Needs;
 use catalog::grants::Privileges;
-use repr::GlobalId;
+use repr::{GlobalId, SqlError};
 use std::rc::Rc;
 
 #[derive(Default)]
@@ -41,12 +42,22 @@ pub(crate) fn note_read(qcx: &QueryContext<'_>, relation: GlobalId) {
     qcx.noted.borrow_mut().needs.read(relation);
 }
 
-pub(super) fn note_call(qcx: &QueryContext<'_>, function: GlobalId) {
-    qcx.noted.borrow_mut().needs.call(function);
+pub(super) fn note_call(qcx: &QueryContext<'_>, function: GlobalId) -> Result<(), SqlError> {
+    let mut needs = Needs::default();
+    needs.call(function);
+    note_of_call(qcx, needs)
 }
 
-pub(super) fn note_all(qcx: &QueryContext<'_>, needs: &Needs) {
-    qcx.noted.borrow_mut().needs.extend(needs);
+/// Notes the needs of a call or of its body. No statement collects those of defaults, constraints
+/// and indexes, so they are checked at once.
+pub(super) fn note_of_call(qcx: &QueryContext<'_>, mut needs: Needs) -> Result<(), SqlError> {
+    qcx.noted.borrow_mut().needs.extend(&needs);
+    let is_evaluated = qcx.inlining.mode == InlineMode::Definition && qcx.rewritten.is_none();
+    if is_evaluated && let Ok(guard) = qcx.session.guard() {
+        needs.add_inputs(qcx.session.catalog)?;
+        guard.check_needs(&needs)?;
+    }
+    Ok(())
 }
 
 /// From now on, naming a column of this scope needs SELECT on the table that is written.

@@ -10,6 +10,7 @@
 //! its rows, and the CLUSTER that computes its answer.
 
 mod needs;
+mod new_plans;
 
 pub use needs::Needs;
 
@@ -143,6 +144,18 @@ impl<'a> Authorizer<'a> {
         ))
     }
 
+    /// Whether the role may look up an item, a function or a type, if that exists.
+    fn check_schema_of(&self, object: GlobalId) -> Result<(), SqlError> {
+        let catalog = self.catalog;
+        let schema = catalog
+            .item(object)
+            .map(|item| item.schema)
+            .or_else(|| Some(catalog.functions.get(object)?.schema))
+            .or_else(|| Some(catalog.types.get(object)?.schema));
+        let schema = schema.and_then(|id| catalog.schemas.get(&id));
+        schema.map_or(Ok(()), |schema| self.check_usage(schema))
+    }
+
     fn check_usage(&self, schema: &Schema) -> Result<(), SqlError> {
         if schema.is_temporary() {
             Ok(())
@@ -166,6 +179,9 @@ impl<'a> Authorizer<'a> {
 
     fn check_need(&self, need: &Need) -> Result<(), SqlError> {
         let catalog = self.catalog;
+        if need.enough == Privileges::USAGE {
+            return self.check_schema_of(need.relation);
+        }
         if need.enough == Privileges::EXECUTE {
             let on = Subject::Function(need.relation);
             return if catalog.has(&on) {
@@ -177,10 +193,7 @@ impl<'a> Authorizer<'a> {
         match need.by {
             Holder::Session if self.rights.is_superuser => Ok(()),
             Holder::Session => {
-                let item = catalog.item(need.relation);
-                if let Some(schema) = item.and_then(|item| catalog.schemas.get(&item.schema)) {
-                    self.check_usage(schema)?;
-                }
+                self.check_schema_of(need.relation)?;
                 self.check_any(need.relation, need.enough)
             }
             // Its rows are there, as those of a table are.
@@ -460,9 +473,11 @@ impl<'a> Authorizer<'a> {
                 let mut before = self.catalog.item(alter.item.id).into_iter();
                 before.try_for_each(|before| self.check_changes(before, &alter.item))
             }
-            DdlPlan::Replan { id, .. } | DdlPlan::Retain { id, .. } => {
-                self.check_owner(Subject::Item(*id))
+            DdlPlan::Replan { id, .. } => {
+                self.check_owner(Subject::Item(*id))?;
+                self.check_new_plans(self.catalog, &[*id])
             }
+            DdlPlan::Retain { id, .. } => self.check_owner(Subject::Item(*id)),
             DdlPlan::CreateRetaining { create, .. } => self.check_ddl(create),
             DdlPlan::Truncate { restart, .. } => {
                 let mut restart = restart.iter();

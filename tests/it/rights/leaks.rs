@@ -207,3 +207,51 @@ fn pg_database_owner_has_no_members_but_the_owner() {
         assert_eq!(admin.state(give).await, "0A000");
     });
 }
+
+#[test]
+fn a_new_plan_needs_the_privileges_of_create_and_shows_no_foreign_values() {
+    run(async {
+        let node = Node::start();
+        let admin = node.sql_after(SETUP).await;
+        let app = app(&node).await;
+        all(
+            &app,
+            &[
+                "create materialized view suffix as select ''::text as s",
+                "create materialized view own as select (a || s)::int from open, suffix",
+            ],
+        )
+        .await;
+        all(&admin, &["revoke select on open from app"]).await;
+        let replace = "create or replace materialized view suffix as select 'x'::text as s";
+        for statement in [replace, "alter materialized view own replan"] {
+            assert_eq!(app.state(statement).await, "42501", "{statement}");
+        }
+        all(
+            &admin,
+            &[
+                "drop materialized view own",
+                "create materialized view other as select (a || s)::int from secret, suffix",
+            ],
+        )
+        .await;
+        let hidden = refusal(&app, replace).await;
+        assert!(
+            hidden.starts_with("22P02") && !hidden.contains("4711"),
+            "{hidden}"
+        );
+        assert!(refusal(&admin, replace).await.contains("4711x"));
+    });
+}
+
+#[test]
+fn drop_owned_takes_a_schema_with_its_contents() {
+    run(async {
+        let node = Node::start();
+        node.sql_after(
+            "create role app; create schema s authorization app; set role app;
+             create type s.e as enum ('a'); create table s.a (id int generated always as identity);
+             create table s.b (e s.e); reset role; drop owned by app; drop role app; create schema s",
+        ).await;
+    });
+}

@@ -34,3 +34,8 @@ fn relations() {
 fn objects() {
     agrees_with_postgres("objects");
 }
+
+#[test]
+fn functions() {
+    agrees_with_postgres("functions");
+}

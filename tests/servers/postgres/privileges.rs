@@ -34,3 +34,8 @@ async fn relations() {
 async fn objects() {
     confirm("objects").await;
 }
+
+#[tokio::test]
+async fn functions() {
+    confirm("functions").await;
+}

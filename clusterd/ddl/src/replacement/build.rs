@@ -5,10 +5,11 @@
 
 use catalog::replacement::Replacement;
 use catalog::session::Session;
-use catalog::{Catalog, Plan};
+use catalog::{Catalog, ItemKind, Plan};
 use node::lead::PeekRequest;
 use plan::lir::ExportKind;
 use plan::{Dataflow, Mfp};
+use planner::statement::rights::{Authorizer, Needs};
 use repr::error::Result;
 use repr::{GlobalId, SqlError, Timestamp};
 use session::adapter::Adapter;
@@ -37,6 +38,7 @@ pub(super) async fn wait(
     pending: &Replacement,
     catalog: &Catalog,
     view: GlobalId,
+    role: &str,
 ) -> Result<bool> {
     let clock = &adapter.host.clock;
     // The view comes first: its errors are those of its readers, too.
@@ -64,6 +66,7 @@ pub(super) async fn wait(
             let name = &old.name;
             let context =
                 format!("building \"{name}\" with the new definition; nothing was replaced");
+            let error = visible_to(role, old.id, now.state.catalog(), error);
             return Err(error.with_context(context));
         }
         // If they are slower than the writes, each round would take a multiple of the one before.
@@ -75,6 +78,24 @@ pub(super) async fn wait(
     }
     wait_for_replicas(adapter, pending).await;
     Ok(true)
+}
+
+/// The error of an object's dataflow, without its values unless the role may read the object.
+fn visible_to(role: &str, object: GlobalId, catalog: &Catalog, error: SqlError) -> SqlError {
+    let relation = match catalog.item(object).map(|item| &item.kind) {
+        Some(ItemKind::Index(index)) => index.on,
+        _ => object,
+    };
+    let reads =
+        || Authorizer::of(catalog, role)?.check_needs(&Needs::of_reading([relation], catalog)?);
+    if reads().is_ok() {
+        return error;
+    }
+    SqlError::new(
+        error.sqlstate,
+        "a dependent view fails with the new definition",
+    )
+    .with_detail("The cause is shown only to roles that may read that view.")
 }
 
 /// Reads a row of a dataflow.

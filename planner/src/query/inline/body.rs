@@ -146,7 +146,9 @@ fn inside<T>(
         stack: [&stack[..], &[function.id]].concat(),
         frame: None,
     };
-    inner.mentions = qcx.mentions.as_ref().map(|_| Default::default());
+    // A definition has no role while its names are looked up, so they are checked afterwards.
+    let has_unchecked_names = is_definition && !is_canonical;
+    inner.mentions = (qcx.mentions.is_some() || has_unchecked_names).then(Default::default);
     inner.view_orders = qcx.view_orders.clone();
     inner.depth.set(qcx.depth.get());
     inner.next_cte.set(qcx.next_cte.get());
@@ -161,9 +163,14 @@ fn inside<T>(
     })?;
     qcx.count_calls_from(&inner);
     qcx.next_cte.set(inner.next_cte.get());
-    needs::note_all(qcx, &inner.take_needs());
+    let (mut needed, mut named) = (inner.take_needs(), inner.take_mentions());
+    if has_unchecked_names {
+        named.look_up_own_names();
+        named.looked_up.iter().for_each(|id| needed.look_up(*id));
+    }
+    needs::note_of_call(qcx, needed)?;
     if let Some(mentions) = &qcx.mentions {
-        mentions.borrow_mut().add_inlined(inner.take_mentions());
+        mentions.borrow_mut().add_inlined(named);
     }
     Ok(planned)
 }

@@ -1,6 +1,6 @@
 //! Which function a call means, and the value of each of its parameters.
 
-use super::{InlineMode, body, result};
+use super::{body, result};
 use crate::builtin::functions::by_name;
 use crate::func::{self, Choice, Signature};
 use crate::query::expr::{plan_expr, row_of};
@@ -9,9 +9,7 @@ use crate::query::{Ctx, NameUse, QueryContext, needs};
 use crate::signature::{current_type, full_name};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
-use catalog::Subject;
 use catalog::functions::{Mode, Parameter, TypeRef, UserFunction};
-use catalog::grants::Privileges;
 use repr::{SqlError, SqlState, SqlType};
 use std::sync::Arc;
 use syntax::ast::clauses::is_variadic;
@@ -330,11 +328,5 @@ fn note_call(
             names_item,
         });
     }
-    needs::note_call(qcx, id);
-    // Nobody collects the needs of defaults, constraints and indexes.
-    let is_evaluated = qcx.inlining.mode == InlineMode::Definition && qcx.rewritten.is_none();
-    match qcx.session.guard() {
-        Ok(guard) if is_evaluated => guard.check(Subject::Function(id), Privileges::EXECUTE),
-        _ => Ok(()),
-    }
+    needs::note_call(qcx, id)
 }

@@ -105,7 +105,14 @@ pub(crate) fn plan_drop(session: &SessionView<'_>, drop: &Drop) -> Result<Plan, 
                     plan.schemas.push(schema.id);
                 }
                 None if drop.if_exists => plan.notices.push(skipping(drop.kind, &name.name)),
-                None => return Err(SqlError::schema_not_found(&name.name)),
+                None => {
+                    return Err(match &name.schema {
+                        Some(database) if session.catalog.database_by_name(database).is_none() => {
+                            missing(ObjectKind::Database, database)
+                        }
+                        Some(_) | None => SqlError::schema_not_found(&name.name),
+                    });
+                }
             },
             ObjectKind::Database => {
                 let found = session.catalog.database_by_name(&name.name);
@@ -177,7 +184,10 @@ pub(crate) fn drop_all(
     plan.databases.dedup();
     plan.roles.sort_unstable();
     plan.roles.dedup();
-    let named: Vec<GlobalId> = wanted.iter().chain(&plan.functions).copied().collect();
+    let named = [&wanted, &plan.types, &plan.externals]
+        .into_iter()
+        .flatten();
+    let named: Vec<GlobalId> = named.chain(&plan.functions).copied().collect();
     check_schemas(session, drop, &plan.schemas, &named)?;
     check_databases(session, drop, &plan.databases)?;
     let in_databases = session.catalog.schemas.values();
@@ -406,14 +416,17 @@ fn types_of<'s>(
 /// The objects in a schema with their kinds, except those that are dropped anyway.
 fn contents_of(session: &SessionView<'_>, schema: SchemaId, dropped: &[GlobalId]) -> Vec<String> {
     let items = items_of(session, schema);
-    let items = items.filter(|item| !dropped.contains(&item.id));
+    let follows =
+        |item: &Item| goes_along(item) && item.depends_on.iter().any(|id| dropped.contains(id));
+    let items = items.filter(|item| !dropped.contains(&item.id) && !follows(item));
     let items = items.map(|item| format!("{} {}", item_kind(item).name(), item.name));
     let schemas = [schema];
     let types = types_of(session, &schemas);
     let types = types.filter(|ty| !dropped.contains(&ty.id));
     let catalog = session.catalog;
     let externals = catalog.externals.iter();
-    let externals = externals.filter(|external| external.schema == schema);
+    let externals =
+        externals.filter(|external| external.schema == schema && !dropped.contains(&external.id));
     let functions = catalog
         .functions
         .iter()
@@ -457,8 +470,12 @@ fn close_under_dependents(
     mut cascaded: Vec<String>,
     plan: &mut DropPlan,
 ) -> Result<(), SqlError> {
-    let mut found: Vec<GlobalId> = wanted.to_vec();
-    found.dedup();
+    let mut seen = BTreeSet::new();
+    let mut found: Vec<GlobalId> = wanted
+        .iter()
+        .copied()
+        .filter(|id| seen.insert(*id))
+        .collect();
     let mut blocked = vec![];
     let (callers, mut keys) = (Cascade::of(session.catalog, wanted, plan), keys.to_vec());
     callers.add_ids(&mut found, &mut keys);

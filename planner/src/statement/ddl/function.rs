@@ -1,5 +1,6 @@
 //! CREATE, ALTER and DROP FUNCTION. Calls are planned in `query::inline`.
 
+mod affected;
 pub mod callers;
 pub(super) mod cascade;
 mod create;
@@ -27,6 +28,7 @@ use syntax::ast::{
 };
 use syntax::parse::fold;
 
+pub use affected::Affected;
 pub use rename::follow_renames;
 
 /// A statement about functions. Its privileges were checked when it was planned.

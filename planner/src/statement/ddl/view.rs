@@ -19,6 +19,7 @@ use plan::scalar::func::{JsonRows, lists_labels, quote_literal};
 use plan::{Mir, ScalarExpr, TableFunc};
 use repr::{GlobalId, Level, Notice, RelationDesc, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use syntax::ast::{CreateView, position};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
@@ -106,16 +107,14 @@ pub(crate) fn create_view(
             nullable: ty.nullable,
         })
         .collect();
+    let readers = replaced
+        .map(|_| maintained_readers(scx.session, id))
+        .unwrap_or_default();
     if let Some(old) = replaced {
         check_replacement(old, &columns)?;
-        let maintained = |item: &&std::sync::Arc<Item>| item.plan().is_some();
-        let items = scx.session.catalog.items.values();
-        if create.materialized
-            || items
-                .filter(maintained)
-                .any(|item| reaches(scx.session, &item.depends_on, id))
-        {
+        if !readers.is_empty() {
             check_materializable(scx.session, &mir)?;
+            scx.needs.borrow_mut().extend(&planner.take_needs());
             // Dataflows begin to read the new inputs at once.
             for input in &depends_on {
                 scx.needs.borrow_mut().read_by(old, *input);
@@ -162,6 +161,11 @@ pub(crate) fn create_view(
             "Drop the view, and create it again.",
         ));
     }
+    if !readers.is_empty() {
+        let mut after = scx.session.catalog.clone();
+        after.items.put(Arc::new(item.clone()));
+        scx.session.guard()?.check_new_plans(&after, &readers)?;
+    }
     Ok(if create.materialized {
         let planned = CreateDataflowPlan { item, mir, desc };
         Plan::Ddl(match replaced {
@@ -200,6 +204,14 @@ fn create_view_of_temporary(
         create.notices.push(Notice::plain(message));
     }
     Ok(plan)
+}
+
+/// The materialized views and indexes whose dataflows compute a view.
+pub(super) fn maintained_readers(session: &SessionView<'_>, view: GlobalId) -> Vec<GlobalId> {
+    let maintained = session.catalog.items.maintained();
+    let readers =
+        maintained.filter(|item| item.id == view || reaches(session, &item.depends_on, view));
+    readers.map(|item| item.id).collect()
 }
 
 /// Whether one of the items depends on `id`, transitively.

@@ -37,7 +37,7 @@ pub struct Needs(BTreeSet<Need>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Need {
     pub by: Holder,
-    /// For EXECUTE, a function.
+    /// For EXECUTE, a function. For USAGE, an object in the schema that needs it.
     pub relation: GlobalId,
     /// One of these is enough.
     pub enough: Privileges,
@@ -60,6 +60,7 @@ pub(super) enum Holder {
 /// What a statement does with a relation. That decides what it does with the inputs of a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum AccessKind {
+    LookUp,
     Read,
     Lock,
     /// The views between the statement and its table are known when it is planned.
@@ -89,6 +90,29 @@ impl Needs {
         relations.into_iter().for_each(|id| needs.read(id));
         needs.add_inputs(catalog)?;
         Ok(needs)
+    }
+
+    /// The needs of the statement that would create this materialized view or index.
+    pub(super) fn of_maintaining(item: &Item, catalog: &Catalog) -> Result<Needs, SqlError> {
+        let mut needs = Needs::of_calls(item, catalog)?;
+        inputs_of(item, catalog)?
+            .into_iter()
+            .for_each(|id| needs.read(id));
+        needs.add_inputs(catalog)?;
+        Ok(needs)
+    }
+
+    /// The needs of the functions that a view calls.
+    fn of_calls(view: &Item, catalog: &Catalog) -> Result<Needs, SqlError> {
+        let (mentions, mut needs) = (view_mentions(catalog, view)?, Needs::default());
+        mentions.calls.iter().for_each(|call| needs.call(call.id));
+        mentions.inlined_relations().for_each(|id| needs.read(id));
+        mentions.looked_up.iter().for_each(|id| needs.look_up(*id));
+        Ok(needs)
+    }
+
+    pub(super) fn remove_all(&mut self, other: &Needs) {
+        self.0.retain(|need| !other.0.contains(need));
     }
 
     pub fn is_empty(&self) -> bool {
@@ -129,6 +153,16 @@ impl Needs {
             function,
             Privileges::EXECUTE,
             AccessKind::Read,
+        );
+    }
+
+    /// A string body names the object, which needs USAGE on its schema.
+    pub(crate) fn look_up(&mut self, object: GlobalId) {
+        self.add(
+            Holder::Session,
+            object,
+            Privileges::USAGE,
+            AccessKind::LookUp,
         );
     }
 
@@ -332,7 +366,7 @@ impl Needs {
     }
 
     /// Adds what the views that are read or locked need, down to the tables.
-    pub(super) fn add_inputs(&mut self, catalog: &Catalog) -> Result<(), SqlError> {
+    pub(crate) fn add_inputs(&mut self, catalog: &Catalog) -> Result<(), SqlError> {
         let mut waiting: Vec<Need> = self.0.iter().copied().collect();
         let mut seen = BTreeSet::new();
         while let Some(need) = waiting.pop() {
@@ -352,9 +386,7 @@ impl Needs {
             }
             // As in PostgreSQL, the functions of a view run with the privileges of its reader.
             if !is_maintained && need.usage == AccessKind::Read {
-                let (mentions, mut own) = (view_mentions(catalog, view)?, Needs::default());
-                mentions.calls.iter().for_each(|call| own.call(call.id));
-                mentions.inlined_relations().for_each(|id| own.read(id));
+                let own = Needs::of_calls(view, catalog)?;
                 waiting.extend(own.iter());
                 self.extend(&own);
             }

@@ -7,6 +7,7 @@
 //! they would mean something else: a better overload, a table earlier in the path, a column that
 //! hides a parameter.
 
+use super::Affected;
 use crate::query::inline::{InlineMode, body};
 use crate::query::mentions::Mentions;
 use crate::query::{self, QueryContext};
@@ -16,7 +17,7 @@ use crate::statement::ddl::types::usage::{texts_of, texts_of_type};
 use crate::statement::definition::stored::{
     mentions_of_default, mentions_of_expr, mentions_of_query, schema_planner,
 };
-use crate::statement::rights::name_of;
+use crate::statement::rights::{Needs, name_of};
 use catalog::functions::{BodyForm, TypeRef, UserFunction};
 use catalog::item::keys_of;
 use catalog::rules::Rule;
@@ -64,6 +65,8 @@ pub struct Bindings {
     columns: BTreeSet<(GlobalId, i16)>,
     /// Columns that the functions use as parts of whole rows, whose JSON has their names.
     fields: BTreeSet<(GlobalId, i16)>,
+    /// Objects that string bodies name.
+    looked_up: Vec<GlobalId>,
     /// Why one of the texts cannot be planned.
     error: Option<SqlError>,
 }
@@ -113,17 +116,21 @@ pub fn calls_replaced(before: &Catalog, after: &Catalog, view: GlobalId) -> bool
     })
 }
 
-/// All callers, in all databases.
-pub fn callers(catalog: &Catalog) -> Callers {
+/// The affected callers, with their bindings.
+pub fn callers(catalog: &Catalog, affected: &Affected) -> Callers {
     let mut all = Callers::new();
     if catalog.functions.is_empty() {
         return all;
     }
     for item in catalog.items.values() {
-        for (caller, sql) in texts(catalog, item)
-            .into_iter()
-            .filter(|(_, sql)| may_call(catalog, sql))
+        let texts = texts(catalog, item);
+        if !texts
+            .iter()
+            .any(|(_, sql)| affected.has_text(catalog, item.id, item.schema, sql))
         {
+            continue;
+        }
+        for (caller, sql) in texts.into_iter().filter(|(_, sql)| may_call(catalog, sql)) {
             let mentions = match (caller, &item.kind) {
                 (Caller::View(id), _) => mentions_of_query(catalog, id, sql),
                 (Caller::Default { column, .. }, ItemKind::Table(table)) => {
@@ -136,10 +143,14 @@ pub fn callers(catalog: &Catalog) -> Callers {
         }
     }
     for ty in catalog.types.iter() {
-        for sql in texts_of_type(ty)
-            .into_iter()
-            .filter(|sql| may_call(catalog, sql))
+        let texts = texts_of_type(ty);
+        if !texts
+            .iter()
+            .any(|sql| affected.has_text(catalog, ty.id, ty.schema, sql))
         {
+            continue;
+        }
+        for sql in texts.into_iter().filter(|sql| may_call(catalog, sql)) {
             let mentions = mentions_in(catalog, ty.schema, |planner| {
                 let expr = syntax::parse::parse_expr(sql)?;
                 query::scalar(
@@ -153,7 +164,11 @@ pub fn callers(catalog: &Catalog) -> Callers {
             all.entry(Caller::Domain(ty.id)).or_default().add(mentions);
         }
     }
-    for function in catalog.functions.iter() {
+    for function in catalog
+        .functions
+        .iter()
+        .filter(|f| affected.has_function(catalog, f))
+    {
         let bindings = all.entry(Caller::Function(function.id)).or_default();
         bindings
             .objects
@@ -266,7 +281,12 @@ pub(crate) fn function_using_column(
     column: usize,
 ) -> Option<GlobalId> {
     let number = i16::try_from(column + 1).ok()?;
-    catalog.functions.iter().find_map(|function| {
+    let affected = Affected::by(catalog, [table]);
+    let mut functions = catalog
+        .functions
+        .iter()
+        .filter(|f| affected.has_function(catalog, f));
+    functions.find_map(|function| {
         let mut texts = function_mentions(catalog, function).into_iter().flatten();
         texts
             .any(|mentions| mentions.use_column(table, number))
@@ -287,14 +307,12 @@ fn mentions_in(
 }
 
 impl Bindings {
-    /// The functions that are called more often than in `old`.
-    pub(super) fn added_calls(&self, old: &Bindings) -> impl Iterator<Item = GlobalId> {
-        let count =
-            |of: &Bindings, id: &GlobalId| of.calls.iter().filter(|call| *call == id).count();
-        self.objects
-            .iter()
-            .copied()
-            .filter(move |id| count(self, id) > count(old, id))
+    /// The privileges for the calls and the lookups that are more frequent than in `old`.
+    pub(super) fn added_needs(&self, old: &Bindings) -> Needs {
+        let mut needs = Needs::default();
+        added(&old.calls, &self.calls).for_each(|id| needs.call(id));
+        added(&old.looked_up, &self.looked_up).for_each(|id| needs.look_up(id));
+        needs
     }
 
     fn has_renamed_field(&self, before: &Catalog, after: &Catalog) -> bool {
@@ -326,11 +344,20 @@ impl Bindings {
                     .extend(self.calls.iter().chain(&mentions.inlined_objects));
                 self.objects.extend(mentions.inlined_relations());
                 self.fields.extend(mentions.inlined_fields);
+                self.looked_up.extend(mentions.looked_up);
                 self.columns.extend(mentions.inlined_columns);
             }
             Err(error) => self.error = Some(error),
         }
     }
+}
+
+fn added(old: &[GlobalId], new: &[GlobalId]) -> impl Iterator<Item = GlobalId> {
+    let count = |ids: &[GlobalId], id: &GlobalId| ids.iter().filter(|other| *other == id).count();
+    let distinct: BTreeSet<GlobalId> = new.iter().copied().collect();
+    distinct
+        .into_iter()
+        .filter(move |id| count(new, id) > count(old, id))
 }
 
 impl Caller {
@@ -394,11 +421,12 @@ pub(crate) fn object_name(catalog: &Catalog, id: GlobalId) -> String {
 pub fn check_bindings(
     before: &Catalog,
     after: &Catalog,
+    affected: &Affected,
     redefined: Option<GlobalId>,
 ) -> Result<(), SqlError> {
     compare_bindings(
-        (before, &callers(before)),
-        (after, &callers(after)),
+        (before, &callers(before, affected)),
+        (after, &callers(after, affected)),
         redefined,
     )
 }

@@ -1,6 +1,7 @@
 //! What a DROP takes along because of functions: their callers, and functions that depend on what
 //! is dropped.
 
+use super::Affected;
 use super::callers::{Caller, callers, object_name};
 use crate::plans::{DropPlan, TableLoss};
 use crate::statement::create_sql;
@@ -15,14 +16,14 @@ pub(crate) struct Cascade(BTreeMap<Caller, GlobalId>);
 impl Cascade {
     /// For dropping these items, with the functions and types of the plan.
     pub fn of(catalog: &Catalog, items: &[GlobalId], plan: &DropPlan) -> Cascade {
-        let (callers, mut lost) = (callers(catalog), BTreeMap::new());
         let mut waiting: Vec<GlobalId> = items
             .iter()
             .chain(&plan.functions)
             .chain(&plan.types)
             .copied()
             .collect();
-        let mut gone = BTreeSet::new();
+        let callers = callers(catalog, &Affected::by(catalog, waiting.iter().copied()));
+        let (mut gone, mut lost) = (BTreeSet::new(), BTreeMap::new());
         while !waiting.is_empty() && !callers.is_empty() {
             while let Some(id) = waiting.pop() {
                 if gone.insert(id) {

@@ -1,5 +1,6 @@
 //! New names in calls of functions, and in the canonical texts of functions.
 
+use super::Affected;
 use super::callers::function_mentions;
 use crate::query::mentions::CallMention;
 use crate::signature::full_name;
@@ -12,9 +13,17 @@ use syntax::parse::token_places;
 
 /// Writes the names of `after` into its functions, except into bodies that are strings. Returns
 /// the functions that have changed.
-pub fn follow_renames(before: &Catalog, after: &mut Catalog) -> Vec<Arc<UserFunction>> {
+pub fn follow_renames(
+    before: &Catalog,
+    after: &mut Catalog,
+    affected: &Affected,
+) -> Vec<Arc<UserFunction>> {
     let mut changed = vec![];
-    for old in before.functions.iter() {
+    for old in before
+        .functions
+        .iter()
+        .filter(|f| affected.has_function(before, f))
+    {
         let kept = after.functions.get(old.id);
         let Some(kept) = kept.filter(|f| f.body == old.body && f.parameters == old.parameters)
         else {

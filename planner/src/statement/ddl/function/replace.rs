@@ -5,13 +5,13 @@
 //! of the old body, and stops the statement.
 
 use super::callers::{Caller, Callers, callers, compare_bindings, texts, view_mentions};
-use super::{FunctionPlan, with_function};
+use super::{Affected, FunctionPlan, with_function};
 use crate::names::item_desc;
 use crate::session::SessionView;
 use crate::signature::described;
 use crate::statement::ddl::rules::is_immutable;
 use crate::statement::ddl::temporary::are_temporary;
-use crate::statement::ddl::view::{check_materializable, reaches};
+use crate::statement::ddl::view::{check_materializable, maintained_readers, reaches};
 use crate::statement::definition::declared::index_form;
 use crate::statement::{StatementContext, plan_stored_expr, plan_stored_query};
 use catalog::functions::{TypeRef, UserFunction};
@@ -73,9 +73,10 @@ pub(super) fn replace(
     }
     let before = scx.session.catalog;
     let mut after = with_function(before, &new);
-    let (old_callers, new_callers) = (callers(before), callers(&after));
+    let affected = Affected::by(before, [old.id]);
+    let (old_callers, new_callers) = (callers(before, &affected), callers(&after, &affected));
     compare_bindings((before, &old_callers), (&after, &new_callers), Some(old.id))?;
-    require_execute(scx, &old_callers, &new_callers, old.id);
+    require_privileges(scx, &old_callers, &new_callers, old.id);
     let (mut plan, mut updates) = (FunctionPlan::put(new), BTreeMap::new());
     for (caller, _) in old_callers
         .into_iter()
@@ -115,11 +116,9 @@ pub(super) fn replace(
         return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
     for view in updates.values() {
-        let is_maintained = after
-            .items
-            .maintained()
-            .any(|item| item.id == view.id || reaches(&session, &item.depends_on, view.id));
-        if let Some(sql) = view.query_sql().filter(|_| is_maintained) {
+        let readers = maintained_readers(&session, view.id);
+        if let Some(sql) = view.query_sql().filter(|_| !readers.is_empty()) {
+            scx.session.guard()?.check_new_plans(&after, &readers)?;
             check_materializable(&session, &plan_stored_query(&after, view.id, sql)?)
                 .map_err(|error| because_of(before, Caller::View(view.id), error))?;
         }
@@ -128,8 +127,8 @@ pub(super) fn replace(
     Ok(plan)
 }
 
-/// Stored callers run the new body unchecked, so its author must be allowed the calls that it adds.
-fn require_execute(
+/// Stored callers run the new body unchecked, so its author must be allowed the names that it adds.
+fn require_privileges(
     scx: &StatementContext<'_>,
     before: &Callers,
     after: &Callers,
@@ -140,8 +139,7 @@ fn require_execute(
             .get(caller)
             .filter(|old| old.objects.contains(&function))
         {
-            let added = new.added_calls(old);
-            added.for_each(|id| scx.needs.borrow_mut().call(id));
+            scx.needs.borrow_mut().extend(&new.added_needs(old));
         }
     }
 }
