@@ -325,3 +325,70 @@ fn format_takes_values_of_any_type() {
         );
     });
 }
+
+#[test]
+fn costly_rows_stall_no_other_view_and_end_with_their_statement() {
+    const HASH: &str = "crypt(x, '$2a$10$abcdefghijklmnopqrstuu')";
+    run(async {
+        let node = Node::start();
+        let sql = node.sql_after(
+            "create extension pgcrypto; create table t (k int, x text); create table other (n int);
+             create materialized view total as select count(*) from other;
+             create materialized view copied as table t",
+        ).await;
+        let queries = [
+            format!("select {HASH} from t"),
+            format!("select {HASH} from copied"),
+            format!("select sum(length({HASH})) from (select distinct x from t) d"),
+            format!("select {HASH} from (select max(x) as x from t group by x || k) g"),
+            format!("select {HASH} from (select a.x || b.x as x from t a join t b using (k)) j"),
+        ];
+        for (n, query) in (1..).zip(&queries) {
+            // Cheap rows come first, so that pieces have their full size.
+            all(
+                &sql,
+                &[
+                    "set statement_timeout = '10s'",
+                    "truncate t",
+                    "insert into t select n from generate_series(1, 2000) n",
+                    &format!("create materialized view costly as {query}"),
+                    "table costly",
+                    "insert into t select -n / 500, n from generate_series(1, 5000) n",
+                    "insert into other values (1)",
+                ],
+            )
+            .await;
+            assert_eq!(column(&sql, "table total").await, n.to_string(), "{query}");
+            all(
+                &sql,
+                &[
+                    "drop materialized view costly",
+                    "set statement_timeout = '200ms'",
+                ],
+            )
+            .await;
+            assert_eq!(sql.state(query).await, "57014", "{query}");
+        }
+        let began = Instant::now();
+        let long_values = "select count(md5(repeat(x, 5000000))) from t";
+        assert_eq!(sql.state(long_values).await, "57014");
+        assert!(began.elapsed() < Duration::from_secs(5));
+    });
+}
+
+#[test]
+fn padding_is_refused_before_it_is_allocated() {
+    run(async {
+        let node = Node::start_with(|launch| launch.args(&["--memory-limit", "512MB"]));
+        let sql = node.sql().await;
+        for value in [
+            "array_fill('1'::text, array[120])",
+            "array_fill(1, array[120])",
+            "('{1' || repeat(',1', 120) || '}')",
+        ] {
+            let query = format!("select {value}::char(10000000)[]");
+            assert_eq!(sql.state(&query).await, "53200", "{query}");
+        }
+        assert!(node.server.peak_bytes().expect("a peak") < 512 << 20);
+    });
+}

@@ -27,6 +27,11 @@
 //! waits for its view to catch up with the tables, which takes several steps. A turn may always
 //! last `TURN_MIN`, so no dataflow starves.
 //!
+//! A piece ends after a number of rows, or earlier if its expressions are costly
+//! ([`is_piece_spent`]). A single row cannot be divided. After a very costly one its operator
+//! *rests*, so that a change of another view, which takes several steps, waits for one such row
+//! and not for one in each step.
+//!
 //! Scheduling changes when work is done, not its result: an operator holds a capability for the
 //! work that it has left, so its output frontier does not pass that work. Nothing is preempted. An
 //! operator must not block or do unbounded work in one piece, and must report with
@@ -34,6 +39,7 @@
 
 use crate::mailbox::Mailbox;
 use host::{Clock, Instant};
+use plan::effort;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -62,6 +68,42 @@ const DEFERRED_PER_STEP: usize = 16;
 
 /// How long a waiting read shortens turns: a view that takes longer has work of its own to do.
 const READ_PRIORITY: Duration = Duration::from_millis(10);
+
+/// Steps of [`plan::effort`], each about a nanosecond, after which a piece ends.
+const PIECE_STEPS: u64 = 200_000;
+/// A piece of this many steps is followed by a rest.
+const COSTLY_PIECE_STEPS: u64 = 20_000_000;
+/// A rest takes this part of the time of its piece.
+const REST_DIVISOR: u64 = 4;
+
+/// Whether the expressions of the current piece have taken all of its time. Every loop that
+/// evaluates expressions checks this after each row.
+#[inline]
+pub fn is_piece_spent() -> bool {
+    effort::spent() >= PIECE_STEPS
+}
+
+/// The pause of a participant after a costly piece.
+#[derive(Default)]
+pub struct Rest(Cell<Option<Instant>>);
+
+impl Rest {
+    /// Begins a rest if the piece that has just ended was costly.
+    pub fn after_piece(&self, pace: &Pace) {
+        let steps = effort::take_spent();
+        if steps >= COSTLY_PIECE_STEPS {
+            self.0.set(Some(
+                pace.0.clock.now() + Duration::from_nanos(steps / REST_DIVISOR),
+            ));
+        }
+    }
+
+    pub fn is_over(&self, pace: &Pace) -> bool {
+        self.0
+            .update(|until| until.filter(|until| pace.0.clock.now() < *until));
+        self.0.get().is_none()
+    }
+}
 
 /// The scheduler of one worker.
 #[derive(Clone)]
@@ -263,6 +305,7 @@ impl Pace {
             is_behind: Cell::default(),
             small_until: Cell::default(),
             began_in: Cell::default(),
+            rest: Rest::default(),
         }
     }
 
@@ -378,6 +421,7 @@ pub struct SchedulerHandle {
     began_in: Cell<u64>,
     /// The end of its `SMALL_WORK` in that step.
     small_until: Cell<Instant>,
+    rest: Rest,
 }
 
 impl SchedulerHandle {
@@ -398,6 +442,7 @@ impl SchedulerHandle {
             is_behind: Cell::default(),
             small_until: Cell::default(),
             began_in: Cell::default(),
+            rest: Rest::default(),
         }
     }
 
@@ -414,6 +459,7 @@ impl SchedulerHandle {
             is_behind: Cell::default(),
             small_until: Cell::default(),
             began_in: Cell::default(),
+            rest: Rest::default(),
         }
     }
 
@@ -428,6 +474,7 @@ impl SchedulerHandle {
                 next: Piece::Allowed,
             };
         };
+        let is_resting = self.is_behind.get() && !self.rest.is_over(pace);
         let pace = &pace.0;
         let step = pace.step.get();
         let next = if self.began_in.replace(step) == step {
@@ -440,7 +487,7 @@ impl SchedulerHandle {
             let least = least.unwrap_or_else(|| pace.clock.now() + TURN_MIN);
             pace.turn_least.set(Some(least));
             pace.first_least.update(|first| first.or(Some(least)));
-            return pace.turn_slice(least, next);
+            return pace.turn_slice(least, if is_resting { Piece::Never } else { next });
         }
         if next == Piece::Allowed && !self.is_behind.get() {
             self.small_until.set(pace.clock.now() + SMALL_WORK);
@@ -467,6 +514,7 @@ impl SchedulerHandle {
             }
             return;
         };
+        self.rest.after_piece(pace);
         if self.is_behind.replace(has_more) == has_more {
             return;
         }
@@ -543,7 +591,7 @@ impl Slice<'_> {
     /// Whether another piece of work may begin. A piece should take less than a tenth of a
     /// millisecond.
     pub fn may_continue(&mut self) -> bool {
-        match self.next {
+        let may_continue = match self.next {
             Piece::Never => false,
             #[cfg(test)]
             Piece::Left(pieces) => {
@@ -558,7 +606,11 @@ impl Slice<'_> {
                 let now = pace.clock.now();
                 now < self.small_until || self.has_time_at(pace, now)
             }),
+        };
+        if may_continue {
+            effort::take_spent();
         }
+        may_continue
     }
 
     /// Whether there is time for work that could be done later.

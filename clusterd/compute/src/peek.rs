@@ -1,6 +1,7 @@
 //! Peeks: a read of one arrangement at one timestamp, answered exactly once.
 
 use crate::mailbox::lock;
+use crate::pace::{Rest, is_piece_spent};
 use crate::render::arrange::compile;
 use crate::render::row_mfp::RowMfp;
 use crate::shape::Shares;
@@ -367,6 +368,7 @@ fn look_up(
         .collect();
     requests.sort_unstable();
     requests.dedup();
+    plan::effort::take_spent();
     let (mut cursor, storage) = trace.oks.cursor();
     // How many more values each peek may read in this pass.
     let mut left: Vec<usize> = vec![VALUES_AT_ONCE; tasks.len()];
@@ -380,6 +382,12 @@ fn look_up(
             let mfp = cache.get(id, &peek.mfp, &trace.split);
             cursor.rewind_vals(&storage);
             left[i] -= add_values(&mut cursor, &storage, peek, mfp, left[i], &mut answers[i]);
+            if is_piece_spent()
+                && (cursor.val_valid(&storage)
+                    || tasks[i].keys.as_ref().is_some_and(|keys| keys.len() > 1))
+            {
+                left[i] = 0;
+            }
         }
     }
     drop((cursor, storage));
@@ -412,6 +420,7 @@ pub struct Scan {
     looked_up: usize,
     is_over: bool,
     answer: Answer,
+    rest: Rest,
 }
 
 impl Scan {
@@ -430,11 +439,16 @@ impl Scan {
             looked_up: 0,
             is_over: false,
             answer: Answer::new(),
+            rest: Rest::default(),
         }
     }
 
     pub fn task(&self) -> &PeekTask {
         &self.task
+    }
+
+    pub fn rest(&self) -> &Rest {
+        &self.rest
     }
 
     pub fn into_task(self) -> PeekTask {
@@ -456,11 +470,12 @@ impl Scan {
             looked_up,
             is_over,
             answer,
+            rest: _,
         } = self;
         let peek = &task.peek;
         let mfp = cache.get(peek.target.id, &peek.mfp, split);
         let mut left = PIECE;
-        while left > 0 && !*is_over {
+        while left > 0 && !*is_over && !is_piece_spent() {
             left -= 1;
             if *is_wanted && cursor.val_valid(batches) {
                 left -= add_values(cursor, batches, peek, mfp, left, answer);
@@ -513,6 +528,7 @@ where
     let key = cursor.key(storage);
     let mut values = 0;
     while values < values_max
+        && !is_piece_spent()
         && !answer.is_full(peek)
         && let Some(value) = cursor.get_val(storage)
     {

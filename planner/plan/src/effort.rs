@@ -6,6 +6,9 @@
 //! statement was cancelled or its time is up. A dataflow has nobody to ask, and all others of its
 //! CLUSTER wait for the row: there the work has a limit.
 //!
+//! Many rows of moderate cost add up, so the steps are also counted across rows. A worker ends a
+//! piece of work by that count ([`spent`]), and a statement checks its interrupt by it.
+//!
 //! The same goes for memory: large values are reported (`hold_row`), and count towards the
 //! statement's pool.
 
@@ -56,6 +59,8 @@ thread_local! {
     static ROW: RefCell<Option<Reservation>> = const { RefCell::new(None) };
     /// Steps since the evaluation began.
     static STEPS: Cell<u64> = const { Cell::new(0) };
+    /// Steps of all evaluations since [`take_spent`].
+    static SPENT: Cell<u64> = const { Cell::new(0) };
 }
 
 /// Puts back what was there before, also after a panic.
@@ -93,14 +98,12 @@ pub(crate) fn begin() {
 /// The evaluation is to end.
 #[inline]
 pub(crate) fn effort(steps: usize) -> Result<(), SqlError> {
-    let before = STEPS.get();
-    let now = before.saturating_add(steps as u64);
-    STEPS.set(now);
-    if before / STEPS_PER_CHECK == now / STEPS_PER_CHECK {
-        Ok(())
-    } else {
-        look(now)
+    let of_row = STEPS.get().saturating_add(steps as u64);
+    STEPS.set(of_row);
+    if of_row > STEPS_MAX && current().is_none() {
+        return Err(row_too_slow());
     }
+    unlimited_effort(steps)
 }
 
 /// As [`effort`], for functions that never fail: there is no limit, but they end with the statement
@@ -110,11 +113,25 @@ pub(crate) fn effort(steps: usize) -> Result<(), SqlError> {
 /// The evaluation is to end.
 #[inline]
 pub(crate) fn unlimited_effort(steps: usize) -> Result<(), SqlError> {
-    if (steps as u64) < STEPS_PER_CHECK {
+    let before = SPENT.get();
+    let now = before.wrapping_add(steps as u64);
+    SPENT.set(now);
+    if before / STEPS_PER_CHECK == now / STEPS_PER_CHECK {
         Ok(())
     } else {
         wanted()
     }
+}
+
+/// The steps that this thread has reported since [`take_spent`].
+#[inline]
+pub fn spent() -> u64 {
+    SPENT.get()
+}
+
+/// Returns [`spent`], and counts from zero again.
+pub fn take_spent() -> u64 {
+    SPENT.take()
 }
 
 /// Asks whether the evaluation is still wanted, for work of which nobody knows how long it will
@@ -161,16 +178,12 @@ fn hold_large_row(bytes: usize) -> Result<(), SqlError> {
 }
 
 #[cold]
-fn look(steps: u64) -> Result<(), SqlError> {
-    INTERRUPT.with_borrow(|interrupt| match interrupt {
-        Some(interrupt) => interrupt.check(),
-        None if steps > STEPS_MAX => Err(SqlError::new(
-            SqlState::PROGRAM_LIMIT_EXCEEDED,
-            "a row of a dataflow takes too long to compute",
-        )
-        .with_hint("Compute it with a statement of its own, or from shorter values.")),
-        None => Ok(()),
-    })
+fn row_too_slow() -> SqlError {
+    SqlError::new(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
+        "a row of a dataflow takes too long to compute",
+    )
+    .with_hint("Compute it with a statement of its own, or from shorter values.")
 }
 
 #[cfg(test)]

@@ -448,7 +448,7 @@ impl Reading {
             return None;
         };
         let mut left = ROWS_PER_PIECE;
-        while left > 0 && !out.is_full() {
+        while left > 0 && !out.ends_piece() {
             if self.is_wanted && cursor.val_valid(batch) {
                 left = left.saturating_sub(flatten_value(cursor, batch, flattening, out));
                 continue;

@@ -76,7 +76,7 @@ impl Calls {
     /// Produces some rows; returns their cost in rows, or None if nothing was left.
     pub fn resume_work(&mut self, work: &mut Work, out: &mut Changes) -> Option<usize> {
         let mut left = ROWS_PER_PIECE;
-        while left > 0 && !out.is_full() {
+        while left > 0 && !out.ends_piece() {
             if let Some(call) = &mut work.call {
                 if !self.resume_call(call, &mut left, out) {
                     work.call = None;
@@ -104,7 +104,7 @@ impl Calls {
     /// Produces rows of one call; returns false at the end.
     fn resume_call(&mut self, call: &mut Call, left: &mut usize, out: &mut Changes) -> bool {
         let (row, time, diff) = &call.update;
-        while *left > 0 && !out.is_full() {
+        while *left > 0 && !out.ends_piece() {
             let Some((added, times)) = call.added.next() else {
                 return false;
             };

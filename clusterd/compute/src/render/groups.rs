@@ -16,6 +16,7 @@ use crate::chunked_vec::{ChunkedVec, Items};
 use crate::floor::Floor;
 use crate::footprint::Footprint;
 use crate::inbox::Inbox;
+use crate::pace::is_piece_spent;
 use crate::pace::{self, SchedulerHandle};
 use crate::packed::Entry;
 use crate::render::arrange::key_hash;
@@ -500,7 +501,7 @@ pub fn maintain<'s, L: GroupLogic>(
                     if let (Some(closing), Some(time)) = (&mut schedule.closing, schedule.open) {
                         let mut steps = PIECE;
                         let is_closed = loop {
-                            if steps == 0 {
+                            if steps == 0 || is_piece_spent() {
                                 break false;
                             }
                             let next = schedule.unfinished.take().or_else(|| closing.next());

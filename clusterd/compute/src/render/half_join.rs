@@ -363,7 +363,7 @@ impl Matching {
         let mut effort = 0;
         while let Some(((key, rest), time, diff)) = ready.first()
             && effort < PIECE
-            && !out.is_full()
+            && !out.ends_piece()
         {
             effort += 1;
             let (time, diff) = (*time, *diff);
@@ -382,7 +382,7 @@ impl Matching {
                 cursor.seek_val(storage, value.as_ref());
             }
             while let Some(value) = cursor.get_val(storage) {
-                if effort >= PIECE || out.is_full() {
+                if effort >= PIECE || out.ends_piece() {
                     self.resume = Some(value.to_row());
                     break;
                 }

@@ -4,6 +4,7 @@ use crate::error_row;
 use crate::footprint::Footprint;
 use crate::inbox::Inbox;
 use crate::pace::SchedulerHandle;
+use crate::pace::is_piece_spent;
 use crate::types::{Rows, ScopeT, T, Update, WideDiff};
 use repr::SqlError;
 use std::rc::Rc;
@@ -47,6 +48,11 @@ impl<D> OkErr<D> {
 
     pub fn is_empty(&self) -> bool {
         self.oks.is_empty() && self.errs.is_empty()
+    }
+
+    /// Whether the operator has to ask its scheduler before the next row.
+    pub fn ends_piece(&self) -> bool {
+        self.is_full() || is_piece_spent()
     }
 
     pub fn is_full(&self) -> bool {
@@ -146,7 +152,7 @@ where
                     let mut made_now = 0;
                     for update in updates.by_ref().take(ROWS_PER_PIECE) {
                         made_now += logic(update, &mut out);
-                        if made_now >= BYTES_PER_PIECE {
+                        if made_now >= BYTES_PER_PIECE || is_piece_spent() {
                             break;
                         }
                     }

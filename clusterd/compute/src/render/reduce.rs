@@ -35,6 +35,7 @@ mod values;
 use crate::footprint::{Footprint, NegativeCounter};
 use crate::inbox::Inbox;
 use crate::pace::SchedulerHandle;
+use crate::pace::is_piece_spent;
 use crate::render::accum::{Accum, AccumPlan, Sparse, TOTAL};
 use crate::render::groups::{GroupLogic, maintain};
 use crate::render::ok_err::{Changes, OkErr, demux};
@@ -148,25 +149,34 @@ fn sum_locally<'s>(
 ) -> (Stream<'s, T, Vec<AccumUpdate>>, Rows<'s>) {
     let name = format!("{name} (local sums)");
     let scope = rows.scope();
+    let dropped = Footprint::building().dropped();
     let changes =
         rows.unary::<NoopBuilder<OkErr<AccumUpdate>>, _, _, _>(Pipeline, &name, move |_, info| {
             let scheduler =
                 SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
             let mut inbox = Inbox::default();
+            let mut unfinished = None;
             move |input, output| {
                 inbox.receive(input);
+                if dropped.get() {
+                    inbox.clear();
+                    unfinished = None;
+                }
                 let mut slice = scheduler.begin();
                 let mut out = OkErr::default();
                 let mut held: Option<Capability<T>> = None;
-                while !inbox.is_empty()
+                while (unfinished.is_some() || !inbox.is_empty())
                     && slice.may_continue()
-                    && let Some((capability, data)) = inbox.next()
+                    && let Some((capability, mut data)) =
+                        unfinished.take().or_else(|| inbox.next_updates())
                 {
                     if held.as_ref().is_none_or(|h| capability.time() < h.time()) {
                         held = Some(capability.retain(0));
                     }
                     let held = held.as_ref().expect("just set");
-                    for (row, time, diff) in data {
+                    while !is_piece_spent()
+                        && let Some((row, time, diff)) = data.next()
+                    {
                         let added = evaluate.view(&[row.as_ref()], |row| {
                             sums.add(&row, time, diff, &mut out.oks)
                         });
@@ -177,6 +187,7 @@ fn sum_locally<'s>(
                             output.session_with_builder(held).give_container(&mut out);
                         }
                     }
+                    unfinished = (data.len() > 0).then_some((capability, data));
                 }
                 if let Some(held) = held {
                     sums.flush(&mut out.oks);
@@ -184,7 +195,7 @@ fn sum_locally<'s>(
                         output.session_with_builder(&held).give_container(&mut out);
                     }
                 }
-                scheduler.end(!inbox.is_empty());
+                scheduler.end(unfinished.is_some() || !inbox.is_empty());
             }
         });
     demux(changes, &name)

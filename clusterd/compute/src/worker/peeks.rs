@@ -215,10 +215,12 @@ impl ComputeWorker {
         let mut slice = self.pace.small_work_slice();
         while let Some(mut scan) = self.peeks.scans.pop_front() {
             for _ in 0..SCAN_PIECES {
-                if !slice.may_continue() {
+                if !scan.rest().is_over(&self.pace) || !slice.may_continue() {
                     return self.peeks.scans.push_back(scan);
                 }
-                if !scan.resume_work(&mut self.peeks.cache) {
+                let has_more = scan.resume_work(&mut self.peeks.cache);
+                scan.rest().after_piece(&self.pace);
+                if !has_more {
                     break;
                 }
             }

@@ -5,10 +5,12 @@ use super::{ComputeWorker, Running};
 use crate::feed::Written;
 use crate::feed::{TableChanges, TableScan, TableSnapshot, TableUpdates};
 use crate::network::Halt;
+use crate::pace::is_piece_spent;
 use crate::render::import::ImportPort;
 use crate::render::source::SourcePort;
 use crate::types::T;
 use plan::lir::ExportKind;
+use repr::Row;
 use repr::{Diff, GlobalId, RowRef, ShardId, SqlError};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -33,6 +35,10 @@ pub struct Source {
     share: WorkerShare,
     /// A read has failed, so the input never advances again.
     has_failed: bool,
+    /// Updates that were read, but that their piece had no time to evaluate.
+    postponed: VecDeque<(Row, T, Diff)>,
+    /// The snapshot, or else the first commit, has been read to its end.
+    is_read: bool,
 }
 
 /// Changes of one table by one commit.
@@ -77,6 +83,8 @@ impl Source {
             rows_per_piece: FIRST_ROWS,
             share,
             has_failed: false,
+            postponed: VecDeque::new(),
+            is_read: false,
         }
     }
 
@@ -100,34 +108,66 @@ impl Source {
     /// Feeds a piece of the waiting changes, those of earlier times at the floor; returns the
     /// approximate number of bytes produced.
     fn feed(&mut self, floor: T) -> Result<usize, SqlError> {
+        let floor = floor.max(self.as_of);
+        if self.postponed.is_empty() {
+            self.is_read = self.read_piece(floor)?;
+        }
+        while !is_piece_spent()
+            && let Some((row, ts, diff)) = self.postponed.pop_front()
+        {
+            self.port.take(row.as_ref(), ts.max(floor), diff);
+        }
+        if self.is_read && self.postponed.is_empty() {
+            if self.snapshot.take().is_some() {
+                // The scan does not visit updates that cancel out, so `seen` may be too low.
+                self.seen = self.updates;
+            } else {
+                self.commits.pop_front();
+            }
+            // The input's time may advance from here on, which requires a flush.
+            self.port.flush();
+        }
+        let (made, rows) = (self.port.take_made(), self.rows_per_piece);
+        let rows_max = if is_piece_spent() {
+            rows / 2
+        } else {
+            rows * GROWTH_MAX
+        };
+        self.rows_per_piece = (BYTES_PER_PIECE / (made / rows + 1))
+            .min(rows_max)
+            .clamp(1, ROWS_PER_PIECE);
+        Ok(made)
+    }
+
+    /// Reads some updates of the snapshot, or else of the first commit; returns whether that was all.
+    fn read_piece(&mut self, floor: T) -> Result<bool, SqlError> {
         let Source {
             port,
-            as_of,
             resume,
             snapshot,
             seen,
             commits,
             share,
             rows_per_piece,
-            updates,
-            has_failed: _,
+            postponed,
+            ..
         } = self;
         let (rows, arity) = (*rows_per_piece, port.arity());
         let mut take = |row: RowRef<'_>, ts: T, diff: Diff| {
-            port.take(row, ts.max(*as_of).max(floor), diff);
+            if is_piece_spent() {
+                postponed.push_back((row.to_row(), ts, diff));
+            } else {
+                port.take(row, ts.max(floor), diff);
+            }
         };
-        let is_over = if let Some(scan) = snapshot {
+        Ok(if let Some(scan) = snapshot {
             let more = scan.next_chunk(rows, &mut |row, ts, diff| {
                 *seen += share.peers;
                 take(row, ts, diff);
             })?;
-            if !more {
-                // The scan does not visit updates that cancel out, so `seen` may be too low.
-                (*snapshot, *seen) = (None, *updates);
-            }
             !more
         } else if let Some(commit) = commits.front_mut() {
-            let is_over = match &mut commit.unfed {
+            match &mut commit.unfed {
                 Unfed::Rows(updates, fed) => {
                     let piece = *fed..updates.rows().min(*fed + rows);
                     *fed = piece.end;
@@ -143,23 +183,10 @@ impl Source {
                         take(row, ts, diff);
                     }
                 })?,
-            };
-            if is_over {
-                commits.pop_front();
             }
-            is_over
         } else {
             false
-        };
-        if is_over {
-            // The input's time may advance from here on, which requires a flush.
-            port.flush();
-        }
-        let made = port.take_made();
-        *rows_per_piece = (BYTES_PER_PIECE / (made / rows + 1))
-            .min(rows * GROWTH_MAX)
-            .clamp(1, ROWS_PER_PIECE);
-        Ok(made)
+        })
     }
 
     /// Number of processed updates of the snapshot, and their total number.

@@ -14,7 +14,7 @@ pub use context::EvalCtx;
 
 use super::func::{EvalFn, Func, Kind, LazyKind};
 use super::{ScalarExpr, Unmaterializable, operands};
-use crate::effort::hold_row;
+use crate::effort::{hold_row, unlimited_effort};
 use crate::guard::blaming;
 use repr::{Datum, RowArena, SqlError, SqlState, SqlType};
 use smallvec::SmallVec;
@@ -168,6 +168,18 @@ fn run<'a>(
     values: &[Datum<'a>],
     arena: &'a RowArena,
 ) -> Result<Datum<'a>, SqlError> {
+    // Most functions take time in proportion to their arguments, and do not report it themselves.
+    for argument in values {
+        if let Datum::String(_)
+        | Datum::Bytes(_)
+        | Datum::Citext(_)
+        | Datum::Array(_)
+        | Datum::Jsonb(_) = argument
+            && argument.packed_bytes_max() > LONG_BYTES
+        {
+            unlimited_effort(argument.packed_bytes_max())?;
+        }
+    }
     let value = match func.settings() {
         None => blaming(func.name(), || f(ctx, ty, values, arena)),
         Some(settings) => {
@@ -181,6 +193,7 @@ fn run<'a>(
         Datum::Array(_) | Datum::Record(_) | Datum::Jsonb(_) | Datum::Decimal(_)
             if value.packed_bytes_max() > LONG_BYTES =>
         {
+            unlimited_effort(value.packed_bytes_max())?;
             hold_row(arena.bytes())?;
         }
         _ => {}
@@ -204,6 +217,7 @@ fn check_memory(bytes: usize, arena: &RowArena) -> Result<(), SqlError> {
             "requested length too large",
         ));
     }
+    unlimited_effort(bytes)?;
     hold_row(arena.bytes())
 }
 

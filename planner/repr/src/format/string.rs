@@ -90,7 +90,11 @@ pub fn char_fit<'a>(
     }
     match (n as usize).saturating_sub(text.chars().count()) {
         0 => Ok(text),
-        missing => Ok(arena.push_string(text.to_owned() + &" ".repeat(missing))),
+        missing => {
+            // The text of an array or a record can ask for any number of padded values.
+            crate::effort::report(missing, arena.bytes() + missing)?;
+            Ok(arena.push_string(text.to_owned() + &" ".repeat(missing)))
+        }
     }
 }
 

@@ -10,6 +10,7 @@
 
 use super::unread::ReadColumns;
 use crate::pace::SchedulerHandle;
+use crate::pace::is_piece_spent;
 use crate::render::ok_err::Changes;
 use crate::render::row_mfp::RowMfp;
 use crate::rows::RowContainer;
@@ -66,7 +67,7 @@ impl Matching {
 }
 
 fn piece_is_done(out: &Changes) -> bool {
-    out.is_full() || out.effort >= PIECE_EFFORT
+    out.ends_piece() || out.effort >= PIECE_EFFORT
 }
 
 /// Differential's join tactic that works in pieces.
@@ -156,6 +157,7 @@ impl JoinTactic<RowBatch, RowBatch, Changes> for Pieces {
             scheduler: Rc::clone(&self.scheduler),
             ready: VecDeque::new(),
             crossing: None,
+            matched: 0,
         })
     }
 }
@@ -269,6 +271,8 @@ struct Walk {
     ready: VecDeque<Changes>,
     /// The current key, if it has many matches.
     crossing: Option<CrossProduct>,
+    /// Pairs of the current key that earlier pieces have produced, if it has few but costly matches.
+    matched: usize,
 }
 
 impl Iterator for Walk {
@@ -360,16 +364,34 @@ impl Walk {
                             continue;
                         }
                         if is_small(lefts.len(), rights.len()) {
-                            for (left, left_time, left_diff) in &lefts {
-                                for (right, right_time, right_diff) in &rights {
-                                    let time = (*left_time).max(*right_time);
-                                    let diff = *left_diff * *right_diff;
-                                    matching.emit(&[key, *left, *right], time, diff, &mut out);
-                                    if piece_is_done(&out) {
-                                        self.ready.push_back(std::mem::take(&mut out));
-                                    }
+                            let pairs = lefts
+                                .iter()
+                                .flat_map(|left| rights.iter().map(move |right| (left, right)));
+                            for (
+                                (left_value, left_time, left_diff),
+                                (right_value, right_time, right_diff),
+                            ) in pairs.skip(self.matched)
+                            {
+                                if is_piece_spent() {
+                                    left.cursor.rewind_vals(&left.batches);
+                                    right.cursor.rewind_vals(&right.batches);
+                                    self.ready.push_back(out);
+                                    return self.ready.pop_front();
+                                }
+                                let time = (*left_time).max(*right_time);
+                                let diff = *left_diff * *right_diff;
+                                matching.emit(
+                                    &[key, *left_value, *right_value],
+                                    time,
+                                    diff,
+                                    &mut out,
+                                );
+                                self.matched += 1;
+                                if piece_is_done(&out) {
+                                    self.ready.push_back(std::mem::take(&mut out));
                                 }
                             }
+                            self.matched = 0;
                         } else {
                             let mut crossing = CrossProduct::new(key, &[], &[]);
                             crossing.load(&lefts, &rights);

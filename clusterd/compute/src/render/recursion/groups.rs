@@ -248,7 +248,7 @@ impl Logic for Groups {
             return true;
         };
         while self.advance(&mut job, time, out) {
-            if out.effort >= PIECE {
+            if !out.has_time() {
                 self.current = Some(job);
                 return false;
             }

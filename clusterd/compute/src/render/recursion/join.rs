@@ -70,7 +70,7 @@ impl Logic for Join {
             sum += diff;
             // Changes of one row up to this round give matches in the same round, and often cancel.
             let continues = |((_, next, at), _): &(&Place, _)| next == other && *at <= round;
-            let has_time = out.effort < PIECE;
+            let has_time = out.has_time();
             if has_time && matches.peek().is_some_and(continues) {
                 continue;
             }

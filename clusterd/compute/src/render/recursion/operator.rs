@@ -115,6 +115,11 @@ pub struct Output {
 }
 
 impl Output {
+    /// Whether the current piece may go on.
+    pub fn has_time(&self) -> bool {
+        self.effort < PIECE && !pace::is_piece_spent()
+    }
+
     pub fn push(&mut self, port: usize, change: Change) {
         self.effort += change.row.byte_len() / BYTES_PER_ROW;
         self.ports[port].push(change);
@@ -286,7 +291,7 @@ pub fn build<'i>(
             let mut has_more = true;
             while has_more && slice.may_continue() {
                 out.effort = 0;
-                while has_more && out.effort < PIECE {
+                while has_more && out.has_time() {
                     has_more = queue.advance(&mut *logic, frontier, &mut out);
                 }
                 out.send(CONTAINER_LEN, &mut pushers, &held);

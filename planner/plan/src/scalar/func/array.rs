@@ -113,6 +113,28 @@ fn quoting_bytes(parts: &mut dyn Iterator<Item = Datum<'_>>, times: usize) -> us
     bytes.fold(0, usize::saturating_add)
 }
 
+/// The array of the converted elements. Its size is checked as it grows: a conversion, such as
+/// padding, can make much out of little.
+pub(super) fn map_elements<'a>(
+    array: repr::ArrayRef<'a>,
+    arena: &'a RowArena,
+    convert: impl Fn(Datum<'a>) -> EvalResult<'a>,
+) -> EvalResult<'a> {
+    let (mut elements, mut bytes, mut checked) = (Vec::with_capacity(array.len()), 0, 0);
+    for element in array {
+        let element = convert(element)?;
+        bytes += element.packed_bytes_max();
+        if bytes - checked >= crate::memory::PIECE {
+            check_bytes(bytes)?;
+            checked = bytes;
+        }
+        elements.push(element);
+    }
+    check_bytes(bytes)?;
+    let dims: Vec<ArrayDim> = array.dims().collect();
+    Ok(arena.make_datum(|packer| packer.push_array(&dims, elements.iter())))
+}
+
 pub(super) fn check_bytes(bytes: usize) -> Result<(), SqlError> {
     if bytes <= super::text::TEXT_BYTES_MAX {
         crate::effort::hold_row(bytes)

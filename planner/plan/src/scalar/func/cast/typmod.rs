@@ -1,6 +1,7 @@
 //! Type modifiers: `numeric(p, s)`, `varchar(n)`, `char(n)`, `timestamp(p)`, `time(p)`,
 //! `interval`'s. The modifier is that of the call's result type.
 
+use crate::scalar::func::array::map_elements;
 use crate::scalar::func::number::numeric::compact::without_large;
 use crate::scalar::func::{EvalResult, FuncDef};
 use repr::format::{bits_fit, char_fit, name_fit, varchar_fit};
@@ -55,16 +56,7 @@ fn apply<'a>(
         (SqlType::TimeDigits(digits), Datum::Time(t)) => Datum::Time(t.round_to_digits(*digits)),
         (SqlType::IntervalOf(typmod), Datum::Interval(i)) => Datum::Interval(typmod.apply(i)),
         (SqlType::Array(element), Datum::Array(array)) => {
-            let dims: Vec<ArrayDim> = array.dims().collect();
-            let elements = array
-                .iter()
-                .map(|e| apply(e, element, explicit, arena))
-                .collect::<Result<Vec<Datum<'_>>, SqlError>>()?;
-            // Padding makes much out of little.
-            if matches!(**element, SqlType::Char(_)) {
-                crate::scalar::func::array::check_size(&elements)?;
-            }
-            arena.make_datum(|packer| packer.push_array(&dims, elements.iter()))
+            map_elements(array, arena, |value| apply(value, element, explicit, arena))?
         }
         (_, other) => other,
     })
