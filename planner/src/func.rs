@@ -240,14 +240,17 @@ fn compares_elements(func: &str) -> bool {
     )
 }
 
-/// `character(n)` and arrays of it as text, so that they are compared without their padding.
-fn unpadded(expr: HirScalar, ty: &SqlType) -> Result<HirScalar, SqlError> {
+/// A value without the padding of `character(n)`, also in its elements and fields.
+pub(crate) fn unpadded(expr: HirScalar, ty: &SqlType) -> Result<HirScalar, SqlError> {
     match ty {
         SqlType::Char(_) => cast::apply(expr, ty, &SqlType::Text),
         SqlType::Array(element) if matches!(**element, SqlType::Char(_)) => {
             cast::apply(expr, ty, &SqlType::Text.array_of())
         }
-        _ => Ok(expr),
+        _ => Ok(match ty.without_padding() {
+            Some(ty) => HirScalar::call("key_canonical", vec![expr], ty),
+            None => expr,
+        }),
     }
 }
 

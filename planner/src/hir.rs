@@ -665,6 +665,65 @@ impl Hir {
         }
     }
 
+    /// As [`Hir::visit_mut`], but with the subqueries of scalars, and each relation after its parts.
+    pub fn visit_all_mut(&mut self, depth: usize, f: &mut dyn FnMut(&mut Hir, usize)) {
+        let (children, mut scalars) = self.parts_mut();
+        for (child, deeper) in children {
+            child.visit_all_mut(depth + deeper, f);
+        }
+        while let Some(scalar) = scalars.pop() {
+            match scalar {
+                HirScalar::Exists(relation) | HirScalar::Subquery(relation, _) => {
+                    relation.visit_all_mut(depth + 1, f)
+                }
+                other => scalars.extend(other.children_mut()),
+            }
+        }
+        f(self, depth);
+    }
+
+    /// The same relation, read `levels` queries further inside.
+    #[must_use]
+    pub fn shifted(mut self, levels: usize) -> Hir {
+        self.map_outer_columns(&mut |c| ColumnRef {
+            level: c.level + levels,
+            ..c
+        });
+        self
+    }
+
+    /// If this is a recursion, lists the enclosing columns that it reads. Its own rows are read for
+    /// the same enclosing rows as everything else in it.
+    pub fn set_recursion_params(&mut self) {
+        let Hir::Recursive {
+            id,
+            base,
+            step,
+            params,
+            ..
+        } = self
+        else {
+            return;
+        };
+        let columns = &base.outer_columns() | &step.outer_columns();
+        let read_from = |depth| {
+            columns
+                .iter()
+                .map(|c| HirScalar::Column(*c).shifted(depth))
+                .collect::<Vec<_>>()
+        };
+        *params = read_from(0);
+        step.visit_all_mut(0, &mut |hir, depth| {
+            if let Hir::Working {
+                id: read, params, ..
+            } = hir
+                && read == id
+            {
+                *params = read_from(depth);
+            }
+        });
+    }
+
     /// Rewrites every reference to columns of enclosing rows; the level seen by `f` is relative to
     /// this relation (1 is the innermost enclosing row).
     pub fn map_outer_columns(&mut self, f: &mut dyn FnMut(ColumnRef) -> ColumnRef) {

@@ -187,6 +187,20 @@ impl Lower {
                 let mir = get_local(local, &types);
                 Ok(for_each_key(outer, mir, types))
             }
+            // The value reads the rows of a correlated recursion, and a binding has no keys.
+            Hir::Let {
+                id,
+                value,
+                mut body,
+            } if !self.working.is_empty() && value.is_correlated() => {
+                body.visit_all_mut(0, &mut |hir, depth| {
+                    if matches!(hir, Hir::LocalGet { id: read, .. } if *read == id) {
+                        *hir = value.clone().shifted(depth);
+                    }
+                    hir.set_recursion_params();
+                });
+                self.relation(*body, outer)
+            }
             Hir::Let { id, value, body } => {
                 let value = self.relation(*value, &Outer::unit())?;
                 let local = self.fresh();

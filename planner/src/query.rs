@@ -342,11 +342,17 @@ impl<'a> QueryContext<'a> {
         self.random_calls.get() > 0
     }
 
-    /// Goes on where another planner of the same statement is: each call of `random()` has a number
-    /// of its own.
+    /// The numbers of planned calls of `random()`, and of sequence functions.
+    pub(crate) fn volatile_calls(&self) -> (u32, usize) {
+        (self.random_calls.get(), self.sequence_use.get().calls)
+    }
+
+    /// Goes on where another planner of the same statement is: each call of `random()`, and each
+    /// WITH query, has a number of its own.
     pub fn count_calls_from(&self, other: &QueryContext<'_>) {
         self.random_calls.set(other.random_calls.get());
         self.sequence_use.set(other.sequence_use.get());
+        self.next_cte.set(other.next_cte.get());
     }
 
     pub fn take_uses(&self) -> Vec<NameUse> {

@@ -93,3 +93,18 @@ fn what_is_maintained_holds_recursion_and_functions_in_step() {
         assert_eq!(column(&sql, tags).await, "1a1 1b2 4x1 4y2");
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_recursion_may_be_much_larger_than_its_input() {
+    run(async {
+        let node = Node::start_with(|launch| launch.args(&["--memory-limit", "2GB"]));
+        let sql = node.sql_after(
+            "create table s as select id, repeat('x', 1000) as plan from generate_series(1, 150) id;
+             create materialized view days as with recursive d (id, plan, day) as (
+               select id, plan, 1 from s union all select id, plan, day + 1 from d where day < 366
+             ) select count(plan) from d",
+        ).await;
+        assert_eq!(column(&sql, "table days").await, "54900");
+    });
+}

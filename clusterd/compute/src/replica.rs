@@ -24,6 +24,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+/// The key in timely's configuration for the memory of all processes of the replica.
+pub(crate) const MEMORY_BYTES: &str = "compute/memory_bytes";
+
 /// How a replica runs.
 #[derive(Clone, Debug)]
 pub struct ReplicaConfig {
@@ -33,6 +36,8 @@ pub struct ReplicaConfig {
     pub exertion: Exertion,
     /// Limit for the bytes of all arrangements. If it is exceeded, the youngest dataflow fails.
     pub memory_bytes_max: Option<u64>,
+    /// The memory that the node has for dataflows, which bounds recursions; 0 if it is unknown.
+    pub node_memory_bytes: u64,
     /// Maximum number of waiting peeks per worker.
     pub peeks_max: usize,
 }
@@ -43,6 +48,7 @@ impl Default for ReplicaConfig {
             workers: 1,
             exertion: Exertion::default(),
             memory_bytes_max: None,
+            node_memory_bytes: 0,
             peeks_max: 100_000,
         }
     }
@@ -104,6 +110,13 @@ impl Replica {
         let (network, links) = Network::new(shape, process.index, Arc::clone(&mailboxes));
         let mut timely_config = worker_config(config.exertion);
         timely_config.set(SHAPE.to_owned(), shape);
+        let memory = config
+            .node_memory_bytes
+            .min(as_limit(config.memory_bytes_max));
+        timely_config.set(
+            MEMORY_BYTES.to_owned(),
+            memory.saturating_mul(process.processes as u64),
+        );
         let shared = Arc::new(WorkerShared {
             bytes: (0..workers).map(|_| AtomicU64::new(0)).collect(),
             bytes_max: AtomicU64::new(as_limit(config.memory_bytes_max)),

@@ -16,6 +16,7 @@ use catalog::item::keys_of;
 use catalog::replan::{BY_STATEMENT, Replans};
 use catalog::{Catalog, Item, ItemKind, SequencePosition, Table};
 use checks::RowChecks;
+use executor::query::value_of_part;
 use executor::sequence::written_numbers;
 use executor::transaction::catalog_ops::{
     add_ops, check_keeps_history, has_other_dataflow, show_ops, show_own_ops,
@@ -63,7 +64,16 @@ pub(super) async fn alter(
     for sequence in &plan.sequences.changed {
         alter_sequence(attempt.adapter, attempt.txn, sequence).await?;
     }
-    let (plan, looked_up) = with_statement_values(attempt, plan, point, catalog);
+    let (mut plan, looked_up) = with_statement_values(attempt, plan, point, catalog);
+    for column in &mut plan.added {
+        if let Some(query) = column
+            .query
+            .as_ref()
+            .filter(|_| attempt.txn.replaying().is_none())
+        {
+            column.value = value_of_part(attempt, query, point).await?;
+        }
+    }
     attempt.txn.read_catalog_if(looked_up);
     let columns = Columns {
         added: added_values(attempt.context, attempt.txn, &plan, catalog)?,

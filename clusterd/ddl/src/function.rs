@@ -65,20 +65,7 @@ pub(super) fn function_ops(
         ..PlanOptions::new(attempt.cancel)
     };
     let updated = update_in_order(after.clone(), stale, |now, item| {
-        let ItemKind::Index(index) = &item.kind else {
-            return updated_item(catalog, now, item, &maker);
-        };
-        let keys = index
-            .keys
-            .iter()
-            .map(|key| plan_stored_expr(now, index.on, &key.sql));
-        plan_index(
-            now,
-            item.clone(),
-            index.on,
-            &keys.collect::<Result<Vec<_>>>()?,
-            &maker,
-        )
+        updated_item(catalog, now, item, &maker)
     })?;
     ops.extend(update_ops(&after, updated, &BTreeSet::new(), &maker)?);
     Ok(ops)

@@ -325,12 +325,13 @@ fn catalog_ops(
             let view = Vec::from_iter(unique::view_with_check(catalog, create, &maker)?);
             let mut after = Catalog::clone(catalog);
             after.items.extend(view.iter().cloned());
+            if let Some(rules) = &create.rules {
+                Arc::make_mut(&mut after.rules).set(create.on, rules.clone());
+            }
             let mut ops = readers::update_ops(catalog, view, &BTreeSet::new(), &maker)?;
             let mut item = plan_index(
                 &after,
                 create.item.clone(),
-                create.on,
-                &create.keys,
                 &PlanOptions::new(attempt.cancel),
             )?;
             let point = executor::transaction::snapshot::known_point(attempt.adapter, attempt.txn);
@@ -443,11 +444,12 @@ fn catalog_ops(
         } => {
             let mut after = Catalog::clone(catalog);
             after.items.put(Arc::new(table.item.clone()));
+            Arc::make_mut(&mut after.rules).set(table.item.id, table.rules.clone());
             let mut ops = create_ops(attempt.context, table);
             for create in indexes {
                 let maker = PlanOptions::new(attempt.cancel);
                 let item = create.item.clone();
-                let index = plan_index(&after, item, create.on, &create.keys, &maker)?;
+                let index = plan_index(&after, item, &maker)?;
                 ops.push(CatalogOp::CreateItem(Arc::new(index)));
             }
             if !comments.is_empty() {
@@ -616,17 +618,13 @@ fn plan_materialized_view(
     Ok(item)
 }
 
-fn plan_index(
-    catalog: &Catalog,
-    mut item: Item,
-    on: GlobalId,
-    keys: &[ScalarExpr],
-    maker: &PlanOptions<'_>,
-) -> Result<Item> {
+fn plan_index(catalog: &Catalog, mut item: Item, maker: &PlanOptions<'_>) -> Result<Item> {
     let is_unarranged = optimizer::access::catalog::is_unarranged(catalog, &item);
     let ItemKind::Index(index) = &mut item.kind else {
         return Err(SqlError::internal("not an index"));
     };
+    let (on, definitions) = (index.on, ViewDefinitions::default());
+    let key = CatalogOracle::new(catalog, &definitions).index_key(item.id, index)?;
     let types = column_types(catalog, on)
         .ok_or_else(|| SqlError::internal("an index on something without columns"))?;
     let mir = if is_unarranged {
@@ -648,7 +646,7 @@ fn plan_index(
     let spec = ExportSpec::Index {
         id: item.id,
         on,
-        key: keys.to_vec(),
+        key,
         types,
     };
     let exec = optimize(catalog, &item.name, mir, &spec, index.plan.cluster, maker)?;
@@ -800,7 +798,6 @@ fn plan_again(catalog: &Catalog, item: &Item, maker: &PlanOptions<'_>) -> Result
 fn with_new_plan(catalog: &Catalog, item: Item, maker: &PlanOptions<'_>) -> Result<Item> {
     let definitions = ViewDefinitions::default();
     let mut oracle = CatalogOracle::new(catalog, &definitions);
-    oracle.with_outdated = true;
     match &item.kind {
         ItemKind::MaterializedView(_) => {
             let types = column_types(catalog, item.id).unwrap_or_default();
@@ -809,16 +806,7 @@ fn with_new_plan(catalog: &Catalog, item: Item, maker: &PlanOptions<'_>) -> Resu
                 .ok_or_else(|| SqlError::internal("a view without a query"))??;
             plan_materialized_view(catalog, item, Mir::clone(&mir), types, maker)
         }
-        ItemKind::Index(index) => {
-            let keys = oracle
-                .all_arrangements(index.on)
-                .into_iter()
-                .find(|a| a.export == item.id)
-                .map(|a| a.key)
-                .ok_or_else(|| SqlError::internal("an index without a key"))?;
-            let on = index.on;
-            plan_index(catalog, item, on, &keys, maker)
-        }
+        ItemKind::Index(_) => plan_index(catalog, item, maker),
         ItemKind::Table(_)
         | ItemKind::View(_)
         | ItemKind::Source(_)

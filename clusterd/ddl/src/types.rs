@@ -92,6 +92,9 @@ fn type_ops(
     let mut before = catalog.clone();
     types.iter().for_each(|ty| before.change_type(ty));
     follow_renames(catalog, &mut before, &Affected::by(catalog, [alter.ty.id]));
+    for (table, rules) in &alter.rules {
+        Arc::make_mut(&mut before.rules).set(*table, rules.clone());
+    }
     let mut after = before.clone();
     let mut updates: BTreeMap<_, _> = (alter.updates.iter().cloned())
         .map(|item| (item.id, Arc::new(item)))

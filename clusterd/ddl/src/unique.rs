@@ -6,6 +6,7 @@ use super::replace::dependents;
 use super::{PlanOptions, plan_again};
 use catalog::{Catalog, Index, IndexKey, Item, ItemKind};
 use executor::prepare::compile_part;
+use executor::query::rows_of_part;
 use executor::query::select_rows;
 use plan::{Finishing, Mir};
 use planner::Plan;
@@ -94,29 +95,11 @@ pub(super) async fn check_rows(
     let Some((view, keys)) = needs_check(catalog, create) else {
         return Ok(());
     };
-    let is_input = |id: &GlobalId| dependents(catalog, *id).contains(&view.id);
-    if attempt.txn.unreadable().iter().any(is_input) {
-        // Only the dataflow can tell, after the commit.
-        return Ok(());
-    }
     // The view itself may not be built yet.
     let query = plan_stored_query(catalog, view.id, view.query_sql().unwrap_or_default())?;
-    let select = SelectPlan {
-        mir: duplicate_check(catalog, view, &query, create.item.id, keys)?,
-        finishing: Finishing::trivial(0),
-        limit: None,
-        offset: None,
-        desc: RelationDesc::empty(),
-        as_of: None,
-        effects: vec![],
-    };
-    let Compiled::Select(select) =
-        compile_part(attempt, Plan::Query(QueryPlan::Select(select)), point)?
-    else {
-        return Err(SqlError::internal("a query was not compiled").into());
-    };
+    let check = duplicate_check(catalog, view, &query, create.item.id, keys)?;
     let scope = attempt.txn.reads_mut().open_scope();
-    match select_rows(attempt, &select, &Params::default(), point).await {
+    match rows_of_part(attempt, check, point).await {
         Ok(_) => {
             attempt
                 .txn

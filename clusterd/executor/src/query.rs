@@ -17,7 +17,7 @@ pub mod view;
 pub mod written;
 
 use crate::introspection;
-use crate::prepare::compile::{compile_dataflow, evaluate_constant, unreadable_yet};
+use crate::prepare::compile::{compile_dataflow, evaluate_constant};
 use crate::prepare::{self, Sources};
 use crate::sequence::answered_numbers;
 use crate::steps::rows_in_steps;
@@ -39,9 +39,11 @@ use plan::memory::Pool;
 use plan::mfp::MfpPlan;
 use plan::{Dataflow, Finishing, Mfp, ScalarExpr, eval};
 use planner::plans::{AsOfPlan, Effect};
+use planner::plans::{QueryPlan, SelectPlan};
 use protocol::monitoring::Wait;
 use read::RowReader;
 use relations::GatewayRelations;
+use repr::RelationDesc;
 use repr::error::{ErrorKind, Result};
 use repr::{ColumnType, Datum, Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use session::Attempt;
@@ -292,6 +294,42 @@ pub async fn select_without_cluster(
     let desc = Arc::clone(&select.desc);
     let rows = RowSet::new(desc, rows, "SELECT");
     Ok(Output::Rows(rows.held_of(attempt.memory)?))
+}
+
+/// Runs a query that is a part of another statement.
+pub async fn rows_of_part(
+    attempt: &mut Attempt<'_>,
+    query: plan::Mir,
+    point: &ReadPoint,
+) -> Result<Vec<Row>, Failure> {
+    let columns = query.types().into_iter().map(|ty| (String::new(), ty));
+    let select = SelectPlan {
+        desc: RelationDesc::from_columns(columns),
+        finishing: Finishing::trivial(query.arity()),
+        mir: query,
+        limit: None,
+        offset: None,
+        as_of: None,
+        effects: vec![],
+    };
+    let plan = planner::Plan::Query(QueryPlan::Select(select));
+    let Compiled::Select(select) = prepare::compile_part(attempt, plan, point)? else {
+        return Err(SqlError::internal("a query was not compiled").into());
+    };
+    Box::pin(select_rows(attempt, &select, &Params::default(), point)).await
+}
+
+/// The result of a query with one row and one column, as a literal.
+pub async fn value_of_part(
+    attempt: &mut Attempt<'_>,
+    query: &plan::Mir,
+    point: &ReadPoint,
+) -> Result<ScalarExpr, Failure> {
+    let row = rows_of_part(attempt, query.clone(), point).await?.pop();
+    let (row, ty) = row
+        .zip(query.types().pop())
+        .ok_or_else(|| SqlError::internal("a default has no value"))?;
+    Ok(ScalarExpr::Literal(Ok(row), ty))
 }
 
 /// Executes a query and returns its rows, sorted, limited and projected.
@@ -864,7 +902,6 @@ pub(crate) fn bind_reads(
 ) -> Result<BoundSelect, Failure> {
     let mut bound = exec.bind(params, &attempt.context.eval)?;
     bound.fix_time(as_of.unwrap_or(point.ts));
-    check_readable(attempt.txn, exec)?;
     read_set::remember_reads(attempt.txn, exec, &bound.path, params, point);
     check_queues(attempt.adapter, attempt.txn)?;
     Ok(bound)
@@ -943,19 +980,6 @@ fn check_definitions(
     } else {
         Err(Failure::CatalogMoved)
     }
-}
-
-/// Refuses to read views and indexes that were created in this transaction: their dataflows
-/// start at COMMIT.
-fn check_readable(txn: &Transaction, exec: &SelectExec) -> Result<()> {
-    if exec
-        .depends_on
-        .iter()
-        .any(|id| txn.unreadable().contains(id))
-    {
-        return Err(unreadable_yet());
-    }
-    Ok(())
 }
 
 /// Makes an autocommit statement queue behind those that wait to change what it reads. If it

@@ -63,6 +63,7 @@ struct ReplicaContext {
     storage: Storage,
     host: Host,
     transport: Arc<dyn Transport>,
+    node_memory_bytes: u64,
     standings: Standings,
     process: ArcSwapOption<Process>,
     health: Health,
@@ -115,6 +116,7 @@ impl HostedReplica {
         let storage = env.storage().clone();
         let context = Arc::new(ReplicaContext {
             index: topology.process_on(env.node()).expect("it is placed here"),
+            node_memory_bytes: memory.as_ref().map_or(0, |memory| memory.cluster_limit()),
             standings: Standings::new(
                 memory,
                 storage.clone(),

@@ -621,6 +621,27 @@ impl SqlType {
         }
     }
 
+    /// For `character(n)`, and for arrays and records that contain it: the type whose canonical form
+    /// has no padding. Datums do not know their type, so they compare correctly only in that form.
+    pub fn without_padding(&self) -> Option<SqlType> {
+        match self {
+            SqlType::Char(_) => Some(SqlType::Char(None)),
+            SqlType::Array(element) => Some(element.without_padding()?.array_of()),
+            other => {
+                let fields = other.fields()?;
+                let unpadded: Vec<_> = fields.iter().map(SqlType::without_padding).collect();
+                unpadded.iter().any(Option::is_some).then(|| {
+                    let pairs = unpadded.into_iter().zip(fields);
+                    SqlType::Record(
+                        pairs
+                            .map(|(new, old)| new.unwrap_or_else(|| old.without_typmod()))
+                            .collect(),
+                    )
+                })
+            }
+        }
+    }
+
     /// Whether values can be SQL-equal without being identical, so that keys need
     /// [`crate::Datum::key_canonical`].
     pub fn needs_key_canonical(&self) -> bool {

@@ -1,5 +1,6 @@
 //! Operators.
 
+use super::unpadded;
 use super::{Choice, Index, Signature, build, citext, exact, parse_table, select};
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext, is_oid_like, is_string};
@@ -362,11 +363,14 @@ fn comparison(
     };
     let left = operand(coercer, left, &ty)?;
     let right = operand(coercer, right, &ty)?;
-    let func = match (&ty, func) {
-        (SqlType::Char(_), func) => format!("bpchar{func}"),
-        (_, func) => func.to_owned(),
-    };
-    exact(&func, vec![left, right], SqlType::Bool)
+    if let SqlType::Char(_) = ty {
+        return exact(&format!("bpchar{func}"), vec![left, right], SqlType::Bool);
+    }
+    exact(
+        func,
+        vec![unpadded(left, &ty)?, unpadded(right, &ty)?],
+        SqlType::Bool,
+    )
 }
 
 /// Two rows that are written out must have as many fields, and some.

@@ -12,7 +12,15 @@ pub const INLINE_SIZE_MAX: usize = 200;
 
 /// `a = b`, by the equality of the arguments' type.
 pub fn eq(a: ScalarExpr, b: ScalarExpr, ty: &SqlType) -> ScalarExpr {
-    ScalarExpr::call(Func::get(eq_name(ty)), vec![a, b], SqlType::Bool)
+    let operand = |value| match ty.without_padding() {
+        None | Some(SqlType::Char(_)) => value,
+        Some(nested) => ScalarExpr::call(Func::get("key_canonical"), vec![value], nested),
+    };
+    ScalarExpr::call(
+        Func::get(eq_name(ty)),
+        vec![operand(a), operand(b)],
+        SqlType::Bool,
+    )
 }
 
 fn eq_name(ty: &SqlType) -> &'static str {

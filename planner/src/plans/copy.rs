@@ -73,6 +73,8 @@ pub struct CopyFromPlan {
     /// For each column of the table, an expression over the columns of the data and, after them,
     /// the number of the line (int8): the column itself or its default.
     pub row: Vec<ScalarExpr>,
+    /// Columns whose default runs a query. The session puts its result into `row`.
+    pub queries: Vec<(usize, plan::Mir)>,
     /// What the session fills in when all rows are there.
     pub sequences: Option<SequenceCalls>,
     /// As in [`InsertPlan`](crate::plans::InsertPlan).

@@ -324,6 +324,8 @@ pub struct AddedColumn {
     pub differs: bool,
     /// The column of [`AlterPlan::called`] that has its default.
     pub called: Option<usize>,
+    /// A default that runs a query. The session puts its result into `value`.
+    pub query: Option<plan::Mir>,
     /// Over one column: that default, or else the number of the row (int8).
     pub value: ScalarExpr,
 }

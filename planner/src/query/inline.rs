@@ -31,7 +31,9 @@ use crate::types::coerce::Typed;
 use catalog::functions::{TypeRef, UserFunction};
 use overload::Call;
 use plan::mir::ColumnOrder;
+use repr::Level;
 use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
+use std::cell::Cell;
 use std::sync::Arc;
 use syntax::ast::clauses::{is_no_alias, is_rows_from};
 use syntax::ast::sql::{
@@ -45,6 +47,9 @@ use syntax::parse::fold;
 #[derive(Default)]
 pub(crate) struct Inlining {
     pub mode: InlineMode,
+    /// Calls in the clauses that see groups must differ from their bodies written out: see
+    /// [`with_opaque_calls`].
+    are_calls_opaque: Cell<bool>,
     /// The functions that are being expanded, the outermost first.
     stack: Vec<GlobalId>,
     /// The function whose body is planned, with what stands for each of its arguments.
@@ -68,6 +73,25 @@ struct BodyPlan {
     hir: Hir,
     order: Vec<(ColumnOrder, SqlType)>,
     value: Typed,
+}
+
+/// Plans a SELECT. With grouping sets it matters which expressions are equal: `half(k)` and `k / 2`
+/// are two keys, and one is NULL in the sets of the other. An opaque call binds all its arguments
+/// and the id of its function as operands, so only the same call equals it.
+pub(super) fn with_opaque_calls<T>(
+    qcx: &QueryContext<'_>,
+    has_sets: bool,
+    plan: impl Fn() -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    let opaque = &qcx.inlining.are_calls_opaque;
+    let outside = opaque.replace(has_sets && !qcx.session.catalog.functions.is_empty());
+    let planned = match plan() {
+        // Views of release 0.3.0 may group by a call and select its body, or the reverse.
+        Err(error) if error.sqlstate == SqlState::GROUPING_ERROR && opaque.replace(false) => plan(),
+        planned => planned,
+    };
+    opaque.set(outside);
+    planned
 }
 
 /// The value of a call, if it is one of a user's function.
@@ -111,7 +135,9 @@ pub(super) fn expression(
 fn scalar(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<Typed, SqlError> {
     let rows = body::plan(qcx, call, true)?;
     let typed = rows.value.clone();
-    let expr = match arguments::into_expression(&rows, call) {
+    let is_opaque =
+        qcx.inlining.are_calls_opaque.get() && (ctx.aggregates || ctx.clause == "GROUP BY");
+    let expr = match arguments::into_expression(&rows, call, is_opaque) {
         Some(expr) => {
             if rows.value.expr.has_subquery() {
                 check_subquery(qcx, ctx, call)?;
@@ -138,7 +164,12 @@ fn scalar(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<Typed, S
 /// Refuses a call that becomes a subquery where that cannot be evaluated, or means something else.
 fn check_subquery(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, call: &Call) -> Result<(), SqlError> {
     let (name, clause) = (&call.function.name, ctx.clause);
-    if ["check", "column", "index", "DEFAULT"]
+    if clause.starts_with("DEFAULT") && qcx.session.catalog.level < Level(3) {
+        return Err(SqlError::needs_upgrade(
+            "a default whose function runs a query",
+        ));
+    }
+    if ["check", "column", "index"]
         .iter()
         .any(|word| clause.starts_with(word))
     {

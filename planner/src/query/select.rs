@@ -9,6 +9,7 @@ pub(crate) mod qualify;
 
 use super::expr::subquery::column_type;
 use super::function::window::{Windows, expand_windows};
+use super::inline::with_opaque_calls;
 use super::order::column_order;
 use super::order::input::{expands_rows, observes_order};
 use super::{Ctx, Env, PlannedQuery, QueryContext};
@@ -47,6 +48,19 @@ enum Term {
 }
 
 pub(super) fn select(
+    qcx: &QueryContext<'_>,
+    select: &Select,
+    order_by: &[OrderByExpr],
+    env: Env<'_>,
+    in_order: bool,
+) -> Result<PlannedQuery, SqlError> {
+    let has_sets = grouping_sets::has_sets(&select.group_by);
+    with_opaque_calls(qcx, has_sets, || {
+        plan_clauses(qcx, select, order_by, env, in_order)
+    })
+}
+
+fn plan_clauses(
     qcx: &QueryContext<'_>,
     select: &Select,
     order_by: &[OrderByExpr],

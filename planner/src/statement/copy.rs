@@ -8,6 +8,8 @@ use super::ddl::sequence::calls::{asks, of_defaults};
 use super::dml::Target;
 use super::dml::random_defaults::over_row_number;
 use super::{SequenceCalls, StatementContext};
+use crate::hir::Hir;
+use crate::lower::lower;
 use crate::lower::{lower, lower_scalar};
 use crate::names::Relation;
 use crate::params::ParamTypes;
@@ -20,6 +22,7 @@ use crate::statement::dml::{self, row_rules};
 use crate::statement::{self, query};
 use catalog::ItemKind;
 use options::{CopySubject, copy_options};
+use plan::Mir;
 use plan::{Finishing, ScalarExpr};
 use repr::{RelationDesc, SqlError, SqlState};
 use syntax::ast::sql::Ident;
@@ -60,7 +63,10 @@ fn copy_from(
     for c in &positions {
         desc.push(target.desc.names[*c].clone(), target.desc.types[*c].clone());
     }
-    let row = scx.with_queries(params, |p| copied_row(scx.session, p, &target, &positions))?;
+    let mut queries = vec![];
+    let row = scx.with_queries(params, |p| {
+        copied_row(scx.session, p, &target, &positions, &mut queries)
+    })?;
     let (row, sequences) = row;
     let selection = match &copy.selection {
         None => None,
@@ -98,6 +104,7 @@ fn copy_from(
         options,
         desc,
         row,
+        queries,
         sequences,
         rules: row_rules(scx.session, &target, |_| true)?,
         selection,
@@ -111,6 +118,7 @@ fn copied_row(
     planner: &QueryContext<'_>,
     target: &Target<'_>,
     positions: &[usize],
+    queries: &mut Vec<(usize, Mir)>,
 ) -> Result<(Vec<ScalarExpr>, Option<SequenceCalls>), SqlError> {
     let line = positions.len();
     let (mut row, mut from_sequences) = (vec![], vec![]);
@@ -119,7 +127,10 @@ fn copied_row(
             Some(i) => ScalarExpr::Column(i),
             None => {
                 let default = dml::default(session, planner, target, column)?;
-                if asks(&default) {
+                if default.has_subquery() {
+                    queries.push((column, lower(Hir::unit().map(vec![default]))?));
+                    ScalarExpr::null(target.desc.types[column].ty.clone())
+                } else if asks(&default) {
                     from_sequences.push((column, default));
                     ScalarExpr::null(target.desc.types[column].ty.clone())
                 } else {

@@ -41,6 +41,7 @@ mod rows;
 
 use crate::render::ok_err::union;
 use crate::render::{Bundle, Context, RenderError};
+use crate::replica::MEMORY_BYTES;
 use crate::types::Rows;
 use egress::Egress;
 use groups::Groups;
@@ -93,7 +94,9 @@ pub fn render<'s>(
             (vec![sizes], Route::Worker),
             (vec![input_sizes], Route::Worker),
         ];
-        let [next, exceeded] = body.operator("limit", inputs, Limit::new(limit));
+        let memory = scope.worker().config().get::<u64>(MEMORY_BYTES);
+        let limit = Limit::new(limit, memory.copied().unwrap_or(0));
+        let [next, exceeded] = body.operator("limit", inputs, limit);
         next.connect_loop(next_round);
         exceeded.clone().connect_loop(report);
 

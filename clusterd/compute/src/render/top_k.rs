@@ -226,7 +226,9 @@ impl TopK {
             if left == Some(0) {
                 break;
             }
-            let mut count = u64::try_from(count.count()?).unwrap_or(0);
+            let mut count = u64::try_from(count.count()?).map_err(|_| {
+                SqlError::internal("a row to be limited has a negative multiplicity")
+            })?;
             let skipped = count.min(skip);
             skip -= skipped;
             count -= skipped;

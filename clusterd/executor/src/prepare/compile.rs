@@ -389,12 +389,6 @@ impl Compiler<'_> {
         changes_rows: bool,
     ) -> Result<SelectExec> {
         self.volatile |= self.values.put_into(&mut mir);
-        // Views that this transaction has created have no dataflow yet. If they are read through
-        // other views, the statement is refused when it runs.
-        let reads = mir.depends_on();
-        if reads.iter().any(|id| self.values.hidden.contains(id)) {
-            return Err(unreadable_yet());
-        }
         let view = self.values.view;
         let cluster = view.cluster(None).map(|c| c.id);
         let definitions = ViewDefinitions::of(self.values, self.any_time);
@@ -444,14 +438,6 @@ impl Compiler<'_> {
 /// Lets the optimizer check whether the statement was cancelled.
 pub fn plan_check(cancel: &CancelHandle) -> impl Fn() -> Result<(), SqlError> {
     || cancel.check()
-}
-
-/// The error (0A000) for reading a view in the transaction that creates it.
-pub(crate) fn unreadable_yet() -> SqlError {
-    SqlError::unsupported(
-        "reading a view in the transaction that creates it",
-        "COMMIT first; the view's dataflow is started by the commit.",
-    )
 }
 
 /// Evaluates an expression without columns. `time` is the value of `mz_now()`.

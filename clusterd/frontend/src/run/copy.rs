@@ -15,6 +15,7 @@ use copy_format::encode::RowEncoder;
 use copy_format::origins::Origins;
 use executor::prepare::compile_part;
 use executor::query::select_set;
+use executor::query::value_of_part;
 use executor::sequence::copied_rows;
 use executor::transaction::load;
 use executor::transaction::references::settle_references;
@@ -40,9 +41,21 @@ use session::transaction::copied_keys::CopiedKeys;
 use session::transaction::failure::Failure;
 use std::sync::Arc;
 
-pub(crate) fn copy_from(
+pub(crate) async fn copy_from(
     attempt: &mut Attempt<'_>,
     plan: &CopyFromPlan,
+    point: &ReadPoint,
+) -> Result<CopyIn, Failure> {
+    let mut plan = plan.clone();
+    for (column, query) in &plan.queries {
+        plan.row[*column] = value_of_part(attempt, query, point).await?;
+    }
+    Ok(begin_copy(attempt, plan, point)?)
+}
+
+fn begin_copy(
+    attempt: &mut Attempt<'_>,
+    mut plan: CopyFromPlan,
     point: &ReadPoint,
 ) -> Result<CopyIn> {
     let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
@@ -64,7 +77,6 @@ pub(crate) fn copy_from(
         .read_catalog_if(plan.desc.types.iter().any(named));
     // Errors in the data depend on the table's columns, and a savepoint may survive them.
     attempt.txn.rely_on(point, item.id);
-    let mut plan = plan.clone();
     complete_options(attempt, &mut plan.options);
     let (_, looked_up) = with_values(attempt, &catalog, |values| {
         let called = plan.sequences.iter_mut();

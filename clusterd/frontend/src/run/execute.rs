@@ -172,9 +172,9 @@ async fn run_plan(
             QueryPlan::Select(_) => Err(SqlError::internal("a query was not compiled").into()),
         },
         Plan::Write(write) => match write {
-            WritePlan::CopyFrom(copy) => Ok(Output::CopyIn(Box::new(copy::copy_from(
-                attempt, copy, point,
-            )?))),
+            WritePlan::CopyFrom(copy) => Ok(Output::CopyIn(Box::new(
+                Box::pin(copy::copy_from(attempt, copy, point)).await?,
+            ))),
             WritePlan::SetConstraints { keys, deferred } => {
                 Ok(set_constraints(attempt, keys.as_deref(), *deferred, point)?)
             }

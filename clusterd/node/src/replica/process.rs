@@ -52,6 +52,7 @@ impl Process {
         let config = ReplicaConfig {
             workers: topology.workers as usize,
             memory_bytes_max: standings.limit_bytes(),
+            node_memory_bytes: context.node_memory_bytes,
             ..ReplicaConfig::default()
         };
         let (state, listener) = storage.listen();

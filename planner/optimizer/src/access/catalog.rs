@@ -1,9 +1,11 @@
 //! What the optimizer asks about the objects that a plan reads.
 
+use catalog::Index;
 use catalog::{Catalog, Column, ItemKind, KeyConstraint};
 use plan::{Mir, ScalarExpr};
 use planner::mir::level::scalar_at_level;
 use planner::mir::time::logical_now;
+use planner::statement::ddl::rules::for_indexed_rows;
 use planner::statement::ddl::rules::predicate_of;
 use planner::statement::key_parts;
 use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId, SqlError};
@@ -162,8 +164,6 @@ impl<'a> CatalogOracle<'a> {
         self.catalog.item(id).map(|item| &item.kind)
     }
 
-    /// [`OptimizerCatalog::arrangements`], with those that are outdated, not built or without some
-    /// columns.
     fn stored_key(&self, id: GlobalId, key: &KeyConstraint) -> StoredKey {
         let by_columns = StoredKey::of_columns(&key.columns);
         let Some(item) = self.catalog.item(id) else {
@@ -198,6 +198,33 @@ impl<'a> CatalogOracle<'a> {
         planned().unwrap_or(by_columns)
     }
 
+    /// The key of an index's arrangement.
+    pub fn index_key(&self, id: GlobalId, index: &Index) -> Result<Vec<ScalarExpr>, SqlError> {
+        let catalog = self.catalog;
+        let plan = |sql: &str| self.definitions.index_key(catalog, index.on, sql);
+        // Older releases look rows up in a partial index without regard to its condition.
+        let predicate =
+            predicate_of(catalog.rules.of(index.on), id).filter(|_| catalog.level >= Level(3));
+        let columns = catalog
+            .item(index.on)
+            .and_then(|on| on.columns())
+            .unwrap_or_default();
+        let parts = index.keys.iter().map(|key| {
+            if let Some(column) = key.column {
+                return Ok(ScalarExpr::Column(column));
+            }
+            let mut part = plan(&key.sql)?;
+            if let Some(predicate) = predicate {
+                part = for_indexed_rows(part, plan(predicate)?, &column_types(columns));
+            }
+            scalar_at_level(&mut part, catalog.level)?;
+            Ok(part)
+        });
+        parts.collect()
+    }
+
+    /// [`OptimizerCatalog::arrangements`], with those that are outdated, not built or without some
+    /// columns.
     pub fn all_arrangements(&self, id: GlobalId) -> Vec<Arrangement> {
         let mut found = vec![];
         if let Some(ItemKind::MaterializedView(view)) = self.kind(id)
@@ -215,21 +242,9 @@ impl<'a> CatalogOracle<'a> {
             });
         }
         for (item, index) in self.catalog.indexes_on(id) {
-            let key: Result<Vec<_>, SqlError> = index
-                .keys
-                .iter()
-                .map(|key| match key.column {
-                    Some(column) => Ok(ScalarExpr::Column(column)),
-                    None => {
-                        let mut key = self.definitions.index_key(self.catalog, id, &key.sql)?;
-                        scalar_at_level(&mut key, self.catalog.level)?;
-                        Ok(key)
-                    }
-                })
-                .collect();
             // An index whose key cannot be planned any more is of no use to a query; it must not
             // make the query fail.
-            if let Ok(key) = key
+            if let Ok(key) = self.index_key(item.id, index)
                 && !self.hidden.contains(&item.id)
             {
                 found.push(Arrangement {

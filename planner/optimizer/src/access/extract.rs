@@ -38,6 +38,10 @@ pub fn lookup_keys(
             KeyForm::Arranged => e.typ(types).ty.without_typmod(),
         })
         .collect();
+    let key: &Vec<_> = &key
+        .iter()
+        .map(|part| given(part, &predicates).clone())
+        .collect();
     let (keys, used) =
         product(&predicates, key, &key_types).or_else(|| tuples(&predicates, key, &key_types))?;
     if keys.count().is_some_and(|n| n > KEYS_MAX) {
@@ -51,6 +55,20 @@ pub fn lookup_keys(
     });
     rest.normalize();
     Some((keys, rest))
+}
+
+/// The value of a part of a key in rows that satisfy the predicates. The expressions of a partial
+/// index are conditional.
+fn given<'e>(part: &'e ScalarExpr, predicates: &[Option<ScalarExpr>]) -> &'e ScalarExpr {
+    let holds = |condition| predicates.contains(&Some(condition));
+    match part {
+        ScalarExpr::If { cond, then, .. }
+            if cond.clone().into_conjuncts().into_iter().all(holds) =>
+        {
+            then
+        }
+        _ => part,
+    }
 }
 
 type KeyMatch = (LookupKeys, BTreeSet<usize>);

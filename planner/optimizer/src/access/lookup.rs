@@ -129,6 +129,12 @@ pub fn key_datum<'a>(datum: Datum<'a>, ty: &SqlType, arena: &'a RowArena) -> Opt
             let padded = trimmed.to_owned() + &" ".repeat(missing);
             Some(Datum::String(arena.push_string(padded)))
         }
+        (Datum::Array(array), SqlType::Array(element)) if **element != element.without_typmod() => {
+            let elements = array.iter().map(|value| key_datum(value, element, arena));
+            let (dims, elements): (Vec<_>, Vec<_>) =
+                (array.dims().collect(), elements.collect::<Option<_>>()?);
+            Some(arena.make_datum(|packer| packer.push_array(&dims, elements.iter())))
+        }
         (other, ty) => Some(other.key_canonical(ty, arena)),
     }
 }

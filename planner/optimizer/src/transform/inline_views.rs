@@ -206,7 +206,8 @@ impl<'a> Inliner<'a> {
         };
         let kept = match (self.keep, self.catalog.maintained_by(id)) {
             (KeepViews::Nothing, _) => false,
-            (KeepViews::Everything { .. }, Some(_)) => true,
+            // A view that the transaction has created or changed gets its arrangement at COMMIT.
+            (KeepViews::Everything { .. }, Some(_)) => !self.catalog.arrangements(id).is_empty(),
             (KeepViews::Everything { cluster } | KeepViews::In { cluster }, _) => {
                 indexed_in(cluster)
             }

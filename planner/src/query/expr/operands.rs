@@ -22,8 +22,16 @@ pub(crate) struct Operands(Vec<HirScalar>);
 impl Operands {
     /// An expression with the same value that may be copied.
     pub fn add(&mut self, value: HirScalar, ty: &SqlType) -> HirScalar {
-        let is_bound = (size(&value) > COPIED_NODES_MAX || asks(&value)) && !stays_visible(&value);
-        let (true, Ok(index)) = (is_bound, i32::try_from(self.0.len())) else {
+        if size(&value) > COPIED_NODES_MAX || asks(&value) {
+            self.bind(value, ty)
+        } else {
+            value
+        }
+    }
+
+    /// As [`Operands::add`], but a small operand is bound, too.
+    pub fn bind(&mut self, value: HirScalar, ty: &SqlType) -> HirScalar {
+        let (false, Ok(index)) = (stays_visible(&value), i32::try_from(self.0.len())) else {
             return value;
         };
         self.0.push(value);

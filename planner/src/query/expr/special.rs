@@ -480,7 +480,7 @@ fn in_values(
         matches!(i.expr, HirScalar::Literal(Ok(_), _)) && i.expr.as_literal() != Some(Datum::Null)
     });
     if let Some(ty) =
-        common.filter(|t| constants && list.len() > IN_LIST_MAX && !matches!(t, SqlType::Char(_)))
+        common.filter(|t| constants && list.len() > IN_LIST_MAX && t.without_padding().is_none())
     {
         let value = qcx.coercer().coerce(value, &ty, CastContext::Implicit)?;
         let mut elements = vec![];
@@ -669,7 +669,11 @@ fn quantified_array(
     let array = qcx
         .coercer()
         .coerce(array, &ty.array_of(), CastContext::Implicit)?;
-    let test = cast::call(&format!("{kind}_{name}"), vec![value, array], SqlType::Bool)?;
+    let args = vec![
+        func::unpadded(value, &ty)?,
+        func::unpadded(array, &ty.array_of())?,
+    ];
+    let test = cast::call(&format!("{kind}_{name}"), args, SqlType::Bool)?;
     Ok(Typed::bool(test).at(at))
 }
 

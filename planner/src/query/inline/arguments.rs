@@ -16,6 +16,7 @@ use crate::query::expr::{not, record};
 use crate::query::{Ctx, QueryContext};
 use crate::statement::ddl::sequence::calls::asks;
 use crate::types::coerce::Typed;
+use repr::Datum;
 use repr::{SqlError, SqlType};
 
 /// What stands for each argument while the body is planned.
@@ -86,7 +87,7 @@ fn argument(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, index: usize) -> Option<Typed
 }
 
 /// The call as an expression of the caller, if the body is only a select list.
-pub(super) fn into_expression(rows: &BodyPlan, call: &Call) -> Option<HirScalar> {
+pub(super) fn into_expression(rows: &BodyPlan, call: &Call, is_opaque: bool) -> Option<HirScalar> {
     let Typed { mut expr, ty, .. } = rows.hir.is_unit().then(|| rows.value.clone())?;
     let has_subquery = expr.has_subquery();
     if has_subquery && !can_copy(call, &Hir::unit().map(vec![expr.clone()])) {
@@ -100,11 +101,17 @@ pub(super) fn into_expression(rows: &BodyPlan, call: &Call) -> Option<HirScalar>
     let args = call.args.iter().map(|arg| {
         if copies {
             arg.expr.clone()
+        } else if is_opaque {
+            operands.bind(arg.expr.clone(), &arg.ty)
         } else {
             operands.add(arg.expr.clone(), &arg.ty)
         }
     });
     put(&mut expr, 0, &args.collect::<Vec<_>>());
+    if is_opaque {
+        let id = HirScalar::literal(Datum::Oid(call.function.id.oid()), SqlType::Oid);
+        operands.bind(id, &SqlType::Oid);
+    }
     let expr = operands.around(expr, &ty);
     // A random value follows from the columns of its row, to which a subquery adds some: its copies
     // before and after one would differ.

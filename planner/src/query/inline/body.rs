@@ -144,14 +144,13 @@ fn inside<T>(
     inner.inlining = Inlining {
         mode: *mode,
         stack: [&stack[..], &[function.id]].concat(),
-        frame: None,
+        ..Inlining::default()
     };
     // A definition has no role while its names are looked up, so they are checked afterwards.
     let has_unchecked_names = is_definition && !is_canonical;
     inner.mentions = (qcx.mentions.is_some() || has_unchecked_names).then(Default::default);
     inner.view_orders = qcx.view_orders.clone();
     inner.depth.set(qcx.depth.get());
-    inner.next_cte.set(qcx.next_cte.get());
     inner.any_time.set(qcx.any_time.get());
     inner.count_calls_from(qcx);
     let planned = f(&mut inner).map_err(|error| {
@@ -162,7 +161,6 @@ fn inside<T>(
         error
     })?;
     qcx.count_calls_from(&inner);
-    qcx.next_cte.set(inner.next_cte.get());
     let (mut needed, mut named) = (inner.take_needs(), inner.take_mentions());
     if has_unchecked_names {
         named.look_up_own_names();

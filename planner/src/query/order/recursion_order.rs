@@ -10,7 +10,8 @@
 //! is hidden from the step and from the result.
 //!
 //! A correlated query with such a step is numbered even if its order does not matter. Its steps run
-//! for all enclosing rows at once, and the join leaves out those whose recursion has ended.
+//! for all enclosing rows at once, and the join leaves out those whose recursion has ended. With
+//! UNION all steps have the number 1, so that equal rows stay equal.
 
 use super::input::any_observes_order;
 use crate::hir::{Hir, HirScalar, JoinKind};
@@ -51,7 +52,7 @@ pub(crate) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) 
         id,
         base,
         step,
-        kind: RecursionKind::UnionAll,
+        kind: kind @ (RecursionKind::UnionAll | RecursionKind::Union),
         types,
         params,
     } = &mut hir
@@ -59,6 +60,12 @@ pub(crate) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) 
         return (hir, scope);
     };
     let has_placeholder = !is_empty_without(step, *id);
+    let is_distinct = *kind == RecursionKind::Union;
+    let demand = if is_distinct {
+        OrderDemand::None
+    } else {
+        demand
+    };
     let is_wanted = match demand {
         OrderDemand::None => is_correlated && has_placeholder,
         // It is computed for all enclosing rows at once, and never ends early.
@@ -79,12 +86,11 @@ pub(crate) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) 
     };
     let one = || HirScalar::literal(Datum::Int64(1), SqlType::Int64);
     types.push(number.clone());
-    step.visit_mut(0, &mut |node, _| {
+    step.visit_all_mut(0, &mut |node, _| {
         if let Hir::Working {
             id: read, types, ..
         } = node
             && read == id
-            && types.len() == arity
         {
             types.push(number.clone());
             *node = without_placeholder(take(node)).project((0..arity).collect());
@@ -112,11 +118,15 @@ pub(crate) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) 
         kind: JoinKind::Inner,
         lateral: false,
     };
-    let next = HirScalar::call(
-        "int8pl",
-        vec![HirScalar::column(arity), one()],
-        SqlType::Int64,
-    );
+    let next = if is_distinct {
+        one()
+    } else {
+        HirScalar::call(
+            "int8pl",
+            vec![HirScalar::column(arity), one()],
+            SqlType::Int64,
+        )
+    };
     **step = (with_last.map(vec![next])).project((0..arity).chain([arity + 1]).collect());
     **base = take(base).map(vec![one()]);
     if has_placeholder {

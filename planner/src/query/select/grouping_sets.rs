@@ -12,6 +12,7 @@ use crate::types::coerce::Typed;
 use repr::{ColumnType, Datum, RowPacker, SqlError, SqlState, SqlType};
 use syntax::ast::clauses::is_grouping_sets;
 use syntax::ast::position;
+use syntax::ast::sql::GroupByExpr;
 use syntax::ast::sql::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart, Spanned,
 };
@@ -24,6 +25,11 @@ const GROUPING_ARGUMENTS_MAX: usize = 31;
 
 /// Sets of keys, each key by its number.
 pub(super) type Sets = Vec<Vec<usize>>;
+
+pub(super) fn has_sets(group_by: &GroupByExpr) -> bool {
+    let is_sets = |item| matches!(elements_of(item), Ok(Some(_)));
+    matches!(group_by, GroupByExpr::Expressions(items, _) if items.iter().any(is_sets))
+}
 
 /// What one item of GROUP BY groups by. `key` gives the number of an expression's key.
 pub(super) fn sets_of(

@@ -399,7 +399,7 @@ fn recursion(
     distinct: bool,
 ) -> Result<(Hir, Scope), SqlError> {
     let before: Vec<SqlType> = base.1.columns.iter().map(|c| c.ty.ty.clone()).collect();
-    let ((base, mut scope), (mut step, _)) = align(qcx, base, step, "UNION", places)?;
+    let ((base, mut scope), (step, _)) = align(qcx, base, step, "UNION", places)?;
     for (i, (ty, column)) in before.iter().zip(&scope.columns).enumerate() {
         if *ty != column.ty.ty {
             let message = format!(
@@ -423,26 +423,7 @@ fn recursion(
         column.ty.nullable = true;
     }
     scope.determined.clear();
-    // Its own rows are read for the same enclosing rows as everything else in it.
-    let mut params = base.outer_columns();
-    params.extend(step.outer_columns());
-    let read_from = |depth: usize| {
-        let deeper = params.iter().map(|c| ColumnRef {
-            level: c.level + depth,
-            index: c.index,
-        });
-        deeper.map(HirScalar::Column).collect::<Vec<_>>()
-    };
-    step.visit_mut(0, &mut |hir, depth| {
-        if let Hir::Working {
-            id: read, params, ..
-        } = hir
-            && *read == id
-        {
-            *params = read_from(depth);
-        }
-    });
-    let hir = Hir::Recursive {
+    let mut hir = Hir::Recursive {
         id,
         base: Box::new(base),
         step: Box::new(step),
@@ -452,8 +433,9 @@ fn recursion(
             RecursionKind::UnionAll
         },
         types: scope.types(),
-        params: read_from(0),
+        params: vec![],
     };
+    hir.set_recursion_params();
     Ok((hir, scope))
 }
 
@@ -471,15 +453,7 @@ impl Planned {
                 id: *id,
                 types: self.scope.types(),
             },
-            Rows::Copied { hir, depth: before } => {
-                let deeper = depth(env) - before;
-                let mut hir = hir.clone();
-                hir.map_outer_columns(&mut |c| ColumnRef {
-                    level: c.level + deeper,
-                    index: c.index,
-                });
-                hir
-            }
+            Rows::Copied { hir, depth: before } => hir.clone().shifted(depth(env) - before),
         };
         (hir, self.scope.clone())
     }

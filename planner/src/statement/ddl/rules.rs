@@ -9,7 +9,7 @@ pub mod foreign_key;
 pub(super) mod key;
 mod row;
 
-pub use key::{KeyPart, key_parts};
+pub use key::{KeyPart, for_indexed_rows, key_parts};
 pub use row::{RowRules, RuleViolation, default_value, generated_columns};
 
 use crate::lower::lower_scalar;

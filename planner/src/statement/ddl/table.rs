@@ -18,6 +18,7 @@ use crate::statement::ddl::sequence::column::{column_sequence, sequence_items};
 use crate::statement::ddl::taken::taken_names;
 use crate::statement::ddl::temporary::{check_defaults_last, schema_of_new};
 use crate::statement::definition::declared::{collation_of, column_collation, table_parameters};
+use crate::statement::definition::stored::check_default_query;
 use crate::statement::definition::stored::independent_expr;
 use crate::types::DeclaredType;
 use crate::types::cast::CastContext;
@@ -59,6 +60,29 @@ impl KeyDraft {
         };
         free_name(table, about, label, |name| taken.contains(name))
     }
+}
+
+/// Merges the constraints of one statement that say the same. As in PostgreSQL, the primary key
+/// stays, or else the first; if it has no name, it takes that of its duplicate.
+pub(super) fn without_duplicates(drafts: Vec<KeyDraft>) -> Vec<KeyDraft> {
+    let mut kept: Vec<KeyDraft> = vec![];
+    for mut draft in drafts {
+        let same = kept.iter_mut().find(|other| {
+            other.columns == draft.columns
+                && other.kind.deferral() == draft.kind.deferral()
+                && other.kind.nulls_are_equal() == draft.kind.nulls_are_equal()
+                && !(other.kind.is_primary() && draft.kind.is_primary())
+        });
+        let Some(same) = same else {
+            kept.push(draft);
+            continue;
+        };
+        if draft.kind.is_primary() {
+            std::mem::swap(same, &mut draft);
+        }
+        same.name = same.name.take().or(draft.name);
+    }
+    kept
 }
 
 /// Columns of one table, as in PostgreSQL.
@@ -172,6 +196,7 @@ pub(crate) fn create_table(
         }
     }
     rules.take_notes(notes);
+    let drafts = without_duplicates(drafts);
     if drafts.iter().filter(|d| d.kind.is_primary()).count() > 1 {
         let message = format!(
             "multiple primary keys for table \"{}\" are not allowed",
@@ -363,8 +388,8 @@ pub(super) fn check_default(
         }
         _ => e,
     })?;
-    // The planned expression does not show a subquery that is constant.
-    if typed.expr.has_subquery() || syntax::parse::stored::has_subquery(&expr.to_string())? {
+    check_default_query(&planner, &typed.expr, (0, 0))?;
+    if syntax::parse::stored::has_subquery(&expr.to_string())? {
         return Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "cannot use subquery in DEFAULT expression",

@@ -276,6 +276,7 @@ pub(crate) fn mentions_of_default(
             "DEFAULT expressions",
             ty,
         )?;
+        check_default_query(&planner, &typed.expr, (0, 0))?;
         let coercer = planner.coercer();
         coercer.coerce(typed, ty, CastContext::Assignment)?;
         Ok(planner.take_mentions())
@@ -349,6 +350,22 @@ pub(crate) fn independent_expr<'a>(
     crate::statement::ddl::view::independent_text(&sql, 1, &planner)
 }
 
+/// A default that runs a query is computed once for all rows of a statement, so it cannot give each
+/// row a value of its own. `before` are the planner's volatile calls before the default.
+pub(crate) fn check_default_query(
+    planner: &QueryContext<'_>,
+    default: &HirScalar,
+    before: (u32, usize),
+) -> Result<(), SqlError> {
+    if default.has_subquery() && planner.volatile_calls() != before {
+        return Err(SqlError::unsupported(
+            "a default with both a query and a random value or a sequence",
+            "Compute the value in the INSERT.",
+        ));
+    }
+    Ok(())
+}
+
 /// The default of a column, as a value of the column's type, in a statement that `statement` plans.
 pub(crate) fn plan_default(
     statement: &QueryContext<'_>,
@@ -376,6 +393,7 @@ pub(crate) fn plan_default(
         "DEFAULT expressions",
         ty,
     )?;
+    check_default_query(&planner, &typed.expr, statement.volatile_calls())?;
     statement.count_calls_from(&planner);
     planner
         .coercer()

@@ -16,6 +16,9 @@
 //!
 //! The first round that is held back is exact, because all before it were passed on. So whether
 //! there is an error depends only on the current inputs, not on their history or on the workers.
+//!
+//! The plan's limit ends a cycle quickly, but large recursions that do end pass it, too. Those
+//! mostly have few rounds, so the early rounds may be as large as the memory of the replica allows.
 
 use super::history::RoundQueue;
 use super::operator::{Change, Logic, Output, Round, Time};
@@ -35,6 +38,11 @@ const FAILURES: usize = 1;
 
 /// What a row counts in addition to its bytes. Results depend on it, so it must not change.
 const ROW_OVERHEAD_BYTES: usize = 64;
+
+/// The rounds that are limited by memory.
+const EARLY_ROUNDS: Round = 10_000;
+/// A loop takes about six times its size, and its result is arranged, too.
+const MEMORY_PER_SIZE: u64 = 8;
 
 pub fn size_of_row(row: &Row) -> WideDiff {
     WideDiff::from((ROW_OVERHEAD_BYTES + row.byte_len()) as i64)
@@ -78,6 +86,7 @@ impl Logic for SizeBroadcast {
 
 pub struct Limit {
     limit: RecursionLimit,
+    early_size_max: i128,
     /// The changes that are not passed on yet.
     held: RoundQueue,
     /// Of the rounds that have changes.
@@ -90,9 +99,10 @@ pub struct Limit {
 }
 
 impl Limit {
-    pub fn new(limit: RecursionLimit) -> Limit {
+    pub fn new(limit: RecursionLimit, memory_bytes: u64) -> Limit {
         Limit {
             limit,
+            early_size_max: (memory_bytes / MEMORY_PER_SIZE).into(),
             held: RoundQueue::default(),
             sizes: BTreeMap::new(),
             total_size: 0,
@@ -102,7 +112,8 @@ impl Limit {
         }
     }
 
-    fn size_max(&self) -> i128 {
+    /// The limit of the rounds up to this one together. It does not grow with the round.
+    fn size_max(&self, round: Round) -> i128 {
         match self.limit {
             RecursionLimit::Implicit {
                 rounds: _,
@@ -110,7 +121,12 @@ impl Limit {
                 input_factor,
             } => (self.input_size.get().max(0))
                 .saturating_mul(input_factor.into())
-                .saturating_add(bytes.into()),
+                .saturating_add(bytes.into())
+                .max(if round < EARLY_ROUNDS {
+                    self.early_size_max
+                } else {
+                    0
+                }),
             RecursionLimit::Unlimited
             | RecursionLimit::ReturnAt(_)
             | RecursionLimit::ErrorAt(_) => i128::MAX,
@@ -119,7 +135,7 @@ impl Limit {
 
     /// Whether the rounds up to this complete one are too large.
     fn is_too_large(&mut self, (time, round): Time) -> bool {
-        if self.total_size <= self.size_max() {
+        if !self.is_whole_too_large() {
             return false;
         }
         let (from, before) = match self.summed {
@@ -128,13 +144,19 @@ impl Limit {
         };
         let sizes = self.sizes.range(from..round + 1).map(|(_, size)| size);
         self.summed = (time, round + 1, before + sizes.sum::<i128>());
-        self.summed.2 > self.size_max()
+        self.summed.2 > self.size_max(round)
+    }
+
+    fn is_whole_too_large(&self) -> bool {
+        self.sizes
+            .last_key_value()
+            .is_some_and(|(last, _)| self.total_size > self.size_max(*last))
     }
 
     /// Brings the error up to date. Only the last one of a time is right; those before it cancel.
     fn report(&mut self, time: Time, out: &mut Output) {
         let last_round = self.limit.rounds().saturating_sub(1);
-        let error = if self.total_size > self.size_max() {
+        let error = if self.is_whole_too_large() {
             Some(RecursionLimit::too_large())
         } else if self.sizes.contains_key(&last_round) {
             self.limit.too_many_rounds()

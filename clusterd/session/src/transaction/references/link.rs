@@ -228,7 +228,19 @@ impl<'c> Link<'c> {
             }
             true
         };
-        if let Some(place) = (0..values.len()).find(|place| self.has_any_padding(*place)) {
+        let padded = (0..values.len()).find(|place| self.has_any_padding(*place));
+        if let Some(place) = padded
+            && !matches!(values[place], Datum::String(_))
+        {
+            // Arrays and records that differ only in padding are not neighbours in the order.
+            let before = if place == 0 {
+                Bound::Unbounded
+            } else {
+                Bound::Included(&values[..place])
+            };
+            ordered.scan(&(before, before), false, &go_on, keep)?;
+            cancel.check()?;
+        } else if let Some(place) = padded {
             // The text with any number of blanks after it sorts before the text with a "!".
             let mut end = values[..=place].to_vec();
             let text = values[place].unwrap_str().trim_end_matches(' ');
@@ -252,7 +264,10 @@ impl<'c> Link<'c> {
         let referenced = &self.parent_table.columns[self.key.referenced[place]].ty;
         match own {
             SqlType::Char(length) => length.is_none(),
-            _ => matches!(referenced, SqlType::Char(_)),
+            _ => {
+                matches!(referenced, SqlType::Char(_))
+                    || own.without_padding().is_some() && own.needs_key_canonical()
+            }
         }
     }
 

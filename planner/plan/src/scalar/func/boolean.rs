@@ -1,5 +1,6 @@
 //! Three-valued logic, NULL tests and choices between arguments.
 
+use super::compare::are_equal;
 use super::{EvalResult, FuncDef, LazyKind};
 use crate::scalar::eval::EvalCtx;
 use repr::{Datum, Level, RowArena, SqlType};
@@ -43,11 +44,7 @@ pub(super) static TABLE: &[FuncDef] = &[
 
 /// `nullif(a, b)`: NULL if the two are equal, else `a`. Both have the same type.
 fn nullif<'a>(_: &EvalCtx, ty: &SqlType, a: &[Datum<'a>], _: &'a RowArena) -> EvalResult<'a> {
-    let trimmed = |d: Datum<'a>| match (ty, d) {
-        (SqlType::Char(_), Datum::String(s)) => Datum::String(s.trim_end_matches(' ')),
-        _ => d,
-    };
-    let equal = !a[0].is_null() && trimmed(a[0]) == trimmed(a[1]);
+    let equal = are_equal(ty, a[0], a[1]);
     Ok(if equal { Datum::Null } else { a[0] })
 }
 

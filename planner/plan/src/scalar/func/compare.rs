@@ -5,6 +5,7 @@
 
 use super::FuncDef;
 use repr::{Datum, Row, RowRef, SqlError, SqlState};
+use repr::{RowArena, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::strict("eq", |_, _, a, _| Ok(Datum::Bool(a[0] == a[1])))
@@ -86,6 +87,15 @@ pub(super) static TABLE: &[FuncDef] = &[
     })
     .nullable(),
 ];
+
+/// Whether two values of this type are equal, or both NULL.
+pub(super) fn are_equal(ty: &SqlType, x: Datum<'_>, y: Datum<'_>) -> bool {
+    x == y
+        || ty.without_padding().is_some_and(|ty| {
+            let arena = RowArena::new();
+            x.key_canonical(&ty, &arena) == y.key_canonical(&ty, &arena)
+        })
+}
 
 fn no_identity() -> SqlError {
     SqlError::new(

@@ -6,7 +6,9 @@
 use super::Draft;
 use super::constraint::{depends, is_planned, still_needed};
 use super::names::Renaming;
+use crate::hir::Hir;
 use crate::hir::HirScalar;
+use crate::lower::lower;
 use crate::lower::lower_scalar;
 use crate::params::ParamTypes;
 use crate::plans::AddedColumn;
@@ -19,6 +21,7 @@ use crate::statement::ddl::alter::constraint::{add_key, add_rules, remove_keys};
 use crate::statement::ddl::alter::identity::{add_numbered, drop_sequences_of};
 use crate::statement::ddl::rules::{RuleDrafts, generation_of};
 use crate::statement::ddl::sequence::column::{identity_option, serial_type};
+use crate::statement::ddl::table::without_duplicates;
 use crate::statement::ddl::table::{COLUMNS_MAX, column_collations, column_option};
 use crate::statement::ddl::types::domain::inherited_default;
 use crate::statement::definition::stored::{mentions_of_expr, mentions_of_query, plan_default};
@@ -26,6 +29,7 @@ use crate::statement::dml::random_defaults::over_row_number;
 use crate::types::DeclaredType;
 use catalog::rules::{Part, Rule};
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraintKind};
+use plan::ScalarExpr;
 use repr::{GlobalId, Notice, SqlError, SqlState};
 use std::sync::Arc;
 use syntax::ast::sql::{ColumnDef, ColumnOption, ColumnOptionDef, Ident};
@@ -136,18 +140,26 @@ pub(super) fn add_column(
     }
     draft.added.push(match numbered {
         Some(numbered) => numbered,
+        None if value.has_subquery() => AddedColumn {
+            differs: false,
+            called,
+            query: Some(lower(Hir::unit().map(vec![value]))?),
+            value: ScalarExpr::null(ty),
+        },
         None if called.is_some() => AddedColumn {
+            query: None,
             differs: true,
             called,
             value: lower_scalar(value, &[ty.nullable(true)])?,
         },
         None => AddedColumn {
+            query: None,
             called,
             differs: fails || value.is_drawn(),
             value: over_row_number(value)?,
         },
     });
-    for mut key in keys {
+    for mut key in without_duplicates(keys) {
         if equal_nulls && !key.kind.is_primary() {
             key.kind = KeyConstraintKind::UniqueNulls.checked(key.kind.deferral());
         }

@@ -187,6 +187,7 @@ pub(super) fn add_numbered(
     let id = give_sequence(session, draft, at, made);
     draft.sequences.used.push(id);
     Ok(Some(AddedColumn {
+        query: None,
         differs: true,
         called: None,
         value: over_row_number(value)?,

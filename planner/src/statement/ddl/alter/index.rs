@@ -108,6 +108,7 @@ impl Draft {
         self.added.push(AddedColumn {
             differs: false,
             called: None,
+            query: None,
             value: ScalarExpr::null(ty.clone()),
         });
         self.table.columns.push(Column::hidden(ty));

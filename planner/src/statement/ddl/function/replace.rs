@@ -188,6 +188,10 @@ fn check_expressions(
     caller: Caller,
     item: &Item,
 ) -> Result<(), SqlError> {
+    // Planning its bindings has checked a default.
+    if let Caller::Default { .. } = caller {
+        return Ok(());
+    }
     let mut all = texts(before, item);
     let mut on = item;
     if let ItemKind::Index(index) = &item.kind

@@ -6,8 +6,11 @@
 //! with a NULL conflicts with nothing.
 
 use super::{generation_of, predicate_of};
+use crate::mir::expr::can_error;
 use catalog::rules::Rule;
 use catalog::{Column, Item, KeyConstraint, Table};
+use plan::ScalarExpr;
+use repr::ColumnType;
 use repr::GlobalId;
 use syntax::name::quote;
 
@@ -40,6 +43,22 @@ pub fn key_parts(rules: &[Rule], table: &Item, key: &KeyConstraint) -> Vec<KeyPa
         }
     };
     key.columns[..shown].iter().map(part).collect()
+}
+
+/// An expression of a partial index that cannot fail for rows outside of the index: it is NULL there.
+pub fn for_indexed_rows(
+    value: ScalarExpr,
+    predicate: ScalarExpr,
+    types: &[ColumnType],
+) -> ScalarExpr {
+    if !can_error(&value) {
+        return value;
+    }
+    ScalarExpr::If {
+        cond: Box::new(predicate),
+        els: Box::new(ScalarExpr::null(value.typ(types).ty)),
+        then: Box::new(value),
+    }
 }
 
 /// The SQL of a mark.

@@ -1,5 +1,7 @@
 //! What every new row of a table passes, whatever writes it.
 
+use super::key::for_indexed_rows;
+use super::predicate_of;
 use super::{boolean, generation};
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
@@ -12,6 +14,7 @@ use crate::statement::ddl::types::DomainRule;
 use crate::statement::ddl::types::domain::{conditions, field_conditions};
 use crate::statement::definition::stored::{plan_default, stored_planner};
 use crate::types::cast::CastContext;
+use catalog::item::keys_of;
 use catalog::rules::Rule;
 use catalog::{Catalog, Item, ItemKind};
 use plan::ScalarExpr;
@@ -159,6 +162,15 @@ impl RowRules {
                             let context = CastContext::Assignment;
                             let value = planner.coercer().coerce(typed, ty, context)?;
                             let mut value = lower_scalar(value, &desc.types)?;
+                            if let Some(sql) = predicate_of_hidden(catalog, table, rule.column) {
+                                let predicate =
+                                    boolean(planner, &syntax::parse::parse_expr(sql)?, &scope)?;
+                                value = for_indexed_rows(
+                                    value,
+                                    lower_scalar(predicate, &desc.types)?,
+                                    &desc.types,
+                                );
+                            }
                             // Keys must not depend on the writer's bytea_output.
                             value.bind_settings(&repr::FormatCtx::default());
                             generated.push((rule.column, value));
@@ -286,6 +298,15 @@ impl RowRules {
         let checks = checks.map(|(name, condition)| (RuleViolation::Check(name), condition));
         first_violated(checks, row, ctx)
     }
+}
+
+/// The WHERE clause of the UNIQUE index for which a hidden column has the values of an expression.
+fn predicate_of_hidden<'c>(catalog: &'c Catalog, table: &Item, column: usize) -> Option<&'c str> {
+    let key = keys_of(table)
+        .iter()
+        .find(|key| key.columns.contains(&column))?;
+    let is_expression = table.columns()?[column].is_hidden() && key.columns.last() != Some(&column);
+    predicate_of(catalog.rules.of(table.id), key.id).filter(|_| is_expression)
 }
 
 /// The first of these conditions that is FALSE. NULL does not violate one.

@@ -2,6 +2,7 @@
 
 use super::{check_bytes, list};
 use crate::scalar::eval::EvalCtx;
+use crate::scalar::func::compare::are_equal;
 use crate::scalar::func::text::pattern::{ilike, like};
 use crate::scalar::func::{EvalResult, FuncDef};
 use repr::{ArrayDim, ArrayRef, Datum, Level, RowArena, SqlError, SqlState, SqlType};
@@ -277,9 +278,9 @@ fn array_replace<'a>(
 
 /// Whether two elements of an array of this type are equal, or both NULL.
 fn equal(array: &SqlType, x: Datum<'_>, y: Datum<'_>) -> bool {
-    match (array.element(), x, y) {
-        (Some(SqlType::Char(_)), Datum::String(_), Datum::String(_)) => unpadded(x) == unpadded(y),
-        (_, x, y) => x == y,
+    match array {
+        SqlType::Array(element) => are_equal(element, x, y),
+        _ => x == y,
     }
 }
 
