@@ -11,6 +11,7 @@ mod control;
 mod copy;
 mod ddl;
 mod query;
+mod resume;
 mod write;
 
 pub use admin::*;
@@ -18,6 +19,7 @@ pub use control::*;
 pub use copy::*;
 pub use ddl::*;
 pub use query::*;
+pub use resume::ResumeToken;
 pub use write::*;
 
 use repr::{GlobalId, Notice, RelationDesc, SqlType};

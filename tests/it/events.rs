@@ -48,6 +48,7 @@ impl Events {
             (name.to_owned(), value.to_owned())
         };
         lines
+            .skip_while(|line| line.is_empty() || line.starts_with(':'))
             .take_while(|line| !line.is_empty())
             .map(field)
             .collect()
@@ -65,6 +66,11 @@ impl Events {
 }
 
 impl Copy {
+    fn time(&self) -> &str {
+        let id = self.last_id.as_ref().expect("an id");
+        id.split_once('-').expect("a fingerprint").0
+    }
+
     /// Connects, and follows until it has these rows. Returns whether it could resume.
     pub(crate) fn follow(&mut self, at: SocketAddr, query: &str, wanted: &[&str]) -> bool {
         let id = self.last_id.as_ref();
@@ -131,10 +137,7 @@ fn a_client_goes_on_at_another_node_and_is_told_if_it_cannot() {
         all(&keeper, &["commit"]).await;
         all(&sql, &["delete from t where k = 2"]).await;
         let other = mesh.sql(2).await.expect("a session");
-        let past = format!(
-            "select from t as of {}",
-            copy.last_id.as_ref().expect("an id")
-        );
+        let past = format!("select from t as of {}", copy.time());
         until("its history is gone", async || {
             other.run(&past).await.is_err()
         })
@@ -217,5 +220,193 @@ fn only_subscriptions_run_and_they_end_with_their_client_or_their_right() {
         let mut events = open();
         all(&sql, &["drop access token web for role app"]).await;
         assert!(events.data_of("failure").contains("57P01"));
+    });
+}
+
+const RETAINED: &str = "create table t (k int primary key) with (retain history for '1 hour');
+    insert into t values (1); create function f(k int) returns int return k;
+    create view v as select f(k) as k from t;
+    create materialized view m with (retain history for '1 hour') as select 2 / k as k from t;
+    create materialized view above as table m";
+const EVENT_SOURCE: &str = "accept: text/event-stream\r\n";
+
+#[test]
+fn a_client_starts_again_if_its_rows_were_computed_otherwise() {
+    run(async {
+        let node = Node::start();
+        let (sql, at) = (node.sql_after(RETAINED).await, node.server.http_addr());
+        for (relation, before, change, after, resumes) in [
+            (
+                "v",
+                r#"["1"]"#,
+                "create index on t (k); create table other ()",
+                r#"["1"]"#,
+                true,
+            ),
+            (
+                "v",
+                r#"["1"]"#,
+                "create or replace function f(k int) returns int return -k",
+                r#"["-1"]"#,
+                false,
+            ),
+            (
+                "v",
+                r#"["-1"]"#,
+                "create or replace view v as select k + 1 as k from t",
+                r#"["2"]"#,
+                false,
+            ),
+            (
+                "t",
+                r#"["1"]"#,
+                "alter table t add n int default 5",
+                r#"["1","5"]"#,
+                false,
+            ),
+            (
+                "(select k from t where to_timestamp(k) < now())",
+                r#"["1"]"#,
+                "select",
+                r#"["1"]"#,
+                false,
+            ),
+            (
+                "m",
+                r#"["2"]"#,
+                "update t set k = 0; update t set k = 2",
+                r#"["1"]"#,
+                false,
+            ),
+        ] {
+            let (mut copy, query) = (Copy::default(), format!("subscribe {relation}"));
+            copy.follow(at, &query, &[before]);
+            all(&sql, &Vec::from_iter(change.split(';'))).await;
+            assert_eq!(copy.follow(at, &query, &[after]), resumes, "{change}");
+            copy.last_id = Some(copy.time().to_owned());
+            assert!(
+                copy.follow(at, &query, &[after]),
+                "a bare timestamp after {change}"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_sql_client_resumes_by_a_token() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql_after(RETAINED).await;
+        all(
+            &sql,
+            &["begin", "declare c cursor for subscribe v with (resumable)"],
+        )
+        .await;
+        let token = loop {
+            let row = column(&sql, "fetch 1 c").await;
+            match row.rsplit('|').next().expect("a column") {
+                "NULL" => {}
+                token => break token.to_owned(),
+            }
+        };
+        let resume = format!("declare c cursor for subscribe v with (resume = '{token}')");
+        all(
+            &sql,
+            &["commit", "insert into t values (2)", "begin", &resume],
+        )
+        .await;
+        loop {
+            if let Some((_, change)) = column(&sql, "fetch 1 c").await.split_once("|f|") {
+                break assert_eq!(change, "1|2|NULL");
+            }
+        }
+        all(
+            &sql,
+            &[
+                "commit",
+                "create or replace view v as select -k as k from t",
+                "begin",
+            ],
+        )
+        .await;
+        assert_eq!(sql.state(&resume).await, "22023");
+    });
+}
+
+#[test]
+fn readers_learn_which_view_fails_and_that_it_was_dropped() {
+    run(async {
+        let node = Node::start();
+        let (sql, at) = (node.sql_after(RETAINED).await, node.server.http_addr());
+        let own = refusal(&sql, "select 1 / (k - 2) from above").await;
+        assert_eq!(own, "22012: division by zero");
+        all(&sql, &["insert into t values (0)"]).await;
+        for query in ["table m", "table above", "select count(*) from above, t"] {
+            assert_eq!(
+                refusal(&sql, query).await,
+                format!("{own}; context: materialized view \"m\"")
+            );
+        }
+        let mut events = Events::open(at, "subscribe above", EVENT_SOURCE);
+        assert_eq!(events.status, "200");
+        let failure = events.next();
+        assert!(
+            failure["data"].contains(r#"view \"m\""#) && failure.contains_key("retry"),
+            "{failure:?}"
+        );
+        all(&sql, &["delete from t where k = 0"]).await;
+        for (kind, name) in [
+            ("view", "v"),
+            ("materialized view", "above"),
+            ("table", "t"),
+        ] {
+            let mut events = Events::open(at, &format!("subscribe {name}"), "");
+            events.data_of("progress");
+            all(&sql, &[&format!("drop {kind} {name} cascade")]).await;
+            assert!(events.data_of("failure").contains("42P01"), "{name}");
+        }
+    });
+}
+
+#[test]
+fn a_browser_is_told_to_retry_and_a_nul_is_refused() {
+    run(async {
+        let node = Node::start();
+        let setup = "create role app login connection limit 0";
+        let (sql, at) = (node.sql_after(setup).await, node.server.http_addr());
+        let post = harness::server::http_post_json(at, "/sql", r#"{"query": "select 'a\u0000b'"}"#);
+        assert!(format!("{post:?}").contains("22021"), "{post:?}");
+        assert_eq!(
+            Events::open(at, "subscribe (select '\0')", EVENT_SOURCE).status,
+            "400"
+        );
+        let token = column(&sql, "create access token web for role app").await;
+        let token = format!("authorization: Bearer {token}\r\n");
+        assert_eq!(Events::open(at, "subscribe (select)", &token).status, "503");
+        let mut events = Events::open(at, "subscribe (select)", &(token + EVENT_SOURCE));
+        assert_eq!(events.status, "200");
+        assert!(events.data_of("failure").contains("53300"));
+    });
+}
+
+#[test]
+fn only_configured_proxies_name_their_clients() {
+    run(async {
+        for (proxies, seen) in [
+            ("127.0.0.1,10.0.0.0/8", "192.0.2.7|t"),
+            ("10.0.0.0/8", "127.0.0.1|f"),
+        ] {
+            let node = Node::start_with(|launch| {
+                launch.args(&["--insecure", "--forwarded-headers-from", proxies])
+            });
+            let sql = node.sql_after("create table t ()").await;
+            let headers = "x-forwarded-for: é, 192.0.2.1, 192.0.2.7, 10.0.0.2\r\nx-forwarded-proto: https\r\n";
+            let mut events = Events::open(node.server.http_addr(), "subscribe t", headers);
+            events.data_of("progress");
+            let client =
+                "select host(client_addr), ssl from pg_stat_activity join pg_stat_ssl using (pid)
+                where query = 'subscribe t'";
+            assert_eq!(column(&sql, client).await, seen);
+        }
     });
 }

@@ -119,6 +119,10 @@ pub struct StartArgs {
     /// from there are refused without one.
     #[arg(long, env = "CLUSTERD_PROXY_PROTOCOL_FROM", value_delimiter = ',')]
     pub proxy_protocol_from: Option<Vec<Network>>,
+    /// Networks of reverse proxies whose X-Forwarded-For and X-Forwarded-Proto are believed on the
+    /// HTTP port: 10.0.0.0/8, separated by commas.
+    #[arg(long, env = "CLUSTERD_FORWARDED_HEADERS_FROM", value_delimiter = ',')]
+    pub forwarded_headers_from: Option<Vec<Network>>,
     /// Directory of the Unix socket, or `none`. By default /var/run/postgresql and /tmp, where psql
     /// looks without -h, as far as the node may write there.
     #[arg(long, env = "CLUSTERD_SOCKET_DIR")]
@@ -266,6 +270,8 @@ pub struct Config {
     pub tls_names: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub proxy_protocol_from: Vec<Network>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub forwarded_headers_from: Vec<Network>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub socket_dir: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -378,6 +384,10 @@ impl StartArgs {
             proxy_protocol_from: self
                 .proxy_protocol_from
                 .or(file.proxy_protocol_from)
+                .unwrap_or_default(),
+            forwarded_headers_from: self
+                .forwarded_headers_from
+                .or(file.forwarded_headers_from)
                 .unwrap_or_default(),
             socket_dir: self.socket_dir.or(file.socket_dir),
             password_file: self.password_file.or(file.password_file),

@@ -49,6 +49,14 @@ struct SharedFeed {
     _job: Job,
 }
 
+#[derive(Clone, Copy, Default)]
+enum Ending {
+    #[default]
+    Final,
+    /// The columns of an input have changed, so the pages subscribe again.
+    OtherColumns,
+}
+
 type EncodedReply = Arc<str>;
 
 #[derive(Default)]
@@ -63,16 +71,21 @@ struct FeedState {
     last: Option<EncodedReply>,
     /// `None`: the subscription has ended.
     replies: Option<broadcast::Sender<EncodedReply>>,
+    ending: Ending,
 }
 
 pub async fn subscribe(job: JobContext, feeds: Arc<Feeds>, id: RequestId, sql: String) {
-    if let Err(error) = follow(&job, &feeds, id, sql).await {
-        job.send(Reply::error(error).to(id)).await;
+    loop {
+        match follow(&job, &feeds, id, sql.clone()).await {
+            Ok(Ending::OtherColumns) => {}
+            Ok(Ending::Final) => return,
+            Err(error) => return job.send(Reply::error(error).to(id)).await,
+        }
     }
 }
 
 /// Returns the errors that concern only this client.
-async fn follow(job: &JobContext, feeds: &Feeds, id: RequestId, sql: String) -> Result<()> {
+async fn follow(job: &JobContext, feeds: &Feeds, id: RequestId, sql: String) -> Result<Ending> {
     let client = &job.client;
     let login = client.login().await?;
     let catalog_version = login.catalog.version;
@@ -94,7 +107,7 @@ async fn follow(job: &JobContext, feeds: &Feeds, id: RequestId, sql: String) -> 
             job.send(with_id(&reply, id)).await;
         }
         let Some(mut replies) = replies else {
-            return Ok(());
+            return Ok(feed.state.lock().ending);
         };
         loop {
             let received = replies.recv().await;
@@ -106,7 +119,7 @@ async fn follow(job: &JobContext, feeds: &Feeds, id: RequestId, sql: String) -> 
             match received {
                 Ok(reply) => job.send(with_id(&reply, id)).await,
                 Err(broadcast::error::RecvError::Lagged(_)) => break,
-                Err(broadcast::error::RecvError::Closed) => return Ok(()),
+                Err(broadcast::error::RecvError::Closed) => return Ok(feed.state.lock().ending),
             }
         }
     }
@@ -134,11 +147,25 @@ impl SharedFeed {
 
 async fn run(job: &JobContext, login: Login, sql: &str, state: &Mutex<FeedState>) -> Result<()> {
     let feed = EventFeed::open(job.attach(job.client.session(login)?), sql, None).await?;
+    let inputs = feed.inputs().to_vec();
+    let has_other_columns = move || {
+        let latest = job.client.adapter.env.storage().view();
+        inputs.iter().any(|old| {
+            latest
+                .catalog()
+                .item(old.id)
+                .is_some_and(|new| new.columns() != old.columns())
+        })
+    };
     let (sender, mut events) = mpsc::channel(1);
     let publish = async move {
         let mut memory = None;
         while let Some(event) = events.recv().await {
             let mut state = state.lock();
+            if has_other_columns() {
+                state.ending = Ending::OtherColumns;
+                break;
+            }
             state.publish(reply(event));
             if state.rows.len() > ROWS_MAX || state.bytes > BYTES_MAX {
                 let error = SqlError::new(
@@ -151,7 +178,7 @@ async fn run(job: &JobContext, login: Login, sql: &str, state: &Mutex<FeedState>
         }
         Ok(())
     };
-    tokio::join!(publish, feed.ending_on_drop().run(sender)).0
+    tokio::join!(publish, feed.run(sender)).0
 }
 
 impl FeedState {
@@ -228,8 +255,8 @@ fn reply(event: Event) -> Reply {
         Event::Changes(changes) => Reply::Changes {
             changes: changes.into_iter().map(shortened).collect(),
         },
-        Event::Progress(time) => Reply::Progress {
-            timestamp: time.to_string(),
+        Event::Progress(token) => Reply::Progress {
+            timestamp: token.time.to_string(),
         },
         Event::End => Reply::End,
         Event::Failure(error) => Reply::error(error),

@@ -49,6 +49,7 @@ use repr::{ColumnType, Datum, Diff, GlobalId, Row, ShardId, SqlError, SqlState, 
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::{ReadPoint, latest_state};
+use session::adapter::view_errors::with_view_name;
 use session::context::Context;
 use session::monitoring::reports::Reports;
 use session::statement::compiled::{Compiled, CompiledSelect};
@@ -924,10 +925,11 @@ async fn peek_failure(
         );
     }
     let not_there = error.kind().is_not_there();
-    if !not_there && !error.is_compacted() {
-        return Failure::Sql(error);
-    }
     let catalog = point.state.catalog();
+    if !not_there && !error.is_compacted() {
+        let (read, ts) = (exec.depends_on.clone(), as_of.unwrap_or(point.ts));
+        return Failure::Sql(with_view_name(error, adapter, catalog, read, ts).await);
+    }
     let outdated = not_there && is_outdated(adapter, context, &error, exec, catalog).await;
     let error = with_object_names(error, catalog);
     if outdated {

@@ -1,6 +1,7 @@
 //! SUBSCRIBE: plans the subscription and starts it.
 
 pub mod query;
+mod resume;
 mod stages;
 pub mod start;
 
@@ -58,9 +59,26 @@ pub async fn subscribe(
         });
     });
     attempt.txn.read_catalog_if(looked_up);
-    let as_of = match &plan.as_of {
-        Some(as_of) => as_of_time(attempt.context, as_of, params, point)?,
-        None => point.ts,
+    let bind = |mir| Arc::unwrap_or_clone(bind_mir(&Arc::new(mir), params));
+    let unconstrained = plan.unconstrained.take().map(bind);
+    let fingerprint = unconstrained
+        .as_ref()
+        .filter(|_| plan.is_resumable)
+        .map(|query| {
+            let hash = |values: &StatementValues<'_>| {
+                prepare::preparer(attempt)
+                    .limited(|| resume::fingerprint(query, &plan.desc, values))?
+            };
+            host::block_in_place(|| with_values(attempt, &catalog, hash).0)
+        })
+        .transpose()?;
+    let as_of = match (plan.resume, &plan.as_of) {
+        (Some(token), _) => {
+            resume::check(attempt.adapter, token, fingerprint).await?;
+            token.time
+        }
+        (None, Some(as_of)) => as_of_time(attempt.context, as_of, params, point)?,
+        (None, None) => point.ts,
     };
     let up_to = match &plan.up_to {
         None => None,
@@ -95,6 +113,7 @@ pub async fn subscribe(
         failed: None,
         shape: Shape {
             progress: plan.progress,
+            fingerprint,
             arity: plan.desc.types.len(),
             packer: RowPacker::new(),
         },
@@ -114,8 +133,7 @@ pub async fn subscribe(
         let cluster = view.cluster(None)?.id;
         check_usage(cluster, view).map(|()| cluster)
     })?;
-    let bind = |mir| Arc::unwrap_or_clone(bind_mir(&Arc::new(mir), params));
-    let later = plan.unconstrained.map(bind).map(|query| {
+    let later = unconstrained.map(|query| {
         let inline = |values: &StatementValues<'_>| {
             prepare::preparer(attempt).limited(|| KeptQuery::new(query, cluster, values))?
         };
@@ -163,7 +181,7 @@ pub async fn subscribe(
         },
         cluster,
         skipped: indexes_to_skip(point, as_of),
-        any_time: plan.as_of.is_some(),
+        any_time: plan.as_of.is_some() || plan.resume.is_some(),
         is_past: up_to.is_some_and(|up_to| up_to <= point.ts),
     };
     let (planned, looked_up) = with_values(attempt, &catalog, |values| {

@@ -41,6 +41,8 @@ pub(super) struct Ports {
     pub http_hosts: Vec<String>,
     /// Load balancers that tell the addresses of their clients.
     pub proxies: Arc<[Network]>,
+    /// Reverse proxies that send X-Forwarded-For.
+    pub http_proxies: Arc<[Network]>,
     pub tls: Arc<Tls>,
     pub faults: Option<FaultInjectors>,
 }
@@ -60,6 +62,7 @@ impl Front {
             places,
             http_hosts,
             proxies,
+            http_proxies,
             tls,
             faults,
         } = ports;
@@ -91,6 +94,7 @@ impl Front {
             let accept = entrance.clone().accept(listener);
             drop(host.spawn.spawn("accept-sql", Box::pin(accept)));
         }
+        let router = web::forwarded::believe(router, http_proxies);
         let answer = web::serve::run(host.clone(), (http, tls, proxies), router, places.http);
         drop(host.spawn.spawn("http", Box::pin(answer)));
         Ok(front)

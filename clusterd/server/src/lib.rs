@@ -479,6 +479,7 @@ async fn open_ports(config: &Config, host: &Host, faults: Option<FaultInjectors>
         places: DescriptorBudget::take()?,
         http_hosts: config.http_hosts.clone(),
         proxies: config.proxy_protocol_from.clone().into(),
+        http_proxies: config.forwarded_headers_from.clone().into(),
         faults,
     })
 }

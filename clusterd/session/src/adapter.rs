@@ -17,6 +17,7 @@ mod remote_queue;
 pub mod sequences;
 pub mod system_relations;
 pub mod temp_files;
+pub mod view_errors;
 
 use crate::ended::EndedSessions;
 use crate::login::failures::Failures;

@@ -1,17 +1,22 @@
 //! Runs a SUBSCRIBE statement for a client over HTTP, and turns its rows into events.
 
 use super::values;
+use catalog::Item;
 use executor::introspection::latest_names;
 use executor::prepare;
 use frontend::pgwire::errors::count_error;
 use frontend::script::run_simple;
+use futures::FutureExt;
+use planner::plans::ResumeToken;
 use repr::error::Result;
 use repr::format::FormatCtx;
 use repr::{Datum, Row, SqlError, SqlState, Timestamp};
 use serde::Serialize;
 use session::Session;
+use session::registry::CancelHandle;
 use session::statement::output::Output;
 use session::statement::subscription::Subscription;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use syntax::ast::sql::{Expr, Value};
 use syntax::ast::{AsOf, OptionValue, Statement, WithOption};
@@ -26,6 +31,9 @@ const EVENT_BYTES: usize = 64 * 1024;
 /// count.
 const OWN_COLUMNS: usize = 3;
 
+/// A resumed subscription reads this much ahead for an error in the time that the client has missed.
+const READ_AHEAD_BYTES: usize = 1 << 20;
+
 pub enum Event {
     Start {
         columns: Vec<serde_json::Value>,
@@ -34,7 +42,7 @@ pub enum Event {
     },
     Changes(Vec<Change>),
     /// All changes through this time were sent.
-    Progress(Timestamp),
+    Progress(ResumeToken),
     End,
     Failure(SqlError),
 }
@@ -51,58 +59,50 @@ pub struct Change {
 pub struct EventFeed {
     session: Session,
     subscription: Subscription,
+    text: String,
     /// Whether it goes on where the client has stopped.
     resumed: bool,
-    /// Its first row, which shows that it has begun.
-    first: Option<Row>,
+    /// Rows that were read before the `Start` event.
+    ahead: VecDeque<Row>,
 }
 
 impl EventFeed {
-    /// `after`: the time through which the client has the changes already.
+    /// Plans the subscription, without waiting for its rows. `after`: what the client has already.
     pub async fn open(
         mut session: Session,
         text: &str,
-        after: Option<Timestamp>,
+        mut after: Option<ResumeToken>,
     ) -> Result<EventFeed> {
         session.set_active(text);
-        // An id of the future is from another environment. The stream would be silent until then.
-        let after = match after {
-            Some(time) if time <= session.adapter().read_points.join().await?.ts => Some(time),
-            Some(_) | None => None,
+        let subscription = match begin(&mut session, text, after).await {
+            Err(error) if error.is_compacted() && after.take().is_some() => {
+                begin(&mut session, text, None).await?
+            }
+            begun => begun?,
         };
-        let mut begun = begin(&mut session, text, after).await;
-        let is_compacted =
-            after.is_some() && begun.as_ref().is_err_and(|error| error.is_compacted());
-        if is_compacted {
-            begun = begin(&mut session, text, None).await;
-        }
-        let (subscription, first) = begun?;
         Ok(EventFeed {
             session,
             subscription,
-            resumed: after.is_some() && !is_compacted,
-            first,
+            text: text.to_owned(),
+            resumed: after.is_some(),
+            ahead: VecDeque::new(),
         })
     }
 
-    /// Has it fail when a relation that it reads is dropped.
-    #[must_use]
-    pub fn ending_on_drop(mut self) -> EventFeed {
-        if let Some(changes) = &mut self.subscription.changes {
-            changes.ends_on_drop = true;
-        }
-        self
+    /// The relations and indexes that it reads.
+    pub fn inputs(&self) -> &[Arc<Item>] {
+        self.subscription
+            .changes
+            .as_ref()
+            .map_or(&[], |changes| changes.inputs())
     }
 
     /// Until the subscription or its session ends, or the client leaves.
     pub async fn run(mut self, events: mpsc::Sender<Event>) {
-        let cancel = Arc::clone(self.session.cancel());
-        let _running = cancel.running(None);
         let ended = tokio::select! {
             biased;
-            interrupt = cancel.interrupted() => Err(interrupt.into()),
             () = events.closed() => return,
-            ended = self.send_all(&events) => ended,
+            ended = self.start_and_send(&events) => ended,
         };
         drop(self);
         let last = match ended {
@@ -115,18 +115,53 @@ impl EventFeed {
         let _ = events.send(last).await;
     }
 
+    async fn start_and_send(&mut self, events: &mpsc::Sender<Event>) -> Result<()> {
+        let cancel = Arc::clone(self.session.cancel());
+        while let Err(error) = interruptible(&cancel, self.read_ahead()).await {
+            if !self.resumed || error.kind().is_intervention() {
+                return Err(error);
+            }
+            // The history is gone, or it has an error that may have been mended since.
+            self.subscription = begin(&mut self.session, &self.text, None).await?;
+            (self.resumed, self.ahead) = (false, VecDeque::new());
+        }
+        interruptible(&cancel, self.send_all(events)).await
+    }
+
+    /// Waits for the first row, which shows that the subscription has begun. A resumed one reads on to
+    /// the present, or at least so far that the client's next attempt would begin later.
+    async fn read_ahead(&mut self) -> Result<()> {
+        let (now, mut bytes) = (self.session.adapter().env.storage().view().last_ts(), 0);
+        while let Some(row) = self.subscription.next().await? {
+            let is_present = row.column(0) > Datum::MzTimestamp(now);
+            bytes += row.byte_len();
+            self.ahead.push_back(row);
+            if !self.resumed || is_present || bytes > READ_AHEAD_BYTES {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn next_row(&mut self) -> Result<Option<Row>> {
+        match self.ahead.pop_front() {
+            Some(row) => Ok(Some(row)),
+            None => self.subscription.next().await,
+        }
+    }
+
     async fn send_all(&mut self, events: &mpsc::Sender<Event>) -> Result<()> {
         // If the client has left, `run` notices it.
         let send = async |event: Event| drop(events.send(event).await);
         let desc = Arc::clone(&self.subscription.desc);
-        let columns = values::columns(&desc).split_off(OWN_COLUMNS);
+        let columns = of_query(values::columns(&desc));
         send(Event::Start {
             columns,
             order: self.subscription.order_by.clone(),
             resumed: self.resumed,
         })
         .await;
-        let mut next = self.first.take();
+        let mut next = self.next_row().await?;
         while next.is_some() {
             let names = latest_names(&self.session.attempt(), &desc);
             let (mut changes, mut bytes, mut complete) = (vec![], 0, None);
@@ -136,22 +171,22 @@ impl EventFeed {
                 let mut own = row.iter();
                 match (own.next(), own.next(), own.next()) {
                     (Some(Datum::MzTimestamp(upper)), Some(Datum::Bool(true)), _) => {
-                        complete = self.subscription.complete_through(upper);
+                        complete = self.subscription.token(upper);
                     }
                     (Some(Datum::MzTimestamp(time)), _, Some(Datum::Int64(diff))) => {
-                        let mut cells =
+                        let cells =
                             values::cells(row, &desc, names.as_deref(), &FormatCtx::default());
                         changes.push(Change {
                             timestamp: time.to_string(),
                             diff,
-                            row: cells.split_off(OWN_COLUMNS),
+                            row: of_query(cells),
                         });
                         bytes += row.byte_len();
                     }
                     _ => return Err(SqlError::internal("a change without its timestamp")),
                 }
                 at_hand = if complete.is_none() && bytes < EVENT_BYTES {
-                    self.subscription.next_at_hand().transpose()?
+                    self.next_row().now_or_never().transpose()?
                 } else {
                     None
                 };
@@ -159,22 +194,39 @@ impl EventFeed {
             if !changes.is_empty() {
                 send(Event::Changes(changes)).await;
             }
-            if let Some(time) = complete {
-                send(Event::Progress(time)).await;
+            if let Some(token) = complete {
+                send(Event::Progress(token)).await;
             }
-            next = self.subscription.next().await?;
+            next = self.next_row().await?;
         }
         Ok(())
     }
 }
 
-/// Starts the SUBSCRIBE in `text` with progress, and waits for its first row. `after`: without a
-/// snapshot, from that time on.
+/// The columns between the subscription's own ones and its token.
+fn of_query<T>(mut columns: Vec<T>) -> Vec<T> {
+    columns.pop();
+    columns.split_off(OWN_COLUMNS)
+}
+
+async fn interruptible(
+    cancel: &Arc<CancelHandle>,
+    work: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    let _running = cancel.running(None);
+    tokio::select! {
+        biased;
+        interrupt = cancel.interrupted() => Err(interrupt.into()),
+        done = work => done,
+    }
+}
+
+/// Starts the SUBSCRIBE in `text` as a resumable one.
 async fn begin(
     session: &mut Session,
     text: &str,
-    after: Option<Timestamp>,
-) -> Result<(Subscription, Option<Row>)> {
+    after: Option<ResumeToken>,
+) -> Result<Subscription> {
     let refused = || {
         SqlError::new(
             SqlState::SYNTAX_ERROR,
@@ -188,26 +240,28 @@ async fn begin(
         return Err(refused());
     };
     // The last of equal options counts.
-    let option = |name: &str, value: bool| WithOption {
+    let option = |name: &str, value| WithOption {
         name: name.to_owned(),
-        value: Some(OptionValue::Word(value.to_string())),
+        value: Some(value),
     };
-    subscribe.options.push(option("progress", true));
-    if let Some(time) = after {
-        subscribe.options.push(option("snapshot", false));
-        subscribe.as_of = Some(AsOf {
-            at_least: false,
-            expr: Expr::value(Value::Number(time.to_string(), false)),
-        });
+    subscribe
+        .options
+        .push(option("resumable", OptionValue::Word("true".to_owned())));
+    if subscribe
+        .options
+        .iter()
+        .any(|option| option.name == "resume")
+    {
+        return Err(SqlError::unsupported(
+            "RESUME over HTTP",
+            "Send the token as Last-Event-ID.",
+        ));
     }
-    let Output::Subscribe(mut subscription) = run_simple(session, parsed).await? else {
-        return Err(refused());
-    };
-    let _running = session.cancel().running(None);
-    let first = tokio::select! {
-        biased;
-        interrupt = session.cancel().interrupted() => return Err(interrupt.into()),
-        first = subscription.next() => first?,
-    };
-    Ok((*subscription, first))
+    subscribe
+        .options
+        .extend(after.map(|token| option("resume", OptionValue::String(token.to_string()))));
+    match run_simple(session, parsed).await? {
+        Output::Subscribe(subscription) => Ok(*subscription),
+        _ => Err(refused()),
+    }
 }

@@ -12,6 +12,7 @@
 
 pub mod faults;
 pub mod feed;
+pub mod forwarded;
 mod hosts;
 mod machine;
 pub mod serve;
@@ -40,6 +41,7 @@ use frontend::script::run_request_with;
 use hosts::Hosts;
 use repr::error::ErrorKind;
 use repr::format::FormatCtx;
+use repr::format::checked_text;
 use repr::{SqlError, SqlState};
 use serde::Deserialize;
 use session::adapter::{Adapter, SessionStart};
@@ -236,6 +238,13 @@ async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) 
         Ok(Json(request)) => request,
         Err(rejection) => return rejection.into_response(),
     };
+    if let Err(error) = check_texts([
+        Some(&request.query),
+        request.user.as_ref(),
+        request.database.as_ref(),
+    ]) {
+        return refusal(&error);
+    }
     let login = adapter
         .admit_rest(login, &mut start, request.user, request.database)
         .await;
@@ -261,6 +270,18 @@ async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) 
 
 fn refusal(error: &SqlError) -> Response {
     count_error(error);
+    error_response(error)
+}
+
+/// JSON and URLs can contain NUL, which must not get into logs and system relations either.
+fn check_texts(texts: [Option<&String>; 3]) -> Result<(), SqlError> {
+    texts
+        .into_iter()
+        .flatten()
+        .try_for_each(|text| checked_text(text).map(drop))
+}
+
+fn error_response(error: &SqlError) -> Response {
     let body = Json(error_body(error));
     match error.kind() {
         ErrorKind::WrongPassword => {
@@ -313,6 +334,7 @@ fn credentials(headers: &HeaderMap) -> Option<SessionStart> {
     }
     let decoded = STANDARD.decode(encoded.trim()).ok()?;
     let decoded = String::from_utf8(decoded).ok()?;
+    checked_text(&decoded).ok()?;
     let (user, password) = decoded.split_once(':')?;
     scheme.eq_ignore_ascii_case("basic").then(|| SessionStart {
         user: user.to_owned(),
@@ -363,7 +385,12 @@ fn rows_body(mut rows: RowSet) -> Result<serde_json::Value, SqlError> {
 }
 
 pub fn error_body(error: &SqlError) -> serde_json::Value {
-    serde_json::json!({ "error": {
-        "code": error.sqlstate, "message": error.message, "detail": error.detail, "hint": error.hint, "position": error.position,
-    } })
+    let mut fields = serde_json::json!({
+        "code": error.sqlstate, "message": error.message, "detail": error.detail, "hint": error.hint,
+        "position": error.position,
+    });
+    if let Some(context) = &error.context {
+        fields["context"] = context.as_str().into();
+    }
+    serde_json::json!({ "error": fields })
 }

@@ -1,35 +1,51 @@
 //! GET /subscribe: the changes of a query as server-sent events. The format is described in
 //! docs/reference/http.md, "Subscriptions over HTTP".
 //!
-//! Only `progress` events have an id: the last timestamp whose changes were all sent. A client that
-//! comes back with it, on any node, gets the changes after that. If they were compacted meanwhile,
-//! it gets a snapshot again and is told so.
+//! Only `progress` events have an id, a [`ResumeToken`]. A client that comes back with it, on any
+//! node, gets the changes after that. If they no longer fit its rows, it gets a snapshot again and
+//! is told so.
 
 use super::feed::{Event, EventFeed};
-use super::{Ready, Site, error_body, refusal, session_start};
+use super::{Ready, Site, check_texts, error_body, error_response, refusal, session_start};
 use axum::body::Body;
 use axum::extract::{Query, Request, State};
 use axum::http::StatusCode;
+use axum::http::header::ACCEPT;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
+use frontend::pgwire::errors::count_error;
+use futures::{Stream, StreamExt, stream};
+use planner::plans::ResumeToken;
+use repr::Level;
 use repr::error::Result;
 use repr::{SqlError, SqlState, Timestamp};
 use serde::Deserialize;
 use serde_json::json;
 use session::Session;
+use session::adapter::Adapter;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
+
+/// Proxies close connections that are silent for a minute.
+const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(10);
+/// An error of the first rows that comes within this time decides the status, except for browsers.
+const STATUS_WITHIN: Duration = Duration::from_secs(1);
+/// The time after which a browser connects again.
+const RETRY_MS: u32 = 1000;
 
 #[derive(Deserialize)]
 pub(super) struct SubscribeParams {
     query: String,
     user: Option<String>,
     database: Option<String>,
+    /// A page cannot give a new EventSource a header.
+    last_event_id: Option<String>,
 }
 
 pub(super) async fn subscribe(
-    Ready(adapter): Ready,
+    ready: Result<Ready, (StatusCode, String)>,
     State(site): State<Site>,
     Query(asked): Query<SubscribeParams>,
     request: Request,
@@ -48,25 +64,84 @@ pub(super) async fn subscribe(
         )
             .into_response();
     }
-    let permit = match site.stream_permit(&request) {
-        Ok(permit) => permit,
+    // An EventSource gives up for good after any other status than 200.
+    let mut accepted = request
+        .headers()
+        .get_all(ACCEPT)
+        .iter()
+        .filter_map(|types| types.to_str().ok());
+    let is_event_source =
+        accepted.any(|types| types.to_ascii_lowercase().contains("text/event-stream"));
+    let adapter = match ready {
+        Ok(Ready(adapter)) => adapter,
+        Err((_, stage)) if is_event_source => {
+            return retry_later(SqlError::new(
+                SqlState::CANNOT_CONNECT_NOW,
+                stage.trim_end(),
+            ));
+        }
+        Err(starting) => return starting.into_response(),
+    };
+    let mut events = match open(&adapter, &site, asked, &request).await {
+        Ok(events) => events,
+        Err(error) if is_event_source && is_transient(&error) => return retry_later(error),
         Err(error) => return refusal(&error),
     };
-    let opened = async {
-        let mut start = session_start(&request);
-        let login = adapter.admit_head(&mut start).await?;
-        let login = adapter
-            .admit_rest(login, &mut start, asked.user, asked.database)
-            .await?;
-        let session = Session::enter(Arc::clone(&adapter), login, start)?;
-        EventFeed::open(session, &asked.query, last_event(&request)?).await
+    let wait = if is_event_source {
+        Duration::ZERO
+    } else {
+        STATUS_WITHIN
     };
-    let feed = match opened.await {
-        Ok(feed) => feed,
-        Err(error) => return refusal(&error),
+    let first = tokio::select! {
+        biased;
+        first = events.recv(), if !is_event_source => first,
+        () = adapter.host.clock.sleep(wait) => None,
     };
+    if let Some(Event::Failure(error)) = &first {
+        return error_response(error);
+    }
+    let rest = stream::unfold((events, adapter), async |(mut events, adapter)| {
+        let text = tokio::select! {
+            biased;
+            event = events.recv() => encode(for_all_nodes(event?, &adapter)),
+            () = adapter.host.clock.sleep(KEEP_ALIVE_EVERY) => ": keep-alive\n\n".to_owned(),
+        };
+        Some((text, (events, adapter)))
+    });
+    event_stream(stream::iter(first.map(encode)).chain(rest))
+}
+
+async fn open(
+    adapter: &Arc<Adapter>,
+    site: &Site,
+    asked: SubscribeParams,
+    request: &Request<()>,
+) -> Result<mpsc::Receiver<Event>> {
+    let permit = site.stream_permit(request)?;
+    check_texts([
+        Some(&asked.query),
+        asked.user.as_ref(),
+        asked.database.as_ref(),
+    ])?;
+    let mut start = session_start(request);
+    let login = adapter.admit_head(&mut start).await?;
+    let login = adapter
+        .admit_rest(login, &mut start, asked.user, asked.database)
+        .await?;
+    let session = Session::enter(Arc::clone(adapter), login, start)?;
+    let header = request
+        .headers()
+        .get("last-event-id")
+        .map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
+    let after = header.or(asked.last_event_id).filter(|id| !id.is_empty());
+    let feed = EventFeed::open(
+        session,
+        &asked.query,
+        after.map(|id| id.parse()).transpose()?,
+    )
+    .await?;
     // A task of its own ends the session even if the client reads nothing.
-    let (events, mut sent) = mpsc::channel(1);
+    let (events, sent) = mpsc::channel(1);
     let work = async move {
         feed.run(events).await;
         drop(permit);
@@ -77,29 +152,39 @@ pub(super) async fn subscribe(
             .spawn
             .spawn("http-subscription", Box::pin(work)),
     );
-    let body = futures::stream::poll_fn(move |context| {
-        let next = sent.poll_recv(context);
-        next.map(|event| event.map(encode).map(Ok::<_, Infallible>))
-    });
-    let head = [
-        (CONTENT_TYPE, "text/event-stream"),
-        (CACHE_CONTROL, "no-store"),
-    ];
-    (head, Body::from_stream(body)).into_response()
+    Ok(sent)
 }
 
-fn last_event(request: &Request<()>) -> Result<Option<Timestamp>> {
-    let Some(id) = request.headers().get("last-event-id") else {
-        return Ok(None);
-    };
-    let time = id.to_str().ok().and_then(|id| id.parse().ok());
-    let invalid = || {
-        SqlError::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            "Last-Event-ID is not the id of a progress event",
-        )
-    };
-    time.map(Some).ok_or_else(invalid)
+/// Whether the same request may succeed later, or on another node.
+fn is_transient(error: &SqlError) -> bool {
+    ["08", "40", "53", "55", "57", "58"]
+        .iter()
+        .any(|class| error.sqlstate.as_str().starts_with(class))
+}
+
+fn retry_later(error: SqlError) -> Response {
+    count_error(&error);
+    event_stream(stream::iter([encode(Event::Failure(error))]))
+}
+
+fn event_stream(events: impl Stream<Item = String> + Send + 'static) -> Response {
+    let head = [
+        ("content-type", "text/event-stream"),
+        ("cache-control", "no-store"),
+        // Otherwise nginx holds events back until its buffer is full.
+        ("x-accel-buffering", "no"),
+    ];
+    (head, Body::from_stream(events.map(Ok::<_, Infallible>))).into_response()
+}
+
+/// Nodes of release 0.3.0 refuse an id with a fingerprint.
+fn for_all_nodes(mut event: Event, adapter: &Adapter) -> Event {
+    if let Event::Progress(ResumeToken { fingerprint, .. }) = &mut event
+        && adapter.env.storage().view().catalog().level < Level(3)
+    {
+        *fingerprint = None;
+    }
+    event
 }
 
 fn encode(next: Event) -> String {
@@ -110,12 +195,15 @@ fn encode(next: Event) -> String {
             resumed,
         } => event("start", &json!({ "columns": columns, "resumed": resumed })),
         Event::Changes(changes) => event("changes", &json!(changes)),
-        Event::Progress(time) => {
-            let progress = event("progress", &json!({ "timestamp": time.to_string() }));
-            format!("id: {time}\n{progress}")
+        Event::Progress(token) => {
+            let progress = event("progress", &json!({ "timestamp": token.time.to_string() }));
+            format!("id: {token}\n{progress}")
         }
         Event::End => event("end", &json!({})),
-        Event::Failure(error) => event("failure", &error_body(&error)),
+        Event::Failure(error) => format!(
+            "retry: {RETRY_MS}\n{}",
+            event("failure", &error_body(&error))
+        ),
     }
 }
 

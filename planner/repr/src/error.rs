@@ -116,7 +116,7 @@ impl SqlError {
     fn of_text(sqlstate: SqlState, message: String) -> SqlError {
         SqlError(Box::new(Diagnostic {
             sqlstate,
-            message,
+            message: without_nul(message),
             detail: None,
             context: None,
             hint: None,
@@ -171,7 +171,7 @@ impl SqlError {
     /// Replaces the primary message.
     #[must_use]
     pub fn with_message(mut self, message: impl Into<String>) -> SqlError {
-        self.message = message.into();
+        self.message = without_nul(message.into());
         self
     }
 
@@ -184,7 +184,7 @@ impl SqlError {
     /// Sets or removes DETAIL.
     #[must_use]
     pub fn with_optional_detail(mut self, detail: Option<String>) -> SqlError {
-        self.detail = detail;
+        self.detail = detail.map(without_nul);
         self
     }
 
@@ -197,14 +197,14 @@ impl SqlError {
     /// Sets or removes HINT.
     #[must_use]
     pub fn with_optional_hint(mut self, hint: Option<String>) -> SqlError {
-        self.hint = hint;
+        self.hint = hint.map(without_nul);
         self
     }
 
     /// Sets CONTEXT.
     #[must_use]
     pub fn with_context(mut self, context: impl fmt::Display) -> SqlError {
-        self.context = Some(context.to_string());
+        self.context = Some(without_nul(context.to_string()));
         self
     }
 
@@ -227,6 +227,15 @@ impl SqlError {
     pub fn with_cause(mut self, cause: Cause) -> SqlError {
         self.cause = Some(cause);
         self
+    }
+}
+
+/// Errors quote bad input, and become values of type text, which has no NUL.
+fn without_nul(text: String) -> String {
+    if text.contains('\0') {
+        text.replace('\0', "\\x00")
+    } else {
+        text
     }
 }
 

@@ -32,7 +32,9 @@ pub use binary::{parse_binary, write_binary};
 pub use bits::{bits_fit, low_bits};
 pub use datetime_in::parse_zone;
 pub use float_out::{write_float32, write_float64};
-pub use string::{byte_of_char, char_fit, char_of_byte, name_fit, text_of, varchar_fit};
+pub use string::{
+    byte_of_char, char_fit, char_of_byte, checked_text, name_fit, text_of, varchar_fit,
+};
 
 /// How dates are written, and read where the order is ambiguous: the `DateStyle` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -198,15 +200,15 @@ pub fn parse_datum_by<'a>(
         SqlType::Float32 => number::parse_float32(text).map(Datum::Float32),
         SqlType::Float64 => number::parse_float64(text).map(Datum::Float64),
         SqlType::Numeric(typmod) => number::parse_numeric(text, *typmod, arena),
-        SqlType::Text | SqlType::Unknown => string::checked(text).map(Datum::String),
+        SqlType::Text | SqlType::Unknown => checked_text(text).map(Datum::String),
         SqlType::Varchar(length) => {
-            varchar_fit(string::checked(text)?, *length, false).map(Datum::String)
+            varchar_fit(checked_text(text)?, *length, false).map(Datum::String)
         }
         SqlType::Char(length) => {
-            char_fit(string::checked(text)?, *length, false, arena).map(Datum::String)
+            char_fit(checked_text(text)?, *length, false, arena).map(Datum::String)
         }
-        SqlType::Name => Ok(Datum::String(name_fit(string::checked(text)?))),
-        SqlType::PgChar => string::checked(text).map(|text| {
+        SqlType::Name => Ok(Datum::String(name_fit(checked_text(text)?))),
+        SqlType::PgChar => checked_text(text).map(|text| {
             Datum::String(match rules {
                 Rules::Current => string::char_fit_byte(text, arena),
                 Rules::Level0 => string::first_char(text),
@@ -237,7 +239,7 @@ pub fn parse_datum_by<'a>(
         SqlType::Bit(_) | SqlType::VarBit(_) => {
             bits_fit(bits::parse(text, arena)?, ty, false, arena).map(Datum::String)
         }
-        SqlType::Citext => string::checked(text).map(Datum::Citext),
+        SqlType::Citext => checked_text(text).map(Datum::Citext),
         SqlType::Uuid => number::parse_uuid(text).map(Datum::Uuid),
         SqlType::Inet | SqlType::Cidr => Inet::parse(text, *ty == SqlType::Cidr).map(Datum::Inet),
         SqlType::Oid => number::parse_oid(text, "oid").map(Datum::Oid),
@@ -256,10 +258,10 @@ pub fn parse_datum_by<'a>(
         SqlType::Int2Vector => array::parse_vector(&SqlType::Int16, text, ctx, arena),
         SqlType::OidVector => array::parse_vector(&SqlType::Oid, text, ctx, arena),
         SqlType::Array(element) => array::parse(rules, element, text, ctx, arena),
-        SqlType::Json => json::check_text(string::checked(text)?).map(Datum::String),
-        SqlType::Jsonb => json::parse_jsonb(string::checked(text)?, arena),
+        SqlType::Json => json::check_text(checked_text(text)?).map(Datum::String),
+        SqlType::Jsonb => json::parse_jsonb(checked_text(text)?, arena),
         SqlType::JsonPath => {
-            let path = json::path::parse_path(string::checked(text)?)?;
+            let path = json::path::parse_path(checked_text(text)?)?;
             Ok(Datum::String(arena.push_string(path)))
         }
         SqlType::Enum(ty) => ty.parse(text, arena),

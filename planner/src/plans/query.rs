@@ -1,5 +1,6 @@
 //! Plans of queries and subscriptions.
 
+use super::ResumeToken;
 use crate::plans::{CopyToPlan, Plan};
 use crate::statement::ddl::sequence::{RowSteps, SequenceCalls};
 use crate::statement::dml::locked::LockedRows;
@@ -123,11 +124,15 @@ pub struct SubscribePlan {
     pub order_by: Vec<plan::mir::ColumnOrder>,
     pub snapshot: bool,
     pub progress: bool,
+    /// Progress rows have a token in a further column.
+    pub is_resumable: bool,
+    /// Takes the place of `as_of`.
+    pub resume: Option<ResumeToken>,
     pub as_of: Option<AsOfPlan>,
     /// Of type mz_timestamp, without columns.
     pub up_to: Option<ScalarExpr>,
-    /// If it reads a materialized view: `mir`, planned without relying on keys and NOT NULL. The
-    /// view may lose them when it is replaced.
+    /// If it is resumable or reads a materialized view: `mir`, planned without relying on keys and
+    /// NOT NULL. The view may lose them when it is replaced.
     pub unconstrained: Option<Mir>,
 }
 
@@ -143,6 +148,9 @@ impl SubscribePlan {
         desc.push("mz_diff", SqlType::Int64.nullable(self.progress));
         for (name, ty) in self.desc.columns() {
             desc.push(name, ty.ty.clone().nullable(ty.nullable || self.progress));
+        }
+        if self.is_resumable {
+            desc.push("mz_resume_token", SqlType::Text.nullable(true));
         }
         desc
     }

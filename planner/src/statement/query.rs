@@ -25,6 +25,7 @@ use catalog::ItemKind;
 use plan::ScalarExpr;
 use plan::mir::ColumnOrder;
 use repr::{SqlError, SqlState, SqlType};
+use syntax::ast::OptionValue;
 use syntax::ast::sql::{Expr, Ident};
 use syntax::ast::{
     AsOf, CursorSource, Declare, Explain, ExplainStage, ExplainTarget, Fetch, ObjectKind, Prepare,
@@ -132,7 +133,16 @@ pub(super) fn plan_subscribe(
     params: &mut ParamTypes,
 ) -> Result<SubscribePlan, SqlError> {
     let (mut snapshot, mut progress) = (true, false);
+    let (mut is_resumable, mut resume) = (false, None);
     for option in &subscribe.options {
+        if option.name == "resume" {
+            let token = match &option.value {
+                Some(OptionValue::String(text)) => text,
+                _ => "",
+            };
+            resume = Some(token.parse()?);
+            continue;
+        }
         let value = option.as_bool().ok_or_else(|| {
             SqlError::new(
                 SqlState::INVALID_PARAMETER_VALUE,
@@ -142,6 +152,7 @@ pub(super) fn plan_subscribe(
         match option.name.as_str() {
             "snapshot" => snapshot = value,
             "progress" => progress = value,
+            "resumable" => is_resumable = value,
             other => {
                 return Err(SqlError::new(
                     SqlState::SYNTAX_ERROR,
@@ -150,8 +161,9 @@ pub(super) fn plan_subscribe(
             }
         }
     }
+    is_resumable |= resume.is_some();
     let mut plan = scx.with_queries(params, |planner| {
-        if subscribe.as_of.is_some() {
+        if subscribe.as_of.is_some() || resume.is_some() {
             read_at_any_time(planner);
         }
         let (mir, desc, order_by) = subscribed(scx.session, planner, &subscribe.relation)?;
@@ -165,15 +177,17 @@ pub(super) fn plan_subscribe(
             mir,
             desc,
             order_by,
-            snapshot,
-            progress,
+            snapshot: snapshot && resume.is_none(),
+            progress: progress || is_resumable,
+            is_resumable,
+            resume,
             as_of,
             up_to,
             unconstrained: None,
         })
     })?;
     let inputs = scx.session.catalog.with_inputs(plan.mir.depends_on());
-    if inputs.iter().any(|item| item.plan().is_some()) {
+    if is_resumable || inputs.iter().any(|item| item.plan().is_some()) {
         let again = scx.with_queries(params, |planner| {
             read_at_any_time(planner);
             subscribed(scx.session, planner, &subscribe.relation)

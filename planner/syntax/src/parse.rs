@@ -65,6 +65,7 @@ pub fn parse(sql: &str) -> Result<Vec<Parsed>, SqlError> {
 }
 
 fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
+    repr::format::checked_text(sql)?;
     let (source, tokens) = lex::tokenize_checked(sql)?;
     let mut parsed = vec![];
     let mut end = 0;

@@ -13,6 +13,7 @@ use planner::statement::rights::{Authorizer, Needs};
 use repr::error::Result;
 use repr::{GlobalId, SqlError, Timestamp};
 use session::adapter::Adapter;
+use session::adapter::view_errors::probe;
 use session::statement::output::RESULT_BYTES_MAX;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +49,7 @@ pub(super) async fn wait(
     for _ in 0..ROUNDS_MAX {
         let (began, ts) = (clock.now(), adapter.read_points.join().await?.ts);
         for (item, next) in &plans {
-            let Err(error) = read(adapter, catalog, next.dataflow, &next.plan, ts).await else {
+            let Err(error) = probe(adapter, catalog, next.dataflow, &next.plan, ts).await else {
                 continue;
             };
             let now = adapter.read_points.join().await?;
@@ -58,7 +59,7 @@ pub(super) async fn wait(
             }
             let old = catalog.item(**item).ok_or_else(SqlError::conflict)?;
             if let Some(plan) = old.plan().filter(|_| old.id != view) {
-                let served = read(adapter, catalog, catalog.dataflow_of(old.id), plan, now.ts);
+                let served = probe(adapter, catalog, catalog.dataflow_of(old.id), plan, now.ts);
                 if served.await.is_err_and(|error| !error.is_compacted()) {
                     continue;
                 }
@@ -96,33 +97,6 @@ fn visible_to(role: &str, object: GlobalId, catalog: &Catalog, error: SqlError) 
         "a dependent view fails with the new definition",
     )
     .with_detail("The cause is shown only to roles that may read that view.")
-}
-
-/// Reads a row of a dataflow.
-async fn read(
-    adapter: &Adapter,
-    catalog: &Catalog,
-    dataflow: GlobalId,
-    plan: &Plan,
-    ts: Timestamp,
-) -> Result<()> {
-    let stored =
-        Dataflow::from_bytes(&plan.bytes).map_err(|e| SqlError::internal(e.to_string()))?;
-    let Some(ExportKind::Index { types, .. }) = stored.exports.first().map(|of| &of.kind) else {
-        return Err(SqlError::internal("a stored plan without an arrangement"));
-    };
-    let request = PeekRequest {
-        export: dataflow,
-        plan_hash: plan.hash,
-        keys: None,
-        ts,
-        mfp: Arc::new(Mfp::identity(types.len())),
-        limit: Some(1),
-        bytes_max: RESULT_BYTES_MAX,
-        catalog_version: catalog.version,
-        relaxed: false,
-    };
-    adapter.clusters.peek(plan.cluster, request).await.map(drop)
 }
 
 /// Gives the other replicas time to build the dataflows, so that one of them can be lost.

@@ -149,7 +149,8 @@ impl Writer {
         framed(kind, &mut self.buffer, |out| {
             for (code, text) in fields {
                 out.put_u8(*code);
-                put_text(out, text, encoding);
+                // A NUL would end the field, and turn the rest of the text into further fields.
+                put_text(out, &text.replace('\0', "\\x00"), encoding);
             }
             out.put_u8(0);
         });

@@ -299,7 +299,8 @@ impl Reading {
             let (upper, update) = match (datums.next(), datums.next(), datums.next()) {
                 (Some(Datum::MzTimestamp(upper)), Some(Datum::Bool(true)), _) => (
                     self.subscription
-                        .complete_through(upper)
+                        .token(upper)
+                        .map(|token| token.time)
                         .map(|time| time + 1),
                     None,
                 ),

@@ -50,6 +50,7 @@ impl Policy {
             insecure: config.insecure,
             is_private: config.public_port().is_none()
                 && config.proxy_protocol_from.is_empty()
+                && config.forwarded_headers_from.is_empty()
                 && config.password_file.is_none(),
         }
     }

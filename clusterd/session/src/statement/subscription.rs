@@ -8,8 +8,10 @@ pub mod switch;
 use crate::statement::scan::TableScan;
 use changes::Changes;
 use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
 use host::{Clock, TaskHandle};
 use node::lead::Rows;
+use planner::plans::ResumeToken;
 use protocol::SubscribeBatch;
 use repr::error::Result;
 use repr::{Datum, Diff, RelationDesc, Row, RowPacker, SqlError, Timestamp};
@@ -51,8 +53,8 @@ pub struct Subscription {
     pub ready: VecDeque<Row>,
     pub ready_bytes: usize,
     pub ended: bool,
-    /// The error that has ended the subscription.
-    pub failed: Option<SqlError>,
+    /// The error that has ended the subscription, once it is known which view holds it.
+    pub failed: Option<Shared<BoxFuture<'static, SqlError>>>,
     pub shape: Shape,
 }
 
@@ -65,6 +67,8 @@ pub struct Batch {
 /// The format of the returned rows.
 pub struct Shape {
     pub progress: bool,
+    /// Of a resumable subscription, whose rows end with a token.
+    pub fingerprint: Option<u64>,
     /// Number of columns of the query.
     pub arity: usize,
     pub packer: RowPacker,
@@ -78,15 +82,24 @@ impl Shape {
         }
         self.packer.push(Datum::Int64(diff));
         self.packer.extend_row(row.as_ref());
-        self.packer.finish_row()
+        self.finish(None)
     }
 
     /// A progress row: all changes before `upper` have been returned.
-    pub fn progress(&mut self, upper: Timestamp) -> Row {
+    fn progress(&mut self, upper: Timestamp, token: Option<ResumeToken>) -> Row {
         self.packer.push(Datum::MzTimestamp(upper));
         self.packer.push(Datum::Bool(true));
         for _ in 0..=self.arity {
             self.packer.push(Datum::Null);
+        }
+        self.finish(token)
+    }
+
+    fn finish(&mut self, token: Option<ResumeToken>) -> Row {
+        if self.fingerprint.is_some() {
+            let text = token.map(|token| token.to_string());
+            self.packer
+                .push(text.as_deref().map_or(Datum::Null, Datum::String));
         }
         self.packer.finish_row()
     }
@@ -120,14 +133,16 @@ impl Subscription {
     /// Whether the rows returned so far contain all changes of their timestamps. Only valid if
     /// `next_at_hand` has just returned `None`.
     pub fn is_between_times(&self) -> bool {
-        self.start.is_none() && self.batch.is_none()
+        self.start.is_none() && self.batch.is_none() && self.failed.is_none()
     }
 
-    /// The last time whose changes were all returned, by a progress row with this timestamp. `None`
-    /// if the initial rows may not be complete.
-    pub fn complete_through(&self, upper: Timestamp) -> Option<Timestamp> {
+    /// The token of a progress row with this timestamp. `None` if the initial rows may not be complete.
+    pub fn token(&self, upper: Timestamp) -> Option<ResumeToken> {
         let upper = self.up_to.map_or(upper, |up_to| upper.min(up_to));
-        (upper > self.as_of).then(|| upper - 1)
+        (upper > self.as_of).then(|| ResumeToken {
+            time: upper - 1,
+            fingerprint: self.shape.fingerprint,
+        })
     }
 
     /// Returns up to `max` rows. With a timeout, it waits for `max` rows until the time is up.
@@ -180,7 +195,7 @@ impl Subscription {
     /// it, and again by each later call.
     async fn make_ready(&mut self) -> Result<()> {
         if let Some(error) = &self.failed {
-            return Err(error.clone());
+            return Err(error.clone().await);
         }
         let made = if let Some(start) = &mut self.start {
             match start.wait().await {
@@ -193,12 +208,18 @@ impl Subscription {
         } else {
             self.receive().await
         };
-        self.failed = made.clone().err();
+        if let Err(error) = made {
+            let error = match &self.changes {
+                Some(changes) => changes.with_view_name(error),
+                None => std::future::ready(error).boxed(),
+            };
+            return Err(self.failed.insert(error.shared()).clone().await);
+        }
         // Yield, because a filter may drop most rows of a table.
-        if self.start.is_some() && self.ready.is_empty() && made.is_ok() {
+        if self.start.is_some() && self.ready.is_empty() {
             tokio::task::yield_now().await;
         }
-        made
+        Ok(())
     }
 
     fn push(&mut self, row: Row) {
@@ -253,7 +274,7 @@ impl Subscription {
         if self.shape.progress
             && let Some(upper) = batch.upper
         {
-            let progress = self.shape.progress(upper);
+            let progress = self.shape.progress(upper, self.token(upper));
             self.push(progress);
         }
         let complete = batch

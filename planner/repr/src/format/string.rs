@@ -7,7 +7,7 @@ use crate::{SqlError, SqlState};
 const NAME_BYTES_MAX: usize = 63;
 
 /// Text from a client, which may hold anything but the zero byte.
-pub(super) fn checked(text: &str) -> Result<&str, SqlError> {
+pub fn checked_text(text: &str) -> Result<&str, SqlError> {
     if text.as_bytes().contains(&0) {
         return Err(SqlError::new(
             SqlState::CHARACTER_NOT_IN_REPERTOIRE,
@@ -23,7 +23,7 @@ pub(super) fn checked(text: &str) -> Result<&str, SqlError> {
 /// 22021 if it is not UTF-8 or holds a zero byte.
 pub fn text_of(bytes: &[u8]) -> Result<&str, SqlError> {
     match std::str::from_utf8(bytes) {
-        Ok(text) => checked(text),
+        Ok(text) => checked_text(text),
         Err(error) => Err(not_utf8(&bytes[error.valid_up_to()..])),
     }
 }

@@ -81,7 +81,7 @@ pub fn with_index_name(catalog: &Catalog, error: &SqlError) -> Option<SqlError> 
         "duplicate key value in a materialized view violates unique index \"{}\"",
         index.name
     );
-    Some(SqlError::new(error.sqlstate, message))
+    Some(error.clone().with_message(message))
 }
 
 /// For each key of the view without a NULL, whether several rows have it.

@@ -85,3 +85,12 @@ scenario("the tutorial leads to a view that changes, and cleans up", async (tab)
     async () => (await environment.run("SELECT 1 FROM mz_objects WHERE name IN ('house', 'bids')")).length === 0,
   );
 });
+
+scenario("a watched table shows a new column", async (tab) => {
+  await environment.run("CREATE TABLE widened AS SELECT 'first'::text AS a");
+  await tab.open("live");
+  await tab.submit("SELECT * FROM widened");
+  await tab.sees("first", "Rows");
+  await environment.run("ALTER TABLE widened ADD b text DEFAULT 'second'");
+  await tab.sees(/first second/, "Rows");
+});

@@ -15,7 +15,7 @@ const HOST = "127.0.0.1";
 /** Below the ports that the system hands out, so none is taken between the probe and its use. */
 let nextPort = Number(process.env.CONSOLE_FIRST_PORT ?? 7200);
 
-async function freePort(): Promise<number> {
+export async function freePort(): Promise<number> {
   const port = nextPort++;
   const probe = createServer().listen(port, HOST);
   try {

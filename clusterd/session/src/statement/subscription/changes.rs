@@ -4,8 +4,11 @@
 use super::switch::{PendingSwitch, RunningStage, Stage, Successors};
 use crate::adapter::Adapter;
 use crate::adapter::lease::SubscriptionLease;
+use crate::adapter::view_errors::with_view_name;
 use crate::rights::Admission;
+use catalog::Item;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use protocol::SubscribeBatch;
 use repr::error::Result;
 use repr::{SqlError, Timestamp};
@@ -31,8 +34,8 @@ pub struct Changes {
     successors: Arc<dyn Successors>,
     switch: Option<PendingSwitch>,
     has_switched: bool,
-    /// Otherwise it goes on after a relation that it reads was dropped.
-    pub ends_on_drop: bool,
+    /// A relation that it reads was dropped. This error follows the changes that have arrived.
+    dropped: Option<SqlError>,
     adapter: Arc<Adapter>,
     admission: Admission,
 }
@@ -55,9 +58,23 @@ impl Changes {
             successors,
             switch: None,
             has_switched: false,
-            ends_on_drop: false,
+            dropped: None,
             adapter: Arc::clone(adapter),
             admission,
+        })
+    }
+
+    /// The relations and indexes that it reads, as they were when its dataflow was planned.
+    pub fn inputs(&self) -> &[Arc<Item>] {
+        self.feed.stage.dependencies.items()
+    }
+
+    /// Adds to an error of the subscription which view holds it.
+    pub(super) fn with_view_name(&self, error: SqlError) -> BoxFuture<'static, SqlError> {
+        let (adapter, state) = (Arc::clone(&self.adapter), self.adapter.env.storage().view());
+        let read = self.inputs().iter().map(|item| item.id).collect();
+        Box::pin(async move {
+            with_view_name(error, &adapter, state.catalog(), read, state.last_ts()).await
         })
     }
 
@@ -75,7 +92,12 @@ impl Changes {
                 return Ok(self.pass(switched.batch));
             }
             if self.arrived.is_empty() {
-                let batch = self.feed.handle.next().await;
+                let batch = match &self.dropped {
+                    None => self.feed.handle.next().await,
+                    Some(error) => tokio::task::unconstrained(self.feed.handle.next())
+                        .now_or_never()
+                        .ok_or_else(|| error.clone())?,
+                };
                 let batch = batch.unwrap_or_else(|| Err(SqlError::shutdown()));
                 self.arrived.push_back(batch);
             }
@@ -120,9 +142,6 @@ impl Changes {
         let latest = self.adapter.env.storage().view();
         let is_paced = self.is_paced();
         let (catalog, stage) = (latest.catalog(), &mut self.feed.stage);
-        if self.ends_on_drop {
-            stage.dependencies.check_relations_exist(catalog)?;
-        }
         self.admission.check(catalog)?;
         let until = stage.dataflow.until;
         let is_wanted = |time: &Timestamp| until.is_none_or(|until| *time < until);
@@ -135,6 +154,18 @@ impl Changes {
             stage.dependencies.check(catalog)?;
         }
         let Some(at) = switch else {
+            // A subscription that ends before the present may have ended before the DROP.
+            if is_wanted(&latest.last_ts())
+                && let Err(error) = stage.dependencies.check_relations_exist(catalog)
+            {
+                if arrived
+                    .as_ref()
+                    .is_ok_and(|batch| batch.upper.is_none() && !stage.is_constant)
+                {
+                    return Err(error);
+                }
+                self.dropped = Some(error);
+            }
             let may_switch = is_paced && stage.dependencies.may_switch(catalog);
             let end = may_switch.then(|| latest.last_ts() + 1).filter(is_wanted);
             return Ok(Some(self.cut(arrived?, end)));
