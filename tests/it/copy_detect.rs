@@ -137,15 +137,15 @@ fn detect_reads_the_same_rows_from_many_forms() {
         ),
         (
             "\u{feff}Unit Price;DAY;Name;Id\r\n1.5;2024-02-13;Ann, A;1\r\n\r\n;2024-03-01;Bob;2\n;;;\n  \n",
-            "",
+            "NOTICE .. blank lines were skipped: COPY t, line 3, 6 .. WARNING .. only empty fields .. line 5",
         ),
         (
             "id, name, day, unit_price,\r1, \"Ann, A\" , 2024-02-13, 1.5,\r2, Bob , 2024-03-01, ,\r",
-            "",
+            "NOTICE .. spaces .. line 2, 3",
         ),
         (
             "Sales of 5\" disks\nname\tall\n\nid\tname\tday\tunit_price\n1\tAnn, A\t2024-02-13\t1.5\nid\tname\tday\tunit_price\n2\tBob\t2024-03-01\t\n",
-            "NOTICE .. line 4",
+            "NOTICE .. line 4 .. WARNING .. header were skipped: COPY t, line 6",
         ),
         (
             "sep=|\nid|x|name|day|unit_price\n1|y|Ann, A|2024-02-13|1.5\n2|y|Bob|2024-03-01|\n",
@@ -161,7 +161,12 @@ fn detect_reads_the_same_rows_from_many_forms() {
     let text = "name\tid\tday\tunit_price\nAnn, A\t1\t2024-02-13\t1.5\nBob\t2\t2024-03-01\t\\N\n";
     client.expect("format text, detect", text, "", ROWS);
     let wrapped = "id,name,day,\"Unit\nPrice\"\n1,5\" disk,,\n2,3\" disk,,\n";
-    client.expect("detect", wrapped, "", "1|5\" disk|| 2|3\" disk||");
+    client.expect(
+        "detect",
+        wrapped,
+        "WARNING .. quotes",
+        "1|5\" disk|| 2|3\" disk||",
+    );
     let swapped = "name;id;day;unit_price\n;1;;\n";
     client.expect("detect", swapped, "", "1|||");
     client.expect("detect", "\"1\",\"a\",\"\",\"\"", "no header", "1|a||");
@@ -174,7 +179,7 @@ fn detect_reads_the_same_rows_from_many_forms() {
     client.expect("detect, header", "", "", "");
     // More than is looked at.
     let long = format!("id;name;day;unit_price\n{}1;a;;\n", ";;;\n".repeat(100_000));
-    client.expect("detect", &long, "", "1|a||");
+    client.expect("detect", &long, "and 99980 more", "1|a||");
     client.expect(
         "detect",
         long + "x;a;;\n",
@@ -257,5 +262,65 @@ fn json_may_be_an_array() {
         ),
     ] {
         client.expect("format json", data, expected, "");
+    }
+}
+
+#[test]
+fn no_line_is_changed_in_silence() {
+    let mut client = Client::start();
+    let shifted = "id,day,unit_price,name\n1,,1,234.50,\n";
+    for (options, data, said, rows) in [
+        (
+            "detect",
+            "1,\"a 5\" disk\",,\n",
+            "ERROR 22P04 .. closing quote .. line 1",
+            "",
+        ),
+        (
+            "detect",
+            shifted,
+            "WARNING .. too many fields .. line 2",
+            "1|234.50||1.00",
+        ),
+        ("detect", "1,a,\"\",\n", "loaded as NULL .. line 1", "1|a||"),
+        (
+            "detect",
+            "1,a,,\n\\.\n2,b,,\n",
+            "ERROR .. end-of-data marker",
+            "",
+        ),
+        ("format csv", "1,a,,\n\\.", "missing data .. line 2", ""),
+        (
+            "format json",
+            r#"{"id": 1, "unitPrice": 2}"#,
+            "",
+            "1|||2.00",
+        ),
+        (
+            "format json",
+            r#"{"ID": 1, "_id": 2, "price": 2}"#,
+            "WARNING .. no column .. line 1",
+            "1|||",
+        ),
+    ] {
+        client.expect(options, data, said, rows);
+    }
+    for options in ["detect", "format json", "format csv, encoding 'latin1'"] {
+        client.expect(options, b"\x1f\x8b\x08\0\n", "0A000 .. gzip", "");
+    }
+    client
+        .raw
+        .query("drop table t; create table t (name text, city text)")
+        .expect("a table");
+    for data in [
+        r#"{"name":"a","city":"b"}"#,
+        r#"[{"name":"a","city":"b"},"#,
+        "[1,2]",
+    ] {
+        let said = client.send("detect", data.as_bytes());
+        assert!(
+            said.starts_with("ERROR") && said.contains("FORMAT json"),
+            "{data}: {said}"
+        );
     }
 }

@@ -1,5 +1,6 @@
 //! Reading and writing records in CSV format.
 
+use super::adjustments::Adjustment;
 use super::line_end::{Found, LineEnds, Stray};
 use super::text::length_before;
 use planner::plans::CopyOptions;
@@ -27,7 +28,7 @@ pub struct RecordScan {
 }
 
 impl RecordScan {
-    /// For records that [`split_as`] reads with `is_lenient`.
+    /// For records that [`split_as`] reads leniently.
     pub fn lenient(delimiter: u8) -> RecordScan {
         RecordScan {
             delimiter: Some(delimiter),
@@ -100,7 +101,7 @@ impl RecordScan {
 
 /// Splits a record into fields.
 pub fn split(record: &str, delimiter: u8, quote: u8, escape: u8) -> Result<Vec<Field>> {
-    split_as(record, delimiter, quote, escape, false)
+    split_as(record, delimiter, quote, escape, None)
 }
 
 /// As [`split`], without copies, for the usual record: each field has no quote, or is quoted as a
@@ -133,15 +134,17 @@ pub fn split_plain<'a>(
     }
 }
 
-/// As [`split`]. With `is_lenient`, spaces around a field do not count unless they are quoted, and
-/// a quote within unquoted text is a character.
-pub fn split_as(
+/// As [`split`]. If somebody takes `note` of that, it is lenient: spaces around a field do not count
+/// unless they are quoted, and a quote within unquoted text is a character.
+pub(super) fn split_as(
     record: &str,
     delimiter: u8,
     quote: u8,
     escape: u8,
-    is_lenient: bool,
+    mut note: Option<&mut dyn FnMut(Adjustment)>,
 ) -> Result<Vec<Field>> {
+    let is_lenient = note.is_some();
+    let mut note = |adjustment| note.iter_mut().for_each(|note| note(adjustment));
     let bytes = record.as_bytes();
     let mut fields = vec![];
     let mut value = vec![];
@@ -170,17 +173,28 @@ pub fn split_as(
                     value.push(b);
                 }
             }
+            Some(b) if is_lenient && was_quoted && b != delimiter && b != b' ' => {
+                return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, "text after the closing quote of a CSV field")
+.with_hint("A quote inside a quoted field must be doubled, or follow the ESCAPE character."));
+            }
             Some(b) if b == quote && !has_text => {
                 quoted = true;
                 was_quoted = true;
             }
-            Some(b' ') if is_lenient && value.is_empty() && delimiter != b' ' => {}
+            Some(b' ') if is_lenient && value.is_empty() && delimiter != b' ' => {
+                note(Adjustment::Spaces)
+            }
             Some(b) if b != delimiter => {
+                if b == quote {
+                    note(Adjustment::LiteralQuote);
+                }
                 has_text |= is_lenient && b != b' ';
                 value.push(b);
             }
             end => {
-                while is_lenient && value.len() > kept && value.pop_if(|b| *b == b' ').is_some() {}
+                while is_lenient && value.len() > kept && value.pop_if(|b| *b == b' ').is_some() {
+                    note(Adjustment::Spaces);
+                }
                 (kept, has_text) = (0, false);
                 let text = String::from_utf8(std::mem::take(&mut value)).map_err(|_| {
                     SqlError::new(

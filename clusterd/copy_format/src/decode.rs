@@ -1,5 +1,7 @@
 //! Decodes the data of COPY FROM into rows of a table.
 
+use super::adjustments::{Adjustment, Adjustments};
+use super::compression::Signature;
 use super::detect::{Detector, Layout, SAMPLE_BYTES};
 use super::hints::{self, BadLine};
 use super::json_array::{self, Elements, JsonFraming, Next};
@@ -19,6 +21,7 @@ use repr::{
     Datum, Encoding, Notice, RelationDesc, Row, RowArena, RowPacker, SqlError, SqlState, SqlType,
 };
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Maximum length of a line.
@@ -78,10 +81,12 @@ pub struct LineDecoder {
     /// Whether a row of the current file was read.
     has_rows: bool,
     notices: Vec<Notice>,
+    adjustments: Adjustments,
+    signature: Signature,
     /// DETECT warns of the first ambiguous date.
     checks_dates: bool,
-    /// The end marker was read. What a client sends after `\.` is ignored. In a file and in binary
-    /// format, more data is an error.
+    /// The end marker was read. What a client sends after `\.` is ignored. In a file, with DETECT
+    /// and in binary format, more data is an error.
     ended: bool,
     rows: Vec<DecodedRow>,
     /// How many of them [`LineDecoder::new_rows`] has returned.
@@ -123,6 +128,8 @@ impl LineDecoder {
             header_done: !has_header(&plan.options),
             has_rows: false,
             notices: vec![],
+            adjustments: Adjustments::default(),
+            signature: Signature::default(),
             checks_dates: plan.options.detect.is_some(),
             ended: false,
             rows: vec![],
@@ -141,7 +148,7 @@ impl LineDecoder {
         self.origins.begin_file(name, self.line);
         self.reader = self.options.encoding.unwrap_or_default().reader();
         self.buffer.clear();
-        (self.record, self.row_scan, self.ends) = Default::default();
+        (self.record, self.row_scan, self.ends, self.signature) = Default::default();
         (self.searched, self.ended) = (0, false);
         self.header_done = !has_header(&self.options);
         (self.lines_before, self.form, self.has_rows) = (self.line, InputLayout::Unknown, false);
@@ -174,6 +181,7 @@ impl LineDecoder {
 
     /// Decodes the next piece of data.
     pub fn push(&mut self, bytes: &[u8]) -> Result<()> {
+        self.signature.check(bytes)?;
         self.read(bytes, false)?;
         self.drain(false)?;
         self.pool.hold(&mut self.memory, self.bytes)?;
@@ -189,6 +197,9 @@ impl LineDecoder {
             self.check_header("")?;
             self.header_done = true;
         }
+        let place = |line| self.origins.context(self.lines_before + line);
+        self.notices
+            .extend(std::mem::take(&mut self.adjustments).into_notices(place));
         Ok(())
     }
 
@@ -256,7 +267,10 @@ impl LineDecoder {
             // Its rows come through `push_values`.
             CopyFormat::Parquet => 0,
         };
-        if self.ended && self.origins.has_files() && used < buffer.len() {
+        if self.ended
+            && (self.origins.has_files() || self.options.detect.is_some())
+            && used < buffer.len()
+        {
             self.line += 1;
             let error = SqlError::new(
                 SqlState::BAD_COPY_FILE_FORMAT,
@@ -442,11 +456,29 @@ impl LineDecoder {
                 Some(line) => line,
                 None => self.text_of(line)?,
             };
-            self.accept(line, &mut fields)
-                .map_err(|e| self.explain(e, line, is_first_line))?;
+            self.ended = self.is_end_marker(line, end > 0);
+            if !self.ended {
+                self.accept(line, &mut fields)
+                    .map_err(|e| self.explain(e, line, is_first_line))?;
+            }
             start += length + end;
         }
         Ok(start)
+    }
+
+    fn is_end_marker(&self, line: &str, has_line_end: bool) -> bool {
+        line == "\\."
+            && match self.options.format {
+                CopyFormat::Text => true,
+                // A file needs no marker, and this line may be a value.
+                CopyFormat::Csv => has_line_end && !self.origins.has_files(),
+                CopyFormat::Json | CopyFormat::Binary | CopyFormat::Parquet => false,
+            }
+    }
+
+    fn note(&mut self, adjustment: Adjustment) {
+        self.adjustments
+            .note(adjustment, self.line - self.lines_before);
     }
 
     /// The length of the first line and of its line end. `None` if the line is incomplete.
@@ -496,13 +528,14 @@ impl LineDecoder {
     fn accept<'a>(&mut self, line: &'a str, fields: &mut Vec<Option<Cow<'a, str>>>) -> Result<()> {
         let format = self.options.format;
         if format == CopyFormat::Json {
-            let values = json::split(line, &self.desc.names).transpose();
-            return values.map_or(Ok(()), |values| self.decode_values(values));
-        }
-        // A file needs no marker, and in CSV this line may be a value.
-        if line == "\\." && !(format == CopyFormat::Csv && self.origins.has_files()) {
-            self.ended = true;
-            return Ok(());
+            let members = json::split(line, &self.desc.names).map_err(|e| self.locate(e, None))?;
+            let Some(members) = members else {
+                return Ok(());
+            };
+            if members.may_be_misnamed {
+                self.note(Adjustment::UnknownKey);
+            }
+            return self.decode_values(Ok(members.values));
         }
         if !std::mem::replace(&mut self.header_done, true) {
             return self.check_header(line);
@@ -512,10 +545,15 @@ impl LineDecoder {
             return self.decode::<Option<Cow<'_, str>>>(&[]);
         }
         if let InputLayout::Detected(layout) = &self.form {
-            if layout.skips(line) {
+            if let Some(reason) = layout.skips(line) {
+                self.note(reason);
                 return Ok(());
             }
-            let fields = self.detected_fields(layout, line);
+            let mut made = BTreeSet::new();
+            let fields =
+                self.detected_fields(layout, line, &mut |adjustment| made.extend([adjustment]));
+            made.into_iter()
+                .for_each(|adjustment| self.note(adjustment));
             let fields = fields.map_err(|e| self.locate(e, None))?;
             self.check_dates(&fields);
             return self.decode(&fields);
@@ -559,11 +597,12 @@ impl LineDecoder {
         &self,
         layout: &Layout,
         line: &'a str,
+        note: &mut dyn FnMut(Adjustment),
     ) -> Result<Vec<Option<Cow<'a, str>>>> {
         let CopyOptions { quote, escape, .. } = self.options;
         let mut fields = vec![];
         if self.options.format == CopyFormat::Csv {
-            let record = csv::split_as(line, layout.delimiter, quote, escape, true)?;
+            let record = csv::split_as(line, layout.delimiter, quote, escape, Some(note))?;
             let mut columns = vec![usize::MAX; record.len().max(layout.names.len())];
             for (column, at) in layout.places.iter().enumerate() {
                 columns[*at] = column;
@@ -576,12 +615,18 @@ impl LineDecoder {
                         .types
                         .get(column)
                         .is_some_and(|column| !has_empty_value(&column.ty));
-                (!is_missing && self.is_value(column, &field.value, field.quoted))
-                    .then_some(Cow::Owned(field.value))
+                let is_value = self.is_value(column, &field.value, field.quoted);
+                if is_missing && is_value {
+                    note(Adjustment::EmptyAsNull);
+                }
+                (is_value && !is_missing).then_some(Cow::Owned(field.value))
             };
             fields.extend(record.into_iter().zip(columns).map(value));
         } else {
             text::split(line, layout.delimiter, &self.options.null, &mut fields)?;
+        }
+        if fields.len() > layout.width {
+            note(Adjustment::ExtraFields);
         }
         let is_empty =
             |field: &mut Option<Cow<'_, str>>| field.as_deref().is_none_or(str::is_empty);

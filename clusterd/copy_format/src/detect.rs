@@ -5,7 +5,9 @@
 //! the delimiter is the one that gives most lines a field for each column, and nothing is skipped,
 //! because a title cannot be told from a damaged row.
 
+use super::adjustments::Adjustment;
 use super::header::{self, BYTE_ORDER_MARK};
+use super::hints::USE_JSON;
 use planner::plans::{CopyFormat, CopyHeader, CopyOptions};
 use repr::error::Result;
 use repr::{Notice, SqlError, SqlState};
@@ -27,14 +29,23 @@ pub(super) struct Layout {
     pub places: Vec<usize>,
     /// The names of the fields that each row has. More may follow if they are empty.
     pub names: Vec<String>,
+    /// The number of fields in the header, with empty ones at its end.
+    pub width: usize,
     header: Option<String>,
 }
 
 impl Layout {
-    /// Whether a line is blank, has only delimiters, or repeats the header.
-    pub fn skips(&self, line: &str) -> bool {
-        is_blank(line, self.delimiter)
-            || self.header.as_deref() == Some(line.trim_start_matches(BYTE_ORDER_MARK))
+    /// Why a line is skipped, if it is.
+    pub fn skips(&self, line: &str) -> Option<Adjustment> {
+        if !is_blank(line, self.delimiter) {
+            let is_header =
+                self.header.as_deref() == Some(line.trim_start_matches(BYTE_ORDER_MARK));
+            is_header.then_some(Adjustment::RepeatedHeader)
+        } else if self.width == 1 || line.contains(char::from(self.delimiter)) {
+            Some(Adjustment::OnlyDelimiters)
+        } else {
+            Some(Adjustment::BlankLine)
+        }
     }
 }
 
@@ -78,6 +89,12 @@ impl Detector<'_> {
         let quote = (self.options.format == CopyFormat::Csv).then_some(self.options.quote);
         let lines = lines(data, start, quote);
         let first = lines.iter().position(|line| !line.text.trim().is_empty());
+        if self.columns.len() > 1 && first.is_some_and(|first| begins_json(&lines[first].text)) {
+            return Err(
+                SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, "DETECT does not read JSON")
+                    .with_hint(USE_JSON),
+            );
+        }
         let is_likely = |best: &Candidate| Some(best.line) == first || best.found > 1;
         match self.best(&lines) {
             Some(best) if best.found == self.columns.len() => self.below(best, &lines, notices),
@@ -131,6 +148,7 @@ impl Detector<'_> {
     ) -> Result<Layout> {
         let (line, delimiter) = (header.line, header.delimiter);
         let places: Vec<usize> = header.places.into_iter().flatten().collect();
+        let width = header.fields.len();
         let names = without_empty_end(header.fields);
         let others = (0..names.len()).filter(|at| !places.contains(at));
         let others: Vec<String> = others.map(|at| names[at].clone()).collect();
@@ -157,7 +175,7 @@ impl Detector<'_> {
             return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
                 .with_hint("Remove it, or move it below the header."));
         }
-        if above.iter().any(|line| !is_blank(&line.text, delimiter)) {
+        if !above.is_empty() {
             let message = format!(
                 "the header is in line {}: the lines above it are skipped",
                 line + 1
@@ -177,6 +195,7 @@ impl Detector<'_> {
             skipped_lines: line as u64 + 1,
             places,
             names,
+            width,
             header: Some(lines[line].text.to_string()),
         })
     }
@@ -241,6 +260,7 @@ impl Detector<'_> {
             skipped_lines: 0,
             places: (0..width).collect(),
             names: self.columns.to_vec(),
+            width,
             header: None,
         })
     }
@@ -284,6 +304,13 @@ fn line_length(text: &[u8], quote: Option<u8>) -> Option<usize> {
         }
         at += 1;
     }
+}
+
+/// Whether a line is a JSON object or array, or the first line of one.
+fn begins_json(line: &str) -> bool {
+    let line = line.trim().trim_end_matches(',');
+    let is_closed_by = |end| repr::json::check_text(&format!("{line}{end}")).is_ok();
+    line.starts_with(['{', '[']) && ["", "}", "]", "}]", "]}"].into_iter().any(is_closed_by)
 }
 
 /// Whether there are so many fields. Empty ones may follow.

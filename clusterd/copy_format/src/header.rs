@@ -13,7 +13,13 @@ pub(super) const BYTE_ORDER_MARK: &str = "\u{feff}";
 pub(super) fn fields(line: &str, delimiter: u8, options: &CopyOptions) -> Vec<String> {
     let line = line.trim_start_matches(BYTE_ORDER_MARK);
     if options.format == CopyFormat::Csv {
-        let fields = csv::split_as(line, delimiter, options.quote, options.escape, true);
+        let fields = csv::split_as(
+            line,
+            delimiter,
+            options.quote,
+            options.escape,
+            Some(&mut drop),
+        );
         let fields = fields.unwrap_or_default().into_iter();
         return fields.map(|field| field.value.trim().to_owned()).collect();
     }
@@ -25,11 +31,18 @@ pub(super) fn fields(line: &str, delimiter: u8, options: &CopyOptions) -> Vec<St
     fields.into_iter().map(trimmed).collect()
 }
 
+/// A name without letter case and separators.
+pub(super) fn letters(name: &str) -> impl Iterator<Item = char> {
+    name.chars()
+        .filter(|c| !matches!(c, ' ' | '_' | '-' | '\r' | '\n'))
+        .flat_map(char::to_lowercase)
+}
+
 /// For each column the field with its name. An exact name comes first, then one in another case,
 /// then one with other separators, as `Order ID` for `order_id`. No field counts twice.
 pub(super) fn places(fields: &[String], columns: &[String]) -> Vec<Option<usize>> {
     let forms: [fn(&str) -> String; 3] = [str::to_owned, str::to_lowercase, |name| {
-        name.to_lowercase().replace([' ', '_', '-', '\r', '\n'], "")
+        letters(name).collect()
     }];
     let (mut places, mut is_taken) = (vec![None; columns.len()], vec![false; fields.len()]);
     for form in forms {

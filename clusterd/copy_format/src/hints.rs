@@ -11,6 +11,8 @@ const LINE_BYTES_MAX: usize = 256 << 10;
 /// How other programs write that a value is missing.
 const NULLS: [&str; 8] = ["", "-", "\\N", "#N/A", "N/A", "NA", "None", "NULL"];
 
+pub(super) const USE_JSON: &str = "The data looks like JSON. Use FORMAT json, which reads an array of objects, or one object from each line.";
+
 /// A line that could not be loaded.
 pub(super) struct BadLine<'a> {
     pub text: &'a str,
@@ -30,7 +32,7 @@ impl BadLine<'_> {
             return (!line.starts_with('{') || !line.ends_with('}')).then(|| hint.to_owned());
         }
         if self.is_first_row && self.is_json() {
-            return Some("The data looks like JSON. Use FORMAT json, which reads an array of objects, or one object from each line.".to_owned());
+            return Some(USE_JSON.to_owned());
         }
         if self.options.detect.is_some() || self.text.len() > LINE_BYTES_MAX {
             return None;

@@ -1,6 +1,7 @@
 //! JSON: each row is an object whose keys are the names of columns.
 
 use super::encode::RowEncoder;
+use super::header::letters;
 use repr::array::ARRAY_DIMS_MAX;
 use repr::error::Result;
 use repr::json::{Part, PartKind, Parts, check_text, escape_into};
@@ -17,8 +18,25 @@ pub enum Value<'a> {
     Json(Cow<'a, str>),
 }
 
-/// The values of a line, in the order of `names`. `None` for an empty line.
-pub(super) fn split<'a>(line: &'a str, names: &[String]) -> Result<Option<Vec<Value<'a>>>> {
+/// The members of an object.
+pub(super) struct Members<'a> {
+    /// In the order of the columns.
+    pub values: Vec<Value<'a>>,
+    /// A key is no column and a column has no key, so the key may be meant for that column.
+    pub may_be_misnamed: bool,
+}
+
+/// How well a key fits the name of a column.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum KeyMatch {
+    None,
+    Letters,
+    OtherCase,
+    Exact,
+}
+
+/// The values of a line. `None` for an empty line.
+pub(super) fn split<'a>(line: &'a str, names: &[String]) -> Result<Option<Members<'a>>> {
     let line = line.trim_start_matches('\u{feff}').trim_ascii();
     if line.is_empty() {
         return Ok(None);
@@ -33,10 +51,10 @@ pub(super) fn split<'a>(line: &'a str, names: &[String]) -> Result<Option<Vec<Va
     members(line, names).map(Some)
 }
 
-/// A key that differs in case counts if the name itself is no key. Missing members are NULL.
-fn members<'a>(object: &'a str, names: &[String]) -> Result<Vec<Value<'a>>> {
+/// Each column gets the key that fits it best. Missing members are NULL.
+fn members<'a>(object: &'a str, names: &[String]) -> Result<Members<'a>> {
     let mut values = vec![Value::Null; names.len()];
-    let mut is_exact = vec![false; names.len()];
+    let mut matches = vec![KeyMatch::None; names.len()];
     let (mut parts, mut keys, mut known) = (Parts::of(object)?, 0, 0);
     while let Some(part) = parts.next()? {
         // Keys are often in the order of the columns.
@@ -44,15 +62,26 @@ fn members<'a>(object: &'a str, names: &[String]) -> Result<Vec<Value<'a>>> {
             Some(name) if *name == part.key => Some(keys),
             Some(_) | None => names.iter().position(|name| *name == part.key),
         };
-        let similar = || {
-            names
-                .iter()
-                .position(|name| name.eq_ignore_ascii_case(&part.key))
-        };
+        let found = exact
+            .zip(Some(KeyMatch::Exact))
+            .or_else(|| {
+                names
+                    .iter()
+                    .position(|name| name.eq_ignore_ascii_case(&part.key))
+                    .zip(Some(KeyMatch::OtherCase))
+            })
+            .or_else(|| {
+                names
+                    .iter()
+                    .position(|name| letters(name).eq(letters(&part.key)))
+                    .zip(Some(KeyMatch::Letters))
+            });
         keys += 1;
-        if let Some(column) = exact.or_else(|| similar().filter(|column| !is_exact[*column])) {
+        if let Some((column, fit)) = found
+            && fit >= matches[column]
+        {
             known += 1;
-            is_exact[column] = exact.is_some();
+            matches[column] = fit;
             values[column] = Value::of(&part);
         }
     }
@@ -63,7 +92,10 @@ fn members<'a>(object: &'a str, names: &[String]) -> Result<Vec<Value<'a>>> {
         )
         .with_hint(format!("Expected any of: {}.", names.join(", "))));
     }
-    Ok(values)
+    Ok(Members {
+        values,
+        may_be_misnamed: known < keys && matches.contains(&KeyMatch::None),
+    })
 }
 
 impl<'a> Value<'a> {
@@ -113,7 +145,7 @@ fn array_text(json: &str, element: &SqlType, dimension: usize) -> Result<String>
 
 fn record_text(json: &str, ty: &CompositeType) -> Result<String> {
     let mut texts = vec![];
-    for (value, ty) in members(json, &ty.names)?.into_iter().zip(&ty.types) {
+    for (value, ty) in members(json, &ty.names)?.values.into_iter().zip(&ty.types) {
         texts.push(quoted(value.into_text(ty)?, ""));
     }
     Ok(format!("({})", texts.join(",")))

@@ -12,7 +12,9 @@
 
 #![forbid(unsafe_code)]
 
+mod adjustments;
 mod binary;
+mod compression;
 mod csv;
 pub mod decode;
 mod detect;

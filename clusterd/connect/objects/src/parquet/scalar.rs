@@ -120,6 +120,17 @@ impl Scalar {
                 decimal(&number.to_be_bytes(), scale, out)
             }
             (Scalar::Decimal { scale }, Raw::Bytes(bytes), _) => decimal(bytes, scale, out),
+            // Parquet has no infinities. Writers use the ends of the range; DuckDB negates the upper one.
+            (Scalar::Date, Raw::Int32(i32::MAX), _)
+            | (Scalar::Timestamp { .. }, Raw::Int64(i64::MAX), _) => {
+                quoted(Datum::Date(Date::INFINITY), out)
+            }
+            (Scalar::Date, Raw::Int32(days), _) if days <= -i32::MAX => {
+                quoted(Datum::Date(Date::NEG_INFINITY), out)
+            }
+            (Scalar::Timestamp { .. }, Raw::Int64(count), _) if count <= -i64::MAX => {
+                quoted(Datum::Date(Date::NEG_INFINITY), out)
+            }
             (Scalar::Date, Raw::Int32(days), _) => {
                 let date = Date::from_days(i64::from(days) - i64::from(UNIX_TO_PG_EPOCH_DAYS));
                 quoted(Datum::Date(date.map_err(|_| OUT_OF_RANGE)?), out)

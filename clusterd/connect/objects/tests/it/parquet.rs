@@ -293,3 +293,12 @@ fn a_total_of_zero_rows_is_not_believed() {
     file[at] = 8;
     assert!(matches!(read(&file, &columns), Err(Error::Damaged(_))));
 }
+
+/// DuckDB has written the file, from `infinity` and `-infinity` cast to each of its types.
+#[test]
+fn the_infinities_of_duckdb_stay_infinite() {
+    for name in ["day", "micros", "instant", "millis", "nanos"] {
+        let rows = read(include_bytes!("infinity.parquet"), &texts(&[name]));
+        assert_eq!(rows.expect(name), ["infinity", "-infinity"], "{name}");
+    }
+}
