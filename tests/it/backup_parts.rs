@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use harness::s3::Scripted;
 use harness::{Launch, Server, Sql};
 
 use crate::command::{back_up, clusterd, failure, join_token, printed};
@@ -214,4 +215,56 @@ fn a_full_disk_or_a_silent_s3_is_an_error() {
         assert!(error.contains(".part: No space left"), "{error}");
         assert_eq!(output.stdout, b"./lock\n");
     });
+}
+
+#[test]
+fn a_backup_uses_the_web_identity_and_the_endpoints_of_its_environment() {
+    let node = Node::start();
+    let denied = |code: &str| {
+        (
+            403,
+            String::new(),
+            format!("<Error><Code>{code}</Code></Error>"),
+        )
+    };
+    let sts = Scripted::start(move |request| {
+        if !request.target.contains("WebIdentityToken=of-pod") {
+            return denied("NoToken");
+        }
+        let keys = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
+            <AccessKeyId>assumed</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>\
+            <Expiration>2100-01-01T00:00:00Z</Expiration>\
+            </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>";
+        (200, String::new(), keys.to_owned())
+    });
+    let s3 = Scripted::start(move |request| {
+        let is_signed = ["credential=assumed/", "/eu-test-1/s3/"]
+            .iter()
+            .all(|part| request.headers.contains(part));
+        denied(if is_signed {
+            "SignedAsExpected"
+        } else {
+            "OtherSignature"
+        })
+    });
+    std::fs::write(node.beside("token"), "of-pod").expect("a file");
+    let output = Command::new(binary())
+        .args([
+            "backup",
+            "--sql-addr",
+            &node.server.sql_addr().to_string(),
+            "--to",
+            "s3://data/x",
+        ])
+        .env_clear()
+        .env("AWS_ENDPOINT_URL", format!("http://{}", sts.address))
+        .env("AWS_ENDPOINT_URL_S3", format!("http://{}", s3.address))
+        .env("AWS_WEB_IDENTITY_TOKEN_FILE", node.beside("token"))
+        .envs([
+            ("AWS_ROLE_ARN", "role"),
+            ("AWS_DEFAULT_REGION", "eu-test-1"),
+        ])
+        .output();
+    let error = failure(&output.expect("the binary runs"));
+    assert!(error.contains("SignedAsExpected"), "{error}");
 }

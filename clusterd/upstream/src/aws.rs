@@ -12,6 +12,7 @@ pub fn login(options: Options<'_>) -> Result<objects::s3::Login> {
         region: options.text("region")?,
         endpoint: options.text("endpoint")?,
         guard: options.guard(),
+        ..Default::default()
     })
 }
 

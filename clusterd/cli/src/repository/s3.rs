@@ -8,6 +8,7 @@ use super::{Backend, LOCK, NewFile};
 use crate::blocking::{Waiter, read_pieces};
 use anyhow::{Result, ensure};
 use host::Host;
+use objects::s3::WebIdentity;
 use objects::s3::{Bucket, Folder, Login, Upload};
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -25,17 +26,28 @@ pub(super) struct S3 {
 impl S3 {
     pub fn open(url: &str, timeout: Duration, waiter: &Waiter) -> Result<S3> {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let endpoint = |of_service| variable(of_service).or_else(|| variable("AWS_ENDPOINT_URL"));
+        let identity = variable("AWS_WEB_IDENTITY_TOKEN_FILE").zip(variable("AWS_ROLE_ARN"));
         let login = Login {
             access_key_id: variable("AWS_ACCESS_KEY_ID"),
             secret_access_key: variable("AWS_SECRET_ACCESS_KEY"),
             session_token: variable("AWS_SESSION_TOKEN"),
-            region: variable("AWS_REGION"),
-            endpoint: variable("AWS_ENDPOINT_URL"),
+            region: variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION")),
+            endpoint: endpoint("AWS_ENDPOINT_URL_S3"),
+            web_identity: identity.map(|(token_file, role_arn)| WebIdentity {
+                token_file,
+                role_arn,
+                session_name: variable("AWS_ROLE_SESSION_NAME"),
+                sts_endpoint: endpoint("AWS_ENDPOINT_URL_STS"),
+            }),
+            timeout: Some(timeout),
             ..Login::default()
         };
         ensure!(
-            login.access_key_id.is_some() && login.secret_access_key.is_some(),
-            "S3 needs the environment variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+            login.access_key_id.is_some() && login.secret_access_key.is_some()
+                || login.web_identity.is_some(),
+            "S3 needs the environment variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, \
+             or AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN"
         );
         let (bucket, host) = (waiter.wait(Bucket::open(&login, url))??, Host::real());
         Ok(S3 {

@@ -105,7 +105,9 @@ impl Error {
     /// What a person can do.
     pub fn hint(&self) -> Option<String> {
         let hint = match self {
-            Error::Address(error) => return error.hint(),
+            Error::Address(error) if matches!(**error, connect::Error::ForbiddenAddress { .. }) => {
+                return error.hint();
+            }
             Error::OtherLayout { options, .. } => return Some(format!("Give {options}.")),
             Error::NoColumn { found, .. } => {
                 return Some(format!(
@@ -114,7 +116,9 @@ impl Error {
             }
             Error::Url { .. } => "Write it as s3://bucket/key or s3://bucket/prefix/.",
             Error::Denied { .. } => "Check the connection's keys and the bucket's policy.",
-            Error::Redirected { .. } => "Check the connection's REGION and ENDPOINT.",
+            Error::Address(_) | Error::Redirected { .. } => {
+                "Check the connection's REGION and ENDPOINT."
+            }
             Error::NoMatch { .. } => {
                 "Check the prefix, and PATTERN: it is matched against the part of a key after the prefix."
             }
@@ -154,11 +158,11 @@ pub(crate) fn damaged(problem: impl ToString) -> Error {
 
 impl From<Error> for SqlError {
     fn from(error: Error) -> SqlError {
+        let hint = error.hint();
         match error {
             Error::Address(error) => connect::Failure::from(*error).into(),
-            error => {
-                SqlError::new(error.sqlstate(), error.to_string()).with_optional_hint(error.hint())
-            }
+            error => SqlError::new(error.sqlstate(), error.to_string()),
         }
+        .with_optional_hint(hint)
     }
 }

@@ -7,10 +7,13 @@ mod manifest;
 mod select;
 
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use connect::AddressFilter;
+use object_store::BackoffConfig;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredential};
+use object_store::aws::{AmazonS3ConfigKey, Checksum};
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, RetryConfig};
@@ -30,11 +33,11 @@ const KEY_BYTES_MAX: usize = 1024;
 /// Of an endpoint, a credential, an ETag or the token of a listing. Longer ones do not fit a
 /// request.
 const WORD_BYTES_MAX: usize = 8192;
-/// With the default pauses, a request is given up after a few seconds of errors.
-const RETRIES_MAX: usize = 4;
+/// For a request with its retries.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(4);
 
-/// How to reach S3. Nothing else is used: neither the environment, nor files, nor a metadata
-/// service.
+/// How to reach S3. Nothing else is used: neither the environment nor a metadata service.
 #[derive(Clone, Default)]
 pub struct Login {
     /// Without it, requests are not signed.
@@ -43,14 +46,27 @@ pub struct Login {
     pub session_token: Option<String>,
     pub region: Option<String>,
     pub endpoint: Option<String>,
+    /// Used if there is no access key.
+    pub web_identity: Option<WebIdentity>,
+    /// For a request with its retries.
+    pub timeout: Option<Duration>,
     pub guard: AddressFilter,
+}
+
+/// A token that STS exchanges for keys of a role. The file is read again before these expire.
+#[derive(Clone)]
+pub struct WebIdentity {
+    pub token_file: String,
+    pub role_arn: String,
+    pub session_name: Option<String>,
+    pub sts_endpoint: Option<String>,
 }
 
 impl Login {
     /// Asks for the list of buckets, to see that the server knows the keys.
     pub async fn check(&self) -> Result<(), Error> {
         let (endpoint, credential) = (self.endpoint()?, self.credential()?);
-        let client = HttpClient::new(Pinned::to(&endpoint, &self.guard).await?);
+        let client = HttpClient::new(Pinned::to(&endpoint, self).await?);
         let url = endpoint.to_string();
         let failed = |cause: String| Error::Request {
             url: url.clone(),
@@ -88,12 +104,53 @@ impl Login {
         }
     }
 
+    fn timeout(&self) -> Duration {
+        self.timeout.unwrap_or(DEFAULT_TIMEOUT)
+    }
+
+    /// Keys or a web identity are always set, if only empty keys: else the client would ask a metadata service.
+    fn builder(&self) -> Result<AmazonS3Builder, Error> {
+        let builder = AmazonS3Builder::new();
+        Ok(match (self.credential()?, &self.web_identity) {
+            (Some(keys), _) => keys
+                .token
+                .into_iter()
+                .fold(builder, AmazonS3Builder::with_token)
+                .with_access_key_id(keys.key_id)
+                .with_secret_access_key(keys.secret_key),
+            (None, Some(identity)) => builder
+                .with_config(
+                    AmazonS3ConfigKey::WebIdentityTokenFile,
+                    &identity.token_file,
+                )
+                .with_config(AmazonS3ConfigKey::RoleArn, &identity.role_arn)
+                .with_config(
+                    AmazonS3ConfigKey::RoleSessionName,
+                    identity.session_name.as_deref().unwrap_or("clusterd"),
+                )
+                .with_config(
+                    AmazonS3ConfigKey::StsEndpoint,
+                    self.endpoint_of("sts", identity.sts_endpoint.as_ref())?,
+                ),
+            (None, None) => builder
+                .with_access_key_id("")
+                .with_secret_access_key("")
+                .with_skip_signature(true),
+        })
+    }
+
     fn endpoint(&self) -> Result<Url, Error> {
+        self.endpoint_of("s3", self.endpoint.as_ref())
+    }
+
+    fn endpoint_of(&self, service: &str, given: Option<&String>) -> Result<Url, Error> {
         let region = self.region()?;
-        let text = match &self.endpoint {
+        let text = match given {
             Some(endpoint) => endpoint.clone(),
-            None if region.starts_with("cn-") => format!("https://s3.{region}.amazonaws.com.cn"),
-            None => format!("https://s3.{region}.amazonaws.com"),
+            None if region.starts_with("cn-") => {
+                format!("https://{service}.{region}.amazonaws.com.cn")
+            }
+            None => format!("https://{service}.{region}.amazonaws.com"),
         };
         let is_plain = |url: &Url| {
             let is_usual = |b: u8| b.is_ascii_alphanumeric() || b"-._~:/[]".contains(&b);
@@ -168,27 +225,25 @@ impl Bucket {
             return Err(invalid("that is not the name of a bucket"));
         }
         let path = path_of(key).map_err(invalid)?;
-        let (endpoint, credential) = (login.endpoint()?, login.credential()?);
-        let is_anonymous = credential.is_none();
-        let (id, secret, token) =
-            credential.map_or_else(Default::default, |c| (c.key_id, c.secret_key, c.token));
-        // Keys are always set, if only empty ones: else the client would ask a metadata service.
-        let mut builder = AmazonS3Builder::new()
-            .with_access_key_id(id)
-            .with_secret_access_key(secret)
-            .with_skip_signature(is_anonymous)
+        let endpoint = login.endpoint()?;
+        let builder = login
+            .builder()?
+            // Buckets with Object Lock refuse uploads without a checksum.
+            .with_checksum_algorithm(Checksum::SHA256)
             .with_region(login.region()?)
             .with_endpoint(endpoint.as_str())
             .with_bucket_name(name)
             .with_disable_bulk_delete(true)
             .with_retry(RetryConfig {
-                max_retries: RETRIES_MAX,
-                ..RetryConfig::default()
+                max_retries: usize::MAX,
+                // The last attempt ends in time, so that its error is reported.
+                retry_timeout: login.timeout() * 4 / 5,
+                backoff: BackoffConfig {
+                    max_backoff: RETRY_PAUSE_MAX,
+                    ..BackoffConfig::default()
+                },
             })
-            .with_http_connector(Pinned::to(&endpoint, &login.guard).await?);
-        if let Some(token) = token {
-            builder = builder.with_token(token);
-        }
+            .with_http_connector(Pinned::to(&endpoint, login).await?);
         Ok(Bucket {
             store: builder.build().map_err(|e| failure(&e, url.to_owned()))?,
             name: name.to_owned(),

@@ -1,5 +1,7 @@
 //! HTTP with one endpoint, and what its errors mean.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,27 +12,36 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
+use reqwest::StatusCode;
 use reqwest::Url;
 use reqwest::redirect::Policy;
 
+use super::Login;
 use super::REQUEST_BYTES_MAX;
 use crate::Error;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
-/// For one request with its answer: enough for the largest at 70 kB/s.
-const REQUEST_WITHIN: Duration = Duration::from_secs(120);
 /// Objects are read in ranges, and a page of a listing is smaller.
 const RESPONSE_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
 
 /// A client that connects only to the addresses that the guard has seen.
 #[derive(Clone, Debug)]
-pub(super) struct Pinned(reqwest::Client);
+pub(super) struct Pinned {
+    client: reqwest::Client,
+    /// An attempt without progress for this long is repeated.
+    stalled_after: Duration,
+    /// Until the endpoint has answered once, a refused connection means that it is wrong.
+    has_answered: Arc<AtomicBool>,
+}
 
 impl Pinned {
-    pub async fn to(endpoint: &Url, guard: &AddressFilter) -> Result<Pinned, Error> {
+    pub async fn to(endpoint: &Url, login: &Login) -> Result<Pinned, Error> {
         let host = endpoint.host_str().unwrap_or_default();
         let port = endpoint.port_or_known_default().unwrap_or_default();
-        let addresses = guard.addresses(host.trim_matches(['[', ']']), port).await;
+        let addresses = login
+            .guard
+            .addresses(host.trim_matches(['[', ']']), port)
+            .await;
         let addresses = addresses.map_err(|error| Error::Address(Box::new(error)))?;
         // The client takes the provider of the process. An error means that there is one already.
         let _ = rustls::crypto::ring::default_provider().install_default();
@@ -39,16 +50,49 @@ impl Pinned {
             .redirect(Policy::none())
             .no_proxy()
             .connect_timeout(CONNECT_WITHIN)
-            .timeout(REQUEST_WITHIN);
-        if endpoint.scheme() == "http" {
+            .timeout(login.timeout());
+        if endpoint.scheme() == "http" && login.web_identity.is_none() {
             // The machine then need not have root certificates.
             builder = builder.tls_certs_only([]);
         }
-        builder.build().map(Pinned).map_err(|error| Error::Request {
+        let client = builder.build().map_err(|error| Error::Request {
             url: endpoint.to_string(),
             cause: root_cause(&error),
+        })?;
+        Ok(Pinned {
+            client,
+            stalled_after: login.timeout() / 4,
+            has_answered: Arc::default(),
         })
     }
+
+    /// Sends a request, and waits for the head of its answer.
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        // The progress of an upload cannot be seen, so the largest gets three times as long.
+        let size = request.body().content_length() as f64 / REQUEST_BYTES_MAX as f64;
+        let limit = self.stalled_after.mul_f64(1.0 + 2.0 * size);
+        let answer = unless_stalled(limit, HttpService::call(&self.client, request)).await?;
+        let has_answered = self
+            .has_answered
+            .fetch_or(answer.is_ok(), Ordering::Relaxed);
+        answer.map_err(|error| match error.kind() {
+            HttpErrorKind::Connect if !has_answered => {
+                HttpError::new(HttpErrorKind::Unknown, error)
+            }
+            _ => error,
+        })
+    }
+}
+
+/// The error is of a kind that the client always retries: each of our requests may arrive twice.
+async fn unless_stalled<T>(limit: Duration, step: impl Future<Output = T>) -> Result<T, HttpError> {
+    let stalled = |_| {
+        HttpError::new(
+            HttpErrorKind::Request,
+            std::io::Error::other("the request has stalled"),
+        )
+    };
+    tokio::time::timeout(limit, step).await.map_err(stalled)
 }
 
 impl HttpConnector for Pinned {
@@ -67,15 +111,22 @@ impl HttpService for Pinned {
         's: 'f,
     {
         Box::pin(async move {
-            let (head, body) = HttpService::call(&self.0, request).await?.into_parts();
+            let (mut head, body) = self.send(request).await?.into_parts();
             let (mut pieces, mut bytes) = (body.bytes_stream(), vec![]);
-            while let Some(piece) = pieces.next().await {
+            while let Some(piece) = unless_stalled(self.stalled_after, pieces.next()).await? {
                 let piece = piece.map_err(|e| HttpError::new(HttpErrorKind::Interrupted, e))?;
                 bytes.extend_from_slice(&piece);
                 if bytes.len() > RESPONSE_BYTES_MAX {
                     let error = std::io::Error::other("the answer is too long");
                     return Err(HttpError::new(HttpErrorKind::Decode, error));
                 }
+            }
+            // S3 sends this with status 400, and the client retries by the status alone.
+            if head.status == StatusCode::BAD_REQUEST
+                && code_of(&String::from_utf8_lossy(&bytes))
+                    .is_some_and(|code| code == "RequestTimeout")
+            {
+                head.status = StatusCode::REQUEST_TIMEOUT;
             }
             Ok(HttpResponse::from_parts(head, Bytes::from(bytes).into()))
         })

@@ -1,8 +1,10 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use harness::s3::{Request, Scripted};
 use objects::Error;
+use objects::s3::Folder;
 use objects::s3::{Bucket, Export, KEYS_MAX, Layout, Login, Object, Selection};
 
 const MODIFIED: &str = "Last-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n";
@@ -227,9 +229,11 @@ async fn export(status: u16, found: fn(&str) -> Option<String>) -> (Result<(), E
             },
         }
     });
-    let bucket = Bucket::open(&login(&server), "s3://b/p")
-        .await
-        .expect("a bucket");
+    let login = Login {
+        timeout: Some(Duration::from_secs(5)),
+        ..login(&server)
+    };
+    let bucket = Bucket::open(&login, "s3://b/p").await.expect("a bucket");
     let export = Export::begin(bucket, layout(), &host::Host::real()).await;
     let mut export = export.expect("an export");
     export.write(b"1\n").await.expect("a row");
@@ -316,4 +320,44 @@ async fn what_other_programs_keep_beside_their_data_is_not_loaded() {
     let server = with_keys(&["_delta_log/0.json", "a"]);
     let error = refusal(&login(&server), "s3://b/_p/").await;
     assert!(matches!(error, Error::LakeTable { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn an_upload_has_a_checksum_and_outlasts_a_stall_and_throttling() {
+    let attempts = AtomicUsize::new(0);
+    let repeated = std::sync::Barrier::new(2);
+    let server = Scripted::start(move |request| {
+        let error = |status, code| {
+            (
+                status,
+                String::new(),
+                format!("<Error><Code>{code}</Code></Error>"),
+            )
+        };
+        if !request.headers.contains("x-amz-checksum-sha256") {
+            return error(400, "InvalidRequest");
+        }
+        match attempts.fetch_add(1, Ordering::SeqCst) {
+            0 | 1 => {
+                repeated.wait();
+                error(400, "RequestTimeout")
+            }
+            2..=5 => error(503, "SlowDown"),
+            _ => (200, "ETag: \"1\"\r\n".to_owned(), String::new()),
+        }
+    });
+    let timeout = Duration::from_secs(20);
+    let login = Login {
+        timeout: Some(timeout),
+        ..login(&server)
+    };
+    let bucket = Bucket::open(&login, "s3://b/p").await.expect("a bucket");
+    let folder = Folder {
+        bucket,
+        clock: host::Host::real().clock,
+        timeout,
+    };
+    let mut upload = folder.upload("file").expect("a name");
+    upload.write(b"data").await.expect("a buffer");
+    upload.finish().await.expect("an object");
 }
