@@ -119,9 +119,9 @@ metadata:
     app.kubernetes.io/instance: clusterd
   annotations:
     # The leader makes pool nodes from the template, and replaces them when the revision changes.
-    clusterd/pool-revision: "5d58a3d5101720a8"
+    clusterd/pool-revision: "bef7ec3f6a0a0011"
     clusterd/pool-template: |
-      {"claim":{"accessModes":["ReadWriteOnce"]},"pod":{"metadata":{"annotations":{},"labels":{"app.kubernetes.io/instance":"clusterd","app.kubernetes.io/name":"clusterd","clusterd/port-http":"true","clusterd/port-mesh":"true"}},"spec":{"affinity":{"podAntiAffinity":{"preferredDuringSchedulingIgnoredDuringExecution":[{"podAffinityTerm":{"labelSelector":{"matchLabels":{"clusterd/role":"pool"}},"topologyKey":"kubernetes.io/hostname"},"weight":1}]}},"automountServiceAccountToken":false,"containers":[{"args":["--data-dir=/data/clusterd","--socket-dir=/data","--http-addr=0.0.0.0:6876","--mesh-addr=0.0.0.0:2100","--join=clusterd-mesh:2100","--sql-addr=127.0.0.1:6875","--advertise-addr=$(POD_NAME).clusterd-pool.$(POD_NAMESPACE).svc:2100","--join-token-file=/etc/clusterd-token/token","--tls-names=clusterd.$(POD_NAMESPACE).svc,$(POD_NAME).clusterd-pool.$(POD_NAMESPACE).svc"],"env":[{"name":"POD_NAME","valueFrom":{"fieldRef":{"fieldPath":"metadata.name"}}},{"name":"POD_NAMESPACE","valueFrom":{"fieldRef":{"fieldPath":"metadata.namespace"}}}],"image":"clusterd:0.4.0","imagePullPolicy":"IfNotPresent","livenessProbe":{"failureThreshold":6,"httpGet":{"path":"/livez","port":"http"},"periodSeconds":10,"timeoutSeconds":5},"name":"clusterd","ports":[{"containerPort":6876,"name":"http"},{"containerPort":2100,"name":"mesh","protocol":"UDP"}],"readinessProbe":{"failureThreshold":2,"httpGet":{"path":"/readyz","port":"http"},"periodSeconds":2,"timeoutSeconds":3},"securityContext":{"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true},"startupProbe":{"failureThreshold":43200,"httpGet":{"path":"/readyz?caught-up","port":"http"},"periodSeconds":2,"timeoutSeconds":3},"terminationMessagePolicy":"FallbackToLogsOnError","volumeMounts":[{"mountPath":"/data","name":"data"},{"mountPath":"/etc/clusterd-token","name":"token","readOnly":true}]}],"enableServiceLinks":false,"securityContext":{"fsGroup":10001,"fsGroupChangePolicy":"OnRootMismatch","runAsNonRoot":true,"runAsUser":10001,"seccompProfile":{"type":"RuntimeDefault"}},"topologySpreadConstraints":[{"labelSelector":{"matchLabels":{"clusterd/role":"pool"}},"matchLabelKeys":["clusterd/environment","clusterd/cluster-id"],"maxSkew":1,"topologyKey":"kubernetes.io/hostname","whenUnsatisfiable":"ScheduleAnyway"},{"labelSelector":{"matchLabels":{"clusterd/role":"pool"}},"matchLabelKeys":["clusterd/environment","clusterd/cluster-id"],"maxSkew":1,"topologyKey":"topology.kubernetes.io/zone","whenUnsatisfiable":"ScheduleAnyway"}],"volumes":[]}}}
+      {"claim":{"accessModes":["ReadWriteOnce"]},"pod":{"metadata":{"annotations":{},"labels":{"app.kubernetes.io/instance":"clusterd","app.kubernetes.io/name":"clusterd","clusterd/port-http":"true","clusterd/port-mesh":"true"}},"spec":{"affinity":{"podAntiAffinity":{"preferredDuringSchedulingIgnoredDuringExecution":[{"podAffinityTerm":{"labelSelector":{"matchLabels":{"clusterd/role":"pool"}},"topologyKey":"kubernetes.io/hostname"},"weight":1}]}},"automountServiceAccountToken":false,"containers":[{"args":["--data-dir=/data/clusterd","--socket-dir=/data","--http-addr=0.0.0.0:6876","--mesh-addr=0.0.0.0:2100","--join=clusterd-mesh:2100","--sql-addr=127.0.0.1:6875","--advertise-addr=$(POD_NAME).clusterd-pool.$(POD_NAMESPACE).svc:2100","--join-token-file=/etc/clusterd-token/token","--tls-names=clusterd.$(POD_NAMESPACE).svc,$(POD_NAME).clusterd-pool.$(POD_NAMESPACE).svc"],"env":[{"name":"POD_NAME","valueFrom":{"fieldRef":{"fieldPath":"metadata.name"}}},{"name":"POD_NAMESPACE","valueFrom":{"fieldRef":{"fieldPath":"metadata.namespace"}}}],"image":"clusterd:0.4.0","imagePullPolicy":"IfNotPresent","livenessProbe":{"failureThreshold":6,"httpGet":{"path":"/livez","port":"http"},"periodSeconds":10,"timeoutSeconds":5},"name":"clusterd","ports":[{"containerPort":6876,"name":"http"},{"containerPort":2100,"name":"mesh","protocol":"UDP"}],"readinessProbe":{"failureThreshold":2,"httpGet":{"path":"/readyz","port":"http"},"periodSeconds":2,"timeoutSeconds":3},"securityContext":{"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]},"readOnlyRootFilesystem":true},"startupProbe":{"failureThreshold":43200,"httpGet":{"path":"/readyz?caught-up","port":"http"},"periodSeconds":2,"timeoutSeconds":3},"terminationMessagePolicy":"FallbackToLogsOnError","volumeMounts":[{"mountPath":"/data","name":"data"},{"mountPath":"/etc/clusterd-token","name":"token","readOnly":true}]}],"enableServiceLinks":false,"securityContext":{"fsGroup":10001,"fsGroupChangePolicy":"OnRootMismatch","runAsNonRoot":true,"runAsUser":10001,"seccompProfile":{"type":"RuntimeDefault"}},"topologySpreadConstraints":[{"labelSelector":{"matchLabels":{"clusterd/role":"pool"}},"matchLabelKeys":["clusterd/environment","clusterd/cluster-id"],"maxSkew":1,"nodeTaintsPolicy":"Honor","topologyKey":"kubernetes.io/hostname","whenUnsatisfiable":"ScheduleAnyway"},{"labelSelector":{"matchLabels":{"clusterd/role":"pool"}},"matchLabelKeys":["clusterd/environment","clusterd/cluster-id"],"maxSkew":1,"nodeTaintsPolicy":"Honor","topologyKey":"topology.kubernetes.io/zone","whenUnsatisfiable":"ScheduleAnyway"}],"volumes":[]}}}
 spec:
   replicas: 3
   serviceName: clusterd-mesh
@@ -157,11 +157,13 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {app: clusterd}
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {app: clusterd}
       containers:
@@ -237,7 +239,7 @@ spec:
             - {name: tokens, mountPath: /etc/clusterd-tokens, readOnly: true}
       volumes:
         - name: password
-          secret: {secretName: clusterd-password}
+          secret: {secretName: "clusterd-password"}
         - name: tokens
           secret: {secretName: clusterd-tokens}
   volumeClaimTemplates:
@@ -273,10 +275,10 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [clusterd], verbs: [get, patch]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims, pods], verbs: [list]}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [clusterd-status], verbs: [get]}
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
-  - {apiGroups: [""], resources: [secrets], resourceNames: [clusterd-password], verbs: [get]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [clusterd-password], verbs: [get, patch]}
   - {apiGroups: [""], resources: [secrets], resourceNames: [clusterd-tokens], verbs: [get, patch, delete]}
 ---
 # Source: clusterd/templates/hook.yaml
@@ -296,6 +298,7 @@ subjects:
 ---
 # Source: clusterd/templates/hook.yaml
 # Creates the first password and the bootstrap token. Before a scale-down it waits until the nodes are removed.
+# It also waits until the restart of a pod would leave a majority.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -348,6 +351,8 @@ spec:
             - --password-secret=clusterd-password
           env:
             - {name: CORE_STATEFULSET, value: clusterd}
+            # Not a flag, which the image of an older release would refuse.
+            - {name: KEEP_MAJORITY, value: "true"}
           resources:
             requests: {cpu: 10m, memory: 64Mi}
             limits: {memory: 256Mi}

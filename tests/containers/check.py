@@ -28,6 +28,7 @@ ALL_OPTIONS = [
     "monitoring.podMonitor.enabled=true,monitoring.podMonitor.tokenSecret=t,monitoring.rules.enabled=true,monitoring.dashboard.enabled=true",
 ]
 VALID = [[], [*ALL_OPTIONS, "backup.claim=b"], [*ALL_OPTIONS, "backup.s3Url=s3://b/p,backup.s3Secret=s,tls.secret=given"]]
+VALID.append(["enabled=true,ipv6=true,allowDegradedUpgrade=true,backup.enabled=true,backup.s3Url=s3://b,backup.serviceAccount=a"])
 # With a word of the message.
 INVALID = {
     "replicas=0": "replicas",
@@ -46,6 +47,7 @@ def render(settings: list[str], release: str = "db") -> subprocess.CompletedProc
 
 
 def check_flags(binary: str, pod: Any) -> None:
+    assert {spread.get("nodeTaintsPolicy") for spread in pod["spec"]["topologySpreadConstraints"]} == {"Honor"}
     (container,) = pod["spec"]["containers"]
     arguments = [re.sub(r"\$\((\w+)\)", lambda name: VARIABLES[name[1]], argument) for argument in container["args"]]
     subprocess.run([binary, "config", "show", *arguments], stdout=subprocess.DEVNULL, check=True)
@@ -79,6 +81,8 @@ def main(binary: str) -> None:
         assert refused.returncode != 0 and word in refused.stderr, f"{setting}: {refused.stderr}"
     for release in ("a" * 31, "a.b", "db-hook"):
         assert "the name of the release" in render([], release).stderr, release
+    from_file = subprocess.check_output(["helm", "template", "db", CHART, "-f-"], input="{image: {tag: 20261229}, ipv6: true}", text=True)
+    assert '"clusterd:20261229"' in from_file and "0.0.0.0" not in from_file
     for settings in VALID:
         rendered = render(settings)
         assert rendered.returncode == 0, rendered.stderr

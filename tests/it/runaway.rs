@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::rights::all;
 use crate::node::{Node, column, refusal, run};
 use crate::wait::{soon, until};
 

@@ -26,5 +26,12 @@ fn only_the_provider_gets_ids_as_text() {
         let answer = raw.query(query).expect("an answer");
         let row = answer.iter().find(|message| message.tag == b'D');
         assert_eq!(&row.expect("a row").body[6..], expected.as_bytes());
+        let columns = raw
+            .query("select mz_columns.default from mz_columns")
+            .expect("an answer");
+        assert_eq!(
+            columns.iter().any(|message| message.tag == b'E'),
+            expected == "text"
+        );
     }
 }

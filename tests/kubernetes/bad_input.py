@@ -5,7 +5,7 @@ import json
 import subprocess
 
 import psycopg
-from cluster import HERE, RUN, mounted_volumes, wait
+from cluster import HERE, RUN, cordoned, mounted_volumes, wait
 from load import expect_answers, load, sized_cluster
 from release import CHART, Release
 
@@ -112,6 +112,19 @@ def refused_scale_down(release: Release) -> None:
     assert release.core_pods() == pods
 
 
+def degraded_upgrade(release: Release) -> None:
+    """With the first pod down, a rolling update would stop the last one too."""
+    namespace, first = release.namespace, f"{release.name}-0"
+    with cordoned(namespace.get("pod", first)["spec"]["nodeName"]):
+        namespace.kubectl("delete", "pod", first)
+        output = release.upgrade("core.podAnnotations.changed=now", "scaleDownTimeoutSeconds=5", status=1)
+        assert f"{first} is not ready" in output, output
+    release.upgrade()
+    release.wait_for_core(3)
+    annotations = namespace.get("secret", f"{release.name}-password")["metadata"]["annotations"]
+    assert "Prune=false" in annotations["argocd.argoproj.io/sync-options"]
+
+
 def interrupted_scale_down(release: Release) -> None:
     """The hook removes two nodes, among them the leader, but Helm never changes the StatefulSet."""
     namespace, first = release.namespace, f"{release.name}-0"
@@ -142,4 +155,5 @@ def deleted_objects(release: Release) -> None:
         assert [node["node"] for node in release.nodes()] == nodes
 
 
-SCENARIOS = [bad_size, bad_image, quota, missing_permission, expired_token, foreign_objects, refused_scale_down, interrupted_scale_down, deleted_objects]
+SCENARIOS = [bad_size, bad_image, quota, missing_permission, expired_token, foreign_objects, refused_scale_down]
+SCENARIOS += [degraded_upgrade, interrupted_scale_down, deleted_objects]

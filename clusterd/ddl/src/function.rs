@@ -2,13 +2,13 @@
 
 use super::readers::{update_ops, with_old_dataflow};
 use super::replace::{dependents, update_in_order, updated_item};
-use super::{PlanOptions, drop_ops, plan_index};
+use super::{PlanOptions, drop_ops};
 use catalog::{Catalog, Item, ItemKind};
 use executor::transaction::catalog_ops::add_ops;
 use planner::plans::DdlPlan;
 use planner::statement::ddl::function::callers::{check_bindings, may_call};
 use planner::statement::ddl::function::{Affected, FunctionPlan, follow_renames};
-use planner::statement::{TypeStep, plan_stored_expr};
+use planner::statement::TypeStep;
 use repr::GlobalId;
 use repr::error::Result;
 use session::Attempt;

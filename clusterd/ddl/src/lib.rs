@@ -48,7 +48,7 @@ use ingest::create_sink;
 use optimizer::optimize::{
     CatalogOracle, DataflowExec, ExportSpec, OptimizerCatalog, optimize_dataflow,
 };
-use plan::{Dataflow, Mir, ScalarExpr};
+use plan::{Dataflow, Mir};
 use planner::plans::{CreateItemPlan, DdlPlan, DropPlan};
 use planner::statement::{AlterSequencePlan, TypeStep, check_restart};
 use repr::error::Result;
@@ -797,7 +797,7 @@ fn plan_again(catalog: &Catalog, item: &Item, maker: &PlanOptions<'_>) -> Result
 
 fn with_new_plan(catalog: &Catalog, item: Item, maker: &PlanOptions<'_>) -> Result<Item> {
     let definitions = ViewDefinitions::default();
-    let mut oracle = CatalogOracle::new(catalog, &definitions);
+    let oracle = CatalogOracle::new(catalog, &definitions);
     match &item.kind {
         ItemKind::MaterializedView(_) => {
             let types = column_types(catalog, item.id).unwrap_or_default();

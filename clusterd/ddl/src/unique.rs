@@ -2,24 +2,18 @@
 //! dataflow checks them ([`planner::statement::definition::unique`]), so it is replaced when such
 //! an index is created or dropped.
 
-use super::replace::dependents;
 use super::{PlanOptions, plan_again};
 use catalog::{Catalog, Index, IndexKey, Item, ItemKind};
-use executor::prepare::compile_part;
 use executor::query::rows_of_part;
-use executor::query::select_rows;
-use plan::{Finishing, Mir};
-use planner::Plan;
-use planner::plans::{CreateIndexPlan, QueryPlan, SelectPlan};
+use plan::Mir;
+use planner::plans::CreateIndexPlan;
 use planner::statement::definition::declared::index_form;
 use planner::statement::definition::unique::{duplicate_check, follows_from_query};
 use planner::statement::plan_stored_query;
 use repr::error::Result;
-use repr::{GlobalId, Level, RelationDesc, SqlError, SqlState};
+use repr::{GlobalId, Level, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
-use session::statement::compiled::Compiled;
-use session::statement::params::Params;
 use session::transaction::failure::Failure;
 use session::transaction::reads::UncheckedRead;
 use std::collections::BTreeSet;

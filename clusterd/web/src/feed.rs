@@ -10,7 +10,7 @@ use futures::FutureExt;
 use planner::plans::ResumeToken;
 use repr::error::Result;
 use repr::format::FormatCtx;
-use repr::{Datum, Row, SqlError, SqlState, Timestamp};
+use repr::{Datum, Row, SqlError, SqlState};
 use serde::Serialize;
 use session::Session;
 use session::registry::CancelHandle;
@@ -18,8 +18,7 @@ use session::statement::output::Output;
 use session::statement::subscription::Subscription;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use syntax::ast::sql::{Expr, Value};
-use syntax::ast::{AsOf, OptionValue, Statement, WithOption};
+use syntax::ast::{OptionValue, Statement, WithOption};
 use syntax::parse::Parsed;
 use tokio::sync::mpsc;
 

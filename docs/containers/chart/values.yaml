@@ -10,8 +10,12 @@ image:
 
 # The number of core nodes: one, or three or more.
 replicas: 3
-# How long an upgrade waits for the removal of core nodes. Helm's --timeout must be longer.
+# How long an upgrade waits for core nodes to be ready or removed. Helm's --timeout must be longer.
 scaleDownTimeoutSeconds: 240
+# Upgrade although a pod is down, so that restarting another one loses the majority for a while.
+allowDegradedUpgrade: false
+# Listen on IPv6 as well. Needed where pods or Services have IPv6 addresses first, or only those.
+ipv6: false
 
 # A Secret whose key `password` is the first password of the role clusterd.
 # By default RELEASE-password, which is created if it is missing.
@@ -91,6 +95,8 @@ backup:
   # or s3://bucket/prefix and a Secret with AWS_ACCESS_KEY_ID and the other variables.
   s3Url: ""
   s3Secret: ""
+  # An existing ServiceAccount whose web identity takes the place of the keys, as with IRSA.
+  serviceAccount: ""
   # A superuser, and a Secret with its `password`; by default that of passwordSecret.
   user: clusterd
   passwordSecret: ""

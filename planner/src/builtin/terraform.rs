@@ -40,8 +40,10 @@ pub(super) const DEFINITIONS: &str = "
 ";
 
 /// What the provider reads for the resources that it cannot manage here.
-const UNSUPPORTED: [&str; 8] = [
+const UNSUPPORTED: [&str; 9] = [
     "mz_cluster_replicas",
+    // The provider drops a table with its rows if a type or a default is not spelled as in Materialize.
+    "mz_columns",
     "mz_connections",
     "mz_egress_ips",
     "mz_indexes",
@@ -73,6 +75,11 @@ pub(crate) fn substitute(
     };
     let schema = name.schema.as_deref();
     if matches!(schema, None | Some(MZ_INTERNAL)) && UNSUPPORTED.contains(&name.name.as_str()) {
+        let objects = if objects == "columns" {
+            "tables"
+        } else {
+            objects
+        };
         let what = format!("managing {} with Terraform", objects.replace('_', " "));
         return Err(unsupported_feature(what).at(name.position).with_hint(
             "Use SQL for them. The provider can manage clusters, roles, databases, schemas, secrets, views, materialized views and grants.",

@@ -10,7 +10,7 @@ use super::dml::random_defaults::over_row_number;
 use super::{SequenceCalls, StatementContext};
 use crate::hir::Hir;
 use crate::lower::lower;
-use crate::lower::{lower, lower_scalar};
+use crate::lower::lower_scalar;
 use crate::names::Relation;
 use crate::params::ParamTypes;
 use crate::plans::{

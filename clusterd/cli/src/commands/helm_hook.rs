@@ -18,6 +18,9 @@ pub struct HelmHookArgs {
     /// How long the removal of nodes may take.
     #[arg(long)]
     timeout_seconds: u64,
+    /// Wait, for as long, until restarting a core pod would leave a majority.
+    #[arg(long, env = "KEEP_MAJORITY")]
+    keep_majority: bool,
 }
 
 pub async fn run(args: HelmHookArgs) -> Result<()> {
@@ -27,6 +30,7 @@ pub async fn run(args: HelmHookArgs) -> Result<()> {
     let password = format!("{:032x}", u128::from_le_bytes(random));
     let hook = Hook {
         replicas: args.replicas,
+        keeps_majority: args.keep_majority,
         bootstrap_token: Token::bootstrap(&host).to_string(),
         password: args.password_secret.map(|name| (name, password)),
         timeout: Duration::from_secs(args.timeout_seconds),

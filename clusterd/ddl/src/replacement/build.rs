@@ -5,17 +5,12 @@
 
 use catalog::replacement::Replacement;
 use catalog::session::Session;
-use catalog::{Catalog, ItemKind, Plan};
-use node::lead::PeekRequest;
-use plan::lir::ExportKind;
-use plan::{Dataflow, Mfp};
+use catalog::{Catalog, ItemKind};
 use planner::statement::rights::{Authorizer, Needs};
 use repr::error::Result;
 use repr::{GlobalId, SqlError, Timestamp};
 use session::adapter::Adapter;
 use session::adapter::view_errors::probe;
-use session::statement::output::RESULT_BYTES_MAX;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Dataflows that answer within this time have caught up with the writes made during their build.

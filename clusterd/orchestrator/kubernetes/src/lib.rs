@@ -119,6 +119,10 @@ enum Cause {
     MoreClaims(u64),
     #[error("the leader has not removed {members} in time: {problem}")]
     StillMembers { members: String, problem: String },
+    #[error(
+        "{0} is not ready, so a restart would lose the majority; repair it, or set allowDegradedUpgrade=true"
+    )]
+    Degraded(String),
 }
 
 fn error(

@@ -76,6 +76,13 @@ impl Object {
         !self.0["metadata"]["deletionTimestamp"].is_null()
     }
 
+    /// For a pod.
+    pub fn is_ready(&self) -> bool {
+        let mut conditions = items(&self.0["status"]["conditions"]);
+        !self.is_terminating()
+            && conditions.any(|it| it["type"] == "Ready" && it["status"] == "True")
+    }
+
     pub fn is_owned_by(&self, owner: &Object) -> bool {
         items(&self.0["metadata"]["ownerReferences"]).any(|entry| entry["uid"] == owner.uid())
     }

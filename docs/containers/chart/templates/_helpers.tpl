@@ -20,7 +20,13 @@ matchLabels:
 {{- end }}
 
 {{- define "clusterd.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion -}}
+{{- /* Helm reads the numbers of a values file as floats, and prints long ones with an exponent. */ -}}
+{{ .Values.image.repository }}:{{ kindIs "float64" $tag | ternary (int64 $tag) $tag }}
+{{- end }}
+
+{{- define "clusterd.anyAddress" -}}
+{{ if .Values.ipv6 }}[::]{{ else }}0.0.0.0{{ end }}
 {{- end }}
 
 {{- define "clusterd.passwordSecret" -}}
@@ -65,8 +71,8 @@ securityContext:
 {{- define "clusterd.nodeArgs" -}}
 - --data-dir=/data/clusterd
 - --socket-dir=/data
-- --http-addr=0.0.0.0:6876
-- --mesh-addr=0.0.0.0:2100
+- --http-addr={{ include "clusterd.anyAddress" . }}:6876
+- --mesh-addr={{ include "clusterd.anyAddress" . }}:2100
 - --join={{ .Release.Name }}-mesh:2100
 {{- end }}
 

@@ -24,6 +24,7 @@ pod:
       - maxSkew: 1
         topologyKey: {{ . }}
         whenUnsatisfiable: ScheduleAnyway
+        nodeTaintsPolicy: Honor
         labelSelector:
           matchLabels: {clusterd/role: pool}
         matchLabelKeys: [clusterd/environment, clusterd/cluster-id]

@@ -24,6 +24,9 @@ spec:
         spec:
           {{- include "clusterd.pod" (list . .Values.core) | nindent 10 }}
           automountServiceAccountToken: false
+          {{- with $backup.serviceAccount }}
+          serviceAccountName: {{ quote . }}
+          {{- end }}
           restartPolicy: Never
           containers:
             - name: backup
@@ -34,7 +37,7 @@ spec:
                 - --sql-addr={{ .Release.Name }}:6875
                 - {{ print "--user=" $backup.user | quote }}
                 - {{ print "--to=" ($backup.s3Url | default (print "/backups/" .Release.Name)) | quote }}
-                - --keep={{ $backup.keep }}
+                - --keep={{ int64 $backup.keep }}
                 {{- /* A given certificate need not name the Service. Then channel binding authenticates the node. */}}
                 {{- if not .Values.tls.secret }}
                 - --tls-ca=/etc/clusterd/ca.crt
@@ -42,10 +45,11 @@ spec:
               env:
                 - name: PGPASSWORD
                   valueFrom:
-                    secretKeyRef: {name: {{ $backup.passwordSecret | default (include "clusterd.passwordSecret" .) }}, key: password}
-              {{- if $backup.s3Url }}
+                    secretKeyRef: {name: {{ $backup.passwordSecret | default (include "clusterd.passwordSecret" .) | quote }}, key: password}
+              {{- if and $backup.s3Url (or $backup.s3Secret (not $backup.serviceAccount)) }}
               envFrom:
-                - secretRef: {name: {{ required "backup.s3Url needs backup.s3Secret" $backup.s3Secret }}}
+                - secretRef:
+                    name: {{ required "backup.s3Url needs backup.s3Secret or backup.serviceAccount" $backup.s3Secret | quote }}
               {{- end }}
               resources: {{ toJson $backup.resources }}
               volumeMounts:
@@ -58,6 +62,6 @@ spec:
               configMap: {name: {{ .Release.Name }}-status}
             {{- with $backup.claim }}
             - name: backups
-              persistentVolumeClaim: {claimName: {{ . }}}
+              persistentVolumeClaim: {claimName: {{ quote . }}}
             {{- end }}
 {{- end }}

@@ -48,11 +48,13 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: {{ $core.hostSpread }}
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {app: {{ $name }}}
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {app: {{ $name }}}
       containers:
@@ -61,15 +63,15 @@ spec:
           {{- include "clusterd.container" . | nindent 10 }}
           args:
             {{- include "clusterd.nodeArgs" . | nindent 12 }}
-            - --sql-addr=0.0.0.0:6875
+            - --sql-addr={{ include "clusterd.anyAddress" . }}:6875
             # The leader recognizes the node of a pod by this address.
             - --advertise-addr=$(POD_NAME).{{ $name }}-mesh.$(POD_NAMESPACE).svc:2100
             - --join-token-file=/etc/clusterd-tokens/$(POD_NAME)
             - --password-file=/etc/clusterd/password
-            - --drain-seconds={{ $core.drainSeconds }}
+            - --drain-seconds={{ int64 $core.drainSeconds }}
             - --on-removal=wait
             - --orchestrator=kubernetes
-            - --pool-nodes-max={{ .Values.pool.nodesMax }}
+            - --pool-nodes-max={{ int64 .Values.pool.nodesMax }}
             {{- if .Values.tls.secret }}
             - --tls-cert=/etc/clusterd-tls/tls.crt
             - --tls-key=/etc/clusterd-tls/tls.key
@@ -114,12 +116,12 @@ spec:
             {{- end }}
       volumes:
         - name: password
-          secret: {secretName: {{ include "clusterd.passwordSecret" . }}}
+          secret: {secretName: {{ include "clusterd.passwordSecret" . | quote }}}
         - name: tokens
           secret: {secretName: {{ $name }}-tokens}
         {{- with .Values.tls.secret }}
         - name: tls
-          secret: {secretName: {{ . }}}
+          secret: {secretName: {{ quote . }}}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

@@ -17,10 +17,10 @@ kind: Role
 {{ include "clusterd.hook" . }}
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [get, patch]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims, pods], verbs: [list]}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-status], verbs: [get]}
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
-  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-password], verbs: [get]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-password], verbs: [get, patch]}
   - {apiGroups: [""], resources: [secrets], resourceNames: [{{ $name }}-tokens], verbs: [get, patch, delete]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -31,6 +31,7 @@ subjects:
   - {kind: ServiceAccount, name: {{ $name }}-hook}
 ---
 # Creates the first password and the bootstrap token. Before a scale-down it waits until the nodes are removed.
+# It also waits until the restart of a pod would leave a majority.
 apiVersion: batch/v1
 kind: Job
 {{ include "clusterd.hook" . }}
@@ -64,6 +65,8 @@ spec:
             {{- end }}
           env:
             - {name: CORE_STATEFULSET, value: {{ $name }}}
+            # Not a flag, which the image of an older release would refuse.
+            - {name: KEEP_MAJORITY, value: {{ not .Values.allowDegradedUpgrade | quote }}}
           resources:
             requests: {cpu: 10m, memory: 64Mi}
             limits: {memory: 256Mi}

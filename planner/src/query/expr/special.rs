@@ -668,7 +668,7 @@ fn quantified_array(
     let value = qcx.coercer().coerce(value, &ty, CastContext::Implicit)?;
     let array = qcx
         .coercer()
-        .coerce(array, &ty.array_of(), CastContext::Implicit)?;
+        .coerce(array, &ty.clone().array_of(), CastContext::Implicit)?;
     let args = vec![
         func::unpadded(value, &ty)?,
         func::unpadded(array, &ty.array_of())?,

@@ -4,7 +4,7 @@
 //! so that they are bound in the order in which they need each other. One that names itself is
 //! planned in two parts: the rows that it begins with, and the step that makes more of them.
 
-use crate::hir::{ColumnRef, Hir, HirScalar};
+use crate::hir::Hir;
 use crate::query::from::cte_scope;
 use crate::query::order::input::as_source;
 use crate::query::order::recursion_order::{self, OrderDemand};

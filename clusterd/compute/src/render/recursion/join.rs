@@ -10,7 +10,7 @@
 //! ```
 
 use super::history::{History, Place};
-use super::operator::{Change, Logic, Output, PIECE};
+use super::operator::{Change, Logic, Output};
 use super::rows::evaluate;
 use crate::render::row_mfp::RowMfp;
 use crate::types::WideDiff;

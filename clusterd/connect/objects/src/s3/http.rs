@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use connect::AddressFilter;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use object_store::ClientOptions;

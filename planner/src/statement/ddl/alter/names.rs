@@ -10,6 +10,7 @@ use crate::query::mentions::{
     ColumnMention, EnumMention, FieldMention, Mentions, OutputMention, RelationMention,
 };
 use crate::statement::create_sql;
+use crate::statement::ddl::function::Affected;
 use crate::statement::ddl::function::rename::{follow_renames, renamed_call};
 use crate::statement::ddl::sequence::text::sequence_of;
 use crate::statement::ddl::types::domain::value_scope;
@@ -64,8 +65,9 @@ pub(super) fn with_new_texts(
 
 /// Texts are planned with the bodies that their functions will have.
 fn with_functions_renamed(before: &Catalog, after: &Catalog) -> Catalog {
+    let affected = Affected::between(before, after);
     let mut after = after.clone();
-    follow_renames(before, &mut after);
+    follow_renames(before, &mut after, &affected);
     after
 }
 

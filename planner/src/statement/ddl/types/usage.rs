@@ -1,6 +1,7 @@
 //! What uses a type, so that it cannot be dropped.
 
 use crate::session::SessionView;
+use crate::statement::ddl::function::Affected;
 use crate::statement::ddl::function::callers::callers;
 use crate::statement::query::item_kind;
 use crate::types::declared::full_name;
@@ -108,7 +109,7 @@ pub(super) fn users(catalog: &Catalog, ty: &UserType) -> Vec<(GlobalId, String)>
             found.push((item.id, what));
         }
     }
-    let callers = callers(catalog)
+    let callers = callers(catalog, &Affected::everything(catalog))
         .into_iter()
         .filter(|(_, of)| of.objects.contains(&ty.id));
     found.extend(callers.map(|(caller, _)| (caller.object(), caller.name(catalog))));

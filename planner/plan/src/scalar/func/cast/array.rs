@@ -3,7 +3,7 @@
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::func::array::map_elements;
 use crate::scalar::func::{EvalResult, Func, FuncDef, Kind};
-use repr::{ArrayDim, Datum, Level, RowArena, SqlError, SqlState, SqlType};
+use repr::{Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(crate) static TABLE: &[FuncDef] = &[
     // cast_elements(array, name of the function that casts one)

@@ -5,7 +5,7 @@ use crate::scalar::func::array::map_elements;
 use crate::scalar::func::number::numeric::compact::without_large;
 use crate::scalar::func::{EvalResult, FuncDef};
 use repr::format::{bits_fit, char_fit, name_fit, varchar_fit};
-use repr::{ArrayDim, Datum, Level, RowArena, SqlError, SqlType};
+use repr::{Datum, Level, RowArena, SqlType};
 
 pub(crate) static TABLE: &[FuncDef] = &[
     // An explicit cast: text that is too long is cut.
