@@ -389,42 +389,52 @@ async fn follow_log(env: Weak<Env>, waits_for_log: Arc<Notify>) {
 /// next writers get them, without waiting for a message from the gateways.
 pub(super) struct CommitLocks<'a> {
     env: &'a Env,
-    /// For each transaction, and whether it ends its session's locks if it commits.
-    tokens: Vec<(Token, bool)>,
+    commits: Vec<CommitInFlight>,
+}
+
+struct CommitInFlight {
+    token: Token,
+    /// The locks that were taken for the commit.
+    locks: Vec<Lock>,
+    /// Whether the session's other locks end with the commit.
+    ends: bool,
 }
 
 impl<'a> CommitLocks<'a> {
     /// If this node leads, takes the locks that the transactions name: see [`Check::Locks`].
     pub fn take(env: &'a Env, txns: &mut [Txn]) -> CommitLocks<'a> {
-        let tokens = with_manager(env, |manager| {
+        let commits = with_manager(env, |manager| {
             let admit = |txn: &mut Txn| {
-                if let Some(Check::Locks(locks)) = txn.checks.first()
-                    && manager.begin_commit(txn.token.session, locks)
+                let mut locks = vec![];
+                if let Some(Check::Locks(named)) = txn.checks.first_mut()
+                    && manager.begin_commit(txn.token.session, named)
                 {
+                    locks = std::mem::take(named);
                     txn.checks.remove(0);
                 }
                 let ends = |op: &CatalogOp| {
                     op.changes_catalog() || matches!(op, CatalogOp::Unlock(Unlock::Transaction))
                 };
-                (
-                    txn.token,
-                    !txn.writes.is_empty()
+                CommitInFlight {
+                    token: txn.token,
+                    locks,
+                    ends: !txn.writes.is_empty()
                         || txn.staged > 0
                         || txn.loads().next().is_some()
                         || txn.catalog_ops.iter().any(ends),
-                )
+                }
             };
             txns.iter_mut().map(admit).collect()
         });
         CommitLocks {
             env,
-            tokens: tokens.unwrap_or_default(),
+            commits: commits.unwrap_or_default(),
         }
     }
 
     pub fn finish(mut self, outcomes: &[Outcome]) {
-        for ((_, ends), outcome) in self.tokens.iter_mut().zip(outcomes) {
-            *ends &= matches!(outcome, Outcome::Committed { .. });
+        for (commit, outcome) in self.commits.iter_mut().zip(outcomes) {
+            commit.ends &= matches!(outcome, Outcome::Committed { .. });
         }
     }
 }
@@ -433,8 +443,8 @@ impl Drop for CommitLocks<'_> {
     fn drop(&mut self) {
         if let Some(manager) = &mut *self.env.locks.manager.lock() {
             manager.follow_log();
-            for (token, ends) in &self.tokens {
-                manager.finish_commit(token.session, token.seq, *ends);
+            for CommitInFlight { token, locks, ends } in &self.commits {
+                manager.finish_commit(token.session, token.seq, locks, *ends);
             }
         }
     }

@@ -136,11 +136,11 @@ impl LockManager {
     pub fn begin_commit(&mut self, session: Session, locks: &[Lock]) -> bool {
         !self.is_restoring()
             && !locks.iter().any(|lock| self.is_delegated(lock))
-            && self.table.try_all(session, locks)
+            && self.table.begin_commit(session, locks)
     }
 
-    pub fn finish_commit(&mut self, session: Session, token_seq: u64, ends: bool) {
-        self.table.finish_commit(session, token_seq, ends);
+    pub fn finish_commit(&mut self, session: Session, token_seq: u64, locks: &[Lock], ends: bool) {
+        self.table.finish_commit(session, token_seq, locks, ends);
         self.send_answers();
     }
 

@@ -22,6 +22,9 @@ pub(super) struct Holding {
     pub granted: LockModes,
     /// Modes that the session has in the log. Only the log ends them.
     pub durable: LockModes,
+    /// Modes that a commit in flight has named. Only its outcome ends them: the release of the session's previous
+    /// transaction travels on another stream, and may arrive after the commit.
+    pub committing: LockModes,
 }
 
 #[derive(Clone, Copy)]
@@ -43,7 +46,7 @@ impl Waiter {
 
 impl Holding {
     fn modes(self) -> LockModes {
-        self.granted.union(self.durable)
+        self.granted.union(self.durable).union(self.committing)
     }
 }
 

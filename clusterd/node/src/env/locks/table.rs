@@ -33,10 +33,7 @@ pub(super) struct LockTable {
 
 #[derive(Default)]
 struct Owner {
-    /// `None` if the session has locks only for a commit in flight.
     pid: Option<i32>,
-    /// Whether the session has asked for locks, and therefore releases them when its transaction ends.
-    has_asked: bool,
     token_seq: u64,
     /// The objects on which the manager has granted locks.
     granted: Vec<LockObject>,
@@ -89,18 +86,21 @@ impl LockTable {
     }
 
     /// Takes all locks or none.
-    pub fn try_all(&mut self, session: Session, locks: &[Lock]) -> bool {
-        let is_free = |lock: &Lock| {
-            self.admits(&session, lock)
-                || planted::is("h77c") && !self.is_held_against(&session, lock)
-        };
-        let are_free = locks.iter().all(is_free);
+    fn try_all(&mut self, session: Session, locks: &[Lock]) -> bool {
+        let are_free = self.are_free(&session, locks);
         if are_free {
             for lock in locks {
                 self.take(session, *lock);
             }
         }
         are_free
+    }
+
+    fn are_free(&self, session: &Session, locks: &[Lock]) -> bool {
+        locks.iter().all(|lock| {
+            self.admits(session, lock)
+                || planted::is("h77c") && !self.is_held_against(session, lock)
+        })
     }
 
     /// Enters a lock that a gateway has granted on the manager's behalf.
@@ -137,29 +137,45 @@ impl LockTable {
         self.resolve_cycles(&WaitsInLog::new());
     }
 
-    /// The commit with this token has its outcome. Unless that `ends` the transaction, a session
-    /// keeps the locks that it has asked for: it runs its statement again.
-    pub fn finish_commit(&mut self, session: Session, token_seq: u64, ends: bool) {
-        // A repeated proposal may arrive during the session's next transaction.
-        let is_over = |owner: &Owner| !owner.has_asked || ends && owner.token_seq < token_seq;
-        let Some(owner) = self.owners.get(&session) else {
-            return;
-        };
-        if is_over(owner) {
-            self.release_all(session);
-        } else if !ends {
-            // Two refused commits that kept their shares in a gate would deadlock when both try to close it.
-            let gates = owner
-                .granted
-                .iter()
-                .filter(|object| matches!(object, LockObject::CommitGate { .. }));
-            let shares = Vec::from_iter(gates.map(|object| Lock {
-                object: *object,
-                mode: LockMode::RowExclusive,
-            }));
-            self.give_back(session, &shares);
-            self.resolve_cycles(&WaitsInLog::new());
+    /// Takes all locks that a commit names, or none.
+    pub fn begin_commit(&mut self, session: Session, locks: &[Lock]) -> bool {
+        let are_free = self.are_free(&session, locks);
+        if are_free {
+            for lock in locks {
+                let queue = self.queues.entry(lock.object).or_default();
+                queue.change(session, |holding| holding.committing.insert(lock.mode));
+            }
         }
+        are_free
+    }
+
+    /// The commit with this token has its outcome, and returns the `locks` that it has taken. Unless that `ends` the
+    /// transaction, a session keeps the locks that it has asked for: it runs its statement again.
+    pub fn finish_commit(&mut self, session: Session, token_seq: u64, locks: &[Lock], ends: bool) {
+        for lock in locks {
+            if let Some(queue) = self.queues.get_mut(&lock.object) {
+                queue.change(session, |holding| holding.committing.remove(lock.mode));
+            }
+        }
+        match self.owners.get(&session) {
+            // A repeated proposal may arrive during the session's next transaction.
+            Some(owner) if ends && owner.token_seq < token_seq => self.release_all(session),
+            Some(owner) if !ends => {
+                // Two refused commits that kept their shares in a gate would deadlock when both try to close it.
+                let gates = owner
+                    .granted
+                    .iter()
+                    .filter(|object| matches!(object, LockObject::CommitGate { .. }));
+                let shares = Vec::from_iter(gates.map(|object| Lock {
+                    object: *object,
+                    mode: LockMode::RowExclusive,
+                }));
+                self.give_back(session, &shares);
+            }
+            Some(_) | None => {}
+        }
+        locks.iter().for_each(|lock| self.grant(lock.object));
+        self.resolve_cycles(&WaitsInLog::new());
     }
 
     /// Withdraws the session's request, and releases these locks.
@@ -169,13 +185,12 @@ impl LockTable {
         self.resolve_cycles(&WaitsInLog::new());
     }
 
-    /// Withdraws the session's request, and releases its locks, except for those in the log.
+    /// Withdraws the session's request, and releases its locks, except for those in the log or of a commit in flight.
     pub fn release_all(&mut self, session: Session) {
         self.withdraw(session);
         let Some(owner) = self.owners.get_mut(&session) else {
             return;
         };
-        owner.has_asked = false;
         let objects = std::mem::take(&mut owner.granted);
         self.forget_if_idle(session);
         // All objects are free before the first is granted, whose next holder may want the others, too.
@@ -287,7 +302,6 @@ impl LockTable {
     fn identify(&mut self, session: Session, pid: i32, token_seq: u64) {
         let owner = self.owners.entry(session).or_default();
         (owner.pid, owner.token_seq) = (Some(pid), token_seq.max(owner.token_seq));
-        owner.has_asked = true;
     }
 
     fn forget_if_idle(&mut self, session: Session) {

@@ -80,11 +80,26 @@ fn only_a_later_commit_that_succeeds_ends_requested_locks() {
     let table = &mut LockTable::default();
     wait(table, 1, &[row(1, Exclusive)]);
     wait(table, 2, &[row(1, Exclusive)]);
-    table.finish_commit(session(1), 5, true);
-    table.finish_commit(session(1), 6, false);
+    table.finish_commit(session(1), 5, &[], true);
+    table.finish_commit(session(1), 6, &[], false);
     assert!(answered(table).is_empty());
-    table.finish_commit(session(1), 7, true);
+    table.finish_commit(session(1), 7, &[], true);
     assert_eq!(answered(table), [2]);
+}
+
+#[test]
+fn a_late_release_leaves_the_locks_of_a_commit_in_flight() {
+    let table = &mut LockTable::default();
+    let locks = [row(1, StatementUpdate)];
+    assert!(table.begin_commit(session(1), &locks));
+    assert_eq!(wait(table, 2, &[row(1, Exclusive)]), None);
+    table.release(session(1), &locks);
+    table.release_all(session(1));
+    assert!(answered(table).is_empty());
+    table.finish_commit(session(1), 6, &locks, true);
+    assert_eq!(answered(table), [2]);
+    table.release_all(session(2));
+    assert!(table.queues.is_empty());
 }
 
 #[test]
