@@ -37,6 +37,7 @@ impl RowMode {
 pub enum TableMode {
     RowShare,
     RowExclusive,
+    ShareUpdateExclusive,
     Share,
     ShareRowExclusive,
     Exclusive,
@@ -49,6 +50,7 @@ impl TableMode {
         match self {
             Self::RowShare => "row share",
             Self::RowExclusive => "row exclusive",
+            Self::ShareUpdateExclusive => "share update exclusive",
             Self::Share => "share",
             Self::ShareRowExclusive => "share row exclusive",
             Self::Exclusive => "exclusive",
@@ -59,7 +61,11 @@ impl TableMode {
     fn conflicts_with(self, other: TableMode) -> bool {
         match self {
             Self::RowShare => matches!(other, Self::Exclusive | Self::AccessExclusive),
-            Self::RowExclusive => !matches!(other, Self::RowShare | Self::RowExclusive),
+            Self::RowExclusive => !matches!(
+                other,
+                Self::RowShare | Self::RowExclusive | Self::ShareUpdateExclusive
+            ),
+            Self::ShareUpdateExclusive => !matches!(other, Self::RowShare | Self::RowExclusive),
             Self::Share => !matches!(other, Self::RowShare | Self::Share),
             Self::ShareRowExclusive => other != Self::RowShare,
             Self::Exclusive | Self::AccessExclusive => true,

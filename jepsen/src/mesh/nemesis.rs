@@ -326,11 +326,16 @@ impl Field<'_> {
         match read {
             Ok(Ok(())) => self.shared.count("stale read in a minority", "ok"),
             // Only nodes that have a replica can read its views; with three nodes each has one.
-            Ok(Err(state)) if state == "57P03" && self.mesh.count() > 3 => {
+            // The last copy of a new part is made after the part has been committed.
+            Ok(Err((state, text)))
+                if state == "57P03"
+                    && (self.mesh.count() > 3
+                        || text.contains("which stores rows of the table")) =>
+            {
                 self.shared.count("stale read in a minority", &state);
             }
-            Ok(Err(state)) => self.shared.finding(format!(
-                "the cut-off place {place} refuses a stale read: {state}"
+            Ok(Err((_, text))) => self.shared.finding(format!(
+                "the cut-off place {place} refuses a stale read: {text}"
             )),
             Err(_) => self
                 .shared
@@ -626,8 +631,9 @@ async fn strict_refusal(target: &Target) -> Result<String, String> {
     }
 }
 
-async fn stale_read(target: &Target) -> Result<(), String> {
-    let state = |error: tokio_postgres::Error| sqlstate(&error);
+/// Stale reads in a new session; if they fail, with which SQLSTATE and text.
+async fn stale_read(target: &Target) -> Result<(), (String, String)> {
+    let state = |error: tokio_postgres::Error| (sqlstate(&error), harness::sql::error_text(&error));
     let sql = target.connect().await.map_err(state)?;
     let begin = begin_stale(has_strict_serializable(&sql).await.map_err(state)?);
     sql.run(begin).await.map_err(state)?;

@@ -72,7 +72,8 @@ fn migrate(draw: &mut Draw) -> Step {
             TableMode::AccessExclusive,
         ),
         3 if draw.is_single() => (
-            create_unique_index("concurrently ", &name),
+            create_unique_index("concurrently ", &name)
+                .locking_table("item", TableMode::ShareUpdateExclusive),
             TableMode::Exclusive,
         ),
         3 | 4 => (create_unique_index("", &name), TableMode::Exclusive),
