@@ -24,6 +24,10 @@ struct WrittenTable {
 }
 
 impl<'a> QueryContext<'a> {
+    pub(crate) fn add_needs(&self, needs: &Needs) {
+        self.noted.borrow_mut().needs.extend(needs);
+    }
+
     pub(crate) fn take_needs(&self) -> Needs {
         self.noted.take().needs
     }

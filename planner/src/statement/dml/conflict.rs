@@ -6,6 +6,7 @@
 use super::Target;
 use super::session_relations::PAIRS;
 use crate::hir::Hir;
+use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
 use crate::plans::{ConflictPlan, ConflictUpdate};
 use crate::query::from::check_duplicates;
@@ -80,8 +81,20 @@ fn conflict_update(
         keys: vec![vec![number]],
     };
     reset_sequence_use(planner);
-    if let Some(selection) = &update.selection {
-        let predicate = query::condition(planner, selection, &both, "WHERE")?;
+    let selection = update.selection.as_ref();
+    let mut predicate = selection
+        .map(|selection| query::condition(planner, selection, &both, "WHERE"))
+        .transpose()?;
+    if let Some(view) = target
+        .shown
+        .as_ref()
+        .filter(|view| !view.conditions.is_empty())
+    {
+        // The row is found by its key in the table. One that the view hides must be neither read nor changed.
+        planner.add_needs(&view.needs);
+        predicate = Some(view.refusing_hidden_rows(predicate.unwrap_or(HirScalar::bool(true))));
+    }
+    if let Some(predicate) = predicate {
         pairs = pairs.filter(predicate.into_conjuncts());
     }
     let (new, _) = assigned_row(session, planner, target, &both, &update.assignments)?;

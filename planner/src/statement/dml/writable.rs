@@ -14,6 +14,7 @@ use crate::session::SessionView;
 use crate::statement::dml::{target_of, target_scope};
 use crate::statement::rights::Needs;
 use catalog::{Catalog, Item, ItemKind, View};
+use repr::SqlType;
 use repr::{GlobalId, SqlError, SqlState};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -41,6 +42,25 @@ impl ViewMapping {
     pub fn column(&self, name: &str) -> Option<usize> {
         let found = self.columns.iter().find(|(shown, _)| shown == name);
         found.map(|(_, column)| *column)
+    }
+
+    /// A condition over a row of the table that is `condition` for the rows of the view, and fails for all others.
+    pub fn refusing_hidden_rows(&self, condition: HirScalar) -> HirScalar {
+        let message = format!(
+            "conflicting row is not visible through view \"{}\"",
+            self.name
+        );
+        let error = SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+        self.conditions
+            .iter()
+            .rfold(condition, |then, visible| HirScalar::If {
+                cond: Box::new(visible.clone()),
+                then: Box::new(then),
+                els: Box::new(HirScalar::Literal(
+                    Err(error.clone()),
+                    SqlType::Bool.nullable(true),
+                )),
+            })
     }
 
     /// The scope of the table with the names that the view has.
