@@ -11,6 +11,7 @@ pub(crate) mod copy;
 pub mod ddl;
 pub mod definition;
 pub mod dml;
+mod maintenance;
 mod query;
 pub mod rights;
 mod show;
@@ -253,6 +254,8 @@ fn plan_whole(
         Statement::Truncate(truncate) => drop::truncate(scx.session, truncate),
         Statement::Comment(comment) => comment::comment(scx.session, comment),
         Statement::Lock(lock) => ddl::lock::lock(scx, lock),
+        Statement::VacuumFull(names) => maintenance::vacuum_full(scx.session, names),
+        Statement::Reindex(kind, name) => maintenance::reindex(scx.session, *kind, name),
         Statement::Copy(copy) => copy::copy(scx, copy, params),
         Statement::Backup => {
             check_superuser(scx.session, "back the environment up")?;

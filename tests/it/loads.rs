@@ -267,3 +267,27 @@ fn indexes_of_a_table_that_outgrows_memory_are_read_from_disk() {
         assert_eq!(sql.one("table found").await.unwrap(), "9");
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn wide_rows_are_sorted_and_cascaded_within_the_memory_limit() {
+    run(async {
+        let node = Node::start_with(|launch| launch.args(&["--memory-limit", "256MB"]));
+        let sql = node.sql().await;
+        all(&sql, &[
+"create table parent (k int primary key)",
+"insert into parent values (1), (2)",
+"create table t (k int primary key, a int unique, b int unique, parent int references parent on delete cascade on update cascade, v text)",
+"create table numbers as select generate_series(1, 100) n",
+"insert into t select n * 37 % 101, n, -n, n % 2 + 1, repeat(md5(n::text), 125000) from numbers",
+"delete from parent where k = 1",
+"begin; update parent set k = 3; commit",
+]).await;
+        assert_eq!(
+            column(&sql, "select count(*), min(parent) from t").await,
+            "50|3"
+        );
+        let peak = node.server.peak_bytes().expect("a running node");
+        assert!(peak < 384 << 20, "{peak} bytes");
+    });
+}

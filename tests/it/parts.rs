@@ -246,3 +246,101 @@ fn a_renamed_enum_value_stays_one_key() {
         all(&sql, &again).await;
     });
 }
+
+#[test]
+fn a_damaged_index_is_built_again_from_the_rows() {
+    run(async {
+        let mut node = Node::start_with(small);
+        let sql = node.sql().await;
+        load(&sql, "t").await;
+        let rows = files(&node.server);
+        all(&sql, &["alter table t add unique (v)"]).await;
+        let lookup = "select k from t where v = md5('7')";
+        for repair in [None, Some("reindex table t"), Some("reindex index t_v_key")] {
+            node.server.kill9();
+            for path in files(&node.server)
+                .iter()
+                .filter(|path| !rows.contains(path))
+            {
+                fs::write(path, vec![1; fs::read(path).unwrap().len()]).unwrap();
+            }
+            node.crash();
+            let sql = node.sql().await;
+            match repair {
+                Some(repair) => all(&sql, &[repair]).await,
+                None => {
+                    let error = refusal(&sql, lookup).await;
+                    assert!(error.contains("being built again"), "{error}");
+                    until("the index is intact", async || {
+                        sql.run(lookup).await.is_ok()
+                    })
+                    .await;
+                }
+            }
+            assert_eq!(column(&sql, lookup).await, "7");
+            assert_eq!(
+                sql.state("insert into t values (0, md5('9'))").await,
+                "23505"
+            );
+        }
+    });
+}
+
+/// A table of which a tenth of the rows has nearly all the bytes.
+const UNEVEN: [&str; 2] = [
+"create table t (k int primary key, v text)",
+"insert into t select k, (select string_agg(md5((k * n)::text), '') from generate_series(1, 300) n where k % 10 = 0)
+        from generate_series(1, 1000) k",
+];
+
+async fn shrinks(node: &Node) {
+    let bytes = || {
+        files(&node.server)
+            .iter()
+            .flat_map(fs::metadata)
+            .map(|file| file.len())
+            .sum::<u64>()
+    };
+    until("the space is free", async || bytes() < 50_000).await;
+}
+
+#[test]
+#[ignore = "slow"]
+fn deleting_few_large_rows_frees_their_space() {
+    run(async {
+        let node = Node::start_with(small);
+        let sql = node.sql().await;
+        all(&sql, &UNEVEN).await;
+        all(&sql, &["delete from t where k % 10 = 0"]).await;
+        shrinks(&node).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn vacuum_full_frees_the_space_of_a_dropped_column() {
+    run(async {
+        let node = Node::start_with(small);
+        let sql = node.sql().await;
+        all(&sql, &UNEVEN).await;
+        all(
+            &sql,
+            &[
+                "create table child (k int references t on delete cascade, gone int)",
+                "insert into child values (10, 1), (10, 1)",
+                "create materialized view total as select sum(k) from t left join child using (k)",
+                "alter table t drop v, add w int default 2",
+                "alter table child drop gone",
+                "vacuum full",
+            ],
+        )
+        .await;
+        shrinks(&node).await;
+        assert_eq!(
+            column(&sql, "select sum(w), (table total) as total from t").await,
+            "2000|500510"
+        );
+        all(&sql, &["delete from t where k = 10"]).await;
+        assert_eq!(column(&sql, "table total").await, "500490");
+    });
+}

@@ -1,9 +1,11 @@
 //! A replica of several processes over real connections.
 
 use crate::mesh::form;
+use crate::node::all;
 use crate::node::{column, run};
 use crate::wait::{soon, until};
 use harness::sql::error_text;
+use std::time::{Duration, Instant};
 
 #[test]
 #[ignore = "slow"]
@@ -50,5 +52,30 @@ fn more_processes_make_room_for_a_view_that_was_disabled() {
                 assert_eq!(column(&sql, &lookup).await, "4096");
             }
         }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_broken_link_between_processes_is_relayed() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let sql = mesh.sql(0).await.expect("a session");
+        all(
+            &sql,
+            &[
+                "create cluster big (processes 3)",
+                "create table t (k int)",
+                "create materialized view m in cluster big as select count(*) from t",
+            ],
+        )
+        .await;
+        soon(&sql, "table m", "0").await;
+        mesh.cut(&[1], &[2]).await.expect("a cut");
+        let began = Instant::now();
+        all(&sql, &["insert into t select generate_series(1, 100)"]).await;
+        soon(&sql, "table m", "100").await;
+        // The connection itself would end after 30 s.
+        assert!(began.elapsed() < Duration::from_secs(28));
     });
 }

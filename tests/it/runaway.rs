@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::rights::all;
 use crate::node::{Node, column, refusal, run};
+use crate::rights::all;
 use crate::wait::{soon, until};
 
 /// Far below what the work that must stop would take, and far above what a read takes on a busy

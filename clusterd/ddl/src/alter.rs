@@ -21,6 +21,7 @@ use executor::sequence::written_numbers;
 use executor::transaction::catalog_ops::{
     add_ops, check_keeps_history, has_other_dataflow, show_ops, show_own_ops,
 };
+use executor::transaction::claims::WriteKind;
 use executor::transaction::locks::has_table_locks;
 use executor::transaction::scratch::write_unlinked;
 use host::block_in_place;
@@ -128,7 +129,7 @@ pub(super) async fn alter(
         attempt.txn.sequences_mut().start_all(numbered);
 
         let (item, shard) = (rewrite.item(), rewrite.shard());
-        write_unlinked(attempt, point, item, shard, rows, true)?;
+        write_unlinked(attempt, point, item, shard, rows, WriteKind::Replace)?;
         return Ok(show_own_ops(attempt.context, attempt.txn, point)?);
     }
     let Some(checks) = checks else {

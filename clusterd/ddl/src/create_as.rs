@@ -5,6 +5,7 @@ use executor::prepare::named::execute_arguments;
 use executor::prepare::params::named_params;
 use executor::prepare::{self, Sources, compile_part};
 use executor::query::written::{WrittenRows, read_written};
+use executor::transaction::claims::WriteKind;
 use executor::transaction::load;
 use executor::transaction::scratch;
 use plan::ScalarExpr;
@@ -62,7 +63,7 @@ pub(crate) async fn create_table_as(
     let counts = rows.iter().map(|(_, count)| *count);
     let count = counts.fold(0, Diff::saturating_add);
     if !is_dropped_at_once(attempt.txn, plan) {
-        scratch::write(attempt, point, item, shard, rows, false)?;
+        scratch::write(attempt, point, item, shard, rows, WriteKind::Change)?;
     }
     Ok(Output::Complete(format!("SELECT {count}")))
 }

@@ -39,6 +39,7 @@ use executor::prepare::compile::{ViewDefinitions, plan_check};
 use executor::query::check_queues;
 use executor::sequence::sequence_position;
 use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other_dataflow};
+use executor::transaction::claims::WriteKind;
 use executor::transaction::scratch;
 use session::Attempt;
 use session::transaction::reads::Read;
@@ -553,7 +554,7 @@ fn truncate(
                 format!("\"{}\" is not a table", item.name),
             )
         })?;
-        scratch::write(attempt, point, item, shard, vec![], true)?;
+        scratch::write(attempt, point, item, shard, vec![], WriteKind::Replace)?;
     }
     Ok(Output::Complete("TRUNCATE TABLE".to_owned()))
 }

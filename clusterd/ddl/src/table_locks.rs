@@ -106,7 +106,7 @@ fn altered_relations(state: &State, plan: &AlterPlan, mode: LockMode) -> Vec<(Gl
         .collect()
 }
 
-fn locks_of(
+pub(super) fn locks_of(
     point: &ReadPoint,
     wanted: impl IntoIterator<Item = (GlobalId, LockMode)>,
 ) -> Vec<Lock> {
@@ -117,7 +117,7 @@ fn locks_of(
 }
 
 /// Takes the locks, and has the statement run again if rows were committed between its read point and the grant.
-async fn lock_and_advance(
+pub(super) async fn lock_and_advance(
     attempt: &mut Attempt<'_>,
     locks: Vec<Lock>,
     point: &ReadPoint,

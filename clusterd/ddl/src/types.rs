@@ -9,6 +9,7 @@ use super::replace::dependents;
 use super::{PlanOptions, plan_again};
 use catalog::{Catalog, Item, ItemKind};
 use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other_dataflow};
+use executor::transaction::claims::WriteKind;
 use executor::transaction::scratch;
 use host::block_in_place;
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
@@ -76,7 +77,7 @@ fn alter_type(
     for (item, rows) in changed {
         if let Some(shard) = item.shard() {
             attempt.txn.read(Read::Table(shard));
-            scratch::write(attempt, point, &item, shard, rows, false)?;
+            scratch::write(attempt, point, &item, shard, rows, WriteKind::Change)?;
         }
     }
     Ok(())

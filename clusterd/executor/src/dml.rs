@@ -10,6 +10,7 @@ pub mod with;
 use crate::prepare::block_in_place_if;
 use crate::query::written::WrittenRows;
 use crate::sequence::written_numbers;
+use crate::transaction::claims::WriteKind;
 use crate::transaction::claims::claim_table;
 use crate::transaction::legacy_locks::lock_changed_rows;
 use crate::transaction::scratch;
@@ -116,9 +117,23 @@ pub async fn dml(
         None => None,
     };
     if dml.kind == DmlKind::Insert && dml.conflict.is_none() {
-        scratch::insert(attempt, point, item, table.shard, changed.updates)?;
+        scratch::write(
+            attempt,
+            point,
+            item,
+            table.shard,
+            changed.updates,
+            WriteKind::Insert,
+        )?;
     } else {
-        scratch::write(attempt, point, item, table.shard, changed.updates, false)?;
+        scratch::write(
+            attempt,
+            point,
+            item,
+            table.shard,
+            changed.updates,
+            WriteKind::Change,
+        )?;
     }
     Ok(output(dml.kind, count, returned))
 }

@@ -8,6 +8,7 @@ mod copies;
 mod flush;
 mod merge;
 mod policy;
+mod rebuild;
 pub mod status;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use state::command::PartOp;
 use state::{Command, Outcome};
 
 pub use merge::{add_trees, build_trees, lacking_trees};
+pub use rebuild::rebuild_tree;
 
 use crate::env::Env;
 

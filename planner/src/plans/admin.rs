@@ -1,10 +1,11 @@
-//! Plans of statements about nodes, keys and other systems.
+//! Plans of statements about nodes, keys, files and other systems.
 
 use crate::plans::text_column;
 use repr::{GlobalId, RelationDesc};
+use repr::{Notice, ShardId};
 use syntax::ast::{ChangeNode, RotateKeys};
 
-/// A statement about nodes, keys or other systems.
+/// A statement about nodes, keys, files or other systems.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AdminPlan {
     /// DRAIN, UNDRAIN or DROP of a node.
@@ -18,6 +19,11 @@ pub enum AdminPlan {
     Backup,
     /// VALIDATE CONNECTION
     Validate(GlobalId),
+    VacuumFull {
+        tables: Vec<GlobalId>,
+        notices: Vec<Notice>,
+    },
+    Reindex(Vec<ShardId>),
 }
 
 impl AdminPlan {
@@ -28,6 +34,8 @@ impl AdminPlan {
             AdminPlan::ChangeNode(_)
             | AdminPlan::RotateKeys(_)
             | AdminPlan::Backup
+            | AdminPlan::VacuumFull { .. }
+            | AdminPlan::Reindex(_)
             | AdminPlan::Validate(_) => None,
         }
     }

@@ -91,6 +91,10 @@ pub enum Statement {
     Truncate(Truncate),
     Comment(Comment),
     Lock(Lock),
+    /// `VACUUM FULL` of these tables, or of all.
+    VacuumFull(Vec<ObjectName>),
+    /// `REINDEX` of an index, a table, a schema or the database.
+    Reindex(ObjectKind, ObjectName),
     CreateTableLike(Box<CreateTableLike>),
     Copy(Copy),
     /// `BACKUP TO STDOUT`.

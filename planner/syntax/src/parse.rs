@@ -15,6 +15,7 @@ pub mod ddl;
 mod dialect;
 mod do_block;
 pub mod lex;
+mod maintenance;
 mod missing;
 mod misspelled;
 mod option;
@@ -438,9 +439,10 @@ fn statement_inner(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         "BEGIN" | "START" | "COMMIT" | "END" | "ROLLBACK" | "ABORT" | "SAVEPOINT" | "RELEASE" => {
             transaction::transaction(parser)
         }
-        "ANALYZE" | "ANALYSE" | "VACUUM" | "REINDEX" | "CHECKPOINT" => {
-            Ok(maintenance(parser, &word))
-        }
+        "ANALYZE" | "ANALYSE" => Ok(maintenance::without_effect(parser, "ANALYZE")),
+        "CHECKPOINT" => Ok(maintenance::without_effect(parser, "CHECKPOINT")),
+        "VACUUM" => maintenance::vacuum(parser),
+        "REINDEX" => maintenance::reindex(parser),
         "LISTEN" | "UNLISTEN" | "NOTIFY" => notify::notification(parser),
         "COMMENT" => comment::comment(parser),
         "LOCK" => lock::lock(parser),
@@ -668,22 +670,6 @@ fn refresh(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     }
     parser.accept(&["WITH", "DATA"]);
     Ok(Statement::Refresh(name))
-}
-
-/// There are no statistics, no dead rows and no damaged indexes here, and what is committed is on
-/// disk.
-fn maintenance(parser: &mut StatementParser<'_>, word: &str) -> Statement {
-    parser.skip_rest();
-    let tag = match word {
-        "VACUUM" => "VACUUM",
-        "REINDEX" => "REINDEX",
-        "CHECKPOINT" => "CHECKPOINT",
-        _ => "ANALYZE",
-    };
-    Statement::NoOp(NoOp {
-        tag,
-        warning: Some(format!("{tag} has no effect")),
-    })
 }
 
 fn unsupported(parser: &mut StatementParser<'_>, what: &str) -> Statement {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use repr::Timestamp;
 
+use crate::Part;
 use crate::part::bound;
 use crate::{KeyRange, Merge, PartRef, Result, Run, RunWriter, Scan, Store};
 
@@ -18,7 +19,7 @@ const TIER_RUNS: usize = 4;
 const TIER_SPREAD: u64 = 3;
 /// With more runs, the smallest are merged whatever their sizes.
 const RUNS_MAX: usize = 16;
-/// Runs are also merged if one in so many entries is a deletion that no one can read any more.
+/// Runs are also merged if one in so many entries, or bytes, belongs to a deletion that no one can read any more.
 const DELETED_FRACTION: u64 = 5;
 /// A step writes this many parts for each input, so rewriting one of each costs little.
 const STEP_PARTS: usize = if cfg!(test) { 1 } else { 4 };
@@ -37,14 +38,29 @@ pub fn runs_to_merge(runs: &[Run], since: Timestamp) -> Vec<Run> {
         return runs[..TIER_RUNS].to_vec();
     }
     runs.retain(|run| run.time_max() <= since);
-    let stats = || runs.iter().flat_map(Run::parts).map(|part| &part.stats);
+    let parts = || runs.iter().flat_map(Run::parts);
+    let stats = || parts().map(|part| &part.stats);
     let may_cancel = runs.len() > 1
         || stats().any(|stats| stats.deletions > 0 && stats.time_min < stats.time_max);
     let deletions: u64 = stats().map(|stats| stats.deletions).sum();
-    if may_cancel && deletions * DELETED_FRACTION >= stats().map(|stats| stats.entries).sum() {
+    let deleted_bytes: u64 = parts().map(|part| deleted_bytes(part)).sum();
+    let is_wasteful = deletions * DELETED_FRACTION >= stats().map(|stats| stats.entries).sum()
+        || deleted_bytes * DELETED_FRACTION >= parts().map(|part| part.bytes).sum();
+    if may_cancel && is_wasteful {
         runs
     } else {
         vec![]
+    }
+}
+
+/// An estimate of the bytes of a file that belong to deletions.
+fn deleted_bytes(part: &Part) -> u64 {
+    let by_count = part.bytes * part.stats.deletions / part.stats.entries.max(1);
+    // The deleted values are larger in total than the inserted ones.
+    if part.stats.sums.bytes < 0 {
+        by_count.max(part.bytes / 2)
+    } else {
+        by_count
     }
 }
 

@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use crate::{Block, Compaction, Entry, Merge, Result, Run, RunWriter, Scan, Store};
 
-/// Each input of a merge takes about 100 KiB.
+/// Each input of a merge takes about 100 KiB, or the size of its largest entry.
 const FAN_IN: usize = if cfg!(test) { 3 } else { 512 };
 
 pub struct Sorter {
     store: Arc<dyn Store>,
     buffer: Block,
     buffer_bytes: usize,
+    entry_bytes_max: usize,
     writer: RunWriter,
     runs: Vec<Run>,
 }
@@ -25,6 +26,7 @@ impl Sorter {
             store: Arc::clone(store),
             buffer: Block::default(),
             buffer_bytes,
+            entry_bytes_max: 1,
             writer: RunWriter::new(store),
             runs: vec![],
         }
@@ -40,6 +42,9 @@ impl Sorter {
         {
             self.spill()?;
         }
+        self.entry_bytes_max = self
+            .entry_bytes_max
+            .max(entry.key.len() + entry.value.len());
         self.buffer.push(entry);
         Ok(())
     }
@@ -69,8 +74,9 @@ impl Sorter {
         self.spill()?;
         drop(self.buffer);
         self.runs.push(self.writer.finish()?);
+        let fan_in = (self.store.sizes().sort_bytes / self.entry_bytes_max).clamp(2, FAN_IN);
         while self.runs.len() > 1 {
-            let inputs = self.runs.drain(..FAN_IN.min(self.runs.len())).collect();
+            let inputs = self.runs.drain(..fan_in.min(self.runs.len())).collect();
             self.runs
                 .push(Compaction::new(&self.store, inputs, 0).finish()?);
         }

@@ -177,9 +177,12 @@ impl Rewrite {
     }
 
     pub fn is_load(&self, attempt: &Attempt<'_>) -> bool {
-        load::threshold(attempt, &self.point, self.shard()).is_some_and(|bytes| {
-            self.shard.bytes() > bytes.min(attempt.memory.bytes_max() / 8) as u64
-        })
+        load::exceeds_memory(
+            attempt,
+            &self.point,
+            self.shard(),
+            self.shard.bytes() as usize,
+        )
     }
 
     /// Replaces the rows. The transaction has changed the table's definition.

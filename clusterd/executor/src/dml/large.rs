@@ -2,6 +2,7 @@
 
 use crate::query::bind_reads;
 use crate::query::written::{WrittenRows, read_written};
+use crate::transaction::claims::WriteKind;
 use crate::transaction::claims::lock_table;
 use crate::transaction::commit::CHUNK_BYTES;
 use crate::transaction::scratch;
@@ -94,6 +95,6 @@ pub(super) async fn delete_all(
     };
     bind_reads(attempt, &dml.exec, params, point, None)?;
     Box::pin(lock_table(attempt, point, item, shard)).await?;
-    scratch::write(attempt, point, item, shard, vec![], true)?;
+    scratch::write(attempt, point, item, shard, vec![], WriteKind::Replace)?;
     Ok(Some(count))
 }

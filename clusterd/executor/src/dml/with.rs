@@ -5,6 +5,7 @@
 
 use crate::dml;
 use crate::query::{rows_wanted, select_rows, select_set};
+use crate::transaction::claims::WriteKind;
 use crate::transaction::scratch;
 use plan::memory::Reservation;
 use repr::{Datum, GlobalId, Row, SqlError};
@@ -44,7 +45,14 @@ pub async fn run_in_parts(
     }
     for (shard, table) in pending.0 {
         let item = catalog.item(table.item).ok_or(Failure::CatalogMoved)?;
-        scratch::write(attempt, point, item, shard, table.updates, false)?;
+        scratch::write(
+            attempt,
+            point,
+            item,
+            shard,
+            table.updates,
+            WriteKind::Change,
+        )?;
     }
     Ok(output)
 }

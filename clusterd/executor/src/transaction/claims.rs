@@ -29,8 +29,8 @@ const INSERT_LOCKS_MAX: usize = 1_000;
 
 /// How a table is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WriteKind {
-    /// New rows that the statement does not read afterwards.
+pub enum WriteKind {
+    /// New rows that the statement does not read afterwards. They may reach the scratch state later.
     Insert,
     Change,
     /// The table is truncated first.

@@ -40,6 +40,17 @@ pub fn threshold(attempt: &Attempt<'_>, point: &ReadPoint, shard: ShardId) -> Op
         .then(|| attempt.adapter.env.files().config().load_bytes(has_parts))
 }
 
+/// Whether a write of this size, for which no query has reserved memory, has to be a load.
+pub fn exceeds_memory(
+    attempt: &Attempt<'_>,
+    point: &ReadPoint,
+    shard: ShardId,
+    bytes: usize,
+) -> bool {
+    threshold(attempt, point, shard)
+        .is_some_and(|limit| bytes > limit.min(attempt.memory.bytes_max() / 8))
+}
+
 pub fn begin(
     attempt: &mut Attempt<'_>,
     point: &ReadPoint,

@@ -76,9 +76,9 @@ pub(super) fn note_chunk(
         let link = link(name)?;
         for removed in keys {
             if link.is_to_itself()
-                || !link
-                    .rows(&state, &removed.key, ts, attempt.cancel)?
-                    .is_empty()
+                || link
+                    .first_row(&state, &removed.key, ts, attempt.cancel)?
+                    .is_some()
             {
                 left.removed.entry(name).or_default().push(removed);
             } else if link.is_known(point.state.catalog()) {
@@ -267,19 +267,19 @@ fn check_key(
     let state = Arc::clone(state);
     let exists = link.exists(&state, key, ts)?;
     if side == Side::Removed {
-        let rows = if exists {
-            vec![]
+        let child = if exists {
+            None
         } else {
-            link.rows(&state, key, ts, attempt.cancel)?
+            link.first_row(&state, key, ts, attempt.cancel)?
         };
-        return match rows.first() {
+        return match child {
             None => Ok(()),
-            Some((row, _)) => Err(remaining_child(
+            Some(row) => Err(remaining_child(
                 attempt.context,
                 attempt.txn,
                 link,
                 key,
-                row,
+                &row,
             )),
         };
     }
@@ -288,7 +288,7 @@ fn check_key(
         return Ok(());
     }
     // The rows may be gone again.
-    if attempt.txn.is_read_back() && link.rows(&state, key, ts, attempt.cancel)?.is_empty() {
+    if attempt.txn.is_read_back() && link.first_row(&state, key, ts, attempt.cancel)?.is_none() {
         return Ok(());
     }
     // Another transaction may have inserted the key after this one began. PostgreSQL accepts

@@ -32,38 +32,6 @@ pub fn write(
     item: &Item,
     shard: ShardId,
     updates: Vec<(Row, Diff)>,
-    truncate: bool,
-) -> Result<()> {
-    let kind = kind_of(truncate);
-    write_linked(attempt, point, item, shard, updates, kind)
-}
-
-/// As [`write()`], for new rows that the statement does not read afterwards. They may reach the
-/// scratch state later: see [`unapplied`].
-pub fn insert(
-    attempt: &mut Attempt<'_>,
-    point: &ReadPoint,
-    item: &Item,
-    shard: ShardId,
-    updates: Vec<(Row, Diff)>,
-) -> Result<()> {
-    write_linked(attempt, point, item, shard, updates, WriteKind::Insert)
-}
-
-fn kind_of(truncate: bool) -> WriteKind {
-    if truncate {
-        WriteKind::Replace
-    } else {
-        WriteKind::Change
-    }
-}
-
-fn write_linked(
-    attempt: &mut Attempt<'_>,
-    point: &ReadPoint,
-    item: &Item,
-    shard: ShardId,
-    updates: Vec<(Row, Diff)>,
     kind: WriteKind,
 ) -> Result<()> {
     let truncate = kind == WriteKind::Replace;
@@ -78,23 +46,11 @@ fn write_linked(
     attempt
         .txn
         .note_references(&catalog, item, &updates, truncate)?;
-    add_writes(attempt, point, item, shard, updates, kind)
+    write_unlinked(attempt, point, item, shard, updates, kind)
 }
 
 /// As [`write()`], for changes that foreign keys do not depend on.
 pub fn write_unlinked(
-    attempt: &mut Attempt<'_>,
-    point: &ReadPoint,
-    item: &Item,
-    shard: ShardId,
-    updates: Vec<(Row, Diff)>,
-    truncate: bool,
-) -> Result<()> {
-    let kind = kind_of(truncate);
-    add_writes(attempt, point, item, shard, updates, kind)
-}
-
-fn add_writes(
     attempt: &mut Attempt<'_>,
     point: &ReadPoint,
     item: &Item,

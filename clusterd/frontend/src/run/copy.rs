@@ -17,6 +17,7 @@ use executor::prepare::compile_part;
 use executor::query::select_set;
 use executor::query::value_of_part;
 use executor::sequence::copied_rows;
+use executor::transaction::claims::WriteKind;
 use executor::transaction::load;
 use executor::transaction::references::settle_references;
 use executor::transaction::scratch;
@@ -221,7 +222,14 @@ async fn insert_copied(attempt: &mut Attempt<'_>, copy: CopyIn) -> Result<u64> {
         .txn
         .set_copied(CopiedKeys::of(&rows, origins, table));
     let updates = rows.into_iter().map(|row| (row.row, 1)).collect();
-    scratch::insert(attempt, &copy.point, &copy.item, table.shard, updates)?;
+    scratch::write(
+        attempt,
+        &copy.point,
+        &copy.item,
+        table.shard,
+        updates,
+        WriteKind::Insert,
+    )?;
     Ok(count)
 }
 

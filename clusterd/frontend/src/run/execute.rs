@@ -185,7 +185,7 @@ async fn run_plan(
             | WritePlan::Merge(_) => Err(SqlError::internal("a query was not compiled").into()),
         },
         Plan::Ddl(ddl) => ddl::run_ddl(attempt, ddl, params, point).await,
-        Plan::Admin(admin) => Ok(admin::run_admin(attempt, admin, point).await?),
+        Plan::Admin(admin) => admin::run_admin(attempt, admin, point).await,
         Plan::NoOp { tag, notices } => Ok(output::no_op(attempt.messages, tag, notices)),
         Plan::Control(_) => Err(SqlError::internal("a control statement got a read point").into()),
     }

@@ -284,6 +284,12 @@ impl RemoteParts for MeshParts {
         self.0.upgrade().map_or(vec![], |env| sources(&env, id))
     }
 
+    fn is_derived(&self, id: PartId) -> bool {
+        self.0
+            .upgrade()
+            .is_some_and(|env| env.storage.view().index_tree_of(id).is_some())
+    }
+
     fn read(&self, node: NodeId, id: PartId, extent: Extent) -> Result<Vec<u8>> {
         let env = self.0.upgrade().ok_or_else(SqlError::shutdown)?;
         let (spawn, (sender, receiver)) = (

@@ -8,8 +8,10 @@ use parts::{Part, PartId, Result};
 use protocol::Lane;
 use protocol::part_files::PartCall;
 use repr::NodeId;
+use repr::SqlState;
 use state::command::PartOp;
 
+use super::rebuild::replace_lost;
 use super::{Pacer, policy, propose};
 use crate::env::Env;
 use crate::env::transfer::{blocking, call, fetch};
@@ -92,7 +94,20 @@ fn lacking(env: &Env) -> Vec<Arc<Part>> {
 }
 
 async fn add_copies(env: &Env, gateway: Gateway) -> Result<bool> {
-    let copy = |part: Arc<Part>| async move { fetch(env, &part).await.map(|()| part.id) };
+    let copy = |part: Arc<Part>| async move {
+        let fetched = fetch(env, &part).await;
+        if let Err(error) = &fetched
+            && [
+                SqlState::DATA_CORRUPTED,
+                SqlState::UNDEFINED_FILE,
+                SqlState::IO_ERROR,
+            ]
+            .contains(&error.sqlstate)
+        {
+            replace_lost(env, part.id).await?;
+        }
+        fetched.map(|()| part.id)
+    };
     round(env, lacking(env), copy, |parts| PartOp::AddCopies {
         gateway,
         parts,

@@ -54,12 +54,17 @@ pub(super) async fn update(
     }
     let state = env.storage().view();
     let old = state.copy_policy().clone();
-    let inputs = Some(state.balance_inputs());
-    let overrides = if inputs == *balanced {
-        old.overrides.clone()
-    } else {
-        blocking(env, move || Ok(state.part_placement().balanced_overrides())).await?
-    };
+    let known = balanced.take();
+    let (inputs, overrides) = blocking(env, move || {
+        let inputs = Some(state.balance_inputs());
+        let overrides = if inputs == known {
+            state.copy_policy().overrides.clone()
+        } else {
+            state.part_placement().balanced_overrides()
+        };
+        Ok((inputs, overrides))
+    })
+    .await?;
     *balanced = inputs.filter(|_| overrides == old.overrides);
     let policy = CopyPolicy {
         absent: absent_nodes(env, &old.absent, now),

@@ -38,6 +38,16 @@ impl Health {
         inner.last_received.insert(from, now);
     }
 
+    /// The nodes whose links have been silent for too long.
+    pub fn silent_links(&self, now: Instant) -> Vec<NodeId> {
+        let inner = self.0.lock();
+        let silent = inner
+            .last_received
+            .iter()
+            .filter(|(_, at)| now.since(**at) >= SILENT_AFTER);
+        silent.map(|(node, _)| *node).collect()
+    }
+
     pub fn halted(&self, busy_ns: u64) {
         let mut inner = self.0.lock();
         inner.status.restarts += 1;
@@ -47,13 +57,8 @@ impl Health {
 
     /// Without the figures of the running workers.
     pub fn status(&self, now: Instant) -> ProcessStatus {
-        let inner = self.0.lock();
-        let mut status = inner.status.clone();
-        if let Some((node, _)) = inner
-            .last_received
-            .iter()
-            .find(|(_, at)| now.since(**at) >= SILENT_AFTER)
-        {
+        let mut status = self.0.lock().status.clone();
+        if let Some(node) = self.silent_links(now).first() {
             status.waiting = Some(format!("the link from node {} is silent", node.0));
         }
         status

@@ -228,7 +228,9 @@ impl<'a> AccessMode<'a> {
                 alone: Some("BACKUP"),
                 ..AccessMode::default()
             },
-            AdminPlan::Validate(_) => AccessMode::default(),
+            AdminPlan::Validate(_) | AdminPlan::VacuumFull { .. } | AdminPlan::Reindex(_) => {
+                AccessMode::default()
+            }
         }
     }
 }
@@ -272,6 +274,8 @@ pub fn needs_read_point(statement: &Statement) -> bool {
         | Statement::Truncate(_)
         | Statement::Comment(_)
         | Statement::Lock(_)
+        | Statement::VacuumFull(_)
+        | Statement::Reindex(..)
         | Statement::Discard(Discard::Temp)
         | Statement::Copy(_)
         | Statement::Backup

@@ -15,6 +15,7 @@ use crate::transaction::{ShardWrites, Transaction};
 use catalog::{Catalog, Item, ItemKind};
 use plan::scalar::catalog_fns::RegKind;
 use planner::Plan;
+use planner::plans::AdminPlan;
 use planner::plans::{DdlPlan, Effect, WritePlan};
 use planner::statement::SequenceCalls;
 use repr::{ColumnType, GlobalId, Row, ShardId, SqlError};
@@ -414,6 +415,7 @@ pub fn uses(compiled: &Compiled, catalog: &Catalog) -> Option<BTreeSet<(GlobalId
             Plan::Ddl(DdlPlan::Truncate { .. })
             | Plan::Write(WritePlan::CopyFrom(_))
             | Plan::Ddl(DdlPlan::Lock { .. })
+            | Plan::Admin(AdminPlan::VacuumFull { .. } | AdminPlan::Reindex(_))
             | Plan::Write(WritePlan::SetConstraints { keys: None, .. }) => {}
             Plan::Ddl(DdlPlan::CreateTableAs(_)) => ids.extend(plan.reads()),
             _ => return None,

@@ -23,6 +23,11 @@ pub trait RemoteParts: Send + Sync {
     /// The nodes to ask for a part, the most promising first.
     fn sources(&self, id: PartId) -> Vec<NodeId>;
 
+    /// Whether the part belongs to an index, so that its loss is repaired from the rows of its table.
+    fn is_derived(&self, _: PartId) -> bool {
+        false
+    }
+
     /// Waits for [`PartFiles::read`] on that node. That needs the runtime, so parts must not be read
     /// under a lock for which its threads may wait.
     ///
@@ -198,9 +203,18 @@ impl PartFiles {
         if error.sqlstate == SqlState::CANNOT_CONNECT_NOW {
             return Err(error);
         }
+        let hint = if self
+            .remote
+            .get()
+            .is_some_and(|remote| remote.is_derived(part.id))
+        {
+            "The file belongs to an index, which is being built again. Try again later, or after REINDEX TABLE."
+        } else {
+            "Put the file back from a backup, or TRUNCATE or DROP the table."
+        };
         Err(error
             .with_detail("No node has an intact copy.")
-            .with_hint("Put the file back from a backup, or TRUNCATE or DROP the table."))
+            .with_hint(hint))
     }
 
     fn read_remote(

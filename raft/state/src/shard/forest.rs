@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use parts::PartId;
 use parts::{Part, Run, Sums};
 use repr::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,13 @@ pub struct Tree {
 impl Tree {
     pub(crate) fn sums(&self) -> Sums {
         self.runs.iter().map(Run::sums).sum()
+    }
+
+    pub fn has_part(&self, id: PartId) -> bool {
+        self.runs
+            .iter()
+            .flat_map(Run::parts)
+            .any(|part| part.id == id)
     }
 
     pub fn bytes(&self) -> u64 {
@@ -45,6 +53,11 @@ impl Forest {
         self.trees
             .first()
             .map_or(&TreeKey::Hashed, |tree| &tree.key)
+    }
+
+    /// The trees that can be derived from the rows.
+    pub fn index_trees(&self) -> &[Tree] {
+        self.trees.get(1..).unwrap_or_default()
     }
 
     pub fn keys(&self) -> Vec<TreeKey> {

@@ -101,6 +101,17 @@ impl State {
         keys
     }
 
+    /// The table and the tree of a part that can be derived from the table's rows.
+    pub fn index_tree_of(&self, part: parts::PartId) -> Option<(ShardId, TreeKey)> {
+        let shard = self.shard(self.parts().get(&part)?.shard)?;
+        let tree = shard
+            .forest()
+            .index_trees()
+            .iter()
+            .find(|tree| tree.has_part(part))?;
+        Some((shard.id, tree.key.clone()))
+    }
+
     /// The trees that a flush or a load has to write.
     pub fn written_trees(&self, shard: &Shard) -> Vec<TreeKey> {
         if shard.has_parts() {

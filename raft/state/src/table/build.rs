@@ -131,17 +131,9 @@ fn derive_all(
 }
 
 pub(super) fn runs_of<'a>(shard: &'a Shard, key: &TreeKey) -> Result<Cow<'a, [Run]>> {
-    let forest = shard.forest();
-    match (forest.tree(key), &shard.stored) {
-        (Some(tree), _) => Ok(Cow::Borrowed(&tree.runs)),
-        (None, None) => Ok(Cow::Borrowed(&[])),
-        (None, Some(stored)) => derive_all(
-            shard.store()?,
-            forest,
-            &Projection::new(key, forest.row_key()),
-            &stored.derived,
-        )
-        .map(Cow::Owned),
+    match shard.forest().tree(key) {
+        Some(tree) => Ok(Cow::Borrowed(&tree.runs)),
+        None => shard.table().derive_tree(key).map(Cow::Owned),
     }
 }
 
@@ -201,6 +193,19 @@ impl Table<'_> {
         let stored = self.0.stored.as_ref();
         stored.map_or(Ok(Forest::default()), |stored| {
             conform(stored.store.get()?, &stored.forest, keys, &stored.derived)
+        })
+    }
+
+    /// The runs of a tree, derived from the rows even if the table has the tree.
+    pub fn derive_tree(self, key: &TreeKey) -> Result<Vec<Run>> {
+        self.0.stored.as_ref().map_or(Ok(vec![]), |stored| {
+            let projection = Projection::new(key, stored.forest.row_key());
+            derive_all(
+                stored.store.get()?,
+                &stored.forest,
+                &projection,
+                &stored.derived,
+            )
         })
     }
 

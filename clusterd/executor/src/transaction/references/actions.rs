@@ -1,32 +1,30 @@
 //! ON DELETE and ON UPDATE: changes of the rows that refer to a key which is gone.
 
+use crate::transaction::claims::WriteKind;
+use crate::transaction::load;
 use crate::transaction::scratch;
 use catalog::Catalog;
 use catalog::rules::Action;
 use optimizer::optimize::looks_into_catalog;
+use plan::memory::Reservation;
 use planner::statement::{RowRules, default_value};
 use repr::error::Result;
 use repr::{Datum, Diff, Row, RowArena, SqlError};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
+use session::statement::new_rows::NewRows;
 use session::statement::new_rows::new_rows_by;
 use session::statement::values::with_values;
 use session::transaction::Transaction;
+use session::transaction::bytes_of;
 use session::transaction::reads::Read;
 use session::transaction::references::link::Link;
 use session::transaction::references::noted::RemovedKey;
 use session::transaction::references::{KEYS_LISTED_MAX, Name, Side};
 use state::shard::KeySpace;
+use state::table::LoadWriter;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-/// Rows that refer to a key, and what becomes of them.
-struct ReferencingRows {
-    rows: Vec<(Row, Diff)>,
-    action: Action,
-    /// The referenced columns of the updated row. `None` if it was deleted.
-    new: Option<Row>,
-}
 
 /// Carries out the action of a foreign key for keys that are gone. Returns the keys that rows
 /// may still refer to, and must not.
@@ -44,8 +42,8 @@ pub(super) fn run_action(
     let (state, ts) = attempt.txn.view(point);
     let state = Arc::clone(state);
     let is_known = link.is_known(point.state.catalog());
-    // All rows are found before the first one is changed: keys may change places.
-    let (mut affected, mut bytes, mut share) = (vec![], 0, None);
+    // All rows are found in the state before the first change: keys may change places.
+    let (mut changes, cancel) = (None, Arc::clone(attempt.cancel));
     for RemovedKey { key, new } in keys {
         if is_known && !link.exists(&state, &key, ts)? {
             super::use_key(attempt.txn, Side::Removed, &link, &key, point.ts);
@@ -58,75 +56,139 @@ pub(super) fn run_action(
             left.push(key);
             continue;
         }
-        let rows = link.rows(&state, &key, ts, attempt.cancel)?;
-        if rows.is_empty() {
-            continue;
-        }
-        if action == Action::Restrict {
-            return Err(super::remaining_child(
-                attempt.context,
-                attempt.txn,
-                &link,
-                &key,
-                &rows[0].0,
-            ));
-        }
-        if action == Action::SetDefault
-            || action == Action::Cascade && new.is_some() && link.may_round()
-        {
-            // The default or the rounded value may be the key that is gone.
+        let mut has_children = false;
+        link.visit_rows(&state, &key, ts, &cancel, |row, count| {
+            let row = row.to_row();
+            if action == Action::Restrict {
+                return Err(super::remaining_child(
+                    attempt.context,
+                    attempt.txn,
+                    &link,
+                    &key,
+                    &row,
+                ));
+            }
+            has_children = true;
+            let changes = match &mut changes {
+                Some(changes) => changes,
+                none => none.insert(ChildChanges::new(attempt, &link, &catalog, point)?),
+            };
+            changes.add(attempt, (row, count), action, new.as_ref())?;
+            Ok(true)
+        })?;
+        // The default or the rounded value may be the key that is gone.
+        let may_remain = action == Action::SetDefault
+            || action == Action::Cascade && new.is_some() && link.may_round();
+        if has_children && may_remain {
             left.push(key);
         }
-        bytes += rows
-            .iter()
-            .map(|(row, _)| row.byte_len() + session::transaction::ROW_BYTES)
-            .sum::<usize>();
-        attempt.memory.hold(&mut share, bytes)?;
-        affected.push(ReferencingRows { rows, action, new });
     }
-    drop(share);
-    if !affected.is_empty() {
-        change_referring(attempt, &link, &catalog, affected, point)?;
+    drop(state);
+    if let Some(changes) = changes {
+        changes.write(attempt)?;
     }
     Ok(left)
 }
 
-fn change_referring(
-    attempt: &mut Attempt<'_>,
-    link: &Link<'_>,
-    catalog: &Arc<Catalog>,
-    affected: Vec<ReferencingRows>,
-    point: &ReadPoint,
-) -> Result<()> {
-    let children = affected.iter().flat_map(|of| &of.rows).map(|(row, _)| row);
-    read_children(attempt.txn, link, children);
-    let rules = RowRules::new(catalog, link.child, |_| true)?;
-    attempt
-        .txn
-        .read_catalog_if(rules.exprs().any(looks_into_catalog));
-    let new_rows = new_rows_by(attempt, rules, link.child, catalog);
-    let defaults = if affected.iter().any(|a| a.action == Action::SetDefault) {
-        defaults(attempt, link, catalog, point)?
-    } else {
-        Row::empty()
-    };
-    let mut updates = vec![];
-    for ReferencingRows { rows, action, new } in affected {
-        for (row, count) in rows {
-            let changed = match (action, &new) {
-                (Action::Cascade, None) => None,
-                (action, new) => {
-                    let changed =
-                        updated_referring_row(link, &row, action, new.as_ref(), &defaults)?;
-                    Some(new_rows.pass(changed)?)
-                }
-            };
-            updates.push((row, -count));
-            updates.extend(changed.map(|row| (row, count)));
-        }
+/// The changes of a referencing table. They are in memory until they are many, and then a load.
+struct ChildChanges<'a> {
+    link: &'a Link<'a>,
+    catalog: &'a Arc<Catalog>,
+    point: &'a ReadPoint,
+    new_rows: NewRows,
+    /// Empty until a row needs them.
+    defaults: Row,
+    updates: Vec<(Row, Diff)>,
+    bytes: usize,
+    memory: Option<Reservation>,
+    load: Option<LoadWriter>,
+}
+
+impl<'a> ChildChanges<'a> {
+    fn new(
+        attempt: &mut Attempt<'_>,
+        link: &'a Link<'a>,
+        catalog: &'a Arc<Catalog>,
+        point: &'a ReadPoint,
+    ) -> Result<Self> {
+        let rules = RowRules::new(catalog, link.child, |_| true)?;
+        attempt
+            .txn
+            .read_catalog_if(rules.exprs().any(looks_into_catalog));
+        Ok(ChildChanges {
+            link,
+            catalog,
+            point,
+            new_rows: new_rows_by(attempt, rules, link.child, catalog),
+            defaults: Row::empty(),
+            updates: vec![],
+            bytes: 0,
+            memory: None,
+            load: None,
+        })
     }
-    let shard = link.child_table.shard;
-    scratch::write(attempt, point, link.child, shard, updates, false)
+
+    /// `new` has the referenced columns of the updated parent, and is `None` if that was deleted.
+    fn add(
+        &mut self,
+        attempt: &mut Attempt<'_>,
+        (row, count): (Row, Diff),
+        action: Action,
+        new: Option<&Row>,
+    ) -> Result<()> {
+        if action == Action::SetDefault && self.defaults.is_empty() {
+            self.defaults = defaults(attempt, self.link, self.catalog, self.point)?;
+        }
+        let changed = if action == Action::Cascade && new.is_none() {
+            None
+        } else {
+            let changed = updated_referring_row(self.link, &row, action, new, &self.defaults)?;
+            Some(self.new_rows.pass(changed)?)
+        };
+        let first = self.updates.len();
+        self.updates.push((row, -count));
+        self.updates.extend(changed.map(|row| (row, count)));
+        self.bytes += bytes_of(&self.updates[first..]);
+        self.spill(attempt)?;
+        attempt.memory.hold(&mut self.memory, self.bytes)
+    }
+
+    fn spill(&mut self, attempt: &mut Attempt<'_>) -> Result<()> {
+        if self.bytes < load::CHUNK_BYTES || attempt.txn.is_in_round() {
+            return Ok(());
+        }
+        let shard = self.link.child_table.shard;
+        if self.load.is_none() && load::exceeds_memory(attempt, self.point, shard, self.bytes) {
+            if !attempt.txn.is_read_committed() {
+                attempt.txn.read(Read::Table(shard));
+            }
+            self.load = Some(load::begin(attempt, self.point, shard, false)?);
+        }
+        if let Some(writer) = &mut self.load {
+            load::push(attempt, self.point, self.link.child, writer, &self.updates)?;
+            (self.updates, self.bytes, self.memory) = (vec![], 0, None);
+        }
+        Ok(())
+    }
+
+    fn write(self, attempt: &mut Attempt<'_>) -> Result<()> {
+        let (link, point) = (self.link, self.point);
+        drop(self.memory);
+        if let Some(mut writer) = self.load {
+            load::push(attempt, point, link.child, &mut writer, &self.updates)?;
+            return load::finish(attempt, point, link.child, writer);
+        }
+        let children = self.updates.iter().filter(|(_, diff)| *diff < 0);
+        read_children(attempt.txn, link, children.map(|(row, _)| row));
+        scratch::write(
+            attempt,
+            point,
+            link.child,
+            link.child_table.shard,
+            self.updates,
+            WriteKind::Change,
+        )
+    }
 }
 
 /// Makes the commit depend on rows of the referencing table.

@@ -1,5 +1,6 @@
 //! The streams that carry timely's bytes: one for each pair of processes.
 
+use super::link_error;
 use super::{InstanceError, Result, in_time, lost, open};
 use crate::replica::ReplicaContext;
 use crate::replica::health::HEARTBEAT_EVERY;
@@ -10,6 +11,7 @@ use futures::stream::FuturesUnordered;
 use host::BoxFuture;
 use mesh::{Stream, StreamReceiver, StreamSender};
 use protocol::Kind;
+use protocol::Lane;
 use protocol::instance::{ExchangeCall, InstanceId};
 use repr::NodeId;
 use std::collections::BTreeMap;
@@ -74,7 +76,34 @@ pub async fn carry(
             stream.receiver,
         )));
     }
+    directions.push(Box::pin(watch_links(context)));
     directions.next().await.expect("there is another process")
+}
+
+/// Ends the instance if a link is silent although its node answers through a relay. A stream cannot change its route,
+/// but those of the next instance take the relay. Without a relay a new instance would be no better, so this one waits.
+async fn watch_links(context: &ReplicaContext) -> Result<Infallible> {
+    let (transport, clock) = (&*context.transport, &*context.host.clock);
+    loop {
+        clock.sleep(HEARTBEAT_EVERY).await;
+        for node in context.health.silent_links(clock.now()) {
+            // A ping without an answer makes the mesh look for a relay.
+            let answers = mesh::ping(transport, clock, node, Lane::Bulk, HEARTBEAT_EVERY)
+                .await
+                .is_ok();
+            let is_relayed = transport
+                .stats()
+                .iter()
+                .any(|link| link.peer == node && link.via.is_some());
+            if answers && is_relayed {
+                // A node that has just come back is relayed to for a moment, while its link recovers.
+                clock.sleep(HEARTBEAT_EVERY).await;
+                if context.health.silent_links(clock.now()).contains(&node) {
+                    return Err(link_error(node, "it answers only through another node"));
+                }
+            }
+        }
+    }
 }
 
 async fn send(

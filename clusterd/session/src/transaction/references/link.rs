@@ -190,18 +190,35 @@ impl<'c> Link<'c> {
         })
     }
 
-    /// The rows that refer to a key.
-    pub fn rows(
+    /// One of the rows that refer to a key.
+    pub fn first_row(
         &self,
         state: &State,
         key: &Row,
         ts: Timestamp,
         cancel: &CancelHandle,
-    ) -> Result<Vec<(Row, Diff)>> {
+    ) -> Result<Option<Row>> {
+        let mut first = None;
+        self.visit_rows(state, key, ts, cancel, |row, _| {
+            first = Some(row.to_row());
+            Ok(false)
+        })?;
+        Ok(first)
+    }
+
+    /// Calls `visit` with the rows that refer to a key, for as long as it returns true.
+    pub fn visit_rows(
+        &self,
+        state: &State,
+        key: &Row,
+        ts: Timestamp,
+        cancel: &CancelHandle,
+        mut visit: impl FnMut(RowRef<'_>, Diff) -> Result<bool>,
+    ) -> Result<()> {
         let arena = RowArena::new();
         let shard = state.shard(self.child_table.shard);
         let Some(shard) = shard.filter(|shard| shard.rows() > 0) else {
-            return Ok(vec![]);
+            return Ok(());
         };
         let mut values = vec![Datum::Null; self.places.len()];
         for (place, value) in self.places.iter().zip(key.iter()) {
@@ -209,7 +226,7 @@ impl<'c> Link<'c> {
             let to = &self.child_table.columns[self.key.columns[*place]].ty;
             match converted(value, from, to, &arena) {
                 Some(value) => values[*place] = value,
-                None => return Ok(vec![]),
+                None => return Ok(()),
             }
         }
         let go_on = || cancel.check().is_ok();
@@ -220,13 +237,13 @@ impl<'c> Link<'c> {
             cancel.check()?;
             return Err(SqlError::cancelled());
         };
-        let mut rows = vec![];
+        let mut visited = Ok(true);
         let refers = Referred::Key(key.clone());
         let keep = |row: RowRef<'_>, diff| {
             if self.referred(row) == refers {
-                rows.push((row.to_row(), diff));
+                visited = visit(row, diff);
             }
-            true
+            matches!(visited, Ok(true))
         };
         let padded = (0..values.len()).find(|place| self.has_any_padding(*place));
         if let Some(place) = padded
@@ -255,7 +272,7 @@ impl<'c> Link<'c> {
         } else {
             ordered.find(&values, keep)?;
         }
-        Ok(rows)
+        visited.map(drop)
     }
 
     /// Whether values of a referencing column that differ in trailing blanks refer to the same key.
