@@ -10,6 +10,7 @@ pub mod types;
 
 use crate::session::{INFORMATION_SCHEMA, MZ_CATALOG, MZ_INTERNAL, PG_CATALOG};
 use catalog::grants::Privileges;
+use repr::Level;
 use repr::{GlobalId, RelationDesc, SqlType};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -24,6 +25,8 @@ pub struct BuiltinRelation {
     pub name: &'static str,
     /// `r` for a table, `v` for a view, as PostgreSQL has it.
     pub kind: char,
+    /// The feature level from which a view may read it.
+    pub since: Level,
     pub desc: RelationDesc,
 }
 
@@ -145,6 +148,11 @@ fn parse(schema: &'static str, text: &'static str) -> Vec<BuiltinRelation> {
             schema,
             name,
             kind,
+            since: Level(
+                words
+                    .nth(1)
+                    .map_or(0, |level| level.parse().unwrap_or_else(|_| fail())),
+            ),
             desc: RelationDesc::empty(),
         });
     }

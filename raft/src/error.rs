@@ -28,7 +28,8 @@ pub enum GroupError {
     /// The leader has a different entry at an index that is committed on this node.
     #[error(
         "entry {index} of group {group} is committed on this node, but the group's leader, node {leader}, has a different entry there: \
-         the disks of other nodes were set back to older copies. This node's data is unchanged, and may be the only copy of what was acknowledged since. \
+         the disks of a majority, which may include this one, were set back to older copies, so there are two histories. \
+         This node's data is unchanged, and may be the only copy of commits that the leader lacks. \
          To keep it: stop the other nodes and run `clusterd recover plan` on this node's data directory. \
          To discard it: empty its data directory and let it join as a new node"
     )]

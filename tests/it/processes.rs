@@ -71,7 +71,7 @@ fn a_broken_link_between_processes_is_relayed() {
         )
         .await;
         soon(&sql, "table m", "0").await;
-        mesh.cut(&[1], &[2]).await.expect("a cut");
+        mesh.cut(1, 2).expect("a cut");
         let began = Instant::now();
         all(&sql, &["insert into t select generate_series(1, 100)"]).await;
         soon(&sql, "table m", "100").await;

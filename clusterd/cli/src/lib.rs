@@ -222,6 +222,9 @@ fn print_banner(banner: &Banner) {
     let (ip, port) = (sql.ip(), sql.port());
     println!("clusterd {}", env!("CARGO_PKG_VERSION"));
     println!("  data directory  {}", data_dir.display());
+    let Some(user) = user else {
+        return println!("  HTTP            http://{http}\n");
+    };
     println!("  SQL             postgres://{user}@{sql}/clusterd");
     println!("  HTTP            http://{http}");
     println!("  console         {}", console_url(*http));

@@ -17,7 +17,6 @@ mod fan_out;
 
 use crate::render::{reduce, top_k, window};
 use fan_out::{FanOut, Tables};
-use plan::AggregateFunc;
 use plan::lir::{Dataflow, JoinPlan, JoinStage, Node, ReducePlan};
 use plan::mir::Id;
 use plan::numbering::Numbering;
@@ -41,6 +40,7 @@ pub enum Cost {
     ComparisonBesideKey,
     AggregateAboveJoin,
     AllEarlierRows,
+    TopKAboveJoin,
 }
 
 impl Cost {
@@ -55,6 +55,7 @@ impl Cost {
             Cost::TopKInLoop => "a top-k in a recursion reads its whole group",
             Cost::ComparisonBesideKey => "a join checks a comparison for all rows of a key",
             Cost::AggregateAboveJoin => "an aggregate reads all partners of a changed row",
+            Cost::TopKAboveJoin => "a top-k reads all partners of a changed row",
             Cost::AllEarlierRows => "a join makes all pairs of an inequality before few are kept",
         }
     }
@@ -84,6 +85,9 @@ impl Cost {
             Cost::ComparisonBesideKey => {
                 "Compare a value of one side with values of the other, as in b.x between a.x - 1 \
                  and a.x + 1."
+            }
+            Cost::TopKAboveJoin => {
+                "Choose the rows in a subquery before the join, or use ASOF JOIN."
             }
             Cost::AggregateAboveJoin => "Group in a subquery, and join its result.",
             Cost::AllEarlierRows => {
@@ -164,7 +168,7 @@ impl Search<'_> {
             } => {
                 let mut known = constant_columns(mfp);
                 if lookup.is_some() {
-                    known.extend(key.iter().filter_map(column_of));
+                    known.extend(key.iter().filter_map(ScalarExpr::as_column));
                 }
                 self.size_of(*id, known)
             }
@@ -197,17 +201,12 @@ impl Search<'_> {
                 if size == Size::Many && plan.aggregates.iter().any(reads_all) {
                     self.report(node, Cost::WholeGroup);
                 }
-                let mut aggregates = plan.aggregates.iter();
-                let stays_above = aggregates
-                    .any(|a| a.distinct || matches!(a.func, AggregateFunc::OrderStatistic(..)));
                 match self.fan_out(input) {
-                    Some(FanOut::Dimension) if stays_above => {
-                        self.report(node, Cost::AggregateAboveJoin)
-                    }
+                    Some(FanOut::Dimension) => self.report(node, Cost::AggregateAboveJoin),
                     Some(FanOut::HalfOpen) if !plan.aggregates.is_empty() => {
                         self.report(node, Cost::AllEarlierRows)
                     }
-                    Some(FanOut::Dimension | FanOut::HalfOpen) | None => {}
+                    Some(FanOut::HalfOpen | FanOut::AllPairs) | None => {}
                 }
                 size.min(groups_of(plan))
             }
@@ -220,8 +219,12 @@ impl Search<'_> {
                 } else if size == Size::Many && is_long {
                     self.report(node, Cost::LongTopK);
                 }
-                if self.fan_out(input) == Some(FanOut::HalfOpen) {
-                    self.report(node, Cost::AllEarlierRows);
+                match self.fan_out(input) {
+                    Some(FanOut::HalfOpen) => self.report(node, Cost::AllEarlierRows),
+                    Some(FanOut::Dimension | FanOut::AllPairs) if !plan.group_key.is_empty() => {
+                        self.report(node, Cost::TopKAboveJoin)
+                    }
+                    Some(FanOut::Dimension | FanOut::AllPairs) | None => {}
                 }
                 if plan.group_key.is_empty() && plan.limit.is_some() && !is_long {
                     size.min(Size::Few)
@@ -279,12 +282,13 @@ impl Search<'_> {
     fn fan_out(&self, node: &Node) -> Option<FanOut> {
         match node {
             Node::Get { id } | Node::GetArrangement { id, .. } => self.fan_outs.get(id).copied(),
-            Node::Mfp { input, .. } | Node::ArrangeBy { input, .. } => self.fan_out(input),
+            Node::Mfp { input, .. }
+            | Node::FlatMap { input, .. }
+            | Node::ArrangeBy { input, .. } => self.fan_out(input),
             Node::Let { body, .. } => self.fan_out(body),
             Node::Union { inputs } => inputs.iter().find_map(|input| self.fan_out(input)),
             Node::Join { inputs, plan } => self.tables.fan_out(inputs, plan),
             Node::Constant { .. }
-            | Node::FlatMap { .. }
             | Node::Negate { .. }
             | Node::Threshold { .. }
             | Node::Reduce { .. }
@@ -374,16 +378,8 @@ fn constant_columns(mfp: &Mfp) -> BTreeSet<usize> {
             return None;
         };
         let has_constant = args.iter().any(|arg| arg.as_literal().is_some());
-        let column = args.iter().find_map(column_of);
+        let column = args.iter().find_map(ScalarExpr::as_column);
         column.filter(|_| func.is("eq") && has_constant)
     });
     equated.collect()
-}
-
-fn column_of(expr: &ScalarExpr) -> Option<usize> {
-    if let ScalarExpr::Column(column) = expr {
-        Some(*column)
-    } else {
-        None
-    }
 }

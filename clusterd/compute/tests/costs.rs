@@ -13,6 +13,8 @@ mod engine;
 mod lir;
 #[path = "support/memory.rs"]
 mod memory;
+#[path = "support/random.rs"]
+mod random;
 
 use compute::ReplicaConfig;
 use counting_clock::{CountingClock, counted};
@@ -22,6 +24,7 @@ use plan::lir::{DeltaPath, ExportKind, IndexImport, JoinPlan, Node};
 use plan::mfp::TemporalBound;
 use plan::{Dataflow, Mfp};
 use protocol::compute::{Command, PeekResponse};
+use random::Random;
 use repr::{Datum, Diff, GlobalId, Row, SqlType};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -180,15 +183,6 @@ fn an_update_of_a_column_that_is_not_read_is_not_joined() {
             many <= 2 * few,
             "{many} against {few}, {is_delta}, {is_left}"
         );
-    }
-}
-
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 = (self.0.wrapping_mul(6364136223846793005)).wrapping_add(1442695040888963407);
-        (self.0 >> 33) % n
     }
 }
 

@@ -11,6 +11,8 @@ mod lir;
 mod multiplicities;
 #[path = "support/processes.rs"]
 mod processes;
+#[path = "support/random.rs"]
+mod random;
 #[path = "support/range_joins.rs"]
 mod range_joins;
 #[path = "support/windows.rs"]
@@ -25,23 +27,12 @@ use plan::mfp::TemporalBound;
 use plan::mir::ColumnOrder;
 use plan::{Dataflow, Mfp, ScalarExpr, TableFunc};
 use protocol::compute::*;
+use random::Random;
 use repr::{Datum, Decimal, Diff, GlobalId, Numeric, Row, RowArena, SqlError, SqlType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 = self
-            .0
-            .wrapping_mul(6364136223846793005)
-            .wrapping_add(1442695040888963407);
-        (self.0 >> 33) % n
-    }
-}
 
 /// Tables 1 to 3 have columns: int8 key, nullable int8, numeric(,2), text.
 const ARITY: usize = 4;

@@ -193,13 +193,8 @@ fn keep_best(
     count: usize,
     placement: &BTreeSet<NodeId>,
 ) {
-    let (state, neighbours) = (adapter.env.storage().view(), adapter.neighbours.known());
-    let stays = |node: &NodeId| {
-        allows(placement, *node)
-            && neighbours
-                .get(node)
-                .is_none_or(|of| of.silent_since.is_none())
-    };
+    let state = adapter.env.storage().view();
+    let stays = |node: &NodeId| allows(placement, *node) && !adapter.env.is_silent(*node);
     let goes = |replica: &ReplicaId| {
         let hosts = state.replica_nodes(id, *replica);
         hosts.is_empty() || !hosts.iter().all(stays)

@@ -40,6 +40,7 @@ use executor::query::check_queues;
 use executor::sequence::sequence_position;
 use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other_dataflow};
 use executor::transaction::claims::WriteKind;
+use executor::transaction::commit::send_transaction;
 use executor::transaction::scratch;
 use session::Attempt;
 use session::transaction::reads::Read;
@@ -244,6 +245,16 @@ async fn add_changes(
             || matches!(plan, DdlPlan::Function(_)) && has_other_dataflow(&catalog, item)
     })?;
     Ok(Output::Complete(tag.to_owned()))
+}
+
+/// Commits operations in the middle of a statement. Returns false if the catalog has changed.
+async fn commit_alone(attempt: &mut Attempt<'_>, ops: Vec<CatalogOp>) -> Result<bool, Failure> {
+    attempt.txn.add_catalog_ops(ops);
+    match send_transaction(attempt).await {
+        Ok(()) => Ok(true),
+        Err(Failure::Conflict(_) | Failure::CatalogMoved) => Ok(false),
+        Err(failure) => Err(failure),
+    }
 }
 
 /// ON COMMIT DROP outside of a block: the table is gone as soon as it is there.

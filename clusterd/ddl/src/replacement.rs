@@ -12,11 +12,11 @@
 mod build;
 mod change;
 
+use crate::commit_alone;
 use catalog::session::Session as SessionId;
 use change::Change;
 use executor::prepare::{self, Sources};
 use executor::transaction::catalog_ops::warn_of_lost_history;
-use executor::transaction::commit::send_transaction;
 use executor::transaction::snapshot::statement_read_point;
 use planner::Plan;
 use planner::plans::{DdlPlan, ReplacementPlan};
@@ -81,7 +81,7 @@ pub(crate) async fn replace(
                 session: owner.session,
                 replacement: Box::new(change.replacement(owner.statement, catalog)?),
             };
-            builds += u32::from(commit(attempt, vec![begin]).await?);
+            builds += u32::from(commit_alone(attempt, vec![begin]).await?);
         } else {
             break;
         }
@@ -123,7 +123,7 @@ async fn switch(
     attempt.cancel.check()?;
     // Once it has taken effect, the statement must not end with an error.
     let _committing = attempt.cancel.commit();
-    if !commit(attempt, ops.clone()).await? {
+    if !commit_alone(attempt, ops.clone()).await? {
         return Ok(false);
     }
     owner.may_have_dataflows &= !change.needs_dataflows();
@@ -133,16 +133,6 @@ async fn switch(
     attempt.txn.history_mut().give_up();
     build::wait_for_sinks(attempt.adapter, attempt.last_commit()).await;
     Ok(true)
-}
-
-/// Commits operations by themselves. Returns false if the catalog has changed.
-async fn commit(attempt: &mut Attempt<'_>, ops: Vec<CatalogOp>) -> Result<bool, Failure> {
-    attempt.txn.add_catalog_ops(ops);
-    match send_transaction(attempt).await {
-        Ok(()) => Ok(true),
-        Err(Failure::Conflict(_) | Failure::CatalogMoved) => Ok(false),
-        Err(failure) => Err(failure),
-    }
 }
 
 /// Drops the new dataflows if the statement ends without them: it fails, or is cancelled at any

@@ -203,14 +203,16 @@ async fn changes_of(
             }
         }
         Some(conflict) => {
-            // PostgreSQL checks proposed rows before it looks for conflicts.
-            let new_rows = &changed.new_rows;
-            let proposed = rows.into_iter();
-            let proposed = proposed.map(|(row, diff)| Ok((new_rows.pass(row)?, diff)));
-            let rows = proposed.collect::<Result<Vec<_>>>()?;
+            // PostgreSQL checks each proposed row before it looks for its conflict, but after the earlier rows.
+            let mut checked = Ok(());
+            let rows = Vec::from_iter(rows.into_iter().map_while(|(row, diff)| {
+                let passed = changed.new_rows.pass(row);
+                Some((passed.map_err(|error| checked = Err(error)).ok()?, diff))
+            }));
             let resolved =
                 resolve_conflicts(attempt, conflict, rows, item, params, point, &mut changed);
             Box::pin(resolved).await?;
+            checked?;
         }
     }
     Ok(changed)

@@ -12,6 +12,7 @@ pub mod sources;
 pub(crate) mod statements;
 mod storage;
 mod time_zones;
+mod view_errors;
 
 use crate::query::view::TableView;
 use crate::sequence::sequence_position;
@@ -32,7 +33,8 @@ use system_catalog::BuiltinCtx;
 use system_catalog::table::Table;
 
 /// Relations that [show activity](shows_activity), besides statistics and statuses.
-const ACTIVITY_RELATIONS: [&str; 17] = [
+const ACTIVITY_RELATIONS: [&str; 18] = [
+    "mz_view_errors",
     "pg_locks",
     "mz_lock_waits",
     "mz_session_activity",
@@ -127,6 +129,7 @@ fn node_rows(
         "mz_table_storage" => storage::tables(&attempt.adapter.env, &mut table),
         "mz_parts" => storage::parts(&attempt.adapter.env, attempt.reports(), &mut table),
         "mz_node_storage" => storage::nodes(attempt.reports(), &mut table),
+        "mz_view_errors" => view_errors::rows(attempt.reports(), catalog, &mut table),
         "mz_events" => events::events(attempt, &mut table)?,
         "mz_metrics_history" => metrics::history(attempt.reports(), &mut table),
         "mz_node_round_trips" => metrics::round_trips(attempt.reports(), &mut table),
@@ -241,7 +244,14 @@ fn setting_rows(context: &Context, table: &mut Table) {
             ("name", Datum::String(name)),
             ("setting", Datum::String(&value)),
             ("short_desc", Datum::String(help)),
-            ("context", Datum::String("user")),
+            (
+                "context",
+                Datum::String(if session::settings::is_fixed(name) {
+                    "internal"
+                } else {
+                    "user"
+                }),
+            ),
             ("vartype", Datum::String("string")),
             ("source", Datum::String("session")),
             ("pending_restart", Datum::FALSE),

@@ -35,6 +35,7 @@ use session::statement::values::{StatementValues, statement_time, with_values};
 use session::transaction::history::remember_refusal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::ast::clauses::has_asof_alias;
 use syntax::parse::Parsed;
 
 /// Longer statements are parsed and planned in `block_in_place`: they could delay the other tasks
@@ -105,6 +106,9 @@ impl Preparer<'_> {
             let is_reusable = compiled.plan().is_none() && !values.is_single_use.get();
             let prepared = Prepared {
                 scope: is_reusable.then(|| PlanScope::new(self.attempt.txn, catalog)),
+                advice: has_asof_alias(&source.text).then_some(
+                    "\"asof\" is an alias here; for an ASOF JOIN, give its table another",
+                ),
                 source,
                 param_types,
                 desc,

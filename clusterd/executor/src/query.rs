@@ -706,7 +706,7 @@ async fn rows_within(
         BoundPath::Interpret { mir } => {
             if exec.depends_on.iter().any(|id| id.is_system()) {
                 *attempt.reports_mut() =
-                    introspection::request_reports(attempt.adapter, &exec.depends_on).await;
+                    introspection::request_reports(attempt, &exec.depends_on, point).await;
             }
             let unordered = finishing.order_by.is_empty();
             // With an OFFSET, rows are read in a fixed order: clients that fetch page after

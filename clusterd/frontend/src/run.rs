@@ -75,6 +75,9 @@ async fn run_nested(
         return done.map_err(|error| secrecy::without_secrets(error, &prepared.source.text));
     }
     session.adapter().metrics.statements.inc();
+    if let Some(advice) = prepared.advice {
+        session.messages_mut().notice(repr::Notice::plain(advice));
+    }
     start_clock(session);
     let format = prepare::preparer(&session.attempt()).input_format();
     session.context_mut().eval.format = format;

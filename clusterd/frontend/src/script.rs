@@ -120,6 +120,7 @@ async fn run_statements(session: &mut Session, text: &str) -> Result<Vec<Output>
     }
     if statements.len() > 1 {
         begin_pipeline(&mut session.attempt());
+        session.txn_mut().mark_as_script();
     }
     let mut outputs = vec![];
     for statement in statements {

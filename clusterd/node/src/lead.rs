@@ -70,7 +70,7 @@ use mesh::Transport;
 pub use operators::ReplicaReport;
 use parking_lot::{Mutex, RwLock};
 use plan::{Dataflow, Mfp};
-pub use process_reports::{ProcessReport, ProcessState};
+pub use process_reports::{ProcessReport, ProcessState, waiting_reasons};
 use protocol::PeekId;
 use protocol::cluster::{BuildProgress, LedCluster};
 use raft::{Election, Wal};

@@ -11,8 +11,10 @@ use std::time::Duration;
 
 use controller::placement::PATIENCE;
 use orchestrator::{Core, CoreChange, CoreStatus, Slot, SlotTarget};
+use repr::Level;
 use repr::NodeId;
 use state::state::COPIES;
+use state::{Command, NodeOp};
 use state::{Node, NodeStatus, State};
 
 use crate::decide::{Health, Step, usable_hash};
@@ -125,10 +127,16 @@ impl SlotView<'_> {
             _ if wants_token => {
                 (!self.state.authority_is_due()).then(|| Step::InviteSlot(self.name.clone()))
             }
-            Some(_) => Some(Step::ChangeCore(CoreChange::SetToken {
-                slot: self.name.clone(),
-                token: None,
-            })),
+            // The token is revoked first, because only the slot tells which one it is.
+            Some(token) => Some(match usable_hash(self.state, token) {
+                Some(hash) if self.state.catalog().level >= Level(3) => {
+                    Step::Propose(Command::Node(NodeOp::RevokeToken { hash }))
+                }
+                Some(_) | None => Step::ChangeCore(CoreChange::SetToken {
+                    slot: self.name.clone(),
+                    token: None,
+                }),
+            }),
             None => None,
         }
     }

@@ -85,7 +85,8 @@ pub struct Banner {
     pub http: std::net::SocketAddr,
     /// The directory of a Unix socket.
     pub socket_dir: Option<PathBuf>,
-    pub user: String,
+    /// The first superuser; `None` on a pool node, which takes no clients.
+    pub user: Option<String>,
 }
 
 /// The future of [`Server::start`].
@@ -323,7 +324,9 @@ impl Server {
             sql: front.sql,
             http: front.http,
             socket_dir,
-            user: passwords::first_superuser(env.storage().view().catalog()).to_owned(),
+            user: Some(env.storage().view())
+                .filter(|state| !state.is_pool_node(env.node()))
+                .map(|state| passwords::first_superuser(state.catalog()).to_owned()),
         };
         certificate::renew(&tls, &env, &keys, &host);
         front.serve(Arc::clone(&adapter));

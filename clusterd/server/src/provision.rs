@@ -20,7 +20,6 @@ use state::{Command, State};
 use crate::passwords::first_superuser;
 
 /// The shortest pause between rounds. One follows each change of nodes or replicas.
-const TICK: Duration = Duration::from_millis(200);
 /// The longest pause while something is pending or a node is silent, and otherwise.
 const PENDING_EVERY: Duration = Duration::from_secs(2);
 const IDLE_EVERY: Duration = Duration::from_secs(10);
@@ -81,8 +80,12 @@ pub(super) async fn run(adapter: Arc<Adapter>, orchestrator: Option<Arc<dyn Orch
         "pool nodes that do not run, for a reason that SHOW CLUSTER REPLICAS gives",
     );
     let (mut last, mut is_pending) = (None, false);
+    let (_, mut changes) = env
+        .storage()
+        .listen_for(|changes| changes.catalog_changed || changes.nodes_changed);
     loop {
-        host.clock.sleep(TICK).await;
+        host::within(&*host.clock, PENDING_EVERY, changes.wait()).await;
+        changes.drain();
         let state = env.storage().view();
         problems.set(
             state

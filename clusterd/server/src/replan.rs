@@ -587,6 +587,7 @@ fn log_op(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::DropRole(_)
         | CatalogOp::DropDatabase(_)
         | CatalogOp::KeepReplicas(_)
+        | CatalogOp::SizeByNodes(_)
         | CatalogOp::AllowNodes { .. }
         | CatalogOp::SetProcesses { .. }
         | CatalogOp::SetSize { .. }

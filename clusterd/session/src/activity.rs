@@ -25,6 +25,8 @@ pub struct ActivitySnapshot {
     pub query: String,
     /// When that statement began.
     pub query_start: Option<PgTimestamp>,
+    /// When the first query of the open transaction began.
+    pub transaction_start: Option<PgTimestamp>,
     /// Since when the session is in this state. Not recorded if it is idle outside of a
     /// transaction: that would cost every statement another read of the clock.
     pub state_change: Option<PgTimestamp>,
@@ -69,6 +71,7 @@ impl Activity {
         let doing = ActivitySnapshot {
             query: String::new(),
             query_start: None,
+            transaction_start: None,
             state_change: None,
             query_id: None,
             application: String::new(),
@@ -92,6 +95,7 @@ impl Activity {
         doing.query.clear();
         doing.query.push_str(shown);
         doing.query_start = Some(now);
+        doing.transaction_start.get_or_insert(now);
         doing.state_change = Some(now);
         doing.phase = Phase::Active;
         (doing.query_id, doing.wait, doing.load) = (None, None, None);
@@ -105,6 +109,7 @@ impl Activity {
         };
         let mut doing = self.doing.lock();
         doing.state_change = since;
+        doing.transaction_start = since.and(doing.transaction_start);
         doing.phase = Phase::Idle(status);
         (doing.wait, doing.load) = (Some(Wait::Client), None);
     }

@@ -439,6 +439,7 @@ impl Names<'_> {
             }
             // Done by the system, for one session, or beside an operation that is recorded.
             CatalogOp::KeepReplicas(_)
+            | CatalogOp::SizeByNodes(_)
             | CatalogOp::SetProcesses { .. }
             | CatalogOp::SetSize { .. }
             | CatalogOp::WantReplans { .. }

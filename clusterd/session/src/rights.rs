@@ -231,14 +231,24 @@ pub fn check_cancels(
 }
 
 /// Whether the role may set `role` or `session_authorization` to this value.
-pub fn check_becomes(adapter: &Adapter, context: &Context, name: &str, value: &str) -> Result<()> {
-    let state = adapter.env.storage().view();
-    let of_role = name.eq_ignore_ascii_case("role");
-    if of_role {
-        let (user, database) = (context.session_role(), &context.database);
-        may_set_role(state.catalog(), user, database, value)
+pub fn check_becomes(attempt: &Attempt<'_>, name: &str, value: &str) -> Result<()> {
+    let (state, context) = (attempt.adapter.env.storage().view(), &*attempt.context);
+    // The transaction's snapshot may have revoked memberships, so it counts only for a role that it has created.
+    let is_created =
+        |op: &CatalogOp| matches!(op, CatalogOp::CreateRole(role) if role.name == value);
+    let catalog = match attempt.txn.scratch() {
+        Some(own)
+            if state.catalog().role_by_name(value).is_none()
+                && attempt.txn.catalog_ops().iter().any(is_created) =>
+        {
+            own.catalog()
+        }
+        Some(_) | None => state.catalog(),
+    };
+    if name.eq_ignore_ascii_case("role") {
+        may_set_role(catalog, context.session_role(), &context.database, value)
     } else {
-        may_become(state.catalog(), &context.user, value)
+        may_become(catalog, &context.user, value)
     }
 }
 

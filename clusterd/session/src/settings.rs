@@ -727,6 +727,12 @@ struct Hot {
     temp_file_kilobytes_max: Option<u64>,
 }
 
+/// Whether no statement can change the setting.
+pub fn is_fixed(name: &str) -> bool {
+    let mut all = SETTINGS.iter().chain(ACCEPTED);
+    all.any(|def| def.name == name && matches!(def.kind, Kind::ReadOnly))
+}
+
 impl Settings {
     /// Sets the port to which the client has connected, and the operating system's TCP defaults.
     pub fn with_connection(self, port: Option<u16>, tcp: TcpSettings) -> Self {

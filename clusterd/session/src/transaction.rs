@@ -110,6 +110,8 @@ pub struct Transaction {
     started: Option<repr::PgTimestamp>,
     /// Number of statements run so far.
     statements: u64,
+    /// The statements are those of one query string or of DO, so others are known to follow the first.
+    is_script: bool,
 }
 
 impl Transaction {
@@ -152,6 +154,7 @@ impl Transaction {
             exported: vec![],
             started: None,
             statements: 0,
+            is_script: false,
         }
     }
 

@@ -54,9 +54,8 @@ fn clusters(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             (
                 "size",
                 ctx.catalog
-                    .sizes
-                    .get(&cluster.id)
-                    .map_or(Datum::Null, |of| Datum::String(&of.size.name)),
+                    .size_name(cluster.id)
+                    .map_or(Datum::Null, Datum::String),
             ),
             (
                 "workers",

@@ -27,6 +27,8 @@ pub enum MonitorCall {
     Signal { pid: i32, terminate: bool },
     /// The answer is a list with one [`StorageReport`].
     Storage,
+    /// The answer is a list of pids, each with the start of its transaction. Older nodes refuse it.
+    TransactionStarts,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

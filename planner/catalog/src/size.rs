@@ -34,6 +34,10 @@ pub struct ClusterSize {
 }
 
 impl Catalog {
+    pub fn size_name(&self, cluster: ClusterId) -> Option<&str> {
+        self.sizes.get(&cluster).map(|of| of.size.name.as_str())
+    }
+
     /// The size of a CLUSTER whose replicas run on pool nodes.
     pub fn pool_size(&self, cluster: ClusterId) -> Option<&ReplicaSize> {
         self.sizes

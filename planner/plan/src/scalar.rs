@@ -106,6 +106,13 @@ impl ScalarExpr {
         ScalarExpr::Call { func, args, ty }
     }
 
+    pub fn as_column(&self) -> Option<usize> {
+        let ScalarExpr::Column(column) = self else {
+            return None;
+        };
+        Some(*column)
+    }
+
     /// The constant this expression is, if it is a successful literal.
     pub fn as_literal(&self) -> Option<Datum<'_>> {
         match self {

@@ -4,7 +4,8 @@
 //! of `column type`; `?` after the type allows NULL. Relations and columns of `pg_catalog` and
 //! `information_schema` are those of PostgreSQL 15, their order and OIDs included, with types we
 //! have instead of those that only PostgreSQL has (`text` for `pg_node_tree`, for example).
-//! Relations whose OID PostgreSQL does not fix have one from 12000 on.
+//! Relations whose OID PostgreSQL does not fix have one from 12000 on. `since N` after the name is
+//! the feature level from which all nodes have the relation.
 
 pub(super) const PG_CATALOG: &str = "
 2601 r pg_am
@@ -21,7 +22,7 @@ pub(super) const PG_CATALOG: &str = "
     atttypmod int4, attbyval bool, attalign char, attstorage char, attcompression char, attnotnull bool, atthasdef bool,
     atthasmissing bool, attidentity char, attgenerated char, attisdropped bool, attislocal bool, attinhcount int4,
     attcollation oid, attacl _text?, attoptions _text?, attfdwoptions _text?, attmissingval text?
-1260 r pg_authid
+1260 r pg_authid since 1
     oid oid, rolname name, rolsuper bool, rolinherit bool, rolcreaterole bool, rolcreatedb bool, rolcanlogin bool,
     rolreplication bool, rolbypassrls bool, rolconnlimit int4, rolpassword text?, rolvaliduntil timestamptz?
 1261 r pg_auth_members
@@ -108,7 +109,7 @@ pub(super) const PG_CATALOG: &str = "
     schemaname name?, tablename name?, policyname name?, permissive text?, roles _name?, cmd text?, qual text?, with_check text?
 3256 r pg_policy
     oid oid, polname name, polrelid oid, polcmd char, polpermissive bool, polroles _oid, polqual text?, polwithcheck text?
-2600 r pg_aggregate
+2600 r pg_aggregate since 2
     aggfnoid regproc, aggkind char, aggnumdirectargs int2, aggtransfn regproc, aggfinalfn regproc, aggcombinefn regproc,
     aggserialfn regproc, aggdeserialfn regproc, aggmtransfn regproc, aggminvtransfn regproc, aggmfinalfn regproc,
     aggfinalextra bool, aggmfinalextra bool, aggfinalmodify char, aggmfinalmodify char, aggsortop oid, aggtranstype oid,
@@ -160,7 +161,7 @@ pub(super) const PG_CATALOG: &str = "
     client_addr text?, client_hostname text?, client_port int4?, backend_start timestamptz?, xact_start timestamptz?,
     query_start timestamptz?, state_change timestamptz?, wait_event_type text?, wait_event text?, state text?, backend_xid xid?,
     backend_xmin xid?, query_id int8?, query text?, backend_type text?
-12071 v pg_stat_statements
+12071 v pg_stat_statements since 2
     userid oid, dbid oid, toplevel bool, queryid int8?, query text, plans int8, total_plan_time float8, min_plan_time float8,
     max_plan_time float8, mean_plan_time float8, stddev_plan_time float8, calls int8, total_exec_time float8, min_exec_time float8,
     max_exec_time float8, mean_exec_time float8, stddev_exec_time float8, rows int8, shared_blks_hit int8, shared_blks_read int8,
@@ -172,7 +173,7 @@ pub(super) const PG_CATALOG: &str = "
 12010 v pg_stat_user_indexes
     relid oid?, indexrelid oid?, schemaname name?, relname name?, indexrelname name?, idx_scan int8?, idx_tup_read int8?,
     idx_tup_fetch int8?
-12133 v pg_statio_all_tables
+12133 v pg_statio_all_tables since 1
     relid oid?, schemaname name?, relname name?, heap_blks_read int8?, heap_blks_hit int8?, idx_blks_read int8?, idx_blks_hit int8?,
     toast_blks_read int8?, toast_blks_hit int8?, tidx_blks_read int8?, tidx_blks_hit int8?
 3381 r pg_statistic_ext
@@ -194,7 +195,7 @@ pub(super) const PG_CATALOG: &str = "
     oid oid, tgrelid oid, tgparentid oid, tgname name, tgfoid oid, tgtype int2, tgenabled char, tgisinternal bool,
     tgconstrrelid oid, tgconstrindid oid, tgconstraint oid, tgdeferrable bool, tginitdeferred bool, tgnargs int2,
     tgattr int2vector, tgargs bytea, tgqual text?, tgoldtable name?, tgnewtable name?
-3603 r pg_ts_config_map
+3603 r pg_ts_config_map since 1
     mapcfg oid, maptokentype int4, mapseqno int4, mapdict oid
 3602 r pg_ts_config
     oid oid, cfgname name, cfgnamespace oid, cfgowner oid, cfgparser oid
@@ -218,87 +219,87 @@ pub(super) const PG_CATALOG: &str = "
     oid oid, umuser oid, umserver oid, umoptions _text?
 12014 v pg_user_mappings
     umid oid?, srvid oid?, srvname name?, umuser oid?, usename name?, umoptions _text?
-12015 v pg_timezone_names
+12015 v pg_timezone_names since 1
     name text?, abbrev text?, utc_offset interval?, is_dst bool?
-12016 v pg_timezone_abbrevs
+12016 v pg_timezone_abbrevs since 1
     abbrev text?, utc_offset interval?, is_dst bool?
-12017 v pg_available_extensions
+12017 v pg_available_extensions since 1
     name name?, default_version text?, installed_version text?, comment text?
-12018 v pg_available_extension_versions
+12018 v pg_available_extension_versions since 1
     name name?, version text?, installed bool?, superuser bool?, trusted bool?, relocatable bool?, schema name?, requires _name?,
     comment text?
-12019 v pg_locks
+12019 v pg_locks since 1
     locktype text?, database oid?, relation oid?, page int4?, tuple int2?, virtualxid text?, transactionid xid?, classid oid?,
     objid oid?, objsubid int2?, virtualtransaction text?, pid int4?, mode text?, granted bool?, fastpath bool?, waitstart timestamptz?
 12013 v pg_views
     schemaname name?, viewname name?, viewowner name?, definition text?
-12030 v pg_stat_all_tables
+12030 v pg_stat_all_tables since 1
     relid oid?, schemaname name?, relname name?, seq_scan int8?, seq_tup_read int8?, idx_scan int8?, idx_tup_fetch int8?,
     n_tup_ins int8?, n_tup_upd int8?, n_tup_del int8?, n_tup_hot_upd int8?, n_live_tup int8?, n_dead_tup int8?,
     n_mod_since_analyze int8?, n_ins_since_vacuum int8?, last_vacuum timestamptz?, last_autovacuum timestamptz?,
     last_analyze timestamptz?, last_autoanalyze timestamptz?, vacuum_count int8?, autovacuum_count int8?, analyze_count int8?,
     autoanalyze_count int8?
-12031 v pg_stat_user_tables
+12031 v pg_stat_user_tables since 1
     relid oid?, schemaname name?, relname name?, seq_scan int8?, seq_tup_read int8?, idx_scan int8?, idx_tup_fetch int8?,
     n_tup_ins int8?, n_tup_upd int8?, n_tup_del int8?, n_tup_hot_upd int8?, n_live_tup int8?, n_dead_tup int8?,
     n_mod_since_analyze int8?, n_ins_since_vacuum int8?, last_vacuum timestamptz?, last_autovacuum timestamptz?,
     last_analyze timestamptz?, last_autoanalyze timestamptz?, vacuum_count int8?, autovacuum_count int8?, analyze_count int8?,
     autoanalyze_count int8?
-12032 v pg_statio_user_tables
+12032 v pg_statio_user_tables since 1
     relid oid?, schemaname name?, relname name?, heap_blks_read int8?, heap_blks_hit int8?, idx_blks_read int8?,
     idx_blks_hit int8?, toast_blks_read int8?, toast_blks_hit int8?, tidx_blks_read int8?, tidx_blks_hit int8?
-12033 v pg_stat_all_indexes
+12033 v pg_stat_all_indexes since 1
     relid oid?, indexrelid oid?, schemaname name?, relname name?, indexrelname name?, idx_scan int8?, idx_tup_read int8?,
     idx_tup_fetch int8?
-12034 v pg_statio_all_indexes
+12034 v pg_statio_all_indexes since 1
     relid oid?, indexrelid oid?, schemaname name?, relname name?, indexrelname name?, idx_blks_read int8?, idx_blks_hit int8?
-12035 v pg_statio_user_indexes
+12035 v pg_statio_user_indexes since 1
     relid oid?, indexrelid oid?, schemaname name?, relname name?, indexrelname name?, idx_blks_read int8?, idx_blks_hit int8?
-12036 v pg_stat_database
+12036 v pg_stat_database since 1
     datid oid?, datname name?, numbackends int4?, xact_commit int8?, xact_rollback int8?, blks_read int8?, blks_hit int8?,
     tup_returned int8?, tup_fetched int8?, tup_inserted int8?, tup_updated int8?, tup_deleted int8?, conflicts int8?,
     temp_files int8?, temp_bytes int8?, deadlocks int8?, checksum_failures int8?, checksum_last_failure timestamptz?,
     blk_read_time float8?, blk_write_time float8?, session_time float8?, active_time float8?, idle_in_transaction_time float8?,
     sessions int8?, sessions_abandoned int8?, sessions_fatal int8?, sessions_killed int8?, stats_reset timestamptz?
-12037 v pg_stat_replication
+12037 v pg_stat_replication since 1
     pid int4?, usesysid oid?, usename name?, application_name text?, client_addr text?, client_hostname text?, client_port int4?,
     backend_start timestamptz?, backend_xmin xid?, state text?, sent_lsn text?, write_lsn text?, flush_lsn text?,
     replay_lsn text?, write_lag interval?, flush_lag interval?, replay_lag interval?, sync_priority int4?, sync_state text?,
     reply_time timestamptz?
-12038 v pg_replication_slots
+12038 v pg_replication_slots since 1
     slot_name name?, plugin name?, slot_type text?, datoid oid?, database name?, temporary bool?, active bool?, active_pid int4?,
     xmin xid?, catalog_xmin xid?, restart_lsn text?, confirmed_flush_lsn text?, wal_status text?, safe_wal_size int8?,
     two_phase bool?
-12039 v pg_stats
+12039 v pg_stats since 1
     schemaname name?, tablename name?, attname name?, inherited bool?, null_frac float4?, avg_width int4?, n_distinct float4?,
     most_common_vals text?, most_common_freqs _float4?, histogram_bounds text?, correlation float4?, most_common_elems text?,
     most_common_elem_freqs _float4?, elem_count_histogram _float4?
-12040 v pg_group
+12040 v pg_group since 1
     groname name?, grosysid oid?, grolist _oid?
-12041 v pg_shadow
+12041 v pg_shadow since 1
     usename name?, usesysid oid?, usecreatedb bool?, usesuper bool?, userepl bool?, usebypassrls bool?, passwd text?,
     valuntil timestamptz?, useconfig _text?
-12042 v pg_prepared_xacts
+12042 v pg_prepared_xacts since 1
     transaction xid?, gid text?, prepared timestamptz?, owner name?, database name?
-12044 v pg_prepared_statements
+12044 v pg_prepared_statements since 1
     name text?, statement text?, prepare_time timestamptz?, parameter_types _regtype?, from_sql bool?, generic_plans int8?,
     custom_plans int8?
-12045 v pg_cursors
+12045 v pg_cursors since 1
     name text?, statement text?, is_holdable bool?, is_binary bool?, is_scrollable bool?, creation_time timestamptz?
-12070 v pg_hba_file_rules
+12070 v pg_hba_file_rules since 1
     line_number int4?, type text?, database _text?, user_name _text?, address text?, netmask text?, auth_method text?, options _text?, error text?
-12046 v pg_stat_ssl
+12046 v pg_stat_ssl since 1
     pid int4?, ssl bool?, version text?, cipher text?, bits int4?, client_dn text?, client_serial numeric?, issuer_dn text?
-12047 v pg_stat_gssapi
+12047 v pg_stat_gssapi since 1
     pid int4?, gss_authenticated bool?, principal text?, encrypted bool?
-12072 v pg_stat_progress_copy
+12072 v pg_stat_progress_copy since 2
     pid int4?, datid oid?, datname name?, relid oid?, command text?, type text?, bytes_processed int8?, bytes_total int8?,
     tuples_processed int8?, tuples_excluded int8?
-12048 v pg_stat_bgwriter
+12048 v pg_stat_bgwriter since 1
     checkpoints_timed int8?, checkpoints_req int8?, checkpoint_write_time float8?, checkpoint_sync_time float8?,
     buffers_checkpoint int8?, buffers_clean int8?, maxwritten_clean int8?, buffers_backend int8?, buffers_backend_fsync int8?,
     buffers_alloc int8?, stats_reset timestamptz?
-12043 v pg_publication_tables
+12043 v pg_publication_tables since 1
     pubname name?, schemaname name?, tablename name?, attnames _name?, rowfilter text?
 ";
 
@@ -346,23 +347,23 @@ pub(super) const INFORMATION_SCHEMA: &str = "
     event_object_schema name?, event_object_table name?, action_order int4?, action_condition varchar?, action_statement varchar?,
     action_orientation varchar?, action_timing varchar?, action_reference_old_table name?, action_reference_new_table name?,
     action_reference_old_row name?, action_reference_new_row name?, created timestamptz?
-12130 v domains
+12130 v domains since 1
     domain_catalog name?, domain_schema name?, domain_name name?, data_type varchar?, character_maximum_length int4?,
     character_octet_length int4?, character_set_catalog name?, character_set_schema name?, character_set_name name?,
     collation_catalog name?, collation_schema name?, collation_name name?, numeric_precision int4?, numeric_precision_radix int4?,
     numeric_scale int4?, datetime_precision int4?, interval_type varchar?, interval_precision int4?, domain_default varchar?,
     udt_catalog name?, udt_schema name?, udt_name name?, scope_catalog name?, scope_schema name?, scope_name name?,
     maximum_cardinality int4?, dtd_identifier name?
-12131 v domain_constraints
+12131 v domain_constraints since 1
     constraint_catalog name?, constraint_schema name?, constraint_name name?, domain_catalog name?, domain_schema name?,
     domain_name name?, is_deferrable varchar?, initially_deferred varchar?
 12111 v views
     table_catalog name?, table_schema name?, table_name name?, view_definition varchar?, check_option varchar?,
     is_updatable varchar?, is_insertable_into varchar?, is_trigger_updatable varchar?, is_trigger_deletable varchar?,
     is_trigger_insertable_into varchar?
-12140 v applicable_roles
+12140 v applicable_roles since 1
     grantee name?, role_name name?, is_grantable varchar?
-12141 v attributes
+12141 v attributes since 1
     udt_catalog name?, udt_schema name?, udt_name name?, attribute_name name?, ordinal_position int4?, attribute_default varchar?,
     is_nullable varchar?, data_type varchar?, character_maximum_length int4?, character_octet_length int4?,
     character_set_catalog name?, character_set_schema name?, character_set_name name?, collation_catalog name?,
@@ -370,45 +371,45 @@ pub(super) const INFORMATION_SCHEMA: &str = "
     datetime_precision int4?, interval_type varchar?, interval_precision int4?, attribute_udt_catalog name?,
     attribute_udt_schema name?, attribute_udt_name name?, scope_catalog name?, scope_schema name?, scope_name name?,
     maximum_cardinality int4?, dtd_identifier name?, is_derived_reference_attribute varchar?
-12142 v column_column_usage
+12142 v column_column_usage since 1
     table_catalog name?, table_schema name?, table_name name?, column_name name?, dependent_column name?
-12143 v column_domain_usage
+12143 v column_domain_usage since 1
     domain_catalog name?, domain_schema name?, domain_name name?, table_catalog name?, table_schema name?, table_name name?,
     column_name name?
-12144 v column_options
+12144 v column_options since 1
     table_catalog name?, table_schema name?, table_name name?, column_name name?, option_name name?, option_value varchar?
-12145 v column_privileges
+12145 v column_privileges since 1
     grantor name?, grantee name?, table_catalog name?, table_schema name?, table_name name?, column_name name?,
     privilege_type varchar?, is_grantable varchar?
-12146 v column_udt_usage
+12146 v column_udt_usage since 1
     udt_catalog name?, udt_schema name?, udt_name name?, table_catalog name?, table_schema name?, table_name name?,
     column_name name?
-12147 v constraint_table_usage
+12147 v constraint_table_usage since 1
     table_catalog name?, table_schema name?, table_name name?, constraint_catalog name?, constraint_schema name?,
     constraint_name name?
-12148 v domain_udt_usage
+12148 v domain_udt_usage since 1
     udt_catalog name?, udt_schema name?, udt_name name?, domain_catalog name?, domain_schema name?, domain_name name?
-12149 v element_types
+12149 v element_types since 1
     object_catalog name?, object_schema name?, object_name name?, object_type varchar?, collection_type_identifier name?,
     data_type varchar?, character_maximum_length int4?, character_octet_length int4?, character_set_catalog name?,
     character_set_schema name?, character_set_name name?, collation_catalog name?, collation_schema name?, collation_name name?,
     numeric_precision int4?, numeric_precision_radix int4?, numeric_scale int4?, datetime_precision int4?, interval_type varchar?,
     interval_precision int4?, domain_default varchar?, udt_catalog name?, udt_schema name?, udt_name name?, scope_catalog name?,
     scope_schema name?, scope_name name?, maximum_cardinality int4?, dtd_identifier name?
-12150 v enabled_roles
+12150 v enabled_roles since 1
     role_name name?
-12151 v foreign_data_wrappers
+12151 v foreign_data_wrappers since 1
     foreign_data_wrapper_catalog name?, foreign_data_wrapper_name name?, authorization_identifier name?, library_name varchar?,
     foreign_data_wrapper_language varchar?
-12152 v foreign_servers
+12152 v foreign_servers since 1
     foreign_server_catalog name?, foreign_server_name name?, foreign_data_wrapper_catalog name?, foreign_data_wrapper_name name?,
     foreign_server_type varchar?, foreign_server_version varchar?, authorization_identifier name?
-12153 v foreign_tables
+12153 v foreign_tables since 1
     foreign_table_catalog name?, foreign_table_schema name?, foreign_table_name name?, foreign_server_catalog name?,
     foreign_server_name name?
-12154 v information_schema_catalog_name
+12154 v information_schema_catalog_name since 1
     catalog_name name?
-12155 v parameters
+12155 v parameters since 1
     specific_catalog name?, specific_schema name?, specific_name name?, ordinal_position int4?, parameter_mode varchar?,
     is_result varchar?, as_locator varchar?, parameter_name name?, data_type varchar?, character_maximum_length int4?,
     character_octet_length int4?, character_set_catalog name?, character_set_schema name?, character_set_name name?,
@@ -416,13 +417,13 @@ pub(super) const INFORMATION_SCHEMA: &str = "
     numeric_scale int4?, datetime_precision int4?, interval_type varchar?, interval_precision int4?, udt_catalog name?,
     udt_schema name?, udt_name name?, scope_catalog name?, scope_schema name?, scope_name name?, maximum_cardinality int4?,
     dtd_identifier name?, parameter_default varchar?
-12156 v role_column_grants
+12156 v role_column_grants since 1
     grantor name?, grantee name?, table_catalog name?, table_schema name?, table_name name?, column_name name?,
     privilege_type varchar?, is_grantable varchar?
-12157 v role_table_grants
+12157 v role_table_grants since 1
     grantor name?, grantee name?, table_catalog name?, table_schema name?, table_name name?, privilege_type varchar?,
     is_grantable varchar?, with_hierarchy varchar?
-12158 v routines
+12158 v routines since 1
     specific_catalog name?, specific_schema name?, specific_name name?, routine_catalog name?, routine_schema name?,
     routine_name name?, routine_type varchar?, module_catalog name?, module_schema name?, module_name name?, udt_catalog name?,
     udt_schema name?, udt_name name?, data_type varchar?, character_maximum_length int4?, character_octet_length int4?,
@@ -443,19 +444,19 @@ pub(super) const INFORMATION_SCHEMA: &str = "
     result_cast_interval_precision int4?, result_cast_type_udt_catalog name?, result_cast_type_udt_schema name?,
     result_cast_type_udt_name name?, result_cast_scope_catalog name?, result_cast_scope_schema name?,
     result_cast_scope_name name?, result_cast_maximum_cardinality int4?, result_cast_dtd_identifier name?
-12180 v usage_privileges
+12180 v usage_privileges since 1
     grantor name?, grantee name?, object_catalog name?, object_schema name?, object_name name?, object_type varchar?, privilege_type varchar?,
     is_grantable varchar?
-12181 v role_usage_grants
+12181 v role_usage_grants since 1
     grantor name?, grantee name?, object_catalog name?, object_schema name?, object_name name?, object_type varchar?, privilege_type varchar?,
     is_grantable varchar?
-12159 v table_privileges
+12159 v table_privileges since 1
     grantor name?, grantee name?, table_catalog name?, table_schema name?, table_name name?, privilege_type varchar?,
     is_grantable varchar?, with_hierarchy varchar?
-12160 v triggered_update_columns
+12160 v triggered_update_columns since 1
     trigger_catalog name?, trigger_schema name?, trigger_name name?, event_object_catalog name?, event_object_schema name?,
     event_object_table name?, event_object_column name?
-12161 v user_defined_types
+12161 v user_defined_types since 1
     user_defined_type_catalog name?, user_defined_type_schema name?, user_defined_type_name name?,
     user_defined_type_category varchar?, is_instantiable varchar?, is_final varchar?, ordering_form varchar?,
     ordering_category varchar?, ordering_routine_catalog name?, ordering_routine_schema name?, ordering_routine_name name?,
@@ -464,12 +465,12 @@ pub(super) const INFORMATION_SCHEMA: &str = "
     collation_schema name?, collation_name name?, numeric_precision int4?, numeric_precision_radix int4?, numeric_scale int4?,
     datetime_precision int4?, interval_type varchar?, interval_precision int4?, source_dtd_identifier name?,
     ref_dtd_identifier name?
-12162 v user_mappings
+12162 v user_mappings since 1
     authorization_identifier name?, foreign_server_catalog name?, foreign_server_name name?
-12163 v view_column_usage
+12163 v view_column_usage since 1
     view_catalog name?, view_schema name?, view_name name?, table_catalog name?, table_schema name?, table_name name?,
     column_name name?
-12164 v view_table_usage
+12164 v view_table_usage since 1
     view_catalog name?, view_schema name?, view_name name?, table_catalog name?, table_schema name?, table_name name?
 ";
 
@@ -480,19 +481,19 @@ pub(super) const MZ_CATALOG: &str = "
     id int8, cluster_id int8, name text, node_id int8?
 12203 r mz_objects
     id text, oid oid, schema_id oid, name text, type text, owner_id oid, cluster_id int8?
-12212 r mz_databases
+12212 r mz_databases since 2
     id oid, oid oid, name text, owner_id oid
-12213 r mz_schemas
+12213 r mz_schemas since 2
     id oid, oid oid, database_id oid?, name text, owner_id oid
-12214 r mz_roles
+12214 r mz_roles since 2
     id oid, oid oid, name text
-12215 r mz_relations
+12215 r mz_relations since 2
     id text, oid oid, schema_id oid, name text, type text, owner_id oid, cluster_id int8?
-12216 r mz_tables
+12216 r mz_tables since 2
     id text, oid oid, schema_id oid, name text, owner_id oid
-12217 r mz_views
+12217 r mz_views since 2
     id text, oid oid, schema_id oid, name text, definition text?, owner_id oid
-12218 r mz_columns
+12218 r mz_columns since 2
     id text, name text, position int8, nullable bool, type text, default text?, type_oid oid, type_mod int4
 12204 r mz_materialized_views
     id text, oid oid, schema_id oid, name text, cluster_id int8, definition text, owner_id oid, create_sql text
@@ -500,21 +501,21 @@ pub(super) const MZ_CATALOG: &str = "
     id text, oid oid, name text, on_id text, cluster_id int8, owner_id oid, create_sql text
 12206 r mz_sources
     id text, oid oid, schema_id oid, name text, type text, cluster_id int8, owner_id oid, create_sql text
-12240 r mz_sinks
+12240 r mz_sinks since 1
     id text, oid oid, schema_id oid, name text, type text, from_id text, topic text, cluster_id int8, owner_id oid, create_sql text
 12207 r mz_frontiers
     object_id text, cluster_id int8?, read_frontier mz_timestamp?, write_frontier mz_timestamp?
 12208 r mz_nodes
     id int8, mesh_addr text, sql_addr text, http_addr text, status text, incarnation int8, version text, kind text
-12220 r mz_cluster_replica_sizes
+12220 r mz_cluster_replica_sizes since 2
     size text, processes int8, workers int8, cpu_nano_cores int8, memory_bytes int8, disk_bytes int8
-12209 r mz_audit_events
+12209 r mz_audit_events since 1
     id int8, occurred_at timestamptz?, user name, client_addr text?, event_type text, object_type text, object_name text?, details text?
-12230 r mz_access_tokens
+12230 r mz_access_tokens since 1
     role name, name text, expires_at timestamptz?
-12210 r mz_secrets
+12210 r mz_secrets since 1
     id text, oid oid, schema_id oid, name text, owner_id oid, privileges _text?
-12211 r mz_connections
+12211 r mz_connections since 1
     id text, oid oid, schema_id oid, name text, type text, owner_id oid, privileges _text?, create_sql text
 ";
 
@@ -523,7 +524,7 @@ pub(super) const MZ_INTERNAL: &str = "
     cluster_id int8, incarnation int8, node_id int8
 12252 r mz_input_holds
     cluster_id int8, incarnation int8, object_id text, frontier mz_timestamp
-12266 r mz_history_retention_strategies
+12266 r mz_history_retention_strategies since 1
     id text, strategy text, value jsonb?
 12253 r mz_leases
     node_id int8, incarnation int8, frontier mz_timestamp
@@ -540,60 +541,63 @@ pub(super) const MZ_INTERNAL: &str = "
 12258 r mz_cluster_leaders
     cluster_id int8, node_id int8, incarnation int8, term int8
 12259 r mz_replica_statuses
-    replica_id int8, cluster_id int8, node_id int8, ready bool, hydrated bool?, dataflows int8?, hydrated_dataflows int8?, workers int8?, leaves bool
-12260 r mz_hydration_statuses
+    replica_id int8, cluster_id int8, node_id int8, ready bool, hydrated bool?, dataflows int8?, hydrated_dataflows int8?, workers int8?, leaves bool,
+    size text?
+12260 r mz_hydration_statuses since 1
     object_id text, cluster_id int8, replica_id int8, hydrated bool, read_percent int4, bytes int8
-12267 r mz_cluster_replica_processes
+12267 r mz_cluster_replica_processes since 2
     cluster text, replica text, process int8, node int8?, status text, reason text?, arrangement_bytes int8?, resident_bytes int8?, busy_ns int8?, sent_bytes int8?, received_bytes int8?, restarts int8?, replica_id int8
-12280 r mz_source_statuses
+12280 r mz_source_statuses since 1
     id text, name text, type text, source_id text, status text, error text?, hint text?, node_id int8?, slot text?, position text?
-12281 r mz_source_statistics
+12281 r mz_source_statistics since 1
     id text, name text, rows int8, bytes int8, rows_per_second int8?, bytes_per_second int8?, lag_bytes int8, lag_seconds float8
-12290 r mz_sink_statuses
+12290 r mz_sink_statuses since 1
     id text, name text, type text, status text, error text?, hint text?, node_id int8?, position text?
-12291 r mz_sink_statistics
+12291 r mz_sink_statistics since 1
     id text, name text, rows int8, bytes int8, rows_per_second int8?, bytes_per_second int8?, lag_bytes int8, lag_seconds float8
-12261 r mz_sequence_values
+12261 r mz_sequence_values since 1
     sequence_id oid, last_value int8, log_cnt int8, is_called bool
-12262 r mz_server_authority
+12262 r mz_server_authority since 1
     certificate text, is_used bool
-12265 r mz_node_keys
+12265 r mz_node_keys since 1
     node_id int8, secrets_key int8, trusted_authority int8, certificate_authority int8
-12263 r mz_lock_waits
+12297 r mz_view_errors since 3
+    object_id text, name text, sqlstate text, message text
+12263 r mz_lock_waits since 1
     pid int4, blocked_by int4
-12270 r mz_dataflow_operators
+12270 r mz_dataflow_operators since 2
     object_id text, operator_id int4, parent_id int4?, operator text, warning text?
-12271 r mz_dataflow_operator_statistics
+12271 r mz_dataflow_operator_statistics since 2
     object_id text, operator_id int4, replica_id int8, worker_id int4, rows int8?, arranged_rows int8, busy_seconds float8, bytes int8
-12295 r mz_comments
+12295 r mz_comments since 2
     id text, object_type text, object_sub_id int4?, comment text
-12296 r mz_relation_sizes
+12296 r mz_relation_sizes since 2
     oid oid, database_id oid?, bytes int8, index_bytes int8
-12272 r mz_object_dependencies
+12272 r mz_object_dependencies since 2
     object_id text, referenced_object_id text
-12273 r mz_compute_dependencies
+12273 r mz_compute_dependencies since 2
     object_id text, dependency_id text
-12274 r mz_metrics_history
+12274 r mz_metrics_history since 2
     node_id int8, occurred_at timestamptz, statements_per_second float8, errors_per_second float8, latency_p50_seconds float8?,
     latency_p99_seconds float8?, lag_seconds float8?, cpu_cores float8?, cpu_seconds float8?, resident_bytes int8?,
     memory_limit_bytes int8?, disk_free_bytes int8?
-12275 r mz_events
+12275 r mz_events since 2
     occurred_at timestamptz, node_id int8?, kind text, message text
-12276 r mz_node_round_trips
+12276 r mz_node_round_trips since 2
     node_id int8, peer_id int8, round_trip_seconds float8?
-12277 r mz_session_activity
+12277 r mz_session_activity since 2
     pid int4, node_id int8, waiting_for text?
-12278 r mz_object_lag
+12278 r mz_object_lag since 2
     object_id text, lag_seconds float8?
-12282 r mz_table_storage
+12282 r mz_table_storage since 2
     object_id text, tail_bytes int8, disk_bytes int8, trees int8, runs int8, parts int8, min_copies int8?,
     under_replicated_parts int8, pending_merge_bytes int8, pending_trees int8
-12283 r mz_parts
+12283 r mz_parts since 2
     id text, object_id text?, tree int8?, sorted_by text?, run int8?, bytes int8, entries int8, copies int8, node_ids _int8,
     damaged_node_ids _int8
-12284 r mz_node_storage
+12284 r mz_node_storage since 2
     node_id int8, parts int8, part_bytes int8, damaged_parts int8, cache_bytes int8, cache_limit_bytes int8, cache_hits int8,
     disk_reads int8, remote_reads int8
-12285 r mz_load_progress
+12285 r mz_load_progress since 2
     pid int4, node_id int8, relid oid?, phase text?, rows_written int8?
 ";

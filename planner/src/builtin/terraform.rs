@@ -14,28 +14,28 @@ use syntax::name::Name;
 pub const PREFIX: &str = "mz_terraform_";
 
 pub(super) const DEFINITIONS: &str = "
-12400 r mz_terraform_roles
+12400 r mz_terraform_roles since 2
     id text, name text, inherit bool
-12401 r mz_terraform_role_members
+12401 r mz_terraform_role_members since 2
     role_id text, member text, grantor text
-12402 r mz_terraform_clusters
+12402 r mz_terraform_clusters since 2
     id text, name text, owner_id text?, privileges _text?, managed bool, size text?, replication_factor int8, disk bool,
     availability_zones _text
-12403 r mz_terraform_databases
+12403 r mz_terraform_databases since 2
     id text, name text, owner_id text, privileges _text
-12404 r mz_terraform_schemas
+12404 r mz_terraform_schemas since 2
     id text, name text, owner_id text, privileges _text, database_id text
-12405 r mz_terraform_secrets
+12405 r mz_terraform_secrets since 2
     id text, name text, owner_id text, privileges _text, schema_id text
-12406 r mz_terraform_tables
+12406 r mz_terraform_tables since 2
     id text, name text, owner_id text, privileges _text, schema_id text
-12407 r mz_terraform_views
+12407 r mz_terraform_views since 2
     id text, name text, owner_id text, privileges _text, schema_id text, create_sql text
-12408 r mz_terraform_materialized_views
+12408 r mz_terraform_materialized_views since 2
     id text, name text, owner_id text, privileges _text, schema_id text, create_sql text, cluster_id text
-12409 r mz_terraform_default_privileges
+12409 r mz_terraform_default_privileges since 2
     role_id text, database_id text?, schema_id text?, object_type text, grantee text, privileges text
-12410 r mz_terraform_system_privileges
+12410 r mz_terraform_system_privileges since 2
     privileges text
 ";
 

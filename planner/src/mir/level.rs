@@ -63,6 +63,18 @@ pub fn at_level(mir: &mut Mir, level: Level) -> Result<(), SqlError> {
     done
 }
 
+/// Fails with 0A000 if some nodes could not plan the text of this query.
+pub(crate) fn check_definition(mir: &Mir, level: Level) -> Result<(), SqlError> {
+    let mut relations = mir
+        .depends_on()
+        .into_iter()
+        .filter_map(crate::builtin::by_id);
+    match relations.find(|relation| relation.since > level) {
+        Some(relation) => Err(not_yet(&format!("relation {} in a view", relation.name))),
+        None => at_level(&mut mir.clone(), level),
+    }
+}
+
 /// Fails if some nodes do not know the type.
 ///
 /// # Errors

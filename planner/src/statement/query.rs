@@ -281,7 +281,17 @@ fn explain_item(
     kind: ObjectKind,
 ) -> Result<Plan, SqlError> {
     let name = Name::new(name)?;
-    let item = item_of_kind(session, &name, kind)?;
+    let item = item_of_kind(session, &name, kind).map_err(|error| match session.find(&name) {
+        Ok(Some(Relation::Item(item)))
+            if item.plan().is_some() || item_kind(item) == ObjectKind::View =>
+        {
+            error.with_hint(format!(
+                "Use EXPLAIN {}.",
+                item_kind(item).name().to_uppercase()
+            ))
+        }
+        _ => error,
+    })?;
     match &item.kind {
         ItemKind::View(view) => {
             let mir = super::plan_stored_query(session.catalog, item.id, &view.query_sql)?;
@@ -471,32 +481,15 @@ pub(super) fn item_of_kind<'a>(
         .at(name.position)),
         Some(Relation::Item(item)) if item_kind(item) == kind => Ok(item),
         Some(Relation::Item(item)) => {
-            let found = item_kind(item);
-            let article = |kind: ObjectKind| match kind {
-                ObjectKind::Index => "an index",
-                ObjectKind::Table => "a table",
-                ObjectKind::View => "a view",
-                ObjectKind::MaterializedView => "a materialized view",
-                ObjectKind::Source => "a source",
-                ObjectKind::Sink => "a sink",
-                ObjectKind::Sequence => "a sequence",
-                ObjectKind::Schema
-                | ObjectKind::Database
-                | ObjectKind::Cluster
-                | ObjectKind::Secret
-                | ObjectKind::Connection
-                | ObjectKind::Role => "an object of this kind",
-            };
-            let message = format!("\"{}\" is not {}", item.name, article(kind));
-            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
-                .at(name.position)
-                .with_hint(format!(
-                    "Use DROP {} to remove {}.",
-                    found.name().to_uppercase(),
-                    article(found)
-                )))
+            let message = format!("\"{}\" is not {}", item.name, with_article(kind));
+            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position))
         }
     }
+}
+
+pub(super) fn with_article(kind: ObjectKind) -> String {
+    let article = if kind == ObjectKind::Index { "an" } else { "a" };
+    format!("{article} {}", kind.name())
 }
 
 /// The kind of an item.

@@ -334,7 +334,15 @@ impl<'a> Authorizer<'a> {
                 // They only use relations.
                 QueryPlan::Select(_) | QueryPlan::Subscribe(_) | QueryPlan::Declare(_) => Ok(()),
                 QueryPlan::CopyTo(copy) => self.check_place(copy.place.as_deref()),
-                QueryPlan::Explain(explain) => self.check_plan(&explain.target),
+                QueryPlan::Explain(explain) => match &*explain.target {
+                    // The plan of an existing view creates nothing. Its inputs are among the statement's needs.
+                    Plan::Ddl(DdlPlan::CreateMaterializedView(view))
+                        if self.catalog.item(view.item.id).is_some() =>
+                    {
+                        Ok(())
+                    }
+                    target => self.check_plan(target),
+                },
             },
             Plan::Write(write) => match write {
                 // They only use relations.

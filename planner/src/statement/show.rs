@@ -85,10 +85,7 @@ fn show_create(
         | ObjectKind::Source
         | ObjectKind::Sink
         | ObjectKind::Sequence => {
-            let item = item_of_kind(session, name, kind).map_err(|mut e| {
-                e.hint = None;
-                e
-            })?;
+            let item = item_of_kind(session, name, kind)?;
             // The stored text of a table leaves out its rules, and sequences, connections and
             // secrets may have other names since.
             let sql = match item.kind {

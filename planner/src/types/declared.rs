@@ -78,6 +78,7 @@ impl<'a> SessionView<'a> {
     /// # Errors
     /// If there is no such schema.
     pub fn find_type(&self, name: &Name) -> Result<Option<&'a Arc<UserType>>, SqlError> {
+        self.check_database(name)?;
         let types = &self.catalog.types;
         match &name.schema {
             Some(schema) if is_system_schema(schema) => Ok(None),
@@ -176,6 +177,11 @@ impl<'a> SessionView<'a> {
         data_type: &DataType,
         note: &mut dyn FnMut(&Name, &UserType),
     ) -> Result<DeclaredType, SqlError> {
+        if let DataType::Custom(name, _) = data_type
+            && name.0.len() == 3
+        {
+            self.check_database(&Name::new(name)?)?;
+        }
         if self.catalog.types.is_empty() {
             return self.builtin_type(data_type).map(DeclaredType::from);
         }

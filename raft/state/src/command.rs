@@ -208,6 +208,8 @@ pub enum NodeOp {
         service: ServiceId,
         problem: Option<String>,
     },
+    /// Lets a join token expire now, unless it was used. From feature level 3 on.
+    RevokeToken { hash: TokenHash },
 }
 
 /// Identifies one attempt to write. A retry after an unknown outcome uses the same token, so that
@@ -534,6 +536,8 @@ pub enum CatalogOp {
         cluster: ClusterId,
         size: Option<ClusterSize>,
     },
+    /// Undoes [`CatalogOp::KeepReplicas`]. From feature level 3 on.
+    SizeByNodes(ClusterId),
 }
 
 impl CatalogOp {

@@ -9,7 +9,7 @@
 //! It judges only inputs that are read from a table or a view, whose unique keys are known, and
 //! keys that are their columns. About any other it says nothing.
 
-use super::{UniqueKeys, column_of, constant_columns};
+use super::{UniqueKeys, constant_columns};
 use plan::lir::{Dataflow, JoinPlan, JoinStage, Node};
 use plan::mir::Id;
 use plan::{Mfp, ScalarExpr};
@@ -22,6 +22,8 @@ pub enum FanOut {
     Dimension,
     /// A single inequality: a row meets all that are before it, or after it.
     HalfOpen,
+    /// The key repeats in both inputs.
+    AllPairs,
 }
 
 pub struct Tables<'a> {
@@ -42,14 +44,17 @@ impl Tables<'_> {
             let is_half_open = range.first.is_some() && range.second.is_none();
             return (is_half_open && repeats(0) && repeats(1)).then_some(FanOut::HalfOpen);
         }
-        let mut pairs = self.first_stages(inputs, plan).into_iter();
+        let pairs = self.first_stages(inputs, plan);
         // A row that has only its key cannot be renamed.
-        let has_dimension = pairs.any(|(stage, repeats)| match repeats {
+        let has_dimension = pairs.iter().any(|(stage, repeats)| match repeats {
             [false, true] => stage.stream_arity > stage.stream_key.len(),
             [true, false] => stage.lookup_arity > stage.lookup_key.len(),
             [false, false] | [true, true] => false,
         });
-        has_dimension.then_some(FanOut::Dimension)
+        let has_all_pairs = pairs.iter().any(|(_, repeats)| *repeats == [true; 2]);
+        has_dimension
+            .then_some(FanOut::Dimension)
+            .or(has_all_pairs.then_some(FanOut::AllPairs))
     }
 
     /// Whether a comparison between the sides is checked for many pairs of one key.
@@ -88,7 +93,10 @@ impl Tables<'_> {
     /// Whether several rows of the input, after `then`, may agree in the key.
     fn repeats(&self, input: &Node, then: Option<&Mfp>, key: &[ScalarExpr]) -> Option<bool> {
         let Read { id, mfps } = self.read(input)?;
-        let mut known: BTreeSet<usize> = key.iter().map(column_of).collect::<Option<_>>()?;
+        let mut known: BTreeSet<usize> = key
+            .iter()
+            .map(ScalarExpr::as_column)
+            .collect::<Option<_>>()?;
         for mfp in then.into_iter().chain(mfps.into_iter().rev()) {
             let source = |c: &usize| {
                 mfp.projection
@@ -138,7 +146,7 @@ impl Tables<'_> {
 fn compares_sides(stage: &JoinStage) -> bool {
     stage.closure.predicates.iter().any(|(_, predicate)| {
         let is_comparison = matches!(predicate, ScalarExpr::Call { func, .. }
-            if matches!(func.name(), "lt" | "le" | "gt" | "ge" | "overlaps"));
+            if matches!(func.name(), "lt" | "le" | "gt" | "ge" | "overlaps" | "textlike" | "texticlike"));
         let read = predicate.support();
         let of_lookup = stage.stream_arity..stage.stream_arity + stage.lookup_arity;
         is_comparison

@@ -1,14 +1,16 @@
 //! ALTER CLUSTER ... WITH (WAIT UNTIL READY): commits the change, then waits for its replicas. The
 //! change does not depend on the session, so it goes on if the wait is cancelled.
 
+use crate::commit_alone;
 use session::Attempt;
+use session::transaction::failure::ReadConflict;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use executor::transaction::commit::send_transaction;
 use executor::transaction::snapshot::statement_read_point;
 use planner::plans::AlterClusterPlan;
+use repr::Level;
 use repr::error::Result;
 use repr::{ClusterId, Notice, SqlError, SqlState};
 use session::adapter::Adapter;
@@ -28,13 +30,18 @@ pub(crate) async fn alter_and_wait(
     alter: &AlterClusterPlan,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
+    attempt
+        .txn
+        .check_no_script("ALTER CLUSTER ... WAIT UNTIL READY")?;
     let (adapter, catalog) = (Arc::clone(attempt.adapter), point.state.catalog());
     let known = cluster(catalog, alter.id)?;
     let old = ClusterSettings::of(catalog, known);
     let ops = alter_cluster(&adapter, attempt.messages, alter, catalog)?;
     // A cancel must not drop this future: its error has to say that the change stays.
     let _waiting = attempt.cancel.commit();
-    commit(attempt, ops).await?;
+    if !commit(attempt, ops).await? {
+        return Err(Failure::Conflict(ReadConflict::CATALOG));
+    }
     let wait = alter.wait.unwrap_or_default();
     let is_ready = tokio::select! {
         biased;
@@ -49,12 +56,16 @@ pub(crate) async fn alter_and_wait(
         );
         let sqlstate = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
         if wait.rolls_back {
-            let detail =
-                if roll_back(attempt, alter.id, &old, &old.altered(alter, &adapter)?).await? {
-                    "The change was rolled back."
-                } else {
-                    "The change was not rolled back, because another one has followed."
-                };
+            let (new, was_sized_by_nodes) = (
+                old.altered(alter, &adapter)?,
+                point.state.is_sized_by_nodes(alter.id),
+            );
+            let detail = match roll_back(attempt, alter.id, (&old, &new), was_sized_by_nodes)
+                .await?
+            {
+                None => "The change was rolled back.".to_owned(),
+                Some(obstacle) => format!("The change was not rolled back, because {obstacle}."),
+            };
             return Err(Failure::Final(
                 SqlError::new(sqlstate, message).with_detail(detail),
             ));
@@ -68,14 +79,11 @@ pub(crate) async fn alter_and_wait(
     Ok(Output::Complete("ALTER CLUSTER".to_owned()))
 }
 
-/// Also ends the lease of the read point.
-async fn commit(attempt: &mut Attempt<'_>, ops: Vec<CatalogOp>) -> Result<(), Failure> {
-    if !ops.is_empty() {
-        attempt.txn.add_catalog_ops(ops);
-        send_transaction(attempt).await?;
-    }
+/// As [`commit_alone`], and ends the lease of the read point.
+async fn commit(attempt: &mut Attempt<'_>, ops: Vec<CatalogOp>) -> Result<bool, Failure> {
+    let is_committed = ops.is_empty() || commit_alone(attempt, ops).await?;
     attempt.reset_transaction(attempt.txn.block());
-    Ok(())
+    Ok(is_committed)
 }
 
 /// Returns false after the time-out.
@@ -124,36 +132,34 @@ async fn is_ready(adapter: &Adapter, id: ClusterId) -> Result<bool> {
 
 async fn reasons(adapter: &Adapter, id: ClusterId) -> String {
     adapter.clusters.refresh_process_reports().await;
-    let processes = adapter.clusters.reported_processes().into_iter();
-    let reasons = BTreeSet::from_iter(
-        processes
-            .filter(|of| of.cluster == id)
-            .filter_map(|of| of.state.reason()),
-    );
-    if reasons.is_empty() {
-        return "its replicas are being built".to_owned();
-    }
-    Vec::from_iter(reasons).join("; ")
+    node::lead::waiting_reasons(&adapter.clusters.reported_processes(), id)
+        .unwrap_or_else(|| "its replicas are being built".to_owned())
 }
 
-/// Restores the `old` settings, if the CLUSTER still has the `new` ones.
+/// Restores the `old` settings, if the CLUSTER still has the `new` ones. Otherwise returns the obstacle.
 async fn roll_back(
     attempt: &mut Attempt<'_>,
     id: ClusterId,
-    old: &ClusterSettings,
-    new: &ClusterSettings,
-) -> Result<bool, Failure> {
+    (old, new): (&ClusterSettings, &ClusterSettings),
+    was_sized_by_nodes: bool,
+) -> Result<Option<String>, Failure> {
     loop {
         let state = statement_read_point(attempt).await?.state;
         let catalog = state.catalog();
         let known = catalog.clusters.get(&id);
         let Some(known) = known.filter(|known| ClusterSettings::of(catalog, known) == *new) else {
-            return Ok(false);
+            return Ok(Some("another one has followed".to_owned()));
         };
-        match commit(attempt, change_ops(attempt.adapter, catalog, known, old)).await {
-            Err(Failure::Conflict(_) | Failure::CatalogMoved) => attempt.cancel.check()?,
-            done => return done.map(|()| true),
+        if let Err(error) = old.check_pool(new, attempt.adapter, catalog) {
+            return Ok(Some(error.message.clone()));
         }
-        attempt.reset_transaction(attempt.txn.block());
+        let mut ops = change_ops(attempt.adapter, catalog, known, old);
+        ops.extend(
+            (was_sized_by_nodes && catalog.level >= Level(3)).then_some(CatalogOp::SizeByNodes(id)),
+        );
+        if commit(attempt, ops).await? {
+            return Ok(None);
+        }
+        attempt.cancel.check()?;
     }
 }

@@ -1,22 +1,36 @@
 //! Which system relations need which reports. A query is computed without waiting, so they are
 //! requested before it.
 
+use super::view_errors;
 use host::BoxFuture;
 use node::env::locks;
 use planner::builtin;
 use protocol::monitoring::{MonitorCall, SessionReport, Wait};
 use repr::GlobalId;
+use session::Attempt;
 use session::adapter::Adapter;
+use session::adapter::read_point::ReadPoint;
 use session::monitoring::reports::{Reports, collect};
 use std::collections::BTreeSet;
 
 /// Requests what these relations show, all at once, so that waits for a dead node do not add up.
 pub(crate) fn request_reports<'a>(
-    adapter: &'a Adapter,
+    attempt: &'a Attempt<'_>,
     ids: &BTreeSet<GlobalId>,
+    point: &'a ReadPoint,
 ) -> BoxFuture<'a, Reports> {
-    let names = ids.iter().filter_map(|id| Some(builtin::by_id(*id)?.name));
-    Box::pin(request(adapter, names.collect()))
+    let names = BTreeSet::from_iter(ids.iter().filter_map(|id| Some(builtin::by_id(*id)?.name)));
+    Box::pin(async move {
+        let errors = when(
+            names.contains("mz_view_errors"),
+            view_errors::request(attempt, point),
+        );
+        let (view_errors, reports) = tokio::join!(errors, request(attempt.adapter, names));
+        Reports {
+            view_errors,
+            ..reports
+        }
+    })
 }
 
 async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
@@ -25,7 +39,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
     let activity = reads(&["pg_stat_activity", "mz_session_activity"]);
     let progress = reads(&["pg_stat_progress_copy", "mz_load_progress"]);
     let request_lags = || clusters.lags(adapter.monitor.settled());
-    let (sessions, statements, samples, events, round_trips, storage, mut lags, locks, ..) = tokio::join!(
+    let (sessions, statements, samples, events, round_trips, storage, mut lags, locks, starts, ..) = tokio::join!(
         when(
             activity || progress || reads(&["pg_stat_ssl", "pg_stat_gssapi"]),
             collect::<SessionReport>(adapter, MonitorCall::Sessions { pid: None })
@@ -51,6 +65,10 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         when(
             activity || reads(&["pg_locks", "mz_lock_waits"]),
             locks::report(&adapter.env, reads(&["pg_locks"]))
+        ),
+        when(
+            reads(&["pg_stat_activity"]),
+            collect(adapter, MonitorCall::TransactionStarts)
         ),
         when(
             reads(&["mz_frontiers", "mz_cluster_leaders", "mz_replica_statuses"]),
@@ -89,6 +107,8 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         storage,
         lags,
         locks,
+        transaction_starts: starts.into_iter().map(|(_, start)| start).collect(),
+        view_errors: vec![],
     }
 }
 

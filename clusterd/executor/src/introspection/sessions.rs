@@ -107,6 +107,10 @@ pub(super) fn pg_stat_activity(attempt: &Attempt<'_>, table: &mut Table) -> Resu
                 ),
                 ("client_port", Datum::Int32(port)),
                 ("backend_start", Datum::TimestampTz(of.backend_start)),
+                (
+                    "xact_start",
+                    time(attempt.reports().transaction_starts.get(&of.pid).copied()),
+                ),
                 ("query_start", time(of.query_start)),
                 ("state_change", time(of.state_change)),
                 ("state", Datum::String(&of.state)),

@@ -19,7 +19,7 @@ pub fn set_and_report(
     }
     let before = attempt.context.settings.reported();
     if is_identity(name) {
-        check_becomes(attempt.adapter, attempt.context, name, value)?;
+        check_becomes(attempt, name, value)?;
     }
     // Its transaction ends with the statement.
     if local && attempt.txn.is_single() {

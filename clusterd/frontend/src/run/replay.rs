@@ -36,6 +36,7 @@ use executor::transaction::unapplied::apply_inserts;
 use planner::Plan;
 use planner::plans::{CreateTableAsPlan, DdlPlan};
 use planner::statement::{SequenceCalls, TypeStep};
+use repr::SqlState;
 use repr::error::Result;
 use repr::{GlobalId, SqlError};
 
@@ -112,7 +113,16 @@ pub(crate) fn remember_failure(
         Err(error) => return remember_refusal(attempt, &prepared.source, &error),
     };
     let catalog = Arc::clone(attempt.txn.view(&point).0.catalog());
-    match uses(&current.compiled, &catalog).filter(|_| !current.reads_catalog) {
+    let is_of_rows = failure.error().is_some_and(|error| {
+        [SqlState::DATA_EXCEPTION, SqlState::CHECK_VIOLATION.class()]
+            .contains(&error.sqlstate.class())
+    });
+    let used = if is_of_rows {
+        rows_used(&current.compiled, &catalog)
+    } else {
+        uses(&current.compiled, &catalog)
+    };
+    match used.filter(|_| !current.reads_catalog) {
         Some(used) => {
             used.iter()
                 .for_each(|(id, _)| attempt.txn.rely_on(&point, *id));
@@ -128,6 +138,24 @@ pub(crate) fn remember_failure(
             attempt.txn.history_mut().give_up();
         }
     }
+}
+
+/// As [`uses`], but also for an ALTER: the tables whose rows it checks.
+fn rows_used(compiled: &Compiled, catalog: &Catalog) -> Option<BTreeSet<(GlobalId, u64)>> {
+    let Some(Plan::Ddl(DdlPlan::Alter(alter))) = compiled.plan() else {
+        return uses(compiled, catalog);
+    };
+    let tables = BTreeSet::from_iter(
+        alter
+            .references
+            .iter()
+            .map(|key| key.references)
+            .chain([alter.id]),
+    );
+    tables
+        .into_iter()
+        .map(|id| Some((id, catalog.item(id)?.version)))
+        .collect()
 }
 
 /// `None` if the statement cannot be checked later.
@@ -368,8 +396,8 @@ async fn step_again(
     let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let same = match &mut step.answer {
         Answer::OfRows => {
-            let used = uses(&old.compiled, &step.catalog).map(|used| made.renumber(used));
-            let same = used == uses(&again.compiled, &catalog) && same_columns(old, &again);
+            let used = rows_used(&old.compiled, &step.catalog).map(|used| made.renumber(used));
+            let same = used == rows_used(&again.compiled, &catalog) && same_columns(old, &again);
             same || planted::is("h12b")
         }
         Answer::OfCatalog { params, hash } => {

@@ -29,7 +29,7 @@ pub(crate) type NeighbourTable = Mutex<BTreeMap<NodeId, Neighbour>>;
 
 impl Env {
     /// Whether the node has not answered its last health check.
-    pub(crate) fn is_silent(&self, node: NodeId) -> bool {
+    pub fn is_silent(&self, node: NodeId) -> bool {
         let neighbours = self.neighbours.lock();
         neighbours
             .get(&node)

@@ -129,12 +129,10 @@ impl Site {
             .shared
             .process_reports(&state, &[self.cluster], here)
             .await;
-        let reasons: BTreeSet<String> = reports.iter().filter_map(|of| of.state.reason()).collect();
-        if reasons.is_empty() {
-            return error;
+        match waiting_reasons(&reports, self.cluster) {
+            Some(reasons) => error.with_detail(format!("Status of its replicas: {reasons}.")),
+            None => error,
         }
-        let reasons = Vec::from_iter(reasons).join("; ");
-        error.with_detail(format!("Status of its replicas: {reasons}."))
     }
 }
 
@@ -315,4 +313,11 @@ mod tests {
             assert_eq!(combine_builds(shares, &nodes), [whole]);
         }
     }
+}
+
+/// The distinct reasons for which processes of a CLUSTER do not run.
+pub fn waiting_reasons(reports: &[ProcessReport], cluster: ClusterId) -> Option<String> {
+    let own = reports.iter().filter(|of| of.cluster == cluster);
+    let reasons = BTreeSet::from_iter(own.filter_map(|of| of.state.reason()));
+    (!reasons.is_empty()).then(|| Vec::from_iter(reasons).join("; "))
 }

@@ -52,6 +52,16 @@ pub(super) async fn update(
     if !env.group().is_leader() {
         return Ok(());
     }
+    if is_full
+        && !env
+            .files()
+            .has_room_for(env.files().config().tail_bytes as u64)
+        && let Some(successor) = voter_with_room(env)
+    {
+        tracing::warn!(%successor, "the disk has no room for a flush; transferring leadership");
+        env.hand_over_to(successor.0).await;
+        return Ok(());
+    }
     let state = env.storage().view();
     let old = state.copy_policy().clone();
     let known = balanced.take();
@@ -76,6 +86,18 @@ pub(super) async fn update(
             .await?;
     }
     Ok(())
+}
+
+/// A voter that can take over the flushes, which are the leader's work.
+fn voter_with_room(env: &Env) -> Option<NodeId> {
+    let (state, voters) = (
+        env.storage().view(),
+        env.group().status().borrow().voters.clone(),
+    );
+    let mut others = state.active_core_nodes().filter(|node| *node != env.node());
+    others.find(|node| {
+        voters.contains(&node.0) && !env.is_silent(*node) && !state.full_nodes().contains_key(node)
+    })
 }
 
 /// A full node stands in for missing ones with half of its reserve.

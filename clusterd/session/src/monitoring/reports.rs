@@ -14,6 +14,7 @@ use protocol::monitoring::{
 };
 use protocol::{Kind, Lane};
 use repr::{GlobalId, Level, NodeId};
+use repr::{PgTimestamp, SqlError};
 use serde::de::DeserializeOwned;
 use state::NodeStatus;
 use std::collections::BTreeMap;
@@ -34,6 +35,9 @@ pub struct Reports {
     pub storage: Vec<(NodeId, StorageReport)>,
     pub lags: BTreeMap<GlobalId, Duration>,
     pub locks: LockReport,
+    /// By pid.
+    pub transaction_starts: BTreeMap<i32, PgTimestamp>,
+    pub view_errors: Vec<(GlobalId, SqlError)>,
 }
 
 /// The node that has not answered in time.
@@ -162,6 +166,12 @@ fn answer(adapter: &Adapter, call: MonitorCall) -> Bytes {
         MonitorCall::Sessions { pid: None } => encode(&session_reports(sessions.known())),
         MonitorCall::Sessions { pid: Some(pid) } => {
             encode(&session_reports(Vec::from_iter(sessions.find(pid))))
+        }
+        MonitorCall::TransactionStarts => {
+            let start = |of: SessionInfo| Some((of.pid, of.activity.doing().transaction_start?));
+            encode(&Vec::from_iter(
+                sessions.known().into_iter().filter_map(start),
+            ))
         }
         MonitorCall::Statements => encode(&monitor.statements.report()),
         MonitorCall::Samples => encode(&monitor.history.report()),

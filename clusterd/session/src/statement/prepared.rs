@@ -52,6 +52,8 @@ pub struct Prepared {
     /// Planning or running it looks up names or OIDs in the catalog, so the result is valid for one
     /// catalog version only.
     pub reads_catalog: bool,
+    /// A notice about the text, which each execution sends.
+    pub advice: Option<&'static str>,
     /// The client may have been sent the result columns of this prepared statement: they must not
     /// change.
     pub promised: bool,
@@ -144,6 +146,7 @@ impl Prepared {
             compiled: Compiled::Plan(Arc::new(nothing)),
             needs: Needs::default(),
             reads_catalog: false,
+            advice: None,
             promised: true,
             catalog_version: 0,
             scope: None,

@@ -119,6 +119,19 @@ impl Transaction {
         self.started = Some(now);
     }
 
+    pub fn mark_as_script(&mut self) {
+        self.is_script = true;
+    }
+
+    /// Refuses a statement that commits by itself, if a later one could still fail the transaction.
+    pub fn check_no_script(&self, statement: &str) -> Result<()> {
+        if self.is_script {
+            Err(not_in_block(statement))
+        } else {
+            Ok(())
+        }
+    }
+
     pub fn count_statement(&mut self) {
         self.statements += 1;
     }
@@ -184,10 +197,10 @@ impl Transaction {
             Block::Explicit => false,
         };
         if alone {
-            return Ok(());
+            Ok(())
+        } else {
+            Err(not_in_block(statement))
         }
-        let message = format!("{statement} cannot run inside a transaction block");
-        Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
     }
 
     /// Between statements: whether there is no transaction, or it has failed and has no savepoint.
@@ -230,4 +243,9 @@ pub fn failed_transaction() -> SqlError {
         SqlState::IN_FAILED_SQL_TRANSACTION,
         "current transaction is aborted, commands ignored until end of transaction block",
     )
+}
+
+fn not_in_block(statement: &str) -> SqlError {
+    let message = format!("{statement} cannot run inside a transaction block");
+    SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message)
 }

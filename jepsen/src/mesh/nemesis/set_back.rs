@@ -124,12 +124,29 @@ pub async fn all(mesh: &mut Mesh) -> Result<String> {
         "no two nodes served together after all disks were set back: nothing was compared"
     );
     let rows = match rows {
-        0 => "NO ROWS COMPARED, because parts are missing".to_owned(),
+        0 => format!(
+            "parts are missing; new rows equal in {}",
+            compare_new_rows(mesh).await?
+        ),
         _ => format!("rows equal in {rows}"),
     };
     Ok(format!(
         "set all disks back: catalogs equal in {catalogs} comparisons; {rows}; {kept} nodes had more than the others, and keep it"
     ))
+}
+
+/// Fills the table anew, as the manual advises for a lost part. Returns the number of comparisons.
+async fn compare_new_rows(mesh: &mut Mesh) -> Result<usize> {
+    let alive = Vec::from_iter((0..mesh.count()).filter(|place| mesh.node_mut(*place).is_alive()));
+    let sql = mesh.sql(*alive.first().context("no node serves")?).await?;
+    sql.run("truncate pulse; insert into pulse select generate_series(1, 1000)")
+        .await?;
+    let mut answers = vec![];
+    for place in alive {
+        answers.push(mesh.sql(place).await?.rows(ROWS).await?.line());
+    }
+    ensure!(answers.len() > 1, "no rows were compared");
+    compare(answers.iter())
 }
 
 /// Fails unless all answers are equal. Returns the number of comparisons.

@@ -190,12 +190,7 @@ pub(super) fn altered<'a>(
             (session.guard()?).check_owner(catalog::Subject::Item(item.id))?;
             Ok(Some(item))
         }
-        Some(_) => {
-            let item = item_of_kind(session, name, kind);
-            // The hint is about DROP.
-            item.map(Some)
-                .map_err(|error| error.with_optional_hint(None))
-        }
+        Some(_) => item_of_kind(session, name, kind).map(Some),
     }
 }
 

@@ -13,6 +13,7 @@ use crate::statement::ddl::rules::dependents::{self, dropped_key, truncated_with
 use crate::statement::ddl::sequence::{check_not_identity, owned_sequences};
 use crate::statement::ddl::types::usage::check_types_unused;
 use crate::statement::dml;
+use crate::statement::query::with_article;
 use crate::statement::query::{item_kind, item_of_kind};
 use crate::statement::rights::name_of;
 use catalog::grants::Grant;
@@ -79,6 +80,14 @@ pub(crate) fn plan_drop(session: &SessionView<'_>, drop: &Drop) -> Result<Plan, 
                 Err(mut e) => {
                     // PostgreSQL names no position here.
                     e.position = None;
+                    if let Ok(Some(Relation::Item(item))) = session.find(&name) {
+                        let found = item_kind(item);
+                        e.hint = Some(format!(
+                            "Use DROP {} to remove {}.",
+                            found.name().to_uppercase(),
+                            with_article(found)
+                        ));
+                    }
                     return Err(e);
                 }
             },

@@ -75,7 +75,7 @@ pub(crate) fn create_view(
     };
     if !create.materialized && scx.session.catalog.level < repr::Level::NEWEST {
         // Every node plans the text. The optimizer checks the plan of a materialized view.
-        crate::mir::level::at_level(&mut mir.clone(), scx.session.catalog.level)?;
+        crate::mir::level::check_definition(&mir, scx.session.catalog.level)?;
     }
     name_columns(&mut desc, create)?;
     for column in &desc.types {

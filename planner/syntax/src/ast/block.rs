@@ -35,8 +35,13 @@ pub enum VariableType {
     Scalar {
         /// The only column of this query has the type.
         like: Parsed,
-        /// The type as written; none for `t.a%TYPE`.
-        written: Option<String>,
+        written: String,
+    },
+    /// `t.a%TYPE`.
+    Column {
+        like: Parsed,
+        /// This query returns the name of the column's type, which may be a domain.
+        declared: Parsed,
     },
 }
 

@@ -17,7 +17,7 @@
 //! | `ROWS FROM`, `(r).*`, `f() AS (a int)`, `VARIADIC` | [`is_rows_from`], [`is_all_fields`], [`is_no_alias`], [`is_variadic`] |
 //! | `FETCH FIRST (x) ROWS WITH TIES` | [`is_limit`] |
 
-pub use crate::parse::rewrite::asof::is_asof;
+pub use crate::parse::rewrite::asof::{has_asof_alias, is_asof};
 pub use crate::parse::rewrite::conflict::{Inference, inference};
 pub use crate::parse::rewrite::fetch_first::is_limit;
 pub use crate::parse::rewrite::grouping::{is_distinct_sets, is_grouping_sets};

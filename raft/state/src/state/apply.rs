@@ -14,7 +14,7 @@ use catalog::session::{Gateway, Session};
 
 /// Timestamps stay below this, so that sums of them cannot overflow. Later clock values are
 /// ignored.
-const TIMESTAMP_MAX: Timestamp = i64::MAX as Timestamp;
+pub(super) const TIMESTAMP_MAX: Timestamp = i64::MAX as Timestamp;
 
 /// What an entry has changed so far.
 #[derive(Default)]

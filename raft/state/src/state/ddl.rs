@@ -153,6 +153,10 @@ impl State {
                 Ok(())
             }
             CatalogOp::KeepReplicas(id) => self.keep_replicas(*id),
+            CatalogOp::SizeByNodes(id) => {
+                self.members_mut().sized_by_user.remove(id);
+                Ok(())
+            }
             CatalogOp::WantReplans { items, examined } => self.want_replans(items, *examined),
             CatalogOp::BeginReplan { item, next } => {
                 ids.take(next.dataflow.0)?;

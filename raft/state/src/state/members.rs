@@ -208,6 +208,10 @@ impl State {
             }),
             NodeOp::SetStatus { node, status } => self.set_status(*node, *status),
             NodeOp::Token { hash, expires_us } => self.add_token(*hash, *expires_us),
+            NodeOp::RevokeToken { hash } => {
+                self.revoke_token(hash);
+                Ok(())
+            }
             NodeOp::RemoveIfCopied { node } if self.has_only_copy(*node) => Err(format!(
                 "node {} has the only copy of rows that were just written; try again",
                 node.0
@@ -372,6 +376,15 @@ impl State {
             Arc::make_mut(&mut self.manifest.rules).full.remove(&id);
         }
         Ok(())
+    }
+
+    fn revoke_token(&mut self, hash: &TokenHash) {
+        let past = self.last_ts.saturating_sub(1);
+        if let Some(token) = self.members_mut().tokens.get_mut(hash)
+            && token.used_by.is_none()
+        {
+            token.expires_us = token.expires_us.min(past);
+        }
     }
 
     pub(super) fn add_token(&mut self, hash: TokenHash, expires_us: u64) -> Result<(), Refusal> {

@@ -9,9 +9,7 @@ use repr::error::Result;
 use repr::format::FormatCtx;
 use repr::{Datum, Row, RowArena, SqlError, SqlState, SqlType};
 use session::Session;
-use session::adapter::Adapter;
 use session::statement::output::Output;
-use session::transaction::Transaction;
 use std::sync::Arc;
 use syntax::ast::{Declaration, Target, VariableType};
 
@@ -56,6 +54,18 @@ struct Kind {
 }
 
 impl Kind {
+    fn named(session: &Session, name: &str, ty: SqlType) -> Kind {
+        // If in doubt, a cast finds out.
+        let is_domain = has_domain(session, |domain| {
+            name.to_lowercase().contains(&domain.to_lowercase())
+        });
+        Kind {
+            name: name.to_owned(),
+            ty,
+            is_domain,
+        }
+    }
+
     fn plain(ty: SqlType) -> Kind {
         Kind {
             name: ty.pg_name(),
@@ -213,14 +223,20 @@ pub(super) async fn declare_variable(
         }
         VariableType::Scalar { like, written } => {
             let (_, ty) = value_of(session, like, frame).await?;
-            let kind = match written {
-                Some(written) => Kind {
-                    is_domain: may_be_domain(session.adapter(), session.txn(), written),
-                    name: written.clone(),
-                    ty,
-                },
-                None => Kind::plain(ty),
-            };
+            Value::Scalar {
+                value: null(),
+                kind: Kind::named(session, written, ty),
+            }
+        }
+        VariableType::Column { like, declared } => {
+            let (_, ty) = value_of(session, like, frame).await?;
+            let mut kind = Kind::plain(ty);
+            // Reading the catalog makes the transaction depend on it.
+            if has_domain(session, |_| true)
+                && let Datum::String(name) = value_of(session, declared, frame).await?.0.column(0)
+            {
+                kind = Kind::named(session, name, kind.ty);
+            }
             Value::Scalar {
                 value: null(),
                 kind,
@@ -250,12 +266,10 @@ pub(super) async fn declare_variable(
     Ok(())
 }
 
-/// Whether a type's name may mean a domain. If in doubt, a cast finds out.
-fn may_be_domain(adapter: &Adapter, txn: &Transaction, written: &str) -> bool {
-    let point = known_point(adapter, txn);
-    let mut types = txn.view(&point).0.catalog().types.iter();
-    let written = written.to_lowercase();
-    types.any(|ty| ty.as_domain().is_some() && written.contains(&ty.name.to_lowercase()))
+fn has_domain(session: &Session, is_named: impl Fn(&str) -> bool) -> bool {
+    let point = known_point(session.adapter(), session.txn());
+    let mut types = session.txn().view(&point).0.catalog().types.iter();
+    types.any(|ty| ty.as_domain().is_some() && is_named(&ty.name))
 }
 
 pub(super) async fn assign(

@@ -67,11 +67,11 @@ fn nested(id: u64, first: &Mir, second: &Mir) -> Option<(Mir, Mir)> {
     let (facts, near) = (first.matched.left.arity(), first.matched.right.arity());
     let far = second.matched.right.arity();
     for (of_binding, (key, _)) in &mut second.matched.keys {
-        *key = ScalarExpr::Column(shown[column_of(of_binding)?].checked_sub(facts)?);
+        *key = ScalarExpr::Column(shown[of_binding.as_column()?].checked_sub(facts)?);
     }
     let read = &second.matched.read.outputs;
     let output = |c: &usize| match read.get(*c) {
-        Some(own) => column_of(own),
+        Some(own) => own.as_column(),
         None => Some(shown.len() + c - read.len()),
     };
     let outputs = second.matched.outputs.iter().map(output);
@@ -92,7 +92,7 @@ fn is_lookup(join: &EquiJoin) -> bool {
     let is_given = |c: &usize| {
         join.keys
             .values()
-            .any(|(_, key)| column_of(key) == Some(*c))
+            .any(|(_, key)| key.as_column() == Some(*c))
     };
     let is_unique = join.right.keys().iter().any(|key| key.iter().all(is_given));
     is_unique && base_relation(&join.right).is_some()
@@ -110,11 +110,4 @@ fn reads_no_binding(mir: &Mir) -> bool {
         )
     });
     !found
-}
-
-fn column_of(e: &ScalarExpr) -> Option<usize> {
-    let ScalarExpr::Column(column) = e else {
-        return None;
-    };
-    Some(*column)
 }

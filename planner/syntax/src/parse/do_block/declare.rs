@@ -84,7 +84,7 @@ impl Body<'_> {
         match copied {
             None => Ok(VariableType::Scalar {
                 like: one(&format!("SELECT CAST(NULL AS {text})"))?,
-                written: Some(text.to_owned()),
+                written: text.to_owned(),
             }),
             Some((table, what)) if what == "rowtype" => Ok(VariableType::Row(one(&format!(
                 "SELECT * FROM {table} LIMIT 0"
@@ -95,9 +95,13 @@ impl Body<'_> {
                         "the type of another variable in DECLARE",
                     ));
                 };
-                Ok(VariableType::Scalar {
+                let [relation, name] = [table, column].map(|name| name.replace('\'', "''"));
+                Ok(VariableType::Column {
                     like: one(&format!("SELECT {column} FROM {table} LIMIT 0"))?,
-                    written: None,
+                    declared: one(&format!(
+                        "SELECT pg_catalog.format_type(atttypid, atttypmod) FROM pg_catalog.pg_attribute \
+                         WHERE attrelid = '{relation}'::regclass AND attname = (pg_catalog.parse_ident('{name}'))[1]"
+                    ))?,
                 })
             }
             Some(_) => Err(self.unexpected()),

@@ -14,6 +14,7 @@
 //! names of columns, so there both words are keywords.
 
 use crate::parse::is_word;
+use crate::parse::lex::tokenize;
 use crate::parse::lex::{is_significant, keyword};
 use sqlparser::ast::{Join, JoinOperator};
 use sqlparser::keywords::Keyword;
@@ -24,6 +25,32 @@ pub(crate) const MARK: Keyword = Keyword::GLOBAL;
 /// Whether the join was written with ASOF.
 pub fn is_asof(join: &Join) -> bool {
     join.global || matches!(join.join_operator, JoinOperator::AsOf { .. })
+}
+
+/// Whether a statement has `asof` before a JOIN as the alias of a table, which is hardly ever meant.
+pub fn has_asof_alias(sql: &str) -> bool {
+    let has_word = sql
+        .as_bytes()
+        .windows(4)
+        .any(|word| word.eq_ignore_ascii_case(b"asof"));
+    let Some(Ok((_, tokens))) = has_word.then(|| tokenize(sql)) else {
+        return false;
+    };
+    let words = Vec::from_iter(tokens.iter().filter(is_significant));
+    let mut marks = keywords(&words)
+        .into_iter()
+        .filter(|(_, keyword)| *keyword == MARK);
+    marks.any(|(at, _)| {
+        // The token before the table's name, which may be qualified.
+        let before = words[..at - 1]
+            .iter()
+            .rev()
+            .step_by(2)
+            .find(|word| word.token != Token::Period);
+        before.is_some_and(|word| {
+            word.token == Token::Comma || is_word(word, "from") || is_word(word, "join")
+        }) && matches!(words[at - 1].token, Token::Word(_))
+    })
 }
 
 /// Rewrites the tokens of a text.

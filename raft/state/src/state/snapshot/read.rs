@@ -17,6 +17,7 @@ use crate::audit::Audit;
 use crate::command::{Outcome, Write};
 use crate::shard::{BatchBuilder, KeySpace, Layout, Shard, row_hash};
 use crate::shard::{StoreHandle, Tree};
+use crate::state::apply::TIMESTAMP_MAX;
 use crate::state::key_uses::KeyUses;
 use crate::state::manifest::{ListedPart, Manifest};
 use crate::state::members::Members;
@@ -423,6 +424,9 @@ impl Loader {
             .values()
             .map(|shard| shard.bytes + shard.rows * ROW_OVERHEAD_BYTES)
             .sum::<u64>();
+        if header.last_ts > TIMESTAMP_MAX {
+            return Err(SnapshotError::Damaged("the time is out of range"));
+        }
         if stored != header.stored_bytes {
             return Err(SnapshotError::Damaged("shards are missing"));
         }
