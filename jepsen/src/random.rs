@@ -3,7 +3,8 @@
 //! Each query becomes a materialized view (the dataflow). After every change its rows are compared
 //! with the one-shot answer of the interpreter (`SET clusterd.execution = 'interpreter'`), now and
 //! then with the one-shot answers of the server's own choice and of a dataflow, and with PostgreSQL
-//! if there is one. Changes include ALTER TABLE. In the end each query is asked AS OF an earlier
+//! if there is one. Changes include ALTER TABLE, new indexes and replaced functions. Subscribers
+//! come back after some of them, and must then have their query's rows. In the end each query is asked AS OF an earlier
 //! time, and must give the answer of that time. A difference is replayed with ever fewer
 //! statements, and the shortest script that still shows it is printed with the seed.
 //!
@@ -13,12 +14,14 @@
 
 mod dice;
 mod expr;
+mod function;
 mod join;
 mod ordered;
 mod query;
 mod recursion;
 mod standard;
 mod subquery;
+mod subscriber;
 mod window;
 mod world;
 
@@ -32,6 +35,7 @@ use harness::{Answer, Launch, Sql, Target, sqlstate};
 
 use dice::Dice;
 use query::Query;
+use subscriber::Subscriber;
 use world::World;
 
 /// Queries that share one set of tables and its changes.
@@ -146,12 +150,14 @@ struct Tally {
     risky_disagreements: usize,
     changes: usize,
     past_reads: usize,
+    visits: usize,
+    resumptions: usize,
 }
 
 impl Tally {
     fn report(&self, seconds: f64, seed: u64) -> Result<()> {
         println!(
-            "OK: {} queries, {} comparisons ({} of empty answers, {} of errors, {} left to evaluation order), {} changes, {} reads of the past, {} rows, {seconds:.1} s, seed {seed}",
+            "OK: {} queries, {} comparisons ({} of empty answers, {} of errors, {} left to evaluation order), {} changes, {} reads of the past, {} visits of subscribers ({} resumed), {} rows, {seconds:.1} s, seed {seed}",
             self.queries,
             self.comparisons,
             self.empty,
@@ -159,7 +165,13 @@ impl Tally {
             self.risky_disagreements,
             self.changes,
             self.past_reads,
+            self.visits,
+            self.resumptions,
             self.rows
+        );
+        ensure!(
+            self.visits < 50 || self.resumptions > 0,
+            "no subscriber could resume"
         );
         ensure!(
             self.empty * 10 < self.comparisons * 7,
@@ -267,10 +279,21 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
     sides.tally.queries += queries.len();
     sides.build(&history, &queries).await?;
     let (mut past, remembered) = (None, dice.index(options.changes / 2 + 1));
+    let watched = queries
+        .iter()
+        .filter(|query| !query.risky)
+        .take(2)
+        .map(|query| query.sql.as_str());
+    let watched = watched
+        .chain(["select *, shifted(a) from t0"])
+        .filter(|_| !sides.plain);
+    let mut subscribers = Vec::from_iter(watched.map(Subscriber::new));
     for change in 0..=options.changes {
         if change > 0 {
             let text = world.change(dice);
             sides.apply(&text).await?;
+            // A read of the past has today's functions.
+            past = past.filter(|_| !text.starts_with("create or replace"));
             history.changes.push(text);
             sides.tally.changes += 1;
         }
@@ -282,6 +305,12 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
                     query.sql
                 );
             }
+        }
+        for subscriber in subscribers.iter_mut().filter(|_| dice.chance(60)) {
+            let visit = subscriber.visit(&sides.subject).await;
+            sides.tally.resumptions +=
+                usize::from(visit.with_context(|| script(&history, &queries[0]))?);
+            sides.tally.visits += 1;
         }
         if change == remembered && !sides.plain {
             past = Some(sides.remember(change, &queries).await?);
@@ -335,6 +364,8 @@ impl Sides {
     async fn build(&self, history: &History, queries: &[Query]) -> Result<()> {
         let reference = self.reference.iter().map(|sql| (sql, false));
         for (sql, is_clusterd) in reference.chain([(&self.subject, !self.plain)]) {
+            // Views that read only a function depend on no table.
+            must(sql, "drop function if exists near cascade").await?;
             for n in 0..4 {
                 must(sql, &format!("drop table if exists t{n} cascade")).await?;
             }
@@ -345,6 +376,9 @@ impl Sides {
             };
             for table in &history.tables {
                 must(sql, &format!("{table}{retain}")).await?;
+            }
+            for definition in function::DEFINITIONS {
+                must(sql, definition).await?;
             }
             for view in &history.views {
                 must(sql, &view.ddl(is_clusterd)).await?;
@@ -547,8 +581,9 @@ impl Sides {
 fn script(history: &History, query: &Query) -> String {
     let view = format!("create materialized view q0 as {}", query.sql);
     let views: Vec<String> = history.views.iter().map(|view| view.ddl(true)).collect();
-    let ddl = history.tables.iter().chain(&views);
-    let mut lines: Vec<&str> = ddl.map(String::as_str).collect();
+    let mut lines: Vec<&str> = history.tables.iter().map(String::as_str).collect();
+    lines.extend(function::DEFINITIONS);
+    lines.extend(views.iter().map(String::as_str));
     if history.views_first {
         lines.push(&view);
     }

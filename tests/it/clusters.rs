@@ -333,3 +333,31 @@ fn stopped_view_returns_when_there_is_room() {
         );
     });
 }
+
+#[test]
+fn waiting_until_ready_is_refused_where_a_later_statement_could_fail() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        let alter = "alter cluster quickstart set (replication factor 0) with (wait until ready)";
+        for script in [
+            format!("{alter}; select 1 / 0"),
+            format!("do $$ begin {alter}; perform 1 / 0; end $$"),
+        ] {
+            assert_eq!(sql.state(&script).await, "25001");
+        }
+        assert_eq!(
+            sql.one("select count(*) from mz_cluster_replicas")
+                .await
+                .unwrap(),
+            "1"
+        );
+        sql.run(
+            "create table t (a int primary key); insert into t values (1); create index on t (a)",
+        )
+        .await
+        .unwrap();
+        sql.run(alter).await.unwrap();
+        assert_eq!(sql.one("select a from t where a = 1").await.unwrap(), "1");
+    });
+}

@@ -87,6 +87,11 @@ fn costly_plans_get_a_notice() {
 }
 
 #[test]
+fn mistakes_get_advice() {
+    script("mistakes_get_advice");
+}
+
+#[test]
 fn indexes_are_suggested() {
     script("indexes_are_suggested");
 }

@@ -115,6 +115,7 @@ mod types;
 mod unique_indexes;
 mod upserts;
 mod user_types;
+mod view_errors;
 mod views;
 mod wait;
 mod waiting_reads;

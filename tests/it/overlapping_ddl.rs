@@ -125,3 +125,34 @@ fn rows_and_rules_that_do_not_fit_never_both_commit() {
         assert!(wrong.is_empty(), "{wrong:#?}");
     });
 }
+
+#[test]
+fn an_alter_that_has_failed_for_its_rows_depends_only_on_its_table() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql().await, node.sql().await);
+        a.run("create table t (a int)").await.unwrap();
+        a.run("begin; insert into t values (1); savepoint s")
+            .await
+            .unwrap();
+        assert_eq!(a.state("alter table t add check (a < 0)").await, "23514");
+        a.run("rollback to s").await.unwrap();
+        b.run("create table other (a int)").await.unwrap();
+        assert_eq!(a.state("commit").await, "00000");
+    });
+}
+
+#[test]
+fn a_block_acts_as_the_role_that_it_has_created() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql().await, node.sql().await);
+        a.run("begin; create role r; set role r").await.unwrap();
+        b.run("create table other (a int)").await.unwrap();
+        a.run("commit").await.unwrap();
+        assert_eq!(a.state("table other").await, "42501");
+        b.run("begin; create role undone; set role undone; rollback; table other")
+            .await
+            .unwrap();
+    });
+}

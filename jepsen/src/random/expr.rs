@@ -1,6 +1,7 @@
 //! Random expressions of a wanted type over the columns in scope.
 
 use super::dice::Dice;
+use super::function;
 use super::world::{NUMBERS, Table, Type};
 use super::{query, subquery};
 
@@ -47,6 +48,11 @@ pub fn of(kind: Type, scope: &Scope, depth: u32, dice: &mut Dice) -> String {
         return format!("({subquery})");
     }
     let d = depth - 1;
+    if dice.chance(15)
+        && let Some(call) = function::call(kind, scope, d, dice)
+    {
+        return call;
+    }
     match kind {
         Type::Int => int(scope, d, dice),
         Type::Big => big(scope, d, dice),

@@ -120,7 +120,11 @@ fn order(columns: usize, dice: &mut Dice) -> String {
         })
         .collect();
     let limit = if dice.chance(80) {
-        format!(" limit {}", dice.range(0, 8))
+        format!(
+            " limit {}({})",
+            dice.pick(&["", "", "positive"]),
+            dice.range(0, 8)
+        )
     } else {
         String::new()
     };
@@ -309,6 +313,8 @@ impl<'a> Maker<'a> {
         );
         let grouping = if keys.is_empty() {
             String::new()
+        } else if dice.chance(20) {
+            format!(" group by grouping sets (({}))", keys.join("), ("))
         } else {
             format!(" group by {}", keys.join(", "))
         };
@@ -361,6 +367,16 @@ impl<'a> Maker<'a> {
 
     /// A table or a derived table. Each has an int column at least.
     fn relation(&self, alias: &str, nesting: u32, dice: &mut Dice) -> (String, Vec<Source>) {
+        if dice.chance(5) {
+            let columns = ["k", "a"].map(|name| Source {
+                sql: format!("{alias}.{name}"),
+                kind: Type::Int,
+            });
+            return (
+                format!("near({}) {alias}", dice.range(0, 8)),
+                columns.into(),
+            );
+        }
         if nesting == 0 || dice.chance(80) {
             let table = dice.pick(self.tables);
             return (format!("{} {alias}", table.name), columns_of(table, alias));

@@ -1,6 +1,7 @@
 //! Random tables, their rows, and changes to them.
 
 use super::dice::Dice;
+use super::function;
 
 /// The column types that are generated. Domains are small, so that joins meet and groups collect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -228,12 +229,17 @@ impl Table {
                 )
             }
             8 => format!("delete from {name} where {}", self.some_rows(dice)),
-            _ => format!("update {name} set a = a + 1 where {}", self.some_rows(dice)),
+            _ => format!(
+                "update {name} set a = shifted(a) where {}",
+                self.some_rows(dice)
+            ),
         }
     }
 
     fn some_rows(&self, dice: &mut Dice) -> String {
-        match dice.range(0, 4) {
+        match dice.range(0, 6) {
+            4 => format!("half(a) = {}", dice.range(0, 5)),
+            5 => "a > 3 and is_even(k)".to_owned(),
             0 => format!("k % 3 = {}", dice.range(0, 3)),
             1 => "a is null".to_owned(),
             2 => format!("a = {}", dice.range(-3, 10)),
@@ -360,6 +366,8 @@ impl World {
         match dice.range(0, 100) {
             0..15 => return self.queried_change(dice),
             15..30 => return self.alteration(dice),
+            30..42 => return function::index(&dice.pick(&self.tables).name, dice),
+            42..46 => return function::replacement(dice),
             _ => {}
         }
         if dice.chance(20)
@@ -371,7 +379,7 @@ impl World {
             self.tables[dice.index(self.tables.len())].change(&mut self.next_key, dice)
         };
         if dice.chance(70) {
-            let returning = dice.pick(&["", " returning *", " returning a"]);
+            let returning = dice.pick(&["", " returning *", " returning a, half(k)"]);
             return format!("{}{returning}", one(dice));
         }
         let several: Vec<String> = (0..dice.range(2, 5)).map(|_| one(dice)).collect();
