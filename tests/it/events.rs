@@ -404,7 +404,7 @@ fn only_configured_proxies_name_their_clients() {
             let mut events = Events::open(node.server.http_addr(), "subscribe t", headers);
             events.data_of("progress");
             let client =
-                "select host(client_addr), ssl from pg_stat_activity join pg_stat_ssl using (pid)
+                "select client_addr, ssl from pg_stat_activity join pg_stat_ssl using (pid)
                 where query = 'subscribe t'";
             assert_eq!(column(&sql, client).await, seen);
         }

@@ -332,11 +332,12 @@ fn costly_rows_stall_no_other_view_and_end_with_their_statement() {
     const HASH: &str = "crypt(x, '$2a$10$abcdefghijklmnopqrstuu')";
     run(async {
         let node = Node::start();
-        let sql = node.sql_after(
-            "create extension pgcrypto; create table t (k int, x text); create table other (n int);
-             create materialized view total as select count(*) from other;
-             create materialized view copied as table t",
-        ).await;
+        let sql = node
+            .sql_after(
+                "create extension pgcrypto; create table other (n int);
+             create materialized view total as select count(*) from other",
+            )
+            .await;
         let queries = [
             format!("select {HASH} from t"),
             format!("select {HASH} from copied"),
@@ -350,7 +351,8 @@ fn costly_rows_stall_no_other_view_and_end_with_their_statement() {
                 &sql,
                 &[
                     "set statement_timeout = '10s'",
-                    "truncate t",
+                    "drop table if exists t cascade",
+                    "create table t (k int, x text); create materialized view copied as table t",
                     "insert into t select n from generate_series(1, 2000) n",
                     &format!("create materialized view costly as {query}"),
                     "table costly",

@@ -346,11 +346,7 @@ fn ddl_and_dml_of_one_transaction_come_and_go_together() {
         let other = node.sql().await;
         sql.run("begin; create table t (v int); insert into t values (1), (2); create materialized view mv as select sum(v) as s from t").await.expect("work");
         assert_eq!(column(&sql, "select sum(v) from t").await, "3");
-        assert_eq!(
-            sql.state("select * from mv").await,
-            "0A000",
-            "a view is not readable in the transaction that makes it"
-        );
+        assert_eq!(column(&sql, "select * from mv").await, "3");
         assert_eq!(other.state("select * from t").await, "42P01");
         sql.run("rollback").await.expect("rollback");
         assert_eq!(sql.state("select * from t").await, "42P01");

@@ -46,7 +46,12 @@ fn no_dataflow_reads_what_its_view_may_not() {
             "declare c cursor with hold for subscribe (select a + 1 from of_secret)",
             "explain view of_secret",
         ] {
-            assert_eq!(refusal(&app, statement).await, DENIED, "{statement}");
+            let refused = refusal(&app, statement).await;
+            assert_eq!(
+                refused.split("; context").next(),
+                Some(DENIED),
+                "{statement}"
+            );
         }
         for session in [&app, &admin] {
             assert_eq!(refusal(session, "table of_secret").await, DENIED);

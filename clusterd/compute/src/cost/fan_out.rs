@@ -51,10 +51,24 @@ impl Tables<'_> {
             [true, false] => stage.lookup_arity > stage.lookup_key.len(),
             [false, false] | [true, true] => false,
         });
-        let has_all_pairs = pairs.iter().any(|(_, repeats)| *repeats == [true; 2]);
+        let has_all_pairs = pairs.iter().any(|(_, repeats)| *repeats == [true; 2])
+            || self.is_correlated_beside_key(inputs, plan);
         has_dimension
             .then_some(FanOut::Dimension)
             .or(has_all_pairs.then_some(FanOut::AllPairs))
+    }
+
+    /// Whether a subquery computes something for each pair of an outer row and a row with its key.
+    fn is_correlated_beside_key(&self, inputs: &[Node], plan: &JoinPlan) -> bool {
+        let JoinPlan::Linear { start, stages, .. } = plan else {
+            return false;
+        };
+        matches!(inputs[*start], Node::Get { id: Id::Local(_) })
+            && stages.first().is_some_and(|stage| {
+                (1..stage.stream_arity).contains(&stage.stream_key.len())
+                    && !stage.closure.expressions.is_empty()
+                    && self.repeats(&inputs[stage.lookup], None, &stage.lookup_key) == Some(true)
+            })
     }
 
     /// Whether a comparison between the sides is checked for many pairs of one key.

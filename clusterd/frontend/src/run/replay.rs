@@ -108,19 +108,20 @@ pub(crate) fn remember_failure(
     if !needs_read_point(&prepared.source.statement) {
         return;
     }
-    let current = match current_plan(attempt, prepared, &point) {
-        Ok(current) => current,
-        Err(error) => return remember_refusal(attempt, &prepared.source, &error),
-    };
-    let catalog = Arc::clone(attempt.txn.view(&point).0.catalog());
-    let is_of_rows = failure.error().is_some_and(|error| {
-        [SqlState::DATA_EXCEPTION, SqlState::CHECK_VIOLATION.class()]
-            .contains(&error.sqlstate.class())
-    });
-    let used = if is_of_rows {
-        rows_used(&current.compiled, &catalog)
+    let (current, catalog, used) = if is_first_alter_refused_for_rows(attempt, prepared, failure) {
+        // The transaction's own catalog may already have the failed change.
+        let catalog = Arc::clone(point.state.catalog());
+        let used = rows_used(&prepared.compiled, &catalog)
+            .filter(|_| prepared.catalog_version == catalog.version);
+        (Arc::clone(prepared), catalog, used)
     } else {
-        uses(&current.compiled, &catalog)
+        let current = match current_plan(attempt, prepared, &point) {
+            Ok(current) => current,
+            Err(error) => return remember_refusal(attempt, &prepared.source, &error),
+        };
+        let catalog = Arc::clone(attempt.txn.view(&point).0.catalog());
+        let used = uses(&current.compiled, &catalog);
+        (current, catalog, used)
     };
     match used.filter(|_| !current.reads_catalog) {
         Some(used) => {
@@ -138,6 +139,19 @@ pub(crate) fn remember_failure(
             attempt.txn.history_mut().give_up();
         }
     }
+}
+
+fn is_first_alter_refused_for_rows(
+    attempt: &Attempt<'_>,
+    prepared: &Prepared,
+    failure: &Failure,
+) -> bool {
+    let classes = [SqlState::DATA_EXCEPTION, SqlState::CHECK_VIOLATION.class()];
+    matches!(prepared.compiled.plan(), Some(Plan::Ddl(DdlPlan::Alter(_))))
+        && attempt.txn.history().earlier_ops() == 0
+        && failure
+            .error()
+            .is_some_and(|error| classes.contains(&error.sqlstate.class()))
 }
 
 /// As [`uses`], but also for an ALTER: the tables whose rows it checks.

@@ -271,8 +271,10 @@ impl Subscription {
             self.batch = Some(batch);
             return;
         }
+        // A resumable subscription that reaches UP TO ends with a token.
+        let last = self.up_to.filter(|_| self.shape.fingerprint.is_some());
         if self.shape.progress
-            && let Some(upper) = batch.upper
+            && let Some(upper) = batch.upper.or(last)
         {
             let progress = self.shape.progress(upper, self.token(upper));
             self.push(progress);

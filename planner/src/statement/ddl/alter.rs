@@ -387,7 +387,11 @@ fn finish_draft(
         check_defaults_last(session, item)?;
     }
     let passes = match after.item(draft.item.id) {
-        Some(item) => RowRules::planned(&after, item, &draft.checked, |_| false)?,
+        Some(item) => {
+            let mut with_rules = after.clone();
+            Arc::make_mut(&mut with_rules.rules).set(item.id, draft.rules.clone());
+            RowRules::planned(&with_rules, item, &draft.checked, |_| false)?
+        }
         None => RowRules::default(),
     };
     let Draft {

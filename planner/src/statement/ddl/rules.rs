@@ -10,6 +10,7 @@ pub(super) mod key;
 mod row;
 
 pub use key::{KeyPart, for_indexed_rows, key_parts};
+pub(crate) use row::predicate_of_hidden;
 pub use row::{RowRules, RuleViolation, default_value, generated_columns};
 
 use crate::lower::lower_scalar;

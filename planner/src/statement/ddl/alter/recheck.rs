@@ -9,6 +9,7 @@ use crate::names::item_desc;
 use crate::session::SessionView;
 use crate::statement::ddl::rules::foreign_key::check_types;
 use crate::statement::ddl::rules::is_immutable;
+use crate::statement::ddl::rules::predicate_of_hidden;
 use crate::statement::{RowRules, plan_stored_expr};
 use catalog::rules::{GeneratedColumn, Rule};
 use catalog::{Catalog, Item};
@@ -24,23 +25,25 @@ pub(super) fn recheck(session: &SessionView<'_>, draft: &mut Draft) -> Result<()
     let Some(table) = after.item(draft.item.id) else {
         return Ok(());
     };
-    for rule in draft.rules.clone() {
-        match &rule {
+    let rules = draft.rules.clone();
+    for rule in &rules {
+        match rule {
             Rule::Check(check) if check.columns.iter().any(|c| draft.typed.contains(c)) => {
-                RowRules::planned(&after, table, slice::from_ref(&rule), |_| false)?;
-                if !draft.checked.contains(&rule) {
-                    draft.check_later(&rule);
+                RowRules::planned(&after, table, slice::from_ref(rule), |_| false)?;
+                if !draft.checked.contains(rule) {
+                    draft.check_later(rule);
                 }
             }
             Rule::Generated(generated) if draft.typed.contains(&generated.column) => {
-                RowRules::planned(&after, table, slice::from_ref(&rule), |_| false)?;
+                RowRules::planned(&after, table, slice::from_ref(rule), |_| false)?;
             }
-            Rule::Generated(generated)
-                if draft.table.columns[generated.column].is_hidden()
-                    && is_affected(session, draft, &generated.sql) =>
-            {
-                let ty = index_expression_type(&after, table, &generated.sql)?;
-                recompute(session, draft, generated, ty);
+            Rule::Generated(generated) if draft.table.columns[generated.column].is_hidden() => {
+                let predicate = predicate_of_hidden(&rules, table, generated.column);
+                let inputs = Vec::from_iter(predicate.into_iter().chain([generated.sql.as_str()]));
+                if inputs.iter().any(|sql| is_affected(session, draft, sql)) {
+                    let ty = index_expression_type(&after, table, &generated.sql)?;
+                    recompute(session, draft, generated, &inputs, ty);
+                }
             }
             Rule::IndexPredicate { sql, .. } if is_affected(session, draft, sql) => {
                 let ty = index_expression_type(&after, table, sql)?;
@@ -85,10 +88,19 @@ fn index_expression_type(after: &Catalog, table: &Item, sql: &str) -> Result<Sql
 }
 
 /// Has the hidden column of a UNIQUE index computed again, unless its type and its inputs stay.
-fn recompute(session: &SessionView<'_>, draft: &mut Draft, hidden: &GeneratedColumn, ty: SqlType) {
+fn recompute(
+    session: &SessionView<'_>,
+    draft: &mut Draft,
+    hidden: &GeneratedColumn,
+    inputs: &[&str],
+    ty: SqlType,
+) {
     let mut rewritten = draft.retyped.iter();
-    if rewritten.any(|(column, _)| uses_own_column(session, draft, &hidden.sql, *column))
-        || draft.table.columns[hidden.column].ty != ty
+    if rewritten.any(|(column, _)| {
+        inputs
+            .iter()
+            .any(|sql| uses_own_column(session, draft, sql, *column))
+    }) || draft.table.columns[hidden.column].ty != ty
     {
         draft
             .retyped

@@ -162,7 +162,9 @@ impl RowRules {
                             let context = CastContext::Assignment;
                             let value = planner.coercer().coerce(typed, ty, context)?;
                             let mut value = lower_scalar(value, &desc.types)?;
-                            if let Some(sql) = predicate_of_hidden(catalog, table, rule.column) {
+                            if let Some(sql) =
+                                predicate_of_hidden(catalog.rules.of(table.id), table, rule.column)
+                            {
                                 let predicate =
                                     boolean(planner, &syntax::parse::parse_expr(sql)?, &scope)?;
                                 value = for_indexed_rows(
@@ -301,12 +303,16 @@ impl RowRules {
 }
 
 /// The WHERE clause of the UNIQUE index for which a hidden column has the values of an expression.
-fn predicate_of_hidden<'c>(catalog: &'c Catalog, table: &Item, column: usize) -> Option<&'c str> {
+pub(crate) fn predicate_of_hidden<'c>(
+    rules: &'c [Rule],
+    table: &Item,
+    column: usize,
+) -> Option<&'c str> {
     let key = keys_of(table)
         .iter()
         .find(|key| key.columns.contains(&column))?;
     let is_expression = table.columns()?[column].is_hidden() && key.columns.last() != Some(&column);
-    predicate_of(catalog.rules.of(table.id), key.id).filter(|_| is_expression)
+    predicate_of(rules, key.id).filter(|_| is_expression)
 }
 
 /// The first of these conditions that is FALSE. NULL does not violate one.
