@@ -292,8 +292,10 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
         if change > 0 {
             let text = world.change(dice);
             sides.apply(&text).await?;
-            // A read of the past has today's functions.
-            past = past.filter(|_| !text.starts_with("create or replace"));
+            // A read of the past has today's functions, and these unique indexes rewrite their table.
+            past = past.filter(|_| {
+                !text.starts_with("create or replace") && !text.starts_with("create unique")
+            });
             history.changes.push(text);
             sides.tally.changes += 1;
         }

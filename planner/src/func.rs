@@ -240,6 +240,33 @@ fn compares_elements(func: &str) -> bool {
     )
 }
 
+/// Gives a value without a type that of `bpchar[]`.
+pub(crate) fn as_padded_array(coercer: &Coercer<'_>, value: Typed) -> Result<Typed, SqlError> {
+    if !value.is_unknown() {
+        return Ok(value);
+    }
+    let ty = SqlType::Char(None).array_of();
+    Ok(Typed::new(
+        coercer.coerce(value, &ty, CastContext::Implicit)?,
+        ty,
+    ))
+}
+
+/// A value in a form that sorts as its type demands.
+pub(crate) fn sort_key(value: Typed) -> Typed {
+    match value
+        .ty
+        .without_padding()
+        .filter(|_| value.ty.has_uneven_padding())
+    {
+        Some(ty) => Typed::new(
+            HirScalar::call("key_canonical", vec![value.expr], ty.clone()),
+            ty,
+        ),
+        None => value,
+    }
+}
+
 /// A value without the padding of `character(n)`, also in its elements and fields.
 pub(crate) fn unpadded(expr: HirScalar, ty: &SqlType) -> Result<HirScalar, SqlError> {
     match ty {

@@ -312,6 +312,10 @@ fn no_line_is_changed_in_silence() {
         .raw
         .query("drop table t; create table t (name text, city text)")
         .expect("a table");
+    let said = client.send("detect", b"name,city\na,b\nCity,name\nB,A\n");
+    assert!(said.contains("another header"), "{said}");
+    let said = client.send("detect", b"[1],\n[2],y\n");
+    assert!(!said.contains("ERROR"), "{said}");
     for data in [
         r#"{"name":"a","city":"b"}"#,
         r#"[{"name":"a","city":"b"},"#,

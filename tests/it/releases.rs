@@ -415,3 +415,36 @@ fn views_become_right_after_an_upgrade_node_by_node() {
         soon(&mesh.sql(0).await.expect("a session"), "table m", "1").await;
     });
 }
+
+#[test]
+fn a_partial_index_of_level_2_serves_new_views() {
+    run(async {
+        let mut node = Node::start_with(|launch| launch.env("CLUSTERD_HOLD_LEVEL", "2"));
+        node.sql_after(
+            "create table b (kind text, ref text); insert into b values ('pay', '1');
+            create index on b ((ref::int)) where kind = 'pay'",
+        )
+        .await;
+        node.server.kill9();
+        node.server = node
+            .server
+            .launch()
+            .clone()
+            .args(&["--hold-level", "3"])
+            .start()
+            .expect("a node");
+        let sql = node.sql().await;
+        until("the level has risen", async || {
+            sql.run("create view v as table mz_internal.mz_view_errors")
+                .await
+                .is_ok()
+        })
+        .await;
+        sql.run(
+            "create materialized view m as select * from b where kind = 'pay' and ref::int = 1",
+        )
+        .await
+        .unwrap();
+        assert_eq!(column(&sql, "table m").await, "pay|1");
+    });
+}

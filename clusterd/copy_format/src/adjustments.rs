@@ -11,6 +11,7 @@ pub(super) enum Adjustment {
     BlankLine,
     OnlyDelimiters,
     RepeatedHeader,
+    OtherHeader,
     ExtraFields,
     Spaces,
     LiteralQuote,
@@ -37,6 +38,10 @@ impl Adjustment {
             Adjustment::RepeatedHeader => warning(
                 "repetitions of the header were skipped",
                 "Without DETECT they are rows.",
+            ),
+            Adjustment::OtherHeader => warning(
+                "lines that look like another header were loaded as rows",
+                "Fields are loaded in the order of the first header. Load each part of the file by itself.",
             ),
             Adjustment::ExtraFields => warning(
                 "lines have too many fields, and the empty last ones were dropped",

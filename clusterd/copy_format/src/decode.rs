@@ -549,7 +549,11 @@ impl LineDecoder {
                 self.note(reason);
                 return Ok(());
             }
-            let mut made = BTreeSet::new();
+            let mut made = BTreeSet::from_iter(
+                layout
+                    .resembles_header(line)
+                    .then_some(Adjustment::OtherHeader),
+            );
             let fields =
                 self.detected_fields(layout, line, &mut |adjustment| made.extend([adjustment]));
             made.into_iter()

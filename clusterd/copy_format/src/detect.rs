@@ -35,6 +35,17 @@ pub(super) struct Layout {
 }
 
 impl Layout {
+    /// Whether a line has the names of the header, in any order and spelling.
+    pub fn resembles_header(&self, line: &str) -> bool {
+        let is_name = |field: &str| {
+            let field = field.trim_matches(['"', ' ']);
+            self.names
+                .iter()
+                .any(|name| header::letters(name).eq(header::letters(field)))
+        };
+        self.header.is_some() && line.split(char::from(self.delimiter)).all(is_name)
+    }
+
     /// Why a line is skipped, if it is.
     pub fn skips(&self, line: &str) -> Option<Adjustment> {
         if !is_blank(line, self.delimiter) {
@@ -89,7 +100,7 @@ impl Detector<'_> {
         let quote = (self.options.format == CopyFormat::Csv).then_some(self.options.quote);
         let lines = lines(data, start, quote);
         let first = lines.iter().position(|line| !line.text.trim().is_empty());
-        if self.columns.len() > 1 && first.is_some_and(|first| begins_json(&lines[first].text)) {
+        if self.columns.len() > 1 && first.is_some_and(|first| is_json(&lines[first..])) {
             return Err(
                 SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, "DETECT does not read JSON")
                     .with_hint(USE_JSON),
@@ -304,6 +315,16 @@ fn line_length(text: &[u8], quote: Option<u8>) -> Option<usize> {
         }
         at += 1;
     }
+}
+
+/// A line such as `[1],` may also be two fields. Then the next one decides.
+fn is_json(lines: &[Line<'_>]) -> bool {
+    let value = lines[0].text.trim().strip_suffix(',');
+    let is_ambiguous = value.is_some_and(|value| repr::json::check_text(value).is_ok());
+    lines
+        .iter()
+        .take(1 + usize::from(is_ambiguous))
+        .all(|line| begins_json(&line.text))
 }
 
 /// Whether a line is a JSON object or array, or the first line of one.

@@ -33,7 +33,8 @@ use system_catalog::BuiltinCtx;
 use system_catalog::table::Table;
 
 /// Relations that [show activity](shows_activity), besides statistics and statuses.
-const ACTIVITY_RELATIONS: [&str; 18] = [
+const ACTIVITY_RELATIONS: [&str; 19] = [
+    "mz_pooled_replicas",
     "mz_view_errors",
     "pg_locks",
     "mz_lock_waits",
@@ -140,6 +141,7 @@ fn node_rows(
         "pg_timezone_abbrevs" => time_zones::abbreviations(attempt.adapter.now(), &mut table),
         "mz_frontiers" => frontier_rows(attempt.adapter, catalog, view, &mut table),
         "mz_node_liveness" => node::liveness(attempt.adapter, &view.state, &mut table),
+        "mz_pooled_replicas" => node::pooled_replicas(&view.state, &mut table),
         "mz_groups" => node::groups(attempt.adapter, catalog, &mut table),
         "mz_cluster_replica_sizes" => node::replica_sizes(attempt.adapter, &mut table),
         "mz_cluster_leaders" => node::cluster_leaders(attempt.adapter, &mut table),

@@ -66,8 +66,9 @@ pub async fn subscribe(
         .filter(|_| plan.is_resumable)
         .map(|query| {
             let hash = |values: &StatementValues<'_>| {
-                prepare::preparer(attempt)
-                    .limited(|| resume::fingerprint(query, &plan.desc, values))?
+                prepare::preparer(attempt).limited(|| {
+                    resume::fingerprint(query, &plan.desc, &attempt.context.settings, values)
+                })?
             };
             host::block_in_place(|| with_values(attempt, &catalog, hash).0)
         })

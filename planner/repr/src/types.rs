@@ -642,6 +642,19 @@ impl SqlType {
         }
     }
 
+    /// Whether two values of this type may differ in the padding of a `character` value.
+    pub fn has_uneven_padding(&self) -> bool {
+        match self {
+            SqlType::Char(length) => length.is_none(),
+            SqlType::Array(element) => element.has_uneven_padding(),
+            other => other
+                .fields()
+                .into_iter()
+                .flatten()
+                .any(SqlType::has_uneven_padding),
+        }
+    }
+
     /// Whether values can be SQL-equal without being identical, so that keys need
     /// [`crate::Datum::key_canonical`].
     pub fn needs_key_canonical(&self) -> bool {

@@ -541,8 +541,9 @@ pub(super) const MZ_INTERNAL: &str = "
 12258 r mz_cluster_leaders
     cluster_id int8, node_id int8, incarnation int8, term int8
 12259 r mz_replica_statuses
-    replica_id int8, cluster_id int8, node_id int8, ready bool, hydrated bool?, dataflows int8?, hydrated_dataflows int8?, workers int8?, leaves bool,
-    size text?
+    replica_id int8, cluster_id int8, node_id int8, ready bool, hydrated bool?, dataflows int8?, hydrated_dataflows int8?, workers int8?, leaves bool
+12298 r mz_pooled_replicas since 3
+    replica_id int8, size text
 12260 r mz_hydration_statuses since 1
     object_id text, cluster_id int8, replica_id int8, hydrated bool, read_percent int4, bytes int8
 12267 r mz_cluster_replica_processes since 2

@@ -1,5 +1,6 @@
 //! Operators.
 
+use super::as_padded_array;
 use super::unpadded;
 use super::{Choice, Index, Signature, build, citext, exact, parse_table, select};
 use crate::hir::HirScalar;
@@ -354,17 +355,22 @@ fn comparison(
         (true, false) => left.ty.clone(),
         _ => ty,
     };
-    let ty = match &ty {
-        // Their padding does not count.
-        SqlType::Array(element) if matches!(**element, SqlType::Char(_)) => {
-            SqlType::Text.array_of()
-        }
-        _ => ty,
+    let (left, right, ty) = match &ty {
+        // Their padding does not count, nor that of a constant without a type.
+        SqlType::Array(element) if matches!(**element, SqlType::Char(_)) => (
+            as_padded_array(coercer, left)?,
+            as_padded_array(coercer, right)?,
+            SqlType::Text.array_of(),
+        ),
+        _ => (left, right, ty),
     };
     let left = operand(coercer, left, &ty)?;
     let right = operand(coercer, right, &ty)?;
     if let SqlType::Char(_) = ty {
         return exact(&format!("bpchar{func}"), vec![left, right], SqlType::Bool);
+    }
+    if matches!(ty, SqlType::Composite(_)) && !ty.has_uneven_padding() {
+        return exact(func, vec![left, right], SqlType::Bool);
     }
     exact(
         func,

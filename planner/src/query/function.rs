@@ -483,7 +483,14 @@ fn aggregate_order(
         let order = super::order::column_order(term, 0)?;
         let key = qcx.coercer().concrete(key)?;
         check_order(&key.ty, position(term.expr.span()))?;
-        keys.push((key, order));
+        keys.push((
+            if distinct {
+                key
+            } else {
+                crate::func::sort_key(key)
+            },
+            order,
+        ));
     }
     Ok(keys)
 }

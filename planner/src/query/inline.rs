@@ -87,7 +87,14 @@ pub(super) fn with_opaque_calls<T>(
     let outside = opaque.replace(has_sets && !qcx.session.catalog.functions.is_empty());
     let planned = match plan() {
         // Views of release 0.3.0 may group by a call and select its body, or the reverse.
-        Err(error) if error.sqlstate == SqlState::GROUPING_ERROR && opaque.replace(false) => plan(),
+        Err(error)
+            if qcx.stored
+                && [SqlState::GROUPING_ERROR, SqlState::INVALID_COLUMN_REFERENCE]
+                    .contains(&error.sqlstate)
+                && opaque.replace(false) =>
+        {
+            plan()
+        }
         planned => planned,
     };
     opaque.set(outside);

@@ -405,6 +405,12 @@ fn finish_select(
     for column in distinct {
         check_equality(&exprs[column].ty, exprs[column].position)?;
     }
+    for key in &mut order {
+        if !is_distinct && !on.contains(&key.column) && exprs[key.column].ty.has_uneven_padding() {
+            exprs.push(crate::func::sort_key(exprs[key.column].clone()));
+            key.column = exprs.len() - 1;
+        }
+    }
     // Columns alone need no Map.
     let types = type_resolver(&columns, env);
     let input_arity = columns.len();

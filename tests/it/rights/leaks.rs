@@ -68,6 +68,10 @@ fn no_dataflow_reads_what_its_view_may_not() {
         all(&admin, &["revoke select on open from app"]).await;
         assert_eq!(app.state("table m").await, "42501");
         assert_eq!(column(&admin, "table m").await, "1");
+        assert_eq!(
+            app.state("create unique index on m ((a / 0))").await,
+            "42501"
+        );
     });
 }
 

@@ -108,6 +108,20 @@ pub(super) fn cluster_leaders(adapter: &Adapter, table: &mut Table) {
     }
 }
 
+/// A replica keeps the size of its pool nodes when its CLUSTER gets another.
+pub(super) fn pooled_replicas(state: &State, table: &mut Table) {
+    let sizes = state
+        .services()
+        .iter()
+        .map(|(id, of)| (id.replica, &of.size.name));
+    for (replica, size) in BTreeMap::from_iter(sizes) {
+        table.add(&[
+            ("replica_id", number(replica.0)),
+            ("size", Datum::String(size)),
+        ]);
+    }
+}
+
 /// The replicas of each CLUSTER according to its leader, including those that are leaving.
 pub(super) fn replica_statuses(adapter: &Adapter, state: &State, table: &mut Table) {
     let progress = adapter.clusters.reported_replicas();
@@ -121,18 +135,6 @@ pub(super) fn replica_statuses(adapter: &Adapter, state: &State, table: &mut Tab
             let of = progress.get(&replica.replica);
             let is_there = of.map(|of| of.ready && of.hydrated == of.dataflows);
             let leaves = leaving.get(&replica.replica);
-            // The size of a leaving replica is known if it has pool nodes, or is still that of its CLUSTER.
-            let pooled = state
-                .services()
-                .iter()
-                .find(|(id, _)| id.replica == replica.replica);
-            let is_current = leaves.is_none_or(|leaves| {
-                Some(leaves.workers) == workers
-                    && state.catalog().services_of(cluster).next().is_none()
-            });
-            let size = pooled
-                .map(|(_, of)| of.size.name.as_str())
-                .or(state.catalog().size_name(cluster).filter(|_| is_current));
             let workers = leaves.map(|leaves| leaves.workers).or(workers);
             table.add(&[
                 ("replica_id", number(replica.replica.0)),
@@ -144,7 +146,6 @@ pub(super) fn replica_statuses(adapter: &Adapter, state: &State, table: &mut Tab
                 ("hydrated_dataflows", maybe(of.map(|of| of.hydrated))),
                 ("workers", maybe(workers.map(u64::from))),
                 ("leaves", Datum::Bool(leaves.is_some())),
-                ("size", size.map_or(Datum::Null, Datum::String)),
             ]);
         }
     }

@@ -47,7 +47,9 @@ impl TableView {
                 break;
             }
             count = count.wrapping_add(1);
-            if count.is_multiple_of(256) || reader.unchecked > CHECK_BYTES {
+            // A function that notices a cancel fails only for its row.
+            if count.is_multiple_of(256) || reader.unchecked > CHECK_BYTES || reader.error.is_some()
+            {
                 reader.unchecked = 0;
                 cancel.check()?;
                 reader.drop_last();

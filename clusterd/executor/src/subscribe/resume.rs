@@ -16,13 +16,24 @@ use repr::codec::encode;
 use repr::error::Result;
 use repr::{RelationDesc, SqlError};
 use session::adapter::Adapter;
+use session::settings::Settings;
 use session::statement::values::StatementValues;
 use xxhash_rust::xxh3::xxh3_64;
+
+/// The settings that decide the text of values. A client finds retracted rows by their text.
+const OUTPUT_SETTINGS: [&str; 5] = [
+    "timezone",
+    "datestyle",
+    "intervalstyle",
+    "extra_float_digits",
+    "bytea_output",
+];
 
 /// `query` relies on no constraint, and has the statement's values and parameters.
 pub(super) fn fingerprint(
     query: &Mir,
     desc: &RelationDesc,
+    settings: &Settings,
     values: &StatementValues<'_>,
 ) -> Result<u64> {
     let (catalog, cluster) = (values.view.catalog, values.view.cluster(None)?.id);
@@ -39,7 +50,14 @@ pub(super) fn fingerprint(
         inline_views(query.clone(), &oracle, keep)
     })?;
     bind_settings(&mut query, &values.view.eval.format);
-    Ok(xxh3_64(&encode(0, &(&query, &desc.names))))
+    Ok(xxh3_64(&encode(
+        0,
+        &(
+            &query,
+            &desc.names,
+            OUTPUT_SETTINGS.map(|name| settings.known(name)),
+        ),
+    )))
 }
 
 /// # Errors

@@ -18,6 +18,7 @@ use session::transaction::Transaction;
 use session::transaction::claims::{Claim, ClaimTarget};
 use session::transaction::reads::Read;
 use session::transaction::references::link::{Link, Referred};
+use session::transaction::references::noted::FirstUses;
 use session::transaction::references::{DeferredKeys, KEYS_LISTED_MAX, Name, ROWS_PER_CHECK, Side};
 use session::transaction::row_access::{CoveredBy, RowAccess};
 use state::Outcome;
@@ -93,9 +94,15 @@ pub(super) fn note_chunk(
 
 fn settle(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result<()> {
     let mut owed: BTreeMap<(Side, Name), Vec<Row>> = BTreeMap::new();
-    check_own_removals(attempt, point)?;
+    let noted = attempt.txn.references().noted();
+    let written = if noted.removed.is_empty() {
+        BTreeMap::new()
+    } else {
+        noted.referenced.clone()
+    };
     // Actions write rows, which may lead to further actions.
     while attempt.txn.references().noted().count() > 0 {
+        check_own_removals(attempt, &written, point)?;
         let noted = attempt.txn.references_mut().take_noted();
         for (name, keys) in noted.referenced {
             let owed = owed.entry((Side::Referenced, name)).or_default();
@@ -339,16 +346,19 @@ fn remaining_child(
     dangling(context, link, key, Side::Removed)
 }
 
-/// Refuses rows that refer to a key which their own statement removes. The action of the foreign key would
+/// Refuses rows that refer to a key which their own statement removes, also by a cascade. The action of the foreign key would
 /// change or delete them right after they were reported as written.
-fn check_own_removals(attempt: &Attempt<'_>, point: &ReadPoint) -> Result<()> {
+fn check_own_removals(
+    attempt: &Attempt<'_>,
+    written: &BTreeMap<Name, FirstUses>,
+    point: &ReadPoint,
+) -> Result<()> {
     let (state, ts) = attempt.txn.view(point);
     let (state, references) = (Arc::clone(state), attempt.txn.references());
     for (name, removed) in &references.noted().removed {
-        let (Some(referenced), Some(link)) = (
-            references.noted().referenced.get(name),
-            Link::named(state.catalog(), *name),
-        ) else {
+        let (Some(referenced), Some(link)) =
+            (written.get(name), Link::named(state.catalog(), *name))
+        else {
             continue;
         };
         if references.is_deferred(link.key.id, link.key.deferral) {

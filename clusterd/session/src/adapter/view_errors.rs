@@ -46,7 +46,7 @@ pub async fn probe(
     adapter.clusters.peek(plan.cluster, request).await.map(drop)
 }
 
-/// Those of the items that answer with the error of a row.
+/// The items that answer with the error of a row.
 pub async fn held_errors<'c>(
     adapter: &Adapter,
     catalog: &Catalog,

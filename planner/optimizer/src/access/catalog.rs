@@ -2,6 +2,8 @@
 
 use catalog::Index;
 use catalog::{Catalog, Column, ItemKind, KeyConstraint};
+use plan::Dataflow;
+use plan::lir::ExportKind;
 use plan::{Mir, ScalarExpr};
 use planner::mir::level::scalar_at_level;
 use planner::mir::time::logical_now;
@@ -209,12 +211,14 @@ impl<'a> CatalogOracle<'a> {
             .item(index.on)
             .and_then(|on| on.columns())
             .unwrap_or_default();
-        let parts = index.keys.iter().map(|key| {
+        let parts = index.keys.iter().enumerate().map(|(at, key)| {
             if let Some(column) = key.column {
                 return Ok(ScalarExpr::Column(column));
             }
             let mut part = plan(&key.sql)?;
-            if let Some(predicate) = predicate {
+            if let Some(predicate) = predicate
+                && may_be_guarded(index, at, &part)
+            {
                 part = for_indexed_rows(part, plan(predicate)?, &column_types(columns));
             }
             scalar_at_level(&mut part, catalog.level)?;
@@ -273,6 +277,21 @@ impl<'a> CatalogOracle<'a> {
 pub fn is_unarranged(catalog: &Catalog, item: &catalog::Item) -> bool {
     matches!(&item.kind, ItemKind::Index(index) if index.plan.shards.is_empty() && !index.plan.bytes.is_empty()
     && catalog.item(index.on).is_some_and(|on| on.shard().is_some()))
+}
+
+/// An index that was created below feature level 3 computes its key for all rows. It stays so, because the stored plans
+/// of other dataflows name that key.
+fn may_be_guarded(index: &Index, at: usize, unguarded: &ScalarExpr) -> bool {
+    let conditions = |expr: &ScalarExpr| {
+        let mut count = 0;
+        expr.visit(&mut |e| count += usize::from(matches!(e, ScalarExpr::If { .. })));
+        count
+    };
+    // A new index has no plan yet.
+    let stored = Dataflow::from_bytes(&index.plan.bytes).ok();
+    stored.iter().flat_map(|plan| &plan.exports).all(|export| {
+matches!(&export.kind, ExportKind::Index { key, .. } if key.get(at).map(conditions) > Some(conditions(unguarded)))
+})
 }
 
 fn column_types(columns: &[Column]) -> Vec<ColumnType> {

@@ -2,6 +2,7 @@
 
 use crate::access::lookup::{KEYS_MAX, KeyColumn, KeyExpr, LookupKeys};
 use crate::block::Block;
+use crate::transform::simplify::simplify_predicates;
 use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
 use plan::scalar::widening::Widening;
@@ -40,7 +41,7 @@ pub fn lookup_keys(
         .collect();
     let key: &Vec<_> = &key
         .iter()
-        .map(|part| given(part, &predicates).clone())
+        .map(|part| given(part, &predicates, types).clone())
         .collect();
     let (keys, used) =
         product(&predicates, key, &key_types).or_else(|| tuples(&predicates, key, &key_types))?;
@@ -59,11 +60,17 @@ pub fn lookup_keys(
 
 /// The value of a part of a key in rows that satisfy the predicates. The expressions of a partial
 /// index are conditional.
-fn given<'e>(part: &'e ScalarExpr, predicates: &[Option<ScalarExpr>]) -> &'e ScalarExpr {
+fn given<'e>(
+    part: &'e ScalarExpr,
+    predicates: &[Option<ScalarExpr>],
+    types: &[ColumnType],
+) -> &'e ScalarExpr {
     let holds = |condition| predicates.contains(&Some(condition));
     match part {
         ScalarExpr::If { cond, then, .. }
-            if cond.clone().into_conjuncts().into_iter().all(holds) =>
+            if simplify_predicates(cond.clone().into_conjuncts(), types)
+                .into_iter()
+                .all(holds) =>
         {
             then
         }

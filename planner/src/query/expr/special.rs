@@ -660,10 +660,10 @@ fn quantified_array(
                 .at(at)
                 .with_hint("No operator matches the given name and argument types. You might need to add explicit type casts.")
         })?;
-    let ty = match (name, &ty) {
-        ("textlike" | "textnlike" | "texticlike" | "texticnlike", _) => SqlType::Text,
-        (_, SqlType::Char(_)) => SqlType::Text,
-        (_, ty) => ty.clone(),
+    let (array, ty) = match (name, ty) {
+        ("textlike" | "textnlike" | "texticlike" | "texticnlike", _) => (array, SqlType::Text),
+        (_, SqlType::Char(_)) => (func::as_padded_array(&qcx.coercer(), array)?, SqlType::Text),
+        (_, ty) => (array, ty),
     };
     let value = qcx.coercer().coerce(value, &ty, CastContext::Implicit)?;
     let array = qcx

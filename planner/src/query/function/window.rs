@@ -298,7 +298,7 @@ fn window_of_spec(
         for (place, term) in spec.order_by.iter().enumerate() {
             let key = qcx.coercer().concrete(plan_expr(qcx, inner, &term.expr)?)?;
             check_order(&key.ty, position(term.expr.span()))?;
-            order_by.push((key, column_order(term, place)?));
+            order_by.push((crate::func::sort_key(key), column_order(term, place)?));
         }
         let mut partition_by = vec![];
         for expr in &spec.partition_by {

@@ -300,10 +300,12 @@ impl Needs {
                     self.write(catalog, (*table, &[]), Privileges::TRUNCATE);
                 }
             }
-            // Its dataflow computes the view.
+            // Its dataflow computes the view, and the errors of its key quote the view's rows.
             DdlPlan::CreateIndex(create) => {
                 let on = catalog.item(create.on);
-                if on.is_some_and(|on| matches!(on.kind, ItemKind::View(_))) {
+                if on.is_some_and(|on| {
+                    matches!(on.kind, ItemKind::View(_) | ItemKind::MaterializedView(_))
+                }) {
                     self.read(create.on);
                 }
             }

@@ -24,8 +24,9 @@ pub(super) fn listing_of(kind: ShowKind) -> Option<Listing> {
                SELECT r.id, c.name, r.name, coalesce(c.size, c.workers::text || ' workers'), r.node_id, s.ready, s.hydrated \
                FROM mz_catalog.mz_cluster_replicas r JOIN mz_catalog.mz_clusters c ON r.cluster_id = c.id \
                LEFT JOIN mz_internal.mz_replica_statuses s ON s.replica_id = r.id \
-               UNION ALL SELECT s.replica_id, c.name, 'leaving', coalesce(s.size, s.workers::text || ' workers'), s.node_id, s.ready, s.hydrated \
-               FROM mz_internal.mz_replica_statuses s JOIN mz_catalog.mz_clusters c ON s.cluster_id = c.id WHERE s.leaves\
+               UNION ALL SELECT s.replica_id, c.name, 'leaving', coalesce(p.size, s.workers::text || ' workers'), s.node_id, s.ready, s.hydrated \
+               FROM mz_internal.mz_replica_statuses s JOIN mz_catalog.mz_clusters c ON s.cluster_id = c.id \
+                    LEFT JOIN mz_internal.mz_pooled_replicas p USING (replica_id) WHERE s.leaves\
              ) AS all_replicas (id, cluster, replica, size, node, ready, hydrated) LEFT JOIN (\
                SELECT replica_id, count(*), array_agg(node ORDER BY process) FILTER (WHERE node IS NOT NULL), \
                string_agg(DISTINCT reason, '; ' ORDER BY reason) \

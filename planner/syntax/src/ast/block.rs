@@ -30,8 +30,8 @@ pub struct Declaration {
 pub enum VariableType {
     /// Any row.
     Record,
-    /// The columns of this query: `t%ROWTYPE`.
-    Row(Parsed),
+    /// `t%ROWTYPE`. The queries are as for [`VariableType::Column`], but for all columns.
+    Row { like: Parsed, declared: Parsed },
     Scalar {
         /// The only column of this query has the type.
         like: Parsed,
@@ -40,7 +40,7 @@ pub enum VariableType {
     /// `t.a%TYPE`.
     Column {
         like: Parsed,
-        /// This query returns the name of the column's type, which may be a domain.
+        /// This query returns an array with the name of the column's type, which may be a domain.
         declared: Parsed,
     },
 }

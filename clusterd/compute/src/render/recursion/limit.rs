@@ -15,10 +15,12 @@
 //! ```
 //!
 //! The first round that is held back is exact, because all before it were passed on. So whether
-//! there is an error depends only on the current inputs, not on their history or on the workers.
+//! there is an error depends on the current inputs, not on their history.
 //!
 //! The plan's limit ends a cycle quickly, but large recursions that do end pass it, too. Those
 //! mostly have few rounds, so the early rounds may be as large as the memory of the replica allows.
+//! A worker that holds changes back reports the error itself, so one with less memory than the
+//! others can cause an error, but no wrong rows.
 
 use super::history::RoundQueue;
 use super::operator::{Change, Logic, Output, Round, Time};

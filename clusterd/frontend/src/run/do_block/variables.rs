@@ -12,6 +12,7 @@ use session::Session;
 use session::statement::output::Output;
 use std::sync::Arc;
 use syntax::ast::{Declaration, Target, VariableType};
+use syntax::parse::Parsed;
 
 /// Whether the last statement has found or changed rows.
 pub(super) const FOUND: &str = "found";
@@ -38,8 +39,8 @@ enum Value {
     },
     Record {
         fields: Fields,
-        /// It takes rows of these columns only: `t%ROWTYPE`.
-        is_fixed: bool,
+        /// The types of the fields, if the variable takes only such rows: `t%ROWTYPE`.
+        fixed: Option<Vec<Kind>>,
     },
 }
 
@@ -171,13 +172,18 @@ impl Variables {
                 let kind = kind.clone();
                 Ok((value, kind))
             }
-            (Value::Record { fields, .. }, Some(field)) => {
-                let found = fields.iter_mut().find(|(name, ..)| name == field);
-                let (_, value, ty) = found.ok_or_else(|| {
+            (Value::Record { fields, fixed }, Some(field)) => {
+                let found = fields
+                    .iter_mut()
+                    .enumerate()
+                    .find(|(_, (name, ..))| name == field);
+                let (at, (_, value, ty)) = found.ok_or_else(|| {
                     let message = format!("record \"{}\" has no field \"{field}\"", target.name);
                     SqlError::new(SqlState::UNDEFINED_COLUMN, message)
                 })?;
-                let kind = Kind::plain(ty.clone());
+                let kind = fixed
+                    .as_ref()
+                    .map_or_else(|| Kind::plain(ty.clone()), |kinds| kinds[at].clone());
                 Ok((value, kind))
             }
             (Value::Record { .. }, None) => Err(SqlError::unsupported(
@@ -208,17 +214,18 @@ pub(super) async fn declare_variable(
     let slot = match ty {
         VariableType::Record => Value::Record {
             fields: vec![],
-            is_fixed: false,
+            fixed: None,
         },
-        VariableType::Row(query) => {
-            let Output::Rows(rows) = run_statement(session, query, frame).await? else {
+        VariableType::Row { like, declared } => {
+            let Output::Rows(rows) = run_statement(session, like, frame).await? else {
                 return Err(SqlError::internal("a table has no rows"));
             };
-            let types = rows.desc.types.iter().map(|column| column.ty.clone());
+            let types = Vec::from_iter(rows.desc.types.iter().map(|column| column.ty.clone()));
+            let fixed = Some(declared_kinds(session, &types, declared, frame).await?);
             let fields = rows.desc.names.iter().cloned().zip(types);
             Value::Record {
                 fields: fields.map(|(name, ty)| (name, null(), ty)).collect(),
-                is_fixed: true,
+                fixed,
             }
         }
         VariableType::Scalar { like, written } => {
@@ -230,13 +237,9 @@ pub(super) async fn declare_variable(
         }
         VariableType::Column { like, declared } => {
             let (_, ty) = value_of(session, like, frame).await?;
-            let mut kind = Kind::plain(ty);
-            // Reading the catalog makes the transaction depend on it.
-            if has_domain(session, |_| true)
-                && let Datum::String(name) = value_of(session, declared, frame).await?.0.column(0)
-            {
-                kind = Kind::named(session, name, kind.ty);
-            }
+            let kind = declared_kinds(session, &[ty], declared, frame)
+                .await?
+                .remove(0);
             Value::Scalar {
                 value: null(),
                 kind,
@@ -264,6 +267,25 @@ pub(super) async fn declare_variable(
         slot.is_constant = *is_constant;
     }
     Ok(())
+}
+
+/// The types of columns, with the domains that the query `declared` names.
+async fn declared_kinds(
+    session: &mut Session,
+    types: &[SqlType],
+    declared: &Parsed,
+    frame: &mut Frame,
+) -> Result<Vec<Kind>> {
+    let mut kinds = Vec::from_iter(types.iter().cloned().map(Kind::plain));
+    // Reading the catalog makes the transaction depend on it.
+    if has_domain(session, |_| true)
+        && let Datum::Array(names) = value_of(session, declared, frame).await?.0.column(0)
+    {
+        for (kind, name) in kinds.iter_mut().zip(names.iter()) {
+            *kind = Kind::named(session, name.unwrap_str(), kind.ty.clone());
+        }
+    }
+    Ok(kinds)
 }
 
 fn has_domain(session: &Session, is_named: impl Fn(&str) -> bool) -> bool {
@@ -300,25 +322,24 @@ pub(super) async fn assign_record(
     frame: &mut Frame,
 ) -> Result<()> {
     let slot = frame.variables.of(target)?;
-    let old = match &slot.value {
+    let (old, kinds) = match &slot.value {
         Value::Record {
             fields,
-            is_fixed: true,
-        } => fields.clone(),
+            fixed: Some(kinds),
+        } => (fields.clone(), kinds.clone()),
         Value::Record { .. } | Value::Scalar { .. } => {
             slot.value = Value::Record {
                 fields: new,
-                is_fixed: false,
+                fixed: None,
             };
             return Ok(());
         }
     };
     let (mut new, mut fields) = (new.into_iter(), vec![]);
-    for (name, _, ty) in old {
+    for ((name, _, ty), kind) in old.into_iter().zip(&kinds) {
         let value = match new.next() {
             Some((_, value, from)) => {
-                let kind = Kind::plain(ty.clone());
-                converted(session, value, &from, &kind, &mut frame.plans).await?
+                converted(session, value, &from, kind, &mut frame.plans).await?
             }
             None => Row::pack_slice(&[Datum::Null]),
         };
@@ -326,7 +347,7 @@ pub(super) async fn assign_record(
     }
     frame.variables.of(target)?.value = Value::Record {
         fields,
-        is_fixed: true,
+        fixed: Some(kinds),
     };
     Ok(())
 }

@@ -281,10 +281,7 @@ impl<'c> Link<'c> {
         let referenced = &self.parent_table.columns[self.key.referenced[place]].ty;
         match own {
             SqlType::Char(length) => length.is_none(),
-            _ => {
-                matches!(referenced, SqlType::Char(_))
-                    || own.without_padding().is_some() && own.needs_key_canonical()
-            }
+            _ => matches!(referenced, SqlType::Char(_)) || own.has_uneven_padding(),
         }
     }
 

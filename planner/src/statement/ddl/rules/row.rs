@@ -164,6 +164,7 @@ impl RowRules {
                             let mut value = lower_scalar(value, &desc.types)?;
                             if let Some(sql) =
                                 predicate_of_hidden(catalog.rules.of(table.id), table, rule.column)
+                                && catalog.level >= repr::Level(3)
                             {
                                 let predicate =
                                     boolean(planner, &syntax::parse::parse_expr(sql)?, &scope)?;

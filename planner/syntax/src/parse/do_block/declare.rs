@@ -4,6 +4,7 @@ use super::{Body, one};
 use crate::ast::{Declaration, VariableType};
 use crate::error::unsupported_feature;
 use crate::parse::Parse;
+use crate::parse::Parsed;
 use repr::{SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
@@ -86,25 +87,35 @@ impl Body<'_> {
                 like: one(&format!("SELECT CAST(NULL AS {text})"))?,
                 written: text.to_owned(),
             }),
-            Some((table, what)) if what == "rowtype" => Ok(VariableType::Row(one(&format!(
-                "SELECT * FROM {table} LIMIT 0"
-            ))?)),
+            Some((table, what)) if what == "rowtype" => Ok(VariableType::Row {
+                like: one(&format!("SELECT * FROM {table} LIMIT 0"))?,
+                declared: type_names(table, "attnum > 0 AND NOT attisdropped")?,
+            }),
             Some((column, what)) if what == "type" => {
                 let Some((table, column)) = column.rsplit_once('.') else {
                     return Err(unsupported_feature(
                         "the type of another variable in DECLARE",
                     ));
                 };
-                let [relation, name] = [table, column].map(|name| name.replace('\'', "''"));
+                let name = column.replace('\'', "''");
                 Ok(VariableType::Column {
                     like: one(&format!("SELECT {column} FROM {table} LIMIT 0"))?,
-                    declared: one(&format!(
-                        "SELECT pg_catalog.format_type(atttypid, atttypmod) FROM pg_catalog.pg_attribute \
-                         WHERE attrelid = '{relation}'::regclass AND attname = (pg_catalog.parse_ident('{name}'))[1]"
-                    ))?,
+                    declared: type_names(
+                        table,
+                        &format!("attname = (pg_catalog.parse_ident('{name}'))[1]"),
+                    )?,
                 })
             }
             Some(_) => Err(self.unexpected()),
         }
     }
+}
+
+/// A query for the declared types of the columns that pass a condition on `pg_attribute`.
+fn type_names(table: &str, condition: &str) -> Parse<Parsed> {
+    let table = table.replace('\'', "''");
+    one(&format!(
+        "SELECT ARRAY(SELECT pg_catalog.format_type(atttypid, atttypmod) FROM pg_catalog.pg_attribute \
+         WHERE attrelid = '{table}'::regclass AND {condition} ORDER BY attnum)"
+    ))
 }
