@@ -197,6 +197,7 @@ scripts! {
     processes_share_the_parts_of_a_table,
     six_nodes_hold_half_as_much_as_three,
     a_full_node_is_passed_over,
+    a_leader_with_a_full_disk_hands_over,
     a_link_between_processes_pauses,
     a_replaced_process_0_returns,
     quick_resizes_do_not_pile_up_replicas,

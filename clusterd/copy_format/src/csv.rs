@@ -174,8 +174,10 @@ pub(super) fn split_as(
                 }
             }
             Some(b) if is_lenient && was_quoted && b != delimiter && b != b' ' => {
-                return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, "text after the closing quote of a CSV field")
-.with_hint("A quote inside a quoted field must be doubled, or follow the ESCAPE character."));
+                let message = "text after the closing quote of a CSV field";
+                let hint = "A quote inside a quoted field must be doubled, or follow the ESCAPE \
+                            character.";
+                return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message).with_hint(hint));
             }
             Some(b) if b == quote && !has_text => {
                 quoted = true;

@@ -18,4 +18,5 @@ pub mod access;
 pub mod block;
 pub mod lower_lir;
 pub mod optimize;
+mod simplify;
 pub mod transform;

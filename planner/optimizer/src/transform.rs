@@ -39,7 +39,6 @@ pub(crate) mod range_joins;
 pub mod reduce_elision;
 mod scalars;
 pub mod share_aggregates;
-pub mod simplify;
 pub mod sum_scale;
 pub mod temporal;
 pub mod topk_elision;

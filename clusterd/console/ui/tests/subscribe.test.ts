@@ -44,7 +44,12 @@ test("the guide's client follows a view through nginx, a restart and a new defin
     "CREATE VIEW backlog AS TABLE t",
   );
   const url = `http://127.0.0.1:${port}/`;
-  await until("nginx answers", () => fetch(url).then(({ ok }) => ok, () => false));
+  await until("nginx answers", () =>
+    fetch(url).then(
+      ({ ok }) => ok,
+      () => false,
+    ),
+  );
   const page = await browser.newPage();
   const shows = (rows: string) =>
     until(`the page has ${rows}`, async () => (await page.evaluate("[...rows.keys()].sort().join()")) === rows);

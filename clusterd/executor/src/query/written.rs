@@ -48,7 +48,8 @@ pub async fn read_written(
     };
     // Its updates and the scratch state take the same again.
     let bytes_max = bytes_max.min(attempt.memory.bytes_max() / 4);
-    let is_searched = matches!(&exec.path, SelectPath::Table { shard, mfp, .. } if super::search::may_search(attempt.txn.view(point).0, *shard, mfp));
+    let is_searched = matches!(&exec.path, SelectPath::Table { shard, mfp, .. }
+        if super::search::may_search(attempt.txn.view(point).0, *shard, mfp));
     let is_streamed = is_scan && !is_searched && order_by.is_empty();
     let budget = if is_streamed {
         Budget {

@@ -288,6 +288,13 @@ pub(super) fn combine_builds(
     combined.collect()
 }
 
+/// The distinct reasons for which processes of a CLUSTER do not run.
+pub fn waiting_reasons(reports: &[ProcessReport], cluster: ClusterId) -> Option<String> {
+    let own = reports.iter().filter(|of| of.cluster == cluster);
+    let reasons = BTreeSet::from_iter(own.filter_map(|of| of.state.reason()));
+    (!reasons.is_empty()).then(|| Vec::from_iter(reasons).join("; "))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -313,11 +320,4 @@ mod tests {
             assert_eq!(combine_builds(shares, &nodes), [whole]);
         }
     }
-}
-
-/// The distinct reasons for which processes of a CLUSTER do not run.
-pub fn waiting_reasons(reports: &[ProcessReport], cluster: ClusterId) -> Option<String> {
-    let own = reports.iter().filter(|of| of.cluster == cluster);
-    let reasons = BTreeSet::from_iter(own.filter_map(|of| of.state.reason()));
-    (!reasons.is_empty()).then(|| Vec::from_iter(reasons).join("; "))
 }

@@ -112,11 +112,15 @@ impl Job {
             let pieces = self.read(&listed).map_err(|error| {
                 let table = qualified_table(&catalog, listed.shard);
                 let latest = self.env.storage().view();
-let is_replaced = latest.index_tree_of(listed.part.id).is_some() || !latest.parts().contains_key(&listed.part.id);
-if is_replaced {
-return error.with_detail(format!("A file of {table} is lost, but its rows are intact.")).with_hint("The file is being replaced. Repeat the backup later, or after REINDEX DATABASE.");
-}
-error.with_detail(format!(
+                let is_replaced = latest.index_tree_of(listed.part.id).is_some()
+                    || !latest.parts().contains_key(&listed.part.id);
+                if is_replaced {
+                    let detail = format!("A file of {table} is lost, but its rows are intact.");
+                    let hint = "The file is being replaced. Repeat the backup later, or after \
+                                REINDEX DATABASE.";
+                    return error.with_detail(detail).with_hint(hint);
+                }
+                error.with_detail(format!(
                     "No node that answers has an intact copy of a part of {table}."
                 ))
             })?;

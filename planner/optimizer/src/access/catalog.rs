@@ -290,8 +290,11 @@ fn may_be_guarded(index: &Index, at: usize, unguarded: &ScalarExpr) -> bool {
     // A new index has no plan yet.
     let stored = Dataflow::from_bytes(&index.plan.bytes).ok();
     stored.iter().flat_map(|plan| &plan.exports).all(|export| {
-matches!(&export.kind, ExportKind::Index { key, .. } if key.get(at).map(conditions) > Some(conditions(unguarded)))
-})
+        let ExportKind::Index { key, .. } = &export.kind else {
+            return false;
+        };
+        key.get(at).map(conditions) > Some(conditions(unguarded))
+    })
 }
 
 fn column_types(columns: &[Column]) -> Vec<ColumnType> {

@@ -2,7 +2,7 @@
 
 use crate::access::lookup::{KEYS_MAX, KeyColumn, KeyExpr, LookupKeys};
 use crate::block::Block;
-use crate::transform::simplify::simplify_predicates;
+use crate::simplify::simplify_predicates;
 use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
 use plan::scalar::widening::Widening;

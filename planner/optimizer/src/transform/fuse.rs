@@ -14,7 +14,7 @@
 //! Negates cancel, and two Thresholds become one. Any other operator ends a chain.
 
 use crate::block::Block;
-use crate::transform::simplify::{simplify, simplify_predicates};
+use crate::simplify::{simplify, simplify_predicates};
 use plan::Mir;
 use planner::mir::{boxed, expr};
 

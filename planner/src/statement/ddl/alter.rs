@@ -221,7 +221,10 @@ pub(super) fn alter_actions(
 /// table gives it a new version, which would fail the transactions that have locked its rows.
 fn locking_of(actions: &[AlterAction]) -> AlterLocking {
     let validates = |action: &AlterAction| matches!(action, AlterAction::ValidateConstraint(_));
-    let adds_foreign_key = |action: &AlterAction| matches!(action, AlterAction::AddConstraint { constraint, .. } if matches!(**constraint, TableConstraint::ForeignKey(_)));
+    let adds_foreign_key = |action: &AlterAction| {
+        matches!(action, AlterAction::AddConstraint { constraint, .. }
+            if matches!(**constraint, TableConstraint::ForeignKey(_)))
+    };
     if actions.iter().all(validates) {
         AlterLocking::BesideWriters
     } else if actions

@@ -254,7 +254,7 @@ impl Needs {
                 self.add_query(&insert.rows);
                 if let Some(update) = insert.on_conflict.iter().find_map(|on| on.update.as_ref()) {
                     self.write(catalog, target, Privileges::UPDATE);
-                    self.add_query(&update.rows);
+                    self.add_search(&update.rows, insert.table, &insert.views);
                 }
             }
             WritePlan::Update(update) => {

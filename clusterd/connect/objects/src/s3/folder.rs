@@ -11,6 +11,7 @@ use host::Clock;
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt};
 
+use super::http::has_stalled;
 use super::{Bucket, REQUEST_BYTES_MAX, failure};
 use crate::Error;
 
@@ -80,10 +81,10 @@ impl Folder {
         request: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T, Error> {
         let url = self.bucket.url(key);
-        tokio::select! {
-            biased;
-            answer = request => answer.map_err(|error| failure(&error, url)),
-            () = self.clock.sleep(self.timeout) => {
+        match host::within(&*self.clock, self.timeout, request).await {
+            Some(Ok(answer)) => Ok(answer),
+            Some(Err(error)) if !has_stalled(&error) => Err(failure(&error, url)),
+            Some(Err(_)) | None => {
                 let cause = format!("S3 did not answer within {:?}", self.timeout);
                 Err(Error::Request { url, cause })
             }

@@ -83,14 +83,22 @@ impl Pinned {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("the request has stalled")]
+struct Stalled;
+
+/// Whether the last attempt of a request got no answer.
+pub(super) fn has_stalled(error: &object_store::Error) -> bool {
+    root_cause(error) == Stalled.to_string()
+}
+
 /// The error is of a kind that the client always retries: each of our requests may arrive twice.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "the S3 client and its retries run on tokio's clock"
+)]
 async fn unless_stalled<T>(limit: Duration, step: impl Future<Output = T>) -> Result<T, HttpError> {
-    let stalled = |_| {
-        HttpError::new(
-            HttpErrorKind::Request,
-            std::io::Error::other("the request has stalled"),
-        )
-    };
+    let stalled = |_| HttpError::new(HttpErrorKind::Request, Stalled);
     tokio::time::timeout(limit, step).await.map_err(stalled)
 }
 
