@@ -173,9 +173,9 @@ async fn lines(sql: &Sql, query: &str) -> String {
 const SETTINGS: &str = "select '| `' || name || '` | '
     || case when name like 'tcp_keepalives%' then 'that of the system' when setting = '' then '' else '`' || setting || '`' end
     || ' | ' || short_desc || ' |'
-  from pg_settings where short_desc <> 'Accepted for compatibility.' order by lower(name)";
+  from pg_settings where short_desc !~ '^(Accepted for compatibility|Has no effect)' order by lower(name)";
 const SETTINGS_WITHOUT_EFFECT: &str = "select '- ' || string_agg('`' || name || '`', ', ' order by name)
-  from pg_settings where short_desc = 'Accepted for compatibility.' group by left(name, 1) order by left(name, 1)";
+  from pg_settings where short_desc ~ '^(Accepted for compatibility|Has no effect)' group by left(name, 1) order by left(name, 1)";
 
 #[test]
 fn the_page_of_settings_is_pg_settings() {
