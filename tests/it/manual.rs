@@ -52,6 +52,11 @@ fn the_examples_of_the_readme_and_the_guides_run() {
 }
 
 #[test]
+fn the_examples_of_the_concepts_run() {
+    follow(&["docs/concepts/views.md", "docs/concepts/consistency.md"]);
+}
+
+#[test]
 fn the_examples_of_the_streaming_statements_run() {
     for page in [
         "docs/reference/clusters.md",

@@ -146,10 +146,23 @@ impl Example {
         })
     }
 
+    /// The SQLSTATE and message that the page shows, as in `-- ERROR:  22012: division by zero`.
+    fn error(&self) -> Option<&str> {
+        let line = self.comment.first()?.trim();
+        line.strip_prefix("ERROR:").map(str::trim)
+    }
+
     /// Returns 1 if it has compared a result, and 0 if the page shows none.
     async fn run(&self, client: &Client) -> usize {
         let statement = &self.statement;
         let messages = client.simple_query(statement).await;
+        if let Some(shown) = self.error() {
+            let error = messages.err();
+            let found = error.as_ref().and_then(tokio_postgres::Error::as_db_error);
+            let found = found.map(|db| format!("{}: {}", db.code().code(), db.message()));
+            assert_eq!(found.as_deref(), Some(shown), "the error of {statement}");
+            return 1;
+        }
         let messages = messages.unwrap_or_else(|e| panic!("{statement}: {}", error_text(&e)));
         let Some(shown) = self.result() else {
             return 0;
