@@ -57,6 +57,14 @@ fn the_examples_of_the_concepts_run() {
 }
 
 #[test]
+fn the_recipes_run() {
+    let recipes = files(&root().join("docs/recipes"));
+    let pages: Vec<&str> = recipes.iter().filter_map(|path| path.to_str()).collect();
+    assert!(!pages.is_empty(), "no recipes were found");
+    follow(&pages);
+}
+
+#[test]
 fn the_examples_of_the_streaming_statements_run() {
     for page in [
         "docs/reference/clusters.md",
