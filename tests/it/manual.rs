@@ -319,7 +319,7 @@ fn links_resolve() {
 #[test]
 fn the_index_lists_every_page() {
     let docs = root().join("docs");
-    let mut listed = BTreeSet::from([docs.join("README.md")]);
+    let mut listed = BTreeSet::from([docs.join("README.md"), docs.join("SUMMARY.md")]);
     for folder in [docs.clone(), docs.join("internals/design")] {
         for link in links(&folder.join("README.md")) {
             listed.insert(folder.join(link));
@@ -328,4 +328,15 @@ fn the_index_lists_every_page() {
     let mut missing = files(&docs);
     missing.retain(|page| !listed.contains(page));
     assert!(missing.is_empty(), "no index lists {missing:#?}");
+}
+
+/// mdBook silently leaves out a page that its table of contents does not list.
+#[test]
+fn the_book_has_every_page() {
+    let docs = root().join("docs");
+    let summary = docs.join("SUMMARY.md");
+    let listed: BTreeSet<PathBuf> = links(&summary).iter().map(|link| docs.join(link)).collect();
+    let mut missing = files(&docs);
+    missing.retain(|page| *page != summary && !listed.contains(page));
+    assert!(missing.is_empty(), "SUMMARY.md does not list {missing:#?}");
 }
