@@ -74,7 +74,7 @@ impl Certificates {
         files.renew(&self.host, &certificate)
     }
 
-    /// What the node has to show and to trust now.
+    /// The node's current key and certificate, and the certificate authorities that it trusts.
     ///
     /// # Errors
     /// If a file is missing or damaged.

@@ -87,9 +87,9 @@ struct JoiningNode<'a> {
 
 /// Why the node at one address has not admitted this one.
 enum Denied {
-    /// It may admit this one later.
+    /// The peer may admit this node later.
     Later(String),
-    /// It is not a node of the token's environment, but one at another address may be.
+    /// The peer is not a node of the token's environment, but one at another address may be.
     NotAMember(String),
     /// A node of the environment refuses for good, and so would all others.
     Never(String),

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use mesh::NodeName;
 
-/// What to do about a data directory that cannot be trusted. In an environment of several nodes, an
-/// old copy lacks votes and entries that the other nodes rely on.
+/// Advice for a data directory that cannot be trusted. In an environment of several nodes, an old
+/// copy lacks votes and entries that the other nodes rely on.
 pub const REPAIR: &str = "If it is one of several nodes, never put an old copy in its place: remove the node on another one (clusterd node remove), empty the directory and let it join anew. \
      If it is the only node of its environment, restore a backup into an empty directory (clusterd restore), or start with an empty one";
 

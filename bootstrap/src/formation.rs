@@ -21,7 +21,7 @@ const MET_MAX: usize = 64;
 
 type Key = Vec<u8>;
 
-/// What this node knows of the other founders.
+/// This node's view of the other founders.
 pub(crate) struct Formation {
     me: Founder,
     process: u64,
@@ -37,7 +37,7 @@ struct Other {
     ahead: Option<Ahead>,
 }
 
-/// What to do next.
+/// A founder's next action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Wait,
@@ -142,7 +142,7 @@ impl Formation {
         self.agreed = Some(members);
     }
 
-    /// What to tell other founders. `wall_us`: this node's clock.
+    /// The message for other founders. `wall_us`: this node's clock.
     pub(crate) fn meeting(&self, now: Instant, wall_us: u64) -> Meeting {
         Meeting {
             me: self.me.clone(),

@@ -175,7 +175,7 @@ impl MemberJoinHandler {
         self.log_limit.allows(from, reason, self.clock.now())
     }
 
-    /// What the founder with this key was admitted with. The answer is always the same.
+    /// The admission of the founder with this key. The answer is always the same.
     fn founder(&self, public_key: &[u8]) -> Option<Admitted> {
         let mut nodes = self.peers.nodes.iter();
         let (node, peer) =

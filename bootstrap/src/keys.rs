@@ -39,8 +39,8 @@ pub struct Peers {
     pub nodes: BTreeMap<NodeId, Peer>,
 }
 
-/// What a node has promised on its way into an environment. The file is kept, so that the founders
-/// can give each other their certificates again.
+/// The promise that a node made while joining or founding an environment. The file is kept, so that
+/// the founders can give each other their certificates again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Record {
@@ -167,7 +167,7 @@ impl KeyFiles {
         self.certificate(host, CA_CERTIFICATE)
     }
 
-    /// What this node has promised to others, if anything.
+    /// This node's stored promise, if any.
     pub(crate) fn record(&self, host: &Host) -> Result<Option<Record>, OpenError> {
         let path = self.dir.join(RECORD);
         let exists = host.disk.exists(&path);

@@ -133,7 +133,7 @@ impl RestoredDir {
             node: FIRST,
         };
         let certificate = authority.issue(name, key.public_key())?;
-        // Its address is not known before it starts.
+        // The node's address is not known before it starts.
         let peer = Peer {
             address: String::new(),
             public_key: key.public_key().to_vec(),

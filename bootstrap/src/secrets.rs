@@ -64,7 +64,7 @@ impl KeyRing {
         self.lock().get(&number).cloned()
     }
 
-    /// Whether it has the key with this number and hash.
+    /// Whether the ring has the key with this number and hash.
     pub fn has(&self, number: u32, hash: &[u8; 32]) -> bool {
         self.get(number).is_some_and(|key| key.hash() == *hash)
     }

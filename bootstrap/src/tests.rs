@@ -23,7 +23,7 @@ use logged::until_logged;
 /// Long enough for a loaded machine. No test waits for it unless something is wrong.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What a node needs: a port, a disk, and the messages to its user.
+/// The resources of a test node: a port, a disk, and the messages to its user.
 struct Place {
     socket: UdpSocket,
     disk: PathBuf,
@@ -205,7 +205,7 @@ async fn crashes_on_the_way_do_not_make_a_second_environment() {
                 let started = place.start(line);
                 match tokio::time::timeout(Duration::from_millis(life), started).await {
                     Ok(Err(error)) => panic!("seed {seed}: {error}"),
-                    // It may crash as a member, too.
+                    // The node may crash as a member, too.
                     Ok(Ok(running)) => drop(running),
                     Err(_) => {}
                 }
@@ -376,7 +376,7 @@ async fn whoever_has_agreed_does_not_start_otherwise() {
     let place = if agreed(a) { a } else { b };
     let host = Host::real();
     if place.disk.join("identity.toml").exists() {
-        // It was faster than this test looked.
+        // The node became a member before the test could stop it.
         return;
     }
     let alone = Member::open(&host, &place.disk, "x:1");
@@ -552,7 +552,7 @@ async fn a_token_lets_one_node_into_an_environment_that_exists() {
     let tokens = Tokens::of(&x);
     let token = tokens.new_token();
     let b = Place::new(dir.path(), "b");
-    // It waits until the node has found its environment.
+    // The joining node waits until the member has found its environment.
     let line = b.invitation(&[&a], &token, None);
     let open = async {
         b.says("not found its environment yet").await;
@@ -607,7 +607,7 @@ async fn expired_unknown_and_foreign_tokens_are_refused() {
         let refused = within(c.start(line)).await.err().unwrap().to_string();
         assert!(refused.contains(words), "{refused}");
     }
-    // Of several addresses one that is right is enough.
+    // One right address among several is enough.
     let line = c.invitation(&[&a, &b], &of_b.new_token(), None);
     let z = within(c.start(line)).await.unwrap();
     assert_eq!(z.environment(), y.environment());
@@ -673,7 +673,7 @@ async fn a_key_that_cannot_be_used_does_not_use_up_a_token() {
     let token = tokens.new_token();
     let hash = *tokens.state.lock().unwrap().used.keys().next().unwrap();
     let (_listener, connection) = join_connection(&a).await;
-    // It has the form of a point, but is not on the curve.
+    // The key has the form of a point, but is not on the curve.
     let reply = asks_for(&connection, &hash, &[4; 65]).await;
     let Reply::Refused(reason) = reply else {
         panic!("{reply:?}");

@@ -25,7 +25,7 @@ impl Secret {
         Secret(bytes)
     }
 
-    /// What nodes store, and prove to each other to know. The secret cannot be derived from it.
+    /// The hash that nodes store, and prove knowledge of. The secret cannot be derived from it.
     pub fn hash(&self) -> [u8; HASH_BYTES] {
         sha256(&self.0)
     }

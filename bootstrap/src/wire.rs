@@ -49,7 +49,7 @@ pub(crate) struct Authenticated {
     proof: [u8; 32],
 }
 
-/// What a founder tells another one.
+/// The message that founders exchange.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Meeting {
     pub me: Founder,
@@ -59,9 +59,9 @@ pub(crate) struct Meeting {
     pub expect: u32,
     /// The founders that it has met, itself included, by key.
     pub met: Vec<Founder>,
-    /// It has agreed to `met`, for good.
+    /// The sender has irrevocably agreed to `met`.
     pub agreed: bool,
-    /// Its clock, in microseconds since the Unix epoch.
+    /// The sender's clock, in microseconds since the Unix epoch.
     pub wall_us: u64,
 }
 
@@ -86,16 +86,16 @@ pub(crate) enum MeetReply {
 pub(crate) struct Candidate {
     pub public_key: Vec<u8>,
     pub address: String,
-    /// Its clock, in microseconds since the Unix epoch.
+    /// The candidate's clock, in microseconds since the Unix epoch.
     pub wall_us: u64,
 }
 
-/// What a node gets when it is admitted.
+/// The reply to an admitted node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admitted {
     pub environment: u128,
     pub generation: u64,
-    /// Of the environment's last disaster recovery; see [`Generation`].
+    /// Identifies the environment's last disaster recovery; see [`Generation`].
     pub recovery: u64,
     pub node: NodeId,
     /// The authority's certificate (DER). While one authority replaces another, those of both, one

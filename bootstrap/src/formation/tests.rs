@@ -180,7 +180,7 @@ fn split_starts_never_make_two_environments_of_one_node() {
                 0 if !healed => drop(cut.insert((a, b))),
                 1 => drop(cut.remove(&(a, b))),
                 2 if !healed => {
-                    // A crash. What was agreed is on disk.
+                    // A crash. The agreed set of founders is on disk.
                     let key = u8::try_from(a).unwrap();
                     let agreed = world[a as usize].agreed.clone();
                     world[a as usize] = Formation::new(founder(key), round, expect, agreed);
@@ -250,7 +250,7 @@ fn a_founder_whose_clock_is_an_hour_ahead_has_to_set_it_right() {
         let text = waits.waits_for(start());
         assert!(text.contains("the clock of the node at n1:1 is"), "{text}");
     }
-    // It comes back with its clock set right.
+    // The founder restarts with its clock set right.
     for _ in 0..2 {
         meet_all(&mut nodes, &[0, 0, 5_000_000]);
     }
