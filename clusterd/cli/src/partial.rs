@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// It is removed when dropped, unless it is kept.
+/// An unfinished output file. Removed on drop, unless it is kept.
 pub struct Partial {
     out: PathBuf,
     path: PathBuf,

@@ -184,7 +184,7 @@ impl Repository {
             );
         }
         file.finish()?;
-        // Whoever has taken the lock meanwhile may have removed its parts.
+        // Another process that has taken the lock meanwhile may have removed this backup's parts.
         self.0
             .check_lock()
             .inspect_err(|_| drop(self.0.remove(&format!("{BACKUPS}/{name}"))))

@@ -26,7 +26,8 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use storage::{IncomingCopy, PartFiles, StorageConfig};
 
-/// `--verify` names so many bad parts. With a silent S3, each takes a timeout.
+/// Maximum number of bad parts that `--verify` reports. If S3 does not answer, each costs a
+/// timeout.
 const FAILURES_MAX: usize = 10;
 
 #[derive(Debug, Args)]

@@ -16,8 +16,7 @@ use syntax::normalize::normalize;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Column, SimpleQueryMessage};
 
-/// The relations to save. Those left out are about credentials, have only values of users, or
-/// repeat others.
+/// The relations to save. Omitted relations hold credentials or only user data, or repeat others.
 const RELATIONS: &str = "
     SELECT nspname || '.' || relname FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
     WHERE nspname IN ('mz_catalog', 'mz_internal')

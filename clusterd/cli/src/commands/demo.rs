@@ -384,7 +384,7 @@ fn print_hints(nodes: &[Node], processes: usize) {
             "  psql -h {ip} -p {port} -U clusterd clusterd -c 'SELECT * FROM mz_internal.mz_cluster_replica_processes'"
         );
     }
-    // That takes a majority, and a second replica.
+    // Surviving the loss of a node takes a majority, and a second replica.
     if nodes.len() > 2 && nodes.len() >= 2 * processes {
         println!("To see that the others continue without it, kill a node:");
         println!("  kill -9 {}", last.process.id());

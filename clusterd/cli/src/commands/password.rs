@@ -5,7 +5,7 @@ use anyhow::{Context, Result};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
-/// What a line of the password file has to fit.
+/// The connection parameters that a line of the password file must match.
 pub struct Login<'a> {
     pub host: &'a str,
     pub port: u16,

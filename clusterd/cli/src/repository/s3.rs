@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use std::time::Duration;
 
-/// Of most backup files only the list of parts is read.
+/// Size of the first read of a backup file. Usually only its list of parts is needed.
 const FIRST_READ_BYTES: u64 = 512 << 10;
 
 pub(super) struct S3 {
