@@ -330,7 +330,7 @@ impl StartArgs {
         };
         let data_dir = self.data_dir.or(file.data_dir);
         let data_dir = data_dir.unwrap_or_else(|| PathBuf::from("./clusterd-data"));
-        // What the command line says about the token wins as a whole.
+        // Either token flag on the command line overrides both token settings of the file.
         let (join_token, join_token_file) =
             if self.join_token.is_some() || self.join_token_file.is_some() {
                 (self.join_token, self.join_token_file)
@@ -624,7 +624,7 @@ impl Config {
                 self.election
             );
         }
-        // Of an environment that exists, only its log tells whether it has passwords.
+        // Only the log tells whether an existing environment has passwords.
         let is_founder = self.join.is_empty() || self.bootstrap_expect.is_some();
         if let Some(refusal) = self.public_without_password()
             && is_founder
