@@ -17,8 +17,8 @@ pub(crate) const VARIABLE_SCALE_DECIMAL: &str = "io.debezium.data.VariableScaleD
 /// Bytes, with the scale in the schema.
 pub(crate) const CONNECT_DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
 
-/// What Debezium sends in place of a large value that an update has not changed: PostgreSQL leaves
-/// those out of its log.
+/// The text that Debezium sends in place of a large value that an update has not changed:
+/// PostgreSQL leaves those out of its log.
 const PLACEHOLDER: &str = "__debezium_unavailable_value";
 /// The only item of an array of UUIDs: the UUID of version 3 whose name is the placeholder.
 const PLACEHOLDER_UUID: u128 = 0xb68a35a7_17ad_35b3_af2a_ae46edb4545a;

@@ -21,7 +21,7 @@ pub struct Message<'a> {
     pub headers: &'a [(&'a str, Option<&'a [u8]>)],
 }
 
-/// What a message means for its table. Keys are canonical ([`Datum::key_canonical`]) and in the
+/// The effect of a message on its table. Keys are canonical ([`Datum::key_canonical`]) and in the
 /// order of [`crate::Layout::key`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decoded {

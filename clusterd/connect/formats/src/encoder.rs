@@ -33,7 +33,7 @@ pub struct Encoder {
     is_debezium: bool,
     key_writer: Writer,
     row_writer: Writer,
-    /// Of the schemas of keys and of values.
+    /// The registry ids of the key schema and the value schema.
     ids: (Option<u32>, Option<u32>),
 }
 
@@ -43,7 +43,7 @@ enum Writer {
     Avro(avro::Writer),
 }
 
-/// What happens to the rows of one key, each with how often.
+/// The removed and added rows of one key, with their multiplicities.
 #[derive(Default)]
 struct Change {
     removed: Vec<(Row, u128)>,

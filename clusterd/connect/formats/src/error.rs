@@ -17,7 +17,7 @@ struct Details {
 }
 
 impl Error {
-    /// What a person can do.
+    /// Advice for the user.
     pub fn hint(&self) -> Option<String> {
         self.0.hint.clone()
     }

@@ -8,7 +8,7 @@
 //! | a decimal with scale 2 | `"AV4="` | `3.50` |
 //! | a date | `19782` | `"2024-02-29"` |
 //!
-//! What the schema does not describe stays as it is.
+//! Values that the schema does not describe are left unchanged.
 
 use std::collections::BTreeMap;
 

@@ -18,7 +18,7 @@ const NEG_INFINITE_DAYS: i32 = i32::MIN + UNIX_TO_PG_EPOCH_DAYS;
 /// Which logical types a table knows. That decides its columns, so it never changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Typing {
-    /// Those of feature level 1.
+    /// The logical types of feature level 1.
     Basic,
     Full,
     /// The same for rows of MySQL, whose TIME is a duration.
@@ -57,7 +57,7 @@ pub(crate) enum Iso {
     Interval,
 }
 
-/// What a logical type is stored as.
+/// The physical type that stores a logical type.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Storage {
     Int32,

@@ -65,7 +65,7 @@ pub(crate) fn has_long_times(value: &Format, role: Role) -> bool {
 /// The columns that a part gives.
 pub(crate) struct Shape {
     pub columns: Vec<Column>,
-    /// Whether they are named fields. If not, there is one.
+    /// Whether the columns are the named fields of a record. If not, there is one column.
     pub is_record: bool,
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn column(name: &str, ty: SqlType, nullable: bool) -> Column {
     }
 }
 
-/// What a reader has found, unless it lacks a schema.
+/// A decoded value, or the id of the schema that is needed to decode it.
 pub(crate) enum Read<T> {
     Found(T),
     NeedsSchema(u32),
@@ -270,7 +270,7 @@ impl Part {
     }
 }
 
-/// What was made of writers' schemas, by their ids. An id may belong to the other part of messages,
+/// Compiled writer schemas, by id. An id may belong to the other part of a message (key or value),
 /// so an error counts only when a message uses it.
 pub(crate) struct Writers<T>(std::collections::BTreeMap<u32, Result<T, Error>>);
 

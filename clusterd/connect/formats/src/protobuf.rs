@@ -72,7 +72,7 @@ pub(crate) struct Reader {
     frame: Option<Frame>,
 }
 
-/// What the frame of a message must name.
+/// The message type that the frame of a message must name.
 struct Frame {
     name: String,
     matches_names: bool,

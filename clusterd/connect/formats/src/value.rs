@@ -101,7 +101,7 @@ pub(crate) fn scalar_text(datum: Datum<'_>) -> String {
     to_text(&SqlType::Unknown, datum, &FormatCtx::default())
 }
 
-/// What is left of the memory and the time that one message may take.
+/// The remaining memory and time for decoding one message.
 pub(crate) struct Budget(usize);
 
 impl Budget {
@@ -177,7 +177,7 @@ pub(crate) fn scaled<'a>(
     let number = match u32::try_from(scale) {
         Ok(scale) => decimal(bytes, scale)?,
         Err(_) if (-ZEROS_MAX..0).contains(&scale) => {
-            // These digits are not in the message.
+            // Charge for the trailing zeros, which take no space in the message.
             budget.spend(scale.unsigned_abs() as usize)?;
             let factor = BigInt::from(10).pow(scale.unsigned_abs() as u32);
             Decimal::new(decimal(bytes, 0)?.mantissa() * factor, 0).map_err(|_| out_of_range())?

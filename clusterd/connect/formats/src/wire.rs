@@ -1,5 +1,5 @@
-//! What the binary forms of Avro and Protobuf share: integers of variable length, and the frame of
-//! a schema registry.
+//! Encodings common to Avro and Protobuf: integers of variable length, and the frame of a schema
+//! registry.
 
 use crate::Error;
 

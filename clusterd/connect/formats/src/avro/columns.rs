@@ -74,8 +74,8 @@ fn sql_type(schema: &Schema, id: NodeId) -> SqlType {
     ty.unwrap_or(SqlType::Jsonb)
 }
 
-/// Refuses types that contain themselves or nest too deeply. What walks a reader's schema relies on
-/// this.
+/// Refuses types that contain themselves or nest too deeply. Code that walks a reader's schema
+/// relies on this.
 pub(super) fn check_nesting(schema: &Schema) -> Result<(), Error> {
     let mut visits = vec![Visit::Never; schema.nodes.len()];
     height(schema, schema.root, 0, &mut visits).map(drop)

@@ -35,7 +35,7 @@ pub(super) enum Physical {
 #[derive(Clone, Copy)]
 pub(super) struct Conversion {
     from: Physical,
-    /// What the stored value means.
+    /// The logical type of the stored value.
     meaning: Option<Logical>,
     to: Leaf,
 }

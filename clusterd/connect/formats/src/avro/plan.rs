@@ -53,7 +53,7 @@ pub(super) enum Action {
     },
 }
 
-/// Whose schema data was written with. Defaults are written with the reader's.
+/// The schema that data was written with. Defaults are written with the reader's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Side {
     Writer,

@@ -26,7 +26,7 @@ pub(super) struct Node {
     /// The full name of a record, an enum or a fixed.
     pub name: Option<String>,
     pub aliases: Vec<String>,
-    /// Whether it is a record of a scale and digits that stands for one number.
+    /// Whether the type is a record of a scale and digits that stands for one number.
     pub is_decimal: bool,
 }
 
@@ -81,7 +81,7 @@ impl Schema {
         &self.nodes[id].kind
     }
 
-    /// What a type is beside null, if that is one type, and whether it can be null.
+    /// The type's only non-null branch, if there is exactly one, and whether the type is nullable.
     pub fn without_null(&self, id: NodeId) -> (Option<NodeId>, bool) {
         let branches = match self.kind(id) {
             Kind::Union(branches) => branches.as_slice(),
@@ -123,7 +123,7 @@ pub(super) fn invalid(what: impl AsRef<str>) -> Error {
     Error::new(format!("invalid Avro schema: {}", excerpt(what.as_ref())))
 }
 
-/// It calls itself only as deep as the JSON nests, which the JSON parser limits.
+/// Recurses only as deep as the JSON nests, which the JSON parser limits.
 struct Parser {
     nodes: Vec<Node>,
     names: BTreeMap<String, NodeId>,

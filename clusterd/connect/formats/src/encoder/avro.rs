@@ -41,7 +41,7 @@ enum Form {
     Timestamp,
     /// A string with the text form of a value.
     Text(SqlType),
-    /// Its items are nullable.
+    /// An array with nullable items.
     Array(Box<Form>),
     Record(Vec<Field>),
 }
@@ -266,7 +266,7 @@ fn record_schema(name: &str, fields: &[Field], records: &mut usize) -> Json {
     json!({"type": "record", "name": name, "fields": fields.collect::<Json>()})
 }
 
-/// Distinct names of letters, digits and underscores. Those that are valid already stay.
+/// Distinct names of letters, digits and underscores. Valid names are kept.
 fn valid_names(names: Vec<String>) -> Vec<String> {
     let valid = |name: &str| {
         let name = name.replace(|one: char| !one.is_ascii_alphanumeric(), "_");

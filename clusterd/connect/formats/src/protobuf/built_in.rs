@@ -1,7 +1,7 @@
 //! Files that Confluent's registry lets schemas import without a reference: its own, and Google's
 //! common types.
 
-/// It defines the options that Confluent's tools write, such as `confluent.field_meta`.
+/// The file that defines the options that Confluent's tools write, such as `confluent.field_meta`.
 pub(super) const META: &str = "confluent/meta.proto";
 
 /// The name, the imports and the definitions of each file. Its folder is its package.

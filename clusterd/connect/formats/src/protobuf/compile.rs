@@ -108,7 +108,7 @@ fn check_nesting(text: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// What follows the end of a comment or a string.
+/// The text after the end of a comment or a string.
 fn skip_to<'a>(mut text: &'a [u8], end: &[u8], has_escapes: bool) -> &'a [u8] {
     loop {
         if let Some(behind) = text.strip_prefix(end) {

@@ -29,7 +29,7 @@ pub(super) struct Type {
     pub fields: Vec<Field>,
 }
 
-/// What well-known types stand for.
+/// The interpretation of a message type: a plain record, or a well-known type.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Meaning {
     #[default]
@@ -42,7 +42,7 @@ pub(super) enum Meaning {
     TextDecimal,
     Date,
     Time,
-    /// Its only field.
+    /// A wrapper, which stands for its only field.
     Wrapper,
     /// The one field that is set.
     Choice,
@@ -52,9 +52,9 @@ pub(super) struct Field {
     pub name: String,
     pub content: Content,
     pub count: Count,
-    /// What its scalars mean, in wrappers too.
+    /// The logical type of the field's scalars, also inside wrappers.
     pub logical: Option<Logical>,
-    /// It tells whether a writer's field of the same name has the same type.
+    /// The declared type, for comparison with a writer's field of the same name.
     declared: String,
     /// The index of its `oneof`.
     pub oneof: Option<i32>,

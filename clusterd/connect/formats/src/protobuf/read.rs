@@ -39,7 +39,7 @@ struct Reading<'a> {
     budget: Budget,
 }
 
-/// What was found of a field so far.
+/// The values read so far for one field.
 #[derive(Clone)]
 enum Slot<'a> {
     Empty,
@@ -241,7 +241,7 @@ fn interpret<'a>(
             Meaning::VariableScaleDecimal,
             [(_, Scalar(Int32(scale))), (_, Scalar(Bytes(digits)))],
         ) => value::scaled(digits, (*scale).into(), budget, arena).map(Scalar),
-        // Its definition says so.
+        // `google.type.Decimal` defines the empty string as zero.
         (Meaning::TextDecimal, [(_, Scalar(String("")))]) => Ok(Scalar(value::integer(0))),
         (Meaning::TextDecimal, [(_, Scalar(String(text)))]) => {
             let exponent = text
