@@ -1,4 +1,4 @@
-//! What each generator provides, and what they share.
+//! The trait of generators, and their shared code.
 
 use repr::{Diff, PgTimestamp, Row, SqlType};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -10,8 +10,8 @@ pub(crate) type Rows = Box<dyn Iterator<Item = Row> + Send>;
 
 /// Rows as a function of ticks, which count from 0. Tables are named as in their definitions.
 pub(crate) trait Generator: Send + Sync {
-    /// All rows of a table after so many ticks: those after none, with the changes of each. Each
-    /// row takes little time.
+    /// All rows of a table after `ticks` ticks: the initial rows with the changes of each tick
+    /// applied. Each row takes little time.
     fn rows(&self, table: &'static str, ticks: u64, schedule: Schedule) -> Rows;
 
     /// Appends what a tick changes in a table.
@@ -23,7 +23,7 @@ pub(crate) trait Generator: Send + Sync {
         out: &mut Vec<(Row, Diff)>,
     );
 
-    /// Within so many ticks in a row, none removes what another has added.
+    /// The number of consecutive ticks within which no tick removes a row that another has added.
     fn independent_ticks(&self) -> u64;
 }
 

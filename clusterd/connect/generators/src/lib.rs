@@ -34,7 +34,7 @@ use repr::SqlType;
 
 pub use source::Source;
 
-/// What the database counts for each row beside its bytes.
+/// The overhead that the database counts for each row.
 const ROW_OVERHEAD_BYTES: u64 = 32;
 
 /// Which rows a source makes.

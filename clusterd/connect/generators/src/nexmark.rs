@@ -12,7 +12,7 @@ pub(crate) const GENERATOR: Appending = Appending {
 
 const AUCTIONS_PER_TICK: u64 = 3;
 const BIDS_PER_TICK: u64 = 46;
-/// Of persons and of auctions.
+/// The first id of persons and of auctions.
 const FIRST_ID: u64 = 1000;
 const FIRST_CATEGORY: u64 = 10;
 const CATEGORIES: u64 = 5;

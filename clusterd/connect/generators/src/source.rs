@@ -20,7 +20,7 @@ const INTERVAL_DEFAULT: Duration = Duration::from_secs(1);
 const BATCH_BYTES: u64 = 1 << 20;
 /// Bounds a batch whose tables get few rows or none.
 const BATCH_TICKS_MAX: u64 = 10_000;
-/// After so many rows of a copy, or ticks, other tasks get the thread.
+/// Number of copied rows, or of ticks, between yields to other tasks.
 const YIELD_ROWS: usize = 128;
 const YIELD_TICKS: u64 = 16;
 /// The longest sleep. The wall clock may jump meanwhile.
@@ -34,7 +34,7 @@ pub struct Source {
     pub kind: Kind,
     /// `None`: one second, but TPCH then never changes.
     pub tick_interval: Option<Duration>,
-    /// After so many ticks the tables stay as they are.
+    /// The number of ticks after which the tables stop changing.
     pub up_to: Option<u64>,
     /// Any of the generator's tables, by [`crate::Definition::name`].
     pub tables: BTreeMap<TableId, String>,

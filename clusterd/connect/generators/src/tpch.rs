@@ -29,8 +29,8 @@ pub(crate) const SCALE_FACTOR_PER_GIB: f64 = 0.9;
 /// The text that comments are cut from. The standard 300 MB would take seconds to make, and stay in
 /// memory.
 const TEXT_BYTES: i32 = 256 << 10;
-/// After so many replacements an order is the first again; earlier if the numbers of orders would
-/// exceed tpchgen's `i32`.
+/// Number of replacements after which an order repeats its first version; fewer if the numbers of
+/// orders would exceed tpchgen's `i32`.
 const ROUNDS: u64 = 1000;
 
 #[derive(Clone, Copy)]
