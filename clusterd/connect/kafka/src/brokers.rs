@@ -31,7 +31,7 @@ pub struct Sasl {
 
 const MECHANISMS: [&str; 3] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
 
-/// What all clients have.
+/// Settings common to all clients.
 const COMMON: [(&str, &str); 7] = [
     ("client.id", "clusterd"),
     ("allow.auto.create.topics", "false"),
@@ -115,8 +115,8 @@ impl Brokers {
     }
 }
 
-/// It passes: somebody may create the topic, and a broker that has just started may not know it
-/// yet.
+/// A transient failure: somebody may create the topic, and a broker that has just started may not
+/// know it yet.
 pub(crate) fn missing(topic: &str) -> Failure {
     transient(format!("topic \"{topic}\" does not exist"))
 }

@@ -40,12 +40,12 @@ const DOWN_TIME_MAX: Duration = Duration::from_secs(2);
 /// How long a call blocks before it looks for errors and whether it is still wanted.
 const SLICE_MS: c_int = 50;
 
-/// What a client is made from.
+/// The settings of a client.
 pub(crate) struct Settings {
     pub config: ClientConfig,
     /// Without names.
     pub guard: AddressFilter,
-    /// What `config` says about TLS, for relays.
+    /// The TLS settings of `config`, for relays.
     pub tls: Option<Tls>,
     /// Where relays run.
     pub runtime: tokio::runtime::Handle,
@@ -53,7 +53,7 @@ pub(crate) struct Settings {
 
 #[derive(Clone, Copy)]
 pub(crate) enum Role {
-    /// It only asks questions.
+    /// Only queries the brokers.
     Inspector,
     Consumer,
     Producer,
@@ -335,7 +335,7 @@ impl Drop for Queue {
     }
 }
 
-/// What a queue delivers. It must not outlive its client.
+/// An event from a librdkafka queue. It must not outlive its client.
 struct Event(NonNull<c::rd_kafka_event_t>);
 
 impl Event {
@@ -356,7 +356,7 @@ impl Event {
         }
     }
 
-    /// Why messages were not written. Those of one event share their fate.
+    /// Why messages were not written. All messages of one event have the same result.
     fn delivery_error(&self) -> Option<Error> {
         // SAFETY: the event is alive, and owns the message.
         let (count, message) = unsafe {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::{permanent, transient};
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-/// Of one answer, and of a schema with all that it refers to.
+/// Maximum size of one response, and of a schema with all its references.
 const BYTES_MAX: usize = 8 << 20;
 const REFERENCES_MAX: usize = 200;
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";

@@ -41,8 +41,8 @@ pub struct Sink {
     pub topic: String,
     /// Several sinks may share it. Only its first partition is used.
     pub progress_topic: String,
-    /// Of the environment and the sink, never of a node: the `transactional.id`, and the key of the
-    /// progress records.
+    /// Identifies the environment and the sink, never a node: the `transactional.id`, and the key
+    /// of the progress records.
     pub id: String,
     /// For a topic that the sink creates. `None` leaves the choice to the brokers.
     pub partitions: Option<i32>,

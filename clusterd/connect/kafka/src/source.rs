@@ -40,7 +40,7 @@ pub struct Source {
     pub start: Start,
     /// Without the tables for errors.
     pub tables: BTreeMap<TableId, Table>,
-    /// It decides what the position may have.
+    /// The feature level, which decides the fields that the position may have.
     pub level: Level,
 }
 
@@ -210,7 +210,7 @@ async fn commit(
     Ok(counts)
 }
 
-/// What changes in a table, and in its table for errors.
+/// The changes to a table and to its error table.
 async fn difference(target: &dyn Target, changes: Changes) -> Result<Vec<TableChanges>, Failure> {
     let Changes {
         table,

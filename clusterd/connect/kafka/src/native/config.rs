@@ -9,7 +9,7 @@ use rdkafka::error::RDKafkaErrorCode as Code;
 use super::admin::incomplete;
 use super::{ANSWER_TIME_MAX, Client, Error, slice, text, topic_name};
 
-/// What is known of the settings of a topic.
+/// The result of asking for a topic's settings.
 #[derive(Clone, Copy)]
 pub(crate) enum Config {
     Known(TopicConfig),

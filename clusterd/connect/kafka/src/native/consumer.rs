@@ -35,7 +35,7 @@ pub(crate) struct Consumer {
     client: Client,
 }
 
-/// What a consumer finds. Those of one partition come in order.
+/// A message or event from a consumer. The items of one partition come in order.
 pub(crate) enum Item {
     Message(Message),
     /// For now there is nothing more before `offset`. It may be far behind the last message: marks
@@ -162,7 +162,7 @@ impl Drop for Consumer {
             for partition in 0..self.started {
                 c::rd_kafka_consume_stop(self.topic.as_ptr(), partition);
             }
-            // What is left in the queue refers to the partitions, and would keep the client from
+            // Events left in the queue refer to the partitions, and would keep the client from
             // ending.
             while self.client.queue.poll(0).is_some() {}
             c::rd_kafka_topic_destroy(self.topic.as_ptr());

@@ -21,7 +21,7 @@ const SETTINGS: [(&str, &str); 8] = [
     ("queue.buffering.max.kbytes", "40960"),
     // The topic's own limit usually is lower.
     ("message.max.bytes", "33554432"),
-    // That of the Java client, so that equal keys of both meet.
+    // The Java client's partitioner, so that both clients send a key to the same partition.
     ("partitioner", "murmur2_random"),
     ("retry.backoff.ms", "20"),
 ];

@@ -39,7 +39,7 @@ const ANSWER_BUFFER_BYTES: usize = 128 << 10;
 
 /// One connection of a consumer.
 pub(super) struct Relay {
-    /// Its other end is librdkafka's.
+    /// The socket whose other end librdkafka holds.
     pub consumer: UnixStream,
     /// Not connected yet.
     pub broker: TcpSocket,

@@ -160,7 +160,7 @@ impl Writer {
     }
 }
 
-/// It may pass: a broker that has just started does not know all topics yet.
+/// A transient failure: a broker that has just started does not know all topics yet.
 fn absent(topic: &str) -> Failure {
     missing(topic).with_hint(
         "If the topic was deleted, drop the sink and create it again. It then begins with a snapshot.",

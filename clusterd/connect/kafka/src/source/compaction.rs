@@ -41,7 +41,7 @@ pub(super) struct OffsetGap {
     pub partition: usize,
     pub first: i64,
     pub last: i64,
-    /// What the position says of the table, or else the timestamp of the message behind the gap.
+    /// The table's time in the position, or else the timestamp of the message after the gap.
     pub current_as_of_ms: Option<u64>,
 }
 

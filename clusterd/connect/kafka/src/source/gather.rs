@@ -19,7 +19,7 @@ use crate::{format_failure, permanent};
 
 /// A batch takes no more messages once it has this size.
 const BATCH_BYTES: usize = 1 << 20;
-/// What a row takes in a batch on top of its bytes. It also limits the number of small rows.
+/// Overhead of a row in a batch. It also limits the number of small rows.
 const ROW_BYTES: usize = 32;
 /// How many schemas that cannot be used are remembered for a table, so that their messages cost no
 /// request.
@@ -45,7 +45,7 @@ pub(super) struct Batch {
     pub position: Position,
 }
 
-/// What a batch does to one table.
+/// A batch's changes to one table.
 pub(super) struct Changes {
     pub table: TableId,
     pub errors_into: Option<TableId>,

@@ -170,7 +170,8 @@ impl<'a> Inspector<'a> {
         Err(spoiled(tables, message))
     }
 
-    /// Where a new table begins. What is deleted by now is left out, or REFRESH could not help.
+    /// The start offsets of a new table. Messages that are already deleted are skipped; otherwise
+    /// REFRESH could not help.
     async fn first(
         &self,
         start: &Start,
