@@ -48,7 +48,7 @@ pub(crate) enum Stored {
     Json {
         prefix: u8,
     },
-    /// It can only be skipped.
+    /// A value that can only be skipped.
     Opaque {
         prefix: u8,
     },
@@ -225,7 +225,7 @@ pub(crate) fn value(kind: Kind, bytes: &[u8], labels: &[Vec<u8>]) -> Option<Valu
             Value::Bytes(format!("{number:032x}").into())
         }
         Kind::Enum(_) => match input.little(bytes.len())? as usize {
-            // What the server stores for a value that is not in the list.
+            // The server stores 0 for a value that is not in the list.
             0 => Value::Bytes(vec![]),
             number => Value::Bytes(labels.get(number - 1)?.clone()),
         },

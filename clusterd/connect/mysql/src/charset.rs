@@ -13,7 +13,7 @@ pub(crate) enum Charset {
     Utf16,
     Utf16Le,
     Utf32,
-    /// One that this database knows by this name.
+    /// A character set that this database supports under this name.
     Other(&'static str),
 }
 
@@ -73,7 +73,7 @@ impl Charset {
         }
     }
 
-    /// What stands between the members of a SET.
+    /// The separator of the members of a SET.
     pub(crate) fn comma(self) -> &'static [u8] {
         match self {
             Charset::Utf8 | Charset::Latin1 | Charset::Other(_) => b",",

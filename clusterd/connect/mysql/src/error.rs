@@ -1,4 +1,4 @@
-//! What can go wrong with an upstream server, what follows from it, and who can help.
+//! Errors of an upstream server, their consequences, and hints for the user.
 
 use connect::{Failure, FailureKind, TableId, TargetError};
 

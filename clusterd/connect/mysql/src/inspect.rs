@@ -19,7 +19,7 @@ use crate::{Column, Server, Source, Table};
 const OF_USERS: &str =
     "table_schema not in ('mysql', 'sys', 'information_schema', 'performance_schema')";
 
-/// What a server has.
+/// The result of inspecting a server.
 #[derive(Clone, Debug)]
 pub struct Found {
     /// The base tables outside the system's databases that the user can see, by name.

@@ -18,7 +18,7 @@ const GROWTH_MAX: usize = 16;
 /// `None`: the bytes are damaged.
 pub(crate) fn text(bytes: &[u8]) -> Option<String> {
     let Some((tag, rest)) = bytes.split_first() else {
-        // What the server stores for a missing value in a NOT NULL column.
+        // The server stores no bytes for a missing value in a NOT NULL column.
         return Some("null".to_owned());
     };
     let mut writer = Writer {

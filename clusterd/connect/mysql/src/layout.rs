@@ -31,7 +31,7 @@ struct Logged {
     stored: Stored,
     /// Which column of the table here it is.
     here: Option<usize>,
-    /// Of an ENUM or a SET.
+    /// The labels of an ENUM or a SET.
     labels: Vec<Vec<u8>>,
 }
 

@@ -1,5 +1,5 @@
-//! What the log has changed while a snapshot began. The log has whole rows, so it does not matter
-//! which of these changes the snapshot has.
+//! The changes that were logged while a snapshot began. The log has whole rows, so it does not
+//! matter which of these changes the snapshot has.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

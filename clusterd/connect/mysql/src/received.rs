@@ -23,10 +23,10 @@ const IGNORABLE: u16 = 0x80;
 const ENDS_STATEMENT: u64 = 0x01;
 /// A flag of MariaDB's GTID event: one statement follows, without BEGIN and COMMIT.
 const STANDALONE: u8 = 0x01;
-/// What a savepoint counts for in the size of a transaction, on top of its name.
+/// Overhead of a savepoint in the size of a transaction, on top of its name.
 const SAVEPOINT_BYTES: usize = 64;
 
-/// What has come since the last commit began.
+/// The changes received since the last commit began.
 pub(crate) struct Received<'a> {
     source: &'a Source,
     ignores_case: bool,
@@ -47,7 +47,7 @@ pub(crate) struct Received<'a> {
 struct Transaction<'a> {
     /// Otherwise its first statement is also its last.
     has_begun: bool,
-    /// Its events were unpacked from one, whose place they share.
+    /// The transaction's events were unpacked from one compressed event, and share its position.
     is_compressed: bool,
     changes: Vec<(TableId, Change)>,
     bytes: usize,

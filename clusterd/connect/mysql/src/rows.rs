@@ -1,4 +1,4 @@
-//! Values of an upstream server as rows of this database. Those of a copy and those of the log both
+//! Values of an upstream server as rows of this database. Values from a copy and from the log both
 //! come through here, so that they are equal.
 
 use std::borrow::Cow;

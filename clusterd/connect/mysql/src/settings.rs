@@ -1,4 +1,4 @@
-//! What a server has to be set to, who it is, and where its log ends.
+//! A server's required settings, its identity, and the end of its log.
 
 use std::collections::BTreeMap;
 
@@ -83,8 +83,7 @@ impl Settings {
         })
     }
 
-    /// What tells the server from others. MariaDB has only a number, which its administrator
-    /// chooses.
+    /// The server's unique id. MariaDB has only a number, which its administrator chooses.
     pub(crate) fn server(&self) -> &str {
         self.get("server_uuid")
             .or(self.get("server_id"))

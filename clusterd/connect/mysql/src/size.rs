@@ -9,7 +9,7 @@ use crate::{Column, Source, Table};
 
 /// How many rows are measured at each end of a table.
 const SAMPLE_ROWS: u64 = 500;
-/// What the database counts for a row on top of its values.
+/// The overhead that the database counts for each row.
 pub(crate) const ROW_BYTES: u64 = 16;
 
 /// Refuses tables that are too large together, or that the user may not read.

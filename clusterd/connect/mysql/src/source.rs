@@ -19,8 +19,8 @@ use crate::{Position, Server, inspect, size};
 #[derive(Clone)]
 pub struct Source {
     pub server: Server,
-    /// Its number as a replica. Of two readers with the same number, the server ends the earlier
-    /// one.
+    /// The source's server id as a replica. Of two readers with the same id, the server ends the
+    /// earlier one.
     pub server_id: u32,
     pub tables: BTreeMap<TableId, Table>,
     /// Size of all tables that are copied together.
@@ -45,15 +45,15 @@ pub struct Table {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Column {
     pub name: String,
-    /// Its type here.
+    /// The column's type in this database.
     pub ty: SqlType,
-    /// Its type as the server shows it, with the character set if it has one:
+    /// The column's type as the server shows it, with the character set if it has one:
     /// `varchar(20) character set latin1`.
     pub upstream_type: String,
 }
 
 impl Table {
-    /// Its name in messages.
+    /// The qualified name, for messages.
     pub(crate) fn full_name(&self) -> String {
         format!("{}.{}", self.schema, self.name)
     }
@@ -82,7 +82,8 @@ pub async fn check_copy(source: &Source, clock: &Arc<dyn Clock>) -> Result<(), F
     inspect::check(&mut session, source).await?;
     size::check(&mut session, source).await?;
     if session.flavor == Flavor::MySql {
-        // It needs the same privilege as the new file that a copy begins, and changes nothing.
+        // This flush needs the same privilege as the log rotation at the start of a copy, and
+        // changes nothing.
         session.rows("flush local engine logs").await?;
     }
     Ok(())
@@ -132,7 +133,8 @@ fn stored_position(claim: &Claim) -> Result<Position, Failure> {
     })
 }
 
-/// What an error means for the tables that were copied, and for those that wait for it.
+/// Maps an error to a failure of the copied tables (`old`) or of those that await their copy
+/// (`new`).
 fn failure(old: &Source, new: &Source, error: Error) -> Failure {
     let spoiled = match &error {
         _ if old.tables.is_empty() => None,

@@ -1,5 +1,5 @@
 //! Statements in the log: those that begin and end transactions, and those that change tables
-//! without rows. What is not known to be harmless is not.
+//! without rows. Unknown statements count as harmful.
 
 use connect::TableId;
 
@@ -73,7 +73,7 @@ pub(crate) struct Statement {
     schema: String,
     /// Otherwise names that are not ASCII cannot be read.
     is_utf8: bool,
-    /// It has used a temporary table, which may have the name of another one.
+    /// The statement has used a temporary table, which may have the name of another one.
     is_temporary: bool,
     ignores_case: bool,
 }
@@ -85,11 +85,11 @@ pub(crate) enum Effect {
     Rollback,
     Savepoint(String),
     RollbackTo(String),
-    /// Its rows came earlier, perhaps before the copy.
+    /// Commits a prepared transaction. Its rows were logged earlier, perhaps before the copy.
     CommitPrepared,
     Truncate(TableId),
     Spoils(TableId, Problem),
-    /// It may have changed any table, through views and triggers.
+    /// The statement may have changed any table, through views and triggers.
     Unknown,
 }
 
@@ -163,7 +163,7 @@ impl Statement {
         }
     }
 
-    /// Whether it gives the table a foreign key that changes rows.
+    /// Whether the statement gives the table a foreign key that changes rows.
     pub(crate) fn adds_cascade(&self, table: &Table) -> bool {
         let mut at = Cursor(&self.tokens);
         if at.eat(&["set", "statement"]) {
@@ -194,7 +194,7 @@ impl Statement {
         }
     }
 
-    /// Hosted servers write their own tables with statements. Those have no triggers.
+    /// Hosted servers write their own tables with statements. These tables have no triggers.
     fn writes_system_table(&self, mut at: Cursor<'_>) -> bool {
         let has_one_table = at.eat(&["insert", "into"])
             || at.eat(&["replace", "into"])
@@ -205,7 +205,7 @@ impl Statement {
         has_one_table && is_system && !has_phrase(at.0, &["using"])
     }
 
-    /// What a statement that defines something does to a table.
+    /// The problem that a DDL statement causes for a table, if any.
     fn problem(&self, table: &Table, mut at: Cursor<'_>) -> Option<Problem> {
         if at.eat(&["alter"]) {
             at.eat(&["online"]);
@@ -264,7 +264,8 @@ impl Statement {
                 word if HARMLESS_CHANGES.contains(&word) => other_engine(word, part),
                 word => unlogged(&word.to_uppercase()),
             };
-            // What follows these is a list of partitions or columns, and the last part.
+            // These keywords begin the last clause: later commas separate its partitions or
+            // columns.
             let is_last = part.eat(&["partition"]) || first == "order";
             if problem.is_some() || is_last {
                 return problem;
@@ -408,7 +409,7 @@ impl<'a> Cursor<'a> {
         rest.is_some()
     }
 
-    /// What stands between the commas outside of parentheses.
+    /// Splits the tokens at commas outside parentheses.
     fn parts(self) -> impl Iterator<Item = Cursor<'a>> {
         let mut depth = 0;
         let is_between = move |token: &Token| {

@@ -26,11 +26,11 @@ pub(crate) const BATCH_BYTES: usize = 1 << 20;
 /// a file that the server will delete.
 const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(10);
 const TICK: Duration = Duration::from_secs(1);
-/// So many events that have arrived are taken in before the loop looks at its commit again.
+/// Maximum number of events handled before the loop polls its commit again.
 const EVENTS_AT_ONCE_MAX: usize = 1024;
 
 /// Follows the changes after `position`, and moves it with each commit, until it has reached `end`.
-/// What was received before an error is committed first.
+/// Transactions received before an error are committed first.
 pub(crate) async fn stream(
     source: &Source,
     run: Run<'_>,

@@ -110,7 +110,7 @@ impl Kind {
             Kind::Bit { .. } => numeric(20, 0),
             Kind::Year => SqlType::Int16,
             Kind::Date => SqlType::Date,
-            // It goes from -838 to 838 hours.
+            // MySQL's TIME ranges from -838 to 838 hours.
             Kind::Time { .. } => SqlType::Interval,
             Kind::DateTime { digits } => SqlType::Timestamp(Some(digits)),
             Kind::Timestamp { digits } => SqlType::TimestampTz(Some(digits)),

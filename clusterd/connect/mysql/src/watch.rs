@@ -15,7 +15,7 @@ use crate::{Place, Source, inspect};
 
 /// How often it asks for the end of the log.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// It compares the tables at every tenth of these.
+/// The table definitions are compared once in this number of intervals.
 const TABLES_EVERY: u32 = 10;
 
 /// Looks until something is wrong with a table. While the server is away it goes on: the stream
