@@ -1,9 +1,9 @@
 //! The changes of several transactions as one set of rows to add and remove.
 //!
 //! An upstream server does not send everything: an UPDATE lacks large values that it has left
-//! unchanged, and the old rows of an UPDATE or a DELETE are only keys. The rest is what the
-//! database has stored, changed by what the batch has changed already. A batch keeps, for every key
-//! that it touches, what was there before and what is there now. In the end it asks for the stored
+//! unchanged, and the old rows of an UPDATE or a DELETE are only keys. The missing values come from
+//! the stored rows and the earlier changes of the batch. A batch keeps, for every key that it
+//! touches, whether a row existed before, and the current row. In the end it asks for the stored
 //! rows and [commits](Batch::commit) the difference. So a row that was changed a thousand times
 //! costs one lookup and two rows.
 //!
@@ -38,7 +38,7 @@ pub struct NewRow {
 }
 
 impl Change {
-    /// How much memory it takes, about.
+    /// Approximate size in memory.
     pub fn bytes(&self) -> usize {
         let rows = match self {
             Change::Insert(new) => new.key.byte_len() + new.row.byte_len(),
@@ -57,7 +57,7 @@ pub struct Batch {
     bytes: usize,
 }
 
-/// What a batch does to a table.
+/// A batch's changes to one table.
 #[derive(Debug, Default)]
 struct Changed {
     /// The table's name in errors.
@@ -67,7 +67,7 @@ struct Changed {
     keys: BTreeMap<Row, Entry>,
 }
 
-/// What a batch does to the row with a key.
+/// A batch's net change to the row with one key.
 #[derive(Debug)]
 struct Entry {
     /// Whether the changes imply that the table had such a row before the batch.
@@ -90,20 +90,20 @@ enum Now {
 /// The stored rows that a batch has asked for: by table, each with its key.
 pub(crate) type Stored = BTreeMap<TableId, BTreeMap<Row, Row>>;
 
-/// What a commit has added and removed.
+/// The number and size of the rows that a commit has added and removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Written {
     pub rows: u64,
     pub bytes: u64,
 }
 
-/// A change does not fit the table, in words that follow "the table differs".
+/// Why a change does not fit the table. Completes the message "the table differs".
 type Difference = &'static str;
 
 const DUPLICATE: Difference = "two rows have had the same key";
 
 impl Batch {
-    /// The size of all changes that went into it; zero only without any.
+    /// Total size of the added changes; zero only for an empty batch.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -131,7 +131,7 @@ impl Batch {
         })
     }
 
-    /// Looks up what the changes need, and commits them with their position.
+    /// Looks up the stored rows that the changes need, and commits the changes with their position.
     ///
     /// # Errors
     /// [`Error::Diverged`] or [`Error::Target`].
@@ -280,9 +280,9 @@ impl Changed {
 
 /// A row that an UPDATE has replaced.
 enum Old {
-    /// As the database has it.
+    /// The stored row.
     Stored,
-    /// As the batch has left it.
+    /// The row after earlier changes of the batch.
     Changed(Now),
 }
 

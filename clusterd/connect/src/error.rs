@@ -1,4 +1,4 @@
-//! What can go wrong between an upstream server and the database, and who can help.
+//! Errors between an upstream server and the database, with hints for the user.
 
 use crate::postgres::pgoutput::DecodeError;
 use crate::{Lsn, TableId, TargetError};
@@ -190,7 +190,7 @@ pub struct ServerError {
     pub hint: Option<String>,
 }
 
-/// What to do when the tables can only be copied anew.
+/// The hint for tables that can only be copied anew.
 const COPY_ANEW: &str = "ALTER SOURCE ... REFRESH copies the tables anew.";
 
 impl Error {
@@ -239,7 +239,7 @@ impl Error {
         }
     }
 
-    /// What a person can do.
+    /// Advice for the user.
     pub fn hint(&self) -> Option<String> {
         let hint = match self {
             Error::Server(error) => match error.sqlstate.as_str() {

@@ -10,27 +10,27 @@ use repr::SqlState;
 pub struct Failure {
     /// With its causes.
     pub message: String,
-    /// What a person can do.
+    /// Advice for the user.
     pub hint: Option<String>,
     pub kind: FailureKind,
 }
 
-/// What a runner does about a failure.
+/// A runner's reaction to a failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FailureKind {
-    /// It tries again after a pause.
+    /// Retry after a pause.
     Transient,
     /// The same: the database has no room for more rows.
     Full,
-    /// It ends: another runner has taken over.
+    /// Stop: another runner has taken over.
     Deposed,
-    /// It ends: a person has to act.
+    /// Stop: the user has to act.
     Final,
     /// The same, because the other system uses something that is not supported.
     Unsupported,
     /// The same, because of a limit on size.
     TooLarge,
-    /// It gives up these tables and goes on with the others.
+    /// Give up these tables and continue with the others.
     Tables(Vec<TableId>),
 }
 

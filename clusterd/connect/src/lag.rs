@@ -12,7 +12,7 @@ const ENDS_MAX: usize = 4096;
 pub struct Lag<P> {
     /// Ends of the log that the tables have not reached, each with the time at which it was seen.
     ends: VecDeque<(P, u64)>,
-    /// Whether it has measured before.
+    /// Whether the lag has been measured before.
     is_begun: bool,
 }
 

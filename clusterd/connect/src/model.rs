@@ -30,7 +30,7 @@ type Rows = BTreeMap<Row, Row>;
 pub struct Database {
     tables: BTreeMap<TableId, Table>,
     state: Mutex<State>,
-    /// Counts commits, for those who wait for them.
+    /// Counts commits, so that tasks can wait for them.
     commits: watch::Sender<u64>,
 }
 
@@ -45,7 +45,7 @@ struct State {
     claims: u64,
 }
 
-/// Runs at a step of a runner. What it waits for delays the runner.
+/// Runs at a step of a runner. The runner waits for the returned future.
 pub type Hook = Arc<dyn Fn(Step) -> BoxFuture<'static, Result<(), TargetError>> + Send + Sync>;
 
 /// A step of a runner in the database.

@@ -34,7 +34,7 @@ use crate::{
 use copy::Readers;
 use wire::{Connection, Purpose};
 
-/// What the parts of a run share.
+/// The context shared by the parts of a run.
 #[derive(Clone, Copy)]
 pub(crate) struct RunContext<'a> {
     pub source: &'a Source,
@@ -74,7 +74,7 @@ impl Connector for Source {
     }
 }
 
-/// What an error means for the tables of a source.
+/// Maps an error to a failure of the source or of some of its tables.
 fn failure(source: &Source, claim: &Claim, error: Error) -> Failure {
     let awaits_copy = source.tables.len() > claim.copied.len() + claim.failed.len();
     let spoiled = match &error {
@@ -150,7 +150,7 @@ async fn follow(
         Some(position) => {
             slot::check(&mut connection, &source.slot, &found, *position).await?;
             slot::enable_failover(&mut connection, &source.slot).await?;
-            // What comes from now on is not part of an earlier timeline.
+            // Later changes belong to the server's current timeline.
             position.timeline = found.timeline;
             if new.tables.is_empty() {
                 status.send_modify(|status| {
@@ -213,7 +213,7 @@ async fn later_copy(
 ) -> Result<(), Error> {
     let RunContext { source, clock, .. } = new;
     let of_new_tables = |error: Error| match error {
-        // It concerns one of them.
+        // The error already names one of the new tables.
         Error::Value { .. } => error,
         error if is_permanent(&error) => Error::NotCopied {
             tables: source.tables.keys().copied().collect(),

@@ -26,7 +26,7 @@ pub trait Connector: Send + Sync {
     ) -> BoxFuture<'a, Result<FollowOutcome, Failure>>;
 }
 
-/// What a connector works with.
+/// The context in which a connector runs.
 #[derive(Clone, Copy)]
 pub struct Run<'a> {
     pub target: &'a dyn Target,
@@ -39,7 +39,7 @@ pub struct Run<'a> {
 pub enum FollowOutcome {
     /// There is no table to follow.
     Nothing,
-    /// It wants to be called again at once, for example because it has copied tables.
+    /// The connector wants to be called again at once, for example because it has copied tables.
     Again,
 }
 
@@ -57,8 +57,8 @@ pub enum Ended {
 /// Runs a connector until another run takes over, or nothing but a person can help. Errors that may
 /// pass only interrupt it: `status` shows them.
 ///
-/// It is a single future: whoever drops it ends everything that it does, at any point. The next run
-/// continues exactly where the last commit was.
+/// The run is a single future: dropping it stops all its work, at any point. The next run continues
+/// exactly where the last commit was.
 pub async fn run(
     connector: Arc<dyn Connector>,
     target: Arc<dyn Target>,
@@ -109,7 +109,7 @@ async fn work(connector: &dyn Connector, run: Run<'_>) -> Result<(), Failure> {
         }
         match &failure.kind {
             FailureKind::Tables(tables) if !tables.is_empty() => {
-                // Its cause may not show again, so it must not be forgotten.
+                // Retry until the failure is recorded: its cause may not be detected again.
                 while let Err(error) = run.target.give_up(tables, &failure).await {
                     interrupted(run, error.into(), &mut pause).await?;
                 }

@@ -1,4 +1,4 @@
-//! What a run tells about itself.
+//! The status that a run reports.
 
 use tokio::sync::watch;
 
@@ -10,26 +10,26 @@ const SILENT_AFTER_US: u64 = 3_000_000;
 /// Receives the status of a run. Readers see the latest one.
 pub type StatusSender = watch::Sender<Status>;
 
-/// What a run does.
+/// The phase of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum State {
-    /// It connects and checks the upstream server.
+    /// Connecting to the upstream server and checking it.
     #[default]
     Starting,
-    /// It creates the replication slot. PostgreSQL first waits until all transactions have ended
-    /// that were writing when this began.
+    /// Creating the replication slot. PostgreSQL first waits until all transactions have ended that
+    /// were writing when this began.
     CreatingSlot,
-    /// It copies the tables.
+    /// Copying the tables.
     Copying,
-    /// It follows the changes.
+    /// Following the changes.
     Streaming,
-    /// It cannot go on at the moment, for the reason in `error`, and tries again by itself.
+    /// Interrupted for the reason in `error`; retries automatically.
     Stalled,
     /// The same, because the database has no room for more rows.
     Paused,
-    /// It has ended: `error` and `hint` say what a person has to do.
+    /// Stopped: `error` and `hint` say what the user has to do.
     Failed,
-    /// It has ended, because the source has no tables.
+    /// Stopped, because the source has no tables.
     Idle,
 }
 
@@ -37,15 +37,15 @@ pub enum State {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     pub state: State,
-    /// What interrupts the run or has ended it, with its causes.
+    /// The error that interrupts the run or has ended it, with its causes.
     pub error: Option<String>,
-    /// What to do about it.
+    /// Advice for the user about `error`.
     pub hint: Option<String>,
     /// How often the run was interrupted.
     pub errors: u64,
     /// Rows that were copied, added or removed since the run began.
     pub rows: u64,
-    /// Their bytes in this database's form.
+    /// The size of these rows in this database's encoding.
     pub bytes: u64,
     /// PostgreSQL only: the tables have everything that was committed upstream before this place.
     pub applied: Lsn,

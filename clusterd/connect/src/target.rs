@@ -10,11 +10,11 @@ use crate::Failure;
 /// A table that a source writes.
 pub type TableId = GlobalId;
 
-/// What changes in one table.
+/// The changes to one table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableChanges {
     pub table: TableId,
-    /// First the table is emptied. What was staged for it before is dropped.
+    /// First the table is emptied. Rows staged for it earlier are dropped.
     pub truncate: bool,
     /// Rows with their multiplicity, 1 or -1. A table without a key may have a row several times. A
     /// removed row is exactly one that the table has.
@@ -29,7 +29,7 @@ pub struct Claim {
     pub position: Option<String>,
     /// The tables that have the rows of that position.
     pub copied: BTreeSet<TableId>,
-    /// The tables that were given up. Those in neither set have to be copied.
+    /// The tables that were given up. Tables in neither set have to be copied.
     pub failed: BTreeSet<TableId>,
 }
 
@@ -85,13 +85,13 @@ pub enum TargetError {
     /// Another runner has taken over the source, or this one has lost track of its commits.
     #[error("another runner has taken over the source")]
     Deposed,
-    /// It may work later: there is no majority, for example.
+    /// A retry may succeed: there is no majority, for example.
     #[error("cannot write to the tables of the source")]
     Unavailable(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// It works when there is room again.
+    /// A retry succeeds once there is space again.
     #[error("there is no room for the rows of the source")]
     Full(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// It will never work, for example because a row is too large.
+    /// A retry will never succeed, for example because a row is too large.
     #[error("the tables of the source do not take the changes")]
     Refused(#[source] Box<dyn std::error::Error + Send + Sync>),
 }

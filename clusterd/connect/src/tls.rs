@@ -34,7 +34,7 @@ pub enum TlsMode {
     Require,
     /// The server's certificate comes from an authority of the root certificates.
     VerifyCa,
-    /// It also has the host's name.
+    /// The certificate must also match the host name.
     VerifyFull,
 }
 

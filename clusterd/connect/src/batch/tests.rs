@@ -34,7 +34,7 @@ fn update(id: i32, new: NewRow) -> Change {
     Change::Update { key: key(id), new }
 }
 
-/// What a batch of these changes does to a table with these rows.
+/// The effect of a batch of these changes on a table with these rows.
 fn difference(
     stored: &[(i32, &str, &str)],
     changes: Vec<Change>,

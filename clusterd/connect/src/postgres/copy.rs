@@ -127,9 +127,10 @@ async fn hold(reader: &mut Connection, table: &FoundTable) -> Result<(), Error> 
 
 /// A connection that sees the database as the snapshot does.
 ///
-/// It hardly waits for a lock, and the copy is tried again. It holds other tables meanwhile, so the
-/// server could end a user's transaction as a deadlock. Or it waits behind a TRUNCATE that waits
-/// for the first reader, which the server would never notice.
+/// Opens another reader on the snapshot. Its lock timeout is short, and the copy is retried after
+/// it. A waiting reader holds other tables, so the server could abort a user's transaction as a
+/// deadlock. It could also wait behind a TRUNCATE that waits for the first reader, a deadlock that
+/// the server cannot detect.
 async fn join(
     source: &Source,
     snapshot: &str,

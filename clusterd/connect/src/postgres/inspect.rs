@@ -1,5 +1,4 @@
-//! What an upstream server offers, and whether its tables are still those that a source was made
-//! for.
+//! Lists the tables of an upstream server, and checks that they still match a source's definition.
 
 use std::sync::Arc;
 
@@ -36,7 +35,7 @@ pub struct FoundTable {
     pub published_by: u32,
     pub schema: String,
     pub name: String,
-    /// Its published columns.
+    /// The published columns.
     pub columns: Vec<FoundColumn>,
     /// Names of the columns by which PostgreSQL identifies a changed row. Not all need to be
     /// published.
@@ -63,11 +62,11 @@ pub struct FoundPartition {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundColumn {
     pub name: String,
-    /// Its type here; `None` if there is no such type.
+    /// The column's type in this database; `None` if there is no such type.
     pub ty: Option<SqlType>,
-    /// Its type as PostgreSQL writes it.
+    /// The type as PostgreSQL writes it.
     pub type_name: String,
-    /// Its `attnum`.
+    /// The column's `attnum`.
     pub number: i16,
     /// OID and modifier of its type upstream.
     pub upstream_type: (u32, i32),
@@ -107,12 +106,12 @@ impl FoundTable {
         )
     }
 
-    /// Its name in messages.
+    /// The qualified name, for messages.
     fn full_name(&self) -> String {
         format!("{}.{}", self.schema, self.name)
     }
 
-    /// The table with its columns except those in `excluded`. Those in `as_text` become text,
+    /// The table with its columns except those in `excluded`. Columns in `as_text` become text,
     /// whatever their type.
     ///
     /// # Errors
@@ -194,7 +193,7 @@ impl Found {
     }
 }
 
-/// An error says of so many tables what has changed.
+/// Maximum number of changed tables that an error describes.
 const CHANGES_NAMED_MAX: usize = 10;
 
 impl Source {
@@ -237,7 +236,7 @@ impl Source {
     }
 }
 
-/// What is different about a table in a way that matters.
+/// Describes an incompatible change of the upstream table, if there is one.
 fn difference(table: &Table, found: &FoundTable) -> Option<String> {
     for column in &table.columns {
         let name = &column.name;

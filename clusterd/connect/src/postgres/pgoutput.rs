@@ -14,8 +14,8 @@ pub enum Message<'a> {
     Commit { end: Lsn },
     /// The transaction came to the upstream server by replication.
     Origin,
-    /// What a table looks like from here on. Sent before its first change and after each change of
-    /// its definition.
+    /// A table's definition from here on. Sent before its first change and after each change of its
+    /// definition.
     Relation(Relation<'a>),
     /// The name of a type that is not built in.
     Type,
@@ -38,7 +38,7 @@ pub enum Message<'a> {
 /// The definition of a table, as far as it is published.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relation<'a> {
-    /// Its OID.
+    /// The table's OID.
     pub table: u32,
     pub columns: Vec<Column<'a>>,
 }
@@ -71,7 +71,7 @@ pub enum Value<'a> {
     Null,
     /// A large value, stored apart from its row, that the UPDATE has not changed. It is not sent.
     Unchanged,
-    /// Its text form, in UTF-8 as the client has asked for.
+    /// The value as text, in UTF-8 as the client requested.
     Text(&'a [u8]),
 }
 

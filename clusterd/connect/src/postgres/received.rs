@@ -17,7 +17,7 @@ pub(super) struct Received {
     /// Everything that was committed upstream before this place is in `ready`, or was taken from
     /// it.
     complete: Lsn,
-    /// What `complete` was at the last `take`.
+    /// The value of `complete` at the last `take`.
     taken: Lsn,
     /// Transactions that were committed here or later are not wanted.
     end: Lsn,
@@ -51,7 +51,7 @@ struct Place {
     in_key: bool,
 }
 
-/// What is to be committed next.
+/// The next batch to commit, with its position.
 pub(super) struct Ready {
     pub batch: Batch,
     pub lsn: Lsn,

@@ -11,7 +11,7 @@
 //! column that was added with a default, but after the index. OWNER TO writes them in one command.
 //! ATTACH PARTITION also writes a row of `pg_inherits`.
 
-/// What the upstream catalog says about the last statements that gave a column other values.
+/// Identifies, from the upstream catalog, the last DDL that changed a column's values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Revision {
     /// The OID of the expression of a generated column.
@@ -31,7 +31,7 @@ pub(super) const SELECT_LIST: &str = "(select d.oid from pg_attrdef d where (d.a
     where pa.cmin::text::int8 < pc.cmin::text::int8 and not exists (select from pg_inherits h where h.inhrelid = part.oid and h.xmin = pa.xmin))";
 
 impl Revision {
-    /// What has happened to the column since, in words that follow its name.
+    /// Describes how the column has changed. The text follows the column's name in a message.
     pub(super) fn change(&self, now: &Revision) -> Option<&'static str> {
         if now.expression != self.expression {
             return Some("has another generation expression");

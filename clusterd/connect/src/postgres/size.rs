@@ -15,7 +15,7 @@ use crate::error::quote_name;
 const SAMPLE_BYTES: f64 = (16 << 20) as f64;
 /// A table with less is sampled by rows: it has too few pages.
 const BY_PAGES_BYTES_MIN: u64 = 64 << 20;
-/// What the database counts for a row on top of its values.
+/// The overhead that the database counts for each row.
 const ROW_BYTES: u64 = 16;
 
 /// The sizes of a table's files.

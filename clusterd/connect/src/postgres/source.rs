@@ -1,4 +1,4 @@
-//! What a source takes from an upstream server.
+//! The definition of a PostgreSQL source: its upstream tables and columns.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ impl Source {
 /// it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
-    /// Its OID upstream: a new name does not matter, a new table of the same name does.
+    /// The upstream OID: a new name does not matter, a new table of the same name does.
     pub oid: u32,
     /// See [`super::FoundTable::published_by`].
     pub published_by: u32,
@@ -45,7 +45,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// Its name in messages.
+    /// The qualified name, for messages.
     pub(crate) fn full_name(&self) -> String {
         format!("{}.{}", self.schema, self.name)
     }
@@ -55,11 +55,11 @@ impl Table {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
     pub name: String,
-    /// Its `attnum` upstream: a new column of the same name has another one.
+    /// The upstream `attnum`: a new column of the same name has another one.
     pub number: i16,
-    /// Its type here.
+    /// The column's type in this database.
     pub ty: SqlType,
-    /// Its type upstream: OID and modifier.
+    /// The upstream type: OID and modifier.
     pub upstream_type: (u32, i32),
     /// `None` if it was not stored. A run then compares with what it finds when it connects.
     pub revision: Option<Revision>,

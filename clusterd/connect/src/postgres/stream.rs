@@ -1,8 +1,8 @@
 //! The stream of changes after the first copy.
 //!
-//! One loop reads what the upstream server sends, and collects whole transactions while those
-//! before them are being committed. It answers the server also while a commit takes long, and tells
-//! it only of positions that are committed.
+//! One loop reads the messages of the upstream server, and collects whole transactions while
+//! earlier ones are being committed. It answers the server also while a commit takes long, and
+//! tells it only of positions that are committed.
 
 use std::future::pending;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use super::wire::Connection;
 use crate::error::quote_name;
 use crate::{Error, Lsn, Position, Target};
 
-/// How often the server hears from us. It ends connections that are silent for
+/// Interval of status updates. The server closes connections that are silent for
 /// `wal_sender_timeout`, a minute by default.
 const FEEDBACK_INTERVAL: Duration = Duration::from_secs(1);
-/// After this time without news we ask the server where it is.
+/// After this time without messages, ask the server for its position.
 const ASK_AFTER: Duration = Duration::from_secs(5);
 /// After this time without an answer the connection is given up.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -26,7 +26,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// keep its log for us.
 const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Microseconds from 1970 to 2000, from where the server counts.
+/// The server's epoch, the year 2000, in microseconds since 1970.
 const SERVER_EPOCH_US: u64 = 946_684_800_000_000;
 
 /// Follows the changes after `position`, and moves it with each commit, until it is `end`. An error
@@ -113,7 +113,7 @@ struct Committed {
     bytes: u64,
 }
 
-/// Waits for a commit; without one for ever.
+/// Waits for the commit in flight. Never resolves if there is none.
 async fn finished(committing: &mut Option<Committing<'_>>) -> Result<Committed, Error> {
     match committing {
         Some(committing) => committing.await,
@@ -122,7 +122,7 @@ async fn finished(committing: &mut Option<Committing<'_>>) -> Result<Committed, 
 }
 
 impl Stream<'_> {
-    /// Whether enough is waiting for the commit that runs, or all that is wanted.
+    /// Whether to stop reading: a full batch awaits its commit, or the end position is reached.
     fn is_full(&self) -> bool {
         self.received.ready_bytes() >= self.surroundings.source.limits.batch_bytes
             || self.received.is_at_end()
@@ -133,12 +133,12 @@ impl Stream<'_> {
         let applied = self.received.complete();
         self.surroundings.status.send_if_modified(|status| {
             status.applied = applied;
-            // Only the watch reads it, and it does not wait for it.
+            // Only the watch reads the position, and needs no wake-up.
             false
         });
     }
 
-    /// Begins to commit what there is.
+    /// Starts to commit the complete transactions received so far.
     fn commit_next(&mut self) {
         let RunContext { clock, target, .. } = self.surroundings;
         let is_idle = clock.now().since(self.committed_at) >= IDLE_COMMIT_INTERVAL;
@@ -181,10 +181,10 @@ impl Stream<'_> {
         }
     }
 
-    /// Takes in a message. Returns whether the server wants an answer.
+    /// Handles a message. Returns whether the server wants an answer.
     fn take_in(&mut self, data: &[u8]) -> Result<bool, Error> {
         match data {
-            // Places in the log, and the time of sending, come before the message.
+            // Two WAL positions and the send time precede the message.
             [b'w', rest @ ..] if rest.len() >= 24 => {
                 self.received
                     .message(self.surroundings.source, &rest[24..])?;
@@ -204,7 +204,7 @@ impl Stream<'_> {
     async fn tick(&mut self, is_reading: bool) -> Result<(), Error> {
         let now = self.surroundings.clock.now();
         if !is_reading {
-            // Nobody listens, so silence means nothing.
+            // The connection is not being read, so the server's silence means nothing.
             self.heard_at = now;
         }
         let silence = now.since(self.heard_at);
@@ -217,7 +217,7 @@ impl Stream<'_> {
         self.send_status_update(silence >= ASK_AFTER).await
     }
 
-    /// Tells the server what was received and committed, and asks it to answer at once or not.
+    /// Reports the received and committed positions. With `ask`, requests an immediate reply.
     async fn send_status_update(&mut self, ask: bool) -> Result<(), Error> {
         let committed = self.position.lsn.0.to_be_bytes();
         let received = self.received.complete().0.to_be_bytes();

@@ -15,7 +15,7 @@ use crate::{Error, Lag, Lsn, StatusSender};
 
 /// How often it asks for the end of the log.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// It compares the tables at every tenth of these.
+/// The table definitions are compared once in this number of intervals.
 const TABLES_EVERY: u32 = 10;
 
 const END_OF_LOG: &str = "select case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end";

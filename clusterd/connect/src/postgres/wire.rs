@@ -34,7 +34,7 @@ const MESSAGE_BYTES_MAX: usize = 256 << 20;
 const READ_BYTES: usize = 64 << 10;
 
 /// Settings that the text forms of values depend on, and time limits that a long copy would hit.
-/// Those of the role and the database do not apply then.
+/// They override the defaults of the role and the database.
 const SETTINGS: &[(&str, &str)] = &[
     ("client_encoding", "UTF8"),
     ("DateStyle", "ISO, MDY"),

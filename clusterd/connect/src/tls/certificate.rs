@@ -17,7 +17,7 @@ const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 
 /// A certificate that has not been verified.
 pub struct Certificate<'a> {
-    /// What the issuer has signed, by which algorithm, and the signature.
+    /// The signed bytes, the signature algorithm, and the signature.
     pub(super) signed: &'a [u8],
     pub(super) algorithm: &'a [u8],
     pub(super) signature: &'a [u8],

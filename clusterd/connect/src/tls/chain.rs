@@ -2,8 +2,8 @@
 //! 1, or with an authority's certificate at their start. The commands in PostgreSQL's manual make
 //! both.
 //!
-//! It searches depth first from the peer's certificate to a trusted one (RFC 5280, 6.1). What it
-//! does not implement, such as name constraints, it refuses.
+//! The search goes depth first from the peer's certificate to a trusted one (RFC 5280, 6.1).
+//! Certificates with unsupported features, such as name constraints, are refused.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ const SIGNS: u8 = 0x80;
 const ENCIPHERS_KEYS: u8 = 0x20;
 const AGREES_ON_KEYS: u8 = 0x08;
 const SIGNS_CERTIFICATES: u8 = 0x04;
-/// Of extended key usages.
+/// OIDs of extended key usages.
 pub(super) const SERVER: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 1];
 pub(super) const CLIENT: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 2];
 /// The peer chooses the intermediate certificates, and with them how many paths there are.
@@ -102,7 +102,7 @@ impl ChainSearch<'_> {
         Err(error)
     }
 
-    /// What holds for every certificate of a chain.
+    /// The checks that apply to every certificate of a chain.
     fn check(&self, certificate: &Certificate<'_>) -> Result<(), CertificateError> {
         if self.now < *certificate.validity.start() {
             return Err(CertificateError::NotValidYet);

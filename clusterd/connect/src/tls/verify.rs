@@ -123,14 +123,14 @@ pub fn verify_tls13(
     verify_tls13_signature_with_raw_key(message, &key, signed, &algorithms())
 }
 
-/// What a client asks of a server's certificate.
+/// A client's requirements for a server's certificate.
 #[derive(Debug)]
 pub enum ServerVerifier {
     /// Nothing.
     Any,
-    /// It comes from one of these.
+    /// The certificate must chain to one of these certificate authorities.
     Authority(Authorities),
-    /// It is also one for this host.
+    /// The certificate must also be valid for this host.
     Host(Authorities, String),
 }
 
@@ -161,7 +161,7 @@ impl ServerCertVerifier for ServerVerifier {
                 now,
                 algorithms().all,
             )?;
-            // It applies name constraints only to the names that it would accept itself.
+            // webpki applies name constraints only to the names that it would accept itself.
             if has_host {
                 verify_server_name(&peer, name)
             } else {

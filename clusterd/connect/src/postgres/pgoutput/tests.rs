@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// What PostgreSQL 15 writes for each kind of message.
+/// The bytes that PostgreSQL 15 writes for each kind of message.
 pub(super) fn samples() -> Vec<(Vec<u8>, Message<'static>)> {
     let end = [&[b'C', 0][..], &[0; 8], &[0, 0, 0, 1, 0, 0, 0, 2], &[0; 8]].concat();
     let relation = b"R\0\0\x40\x01public\0t\0d\0\x02\x01id\0\0\0\0\x17\xff\xff\xff\xff\0v\0\0\0\x04\x13\0\0\0\x0e";
