@@ -18,7 +18,7 @@ const WATCHES_MAX: usize = 32;
 /// Subscriptions and single statements, each of which holds a session.
 const STATEMENTS_MAX: usize = 4;
 
-/// What runs once for all sockets of this node that ask for it.
+/// Work that runs once for all sockets of this node that ask for it.
 #[derive(Clone, Default)]
 pub struct SharedWork {
     watches: Arc<Watches>,

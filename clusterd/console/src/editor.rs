@@ -15,7 +15,7 @@ use syntax::ast::Statement;
 use tokio::sync::mpsc;
 
 const ROWS_MAX: usize = 10_000;
-/// Of one statement.
+/// Maximum number of notices of one statement.
 const NOTICES_MAX: usize = 1000;
 
 pub struct Script {

@@ -14,7 +14,7 @@ pub struct Job {
     alive: oneshot::Sender<()>,
 }
 
-/// What the task works with.
+/// The context of a job's task.
 pub struct JobContext {
     pub client: Arc<Client>,
     /// Messages for the page.
@@ -65,7 +65,7 @@ impl Job {
         Job { state, alive }
     }
 
-    /// What the task has said with [`JobContext::set_busy`].
+    /// The value that the task last set with [`JobContext::set_busy`].
     pub fn is_busy(&self) -> bool {
         self.state.lock().is_busy
     }

@@ -40,7 +40,7 @@ struct FeedKey {
     role: RoleId,
     database: String,
     sql: String,
-    /// It decides what the names mean, and what the role may read.
+    /// The catalog decides how names resolve and what the role may read.
     catalog_version: u64,
 }
 
@@ -65,7 +65,7 @@ struct FeedState {
     /// The count of each row, by its values and key.
     rows: BTreeMap<(Vec<Option<String>>, Option<String>), i64>,
     bytes: usize,
-    /// Of the last change.
+    /// The timestamp of the last change.
     timestamp: String,
     /// The last reply, unless it is `Start` or `Changes`.
     last: Option<EncodedReply>,

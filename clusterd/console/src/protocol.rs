@@ -31,7 +31,7 @@ pub enum Request {
     Subscribe {
         id: RequestId,
         sql: String,
-        /// It makes no difference when it has begun, so that of another page will do.
+        /// The start time does not matter, so another page's subscription can be shared.
         shared: bool,
     },
     /// Runs one statement in a session of its own. Answered by `Result` or `Error`.

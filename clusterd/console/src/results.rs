@@ -8,9 +8,9 @@ use session::{Session, limits};
 use web::values;
 
 const VALUE_BYTES_MAX: usize = 16 << 10;
-/// Of all results of one request.
+/// Maximum size of all results of one request.
 const BYTES_MAX: usize = 8 << 20;
-/// What a value takes in JSON at least, about.
+/// Approximate minimum size of a value in JSON.
 const VALUE_OVERHEAD_BYTES: usize = 4;
 
 #[derive(Default, Serialize)]
@@ -34,7 +34,7 @@ struct Table {
 
 /// Reads the results of one request.
 pub struct ResultReader {
-    /// Of each statement.
+    /// Maximum number of rows of each statement.
     rows_max: usize,
     bytes: usize,
 }

@@ -21,7 +21,8 @@ const ROWS_MAX: usize = 100_000;
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// These override the role's own. Without strictness a node that has no majority can still say so.
+/// These settings override the role's. With stale reads, a node without a majority can still report
+/// its state.
 const SETTINGS: &[(&str, &str)] = &[
     ("application_name", "console-watch"),
     ("clusterd.isolation", "stale serializable"),
