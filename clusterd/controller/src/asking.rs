@@ -12,7 +12,7 @@ use repr::ReplicaId;
 
 use crate::Route;
 
-/// What the caller has to do next.
+/// The caller's next action.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Next {
     /// Also ask these replicas.
@@ -34,9 +34,9 @@ pub struct PeekAttempt {
     refusal: Refusal,
 }
 
-/// How much a refusal says about the collection. Those with 1 or less only say that this replica
-/// could not be asked. `HoldLost` comes first: a replica compacts a time only when all replicas
-/// may.
+/// How much a refusal says about the collection. Refusals of rank 1 or less only say that this
+/// replica could not be asked. `HoldLost` comes first: a replica compacts a time only when all
+/// replicas may.
 fn refusal_rank(refusal: Refusal) -> u8 {
     match refusal {
         Refusal::HoldLost => 4,

@@ -81,7 +81,7 @@ struct Record {
     reason: String,
     /// The sizes at the last failure.
     room: Room,
-    /// Whether it was being built when the record was written.
+    /// Whether the dataflow was being built when the record was written.
     building: bool,
     /// Whether memory was short when the record was written.
     short: bool,

@@ -94,7 +94,8 @@ pub fn from_catalog(
     (found, unreadable)
 }
 
-/// Those of the dataflows whose objects retain history, for [`crate::Event::Tick`].
+/// The start of retained history for each dataflow whose object retains any, for
+/// [`crate::Event::Tick`].
 pub fn retained(
     state: &State,
     dataflows: &BTreeMap<GlobalId, Desired>,

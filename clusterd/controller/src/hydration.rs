@@ -21,7 +21,7 @@ use crate::retry::Failure;
 /// The progress of one replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Hydration {
-    /// It has received all desired dataflows and gets peeks.
+    /// The replica has received all desired dataflows and gets peeks.
     pub ready: bool,
     /// Number of dataflows that it is to serve.
     pub dataflows: usize,
@@ -39,7 +39,7 @@ impl Hydration {
         self.ready && self.behind == 0
     }
 
-    /// Whether it can answer from all of its dataflows.
+    /// Whether the replica can answer from all of its dataflows.
     pub fn is_complete(&self) -> bool {
         self.ready && self.hydrated == self.dataflows
     }

@@ -38,7 +38,7 @@ use nodes::Nodes;
 /// process or a pause of a machine, because whatever moves has to be rebuilt.
 pub const GRACE: Duration = Duration::from_secs(60);
 
-/// What ENV's leader knows about the availability of nodes, groups and replicas.
+/// The availability of nodes, groups and replicas, as ENV's leader sees it.
 #[derive(Clone, Debug, Default)]
 pub struct Liveness {
     /// How long each unreachable node has been unreachable. All others are reachable.

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A connected replica.
 #[derive(Default)]
 pub(crate) struct Replica {
-    /// Its inventory has arrived, and it has been sent all desired dataflows.
+    /// The replica's inventory has arrived, and it has been sent all desired dataflows.
     pub(crate) ready: bool,
     /// The last reported upper of each export.
     pub(crate) uppers: BTreeMap<GlobalId, Option<Timestamp>>,

@@ -24,7 +24,7 @@ pub(crate) struct Failure {
     pause: u64,
     /// Tick of the failure, or of the retry after it.
     at: u64,
-    /// It has been retried and has not failed since.
+    /// The dataflow has been retried and has not failed since.
     retried: bool,
 }
 

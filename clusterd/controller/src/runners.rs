@@ -33,7 +33,7 @@ pub struct Runners {
 /// A node on which a replica is placed.
 #[derive(Default)]
 struct Host {
-    /// It has only a replica that is leaving.
+    /// The node has only a replica that is leaving.
     is_leaving: bool,
     has_answered: bool,
     silent_ticks: u64,
@@ -61,7 +61,7 @@ impl Runners {
         }
     }
 
-    /// What to send to the nodes. `None` before the first decision.
+    /// The orders to send to the nodes. `None` before the first decision.
     pub fn orders(&self) -> Option<&Orders> {
         (self.orders.version > 0).then_some(&self.orders)
     }
@@ -104,7 +104,7 @@ impl Runners {
 
     /// Brings the orders up to date. Returns whether they have changed.
     pub fn decide(&mut self, connectors: &BTreeSet<GlobalId>) -> bool {
-        // Its answer may show that it runs connectors, or that it can take some.
+        // An awaited node's answer may show that it runs connectors, or that it can take some.
         if self.hosts.values().any(Host::is_awaited) {
             return false;
         }

@@ -160,7 +160,7 @@ pub(super) fn replace(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option
     let is_spread = nodes.is_spread(cluster.id);
     let some_wait = placement.replicas.len() < cluster.replicas.len();
     if is_spread && some_wait && nodes.for_replica(cluster.id, placement).is_some() {
-        // Those are placed first, or two successors would count on the same free nodes.
+        // Unplaced replicas are placed first, or two successors would count on the same free nodes.
         return None;
     }
     let has_room = |replica: &ReplicaId| {
@@ -257,7 +257,7 @@ fn superseded(state: &State, cluster: &Cluster, liveness: &Liveness) -> Vec<Repl
         .collect()
 }
 
-/// The replicas that take over. Those on lost nodes are not waited for.
+/// The replicas that take over. Replicas on lost nodes are not waited for.
 fn successors(state: &State, cluster: &Cluster, nodes: &Nodes) -> Vec<ReplicaId> {
     let is_there = |node: &NodeId| match nodes.availability(*node) {
         Availability::Ready | Availability::Silent | Availability::Draining => true,

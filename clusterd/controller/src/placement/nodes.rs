@@ -10,7 +10,7 @@ use state::{NodeStatus, Placement, ProcessNodes, State};
 
 use super::{GRACE, Liveness};
 
-/// What a node may be used for.
+/// Whether a node can keep its work and take more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Availability {
     /// Available for new work.
