@@ -47,7 +47,7 @@ pub fn header(bytes: &[u8], complete: bool) -> Result<Option<usize>, SqlError> {
     }
 }
 
-/// What comes next in the data.
+/// The next element in the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
     /// A row of this many bytes.

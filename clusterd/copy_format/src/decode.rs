@@ -45,7 +45,7 @@ impl DecodedRow {
 
 /// How the current file is read.
 enum InputLayout {
-    /// It depends on its beginning, which has not arrived yet.
+    /// The layout depends on the start of the input, which has not arrived yet.
     Unknown,
     /// As the options say.
     Given,
@@ -74,7 +74,7 @@ pub struct LineDecoder {
     ends: LineEnds,
     /// Counts through all files.
     line: u64,
-    /// Of earlier files.
+    /// Number of lines in earlier files.
     lines_before: u64,
     form: InputLayout,
     header_done: bool,
@@ -85,8 +85,8 @@ pub struct LineDecoder {
     signature: Signature,
     /// DETECT warns of the first ambiguous date.
     checks_dates: bool,
-    /// The end marker was read. What a client sends after `\.` is ignored. In a file, with DETECT
-    /// and in binary format, more data is an error.
+    /// The end marker was read. Data that a client sends after `\.` is ignored. In a file, with
+    /// DETECT and in binary format, more data is an error.
     ended: bool,
     rows: Vec<DecodedRow>,
     /// How many of them [`LineDecoder::new_rows`] has returned.
@@ -154,7 +154,7 @@ impl LineDecoder {
         (self.lines_before, self.form, self.has_rows) = (self.line, InputLayout::Unknown, false);
     }
 
-    /// What the client should know about the data since the last call.
+    /// Takes the notices about the data that have accumulated since the last call.
     pub fn take_notices(&mut self) -> Vec<Notice> {
         std::mem::take(&mut self.notices)
     }
@@ -264,7 +264,7 @@ impl LineDecoder {
                         }
                     }
             }
-            // Its rows come through `push_values`.
+            // Parquet rows come through `push_values`.
             CopyFormat::Parquet => 0,
         };
         if self.ended
@@ -889,8 +889,8 @@ trait Field {
         arena: &'a RowArena,
     ) -> Result<Datum<'a>>;
 
-    /// What the context of an error says after the column's name; `None` if it does not name the
-    /// column.
+    /// The text after the column's name in an error's context; `None` if the context does not name
+    /// the column.
     fn shown(&self) -> Option<String>;
 
     fn text(&self) -> Option<&str>;

@@ -1,9 +1,9 @@
 //! The option DETECT: finds out from the beginning of a file how it is laid out.
 //!
-//! It splits each of the first lines with each delimiter. The first that names all columns is the
-//! header, and what stands above it is skipped. If no line looks like a header, the file has none:
-//! the delimiter is the one that gives most lines a field for each column, and nothing is skipped,
-//! because a title cannot be told from a damaged row.
+//! Detection splits each of the first lines with each delimiter. The first line that names all
+//! columns is the header, and the lines above it are skipped. If no line looks like a header, the
+//! file has none: the delimiter is the one that gives most lines a field for each column, and
+//! nothing is skipped, because a title cannot be told from a damaged row.
 
 use super::adjustments::Adjustment;
 use super::header::{self, BYTE_ORDER_MARK};
@@ -16,13 +16,13 @@ use std::borrow::Cow;
 /// How much of a file is looked at.
 pub(super) const SAMPLE_BYTES: usize = 256 << 10;
 const SAMPLE_LINES: usize = 100;
-/// Of the fields that a message names.
+/// Maximum number of fields that a message names.
 const NAMES_SHOWN: usize = 20;
 
 /// Where the values of a file are.
 pub(super) struct Layout {
     pub delimiter: u8,
-    /// What comes before the first row.
+    /// Number of bytes before the first row.
     pub skipped_bytes: usize,
     pub skipped_lines: u64,
     /// For each column its field.
@@ -65,7 +65,7 @@ pub(super) fn is_blank(line: &str, delimiter: u8) -> bool {
     all.all(|c| c.is_whitespace() || c == char::from(delimiter))
 }
 
-/// What a file is read for.
+/// The options and target columns against which a file's layout is detected.
 pub(super) struct Detector<'a> {
     pub options: &'a CopyOptions,
     pub delimiters: &'a [u8],
@@ -334,7 +334,7 @@ fn begins_json(line: &str) -> bool {
     line.starts_with(['{', '[']) && ["", "}", "]", "}]", "]}"].into_iter().any(is_closed_by)
 }
 
-/// Whether there are so many fields. Empty ones may follow.
+/// Whether there are `width` fields. Empty ones may follow.
 fn has_width(fields: &[String], width: usize) -> bool {
     let more = fields.get(width..);
     more.is_some_and(|more| more.iter().all(String::is_empty))

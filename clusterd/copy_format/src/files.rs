@@ -212,7 +212,8 @@ impl Root {
     }
 }
 
-/// It is opened for each read: a directory may have more files than a process can keep open.
+/// A selected file, reopened for each read: a directory may have more files than a process can keep
+/// open.
 struct Selected {
     root: Arc<Root>,
     path: PathBuf,
@@ -250,7 +251,7 @@ impl Input for Selected {
 struct NewFile {
     file: File,
     dir: File,
-    /// Its name until then.
+    /// The file's name until it is complete.
     temporary: Option<String>,
     name: OsString,
     path: PathBuf,

@@ -1,6 +1,6 @@
 //! Finds the objects of a JSON array while it arrives, so that the array may be larger than a line.
 //!
-//! It only counts braces outside of strings. `json.rs` checks each object.
+//! The splitter only counts braces outside of strings. `json.rs` checks each object.
 
 use super::header::BYTE_ORDER_MARK;
 use repr::error::Result;
@@ -10,12 +10,12 @@ use std::ops::Range;
 /// Data that begins with more white space is read as lines.
 const WHITE_SPACE_BYTES_MAX: usize = 4096;
 
-/// What JSON data is, by its beginning.
+/// The framing of JSON input, detected from its first bytes.
 pub(super) enum JsonFraming {
     /// More has to arrive.
     Unknown,
     Lines,
-    /// It begins after this many bytes.
+    /// An array that begins after this many bytes.
     Array(usize),
 }
 

@@ -25,7 +25,7 @@ pub struct LineEnds {
 pub enum Found {
     /// A line end of this many bytes.
     End(usize),
-    /// It depends on the next byte, which has not arrived yet.
+    /// The result depends on the next byte, which has not arrived yet.
     Unknown,
     Stray(Stray),
 }

@@ -1,4 +1,4 @@
-//! What COPY needs of a place that has files, and of Parquet.
+//! The interfaces of COPY to file stores and to Parquet.
 
 use super::encode::RowEncoder;
 use super::json::Value;
@@ -78,7 +78,7 @@ pub trait ParquetFile: Send + Sync {
     /// The number of row groups.
     fn groups(&self) -> usize;
 
-    /// What a row group needs of the file.
+    /// The byte ranges of the file that a row group needs.
     fn ranges(&self, group: usize) -> Result<Vec<Range<u64>>>;
 
     fn rows(&self, group: usize, chunks: Vec<Bytes>) -> Result<GroupRows<'_>>;
