@@ -361,7 +361,8 @@ fn alter_ops(
         let (ItemKind::Table(new), Some(old)) = (&item.kind, table_of(item)) else {
             continue;
         };
-        // What the transaction has read of the table's keys means something else now.
+        // The table's keys have changed, so earlier reads by key count as a read of the whole
+        // table.
         if old.keys != new.keys && attempt.txn.is_block() {
             attempt.txn.read(Read::Table(new.shard));
         }

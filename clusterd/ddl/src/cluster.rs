@@ -101,7 +101,8 @@ fn change_ops(
     if (new.workers, new.processes, new.pool_size())
         != (old.workers, old.processes, old.pool_size())
     {
-        // These are fixed for a replica, so all are replaced. The old ones serve until the new ones can.
+        // These settings are fixed for a replica, so all replicas are replaced. The old ones serve
+        // until the new ones can.
         replicas.clear();
     } else if new.replicas < replicas.len() {
         keep_best(
@@ -184,7 +185,7 @@ fn allows(placement: &BTreeSet<NodeId>, node: NodeId) -> bool {
     placement.is_empty() || placement.contains(&node)
 }
 
-/// Keeps `count` replicas. Those without a node, on a silent one or outside the PLACEMENT are
+/// Keeps `count` replicas. Replicas without a node, on a silent one or outside the PLACEMENT are
 /// removed first, then the youngest.
 fn keep_best(
     adapter: &Adapter,

@@ -94,7 +94,7 @@ pub(super) fn with_wider_rows(
     if !stale.is_empty() {
         stale = &stale & &calling_views(before);
     }
-    // Its indexes lack the new columns. They are left out of both plans that are compared.
+    // The table's indexes lack the new columns. They are left out of both plans that are compared.
     let mut narrowed = before.clone();
     narrowed
         .narrow_indexes

@@ -17,7 +17,7 @@ use crate::{PlanOptions, plan_again};
 
 /// An index on a larger table gets an arrangement only with IN CLUSTER.
 const ARRANGED_BYTES_MAX: u64 = 1 << 30;
-/// A merge of an arrangement needs about so many times the size of its rows.
+/// Approximate memory for merging an arrangement, as a multiple of the size of its rows.
 const MEMORY_FACTOR: u64 = 3;
 
 fn table_bytes(state: &State, index: &Index) -> Option<u64> {

@@ -257,7 +257,7 @@ async fn commit_alone(attempt: &mut Attempt<'_>, ops: Vec<CatalogOp>) -> Result<
     }
 }
 
-/// ON COMMIT DROP outside of a block: the table is gone as soon as it is there.
+/// ON COMMIT DROP outside a transaction block: the table is dropped as soon as it is created.
 pub(crate) fn is_dropped_at_once(txn: &Transaction, plan: &DdlPlan) -> bool {
     let create = match plan {
         DdlPlan::CreateTable(create) => create,
@@ -268,7 +268,8 @@ pub(crate) fn is_dropped_at_once(txn: &Transaction, plan: &DdlPlan) -> bool {
     txn.is_single() && create.temporary.on_commit == Some(OnCommit::Drop)
 }
 
-/// An item with what is made together with it, and what a temporary one needs.
+/// The operations that create an item, its accompanying objects, and the prerequisites of a
+/// temporary item.
 fn create_ops(context: &Context, create: &CreateItemPlan) -> Vec<CatalogOp> {
     let mut ops = vec![];
     if let Some(schema) = &create.temporary.schema {
@@ -400,7 +401,7 @@ fn catalog_ops(
                 }),
                 CatalogOp::CreateSchema(public),
             ];
-            // Usually it is the first superuser's, and older nodes know nothing else.
+            // The first superuser is the default owner, and older nodes know no other.
             if owner != DEFAULT_ROLE && catalog.level >= Level(1) {
                 let on = Subject::Database(id);
                 ops.push(CatalogOp::SetOwner { on, owner });
@@ -519,7 +520,7 @@ fn check_databases_unused(
     Ok(())
 }
 
-/// Checks the new definition of a sequence against its value, and notes what happens to that.
+/// Checks the new definition of a sequence against its value, and records any change of the value.
 async fn alter_sequence(
     adapter: &Adapter,
     txn: &mut Transaction,

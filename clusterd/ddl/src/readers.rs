@@ -43,7 +43,7 @@ pub(super) fn update_ops(
             if given.contains(&reader.id) {
                 continue;
             }
-            // What it reads may be arranged by another key now.
+            // The reader's inputs may be arranged by another key now.
             let planned = plan_again(&after, &reader, maker)?;
             changed.extend(is_planned_otherwise(&after, &planned).then_some(reader.id));
             order.extend(is_first.then_some(reader.id));
@@ -102,8 +102,7 @@ pub(super) fn with_old_dataflow(
     Ok(new)
 }
 
-/// What a dataflow does, encoded, whatever is known about the columns that it passes on: their
-/// types do not matter for that.
+/// Encodes a dataflow without its column types, which do not affect what it computes.
 fn work_of(plan: &Plan) -> Result<Vec<u8>> {
     let dataflow = Dataflow::from_bytes(&plan.bytes);
     let mut dataflow = dataflow.map_err(|e| SqlError::internal(e.to_string()))?;

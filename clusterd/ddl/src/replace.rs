@@ -37,7 +37,7 @@ pub(super) fn update_with_dependents(
     Ok(updated)
 }
 
-/// These items as `follow` updates them, each after those that it reads.
+/// Updates the `waiting` items with `follow`, each after its dependencies.
 pub(super) fn update_in_order(
     mut catalog: Catalog,
     mut waiting: BTreeSet<GlobalId>,

@@ -4,10 +4,10 @@
 //! view and for what reads it, while the old ones serve. When they are complete, it commits the
 //! switch together with the new definitions.
 //!
-//! It holds no lock meanwhile. Instead it is planned again before each step, with all checks of
-//! names, columns and privileges, and each commit is on condition that the catalog is unchanged. If
-//! the plans are not those that were built, it builds again. So the statement takes effect as if it
-//! had run at the timestamp of the switch, whatever other DDL ran during the build.
+//! The statement holds no lock meanwhile. Instead it is planned again before each step, with all
+//! checks of names, columns and privileges, and each commit is on condition that the catalog is
+//! unchanged. If the plans are not those that were built, it builds again. So the statement takes
+//! effect as if it had run at the timestamp of the switch, whatever other DDL ran during the build.
 
 mod build;
 mod change;
@@ -171,7 +171,7 @@ impl Drop for BuildOwner {
         }
         let (adapter, end) = (Arc::clone(&self.adapter), self.end(false));
         let abandon = async move {
-            // It is refused if they are gone already.
+            // The commit is refused if the replacement has already ended.
             let _ = adapter.commit_own(vec![end], vec![]).await;
         };
         let spawn = &self.adapter.host.spawn;

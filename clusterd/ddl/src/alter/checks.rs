@@ -34,8 +34,8 @@ pub(super) struct RowChecks {
 }
 
 impl RowChecks {
-    /// What the plan demands of the rows of the table that it changes, if it demands anything.
-    /// `added` are the values of new columns in these rows.
+    /// The checks that the existing rows of the altered table must pass, if any. `added` are the
+    /// values of new columns in these rows.
     pub fn of(plan: &AlterPlan, added: &Row, catalog: &Catalog) -> Option<RowChecks> {
         let old = catalog.item(plan.id)?;
         let new = plan.updates.iter().find(|item| item.id == plan.id);

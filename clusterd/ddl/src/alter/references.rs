@@ -1,8 +1,8 @@
 //! Foreign keys from and to a table whose rows are written anew.
 //!
-//! No state has the new rows before the commit, so they are checked as they pass. What they refer
-//! to in another table is looked up at once. Their own keys are collected, and after the last row
-//! compared with what other tables, and the new rows themselves, refer to.
+//! No state has the new rows before the commit, so they are checked as they pass. Their references
+//! to other tables are looked up at once. Their own keys are collected, and after the last row
+//! compared with the references from other tables and from the new rows themselves.
 
 use catalog::Catalog;
 use catalog::rules::ForeignKey;

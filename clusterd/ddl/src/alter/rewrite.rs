@@ -1,6 +1,7 @@
 //! ALTER TABLE that writes all rows of a table anew.
 //!
-//! The new rows replace the old ones in the transaction that changes the table. Those of a large table are a load.
+//! The new rows replace the old ones in the transaction that changes the table. For a large table
+//! they are written as a load.
 
 use super::checks::{RowChecks, has_nulls, violates};
 use super::references::{ChangedReferences, ReferenceCheck};
@@ -66,7 +67,7 @@ pub(super) struct Rewrite {
 /// The new value of a column.
 enum Value {
     Old,
-    /// That of a dropped column.
+    /// The value of a dropped column.
     Nothing,
     /// Over the old row.
     Computed(ScalarExpr),

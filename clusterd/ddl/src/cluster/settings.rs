@@ -24,7 +24,7 @@ pub(super) struct ClusterSettings {
     pub placement: BTreeSet<NodeId>,
 }
 
-/// What a statement says about each replica. `Some(None)` is RESET.
+/// A statement's options for the resources of each replica. `Some(None)` is RESET.
 pub(super) struct ResourceOptions<'a> {
     pub size: Option<Option<&'a str>>,
     pub processes: Option<u32>,
@@ -33,7 +33,7 @@ pub(super) struct ResourceOptions<'a> {
 }
 
 impl ClusterSettings {
-    /// What CREATE CLUSTER starts from.
+    /// The initial settings of CREATE CLUSTER.
     pub fn empty(workers: u32) -> ClusterSettings {
         ClusterSettings {
             size: None,

@@ -29,7 +29,7 @@ pub(super) async fn add_tables(
     let mut tables = BTreeMap::new();
     for id in draft.refreshed() {
         let old = source.tables.get(id).ok_or_else(SqlError::conflict)?;
-        // What is published under its OID, or else under its name.
+        // Find the published table by its OID, or else by its name.
         let same = found.tables.iter().find(|table| table.oid == old.oid);
         let now = same.map_or_else(|| found.table(&old.schema, &old.name), Ok);
         let new = with_same_columns(old, now.map_err(to_sql_error)?)?;

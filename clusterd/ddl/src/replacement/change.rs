@@ -1,4 +1,4 @@
-//! What the replacement of a materialized view changes in one version of the catalog.
+//! The changes that replacing a materialized view makes to one version of the catalog.
 
 use crate::alter::restart_replans;
 use crate::replace::replace_view;
@@ -22,11 +22,11 @@ use std::sync::Arc;
 
 pub(super) struct Change {
     pub view: GlobalId,
-    /// Those that CREATE would send for the new definition.
+    /// The notices that CREATE would send for the new definition.
     pub notices: Vec<Notice>,
     /// The view and the views and indexes that read it, as they are after the switch.
     items: Vec<Arc<Item>>,
-    /// Those of them that get another dataflow.
+    /// The members of `items` that get a new dataflow.
     rebuilt: BTreeMap<GlobalId, Arc<Item>>,
     retain_us: Option<u64>,
 }

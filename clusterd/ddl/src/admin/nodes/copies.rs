@@ -154,7 +154,7 @@ async fn verify_copies(departure: &Departure<'_>, id: NodeId) -> Result<()> {
     try_join_all(verifications).await.map(drop)
 }
 
-/// What the other nodes have yet to copy from a draining node.
+/// The parts that the other nodes have yet to copy from a draining node.
 pub(super) fn pending(departure: &Departure<'_>, state: &State, id: NodeId) -> Option<Shortfall> {
     let mut takers = answering(departure, state, id);
     takers.retain(|node| state.nodes()[node].status == NodeStatus::Active);

@@ -111,7 +111,7 @@ impl Departure<'_> {
     pub(super) async fn await_votes(&self, id: NodeId) {
         let clock = &self.adapter.host.clock;
         let started = clock.now();
-        // It stays a member of ENV's group.
+        // One group remains: the node stays a member of ENV's.
         while self.answers(id) && self.holders(id).await.len() > 1 {
             if self.cancel.check().is_err() || clock.now().since(started) >= VOTES_WITHIN {
                 return;
