@@ -51,7 +51,7 @@ pub async fn release_unused_locks(attempt: &mut Attempt<'_>) -> Result<(), SqlEr
         let SequenceCall::Lock(LockCall { function, key }) = call else {
             continue;
         };
-        // Those of a transaction end with it.
+        // Transaction-level locks are released when the transaction ends.
         let has_lock = function.action != LockAction::Unlock && answer == Some(1);
         if has_lock && !function.of_transaction {
             let object = advisory_object(attempt, key)?;
@@ -64,7 +64,7 @@ pub async fn release_unused_locks(attempt: &mut Attempt<'_>) -> Result<(), SqlEr
 fn advisory_object(attempt: &Attempt<'_>, key: (i64, Option<i32>)) -> Result<LockObject, SqlError> {
     let key = match key {
         (key, None) => AdvisoryKey::One(key),
-        // It was an integer.
+        // In the two-key form, `first` was an int4.
         (first, Some(second)) => AdvisoryKey::Two(first as i32, second),
     };
     Ok(LockObject::Advisory {

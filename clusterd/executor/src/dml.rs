@@ -150,7 +150,7 @@ fn output(kind: DmlKind, count: Diff, returned: Option<RowSet>) -> Output {
     }
 }
 
-/// What the statement makes of rows of its plan.
+/// Turns the rows of the statement's plan into changes to the table.
 async fn changes_of(
     attempt: &mut Attempt<'_>,
     dml: &CompiledDml,
@@ -175,7 +175,7 @@ async fn changes_of(
         ))
         .await?;
     }
-    // Of several parts of a statement that change the same row, the first one does.
+    // If several parts of a statement change the same row, the first one wins.
     if let Some(pending) = attempt.txn.pending()
         && matches!(dml.kind, DmlKind::Update | DmlKind::Delete)
     {
@@ -285,7 +285,7 @@ fn returning_output(
 pub(super) struct DmlChanges {
     updates: Vec<(Row, Diff)>,
     count: Diff,
-    /// What new rows pass.
+    /// The checks that new rows must pass.
     pub new_rows: NewRows,
     /// Whether there is a RETURNING clause.
     returns: bool,
@@ -293,7 +293,7 @@ pub(super) struct DmlChanges {
     tells_updated: bool,
     /// The rows for RETURNING.
     returned: Vec<(Row, Diff)>,
-    /// For a load, what its chunks so far have changed: the rows of a MERGE, or the keys of ON CONFLICT.
+    /// For a load: the rows (MERGE) or keys (ON CONFLICT) that its chunks have changed so far.
     touched: Option<SpillingCounts>,
 }
 

@@ -83,7 +83,7 @@ pub async fn begin_to_listen(
     if new.is_empty() {
         return Ok(new);
     }
-    // What was committed before is not for this session, and this node has applied it now.
+    // Apply all earlier commits first: this session must not get their notifications.
     attempt.adapter.read_points.join().await?;
     let database = own_database(attempt)?;
     attempt.open_inbox();

@@ -45,10 +45,10 @@ const INLINE_TEXT_BYTES: usize = 32 * 1024;
 /// Maximum number of result columns, as in PostgreSQL.
 const RESULT_COLUMNS_MAX: usize = 1664;
 
-/// What a plan may read.
+/// The collections that a plan may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sources {
-    /// Whatever is fastest: this node's tables, or the views and indexes of CLUSTERs.
+    /// The fastest source: this node's tables, or the views and indexes of CLUSTERs.
     Any,
     /// Only the tables of this node. They include the transaction's own writes, and need no
     /// CLUSTER.
@@ -204,8 +204,8 @@ impl Preparer<'_> {
         }
     }
 
-    /// Whether the plan reads from a CLUSTER what this transaction has written: dataflows do not
-    /// have its writes.
+    /// Whether the plan reads, through a CLUSTER, tables that this transaction has written.
+    /// Dataflows do not see uncommitted writes.
     fn misses_own_writes(self, compiled: &Compiled, point: &ReadPoint) -> bool {
         if let Compiled::With(with) = compiled {
             return with.parts().any(|part| self.misses_own_writes(part, point));
@@ -254,8 +254,8 @@ impl Preparer<'_> {
     }
 }
 
-/// Plans a statement. Also returns whether it has a constant such as `'now'` or `'today'`: that is
-/// no valid input without the time, which only a second attempt has.
+/// Plans a statement. Also returns whether it has a constant such as `'now'` or `'today'`. Such a
+/// constant needs the current time, which only a second attempt supplies.
 fn plan_source(
     source: &Source,
     values: &StatementValues<'_>,

@@ -38,10 +38,10 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// So many rows are completed before other tasks may use the thread.
+/// Number of rows completed between yields to other tasks.
 const PIECE_ROWS: usize = 1024;
 
-/// What every row of a statement needs for its calls.
+/// The state shared by the sequence calls of all rows of a statement.
 pub(super) struct Calls<'a> {
     of: Cow<'a, SequenceCalls>,
     catalog: Arc<Catalog>,

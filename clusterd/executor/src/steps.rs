@@ -72,7 +72,7 @@ pub(super) async fn rows_in_steps(
     Ok(answer.collect())
 }
 
-/// What is left of a row; `None` if it is not a part of the answer.
+/// Runs the steps on a row; `None` if the row is not part of the result.
 async fn row_in_steps(
     attempt: &mut Attempt<'_>,
     steps: &[RowStep],

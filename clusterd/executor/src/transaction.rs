@@ -1,4 +1,4 @@
-//! What a session does with its transaction.
+//! Operations on a session's transaction.
 //!
 //! - Begin and end: [`block`], [`savepoint`], [`settings`].
 //! - Reads: [`snapshot`] chooses the read point, [`refresh`] moves it.

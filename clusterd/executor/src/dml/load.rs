@@ -59,7 +59,7 @@ pub(super) fn threshold(
 fn chunk_bytes(attempt: &Attempt<'_>, dml: &CompiledDml) -> usize {
     let tail_bytes = attempt.adapter.env.files().config().tail_bytes;
     match dml.conflict.as_ref().and_then(|on| on.update.as_ref()) {
-        // Its subqueries run again for each chunk.
+        // The subqueries of DO UPDATE run again for each chunk.
         Some(UpdatedRows::Query(_)) => load::CHUNK_BYTES
             .max(tail_bytes / 2)
             .min(attempt.memory.bytes_max() / 8),

@@ -95,11 +95,11 @@ pub(super) async fn resolve_conflicts(
 /// A row proposed for insertion.
 struct Proposed {
     row: Row,
-    /// Its keys, up to the first one that is taken.
+    /// The row's keys, up to the first one that is taken.
     keys: Vec<ArbiterKey>,
     /// The stored row that has the last of these keys.
     stored: Option<Row>,
-    /// What DO UPDATE makes of the stored row. `None` if its WHERE refuses that.
+    /// The stored row after DO UPDATE. `None` if the WHERE clause rejects the update.
     new: Option<Row>,
 }
 

@@ -25,7 +25,7 @@ pub async fn run_in_parts(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
-    // What the main query reads must be checked, too, even if it is a SELECT.
+    // The main query's reads must be checked, too, even if it is a SELECT.
     if with.changes_rows() {
         attempt.txn.begin_writing();
     }

@@ -159,7 +159,7 @@ pub(super) fn processes(adapter: &Adapter, catalog: &Catalog, table: &mut Table)
         };
         let replica = match cluster.replicas.iter().position(|id| *id == of.replica) {
             Some(place) => format!("r{}", place + 1),
-            // It was created after the reader's catalog.
+            // The replica was created after the reader's catalog.
             None if of.replica.0 >= catalog.next_id => continue,
             None => "leaving".to_owned(),
         };

@@ -1,5 +1,5 @@
 //! The running COPYs and loads of all nodes. As in PostgreSQL, everyone sees that a session has
-//! one, and those who may see its query also see the figures.
+//! one, and roles that may see its query also see the figures.
 
 use super::node::{maybe, number};
 use super::sessions::{may_see, role_of};

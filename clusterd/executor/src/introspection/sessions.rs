@@ -46,7 +46,7 @@ pub(crate) async fn signal(attempt: &mut Attempt<'_>, pid: i32, terminate: bool)
     Ok(false)
 }
 
-/// What others run may contain their data.
+/// The queries of other roles may contain their data.
 pub(super) fn may_see(guard: &Authorizer<'_>, role: Option<RoleId>) -> bool {
     guard.has(READ_ALL_STATS) || role.is_some_and(|role| guard.has(role))
 }
@@ -208,7 +208,7 @@ struct WaitCauses<'a> {
     lags: &'a BTreeMap<GlobalId, Duration>,
     /// Whether any replica has built a dataflow.
     hydrated: BTreeMap<GlobalId, bool>,
-    /// Those who hold the lock that a session waits for, or are ahead of it in the queue.
+    /// The sessions that hold the lock that a session waits for, or are ahead of it in the queue.
     blockers: BTreeMap<i32, Vec<i32>>,
 }
 

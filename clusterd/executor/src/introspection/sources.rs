@@ -1,4 +1,5 @@
-//! What sources and sinks do, according to the rows that their runners commit. Every node has them.
+//! The status of sources and sinks, according to the rows that their runners commit. Every node has
+//! these rows.
 
 use ::upstream::runner::RunnerId;
 use catalog::grants::Privileges;
@@ -14,7 +15,7 @@ use system_catalog::table::Table;
 
 const PAUSED_HINT: &str = "Its CLUSTER has no replica on any node. Check its REPLICATION FACTOR, its PLACEMENT and SHOW CLUSTER REPLICAS.";
 
-/// What is known of a source or a sink.
+/// The committed state of a source or a sink.
 struct ConnectorState {
     source: SourceProgress,
     progress: Progress,

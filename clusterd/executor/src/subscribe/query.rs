@@ -10,16 +10,17 @@ use session::adapter::read_point::ReadPoint;
 use session::statement::values::StatementValues;
 use std::collections::BTreeSet;
 
-/// What a subscription reads.
+/// The query of a subscription.
 pub struct Query {
     pub mir: Mir,
     pub export: ExportSpec,
     pub cluster: ClusterId,
     /// Arrangements that must not be read.
     pub skipped: BTreeSet<GlobalId>,
-    /// Whether it begins at a time at which the catalog's constraints may not hold.
+    /// Whether the subscription begins at a time at which the catalog's constraints may not hold.
     pub any_time: bool,
-    /// Whether it ends by the time of the catalog, so that no later change concerns it.
+    /// Whether the subscription ends by the time of the catalog, so that no later change concerns
+    /// it.
     pub is_past: bool,
 }
 

@@ -29,7 +29,7 @@ use state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What a subscription keeps of its statement.
+/// The parts of its statement that a subscription keeps in order to plan again.
 pub(super) struct Stages {
     pub adapter: Arc<Adapter>,
     /// An error if it reads no materialized view, or cannot follow one.
@@ -49,7 +49,7 @@ pub(super) struct Stages {
 pub(super) struct KeptQuery {
     /// Over tables, materialized views, and plain views with an index in its CLUSTER.
     indexed: Mir,
-    /// Those plain views, the ones below them, and their indexes.
+    /// The plain views that `indexed` reads, the views below them, and their indexes.
     views: Vec<Arc<Item>>,
     /// Over tables and materialized views only, for when one of `views` has changed.
     inlined: Result<Mir>,
@@ -201,7 +201,8 @@ struct ArrangementRead<'a> {
     exporter: GlobalId,
     plan: &'a Plan,
     import: IndexImport,
-    /// Its rows with the columns of the subscription. Those that were added later are NULL.
+    /// The arrangement's rows with the columns of the subscription. Columns that were added later
+    /// are NULL.
     node: Node,
 }
 

@@ -26,7 +26,7 @@ fn import_snapshot(attempt: &mut Attempt<'_>, id: SnapshotId) -> Result<()> {
         .with_detail("The transaction that has exported it has ended, or runs on another node.")
     })?;
     fix_read_point(attempt, point);
-    // It has asked for this one snapshot.
+    // The transaction must keep the imported snapshot for all statements.
     attempt.txn.set_read_committed(false);
     Ok(())
 }

@@ -24,7 +24,8 @@ use state::lock::{Lock, LockMode, LockObject, TABLE_LOCKS_LEVEL};
 
 /// A transaction that would have more locks on rows locks their table instead.
 pub(super) const LOCKS_MAX: usize = 100_000;
-/// Beyond so many locks, inserted rows get none: loads into one table must not exclude each other.
+/// Beyond this number of locks, inserted rows get none: loads into one table must not exclude each
+/// other.
 const INSERT_LOCKS_MAX: usize = 1_000;
 
 /// How a table is written.

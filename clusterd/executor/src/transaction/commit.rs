@@ -113,7 +113,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
             attempt.note_commit(ts);
             audit::log(&events);
             if hears_itself {
-                // As in PostgreSQL, it gets its own notifications before it can say anything else.
+                // As in PostgreSQL, a client gets its own notifications before its next statement.
                 let _ = attempt.adapter.env.wait_for_time(ts).await;
             }
             if let Some(schema) = temporary_schema {
@@ -129,7 +129,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
         {
             Some(Failure::Rejected(conflict::at_commit(attempt, shard)))
         }
-        // No check protects the rows that it changes, so the state has found one of them missing.
+        // No check protects the rows that the transaction changes, and one of them is missing.
         Outcome::Invalid { .. } if attempt.txn.is_read_committed() => {
             Some(Failure::SnapshotTooOld(SqlError::conflict().with_detail(
                 "The transaction has lost its locks, and another one has changed its rows.",
@@ -187,7 +187,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
     failed.map_or(Ok(()), Err)
 }
 
-/// Builds the trees that DDL has called for. It has been committed, so a cancel only ends the wait.
+/// Builds the trees that the DDL requires. The DDL is committed, so a cancel only ends the wait.
 async fn wait_for_trees(attempt: &mut Attempt<'_>, lacked_before: BTreeMap<ShardId, Vec<TreeKey>>) {
     let env = Arc::clone(&attempt.adapter.env);
     let mut lacking = lacking_trees(&env.storage().view());
@@ -213,7 +213,7 @@ async fn wait_for_trees(attempt: &mut Attempt<'_>, lacked_before: BTreeMap<Shard
 /// Waits for the locks that the commit needs, or returns them if they can be sent with it.
 async fn lock_commit(attempt: &mut Attempt<'_>) -> Result<WantedLocks, Failure> {
     let (mut wanted, txn) = (commit_locks(attempt), &*attempt.txn);
-    // A large commit is not sent on trial, because a refusal would drop its chunks.
+    // A large commit is not sent optimistically, because a refusal would drop its chunks.
     let is_small = txn.write_bytes() <= CHUNK_BYTES && !txn.has_loads();
     let waits_in_log =
         !locks::has_table_locks(attempt.adapter) && !locked_by_others(attempt).is_empty();

@@ -40,7 +40,7 @@ impl ConflictKind {
         })
     }
 
-    /// Its label in metrics, and what the other transaction has done.
+    /// The conflict's label in metrics, and what the other transaction has done.
     fn words(self) -> (&'static str, &'static str) {
         match self {
             ConflictKind::Row => (

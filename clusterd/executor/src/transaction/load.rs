@@ -103,7 +103,8 @@ pub fn finish(
     if txn.is_block() {
         txn.references_mut().note_keys(item);
     }
-    // It may delete rows that the transaction has inserted, whose keys must still be free then.
+    // The load may delete rows that the transaction has inserted, whose keys must still be free
+    // then.
     if deletes && txn.may_have_written(shard) {
         txn.remember_all_keys(shard);
     }

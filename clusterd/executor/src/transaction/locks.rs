@@ -23,7 +23,7 @@ use state::lock::{Lock, LockMode, LockObject, NotLocked, TABLE_LOCKS_LEVEL};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// After so many requests without an answer, a statement goes on without its locks.
+/// Number of unanswered requests after which a statement continues without its locks.
 const REQUESTS_MAX: usize = 3;
 /// A transaction waits this long for a commit gate, and then goes on without it.
 const GATE_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -38,7 +38,7 @@ pub fn settle_references(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Result
     }
 }
 
-/// Notes the keys of one chunk of a load. Those that are in order whatever else the statement does are
+/// Notes the keys of one chunk of a load. Keys that are valid whatever else the statement does are
 /// settled at once, so that they do not fill the memory.
 pub(super) fn note_chunk(
     attempt: &mut Attempt<'_>,

@@ -21,11 +21,11 @@ use std::sync::Arc;
 
 /// Why a block keeps its read point.
 pub enum RefreshError {
-    /// What it has read has changed.
+    /// Data that the transaction has read has changed.
     Read(Check),
-    /// It relies on an object of the catalog that has changed.
+    /// The transaction relies on an object of the catalog that has changed.
     Catalog,
-    /// Its writes do not apply to the later state, or it has not recorded its reads.
+    /// The transaction's writes do not apply to the later state, or it has not recorded its reads.
     Other,
     /// A part cannot be read.
     Storage(SqlError),

@@ -181,7 +181,7 @@ pub fn apply_to_scratch(
     applied.map_err(|outcome| rejection::rejection(context, txn, outcome, txn.view(point).0))
 }
 
-/// Its token is valid only for the scratch state.
+/// An empty transaction whose token is valid only for the scratch state.
 pub fn empty_txn(context: &Context) -> Txn {
     let token = Token {
         session: *context.session(),

@@ -21,7 +21,7 @@ pub fn set_and_report(
     if is_identity(name) {
         check_becomes(attempt, name, value)?;
     }
-    // Its transaction ends with the statement.
+    // SET LOCAL has no effect here: the transaction ends with the statement.
     if local && attempt.txn.is_single() {
         return attempt.context.settings.check(name, value).map(drop);
     }
@@ -33,7 +33,7 @@ pub fn set_and_report(
     Ok(())
 }
 
-/// What follows from another `role` or `session_authorization`.
+/// Updates the session after a change of `role` or `session_authorization`.
 pub fn follow_identity(
     adapter: &Adapter,
     context: &mut Context,

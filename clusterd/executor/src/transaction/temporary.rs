@@ -66,7 +66,7 @@ pub(crate) fn drop_temporary_tables(attempt: &mut Attempt<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Those of the session's tables to which a COMMIT does this.
+/// The session's temporary tables whose ON COMMIT action is `wanted`.
 fn changed_by_commit(attempt: &Attempt<'_>, wanted: OnCommit) -> Vec<Arc<Item>> {
     let point = known_point(attempt.adapter, attempt.txn);
     let catalog = attempt.txn.view(&point).0.catalog();

@@ -1,4 +1,4 @@
-//! What an INSERT ... ON CONFLICT has done to keys so far.
+//! The keys that an INSERT ... ON CONFLICT has touched so far.
 
 use std::collections::HashMap;
 
@@ -19,7 +19,7 @@ pub(super) enum KeyState {
 
 pub(super) struct TouchedKeys {
     current: HashMap<ArbiterKey, KeyState>,
-    /// Those of the earlier chunks of a load, each with its [`KeyState`] as its count.
+    /// The keys of the earlier chunks of a load, each with its [`KeyState`] as its count.
     earlier: Option<SpillingCounts>,
     /// The counts that were read from `earlier`.
     fetched: HashMap<ArbiterKey, Diff>,
@@ -61,7 +61,7 @@ impl TouchedKeys {
         self.current.insert(key, how);
     }
 
-    /// What the next chunk starts from.
+    /// Returns the keys touched so far, for the next chunk.
     pub fn finish(mut self) -> Result<Option<SpillingCounts>> {
         if let Some(all) = &mut self.earlier {
             // Sorted, so that simulations repeat.
