@@ -93,15 +93,15 @@ pub struct Arrival {
     pub adapter: Result<Arc<Adapter>, String>,
     pub tls: Arc<Tls>,
     pub via: Via,
-    /// The client's place until it has logged in.
+    /// Held until the client has logged in.
     pub pre_auth: PreAuthPermit,
-    /// Where it then gets a place for its session.
+    /// The session slots, of which the client takes one after login.
     pub places: Arc<SessionPlaces>,
 }
 
-/// How a client has come.
+/// The transport over which a client has connected.
 pub enum Via {
-    /// Over TCP, with the load balancers that tell the addresses of their clients.
+    /// TCP, with the networks of the load balancers that report their clients' addresses.
     Tcp(Arc<[Network]>),
     /// Through the Unix socket that has this port in its name.
     Socket(Account, u16),
@@ -173,7 +173,7 @@ async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<Authenticated
         startup,
     } = match (opened, adapter) {
         (Ok(opened), _) => opened,
-        // Such as a certificate that one side does not accept. Probes only connect and leave.
+        // For example, one side rejected a certificate. Health probes only connect and close.
         (Err(error), Ok(adapter)) if error.kind() == std::io::ErrorKind::InvalidData => {
             adapter.note_failure(&start, &error.to_string());
             return None;
@@ -304,8 +304,8 @@ struct Connection {
     session: Session,
     /// After an error in the extended protocol, everything up to the next Sync is ignored.
     skip_to_sync: bool,
-    /// The client has got a ReadyForQuery outside of a transaction block, and has asked for nothing
-    /// since. Only then it gets notifications.
+    /// The client is idle: it got ReadyForQuery outside a transaction block and has sent no request
+    /// since. Notifications are sent only in this state.
     rests: bool,
 }
 
@@ -436,7 +436,7 @@ impl Connection {
         }
     }
 
-    /// As [`Connection::next_message`]. A client that rests gets notifications while it waits.
+    /// As [`Connection::next_message`]. An idle client gets notifications while it waits.
     async fn next_request(
         &mut self,
         idle_limit: Option<Duration>,
@@ -491,7 +491,8 @@ impl Connection {
         loop {
             let encoding = self.session.settings().client_encoding();
             if let Some(message) = frame::next_message(&mut self.input, encoding)? {
-                // What ends a COPY is a request like those that follow a statement.
+                // The message that ends a COPY counts as a further request, like one after a
+                // statement.
                 let is_copy = matches!(message, Message::CopyData(_) | Message::CopyDone);
                 let has_more = is_copy || !frame::ends_with_statement(&self.input);
                 self.session.cancel().set_has_more(has_more);
@@ -840,7 +841,7 @@ impl Connection {
             return Ok(Err(cannot_be_run(name)));
         }
         let done = self.continue_portal(portal, max).await?;
-        // Some of its rows may be lost, and ROLLBACK TO may bring the transaction back.
+        // Some of the portal's rows may be lost, and ROLLBACK TO may bring the transaction back.
         portal.done |= done.is_err();
         Ok(done)
     }

@@ -1,6 +1,6 @@
-//! The PROXY protocol, version 2: a load balancer tells for whom it has opened a connection.
+//! The PROXY protocol, version 2: a load balancer reports the client's address for a connection.
 //!
-//! Its header precedes everything else, also the TLS handshake. It is believed only from the
+//! The header precedes everything else, also the TLS handshake. It is trusted only from the
 //! addresses in `--proxy-protocol-from`, and required from them: otherwise a client that gets
 //! through without a header would have the load balancer's address.
 
@@ -106,7 +106,7 @@ mod tests {
         [&SIGNATURE[..], &[command, transport], &length, rest].concat()
     }
 
-    /// What is read of the header, and what is left.
+    /// The parsed header and the remaining bytes.
     fn parse(mut bytes: &[u8]) -> (io::Result<Option<Endpoints>>, &[u8]) {
         let read = read(&mut bytes).now_or_never().expect("it does not wait");
         (read, bytes)

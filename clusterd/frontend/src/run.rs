@@ -62,7 +62,7 @@ pub(crate) async fn run(
     result
 }
 
-/// As [`run`], but not timed: the statements in DO are part of its time.
+/// As [`run`], but not timed: nested statements count towards the time of their DO.
 async fn run_nested(
     session: &mut Session,
     prepared: Arc<Prepared>,
@@ -132,7 +132,8 @@ pub(crate) async fn attempt(
     let output = {
         let mut attempt = session.attempt();
         let done = execute(&mut attempt, prepared, params, blind).await;
-        // An attempt that has to wait for locks is dropped. The client learns from any other, also from an error.
+        // An attempt that has to wait for locks is discarded. Any other is kept, because the client
+        // sees its result or error.
         if !matches!(done, Err(Failure::Locking(_))) {
             attempt.keep();
         }
@@ -149,7 +150,7 @@ pub(crate) async fn attempt(
     Ok(output)
 }
 
-/// EXECUTE runs another statement, so the type of this future must not be part of that of an attempt.
+/// Boxed because EXECUTE runs another statement: the future's type would be recursive.
 fn boxed_control<'a>(
     session: &'a mut Session,
     prepared: &'a Arc<Prepared>,
@@ -185,8 +186,8 @@ async fn attempt_control(
     Ok(output)
 }
 
-/// Authorizes a statement that needs no read point. It may wait for long after this, so it must
-/// not hold a state.
+/// Authorizes a statement that needs no read point. The statement may then wait for a long time, so
+/// it must not hold a state.
 fn authorize_control(attempt: &Attempt<'_>, prepared: &Prepared) -> Result<()> {
     let point = known_point(attempt.adapter, attempt.txn);
     let planner = prepare::preparer(attempt);

@@ -35,7 +35,7 @@ impl Connection {
                 vec![copy.format_code; copy.columns],
             )))?;
         self.writer.flush().await?;
-        // One guard covers everything from the first byte to the commit. What the client still
+        // One guard covers everything from the first byte to the commit. Data that the client still
         // sends after a cancel is discarded by the main loop, as the protocol requires.
         let guard = limits::statement_limits(&self.session.attempt());
         let copied = async {

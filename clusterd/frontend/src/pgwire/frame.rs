@@ -48,13 +48,13 @@ pub enum Message {
     /// A well-formed message that contains text which is invalid in the client's encoding. Only
     /// this message fails, not the connection.
     NotText {
-        /// It is a Query.
+        /// The message is a Query.
         simple: bool,
         error: SqlError,
     },
 }
 
-/// What Describe and Close refer to.
+/// The object of a Describe or Close message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
     Statement,

@@ -102,7 +102,7 @@ async fn commit_without_effects(attempt: &mut Attempt<'_>) -> Result<(), Failure
         Box::pin(plan_again(attempt)).await?;
     }
     if !attempt.txn.notifications().is_empty() {
-        // The transaction's reads do not matter to those who are notified.
+        // The transaction's reads do not matter to the listeners.
         attempt.txn.forget_reads();
         return Box::pin(send_transaction(attempt)).await;
     }

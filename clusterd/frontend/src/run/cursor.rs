@@ -161,7 +161,7 @@ pub(crate) async fn fetch(attempt: &mut Attempt<'_>, fetch: &FetchPlan) -> Resul
     rows.names = match &cursor.source {
         Source::Rows(declared) => declared.names.clone(),
         Source::Scroll(_) => None,
-        // Its rows may be newer than the transaction's snapshot.
+        // A subscription's rows may be newer than the transaction's snapshot.
         Source::Subscribe(_) => latest_names(attempt, &rows.desc),
     };
     Ok(Output::Rows(rows))

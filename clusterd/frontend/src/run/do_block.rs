@@ -38,7 +38,7 @@ const SAVEPOINT: &str = " DO";
 
 type Running<'s, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 's>>;
 
-/// What a running DO statement knows.
+/// The state of a running DO statement.
 #[derive(Default)]
 struct Frame {
     variables: Variables,
@@ -49,11 +49,11 @@ struct Frame {
     row_count: i64,
     /// The errors whose handlers are running.
     caught: Vec<SqlError>,
-    /// It has raised an error itself, or done something that a rollback may not undo.
+    /// The code has raised an error itself, or done something that a rollback may not undo.
     forbids_retry: bool,
 }
 
-/// What comes after a statement.
+/// The control flow after a statement.
 enum Flow {
     Next,
     /// EXIT or CONTINUE of the loop or block with this label, or of the innermost loop.
@@ -287,7 +287,7 @@ async fn run_statement_with(
     }
     session.txn().accepts(&parsed.statement)?;
     let (bytes, mut memory) = (values.iter().map(|(row, _)| row.byte_len()), None);
-    // They are copies of the variables.
+    // The values are copies of the variables.
     session
         .memory()
         .hold(&mut memory, 2 * bytes.sum::<usize>())?;

@@ -186,7 +186,8 @@ fn answer_of(
         Output::Complete(tag) if changes_catalog(compiled) => {
             let mut tag = tag.clone();
             if let Some(create) = table_with_rows(compiled) {
-                // Its rows are kept, so planning it again must find the same relations.
+                // The new table's rows are kept, so planning the statement again must find the same
+                // relations.
                 uses(compiled, catalog).filter(|_| !prepared.reads_catalog)?;
                 create.tag.clone_into(&mut tag);
             }

@@ -103,7 +103,7 @@ impl Retryable for Statement<'_> {
                 Retry::Locking(why)
             }
             failure => {
-                // A block may go on from a savepoint.
+                // A transaction block may continue from a savepoint.
                 remember_failure(&mut session.attempt(), &self.prepared, &failure);
                 if !is_single || self.rejections >= self.rejections_max {
                     return Err(failure.into_error());

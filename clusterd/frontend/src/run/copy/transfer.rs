@@ -31,13 +31,13 @@ use std::sync::Arc;
 use syntax::ast::{Copy, CopySource};
 use upstream::Options;
 
-/// What is read at a time. For S3 this is one request.
+/// Size of one read. For S3 this is one request.
 const READ_BYTES: usize = 8 << 20;
-/// What one step decodes or encodes.
+/// Number of bytes that one step decodes or encodes.
 const STEP_BYTES: usize = 512 << 10;
 /// The same in rows of Parquet.
 const STEP_ROWS: usize = 4096;
-/// What files of gzip and Zstandard begin with.
+/// The magic numbers of gzip and Zstandard.
 const COMPRESSED: [&[u8]; 2] = [b"\x1f\x8b\x08", b"\x28\xb5\x2f\xfd"];
 
 pub(super) fn remote(
@@ -118,7 +118,7 @@ async fn load(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
             None => load_lines(&mut session.attempt(), &mut copy, &*input).await,
         };
         loaded.map_err(|error| copy.decoder.locate_file(error))?;
-        // Of Parquet, only the wanted columns were read.
+        // Count the whole file, although for Parquet only the needed columns were read.
         copy.progress
             .bytes_processed
             .set(bytes_before.saturating_add(input.size()));
@@ -254,7 +254,7 @@ struct FileSplitter {
     parquet: Option<&'static dyn Parquet>,
     file_bytes_max: u64,
     file: Option<Box<dyn FileEncoder>>,
-    /// Of `file`, in earlier pieces.
+    /// Bytes of `file` in earlier pieces.
     file_bytes: u64,
 }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use syntax::ast::Statement;
 use syntax::parse::Parsed;
 
-/// With more plans or casts, all are forgotten. Those of a loop come back in its next iteration.
+/// With more plans or casts, the cache is cleared. A loop refills it in its next iteration.
 const PLANS_MAX: usize = 256;
 
 #[derive(Default)]

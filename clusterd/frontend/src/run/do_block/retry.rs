@@ -70,8 +70,8 @@ impl Retryable for SingleDo<'_> {
     }
 }
 
-/// Whether it is a query or changes rows. Some other statements, such as PREPARE, outlast a
-/// rollback.
+/// Whether the statement is a query or changes rows. Some other statements, such as PREPARE,
+/// outlast a rollback.
 pub(super) fn is_repeatable(statement: &Statement) -> bool {
     matches!(
         statement,

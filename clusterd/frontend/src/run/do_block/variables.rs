@@ -48,7 +48,7 @@ enum Value {
 #[derive(Clone)]
 struct Kind {
     ty: SqlType,
-    /// Its name in a cast.
+    /// The type's name in a cast.
     name: String,
     /// A cast checks the conditions of a domain.
     is_domain: bool,

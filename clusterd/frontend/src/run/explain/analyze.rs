@@ -70,7 +70,7 @@ pub(super) async fn analyze(
     Ok(text)
 }
 
-/// What the dataflow of a materialized view or an index has done so far.
+/// Reports the work that the dataflow of a materialized view or an index has done so far.
 async fn of_object(
     attempt: &mut Attempt<'_>,
     catalog: &Catalog,
