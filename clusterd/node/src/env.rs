@@ -544,7 +544,7 @@ fn adds_rows(writes: &[state::command::Write]) -> bool {
 
 /// The sessions of webhooks have numbers from here on, below those of runners.
 pub const WEBHOOK_SESSIONS_FROM: u64 = 1 << 61;
-/// The sessions of sources' runners have numbers from here on. Those of clients count up from 1.
+/// The sessions of sources' runners have numbers from here on. Client sessions count up from 1.
 pub const RUNNER_SESSIONS_FROM: u64 = 1 << 62;
 
 fn txn_grows(txn: &Txn, catalog: &Catalog) -> bool {

@@ -1,4 +1,4 @@
-//! What ends the process at once.
+//! Fatal errors, which end the process at once.
 
 use std::sync::Arc;
 

@@ -176,7 +176,7 @@ pub struct Shared {
     ordered: watch::Sender<()>,
 }
 
-/// What the CLUSTERs need from the node.
+/// The node's services and settings that the CLUSTERs depend on.
 pub struct Foundation {
     pub env: Arc<Env>,
     pub host: Host,

@@ -28,7 +28,7 @@ use crate::env::Env;
 
 const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// A round may go through all parts. With so many more, its pause is as long again.
+/// A round may visit all parts, so it pauses one more interval for each multiple of this number.
 const PARTS_PER_PAUSE: usize = 20_000;
 
 /// Called once ENV knows this start of the node.

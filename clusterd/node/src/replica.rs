@@ -55,7 +55,7 @@ impl Topology {
     }
 }
 
-/// What outlasts the restarts of a process.
+/// The state that outlasts the restarts of a process.
 struct ReplicaContext {
     topology: Arc<Topology>,
     /// The number of this node's process.

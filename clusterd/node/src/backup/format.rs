@@ -81,7 +81,7 @@ impl Header {
     }
 }
 
-/// What is needed to check the file of a part.
+/// The size and checksum by which a part's file is verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartFile {
     pub id: PartId,

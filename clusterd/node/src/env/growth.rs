@@ -30,7 +30,8 @@ fn is_drop(op: &CatalogOp) -> bool {
     )
 }
 
-/// What a drop does to the objects that stay: they lose defaults, foreign keys or indexes.
+/// Whether the operation may be a side effect of a drop: remaining objects lose defaults, foreign
+/// keys or indexes.
 fn follows_drop(op: &CatalogOp) -> bool {
     matches!(
         op,

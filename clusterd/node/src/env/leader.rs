@@ -23,7 +23,7 @@ use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Maximum time for a leader that is alive; one that is not is detected by the transport, or by the
+/// Time-out for a live leader's answer. A dead leader is detected by the transport, or by the
 /// election of another.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 /// Pause between attempts.
@@ -158,8 +158,8 @@ impl Env {
         self.abandoned.load(Ordering::Relaxed)
     }
 
-    /// How long no majority may answer before this node counts as cut off. One election time-out is
-    /// enough if the last request found no leader.
+    /// Time without answers from a majority after which this node counts as cut off. One election
+    /// time-out is enough if the last request found no leader.
     fn silence_max(&self) -> Duration {
         if self.is_lost() {
             self.election()

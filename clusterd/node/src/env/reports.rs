@@ -20,7 +20,7 @@ pub struct Neighbour {
     pub silent_since: Option<Instant>,
     /// Round trip of its last answer.
     pub round_trip: Option<Duration>,
-    /// Its last answer.
+    /// The neighbour's last answer.
     pub info: Option<NodeInfo>,
 }
 

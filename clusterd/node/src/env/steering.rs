@@ -116,9 +116,9 @@ impl Inputs {
 pub enum Course {
     /// Correct, as far as known, or this node does not lead.
     Steady,
-    /// It was behind by this much and has just jumped forward.
+    /// The leader's time was behind by this much and has just jumped forward.
     Moved { by: Duration },
-    /// It is ahead by this much and runs at half speed.
+    /// The leader's time is ahead by this much and runs at half speed.
     Slow { ahead: Duration },
     /// The only known clock is too far ahead of the time, so it is ignored.
     Unbelieved { ahead: Duration },

@@ -35,7 +35,7 @@ const EVENTS_PER_TURN: usize = 256;
 /// Time limit for a change of the group's members, which is then retried.
 const MEMBERS_WITHIN: Duration = Duration::from_secs(30);
 
-/// Whom to notify when a temporary dataflow fails or changes.
+/// The statement to notify when a temporary dataflow fails or changes.
 pub enum Owner {
     Query(oneshot::Sender<LeaderError>),
     Subscribe(SubscribeQueue),
@@ -245,7 +245,8 @@ impl Driver {
         self.follow_holds(&state);
         let desired = self.desired_by(&state);
         self.instruct(state.catalog().version, desired);
-        // It would keep its rows in memory, and its parts on all disks, for the whole term.
+        // Holding the state would pin its rows in memory, and its parts on all disks, for the whole
+        // term.
         drop(state);
         self.step(Event::GrantCommitted {
             grants: self.group.grants(),

@@ -1,4 +1,4 @@
-//! Chooses who answers a gateway's reads.
+//! Routes a gateway's reads to a leader or a replica.
 //!
 //! A peek can go four ways. Each is tried when those before it do not answer soon:
 //! 1. the CLUSTER's leader, if it is this node: [`Lead::peek`];

@@ -170,7 +170,7 @@ impl Site {
         replicas.into_iter().collect()
     }
 
-    /// What a replica reports of these dataflows, until it fails to answer.
+    /// Collects a replica's reports on these dataflows, until it fails to answer.
     async fn reports(&self, replica: ReplicaId, dataflows: &[GlobalId]) -> Vec<ReplicaReport> {
         let Some(Topology { nodes, .. }) = self.topology(replica) else {
             return vec![];

@@ -21,18 +21,18 @@ pub struct ProcessReport {
     pub state: ProcessState,
 }
 
-/// What is known about a process.
+/// The known state of a replica's process.
 #[derive(Clone, Debug)]
 pub enum ProcessState {
-    /// Its replica needs more nodes than are free.
+    /// The replica needs more nodes than are free.
     Unplaced { needed: u32, free: usize },
-    /// Its replica waits for pool nodes, with the problem of this one.
+    /// The replica waits for pool nodes. Holds the problem of this process's node, if any.
     Provisioning(Option<String>),
     /// Other nodes are not asked below feature level 2.
     Unknown,
     /// With the problem of a pool node.
     Unreachable(NodeId, Option<String>),
-    /// Its node answers, but does not run it.
+    /// The node answers, but does not run the process.
     NotStarted(NodeId),
     Started {
         status: ProcessStatus,

@@ -72,7 +72,7 @@ async fn request_repairs(env: &Env) {
     }
 }
 
-/// Those with the fewest copies come first.
+/// The parts that this node should fetch, those with the fewest copies first.
 fn lacking(env: &Env) -> Vec<Arc<Part>> {
     let (state, damaged) = (env.storage().view(), env.files().damaged());
     let placement = state.part_placement();
@@ -115,7 +115,8 @@ async fn add_copies(env: &Env, gateway: Gateway) -> Result<bool> {
     .await
 }
 
-/// The other holders first read their copies: this one may be the last that is intact.
+/// Drops this node's spare copies. The other holders verify theirs first: this copy may be the last
+/// intact one.
 async fn drop_copies(env: &Env, gateway: Gateway) -> Result<bool> {
     let spare: Vec<_> = {
         let state = env.storage().view();

@@ -16,7 +16,7 @@ use super::{FAILURE_PAUSE_MAX, Pacer, propose};
 use crate::env::Env;
 use crate::env::transfer::{blocking, replicate};
 
-/// A merge of up to so many full parts is small.
+/// A merge of up to this number of full parts is small.
 const SMALL_PARTS: u64 = 8;
 /// The session that has changed a table's indexes gets this long to build their trees itself.
 const BUILD_AFTER: Duration = Duration::from_secs(60);

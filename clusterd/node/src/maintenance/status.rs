@@ -15,7 +15,7 @@ use crate::env::Env;
 #[derive(Default)]
 pub struct TableStatus {
     pub tail_bytes: u64,
-    /// Of one copy.
+    /// Size of one copy on disk.
     pub disk_bytes: u64,
     pub trees: u64,
     pub runs: u64,
@@ -73,7 +73,7 @@ fn of_trees(state: &State, shard: &Shard) -> TableStatus {
     status
 }
 
-/// Those on nodes that answer this one. The state learns of a silent node only after a minute.
+/// Counts the copies on reachable nodes. The state learns of a silent node only after a minute.
 pub fn live_copies(env: &Env, state: &State, listed: &ListedPart) -> u64 {
     state
         .live_holders(listed)

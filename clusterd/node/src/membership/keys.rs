@@ -41,7 +41,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const STEPS_MAX: usize = 32;
 /// Keys in one message.
 const KEYS_AT_ONCE: usize = 1024;
-/// What the private key of the mesh's authority is encrypted for.
+/// The purpose label under which the private key of the mesh's certificate authority is encrypted.
 const FOR_AUTHORITY: &str = "mesh authority";
 /// The same for the authority of the certificates that clients see.
 const FOR_SERVER_AUTHORITY: &str = "server authority";
@@ -253,7 +253,8 @@ impl KeyManager {
         let trusted = self.trusted.lock().clone();
         let has = self.has(state)?;
         if known().any(|certificate| !trusted.contains(&certificate)) {
-            // What this node trusted before may have signed its own certificate.
+            // Keep the earlier certificate authorities: one may have signed this node's
+            // certificate.
             let earlier = trusted
                 .into_iter()
                 .filter(|old| known().all(|new| new != *old));
@@ -279,7 +280,7 @@ impl KeyManager {
         Ok(())
     }
 
-    /// What this node has of the keys in the state.
+    /// Which of the keys in the state this node has.
     fn has(&self, state: &State) -> Result<NodeKeys, KeysError> {
         let keys = state.keys();
         let mut secrets = keys.secrets.iter().rev();
@@ -417,8 +418,8 @@ impl KeyManager {
         let keys = state.keys();
         let authority = match &keys.server {
             Some(sealed) if sealed.key.key == keys.current => None,
-            // One that cannot be read stays until a user replaces it: clients would have to be
-            // told.
+            // An unreadable certificate authority stays until a user replaces it: clients would
+            // have to be told.
             Some(_) => self.server_authority(state).ok().flatten(),
             None => match state.server_authority() {
                 Some(unencrypted) => Some(unencrypted.clone()),
@@ -437,7 +438,7 @@ impl KeyManager {
     /// If ENV cannot be reached.
     pub async fn replace_server_authority(&self) -> Result<(), KeysError> {
         let new = issue::authority(self.env.storage().view().environment())?;
-        // It fails if the old one is being encrypted anew.
+        // Retry: the replacement fails while the old key is being re-encrypted.
         loop {
             let state = self.env.storage().view();
             if state

@@ -42,7 +42,7 @@ enum Fitness {
     Doubtful,
     /// Draining, or silent for longer: stays a voter only until it can be replaced.
     Unfit,
-    /// Its disk was reset to an older copy: it must not vote until it has caught up.
+    /// The node's disk was reset to an older copy: it must not vote until it has caught up.
     Older,
     /// A pool node is always a learner.
     Pool,

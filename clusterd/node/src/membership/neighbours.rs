@@ -235,10 +235,10 @@ type Mark = (u64, u64);
 enum Verdict {
     /// The states are equal, or cannot be compared.
     Same,
-    /// They differ, and another node has the same state as this one.
+    /// The states differ, and another node has the same state as this one.
     Supported,
-    /// They differ, and no other node is known to have the same state, so this node may be the
-    /// damaged one. `all_heard`: all others have a different state.
+    /// The states differ, and no other node is known to have the same state, so this node may be
+    /// the damaged one. `all_heard`: all others have a different state.
     Alone { all_heard: bool },
 }
 

@@ -252,7 +252,7 @@ fn start_process(
     let (process, links) =
         Process::start(context, config).map_err(|source| InstanceError::Start { node, source })?;
     context.process.store(Some(Arc::clone(&process)));
-    // It may have changed before the process could be found.
+    // The limit may have changed before the process was stored in the context.
     process
         .handle
         .set_memory_bytes_max(context.standings.limit_bytes());

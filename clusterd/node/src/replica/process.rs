@@ -24,7 +24,7 @@ const ORDERS_MAX: usize = 10_000;
 /// Interval for checking whether the workers have caught up.
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
-/// It keeps running when the CLUSTER's leader changes.
+/// This node's process of a replica. It keeps running when the CLUSTER's leader changes.
 pub struct Process {
     pub topology: Arc<Topology>,
     pub handle: ReplicaHandle,

@@ -20,7 +20,7 @@ pub enum ReadError {
 
 type Result<T> = std::result::Result<T, ReadError>;
 
-/// Gives the state, and then each part. What the caller skips is checked as well.
+/// Gives the state, and then each part. Data that the caller skips is checked as well.
 pub struct Reader<R> {
     input: Input<R>,
     header: Header,

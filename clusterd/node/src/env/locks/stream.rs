@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, oneshot};
 
 const OPEN_WITHIN: Duration = Duration::from_secs(1);
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(1);
-/// Either side ends the stream when it has received nothing for so many heartbeats.
+/// Either side ends the stream when it has received nothing for this number of heartbeats.
 const SILENT_HEARTBEATS_MAX: u32 = 10;
 /// A frame gets no further commands or replies when it has this many locks or replies.
 const FRAME_ITEMS: usize = 1024;

@@ -269,7 +269,8 @@ impl Lead {
 
     fn not_running(&self, export: GlobalId) -> SqlError {
         let failure = self.failures.lock().get(&export).cloned();
-        // These say which limit was reached or which file is lost, and trying again does not help.
+        // These errors say which limit was reached or which file is lost, and trying again does not
+        // help.
         if let Some(reason) = &failure
             && (reason.kind() == ErrorKind::OutOfMemory
                 || matches!(

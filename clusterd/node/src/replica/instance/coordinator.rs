@@ -25,7 +25,7 @@ const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// The instance ends when more orders wait for one process.
 const QUEUED_ORDERS_MAX: usize = 100_000;
 
-/// Of all replicas on this node.
+/// Counts the attempts of all replicas on this node.
 static ATTEMPTS: AtomicU64 = AtomicU64::new(1);
 
 pub async fn run(context: Arc<ReplicaContext>, mut accept_queue: AcceptQueue) {
