@@ -115,7 +115,7 @@ impl Connection {
         patched.await?.ok_or_else(|| error(action, Cause::Missing))
     }
 
-    /// It fails for a later object of the same name.
+    /// Deletes the object. Fails if a newer object has taken its name.
     pub async fn delete(&mut self, kind: Kind, object: &Object) -> Result<()> {
         if object.is_terminating() {
             return Ok(());

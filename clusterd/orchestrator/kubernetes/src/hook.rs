@@ -1,8 +1,8 @@
 //! The Job that runs before an install, upgrade or rollback.
 //!
-//! It creates the Secrets without which no core pod starts. If there are to be fewer core nodes, it
-//! asks the leader to remove the others, and waits. With plain manifests it runs beside the change
-//! of the StatefulSet instead of before it.
+//! The hook creates the Secrets without which no core pod starts. If there are to be fewer core
+//! nodes, it asks the leader to remove the others, and waits. With plain manifests it runs beside
+//! the change of the StatefulSet instead of before it.
 
 use crate::api::{Api, Connection};
 use crate::object::{Kind, Object, secret_value};

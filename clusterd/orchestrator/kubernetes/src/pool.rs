@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 const TOKEN_KEY: &str = "token";
-/// Of the environment's id, in names. The name of a StatefulSet may have only 52 characters.
+/// Number of digits of the environment's id in object names. The name of a StatefulSet may have
+/// only 52 characters.
 const ID_DIGITS: usize = 6;
 
 pub struct PoolObjects {

@@ -15,7 +15,7 @@ pub mod label {
     pub const CLUSTER: &str = "clusterd/cluster-id";
 }
 
-/// Of the core StatefulSet. There they change atomically with the template of its pods.
+/// Annotations of the core StatefulSet. There they change atomically with the template of its pods.
 pub mod annotation {
     /// JSON: `pod` is the template of pool pods, and `claim` the `spec` of their claims.
     pub const POOL_TEMPLATE: &str = "clusterd/pool-template";
@@ -123,7 +123,7 @@ pub fn replicas(set: &Object) -> u64 {
     set.0["spec"]["replicas"].as_u64().unwrap_or(1)
 }
 
-/// How many of so many core nodes form the environment. The others join it.
+/// How many of `replicas` core nodes form the environment. The others join it.
 pub fn founders(replicas: u64) -> u64 {
     replicas.clamp(1, 3)
 }
