@@ -29,7 +29,7 @@ pub type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a
 
 /// Runs the nodes of one environment. It neither lists nor changes objects of any other.
 pub trait Orchestrator: Send + Sync {
-    /// What exists now. Never answered from a cache.
+    /// Lists the current services. Never answered from a cache.
     fn list(&self) -> Call<'_, Listing>;
 
     /// Creates what is missing of the service, and stores its token. A running node is not restarted.
@@ -114,11 +114,11 @@ pub struct Slot {
     pub volume: Option<Volume>,
 }
 
-/// What the user wants of a slot.
+/// The desired state of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlotTarget {
     Run,
-    /// It runs until its node has been drained and removed.
+    /// The slot runs until its node has been drained and removed.
     Decommission,
     /// The system no longer runs it.
     Stopped,
@@ -132,7 +132,7 @@ pub struct Volume {
     pub owner: Option<String>,
 }
 
-/// What the leader reports to programs that have no login.
+/// The status that the leader reports to programs that have no login.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CoreStatus {
     /// The slots whose nodes are members of the environment.

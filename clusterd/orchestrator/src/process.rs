@@ -34,7 +34,7 @@ pub struct ProcessOrchestrator {
 }
 
 impl ProcessOrchestrator {
-    /// `dir` is that of one environment. All nodes get `args`. Those that were started with another
+    /// `dir` belongs to one environment. All nodes get `args`. Nodes that were started with another
     /// `revision` are outdated.
     pub fn new(dir: &Path, args: Vec<String>, revision: String) -> io::Result<ProcessOrchestrator> {
         create_private_dir(dir)?;
@@ -85,7 +85,7 @@ impl ProcessOrchestrator {
         fs::write(dir.join(REVISION), &self.revision)?;
         let log = open(&dir.join(LOG))?;
         let mut command = Command::new(&self.program);
-        // Those variables are the settings of this node.
+        // Do not pass on the `CLUSTERD_` variables: they configure this node.
         let inherited = std::env::vars_os()
             .filter(|(name, _)| !name.as_encoded_bytes().starts_with(b"CLUSTERD_"));
         command.env_clear().envs(inherited);
