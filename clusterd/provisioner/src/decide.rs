@@ -11,7 +11,7 @@ use state::{Command, NodeOp, NodeStatus, State};
 
 use crate::{pool, slots};
 
-/// What the leader knows of the nodes beyond its state.
+/// The leader's observations of the nodes, which are not in the replicated state.
 #[derive(Clone, Debug, Default)]
 pub struct Health {
     /// The members of ENV's group that answer.

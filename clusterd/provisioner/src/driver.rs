@@ -20,7 +20,7 @@ const CALL_WITHIN: Duration = Duration::from_secs(15);
 const TOKEN_VALID_US: u64 = 600_000_000;
 const NO_ORCHESTRATOR: &str = "the environment's leader runs without --orchestrator";
 
-/// What a round needs of ENV's leader.
+/// The operations of ENV's leader that a round needs.
 pub trait Leader: Send + Sync {
     /// A state with all that was committed before the call.
     fn read(&self) -> BoxFuture<'_, Result<Arc<State>>>;

@@ -54,7 +54,7 @@ pub(crate) fn steps(observed: &Observation<'_>) -> Vec<Step> {
     steps
 }
 
-/// Those of the replicas that are in the catalog or leaving.
+/// The services of the replicas that are in the catalog or leaving.
 pub(crate) fn wanted_services(state: &State) -> BTreeMap<ServiceId, (ClusterId, &ReplicaSize)> {
     let catalog = state.catalog();
     let current = catalog.sizes.iter().flat_map(|(&cluster, of)| {
