@@ -56,14 +56,15 @@ struct Runner {
     has_ended: Arc<AtomicBool>,
 }
 
-/// What a runner was started for. If any of it changes, the source needs another runner.
+/// The configuration with which a runner was started. If any of it changes, the source needs
+/// another runner.
 #[derive(Clone, Debug, PartialEq)]
 struct RunnerSpec {
     order: Order,
     /// With its database and schema.
     name: String,
     copies: BTreeMap<GlobalId, u64>,
-    /// Its connections and their secrets.
+    /// The connector's connections and their secrets.
     externals: Vec<Arc<External>>,
     /// For a source whose position depends on it.
     level: Option<Level>,

@@ -27,7 +27,7 @@ const HTTP_MAX: usize = 256;
 pub(super) struct DescriptorBudget {
     /// Sessions of the SQL port.
     pub sql: usize,
-    /// Its connections before there is a session.
+    /// SQL connections that have no session yet.
     pub pre_auth: usize,
     pub http: usize,
     pub open_parts: usize,

@@ -33,13 +33,13 @@ const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// Interval between messages about a search without success.
 const SAY_EVERY: Duration = Duration::from_secs(5);
 
-/// What the cache is sized for if the memory of the machine cannot be found out.
+/// The memory assumed for sizing the cache if the machine's memory is unknown.
 const UNKNOWN_MEMORY_BYTES: u64 = 4 << 30;
 
 /// Time for another node to answer a ping.
 const LOST_WITHIN: Duration = Duration::from_secs(1);
 
-/// What this node announces to the others.
+/// The addresses and version that this node announces to the others.
 pub(super) struct Place {
     pub gateway: Gateway,
     pub mesh_addr: String,

@@ -135,7 +135,7 @@ impl Listener {
     }
 }
 
-/// What all listeners of the Postgres protocol share.
+/// State shared by all listeners of the Postgres protocol.
 #[derive(Clone)]
 struct Entrance {
     host: Host,

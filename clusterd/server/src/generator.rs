@@ -84,7 +84,7 @@ pub async fn run(adapter: Arc<Adapter>) {
                 | ItemKind::Sequence(_) => None,
             });
         for (id, version, source) in sources {
-            // The others have runners: see `connector`.
+            // Other sources have runners: see `connector`.
             let Origin::Counter {
                 tick_interval_us, ..
             } = &source.origin

@@ -29,7 +29,7 @@ pub(super) async fn join(
     serving.waits("opening the data directory");
     let serving = serving.clone();
     let say: PrintHook = Arc::new(move |text: &str| {
-        // It may contain what other nodes have sent.
+        // The text may come from other nodes.
         let text = printable(text);
         host::print::err(format_args!("clusterd: {text}\n"));
         serving.waits(&text);

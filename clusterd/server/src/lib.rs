@@ -65,7 +65,7 @@ pub use removal::Removed;
 
 /// Time for sessions to end after SIGTERM.
 const DRAIN: Duration = Duration::from_secs(5);
-/// Time for the log to take back unused numbers of sequences.
+/// Time limit for returning unused sequence numbers to ENV.
 const RETURN_WITHIN: Duration = Duration::from_secs(1);
 
 /// A running node.
@@ -254,7 +254,7 @@ impl Server {
             gateway,
             stopping,
         );
-        // Nobody else sets it.
+        // Cannot fail: the keys are set only here.
         let _ = adapter.keys.set(Arc::clone(&keys));
         let spawn = |name, future| drop(host.spawn.spawn(name, future));
         spawn("read-points", read_points.run());

@@ -1,5 +1,5 @@
-//! What a starting node does about passwords: it sets the first one, refuses to be public without
-//! any, and says so if it trusts its clients.
+//! Passwords at start-up: the node sets the first one, refuses to be public without any, and says
+//! so if it trusts its clients.
 
 use anyhow::{Context, Result, ensure};
 use catalog::access::{RoleDetails, Verifier};
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Pause before the first password is tried again.
 const TRY_AGAIN: Duration = Duration::from_millis(100);
 
-/// What is stored of the password in `--password-file`.
+/// The verifier of the password in `--password-file`.
 pub(super) fn read(config: &Config) -> Result<Option<Verifier>> {
     let Some(path) = &config.password_file else {
         return Ok(None);

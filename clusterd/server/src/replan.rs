@@ -92,7 +92,7 @@ struct Build {
     cluster: ClusterId,
     since: Instant,
     is_slow: bool,
-    /// It has been built, and lacked only the history that its object retains.
+    /// The dataflow has been built, and lacked only the history that its object retains.
     awaits_history: bool,
     /// The last timestamp of the tables at the previous check.
     closed: Option<Timestamp>,
@@ -115,7 +115,8 @@ impl Build {
         }
     }
 
-    /// Whether it is expected to take over soon enough for other objects to wait for it.
+    /// Whether the new dataflow is expected to take over soon enough for other objects to wait for
+    /// it.
     fn is_due(&self) -> bool {
         !self.is_slow && !self.awaits_history
     }
@@ -241,7 +242,7 @@ impl Leader {
         };
         let old = upper_of(&info, state.catalog().dataflow_of(item));
         let needed = match old {
-            // It need not be more advanced than the dataflow that serves now.
+            // The new dataflow need not be more advanced than the dataflow that serves now.
             Some(old) if old.saturating_add(BEHIND_US) > closed => old.min(closed + 1),
             Some(_) | None => closed + 1,
         };

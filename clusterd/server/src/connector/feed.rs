@@ -98,7 +98,7 @@ fn failure(error: SqlError) -> Failure {
     }
 }
 
-/// What one subscription is to return.
+/// The time range of one subscription.
 #[derive(Clone, Copy)]
 struct Span {
     as_of: Timestamp,
@@ -129,7 +129,8 @@ impl Reader {
             let (sink, now) = (sink.ok_or_else(SqlError::conflict)?, state.last_ts());
             let as_of = self.upper.saturating_sub(1).max(sink.as_of);
             let has_snapshot = sink.has_snapshot && self.upper <= sink.as_of;
-            // Its subscription would end at once, with all that temporal filters are going to do.
+            // A subscription to a relation without inputs would end at once, with all future
+            // changes of its temporal filters.
             let is_constant = (state.catalog().item(sink.from))
                 .is_some_and(|from| from.shard().is_none() && from.input_shards().next().is_none());
             drop(state);

@@ -1,6 +1,6 @@
 //! The tables of a source, as its runner sees them. A sink has none, and commits only its position.
 //!
-//! The source is a relation whose rows say how far it has come and who runs it ([`Progress`]). Each
+//! The source is a relation whose rows record its position and its runner ([`Progress`]). Each
 //! commit replaces them together with the rows of the tables, on condition that nobody else has
 //! written them since. So a runner that was deposed, and does not know it, changes nothing.
 //!
@@ -50,21 +50,21 @@ pub(super) struct Tables {
     loads: parking_lot::Mutex<Loads>,
 }
 
-/// What the runner knows.
+/// The runner's view of its claim, its progress and its staged chunks.
 #[derive(Default)]
 struct RunnerState {
     is_claimed: bool,
     /// The rows of the source.
     progress: Progress,
-    /// As far as it knows, nobody has written them after this time.
+    /// As far as the runner knows, `progress` was not written after this time.
     since: Timestamp,
-    /// The number of its last token.
+    /// The sequence number of the runner's last token.
     seq: u64,
     /// Whether ENV knows the session that stages chunks.
     has_copy_session: bool,
     /// The token of the next commit of rows and the number of its chunks, if any was sent.
     staged: Option<(Token, u32)>,
-    /// Tells what has become of all chunks so far.
+    /// Receives the result of staging all chunks sent so far.
     sending: Option<oneshot::Receiver<Result<(), NotStaged>>>,
 }
 
@@ -78,7 +78,7 @@ enum NotStaged {
 #[derive(Default)]
 struct Step {
     position: Option<String>,
-    /// What the source is to say of its tables; `None`: the same as before.
+    /// The new progress of the source's tables; `None`: unchanged.
     tables: Option<BTreeMap<GlobalId, TableProgress>>,
     writes: Vec<Write>,
     loads: Vec<Check>,
@@ -253,7 +253,7 @@ impl Tables {
         }
     }
 
-    /// An empty transaction of the session that stages chunks. ENV drops those that it has.
+    /// Commits an empty transaction in the staging session, so that ENV drops its staged chunks.
     async fn commit_nothing(&self, known: &mut RunnerState) -> Result<Timestamp, TargetError> {
         let empty = Txn {
             token: self.token(known, self.runner.copy_session()),
@@ -266,7 +266,7 @@ impl Tables {
         self.send_txn(empty).await
     }
 
-    /// What is left of the changes for the log.
+    /// The writes for the log: the changes that do not go into loads.
     fn writes(&self, changes: Vec<TableChanges>) -> Result<Vec<Write>, TargetError> {
         let state = self.adapter.env.storage().view();
         let write = |changes: TableChanges| {
@@ -284,7 +284,7 @@ impl Tables {
         changes.into_iter().map(write).collect()
     }
 
-    /// Sends chunks of the next commit, after those of earlier calls. They wait for these on the
+    /// Sends chunks of the next commit, after those of earlier calls. The chunks wait on the
     /// threads of sessions, so ENV is kept busy while the runner decodes more rows.
     async fn send_chunks(&self, chunks: VecDeque<Vec<Write>>) -> Result<(), TargetError> {
         if chunks.iter().all(Vec::is_empty) {
@@ -349,8 +349,8 @@ impl Tables {
             shard: self.shard,
             since: known.since,
         });
-        // It names no versions: the columns of these tables never change, and a dropped one has no
-        // shard.
+        // No schema versions are needed: the columns of these tables never change, and a dropped
+        // one has no shard.
         let txn = Txn {
             token,
             schema: vec![],
@@ -367,7 +367,7 @@ impl Tables {
         Ok(())
     }
 
-    /// What the source says of its tables, after these were copied or have failed.
+    /// The progress of the source's tables, with `ids` marked as copied or failed.
     fn marked(
         &self,
         known: &RunnerState,
@@ -387,11 +387,12 @@ impl Tables {
         tables
     }
 
-    /// Ends the sessions of a runner on another node. If that is dead, its chunks would stay.
+    /// Ends the sessions of a runner on another node. If that node is dead, the runner's staged
+    /// chunks would otherwise remain.
     async fn end_sessions(&self, earlier: RunnerId) {
         let sessions = vec![earlier.session, earlier.copy_session()];
         let command = Command::EndSessions { sessions };
-        // Otherwise they end when their node starts again.
+        // If this fails, the sessions end when their node restarts.
         let _ = self
             .at_env(|adapter| async move { adapter.env.propose(&command).await })
             .await;
@@ -433,7 +434,7 @@ async fn propose_chunks(
 
 fn shard_of(state: &State, table: TableId) -> Result<ShardId, TargetError> {
     let shard = state.catalog().item(table).and_then(|item| item.shard());
-    // It was dropped, so another runner is about to start.
+    // The table was dropped, so another runner is about to start.
     shard.ok_or(TargetError::Deposed)
 }
 
@@ -463,7 +464,8 @@ impl Target for Tables {
                 if earlier.is_later_than(&self.runner) {
                     return Err(TargetError::Deposed);
                 }
-                // Its commits fail from then on. If one came in between, the claim fails once.
+                // Ending its sessions makes the earlier runner's commits fail. If one came in
+                // between, the claim fails once.
                 if earlier.session.gateway.node != self.adapter.gateway.node {
                     self.end_sessions(earlier).await;
                 }
@@ -547,7 +549,7 @@ impl Target for Tables {
             if known.staged.take().is_none() {
                 return;
             }
-            // If this fails, the chunks go with the next ones, or with the session.
+            // If this fails, the chunks are dropped with the next ones, or with the session.
             let _ = self.commit_nothing(&mut known).await;
         })
     }
