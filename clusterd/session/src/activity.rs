@@ -1,4 +1,4 @@
-//! What each session is doing, for pg_stat_activity. Every statement is recorded, so this must be
+//! The activity of each session, for pg_stat_activity. Every statement is recorded, so this must be
 //! cheap: it copies at most 1 KiB of text.
 
 mod progress;
@@ -18,7 +18,7 @@ const QUERY_BYTES_MAX: usize = 1024;
 /// As in PostgreSQL.
 const APPLICATION_BYTES_MAX: usize = 63;
 
-/// What a session is doing at one moment.
+/// A session's activity at one moment.
 #[derive(Clone, Debug)]
 pub struct ActivitySnapshot {
     /// The text of the running or last statement; empty before the first.

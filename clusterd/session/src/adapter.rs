@@ -1,4 +1,4 @@
-//! What the sessions of a node share.
+//! State shared by the sessions of a node.
 //!
 //! There is no coordinator: each connection is a task that plans and runs its own statements. Each
 //! part of [`Adapter`] is either a queue whose load is measured, or a lock that is held for
@@ -75,7 +75,7 @@ pub struct SessionStart {
     pub certified: Option<String>,
     /// Where the client is, if it has come over the network.
     pub client: Option<SocketAddr>,
-    /// Who the client is, if it has come through the Unix socket.
+    /// The client's OS account, if it has come through the Unix socket.
     pub account: Option<Account>,
     /// The port to which the client has connected.
     pub port: Option<u16>,
@@ -89,8 +89,9 @@ pub struct SessionStart {
     pub tcp: settings::TcpSettings,
     /// The client's connection, if statements are to end with it.
     pub socket: Option<crate::socket::ClientSocket>,
-    /// It polls for a console that has a session already. It counts neither as a connection nor in the
-    /// statistics of statements, where it would drown out what users run.
+    /// The session polls for a console that has a session already. It counts neither as a
+    /// connection nor in the statistics of statements, where it would drown out the statements of
+    /// users.
     pub is_polling: bool,
 }
 
@@ -138,7 +139,7 @@ pub struct Adapter {
     pub keys: OnceLock<Arc<KeyManager>>,
     pub plans: PlanCache,
     pub system_relations: ReusedRelations,
-    /// What open transactions have exported by `pg_export_snapshot()`.
+    /// The snapshots that open transactions have exported by `pg_export_snapshot()`.
     pub exported: Mutex<BTreeMap<SnapshotId, ReadPoint>>,
     /// `pg_postmaster_start_time()`.
     pub started_at: PgTimestamp,
@@ -364,7 +365,7 @@ impl Adapter {
         transport.serve_calls(Lane::Control, Kind::CANCEL, Arc::new(cancel));
     }
 
-    /// What it takes to reach the other systems that `state` names.
+    /// The context for connecting to the external systems that `state` names.
     pub fn upstream_context<'a>(
         &'a self,
         state: &'a state::State,

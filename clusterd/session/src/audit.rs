@@ -1,4 +1,4 @@
-//! What `mz_audit_events` and the log say about a transaction's changes of the catalog.
+//! Describes a transaction's catalog changes for `mz_audit_events` and the log.
 //!
 //! The events come from the operations, not from the statements: these may have secrets in them.
 
@@ -20,7 +20,7 @@ const EVENTS_MAX: usize = 100;
 /// Longest text of one event.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// What was done, to which kind of object, its name, and details.
+/// The action, the kind of object, its name, and details.
 pub(crate) type AuditAction = (&'static str, &'static str, String, String);
 
 /// Notes who changes the catalog, beside the changes of a transaction.

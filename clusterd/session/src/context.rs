@@ -1,5 +1,4 @@
-//! What the plans and answers of a session depend on besides the catalog: its user, its database
-//! and its settings.
+//! The session state on which plans and results depend: user, database and settings.
 
 use crate::settings::Settings;
 use catalog::Catalog;
@@ -140,8 +139,8 @@ impl Context {
         path
     }
 
-    /// What a plan depends on besides its text and the catalog. Names mean something else in a
-    /// session that has temporary objects.
+    /// A hash of everything that a plan depends on besides its text and the catalog. Names mean
+    /// something else in a session that has temporary objects.
     pub fn plan_key(&self, catalog: &Catalog) -> u64 {
         match catalog.temporary_schema(&self.session) {
             None => self.hash,

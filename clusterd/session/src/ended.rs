@@ -91,7 +91,7 @@ mod tests {
         incarnation: 1,
     };
 
-    /// What was proposed, in order. The first proposals fail with the SQLSTATEs in `failures`.
+    /// The proposals, in order. The first proposals fail with the SQLSTATEs in `failures`.
     async fn told(
         ended: EndedSessions,
         receiver: mpsc::Receiver<u64>,

@@ -178,7 +178,8 @@ impl Session {
         let mut settings = Settings::new(&start.user).with_connection(start.port, start.tcp);
         settings.set_superuser(role.superuser, false);
         let mut messages = Messages::default();
-        // What is said of fewer sessions comes later, and at last what the client asks for.
+        // Apply defaults from the most general to the most specific, then the client's start-up
+        // parameters. Later values win.
         let general = |database, role| {
             let of = SettingsOf { database, role };
             catalog.settings.get(&of).into_iter().flatten()
@@ -321,7 +322,7 @@ impl Session {
         }
     }
 
-    /// What ends a session that reaches that limit.
+    /// The error that ends a session at its idle timeout.
     pub fn idle_too_long(&self) -> SqlError {
         match self.txn.block() {
             Block::Explicit => SqlError::fatal(

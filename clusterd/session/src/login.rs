@@ -2,9 +2,8 @@
 //!
 //! [`policy`] says what a client has to prove. A password is checked by SCRAM: with the client over
 //! the Postgres protocol (`sasl`), or with the text that it has sent over HTTP, where it may show a
-//! token instead. What counts is a read point, so a new password, rule or token holds on all nodes
-//! at once. The exception are nodes that cannot reach ENV's leader: what they know last counts
-//! there.
+//! token instead. Logins are checked at a read point, so a new password, rule or token holds on all
+//! nodes at once. A node that cannot reach ENV's leader uses its last known catalog.
 
 pub mod failures;
 pub mod places;
@@ -35,7 +34,8 @@ use std::sync::Arc;
 /// How much of a role's name is logged.
 const NAME_CHARS_MAX: usize = 63;
 
-/// What is stored of a new password. Clients may also send a SCRAM verifier that they have made.
+/// The verifier to store for a new password. Clients may also send a SCRAM verifier that they have
+/// made.
 ///
 /// # Errors
 /// If it is empty, or looks like what PostgreSQL stores of a password, but cannot be used.
@@ -53,10 +53,10 @@ pub fn verifier_of(password: &str) -> Result<Verifier> {
     Ok(scram::verifier_of(password))
 }
 
-/// What a login is checked against. Unlike a state, it keeps no rows in memory.
+/// The data that a login is checked against. Unlike a state, it keeps no rows in memory.
 pub struct Login {
     pub catalog: Arc<Catalog>,
-    /// What the client has shown so far.
+    /// The credentials that the client has shown so far.
     pub proof: Proof,
     /// See [`State::shared_secret`].
     shared_secret: Vec<u8>,
@@ -72,7 +72,7 @@ pub enum Proof {
     /// A password, a certificate, its account, or a rule that believes it.
     Role,
     Token(TokenHash),
-    /// It is no client: the node works for the role, whether that may log in or not.
+    /// An internal session: the node works for the role, whether that may log in or not.
     Node,
 }
 
@@ -269,7 +269,7 @@ impl Adapter {
         let Ok((exchange, answer)) = begun else {
             return false;
         };
-        // It computes thousands of hashes.
+        // SCRAM computes thousands of hashes.
         let updated = block_in_place(|| client.update(answer.as_bytes()));
         updated.is_ok() && exchange.finish(client.message()).is_ok()
     }
@@ -339,7 +339,7 @@ impl Adapter {
         details.password_until_us.is_none_or(|until| now < until)
     }
 
-    /// What a role's password is checked with.
+    /// The SCRAM keys that a role's password is checked with.
     fn keys(&self, login: &Login, user: &str) -> Keys {
         let catalog = &login.catalog;
         let role = catalog.role_by_name(user);

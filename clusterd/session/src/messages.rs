@@ -1,4 +1,4 @@
-//! What the client is told besides results: notices, and settings that have changed. It is sent
+//! Messages to the client besides results: notices, and settings that have changed. They are sent
 //! with the next result or error.
 
 use crate::settings::Settings;
@@ -51,7 +51,7 @@ impl Messages {
         self.notices.truncate(keep);
     }
 
-    /// Those that `client_min_messages` lets through, which INFO always is.
+    /// Takes the notices that pass `client_min_messages`. INFO always passes.
     pub fn take_notices(&mut self, settings: &Settings) -> Vec<Notice> {
         self.memory = vec![];
         self.notices.retain(|notice| {

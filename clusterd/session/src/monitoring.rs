@@ -1,4 +1,4 @@
-//! What a node records about itself for system relations: [`statements`], a [`history`] of
+//! The data that a node records about itself for system relations: [`statements`], a [`history`] of
 //! metrics, and [`events`].
 //!
 //! All of it is bounded, lives in memory, and ends with the process. Nothing goes through the log,
@@ -20,7 +20,8 @@ use std::time::Duration;
 
 /// Longer than it takes until a leader knows the frontiers of idle dataflows.
 const OBSERVE_EVERY: Duration = Duration::from_millis(250);
-/// The metrics of storage visit every table and part, so only one in so many rounds updates them.
+/// The metrics of storage visit every table and part, so they are updated only once in this number
+/// of rounds.
 const STORAGE_ROUNDS: u64 = 8;
 
 /// The records of one node.

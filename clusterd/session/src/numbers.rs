@@ -1,5 +1,5 @@
-//! What a session knows of sequences: `currval`, `lastval`, and the numbers that its running
-//! statement has taken.
+//! A session's sequence state: `currval`, `lastval`, and the numbers that its running statement has
+//! taken.
 //!
 //! A statement that runs again uses the same numbers again, so that conflicts leave no gaps, unless it has to
 //! come after a transaction with later numbers.
@@ -27,7 +27,7 @@ pub struct SessionNumbers {
     current_before: Vec<(GlobalId, Option<i64>)>,
     /// The sequences that the running transaction has created.
     uncommitted: BTreeSet<GlobalId>,
-    /// What the running statement has taken.
+    /// The numbers that the running statement has taken.
     taken: Vec<StatementNumbers>,
     /// How many more numbers its rows are expected to use, if they come from ENV's leader.
     expected: BTreeMap<GlobalId, u64>,

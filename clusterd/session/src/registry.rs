@@ -364,7 +364,7 @@ impl Drop for Committing {
     }
 }
 
-/// What others can see of a session.
+/// The details of a session that other sessions can see.
 #[derive(Clone)]
 pub struct SessionInfo {
     pub pid: i32,
@@ -380,7 +380,7 @@ pub struct SessionInfo {
     pub activity: Arc<Activity>,
 }
 
-/// What a session gets when it registers.
+/// The key and handles that a session gets when it registers.
 pub struct Registration {
     pub key: SessionKey,
     pub handle: Arc<CancelHandle>,
@@ -394,7 +394,7 @@ struct Entry {
     /// The version of the catalog that the login was checked against.
     entered_at: u64,
     proof: Proof,
-    /// What its role may have as a password without the session being ended.
+    /// The session is ended if its role's password is not one of these.
     accepted: Vec<Option<Verifier>>,
 }
 
@@ -571,7 +571,7 @@ impl Sessions {
     pub fn follow_roles(&self, catalog: &Catalog) {
         let registry = self.entries.lock();
         for entry in registry.by_pid.values() {
-            // It may have logged in since.
+            // The session may have logged in at a newer catalog version.
             if entry.entered_at <= catalog.version && !entry.is_valid(catalog) {
                 entry.handle.stop();
             }

@@ -1,5 +1,5 @@
-//! What the session's role may do, where planning cannot tell: what a statement names in its rows,
-//! and rights that change while something runs.
+//! Privilege checks that planning cannot make: for objects that a statement names in its rows, and
+//! for privileges that change while it runs.
 
 use crate::Attempt;
 use crate::adapter::Adapter;
@@ -21,7 +21,7 @@ pub struct Admission {
     user: String,
     reads: BTreeSet<GlobalId>,
     needs: Needs,
-    /// Its transaction has changed the catalog.
+    /// The statement's transaction has changed the catalog.
     has_own_catalog: bool,
     /// The version of the rights that it was checked against.
     rights: u64,
@@ -116,8 +116,8 @@ pub fn admission(
     })
 }
 
-/// In a block: the snapshot has the rights as they were. What has been revoked since then is
-/// gone as soon as this node knows.
+/// Checks privileges against the newest catalog. The snapshot of a transaction block has the old
+/// privileges, but a REVOKE takes effect as soon as this node has applied it.
 pub fn check_still_allowed(attempt: &Attempt<'_>, needs: &Needs, point: &ReadPoint) -> Result<()> {
     if attempt.txn.is_single() || needs.is_empty() {
         return Ok(());
@@ -193,7 +193,7 @@ pub fn check_sequence(
         return Ok(());
     }
     guard.check_any(id, enough)?;
-    // What sequences do is not undone, so the snapshot of a block is not enough.
+    // Sequence calls are not rolled back, so check the newest catalog as well as the snapshot.
     let latest = attempt.adapter.env.storage().view();
     let is_known = attempt.txn.catalog_ops().is_empty() && latest.catalog().item(id).is_some();
     if attempt.txn.is_block() && is_known {

@@ -1,6 +1,6 @@
 //! Keeps passwords and the values of secrets out of system relations and error messages.
 //!
-//! It goes by the text, because a statement with a mistake has no syntax tree. In doubt it hides
+//! Redaction works on the text, because an invalid statement has no syntax tree. In doubt it hides
 //! more.
 
 use repr::{SqlError, SqlState};

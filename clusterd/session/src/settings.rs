@@ -652,7 +652,7 @@ pub struct Settings {
     generation: u64,
     /// The port to which the client has connected.
     port: Option<u16>,
-    /// What `pg_postmaster_start_time()` returns.
+    /// The result of `pg_postmaster_start_time()`.
     pub node_started_at: PgTimestamp,
     /// The operating system's defaults, for the settings where 0 selects them.
     system: BTreeMap<&'static str, String>,
@@ -1120,7 +1120,7 @@ impl Settings {
         self.hot.statement_timeout
     }
 
-    /// What the session's queries may hold together, if it has a limit of its own.
+    /// The memory limit for all queries of the session together, if it has its own.
     pub fn memory_bytes_max(&self) -> Option<usize> {
         self.hot.memory_bytes_max
     }
@@ -1331,7 +1331,7 @@ impl SettingDef {
         )
     }
 
-    /// The canonical form of a new value. What it leaves open stays as in the current one.
+    /// The canonical form of a new value. Unspecified parts are taken from `current`.
     fn check(&self, value: &str, current: &str) -> Result<String> {
         match &self.kind {
             Kind::Text => Ok(value.to_owned()),

@@ -22,7 +22,7 @@ pub struct ClientSocket {
 pub enum Presence {
     /// Connected, or it has sent more requests before it left.
     Present,
-    /// It has ended the session in good order, and may count on its last write.
+    /// The client has ended the session cleanly, and may count on its last write.
     Terminated,
     Gone,
 }
@@ -75,7 +75,7 @@ impl ClientSocket {
     }
 }
 
-/// What follows the messages that finish a statement whose Execute has been read.
+/// The input after the messages that finish a statement whose Execute has been read.
 pub fn after_statement(input: &[u8]) -> &[u8] {
     after_messages(input, b"CHS")
 }

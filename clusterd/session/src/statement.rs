@@ -1,4 +1,4 @@
-//! What a session keeps of statements: their plans, parameters and results.
+//! A session's statements: their plans, parameters and results.
 
 pub mod access;
 pub mod compiled;

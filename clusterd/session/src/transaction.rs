@@ -162,7 +162,8 @@ impl Transaction {
         !self.writes.is_empty() || self.savepoints.have_writes() || !self.catalog_ops.is_empty()
     }
 
-    /// Whether it has written or may still write. Then its reads are checked at commit.
+    /// Whether the transaction has written or may still write. Then its reads are checked at
+    /// commit.
     pub fn may_write(&self) -> bool {
         !self.read_only || self.has_effects() || self.savepoints.can_write()
     }

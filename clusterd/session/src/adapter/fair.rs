@@ -332,7 +332,7 @@ mod tests {
         assert!(called.as_mut().now_or_never().is_none());
         assert!(next.as_mut().now_or_never().is_none());
         drop(first);
-        // It was called, but is cancelled before it notices.
+        // The waiter got its turn, but is cancelled before it notices.
         drop(called);
         drop(next.now_or_never().expect("its turn"));
         assert!(!fair.is_busy());

@@ -1,7 +1,7 @@
 //! Additional threads for queries that read many rows.
 //!
-//! They run for one step of a query. Creating a thread takes about 50 microseconds, and it saves
-//! milliseconds. The workers of CLUSTERs are separate threads.
+//! The threads run for one step of a query. Creating a thread takes about 50 microseconds, and it
+//! saves milliseconds. The workers of CLUSTERs are separate threads.
 
 use once::Threads;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -34,7 +34,7 @@ struct Inboxes {
     listeners: BTreeMap<DatabaseId, BTreeMap<String, BTreeMap<u64, Arc<Inbox>>>>,
 }
 
-/// What waits for one session.
+/// The pending notifications of one session.
 #[derive(Debug, Default)]
 pub struct Inbox {
     arrived: Notify,
@@ -123,7 +123,7 @@ impl NotificationHub {
             listeners
                 .flat_map(BTreeMap::values)
                 .for_each(|inbox| inbox.lose(InboxFailure::Place));
-            // What they wait for may have been decided.
+            // Wake all sessions: the requests that they wait for may have been decided.
             boxes
                 .sessions
                 .values()

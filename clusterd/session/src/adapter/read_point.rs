@@ -85,7 +85,7 @@ impl ReadPoints {
 
     /// Returns a read point that is requested after this call began.
     pub async fn join(&self) -> Result<ReadPoint> {
-        // A lone voter has nobody to ask, so a round would only add two changes of task.
+        // A lone voter has nobody to ask, so a round would only add two task switches.
         if self.env.group().is_readable_alone() {
             self.batch_size.observe(1.0);
             self.round_seconds.observe(0.0);

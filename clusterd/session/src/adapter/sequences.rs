@@ -96,7 +96,7 @@ pub struct Sequences {
 /// The ranges of one sequence, in the order in which they were reserved.
 #[derive(Default)]
 struct ReservedRanges {
-    /// What is left of them. `before` is the position before the first number that is left.
+    /// The unused numbers. `before` is the position before the first number that is left.
     ranges: VecDeque<ReservedNumbers>,
     request: Option<Reservation>,
     /// How many numbers the last request has reserved ahead.
@@ -324,7 +324,7 @@ impl Sequences {
         };
         let request = held.lock().request.clone();
         if let Some(request) = request {
-            // It has told `add` what it got.
+            // The request has passed its result to `add`.
             let _ = request.done().await;
         }
         let view = self.env.storage().view();

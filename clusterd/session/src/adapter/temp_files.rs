@@ -25,7 +25,7 @@ const CHECK_BYTES: u64 = 1 << 20;
 /// Half of the file descriptors that connections cannot take.
 const FILES_MAX: usize = 64;
 
-/// What the sessions of a node share.
+/// The directory for temporary files, shared by the sessions of a node.
 pub struct TempDir {
     disk: Arc<dyn Disk>,
     path: PathBuf,

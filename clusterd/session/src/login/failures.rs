@@ -39,7 +39,7 @@ pub struct Failures {
 #[derive(Default)]
 struct Counts {
     of_sources: BTreeMap<Source, Count>,
-    /// Of roles that have logged in from there.
+    /// Failures of roles that have logged in from the same source before.
     of_known: BTreeMap<(Source, String), Count>,
 }
 

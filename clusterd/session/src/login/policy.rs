@@ -1,4 +1,4 @@
-//! What a client has to prove. It follows from the node's flags, the catalog and the connection.
+//! Chooses the required authentication from the node's flags, the catalog and the connection.
 //!
 //! The first of these that applies decides:
 //! 1. The account that runs the node may be the first superuser on the Unix socket. It can read the
@@ -17,7 +17,7 @@ use catalog::{Catalog, DEFAULT_ROLE};
 use config::Config;
 use repr::{DatabaseId, RoleId};
 
-/// What the flags of a node say about logins.
+/// The login policy set by a node's flags.
 #[derive(Clone, Copy, Debug)]
 pub struct Policy {
     insecure: bool,
@@ -25,12 +25,12 @@ pub struct Policy {
     is_private: bool,
 }
 
-/// What a client has to do to get a session.
+/// The authentication that a client needs to get a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Demand {
     /// The connection shows who it is, or a rule says to believe it.
     Nothing,
-    /// It is believed as long as the first superuser has no password.
+    /// The client is trusted as long as the first superuser has no password.
     Trusted,
     /// The role's password, or over HTTP one of its tokens.
     Password,

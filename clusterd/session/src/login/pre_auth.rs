@@ -1,8 +1,8 @@
 //! Limits the connections whose clients have not logged in yet.
 //!
-//! They have places of their own, so that they take none from sessions. When all are taken, the
-//! address with the most of them loses its oldest one: however many somebody opens, clients at
-//! other addresses are not affected, and one at the same address needs only a moment.
+//! These connections have slots of their own, so that they take none from sessions. When all are
+//! taken, the address with the most of them loses its oldest one: however many somebody opens,
+//! clients at other addresses are not affected, and one at the same address needs only a moment.
 
 use super::source::Source;
 use parking_lot::Mutex;
@@ -158,7 +158,7 @@ mod tests {
         let gone: Vec<bool> = many.iter().map(gone).collect();
         assert_eq!(gone.iter().filter(|gone| **gone).count(), 17);
         assert_eq!(gone[17..], [false; 3]);
-        // They came through a load balancer.
+        // The connections came through a load balancer.
         many[17].is_at(address(1));
         let _more = [enter(3).await, enter(3).await];
         let gone = |place: &PreAuthPermit| place.must_go().now_or_never().is_some();

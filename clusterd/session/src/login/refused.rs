@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// The pause between two reports.
 const TELL_EVERY: Duration = Duration::from_secs(60);
-/// So many roles with their addresses are counted one by one.
+/// Maximum number of pairs of role and address that are counted separately.
 const KINDS_MAX: usize = 32;
 const NAME_CHARS_MAX: usize = 64;
 

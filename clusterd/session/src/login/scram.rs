@@ -95,8 +95,8 @@ pub fn verifier_of(password: &str) -> Verifier {
 /// An exchange after the client's first message.
 pub struct Exchange {
     keys: Keys,
-    /// What the client's last message has to repeat: its choice of channel binding, and the
-    /// binding.
+    /// The bytes that the client's last message has to repeat: its choice of channel binding, and
+    /// the binding.
     binding: Vec<u8>,
     nonce: String,
     /// The messages that both sides sign.

@@ -1,4 +1,4 @@
-//! What counts as one client before it has logged in.
+//! Identifies a client before it has logged in.
 
 use std::net::IpAddr;
 

@@ -103,7 +103,7 @@ impl Ticket {
         self.role
     }
 
-    /// What the proof authenticates. `None`: the role has no valid password.
+    /// The text that the proof authenticates. `None`: the role has no valid password.
     fn claim(&self, adapter: &Adapter, catalog: &Catalog) -> Option<String> {
         let role = catalog.role_by_name(&self.user)?.id;
         let details = catalog.access.of(role);

@@ -21,7 +21,7 @@ pub fn generate(rng: &dyn Rng) -> (String, TokenHash) {
     (token, hash)
 }
 
-/// What is stored of a token. `None` if it is none of clusterd's.
+/// The stored hash of a token. `None` if the token lacks clusterd's prefix.
 pub fn hash_of(token: &str) -> Option<TokenHash> {
     let is_ours = token.starts_with(PREFIX);
     is_ours.then(|| Sha256::digest(token).into())

@@ -24,7 +24,7 @@ impl EventLog {
     }
 }
 
-/// What was last observed.
+/// Detects events by comparison with the last observed state.
 pub(super) struct EventDetector {
     /// The last term that had a leader, by group.
     terms: BTreeMap<Option<(ClusterId, u64)>, u64>,
@@ -72,7 +72,7 @@ impl EventDetector {
         }
         for (node, neighbour) in adapter.neighbours.known() {
             let has_changed = match neighbour.silent_since {
-                // It has never answered this process, so it has not stopped now.
+                // The node has never answered this process, so its silence is not a new event.
                 Some(_) if neighbour.info.is_none() => false,
                 Some(since) => {
                     adapter.host.clock.now().since(since) >= SILENT_FOR && self.silent.insert(node)

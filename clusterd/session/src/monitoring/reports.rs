@@ -24,7 +24,7 @@ use std::time::Duration;
 /// A node that passes its health checks and takes longer is left out.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
-/// What was collected for the system relations of one query, by the node that reported it.
+/// The reports collected for the system relations of one query, by reporting node.
 #[derive(Default)]
 pub struct Reports {
     pub sessions: Vec<(NodeId, SessionReport)>,

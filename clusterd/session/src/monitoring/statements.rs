@@ -152,7 +152,7 @@ fn compared(source: &Source) -> &str {
     if is_dml { text } else { secrecy::stored(text) }
 }
 
-/// The rows that are known now. Those that are computed while they are sent are added later.
+/// Counts the rows that are known now. Rows that are computed while they are sent are added later.
 fn row_count(output: &mut Output, entry: &Arc<Entry>) -> u64 {
     let rows = match output {
         Output::Complete(tag) => {

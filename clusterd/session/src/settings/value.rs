@@ -5,7 +5,7 @@ use repr::error::Result;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// What an entry takes beside its name and value.
+/// Overhead of an entry, on top of its name and value.
 pub(super) const ENTRY_BYTES: usize = 128;
 
 /// Transactions and savepoints keep copies of all settings, which share the values.

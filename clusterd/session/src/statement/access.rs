@@ -1,4 +1,4 @@
-//! What a statement means for its transaction: whether it reads, writes, or has to run alone.
+//! The access mode of a statement: whether it reads, writes, or has to run alone.
 
 use crate::statement::compiled::Compiled;
 use planner::Plan;
@@ -7,8 +7,7 @@ use repr::GlobalId;
 use std::slice::from_ref;
 use syntax::ast::{Discard, NodeChange, ObjectKind, Statement};
 
-/// What a statement means for its transaction. The privileges that it needs are the planner's
-/// matter.
+/// A statement's demands on its transaction. Privileges are left to the planner.
 ///
 /// Queries inside COPY and DECLARE are not included: they are compiled and authorized separately.
 #[derive(Debug, Default)]
@@ -152,7 +151,7 @@ impl<'a> AccessMode<'a> {
                 ..writes(plan.tag)
             },
             DdlPlan::CreateMaterializedView(_) => writes("CREATE MATERIALIZED VIEW"),
-            // It commits twice, and waits in between.
+            // The statement commits twice, and waits in between.
             DdlPlan::ReplaceMaterializedView(replace) => AccessMode {
                 alone: Some("CREATE OR REPLACE MATERIALIZED VIEW"),
                 changes: from_ref(&replace.create.item.id),

@@ -51,7 +51,7 @@ pub struct CompiledPart {
 pub struct CompiledRecursion {
     /// Reads the rows found last, and finds the next ones.
     pub step: Compiled,
-    /// It ends when the main query has as many rows as it wants.
+    /// The recursion ends when the main query has as many rows as it wants.
     pub is_cut: bool,
 }
 
@@ -92,7 +92,7 @@ impl CompiledWith {
         }
     }
 
-    /// Whether it has more than queries.
+    /// Whether any part of the statement writes to a table.
     pub fn changes_rows(&self) -> bool {
         !self.tables.is_empty()
     }
@@ -139,16 +139,16 @@ pub struct CompiledDml {
     pub drawn: Vec<RandomDefault>,
     /// Values that call functions of sequences, which are missing, too.
     pub sequences: Option<SequenceCalls>,
-    /// What new rows pass before they are written.
+    /// The rules that new rows pass before they are written.
     pub rules: Arc<RowRules>,
     pub conflict: Option<CompiledConflict>,
     /// The clauses of a MERGE.
     pub clauses: Vec<MergeClausePlan>,
     pub returning: Option<Returning>,
-    /// Whether it changes what foreign keys depend on.
+    /// Whether the statement changes values that foreign keys depend on.
     pub links: bool,
-    /// It finds the rows that it changes by keys of rows that an earlier part of the statement has
-    /// locked.
+    /// This part finds the rows that it changes by keys of rows that an earlier part of the
+    /// statement has locked.
     pub finds_locked: bool,
     /// Whether its rows depend on `mz_now()`.
     pub reads_time: bool,
@@ -332,7 +332,7 @@ impl Compiled {
         answered.chain(written).chain(updated)
     }
 
-    /// What the session does with each row of a query.
+    /// The steps that the session runs on each row of a query.
     fn row_steps(&self) -> Option<&RowSteps> {
         match self {
             Compiled::Select(select) => select.effects.iter().find_map(Effect::row_steps),

@@ -21,11 +21,11 @@ pub struct CopyIn {
     pub decoder: LineDecoder,
     pub point: ReadPoint,
     pub item: Arc<Item>,
-    /// What rows pass when they arrive.
+    /// The checks that rows pass when they arrive.
     pub new_rows: NewRows,
     /// Calls that give columns their values when all rows have arrived, and what rows pass then.
     pub sequences: Option<(SequenceCalls, NewRows)>,
-    /// With so many bytes of decoded rows, they go into the load.
+    /// Size of the decoded rows at which they are moved into the load.
     pub held_bytes_max: usize,
     /// With the number of rows that it has.
     pub load: Option<(Box<state::table::LoadWriter>, u64)>,
@@ -49,7 +49,7 @@ pub enum CopyRows {
     Subscribe(Box<Subscription>),
 }
 
-/// The other end of a COPY. Nothing there has been touched yet.
+/// The file store that a COPY reads or writes. It has not been accessed yet.
 pub struct Remote {
     pub store: Box<dyn Store>,
     pub place: CopyPlace,

@@ -20,14 +20,14 @@ pub const LONG_ROWS: usize = 10_000;
 pub struct Cursor {
     /// Stays open after COMMIT.
     pub hold: bool,
-    /// Its transaction has committed: a later rollback does not close it.
+    /// The cursor's transaction has committed: a later rollback does not close it.
     pub kept: bool,
     /// Number of savepoints that the block had set before it was opened.
     pub savepoints: u64,
     /// FETCH has failed in the middle of its rows: the next ones would not follow the last ones
     /// that the client has.
     pub broken: bool,
-    /// It was declared with NO SCROLL.
+    /// The cursor was declared with NO SCROLL.
     pub never_scrolls: bool,
     /// Without SCROLL: how many rows it has passed.
     pub position: u64,

@@ -1,5 +1,5 @@
-//! What every new row of a table passes before it is written, whichever statement writes it: its
-//! generated columns are computed, and NOT NULL and CHECK constraints are checked.
+//! The steps that every new row of a table passes before it is written, whichever statement writes
+//! it: its generated columns are computed, and NOT NULL and CHECK constraints are checked.
 
 use crate::Attempt;
 use crate::context::Context;
@@ -101,7 +101,7 @@ impl NewRows {
         let (column, constraint) = match broken {
             RuleViolation::NotNull(column) => (Some(columns[column].name.clone()), None),
             RuleViolation::Check(name) => (None, Some(name.to_owned())),
-            // It is the domain's, not the table's.
+            // The constraint belongs to the domain, not to the table.
             RuleViolation::Domain(rule) => return rule.error(),
         };
         broken

@@ -37,7 +37,7 @@ pub struct RowSet {
     of_write: bool,
     /// Rows returned by `next_row` since the last [`RowSet::start_count`].
     sent: usize,
-    /// Their part of the memory that all queries share.
+    /// The rows' part of the memory that all queries share.
     reservation: Option<Reservation>,
 }
 

@@ -16,7 +16,7 @@ pub struct Portal {
     pub formats: Vec<i16>,
     /// The remaining rows, once it has run.
     pub rows: Option<RowSet>,
-    /// It was a statement without rows and has run, or it has failed: it cannot be run again.
+    /// The portal has failed, or has run a statement without rows. It cannot be run again.
     pub done: bool,
     /// Number of savepoints that the block had set before it was bound.
     pub savepoints: u64,

@@ -23,7 +23,7 @@ pub struct Source {
     pub declared: Vec<Option<SqlType>>,
     /// The first parameters, if they are variables of a block.
     pub variables: Arc<[Variable]>,
-    /// Its id in `pg_stat_statements`, from its first execution on.
+    /// The statement's id in `pg_stat_statements`, from its first execution on.
     pub query_id: OnceLock<i64>,
 }
 
@@ -66,7 +66,7 @@ pub struct Prepared {
     pub context: u64,
     /// Version of the set of usable indexes, see [`node::lead::BuiltIndexes`].
     pub indexes_version: u64,
-    /// What a large plan holds of its session's memory.
+    /// A large plan's reservation of its session's memory.
     pub memory: Option<Reservation>,
 }
 
@@ -94,8 +94,8 @@ impl PlanScope {
 }
 
 impl Prepared {
-    /// Whether it is an INSERT that needs no read point: it reads no rows, and its values do not
-    /// depend on the catalog.
+    /// Whether the statement is an INSERT that needs no read point: it reads no rows, and its
+    /// values do not depend on the catalog.
     pub fn is_blind_insert(&self) -> bool {
         self.compiled.is_blind_insert() && !self.reads_catalog
     }
@@ -160,7 +160,7 @@ impl Prepared {
         self.source.text.is_empty()
     }
 
-    /// Whether it ends the transaction block, and with it all portals.
+    /// Whether the statement ends the transaction block, and with it all portals.
     pub fn ends_block(&self) -> bool {
         let ends = matches!(
             &*self.source.statement,
@@ -182,7 +182,7 @@ pub struct Statements {
     made: BTreeMap<String, (StatementOrigin, Charge)>,
 }
 
-/// What `pg_prepared_statements` shows of a statement besides its plan.
+/// When and how a statement was prepared, for `pg_prepared_statements`.
 pub struct StatementOrigin {
     pub at: PgTimestamp,
     /// The text of PREPARE; `None` if the client has prepared it by the protocol.

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// Number of rows read from the table at a time.
 const ROWS_AT_A_TIME: usize = 256;
-/// Fewer rows are read at a time if their results have so many bytes.
+/// Fewer rows are read at a time if their results reach this size.
 const BYTES_AT_A_TIME: usize = 1 << 20;
 
 pub struct TableScan {
@@ -77,7 +77,8 @@ impl TableScan {
     }
 }
 
-/// What an MFP makes of the rows of a table. Duplicate rows are returned as often as they occur.
+/// The output of an MFP over the rows of a table. Duplicate rows are returned as often as they
+/// occur.
 pub struct ScannedRows {
     scan: TableScan,
     cancel: Arc<CancelHandle>,

@@ -67,7 +67,7 @@ pub struct Batch {
 /// The format of the returned rows.
 pub struct Shape {
     pub progress: bool,
-    /// Of a resumable subscription, whose rows end with a token.
+    /// Set for a resumable subscription, whose rows end with a token.
     pub fingerprint: Option<u64>,
     /// Number of columns of the query.
     pub arity: usize,

@@ -1,8 +1,9 @@
 //! The row of `INSERT ... VALUES (...)`, the most frequent write.
 //!
-//! Its plan computes one row from parameters. Running it as a query would copy the plan for each
-//! execution, to put the parameters in. Here they become the columns of an input row instead, so
-//! that all executions share the plan: `values ($1::bigint, $2)` is the block `(#0::bigint, #1)`.
+//! The statement's plan computes one row from parameters. Running it as a query would copy the plan
+//! for each execution, to put the parameters in. Here they become the columns of an input row
+//! instead, so that all executions share the plan: `values ($1::bigint, $2)` is the block
+//! `(#0::bigint, #1)`.
 
 use crate::statement::cost::is_small;
 use optimizer::optimize::{SelectExec, SelectPath};
@@ -13,7 +14,7 @@ use repr::{Datum, Row, SqlError, SqlType, Timestamp};
 
 #[derive(Debug)]
 pub struct ValuesRow {
-    /// Its input is the parameters, and then the time of the statement.
+    /// The MFP's input is the parameters, and then the time of the statement.
     block: Mfp,
 }
 

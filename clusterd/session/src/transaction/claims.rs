@@ -46,7 +46,7 @@ pub enum ClaimTarget {
     },
 }
 
-/// Who locks the rows that it changes.
+/// The kind of transaction that locks the rows that it changes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Writer {
     Block,

@@ -34,7 +34,7 @@ pub enum Failure {
     Locking(LockRetry),
 }
 
-/// What a transaction has read and another one has changed.
+/// Data that a transaction has read and another one has changed.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadConflict {
     pub of: Contended,

@@ -1,5 +1,5 @@
-//! What the statements of a block have used of the catalog, so that they can be planned again at
-//! COMMIT (`frontend::run::replay`).
+//! Records how the statements of a transaction block have used the catalog, so that they can be
+//! planned again at COMMIT (`frontend::run::replay`).
 
 use crate::Attempt;
 use crate::adapter::read_point::ReadPoint;
@@ -69,10 +69,10 @@ pub struct PlannedStep {
     pub answer: Answer,
 }
 
-/// What must be the same with another version of the catalog.
+/// The part of a statement's result that must stay the same under another catalog version.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// The objects that the statement uses. What it has read from them is checked by S.
+    /// The objects that the statement uses. Its reads from them are checked by S.
     OfRows,
     /// For a statement that changes the catalog: its tag and notices. `ops` are the changes.
     Changed {

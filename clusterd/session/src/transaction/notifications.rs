@@ -1,5 +1,4 @@
-//! What a transaction does with channels when it commits: it sends notifications, and begins or
-//! ends to listen.
+//! The NOTIFY, LISTEN and UNLISTEN actions that a transaction performs at commit.
 
 use repr::error::Result;
 use repr::{SqlError, SqlState};

@@ -31,7 +31,7 @@ pub enum Read {
         space: u32,
         key: Row,
     },
-    /// That some row has this key, whatever its other columns are.
+    /// The existence of a row with this key, whatever its other columns are.
     Existence {
         shard: ShardId,
         space: u32,

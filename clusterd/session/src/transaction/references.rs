@@ -337,8 +337,8 @@ impl References {
         &self.modes
     }
 
-    /// Goes on after a rollback to a savepoint, which had these modes. What is left to COMMIT
-    /// remains: if the rows are gone, nothing refers to their keys.
+    /// Continues after a rollback to a savepoint, which had these modes. Checks deferred to COMMIT
+    /// remain: if the rows are gone, nothing refers to their keys.
     pub fn undo(&mut self, modes: Modes) {
         self.noted = KeyChanges::default();
         self.modes = modes;

@@ -21,7 +21,7 @@ const ROUND_BYTES_MAX: usize = 128 * 1024;
 /// A round commits when it has run for longer than this, because its first client is waiting.
 const ROUND_TIME_MAX: Duration = Duration::from_millis(10);
 
-/// What is passed from one statement to the next.
+/// The shared transaction of a round, passed from one statement to the next.
 pub struct Round {
     pub txn: Transaction,
     pub statements: usize,

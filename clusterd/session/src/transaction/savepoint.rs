@@ -1,12 +1,12 @@
-//! What a transaction keeps for its savepoints. The statements are in
+//! The state of a transaction's savepoints. The statements are in
 //! `executor::transaction::savepoint`.
 //!
-//! A savepoint has what a rollback restores: pointers to the scratch state and to the settings, and
-//! the lengths of lists that only grow. What is written after a savepoint is collected apart from
-//! what was written before it: a rollback drops the later part, a release joins the two. So the
-//! cost of a savepoint does not depend on what the transaction has done, and nothing is sent to
-//! ENV. A block sends its writes to the log only at COMMIT, also those that
-//! `executor::transaction::stage` sends in chunks, so those that were undone never get there.
+//! A savepoint holds the state that a rollback restores: pointers to the scratch state and to the
+//! settings, and the lengths of lists that only grow. Writes after a savepoint are kept apart from
+//! earlier writes: a rollback drops the later part, a release joins the two. So the cost of a
+//! savepoint does not depend on what the transaction has done, and nothing is sent to ENV. A block
+//! sends its writes to the log only at COMMIT, also those that `executor::transaction::stage` sends
+//! in chunks, so undone writes never get there.
 //!
 //! **A rollback does not undo what the client knows.** It has read rows, it was told that a key is
 //! free or taken, or that a table does not exist, and this may decide what it writes later. The
@@ -67,7 +67,7 @@ struct Savepoint {
     catalog: OwnCatalog,
     /// Number of steps in the transaction's history.
     steps: usize,
-    /// What was written after the previous savepoint and before this one.
+    /// The writes between the previous savepoint and this one.
     writes: Writes,
     /// Whether anything was written before this savepoint.
     has_writes: bool,
@@ -255,7 +255,7 @@ impl Transaction {
             all.truncate |= later.truncate;
             all.loads.append(&mut later.loads);
 
-            // Their order does not matter, so copy the shorter list.
+            // The order of updates does not matter, so copy the shorter list.
             if all.updates.len() < later.updates.len() {
                 std::mem::swap(&mut all.updates, &mut later.updates);
             }

@@ -1,4 +1,4 @@
-//! What a transaction has done with sequences.
+//! A transaction's changes to sequences.
 //!
 //! `nextval` and `setval` take effect at once, and a rollback does not undo them. Only what belongs
 //! to a change of the catalog waits for the commit: the numbers of sequences that the transaction
@@ -95,7 +95,7 @@ impl OwnSequences {
             })
     }
 
-    /// What the commit does with the transaction's own sequences.
+    /// The operations that store the positions of the transaction's own sequences at commit.
     pub fn ops(&self) -> impl Iterator<Item = CatalogOp> {
         self.positions
             .iter()

@@ -25,7 +25,7 @@ pub struct Changes {
     feed: RunningStage,
     /// Keeps the history that the CLUSTER's next leader would need to continue the subscription.
     lease: SubscriptionLease,
-    /// What has arrived, and has not been compared with the catalog yet.
+    /// Batches that have arrived but have not been checked against the catalog yet.
     arrived: VecDeque<Result<SubscribeBatch>>,
     /// The size of what has arrived while the initial rows were being returned.
     early_bytes: usize,
@@ -239,7 +239,7 @@ impl Changes {
             };
             let batch = batch.unwrap_or_else(|| Err(SqlError::shutdown()))?;
             let Ok(updates) = &batch.updates else {
-                // Whether it ends the subscription depends on the catalog.
+                // Whether the error ends the subscription depends on the catalog.
                 self.early_bytes = EARLY_BYTES_MAX;
                 self.arrived.push_back(Ok(batch));
                 break;

@@ -11,13 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub struct SubscriptionDependencies {
-    /// What it reads, also through views, as that was in the beginning.
+    /// The items that the subscription reads, also through views, as they were at its start.
     items: Vec<Arc<Item>>,
     /// The relations whose rows its own dataflow reads, directly or from their indexes.
     inputs: BTreeSet<GlobalId>,
     /// The columns that it uses of the tables which it reads directly.
     used: BTreeMap<GlobalId, BTreeSet<usize>>,
-    /// Whether it only passes on the rows of a table or a materialized view.
+    /// Whether the subscription only passes on the rows of a table or a materialized view.
     is_plain: bool,
     /// When its dataflow begins.
     as_of: Timestamp,
@@ -70,7 +70,8 @@ impl SubscriptionDependencies {
         self.items.iter().filter_map(of).min()
     }
 
-    /// Whether it reads a materialized view that still exists, and so can be replaced.
+    /// Whether the subscription reads a materialized view that still exists, and so can be
+    /// replaced.
     pub fn may_switch(&self, catalog: &Catalog) -> bool {
         let mut items = self.items.iter().filter_map(|old| catalog.item(old.id));
         items.any(|item| matches!(item.kind, ItemKind::MaterializedView(_)))
@@ -147,8 +148,8 @@ impl SubscriptionDependencies {
             };
             weaker.filter(|_| !self.is_plain).or_else(besides)
         } else if is_replaced {
-            // It goes on reading a dataflow that was replaced. After DROP INDEX that has the right
-            // rows.
+            // The subscription goes on reading a dataflow that was replaced. After DROP INDEX that
+            // dataflow still has the right rows.
             weaker.or(redefined)
         } else {
             weaker.filter(|_| !self.is_plain)

@@ -9,8 +9,8 @@
 //! new(T) - old(T - 1)  =  (new(T) - old(T))  +  (old(T) - old(T - 1))
 //! ```
 //!
-//! That fails if the old definition has an error at T. Then, and for any other query, the gateway
-//! reads both results and subtracts them in the node's memory for queries.
+//! This method fails if the old definition has an error at T. Then, and for any other query, the
+//! gateway reads both results and subtracts them in the node's memory for queries.
 
 use super::switch::RunningStage;
 use crate::adapter::Adapter;

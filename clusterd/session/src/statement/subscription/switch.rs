@@ -1,9 +1,9 @@
 //! A subscription follows the replacement of a materialized view ([`catalog::replacement`]).
 //!
-//! Its dataflow computes the old definition, so it is right only before the switch at time T. The
-//! client gets the [difference](super::difference) between the old rows at T - 1 and the new ones
-//! at T as the changes at T, and then the changes of a new dataflow. So the sum of its changes is
-//! the content at every time.
+//! The subscription's dataflow computes the old definition, so it is right only before the switch
+//! at time T. The client gets the [difference](super::difference) between the old rows at T - 1 and
+//! the new ones at T as the changes at T, and then the changes of a new dataflow. So the sum of its
+//! changes is the content at every time.
 //!
 //! ```text
 //! old rows at T - 1: a, b     new rows at T: b, c     changes at T: -a, +c
@@ -38,7 +38,7 @@ pub struct Stage {
     pub dataflow: Dataflow,
     pub catalog_version: u64,
     pub dependencies: SubscriptionDependencies,
-    /// Whether it depends on no table.
+    /// Whether the query depends on no table.
     pub is_constant: bool,
 }
 

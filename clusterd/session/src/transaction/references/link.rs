@@ -34,7 +34,7 @@ pub struct Link<'c> {
     places: Vec<usize>,
 }
 
-/// What a row refers to.
+/// The key that a row's foreign key refers to, if any.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Referred {
     /// A column is NULL.
@@ -156,7 +156,7 @@ impl<'c> Link<'c> {
         }
         let from = &self.parent_table.columns[self.key.referenced[place]].ty;
         let to = &self.child_table.columns[self.key.columns[place]].ty;
-        // It keeps its form, such as its scale, where the column can hold that.
+        // The value keeps its form, such as its scale, where the column can hold that.
         if from == to || matches!((from, to), (SqlType::Numeric(_), SqlType::Numeric(None))) {
             return Ok(value);
         }

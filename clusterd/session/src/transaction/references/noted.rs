@@ -9,7 +9,7 @@ use repr::error::Result;
 use repr::{Diff, Row, Timestamp};
 use std::collections::BTreeMap;
 
-/// What a statement has done so far.
+/// A statement's changes so far to the keys that foreign keys involve.
 #[derive(Clone, Debug, Default)]
 pub struct KeyChanges {
     /// Keys that rows refer to and did not before.
