@@ -33,7 +33,7 @@ pub struct StorageConfig {
     /// A table in memory is flushed at this size. All other sizes follow from it.
     pub tail_bytes: usize,
     pub cache_bytes: u64,
-    /// So many parts are kept open.
+    /// Maximum number of part files kept open.
     pub open_files: usize,
     /// See [`state::command::CopyPolicy`].
     pub everywhere_bytes: u64,

@@ -63,7 +63,7 @@ impl History {
         self.batches.iter().map(|batch| batch.updates()).sum()
     }
 
-    /// The [`WorkerShare::splits`] for so many workers.
+    /// The [`WorkerShare::splits`] for `peers` workers.
     pub fn splits(&self, peers: usize) -> RowSplits {
         if !self.shard.is_in_memory(self.as_of) {
             return share::key_splits(&self.shard.table().content(self.as_of), peers);

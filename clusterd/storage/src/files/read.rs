@@ -13,7 +13,7 @@ use repr::{NodeId, SqlState};
 use super::{PIECE_BYTES, PartFiles, file_error};
 use crate::listen::lock;
 
-/// A scan of a part on another node fetches so many bytes at a time.
+/// Bytes per request in a scan of a part on another node.
 const WINDOW_BYTES: u32 = 256 << 10;
 const WINDOWS_MAX: usize = 64;
 const TYPICAL_BLOCK_BYTES: u64 = 16 << 10;
