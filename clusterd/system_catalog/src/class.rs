@@ -284,7 +284,7 @@ pub(super) fn pg_rewrite(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     }
 }
 
-/// Of PostgreSQL's tree of a query, the part from which PostgREST finds the keys of a view.
+/// The part of PostgreSQL's query tree from which PostgREST finds the keys of a view.
 fn query_tree(origins: &[Option<ColumnOrigin>]) -> String {
     let entries = origins.iter().zip(1..).map(|(origin, number)| {
         let (table, column) = origin.map_or((0, 0), |of| (of.relation.oid(), of.number));

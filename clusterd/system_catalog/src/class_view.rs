@@ -19,7 +19,7 @@ pub(super) fn pg_tables(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("tableowner", Datum::String(ctx.role_name(object.owner))),
             ("hasindexes", Datum::Bool(has_index(&indexed, object))),
             ("hasrules", Datum::FALSE),
-            // Those of foreign keys.
+            // PostgreSQL implements foreign keys with triggers.
             ("hastriggers", Datum::Bool(rule_counts(ctx, object).1)),
             ("rowsecurity", Datum::FALSE),
         ]);

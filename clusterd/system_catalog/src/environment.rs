@@ -1,4 +1,4 @@
-//! What is not in any one schema: pg_namespace, pg_database, pg_tablespace.
+//! Objects outside schemas: pg_namespace, pg_database, pg_tablespace.
 
 use super::object::{SYSTEM_OWNER, oid};
 use super::table::Table;

@@ -268,7 +268,7 @@ impl CatalogFunctions {
             catalog: &self.catalog,
             database: &self.database,
             search_path: &self.path,
-            // Its name is part of the path.
+            // The temporary schema is already named in the search path.
             temporary: None,
             current_user: &self.user,
             session_user: "",

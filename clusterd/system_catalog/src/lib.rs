@@ -49,23 +49,23 @@ use repr::{Datum, GlobalId, Row};
 use state::State;
 use table::Table;
 
-/// What the rows of built-in relations are made from: one catalog, seen from one database.
+/// The source of the rows of built-in relations: one catalog, seen from one database.
 #[derive(Clone, Copy, Debug)]
 pub struct BuiltinCtx<'a> {
     pub catalog: &'a Catalog,
     pub database: &'a str,
-    /// What the role may do that reads them. `None`: everything.
+    /// The rights of the reading role. `None`: unrestricted.
     pub reader: Option<&'a Rights>,
     /// The schemas whose objects are shown without them.
     pub search_path: &'a [String],
-    /// What is not of the catalog: nodes, placements, holds. Without it, relations about these are
+    /// State outside the catalog: nodes, placements, holds. Without it, relations about these are
     /// empty.
     pub state: Option<&'a State>,
     /// information_schema has the columns of materialized views, as in Materialize.
     pub lists_materialized: bool,
 }
 
-/// Whether the rows follow from the catalog alone: until it changes, they are the same. Those of
+/// Whether the rows follow from the catalog alone: until it changes, they are the same. The rows of
 /// pg_class also follow from [`size::row_counts`].
 pub fn is_cached_per_catalog(id: GlobalId) -> bool {
     by_id(id).is_some_and(|relation| match relation.schema {

@@ -1,4 +1,5 @@
-//! mz_internal: how the environment is run. What only one node knows is filled by that node.
+//! mz_internal: how the environment is run. Rows that only one node knows are supplied by that
+//! node.
 
 use super::BuiltinCtx;
 use super::mz_catalog::number;

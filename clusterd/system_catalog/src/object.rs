@@ -1,4 +1,5 @@
-//! What `pg_class` lists: relations and indexes of one database, built-in ones included.
+//! The objects that `pg_class` lists: relations and indexes of one database, built-in ones
+//! included.
 
 use super::BuiltinCtx;
 use catalog::access::DATABASE_OWNER;
@@ -134,7 +135,7 @@ impl<'a> BuiltinCtx<'a> {
         })
     }
 
-    /// Whether it is a temporary object of another session.
+    /// Whether `object` is a temporary object of another session.
     pub(super) fn is_foreign(&self, object: &Object<'_>) -> bool {
         object.is_temporary() && self.search_path.iter().all(|s| s != object.schema_name)
     }
@@ -249,7 +250,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    /// Whether it ends with the session that has created it.
+    /// Whether the object ends with the session that has created it.
     pub fn is_temporary(&self) -> bool {
         Schema::is_temporary_name(SchemaId(self.schema.into()), self.schema_name)
     }

@@ -10,7 +10,7 @@ use catalog::settings::Values;
 use repr::{Datum, PgTimestamp, RowArena};
 use std::sync::Arc;
 
-/// What relations that everybody may read show in place of a password.
+/// The placeholder for a password in publicly readable relations.
 const HIDDEN: &str = "********";
 
 fn roles<'a>(ctx: &BuiltinCtx<'a>) -> impl Iterator<Item = (&'a Role, Arc<RoleDetails>)> {

@@ -114,7 +114,7 @@ fn action(action: Action) -> Datum<'static> {
     })
 }
 
-/// Whether it is deferrable and deferred.
+/// Returns `(is_deferrable, is_initially_deferred)`.
 pub(super) fn deferral(deferral: Deferral) -> (bool, bool) {
     match deferral {
         Deferral::NotDeferrable => (false, false),
@@ -179,7 +179,7 @@ pub(super) fn add_to_pg_constraint(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     }
 }
 
-/// What the constraints depend on.
+/// The dependencies of constraints, for pg_depend.
 pub(super) fn dependencies(ctx: &BuiltinCtx<'_>) -> Vec<Dependency> {
     let mut found = vec![];
     for constraint in ctx.rule_constraints() {

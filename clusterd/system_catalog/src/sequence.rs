@@ -120,7 +120,7 @@ pub fn pg_sequences(
     }
 }
 
-/// Those of identity columns belong to the columns, and are left out.
+/// Sequences of identity columns belong to the columns, and are left out.
 pub(super) fn information_schema(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for (schema, item, sequence) in ctx.sequences() {
         if sequence.owner.is_some_and(|owner| owner.identity.is_some()) {

@@ -19,7 +19,8 @@ fn stored_rows(ctx: &BuiltinCtx<'_>, item: &Item) -> Option<u64> {
     Some(shard.rows())
 }
 
-/// What the rows of a system relation that is cached per catalog depend on beside the catalog.
+/// The row counts on which a cached system relation depends besides the catalog. Only pg_class has
+/// any.
 pub fn row_counts(id: GlobalId, ctx: &BuiltinCtx<'_>) -> Vec<u64> {
     if builtin::by_id(id).is_none_or(|relation| relation.name != "pg_class") {
         return vec![];

@@ -120,7 +120,7 @@ pub(super) fn yes_or_no(value: bool) -> Datum<'static> {
 mod tests {
     use super::*;
 
-    /// Whatever a row does not say has a value in every relation.
+    /// In every relation, columns that a row omits have a default.
     #[test]
     fn every_relation_can_have_a_row() {
         for relation in planner::builtin::all() {

@@ -1,4 +1,4 @@
-//! What uses what: the columns that views read, and the views `..._usage` of information_schema.
+//! Usage of objects: the columns that views read, and the views `..._usage` of information_schema.
 
 use super::BuiltinCtx;
 use super::constraint_views::{Constraint, Standard, constraints, table_columns};
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 /// A relation, and the number of a column from 1 on; 0 for a relation of which no column is named.
 pub(super) type ReadColumn = (GlobalId, i16);
 
-/// What a view reads. A definition that cannot be planned tells its relations only.
+/// The columns that a view reads. Only its relations are known if its definition cannot be planned.
 pub(super) fn read_by_view(ctx: &BuiltinCtx<'_>, view: &Item) -> BTreeSet<ReadColumn> {
     let Some(sql) = view.query_sql() else {
         return BTreeSet::new();
@@ -165,7 +165,7 @@ pub(super) fn generated_columns(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     }
 }
 
-/// What the elements of arrays are, for the columns that hold some.
+/// The element types of array columns.
 pub(super) fn element_types(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for object in ctx.objects() {
         let kind = match object.relkind() {
@@ -270,7 +270,7 @@ pub(super) fn domain_types(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     }
 }
 
-/// What a view reads, as rows of pg_depend.
+/// The columns that a view reads, as rows of pg_depend.
 pub(super) fn dependencies(
     ctx: &BuiltinCtx<'_>,
     object: &Object<'_>,

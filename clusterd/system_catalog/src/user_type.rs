@@ -16,7 +16,7 @@ use repr::{Datum, GlobalId, RowArena, SqlType};
 use std::sync::Arc;
 use syntax::name::quote;
 
-/// What every enum is made for: PostgreSQL's pseudo-type `anyenum`.
+/// The OID of PostgreSQL's pseudo-type `anyenum`.
 pub(super) const ANY_ENUM: u32 = 3500;
 
 /// The columns of a type's row that depend on its kind.
@@ -259,7 +259,7 @@ pub(super) fn pg_opclass(table: &mut Table) {
     ]);
 }
 
-/// What types are made of. pg_dump creates them in this order.
+/// The dependencies of user types, by which pg_dump orders them.
 pub(super) fn dependencies(ctx: &BuiltinCtx<'_>) -> Vec<Dependency> {
     let mut found: Vec<Dependency> = vec![];
     for (_, ty) in ctx.types() {

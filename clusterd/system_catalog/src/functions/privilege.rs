@@ -34,7 +34,7 @@ pub(super) fn held(
     }
     if of == PrivilegeOf::Parameter {
         check_parameter_privileges(wanted)?;
-        // They cannot be granted.
+        // Privileges on parameters cannot be granted.
         return Ok(Some(catalog.rights_of(role).is_superuser));
     }
     let on = match (of, object) {
@@ -109,7 +109,7 @@ pub(super) fn held(
     })))
 }
 
-/// What everybody may do with an object that is part of the program; `None` if there is none.
+/// The privileges of PUBLIC on a built-in object; `None` if there is no such object.
 fn of_system(on: &Subject) -> Option<Privileges> {
     match on {
         Subject::Item(id) => by_id(*id).map(BuiltinRelation::public_privileges),
