@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 pub struct Files {
     /// The certificate of this node, followed by those of intermediate authorities.
     pub certificate: Option<PathBuf>,
-    /// Its key. Given if the certificate is.
+    /// The certificate's private key. Set if the certificate is.
     pub key: Option<PathBuf>,
     /// The authorities of clients' certificates.
     pub client_authorities: Option<PathBuf>,
 }
 
-/// What the files contained at one time.
+/// A snapshot of the files' contents.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Content {
     certificate: Vec<u8>,

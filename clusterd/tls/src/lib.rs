@@ -98,7 +98,7 @@ pub struct Tls {
     expires: Gauge,
 }
 
-/// What [`InUse`] is made from.
+/// The inputs from which [`InUse`] is built.
 struct Inputs {
     key: Arc<CertifiedKey>,
     clients: Option<Arc<dyn ClientCertVerifier>>,
@@ -111,7 +111,7 @@ struct Inputs {
     seen: Result<Content, String>,
 }
 
-/// What new connections get.
+/// The TLS configuration for new connections.
 struct InUse {
     sql: TlsAcceptor,
     http: TlsAcceptor,
@@ -412,7 +412,7 @@ impl AsyncRead for Encrypted {
     }
 }
 
-/// What is written may wait in a buffer of the TLS library until it is flushed.
+/// Written data may wait in a buffer of the TLS library until it is flushed.
 impl AsyncWrite for Encrypted {
     fn poll_write(
         mut self: Pin<&mut Self>,

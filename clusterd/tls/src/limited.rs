@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// What a client may send until it has logged in, TLS handshake included.
+/// Maximum number of bytes that a client may send until it has logged in, TLS handshake included.
 const BYTES_MAX: usize = 10 * 1024;
 
 pub struct Limited {

@@ -1,5 +1,5 @@
-//! What a node needs to know about certificates, and the TLS library does not return. What cannot
-//! be read counts as missing.
+//! Reads certificate fields that the TLS library does not expose. An unreadable field counts as
+//! missing.
 
 use connect::tls::Certificate;
 use connect::tls::der::{Der, FIELD_0, OBJECT, SEQUENCE};
