@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// What it takes to reach other systems from this node.
+/// The context for connecting to external systems from this node.
 #[derive(Clone, Copy)]
 pub struct UpstreamContext<'a> {
     pub state: &'a State,
@@ -203,7 +203,7 @@ fn own_addresses(outside: UpstreamContext<'_>) -> Vec<(String, u16)> {
                 own.push((host, port));
                 continue;
             }
-            // It listens on all addresses of its machine.
+            // The node listens on all addresses of its machine.
             own.extend(mesh.iter().map(|(host, _)| (host.clone(), port)));
             if node.id == outside.node {
                 own.push((Ipv4Addr::UNSPECIFIED.to_string(), port));

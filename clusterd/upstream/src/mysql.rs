@@ -55,7 +55,7 @@ fn table(item: &Item, origin: &TableOrigin) -> Option<Table> {
     })
 }
 
-/// What the catalog keeps of a table.
+/// The catalog's record of an upstream table.
 pub fn stored(table: &Table) -> TableOrigin {
     let columns = table.columns.iter();
     TableOrigin::MySql(MySqlTable {

@@ -99,7 +99,7 @@ pub fn parts(origin: &TableOrigin) -> Option<(&PostgresTable, &[PostgresRevision
     }
 }
 
-/// What the catalog keeps of a table.
+/// The catalog's record of an upstream table.
 pub fn stored(table: &Table, level: Level) -> TableOrigin {
     let column = |column: &Column| PostgresColumn {
         name: column.name.clone(),

@@ -45,7 +45,7 @@ impl RunnerId {
         (state.environment(), state.generation())
     }
 
-    /// Whether it was started by a later order than another run. Such a run keeps its claim.
+    /// Whether this run was started by a later order than `other`. Such a run keeps its claim.
     pub fn is_later_than(&self, other: &RunnerId) -> bool {
         self.era == other.era && self.order > other.order
     }
