@@ -59,7 +59,7 @@ pub struct EventFeed {
     session: Session,
     subscription: Subscription,
     text: String,
-    /// Whether it goes on where the client has stopped.
+    /// Whether the feed resumes where the client stopped.
     resumed: bool,
     /// Rows that were read before the `Start` event.
     ahead: VecDeque<Row>,

@@ -1,4 +1,5 @@
-//! `X-Forwarded-For` and `X-Forwarded-Proto`: a reverse proxy tells for whom it sends a request.
+//! `X-Forwarded-For` and `X-Forwarded-Proto`: a reverse proxy reports the client's address and
+//! protocol.
 //!
 //! Each proxy appends the address that it has got the request from, and the client may have written
 //! anything before that. So the list is read from its end, as long as the writer of an entry is in

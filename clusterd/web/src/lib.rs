@@ -87,7 +87,8 @@ impl FromRequestParts<Site> for Ready {
     }
 }
 
-/// What a long response holds, so that it is counted and its connection is not taken for idle.
+/// The permits that a long response holds, so that it is counted and its connection is not taken
+/// for idle.
 pub struct StreamPermit {
     _permits: [OwnedSemaphorePermit; 2],
     _active: Option<Arc<serve::ActiveRequest>>,
@@ -186,8 +187,7 @@ async fn readyz(Ready(adapter): Ready, RawQuery(query): RawQuery) -> Response {
     }
 }
 
-/// The metrics name objects of users, so they are for those who may log in. A starting node does
-/// not know yet who that is.
+/// Metrics name users' objects, so they require a login. A starting node cannot check logins yet.
 async fn metrics(Ready(adapter): Ready, request: Request) -> Response {
     if let Err(error) = adapter.admit_here(session_start(&request)).await {
         return refusal(&error);
@@ -306,7 +306,7 @@ pub fn anonymous_start<B>(request: &Request<B>) -> SessionStart {
     }
 }
 
-/// Who sends a request, and from where.
+/// The credentials and address of a request's client.
 fn session_start<B>(request: &Request<B>) -> SessionStart {
     let SessionStart {
         user,

@@ -114,7 +114,7 @@ mod tests {
         }
     }
 
-    /// What a start at this stage logs while two intervals pass.
+    /// The lines that a start at this stage logs while two intervals pass.
     fn logged(serving: &Serving) -> Vec<String> {
         let host = Host {
             clock: Arc::new(TwoSleeps::default()),
@@ -149,7 +149,7 @@ mod tests {
             assert!(line.contains(&progress), "{line}");
             assert!(line.contains(&format!("seconds={seconds}")), "{line}");
         }
-        // Whoever waits for other nodes logs that by itself.
+        // Code that waits for other nodes logs its own progress.
         serving.waits("waiting for 1 of 3 founders");
         assert!(logged(&serving).is_empty());
     }

@@ -37,7 +37,7 @@ const REQUESTS_MAX: usize = 256;
 /// Larger bodies are read in `block_in_place`: they could delay the other tasks of the thread.
 const INLINE_BODY_BYTES: usize = 32 << 10;
 
-/// What the webhooks of a node share.
+/// State shared by the webhooks of a node.
 pub(super) struct Webhooks {
     /// One permit per request, which also takes one of `Site::statements` and has to leave some.
     requests: Arc<Semaphore>,
@@ -51,7 +51,7 @@ pub(super) struct Webhooks {
 #[derive(Default)]
 struct Sessions {
     made: u64,
-    /// Their numbers, and those of their last commits.
+    /// Idle sessions: each one's number, and the sequence number of its last commit.
     free: Vec<(u64, u64)>,
 }
 

@@ -13,7 +13,7 @@ use upstream::UpstreamContext;
 
 /// The rows of a request are one entry of the log. Each repeats the included headers.
 const ROWS_BYTES_MAX: usize = 8 << 20;
-/// What a row takes in an entry beside its values.
+/// Overhead of a row in a log entry.
 const ROW_BYTES: usize = 16;
 
 pub(super) struct Delivery<'a> {
@@ -151,7 +151,7 @@ impl Delivery<'_> {
                 format!("the body is not JSON: {why}"),
             )
         };
-        // It only finds where values end: numbers keep all their digits.
+        // The parser only finds where values end, so that numbers keep all their digits.
         let mut values = serde_json::Deserializer::from_str(body).into_iter::<IgnoredAny>();
         let (mut bodies, mut start) = (vec![], 0);
         while let Some(value) = values.next() {
