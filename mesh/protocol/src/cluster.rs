@@ -1,5 +1,5 @@
-//! What gateways, CLUSTER leaders and the nodes of replicas send each other: reads, subscriptions,
-//! and the sessions of leaders with replicas.
+//! The messages that gateways, CLUSTER leaders and the nodes of replicas send each other: reads,
+//! subscriptions, and the sessions of leaders with replicas.
 //!
 //! Bodies of calls and messages on streams are encoded by [`encode`] and have [`CALL_BYTES_MAX`] or
 //! [`STREAM_MESSAGE_BYTES_MAX`] bytes at most.
@@ -56,7 +56,7 @@ pub enum PeekCall {
     /// To the CLUSTER's leader: run a dataflow for one answer.
     Query {
         cluster: ClusterId,
-        /// Its exports are renamed by the leader.
+        /// The leader renames the dataflow's exports.
         dataflow: Arc<Dataflow>,
         ts: Timestamp,
         arity: u64,
@@ -227,7 +227,7 @@ pub struct ClusterInfo {
 pub struct ReplicaInfo {
     pub replica: ReplicaId,
     pub node: NodeId,
-    /// It has received all of the leader's commands, and is sent peeks.
+    /// The replica has received all of the leader's commands, and is sent peeks.
     pub ready: bool,
 }
 
@@ -241,8 +241,8 @@ pub struct ClustersLed {
 /// The answer to a call of [`Kind::LED_CLUSTERS`](crate::Kind::LED_CLUSTERS), whose body is empty:
 /// the CLUSTERs that the node leads.
 ///
-/// It describes the moment of the call. Before the receiver acts on it, it compares the epoch, the
-/// version and the nodes with ENV's state.
+/// The answer describes the moment of the call. Before the receiver acts on it, it compares the
+/// epoch, the version and the nodes with ENV's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LedClusters {
     pub clusters: Vec<LedCluster>,
@@ -265,13 +265,13 @@ pub struct LedCluster {
 pub struct ReplicaProgress {
     pub replica: ReplicaId,
     pub node: NodeId,
-    /// It has received all of the leader's commands, and is sent peeks.
+    /// The replica has received all of the leader's commands, and is sent peeks.
     pub ready: bool,
     /// Dataflows that it is to serve.
     pub dataflows: u64,
     /// How many of those it can answer from.
     pub hydrated: u64,
-    /// It can answer from everything that any other replica can.
+    /// The replica can answer from everything that any other replica can.
     pub level: bool,
 }
 
@@ -287,7 +287,7 @@ pub struct BuildProgress {
     pub cluster: ClusterId,
     pub replica: ReplicaId,
     pub dataflow: GlobalId,
-    /// It has processed its inputs as they were when it began.
+    /// The dataflow has processed its inputs as they were when it began.
     pub hydrated: bool,
     /// How much it has read of the tables that it reads itself.
     pub read_percent: u8,

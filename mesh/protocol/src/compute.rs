@@ -64,9 +64,9 @@ pub struct PeekId(pub u128);
 
 /// One read of one arrangement at one timestamp. Answered exactly once.
 ///
-/// It names the command that it depends on (`after`). A replica that has not processed that command
-/// yet holds the peek until it has, or until the deadline. It is answered with rows only if
-/// `since <= ts < upper`, checked while the trace is held.
+/// A peek names the command that it depends on (`after`). A replica that has not processed that
+/// command yet holds the peek until it has, or until the deadline. The peek is answered with rows
+/// only if `since <= ts < upper`, checked while the trace is held.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Peek {
     pub id: PeekId,
@@ -120,7 +120,7 @@ pub enum Refusal {
     Busy,
 }
 
-/// What replicas tell the leader. Frontier reports are hints: coalesced, and losing one is
+/// A message from a replica to the leader. Frontier reports are hints: coalesced, and losing one is
 /// harmless.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Response {

@@ -1,5 +1,5 @@
-//! What the processes of one replica send each other, on the exchange lane. Sent from feature level
-//! 2 on, and encoded like the messages of [`cluster`](crate::cluster).
+//! The messages that the processes of one replica send each other, on the exchange lane. Sent from
+//! feature level 2 on, and encoded like the messages of [`cluster`](crate::cluster).
 //!
 //! An *instance* is one life of a replica's timely cluster. It starts like this:
 //!
@@ -12,8 +12,8 @@
 //! when all are: Order, ...    -->
 //! ```
 //!
-//! It ends when any of these streams does. Everything after the answer to the invitation passes only
-//! between equal builds, and so may change freely.
+//! An instance ends when any of these streams does. Everything after the answer to the invitation
+//! passes only between equal builds, and so may change freely.
 
 use crate::compute::Numbered;
 use repr::{ClusterId, GlobalId, NodeId, ReplicaId, ShardId, SqlError};
@@ -114,7 +114,7 @@ pub enum BuildPolicy {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataflowFailure {
     pub id: GlobalId,
-    /// Its number in timely. A later dataflow with the same id is not affected.
+    /// The dataflow's number in timely. A later dataflow with the same id is not affected.
     pub dataflow: u64,
     pub error: SqlError,
 }

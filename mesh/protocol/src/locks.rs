@@ -11,7 +11,7 @@ const FRAME_BYTES_MAX: usize = 8 << 20;
 /// Opens the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LockStreamCall {
-    /// That of the gateway in its sessions' tokens.
+    /// The gateway's incarnation, as in its sessions' tokens.
     pub incarnation: u64,
 }
 
@@ -118,7 +118,7 @@ impl Acquisition {
 /// The leader reports its manager's locks and waits. Another node reports the locks that it has granted itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LockReport {
-    /// The locks on tables, by pid. Those on rows are too many.
+    /// The locks on tables, by pid. Row locks are too many to report.
     pub held: Vec<(i32, ShardId, LockMode)>,
     pub waits: Vec<LockWait>,
 }

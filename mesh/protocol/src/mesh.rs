@@ -36,7 +36,7 @@ impl Lane {
     /// The lanes that all nodes keep connected, and may ping.
     pub const PERMANENT: [Lane; 4] = [Lane::Raft, Lane::Control, Lane::Peek, Lane::Bulk];
 
-    /// Its number on the wire, which never changes. Also its place in [`Lane::ALL`].
+    /// The lane's number on the wire, which never changes. Also its index in [`Lane::ALL`].
     pub fn code(self) -> u8 {
         match self {
             Lane::Raft => 0,
@@ -52,7 +52,7 @@ impl Lane {
         Lane::ALL.get(usize::from(code)).copied()
     }
 
-    /// Its name in metrics, system relations and commands of the fault injector.
+    /// The lane's name in metrics, system relations and commands of the fault injector.
     pub fn name(self) -> &'static str {
         match self {
             Lane::Raft => "raft",

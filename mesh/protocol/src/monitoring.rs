@@ -1,4 +1,5 @@
-//! What only one node knows: its sessions, its statistics, and what it has observed.
+//! Reports of data that only one node knows: its sessions, its statistics, and what it has
+//! observed.
 
 use parts::PartId;
 use repr::{ClusterId, DatabaseId, GlobalId, NodeId, PgTimestamp, RoleId};
@@ -95,7 +96,7 @@ pub enum LoadPhase {
     Copying,
 }
 
-/// What a session waits for. Waits for locks are known where the locks are.
+/// A session's wait event. Lock waits are reported with the locks instead.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Wait {
     Client,
@@ -167,7 +168,7 @@ pub enum Change {
         incarnation: u64,
     },
     Status(NodeStatus),
-    /// Whether it answers the reporting node.
+    /// Whether the node answers the reporting node.
     Reachable(bool),
 }
 
@@ -183,7 +184,7 @@ pub struct RoundTrip {
 pub struct StorageReport {
     pub parts: u64,
     pub part_bytes: u64,
-    /// Their files are missing, or have failed a read.
+    /// Parts whose files are missing, or have failed a read.
     pub damaged: Vec<PartId>,
     pub cache_bytes: u64,
     pub cache_limit_bytes: u64,

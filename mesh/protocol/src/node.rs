@@ -1,4 +1,4 @@
-//! What nodes tell each other about themselves and their sessions.
+//! Messages between nodes about themselves and their sessions.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ pub struct NodeInfo {
     pub wall_us: u64,
     /// Index of the last entry of ENV's log that it has applied.
     pub applied: u64,
-    /// It is ending its sessions and will stop.
+    /// The node is ending its sessions and will stop.
     pub draining: bool,
     /// Hash of ENV's state at an index: equal on all nodes.
     pub hash: Option<(u64, u64)>,

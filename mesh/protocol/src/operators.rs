@@ -20,16 +20,16 @@ pub struct MeasureCall {
     pub dataflows: Vec<GlobalId>,
 }
 
-/// What a dataflow has done since a replica began to build it.
+/// The work that a dataflow has done since a replica began to build it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataflowReport {
     pub dataflow: GlobalId,
-    /// Of the plan that the operators' numbers refer to.
+    /// The hash of the plan that the operators' numbers refer to.
     pub plan_hash: u64,
-    /// It has processed its inputs as they were when it began.
+    /// The dataflow has processed its inputs as they were when it began.
     pub hydrated: bool,
-    /// For each worker, its operators by the numbers of [`plan::numbering`]. Those that run as a
-    /// part of another one are missing.
+    /// For each worker, its operators by the numbers of [`plan::numbering`]. Operators that run as
+    /// a part of another one are missing.
     pub workers: Vec<Vec<OperatorFigures>>,
 }
 
@@ -61,7 +61,7 @@ pub struct AnalyzeCall {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AnalyzeAnswer {
     pub answer: PeekAnswer,
-    /// Of a replica that has computed the rows, if one has answered in time.
+    /// The report of a replica that has computed the rows, if one has answered in time.
     pub report: Option<(ReplicaId, DataflowReport)>,
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parts::{Extent, Part, PartId};
 use serde::{Deserialize, Serialize};
 
-/// Of a call or an answer.
+/// Maximum size of a call or an answer.
 pub const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// In one [`PartCall::Unused`].
 pub const PARTS_MAX: usize = 4096;
@@ -17,7 +17,7 @@ pub enum PartCall {
     Read { id: PartId, extent: Extent },
     /// Succeeds when the node has an intact and durable copy. It fetches one if necessary.
     Store(Arc<Part>),
-    /// Of parts that the state at index `applied` neither has nor can get, those that the node will
-    /// never read again. The result is an encoded `Vec<PartId>`.
+    /// Asks which of `parts` the node will never read again. The state at index `applied` neither
+    /// has nor can get any of them. The result is an encoded `Vec<PartId>`.
     Unused { applied: u64, parts: Vec<PartId> },
 }

@@ -16,7 +16,7 @@ use crate::compute::Epoch;
 /// Tells two runners of a connector apart: the greater one is the later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Order {
-    /// Of the leader that gave it.
+    /// The epoch of the leader that gave the order.
     pub epoch: Epoch,
     /// Grows with each move within the epoch.
     pub number: u64,
