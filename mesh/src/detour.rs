@@ -388,7 +388,7 @@ impl Router {
     }
 }
 
-/// What to do with a message that was sent on a detour.
+/// The next hop of a relayed message.
 enum Hop {
     Here(Request),
     Relay(NodeId, Message),

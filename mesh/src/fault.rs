@@ -43,7 +43,7 @@ pub struct FaultTransport {
     seam: Seam,
 }
 
-/// What every decision needs.
+/// The context for deciding which faults to inject.
 #[derive(Clone)]
 struct Seam {
     faults: Arc<Faults>,
@@ -69,7 +69,7 @@ impl FaultTransport {
         transport
     }
 
-    /// Its rules.
+    /// The fault rules of this transport.
     pub fn faults(&self) -> &Arc<Faults> {
         &self.seam.faults
     }

@@ -59,7 +59,7 @@ pub struct Generation {
 }
 
 impl Generation {
-    /// Of an environment that was never recovered.
+    /// The generation of an environment that was never recovered.
     pub const FIRST: Generation = Generation {
         number: 1,
         nonce: 0,

@@ -1,10 +1,10 @@
 //! The join endpoint, for nodes that have no certificate of the environment yet.
 //!
-//! It has its own ALPN on the mesh's UDP port. Its clients are unauthenticated, and reach nothing
-//! but one [`JoinHandler`], with a few short requests. The two sides prove to each other that they
-//! know a secret by a
-//! [`Binding`]: a keyed hash over key material that TLS derives for this one connection. So a man in the middle, who
-//! has two connections, cannot relay a proof, and a recorded one is worthless.
+//! The join endpoint has its own ALPN on the mesh's UDP port. Its clients are unauthenticated, and
+//! reach nothing but one [`JoinHandler`], with a few short requests. The two sides prove to each
+//! other that they know a secret by a [`Binding`]: a keyed hash over key material that TLS derives
+//! for this one connection. So a man in the middle, who has two connections, cannot relay a proof,
+//! and a recorded one is worthless.
 //!
 //! Before a node has a certificate it listens with a [`JoinListener`]; afterwards its
 //! [`crate::QuicTransport`] serves the join endpoint, too. Both sides check the protocol version

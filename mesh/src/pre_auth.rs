@@ -31,7 +31,7 @@ struct Inner {
 
 struct Place {
     address: IpAddr,
-    /// It is being served, and keeps its place.
+    /// The connection is being served, and keeps its slot.
     is_busy: bool,
     lost: Arc<Notify>,
 }

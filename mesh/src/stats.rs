@@ -22,7 +22,7 @@ pub struct LinkStats {
     pub bytes_received: u64,
     /// Calls, one-way messages and streams to the peer.
     pub requests_sent: u64,
-    /// Of those, how many failed in the transport.
+    /// Number of requests that failed in the transport.
     pub requests_failed: u64,
     /// Calls, one-way messages and streams from the peer.
     pub requests_received: u64,

@@ -1,6 +1,6 @@
 //! Streams of frames between a caller and a handler.
 //!
-//! Each direction is a queue in memory with a flow control window. What carries the stream (a QUIC
+//! Each direction is a queue in memory with a flow control window. The stream's carrier (a QUIC
 //! stream, the simulated network, a move inside the process) puts frames in at one end and takes
 //! them out at the other.
 
@@ -50,7 +50,7 @@ impl Stream {
     }
 }
 
-/// What is sent in one direction.
+/// An item in one direction of a stream.
 #[derive(Debug)]
 pub(crate) enum Item {
     Frame(Bytes),

@@ -83,7 +83,7 @@ impl Versions {
 
 #[cfg(test)]
 impl Versions {
-    /// Those of the release that brought this level.
+    /// The protocol versions of the release that introduced this feature level.
     pub(crate) fn of_release(level: u32) -> Versions {
         let newest = Versions::default().of_level(Level(level));
         Versions::known(PROTOCOL_VERSION_OLDEST..=newest)

@@ -37,7 +37,7 @@ impl Scope {
     }
 }
 
-/// What happens to messages. Shares are in parts per million.
+/// The faults to inject into messages. Shares are in parts per million.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Fault {
     /// Share of messages that are dropped.
@@ -70,7 +70,7 @@ impl Fault {
     }
 }
 
-/// What happens to one message.
+/// The faults drawn for one message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct FaultEffect {
     pub lost: bool,

@@ -61,7 +61,7 @@ impl StreamDirection {
     async fn next(&self, from: &mut StreamReceiver) -> Vec<Option<Item>> {
         let mut items = vec![from.next_item().await];
         if self.lane == Lane::Exchange {
-            // It carries thousands of frames a second, whose delays must not add up.
+            // This lane carries thousands of frames a second, whose delays must not add up.
             let ready = std::iter::from_fn(|| from.ready_item());
             items.extend(ready.take(BATCH_FRAMES_MAX).map(Some));
         }

@@ -453,7 +453,7 @@ async fn a_node_without_certificate_does_not_speak_the_mesh() {
     one.set_peer(NodeId(2), &address.to_string());
     let message = crate::Message::new(protocol::Lane::Control, protocol::Kind::PING, Bytes::new());
     let called = one.call(NodeId(2), message, PATIENCE).await;
-    // It may be about to join an environment, so this is no refusal.
+    // The node may be about to join an environment, so this is no refusal.
     let why = called.unwrap_err().to_string();
     assert!(why.contains("it is in no environment yet"), "{why}");
 }

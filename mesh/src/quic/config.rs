@@ -120,7 +120,7 @@ impl Default for Limits {
     }
 }
 
-/// What a transport needs to start.
+/// The settings of a QUIC transport.
 #[derive(Clone)]
 pub struct QuicConfig {
     /// UDP address to listen on and to connect from.

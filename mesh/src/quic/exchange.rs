@@ -1,5 +1,5 @@
-//! What sets the connections of [`Lane::Exchange`](protocol::Lane::Exchange) apart: they outlast
-//! pauses and partitions.
+//! The connections of [`Lane::Exchange`](protocol::Lane::Exchange), which outlast pauses and
+//! partitions.
 //!
 //! QUIC takes the lower idle timeout of both sides, and the accepting side has to state its own
 //! before the hello names the lane. So the dialing side marks the connection id of its first

@@ -118,7 +118,7 @@ impl Rejection {
     }
 }
 
-/// What a node states about itself.
+/// A node's handshake message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Hello {
     pub version: u16,

@@ -189,7 +189,7 @@ impl Link {
         }
     }
 
-    /// Whether it has lost its connection and will not make another.
+    /// Whether the link has lost its connection and will not make another.
     pub(super) fn needs_replacing(&self) -> bool {
         self.lane == Lane::Exchange
             && match &self.lock().phase {
@@ -314,7 +314,7 @@ impl Link {
         self.wake.notify_one();
     }
 
-    // What the supervisor does.
+    // Methods for the supervisor.
 
     async fn supervise(self: Arc<Link>) {
         if self.lane == Lane::Exchange {

@@ -1,4 +1,4 @@
-//! What a node knows of its peers: addresses, starts, removals.
+//! A node's records of its peers: addresses, starts, removals.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,7 +90,7 @@ struct Peer {
     /// Connections of the exchange lane, which are not among the others: they stay open long after
     /// a process has ended, so they do not show that it runs.
     exchanges: Vec<Connection>,
-    /// It was logged that the node cannot be reached.
+    /// The peer has been logged as unreachable.
     is_missed: bool,
 }
 

@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(small.len(), 15 + SMALL_BODY_BYTES_MAX + 5);
         assert_eq!(large.len(), 1);
         assert_eq!(large[0].body.as_ptr(), body.as_ptr());
-        // It still counts until it is sent.
+        // The large frame still counts until it is sent.
         assert!(queue.take().is_empty());
         assert_eq!(queue.bytes(), large[0].bytes());
         queue.large_done(large[0].bytes());

@@ -130,7 +130,7 @@ struct Session {
     messages: AtomicU64,
 }
 
-/// What a handler works on.
+/// The call or message that a handler is working on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Work {
     /// The caller's id of the call.
