@@ -1,4 +1,4 @@
-//! What roles may do, beside owning objects and being superusers.
+//! The rights of roles, other than ownership and superuser status.
 //!
 //! This is not in [`super::Role`], because existing logs contain that type's encoding. A role
 //! without an entry here was made by a release that had only superusers.
@@ -62,8 +62,8 @@ pub struct RoleGraph {
     members: BTreeMap<(RoleId, RoleId), Membership>,
 }
 
-/// The attributes of a role. Those that only matter to PostgreSQL's own replication and row-level
-/// security are kept to be shown.
+/// The attributes of a role. Attributes that only matter to PostgreSQL's own replication and
+/// row-level security are kept for display.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RoleDetails {
     pub can_login: bool,
@@ -82,8 +82,8 @@ pub struct RoleDetails {
     pub settings: BTreeMap<String, String>,
 }
 
-/// What is stored of a password, in PostgreSQL's form `SCRAM-SHA-256$...`. The password does not
-/// follow from it, but whoever knows it can try many.
+/// A password verifier, in PostgreSQL's form `SCRAM-SHA-256$...`. It does not reveal the password,
+/// but allows offline guessing.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verifier(pub String);
 

@@ -5,14 +5,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{Catalog, ItemKind, KeyConstraint};
 
-/// What a comment is about.
+/// The object of a comment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Subject {
     /// An item, or the index behind a key constraint.
     Item(GlobalId),
     Column {
         of: GlobalId,
-        /// Its place.
+        /// The column's position.
         column: u32,
     },
     Constraint(GlobalId),

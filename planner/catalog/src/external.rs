@@ -1,7 +1,7 @@
 //! Externals: what the environment needs to reach other systems, secrets and connections.
 //!
-//! They are not items, because they are no relations. The values of secrets are encrypted with one
-//! of the environment's keys, which are not in the state: see `state::keys`.
+//! Secrets and connections are not items, because they are not relations. The values of secrets are
+//! encrypted with one of the environment's keys, which are not in the state: see `state::keys`.
 
 use repr::{GlobalId, RoleId, SchemaId};
 use serde::{Deserialize, Serialize};
@@ -50,7 +50,8 @@ pub enum ConnectionValue {
 }
 
 impl External {
-    /// What the value of a secret is encrypted for, so that nobody can pass off one as another.
+    /// The purpose label under which a secret's value is encrypted, so that one secret cannot be
+    /// substituted for another.
     pub fn purpose(&self) -> String {
         format!("secret {}", self.id.0)
     }

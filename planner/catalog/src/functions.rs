@@ -1,7 +1,7 @@
 //! Functions that users have written in SQL.
 //!
-//! They are not items: several can have one name, and no plan refers to one, because the planner
-//! puts the body in place of each call. They exist from feature level 2 on.
+//! Functions are not items: several can have one name, and no plan refers to one, because the
+//! planner puts the body in place of each call. They exist from feature level 2 on.
 
 use imbl::{OrdMap, OrdSet};
 use repr::{GlobalId, RoleId, SchemaId, SqlType};
@@ -42,7 +42,7 @@ pub enum Mode {
     Table,
 }
 
-/// A type in a signature. What users can alter is named by its id, so signatures never change.
+/// A type in a signature. Types that users can alter are named by id, so signatures never change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TypeRef {
     Builtin(SqlType),
@@ -140,7 +140,7 @@ impl UserFunction {
         self.parameters.iter().filter(|p| p.mode.is_output())
     }
 
-    /// What tells it from other functions of its name.
+    /// The input types, which distinguish overloads.
     pub fn input_types(&self) -> impl Iterator<Item = &TypeRef> {
         self.inputs().map(|p| &p.ty)
     }
@@ -173,7 +173,7 @@ impl Functions {
         self.functions.values()
     }
 
-    /// Those of all schemas that have this name.
+    /// The functions with this name, in all schemas.
     pub fn named<'a>(
         &'a self,
         name: &str,

@@ -53,7 +53,7 @@ impl Privileges {
         (Privileges::CREATE_CLUSTER, "CREATECLUSTER", 'N'),
     ];
 
-    /// Those of tables, views and the like.
+    /// All privileges of tables, views and the like.
     pub const OF_RELATIONS: Privileges = Privileges(0x7f);
     pub const OF_SEQUENCES: Privileges = Privileges::SELECT
         .and(Privileges::UPDATE)
@@ -97,13 +97,13 @@ impl Privileges {
     }
 }
 
-/// What one role has given to another one, or with `to: None` to everybody.
+/// The privileges that one role has granted to another, or with `to: None` to PUBLIC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
     pub to: Option<RoleId>,
     pub by: RoleId,
     pub privileges: Privileges,
-    /// Those that the receiver may pass on.
+    /// The privileges held with grant option.
     pub grantable: Privileges,
 }
 
@@ -129,7 +129,7 @@ impl DefaultsFor {
     }
 }
 
-/// What a new object of this kind has, if nobody has said anything else.
+/// The built-in default grants of a new object of this kind.
 pub fn usual_for_new(kind: DefaultsFor, owner: RoleId) -> Vec<Grant> {
     let (all, everybody) = match kind {
         DefaultsFor::Relations => (Privileges::OF_RELATIONS, Privileges::NONE),
@@ -141,7 +141,7 @@ pub fn usual_for_new(kind: DefaultsFor, owner: RoleId) -> Vec<Grant> {
     usual(owner, all, everybody)
 }
 
-/// What a new database has.
+/// The default grants of a new database.
 pub fn usual_of_database(owner: RoleId) -> Vec<Grant> {
     let everybody = Privileges::TEMPORARY.and(Privileges::CONNECT);
     usual(owner, Privileges::OF_DATABASES, everybody)
@@ -168,7 +168,7 @@ impl DefaultsOf {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Grants {
     objects: BTreeMap<Subject, Vec<Grant>>,
-    /// Of databases and CLUSTERs. Others have theirs in their own entry.
+    /// The owners of databases and CLUSTERs. Other objects store their owner in their own entry.
     owners: BTreeMap<Subject, RoleId>,
     defaults: BTreeMap<DefaultsOf, Vec<Grant>>,
     /// The version of the catalog in which what roles may do was last changed.
@@ -258,7 +258,7 @@ impl Grants {
         });
     }
 
-    /// What the old owner of an object had and gave is now the new one's.
+    /// Replaces an object's old owner with the new one, as grantee and as grantor.
     pub fn change_owner(&mut self, on: &Subject, old: RoleId, new: RoleId) {
         let Some(grants) = self.objects.get_mut(on) else {
             return;
@@ -345,7 +345,7 @@ impl Catalog {
             }
             Subject::Schema(id) => {
                 let schema = self.schemas.get(id)?;
-                // It belongs to whoever has the database, unless it was given away.
+                // Schema `public` belongs to the database's owner, unless its owner was changed.
                 if schema.name == "public" && schema.owner == DEFAULT_ROLE {
                     self.owner_of(&Subject::Database(schema.database))
                 } else {
@@ -385,7 +385,7 @@ impl Catalog {
         }
     }
 
-    /// What an object has that its owner has just made.
+    /// The built-in default grants of an object.
     pub fn usual_grants(&self, on: &Subject, owner: RoleId) -> Vec<Grant> {
         let everybody = match on {
             Subject::Database(_) => Privileges::TEMPORARY.and(Privileges::CONNECT),
@@ -417,7 +417,7 @@ impl Catalog {
         }
     }
 
-    /// What a new object has in place of the usual, if its maker has said so.
+    /// The grants of a new object, if ALTER DEFAULT PRIVILEGES has changed them for its creator.
     pub fn grants_for_new(
         &self,
         kind: DefaultsFor,
@@ -437,7 +437,7 @@ impl Catalog {
             return None;
         }
         let mut grants = all.map_or_else(|| usual_for_new(kind, owner), <[Grant]>::to_vec);
-        // Those of a schema only add privileges.
+        // Per-schema defaults only add privileges.
         let own = own.into_iter().flatten();
         own.for_each(|grant| add(&mut grants, *grant));
         Some(grants)
@@ -506,8 +506,8 @@ impl Catalog {
         rights.is_superuser || self.owner_of(on).is_some_and(acts_for)
     }
 
-    /// Whether the rights include those that a role has on an object. Those of pg_database_owner
-    /// belong to the owner of the object's database.
+    /// Whether the rights include those that a role has on an object. The rights of
+    /// pg_database_owner belong to the owner of the object's database.
     fn acts_for(&self, rights: &Rights, role: RoleId, on: &Subject) -> bool {
         let owner = || self.owner_of(&Subject::Database(self.database_of(on)?));
         rights.roles.contains(&role)

@@ -50,8 +50,8 @@ const DROPPED: &str = "\0";
 const HIDDEN: &str = "\0key";
 
 impl Column {
-    /// What is left of a dropped column. It keeps its place, so that rows, plans and constraints
-    /// that count columns stay valid.
+    /// The placeholder for a dropped column. It keeps its position, so that rows, plans and
+    /// constraints that count columns stay valid.
     pub fn dropped(ty: SqlType) -> Column {
         Column {
             name: DROPPED.to_owned(),
@@ -74,7 +74,7 @@ impl Column {
         self.name == HIDDEN
     }
 
-    /// Whether it was dropped, or is hidden: to clients that is the same.
+    /// Whether the column was dropped, or is hidden: to clients that is the same.
     pub fn is_dropped(&self) -> bool {
         is_dropped(&self.name)
     }
@@ -202,7 +202,7 @@ impl KeyConstraintKind {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Table {
     pub shard: ShardId,
-    /// Those of the stored rows. Their places never change; see [`Column::dropped`].
+    /// The columns of the stored rows. Their positions never change; see [`Column::dropped`].
     pub columns: Vec<Column>,
     pub defaults: Vec<ColumnDefault>,
     /// Key space `i` of the shard is constraint `i`.

@@ -14,9 +14,9 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub struct Items {
     all: OrdMap<GlobalId, Arc<Item>>,
-    /// What an item depends on, and the item.
+    /// Pairs of a dependency and the item that depends on it.
     dependents: OrdSet<(GlobalId, GlobalId)>,
-    /// Those with a dataflow.
+    /// The items with a dataflow.
     maintained: OrdSet<GlobalId>,
     sources: OrdSet<GlobalId>,
     /// The names of keys, with their tables.

@@ -49,7 +49,7 @@ pub enum Method {
 }
 
 impl Method {
-    /// Its name in `pg_hba.conf`.
+    /// The method's name in `pg_hba.conf`.
     pub fn name(self) -> &'static str {
         match self {
             Method::Trust => "trust",
@@ -61,7 +61,7 @@ impl Method {
     }
 }
 
-/// What is stored of a token, beside its hash.
+/// The stored attributes of a token, other than its hash.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessToken {
     pub role: RoleId,

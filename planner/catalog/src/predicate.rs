@@ -4,8 +4,8 @@
 //! (precision locking, checked optimistically). An update is a deletion and an insertion, so this
 //! finds rows that enter the range, leave it, or change within it.
 //!
-//! They are part of the log, and all nodes must evaluate them alike in every release. So they have
-//! no functions, only comparisons of columns with values.
+//! Predicates are part of the log, and all nodes must evaluate them alike in every release. So they
+//! have no functions, only comparisons of columns with values.
 
 use std::cmp::Ordering;
 

@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 /// Replacements of materialized views. Empty in most catalogs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Replacements {
-    /// Those that are being built, by the session that waits for them. They end with it.
+    /// The replacements that are being built, by the session that waits for them. They end with the
+    /// session.
     pub pending: BTreeMap<Session, Replacement>,
     /// By materialized view or index.
     pub switches: BTreeMap<GlobalId, Switches>,

@@ -57,7 +57,7 @@ pub struct NextPlan {
     /// The id of its dataflow.
     pub dataflow: GlobalId,
     pub plan: Plan,
-    /// Of a materialized view; empty for an index.
+    /// The arrangement key of a materialized view; empty for an index.
     pub arranged_by: Vec<usize>,
     pub unique_keys: Vec<Vec<usize>>,
 }

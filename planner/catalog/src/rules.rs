@@ -1,9 +1,9 @@
 //! Rules that the rows of a table keep, beside the types of its columns, NOT NULL and its keys.
 //!
-//! They are not fields of [`super::Table`], because existing logs contain that type's encoding.
-//! The state machine stores them and does not interpret their SQL: whoever writes rows applies
-//! them. To be sure that every writer knows them, a change of the rules raises the version of the
-//! table, and of every table that a changed foreign key refers to.
+//! Rules are not fields of [`super::Table`], because existing logs contain that type's encoding.
+//! The state machine stores them and does not interpret their SQL: the code that writes rows
+//! applies them. To be sure that every writer knows them, a change of the rules raises the version
+//! of the table, and of every table that a changed foreign key refers to.
 
 use super::source::UpstreamTable;
 use imbl::{OrdMap, OrdSet};
@@ -28,13 +28,13 @@ pub enum Rule {
         column: usize,
         domain: GlobalId,
     },
-    /// The order that an index was declared with, for those who ask: for each key the bits of
+    /// The order that an index was declared with, for introspection: for each key the bits of
     /// PostgreSQL's `indoption` (1: DESC, 2: NULLS FIRST).
     IndexOrder {
         index: GlobalId,
         options: Vec<u8>,
     },
-    /// What a part of the table was declared with, for those who ask. It changes no answer.
+    /// A declared attribute of a part of the table, for introspection. It affects no query result.
     Declared(DeclaredAttribute),
 }
 
@@ -109,14 +109,14 @@ pub struct ForeignKey {
     pub match_full: bool,
     pub on_delete: Action,
     pub on_update: Action,
-    /// What SET NULL or SET DEFAULT changes on deletion, if it is not all of `columns`.
+    /// The columns that SET NULL or SET DEFAULT changes on deletion, if not all of `columns`.
     pub set_columns: Vec<usize>,
     pub deferral: Deferral,
     /// False for NOT VALID.
     pub is_valid: bool,
 }
 
-/// What happens to referencing rows when the referenced key is gone.
+/// The action on referencing rows when the referenced key is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     NoAction,

@@ -19,7 +19,7 @@ pub struct Sequence {
     pub max: i64,
     /// How many numbers a node reserves at a time, at least.
     pub cache: i64,
-    /// Whether it starts over at its end.
+    /// Whether the sequence wraps around at its limit.
     pub cycle: bool,
     /// The column with which it is dropped.
     pub owner: Option<SequenceOwner>,

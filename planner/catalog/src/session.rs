@@ -1,4 +1,4 @@
-//! Who a session is, in the whole environment.
+//! The identity of a session in the whole environment.
 
 use repr::NodeId;
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,5 @@
-//! Settings of new sessions that depend on their database. Those of a role in all databases are in
-//! [`super::access::RoleDetails`].
+//! Settings of new sessions that depend on their database. The settings of a role in all databases
+//! are in [`super::access::RoleDetails`].
 
 use repr::{DatabaseId, RoleId};
 use serde::{Deserialize, Serialize};

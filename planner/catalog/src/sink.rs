@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sink {
-    /// Its own rows are a `state::progress::Progress`. The position is a timestamp: all changes
-    /// before it are in the topic.
+    /// The sink's own rows are a `state::progress::Progress`. The position is a timestamp: all
+    /// changes before it are in the topic.
     pub shard: ShardId,
     pub cluster: ClusterId,
     pub from: GlobalId,
@@ -19,7 +19,7 @@ pub struct Sink {
     pub registry: Option<GlobalId>,
     pub topic: Topic,
     pub encoding: Encoding,
-    /// Whether it first sends the rows at `as_of`.
+    /// Whether the sink first sends the rows at `as_of`.
     pub has_snapshot: bool,
     /// The timestamp of the entry that created it. 0 in a request; set by apply.
     pub as_of: Timestamp,

@@ -29,7 +29,7 @@ impl ReplicaSize {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSize {
     pub size: ReplicaSize,
-    /// Its replicas run on pool nodes.
+    /// The CLUSTER's replicas run on pool nodes.
     pub is_pooled: bool,
 }
 

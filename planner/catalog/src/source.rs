@@ -38,7 +38,7 @@ pub enum Origin {
 }
 
 impl Origin {
-    /// Whether it writes tables, and its own rows are a `state::progress::Progress`.
+    /// Whether the source writes tables, and its own rows are a `state::progress::Progress`.
     pub fn has_tables(&self) -> bool {
         match self {
             Origin::Counter { .. } | Origin::Webhook(_) => false,
@@ -98,7 +98,7 @@ pub struct UpstreamTable {
     pub origin: TableOrigin,
 }
 
-/// What a source writes into a table.
+/// The origin of the rows that a source writes into a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TableOrigin {
     Postgres(PostgresTable),
@@ -114,7 +114,7 @@ pub enum TableOrigin {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PostgresTable {
-    /// It tells whether the table is still the same one.
+    /// The upstream OID, which tells whether the table is still the same one.
     pub oid: u32,
     /// The OID of what publishes it. It tells whether it was published without interruption.
     pub published_by: u32,

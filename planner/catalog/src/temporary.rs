@@ -1,8 +1,8 @@
 //! Temporary objects: whose they are, and what COMMIT does with them.
 //!
-//! They are items like all others, in a schema that belongs to one session. The planner lets only
-//! that session use them. When the session ends, the state machine drops the schema with everything
-//! in it.
+//! Temporary objects are items like all others, in a schema that belongs to one session. The
+//! planner lets only that session use them. When the session ends, the state machine drops the
+//! schema with everything in it.
 
 use super::{Catalog, Item, Schema};
 use crate::session::Session;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What a COMMIT does with a temporary table.
+/// The ON COMMIT action of a temporary table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OnCommit {
     DeleteRows,

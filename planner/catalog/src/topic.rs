@@ -53,7 +53,7 @@ pub enum Format {
     },
 }
 
-/// What a message means for a table.
+/// How a message changes a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Envelope {
     /// One more row.

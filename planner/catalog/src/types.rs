@@ -1,8 +1,8 @@
 //! Types that users have made: enums, composite types and domains.
 //!
-//! They are not items, because they are no relations: nothing reads them, and they have names of
-//! their own. Columns contain the definition of their enum or composite type, so that whoever has a
-//! column can read and write its values. A changed type therefore changes all columns that have it.
+//! Types are not items, because they are not relations: nothing reads them, and they have names of
+//! their own. Columns contain the definition of their enum or composite type, so that a column is
+//! enough to read and write its values. A changed type therefore changes all columns that have it.
 //! A column of a domain has the domain's base type, and a rule ([`super::rules::Rule::Domain`])
 //! that names the domain.
 
@@ -34,7 +34,7 @@ pub enum TypeKind {
 /// A type with the values of another one that keep some conditions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DomainType {
-    /// What values are stored as. Never a domain.
+    /// The storage type of values. Never a domain.
     pub base: SqlType,
     /// The domain that it is made from, if it is one. Its conditions hold as well.
     pub over: Option<GlobalId>,
@@ -91,7 +91,7 @@ impl UserType {
         }
     }
 
-    /// What values are stored as.
+    /// The storage type of values.
     pub fn stored(&self) -> SqlType {
         match &self.kind {
             TypeKind::Enum(ty) => SqlType::Enum(Arc::clone(ty)),
@@ -150,7 +150,7 @@ impl Types {
         self.get(*self.names.get(&(schema, name.to_owned()))?)
     }
 
-    /// What values of the type with this OID are stored as; it may be that of arrays.
+    /// The storage type for this OID, which may be that of an array type.
     pub fn by_oid(&self, oid: u32) -> Option<SqlType> {
         let id = GlobalId(u64::from(oid));
         let own = self.get(id).map(|ty| ty.stored());
