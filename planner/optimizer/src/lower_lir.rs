@@ -3,7 +3,7 @@
 //! Chains of Map, Filter and Project become one block, attached to the operator below: to the
 //! import of a source, to the stages of a join, to the output of a reduction. Keys are made
 //! canonical where equal values can have different bytes, so that operators compare bytes only.
-//! What is imported is collected on the way.
+//! Imports are collected on the way.
 //!
 //! ```text
 //! Project k, n                          Reduce by k: count(*), then filter n > 1
@@ -38,7 +38,7 @@ use plan::{AggregateExpr, Func, Mfp, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, GlobalId, Row, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 
-/// What can be read where the dataflow will run.
+/// The collections that can be read where the dataflow will run.
 pub trait Imports {
     /// Exported arrangements of a relation: (export, key over its columns).
     fn arrangements(&self, id: GlobalId) -> Vec<(GlobalId, Vec<ScalarExpr>)>;
@@ -129,7 +129,7 @@ pub(crate) fn canonical(e: ScalarExpr, ty: SqlType) -> ScalarExpr {
     }
 }
 
-/// What `mz_now()` means in the dataflow.
+/// The meaning of `mz_now()` in the dataflow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Time {
     /// The one time of a query, put in when it is known.

@@ -48,9 +48,9 @@ mod window;
 /// The time zone of those functions of a plan that are not bound to settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Zone {
-    /// That of materialized views and indexes.
+    /// The time zone of materialized views and indexes.
     Utc,
-    /// That of a session, which is not known while the plan is made.
+    /// The time zone of a session, which is not known while the plan is made.
     Session,
 }
 

@@ -1,4 +1,4 @@
-//! What the optimizer asks about the objects that a plan reads.
+//! The optimizer's interface to the objects that a plan reads.
 
 use catalog::Index;
 use catalog::{Catalog, Column, ItemKind, KeyConstraint};
@@ -95,7 +95,7 @@ pub trait OptimizerCatalog {
     /// The object's name, for EXPLAIN.
     fn name(&self, id: GlobalId) -> String;
 
-    /// What every node understands: plans name no newer functions.
+    /// The feature level: plans name no newer functions.
     fn level(&self) -> Level;
 
     /// Whether whoever wants the plan still waits for it: asked now and then while it is made. An
@@ -344,8 +344,8 @@ impl OptimizerCatalog for CatalogOracle<'_> {
 
     fn arrangements(&self, id: GlobalId) -> Vec<Arrangement> {
         let mut found = self.all_arrangements(id);
-        // What is stored can be read as well without the index. Whoever reads a view would compute
-        // all of it.
+        // A stored relation can be read without an index that is not built yet. A plain view would
+        // have to be computed in full.
         let is_stored = !matches!(self.kind(id), Some(ItemKind::View(_)));
         let is_built = |a: &Arrangement| {
             let counts = self.built.is_none_or(|built| built.contains(&a.export));

@@ -10,7 +10,7 @@ use planner::mir::expr;
 use repr::{ColumnType, Datum, SqlType};
 use std::collections::BTreeSet;
 
-/// What the keys are compared with.
+/// The form of the data that lookup keys are compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyForm {
     /// Columns of a table as they are stored.

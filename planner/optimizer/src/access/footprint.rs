@@ -26,8 +26,8 @@ use planner::mir::expr;
 use repr::{GlobalId, ShardId};
 use std::sync::{Arc, OnceLock};
 
-/// After so many operators the query counts as reading its tables whole: each use of a binding or a
-/// view is followed separately.
+/// After this number of operators the query counts as reading its tables whole: each use of a
+/// binding or a view is followed separately.
 const VISITS_MAX: usize = 2_000;
 /// The same for the depth of the search, which runs on the stack of a session.
 const DEPTH_MAX: usize = 100;

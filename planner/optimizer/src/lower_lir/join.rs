@@ -112,7 +112,7 @@ struct Shape {
     canonical: Vec<Option<SqlType>>,
 }
 
-/// What happens when one more input has come in.
+/// The predicates and the lookup key of the step that joins one more input.
 struct Arrival {
     /// Conditions that can be checked now, over the join's columns.
     predicates: Vec<ScalarExpr>,
@@ -320,7 +320,7 @@ impl Shape {
             let arriving = self.columns_of(order[n]);
             let uses = arrivals[n].predicates.iter().chain(&arrivals[n].stream_key);
             uses.for_each(|e| e.support_into(&mut needed));
-            // What arrives equal to a column of the stream is read from there.
+            // A column of the new input that equals a column of the stream is read from the stream.
             let before: BTreeSet<usize> = needed
                 .iter()
                 .map(|c| alias.get(c).copied().unwrap_or(*c))
@@ -394,7 +394,7 @@ struct Path {
     /// The join's columns that the stream has after each input but the last.
     kept: Vec<Vec<usize>>,
     alias: BTreeMap<usize, usize>,
-    /// What is computed from the joined row.
+    /// The MFP over the joined row.
     block: Block,
     time: Time,
 }

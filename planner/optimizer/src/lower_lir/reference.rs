@@ -1,4 +1,4 @@
-//! What a lowered plan computes, for tests.
+//! Evaluates a lowered plan, for tests.
 
 use crate::lower_lir::Lowered;
 use crate::transform::random::Relations;

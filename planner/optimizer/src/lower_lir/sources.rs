@@ -94,7 +94,7 @@ fn rewrite(node: &mut Node, id: GlobalId, common: &Mfp) {
     }
 }
 
-/// What the use still has to do after the common block.
+/// The part of `mfp` that remains to be done after `common`.
 fn remainder(mfp: &Mfp, common: &Mfp) -> Mfp {
     if mfp == common {
         return Mfp::identity(common.output_arity());

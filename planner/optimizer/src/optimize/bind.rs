@@ -14,9 +14,8 @@ use plan::{Finishing, Mfp, Mir, ScalarExpr};
 use repr::{ClusterId, Diff, FormatCtx, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use std::sync::Arc;
 
-/// A query ready to run: no parameters are left. What the session itself evaluates goes by its
-/// settings as they are then; what a CLUSTER evaluates has them in the plan, because a dataflow
-/// knows no session.
+/// A query ready to run: no parameters are left. Expressions that the session evaluates use its
+/// current settings. Plans for a CLUSTER carry the settings, because a dataflow has no session.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BoundSelect {
     pub path: BoundPath,
@@ -330,7 +329,7 @@ fn node_exprs_mut(node: &mut Node, f: &mut dyn FnMut(&mut ScalarExpr)) {
             node_exprs_mut(input, f);
             keys.iter_mut().flatten().for_each(f);
         }
-        // Its arguments are columns and constants.
+        // The arguments of window functions are columns and constants.
         Node::Window { input, .. } => node_exprs_mut(input, f),
     }
 }

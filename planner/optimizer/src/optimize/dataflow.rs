@@ -18,7 +18,7 @@ use planner::mir::level::{not_yet, scalar_at_level};
 use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 
-/// What a dataflow is built for.
+/// The export that a dataflow is built for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExportSpec {
     /// A materialized view: arranged by `preferred_key`, else by its shortest unique key, else by
@@ -123,7 +123,7 @@ fn plan_dataflow(
     Ok(exec)
 }
 
-/// What can be imported in one CLUSTER.
+/// The collections that can be imported in one CLUSTER.
 struct ClusterImports<'a> {
     catalog: &'a dyn OptimizerCatalog,
     cluster: ClusterId,

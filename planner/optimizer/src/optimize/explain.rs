@@ -1,4 +1,4 @@
-//! What EXPLAIN prints of optimized queries.
+//! The EXPLAIN output of optimized queries.
 
 use crate::access::catalog::OptimizerCatalog;
 use crate::access::lookup::{KeyColumn, LookupKeys};
@@ -46,7 +46,7 @@ pub fn explain_physical(exec: &SelectExec, names: &dyn Names) -> String {
     explain_annotated(exec, names, &notes)
 }
 
-/// What to append to lines of a query's physical plan.
+/// Annotations to append to lines of a query's physical plan.
 pub struct Notes<'a> {
     pub finishing: &'a str,
     /// For the line that says where the rows come from.

@@ -64,8 +64,8 @@ const MISTAKES: &[Mistake] = &[
     },
 ];
 
-/// What is wrong with a stored plan, as far as known, where every node understands `level`. Plans
-/// of releases below `examined` were looked through before.
+/// Describes a known bug in a stored plan that is corrected at feature level `level`. Plans of
+/// releases below `examined` were checked earlier.
 pub fn mistake_of(dataflow: &Dataflow, examined: Level, level: Level) -> Option<String> {
     if let Some(func) = corrected_function(dataflow, level) {
         return Some(format!(

@@ -599,9 +599,9 @@ fn an_index_on_a_view_is_used_when_its_plan_was_looked_through() {
         });
         let mut oracle = CatalogOracle::new(&runner.catalog, &Sql);
         assert_eq!(!oracle.arrangements(on).is_empty(), is_used, "{wanted:?}");
-        // Its rows are the same, whoever computes them.
+        // The view's rows are the same in every session.
         assert!(oracle.has_kept_rows(on));
-        // Whoever plans the index again looks for its key.
+        // Replanning the index needs its key.
         oracle.with_outdated = true;
         assert_eq!(oracle.arrangements(on).len(), 1);
     }

@@ -47,7 +47,7 @@ use repr::{ClusterId, ColumnType, Diff, GlobalId, Row, ShardId, SqlError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What may be used to run a query.
+/// Options that constrain the choice of a query's execution path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SelectOptions {
     /// The session's CLUSTER: where a temporary dataflow would run, and whose indexes are
@@ -59,16 +59,16 @@ pub struct SelectOptions {
     pub inline_materialized: bool,
     /// The id a temporary dataflow is exported under.
     pub transient: GlobalId,
-    /// How many rows of the answer's order are wanted, int8 without columns: no more are computed
-    /// in full than needed.
+    /// The number of leading result rows needed, as an int8 expression without columns. Further
+    /// rows are not computed in full.
     pub rows_max: Option<ScalarExpr>,
-    /// Whether the rows are to be changed: those of one table are read one by one then, however
-    /// many there are.
+    /// Whether the statement changes the rows that it selects. A single table is then read row by
+    /// row, whatever its size.
     pub changes_rows: bool,
 }
 
 impl SelectOptions {
-    /// What is read as it is, at first.
+    /// The views that the first attempt reads without inlining them.
     fn keep(&self) -> KeepViews {
         if self.inline_materialized || self.execution == Execution::Interpreter {
             KeepViews::Nothing
@@ -80,8 +80,7 @@ impl SelectOptions {
     }
 }
 
-/// How many operators the query has once its views are replaced: how long [`optimize_select`] takes
-/// grows with it.
+/// The number of operators after views are inlined. The time of [`optimize_select`] grows with it.
 pub fn select_size(mir: &Mir, catalog: &dyn OptimizerCatalog, options: &SelectOptions) -> usize {
     expanded_size(mir, catalog, options.keep())
 }
@@ -90,8 +89,8 @@ pub fn select_size(mir: &Mir, catalog: &dyn OptimizerCatalog, options: &SelectOp
 pub enum Execution {
     #[default]
     Auto,
-    /// Tables, too, are read in a CLUSTER, unless it is only one: it may have more memory than a
-    /// query here.
+    /// Queries over several tables also run in a CLUSTER, which may have more memory than a query
+    /// on the gateway.
     Dataflow,
     /// No CLUSTER: everything from tables, row by row. Materialized views and views are inlined.
     Interpreter,
@@ -105,7 +104,7 @@ pub struct SelectExec {
     pub finishing: Arc<Finishing>,
     /// Base shards that the answer depends on, transitively, for conflict checks.
     pub shards: BTreeSet<ShardId>,
-    /// Which of their rows.
+    /// The rows of `shards` that the answer depends on.
     pub footprint: Footprint,
     /// All objects that the plan reads or was made from: views, tables, indexes.
     pub depends_on: BTreeSet<GlobalId>,
@@ -266,7 +265,7 @@ pub fn looks_into_catalog(expr: &ScalarExpr) -> bool {
 }
 
 impl SelectExec {
-    /// How large the plan is, about: constants may have become rows in it.
+    /// Approximate size of the plan, including rows that come from constant folding.
     pub fn bytes(&self) -> usize {
         match &self.path {
             SelectPath::Constant { rows } => {
@@ -300,7 +299,7 @@ struct Chooser<'a> {
     finishing: Finishing,
     /// The relations in the query and in its views.
     made_from: BTreeSet<GlobalId>,
-    /// Of the last logical plan.
+    /// The footprint of the last logical plan.
     footprint: Footprint,
     param_count: usize,
 }
@@ -335,7 +334,7 @@ impl Chooser<'_> {
         }
     }
 
-    /// Everything that needs no operators.
+    /// Tries the paths that need no dataflow operators.
     fn without_dataflow(&mut self, mir: Mir) -> Result<Option<SelectExec>, SqlError> {
         if let Mir::Constant { rows, .. } = mir {
             return Ok(Some(
@@ -388,8 +387,7 @@ impl Chooser<'_> {
         }))
     }
 
-    /// Whether the order of an index may spare reading the whole table: that is seen when the query
-    /// runs.
+    /// Whether an ordered index may avoid a full scan. That is decided when the query runs.
     fn may_be_ordered(&self, mfp: &Mfp) -> bool {
         let has_first_rows = self.options.rows_max.is_some() && !self.finishing.order_by.is_empty();
         let compares = |(_, predicate): &(usize, ScalarExpr)| {
@@ -457,8 +455,8 @@ impl Chooser<'_> {
         )
     }
 
-    /// Whether the query reads tables only, and no index that the node which was asked does not
-    /// have: it does without a dataflow.
+    /// Whether the query reads only tables and needs no index that the gateway lacks, so that it
+    /// can run without a dataflow.
     fn reads_tables(&self, mir: &Mir) -> bool {
         let mut reads = mir.depends_on().into_iter();
         reads.all(|id| self.catalog.stored(id).is_some() && !self.is_found_by_value(id, mir))
@@ -559,7 +557,7 @@ impl Chooser<'_> {
 
     fn interpret(&mut self, mir: Mir) -> Result<SelectExec, SqlError> {
         let reads = mir.depends_on();
-        // Without an order any rows will do: whoever reads them stops early.
+        // Without an order any rows will do: the consumer stops early.
         let mir = if self.finishing.order_by.is_empty() {
             mir
         } else {
@@ -568,11 +566,11 @@ impl Chooser<'_> {
         Ok(self.exec(SelectPath::Interpret { mir: Arc::new(mir) }, reads))
     }
 
-    /// The plan without the rows that the answer leaves out. What is computed for each row, and not
-    /// ordered by, is computed for the others only.
+    /// Pushes the row limit into the plan. Expressions that ORDER BY does not need are computed
+    /// only for the remaining rows.
     ///
-    /// Rows that the order does not tell apart come in the order of what they are made from, here
-    /// and in the answer: else pages would repeat some and leave out others.
+    /// Ties are broken by the input columns, here and in the finishing. Otherwise pagination would
+    /// repeat some rows and skip others.
     fn first_rows(&mut self, mir: Mir) -> Result<Mir, SqlError> {
         let rows_max = self.options.rows_max.clone();
         let Some(mut rows_max) = rows_max.filter(|_| makes_rows(&mir)) else {
@@ -602,7 +600,7 @@ impl Chooser<'_> {
         order_key.extend((0..below).map(ascending));
         let in_answer = (answer..answer + below).map(ascending);
         self.finishing.order_by.extend(in_answer);
-        // They are not shown: the finishing projects them away.
+        // The finishing projects these tie-breaking columns away.
         outputs.extend(0..below);
         let first = Mir::TopK {
             input: Box::new(mir),
@@ -664,8 +662,7 @@ fn makes_rows(mir: &Mir) -> bool {
     found
 }
 
-/// What a plan makes of each row of the one relation that it reads; `None` if it does more than
-/// that.
+/// The plan as one MFP over the one relation that it reads; `None` if it has other operators.
 pub fn row_by_row(mir: &Mir) -> Option<Arc<Mfp>> {
     is_row_by_row(mir).then(|| {
         let (mut block, _) = Block::extract(mir.clone());

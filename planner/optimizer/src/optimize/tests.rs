@@ -166,7 +166,7 @@ impl TestCatalog {
         });
     }
 
-    /// What the path gives.
+    /// The rows that the path returns.
     fn run(&self, bound: &BoundSelect) -> Rows {
         let stored = |id: &GlobalId| self.relations.0[id].rows.to_vec();
         match &bound.path {

@@ -11,7 +11,8 @@
 //! with a copy that is shifted by one; an element is kept if it differs from the one before it.
 //! That needs no state.
 //!
-//! It does not apply to arrays of `character(n)`, whose order is not that of their comparison.
+//! The rewrite does not apply to arrays of `character(n)`, whose order is not that of their
+//! comparison.
 
 use crate::transform::filtered_join::{FilteredJoin, Side, rewrite_joins};
 use crate::transform::scalars::{call, text};

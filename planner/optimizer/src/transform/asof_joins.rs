@@ -45,7 +45,7 @@ use plan::{AggregateExpr, AggregateFunc, Mir, ScalarExpr, WindowExpr, WindowFunc
 use planner::mir::{boxed, expr};
 use repr::{Datum, SqlType};
 
-/// The most rows that may be wanted for a left row. A new right row changes so many ranges.
+/// The most rows that may be wanted for a left row. A new right row changes that many ranges.
 const ROWS_MAX: u16 = 1000;
 
 pub fn asof_joins(mir: &mut Mir) {
@@ -61,12 +61,12 @@ pub fn asof_joins(mir: &mut Mir) {
     }
 }
 
-/// What a TopK or a Reduce needs of its input: the first rows of each group.
+/// The input rows that a TopK or a Reduce needs: the first rows of each group.
 struct FirstRows {
     group: Vec<ScalarExpr>,
     /// The columns of the terms mean nothing.
     order: Vec<(ScalarExpr, ColumnOrder)>,
-    /// Their bytes break ties.
+    /// Expressions whose bytes break ties.
     ties: Vec<ScalarExpr>,
     count: u16,
     /// Whether its output is just those rows.
@@ -181,7 +181,7 @@ fn filtered_join(mut mir: &Mir) -> Option<&Mir> {
 fn nearest_pairs(mut first: FirstRows, mut cut: Cut) -> Option<(Mir, bool)> {
     let (left_arity, types) = (cut.sides[0].arity(), cut.types());
     let is_left = |e: &ScalarExpr| e.support().iter().all(|c| *c < left_arity);
-    // These are the same for all partners of a left row.
+    // Expressions over the left side are the same for all partners of a left row.
     first.order.retain(|(e, _)| !is_left(e));
     first.ties.retain(|e| !is_left(e));
     let (near, right) = near_bound(&first, &cut)?;
@@ -327,7 +327,7 @@ fn with_next(
     }
 }
 
-/// The column's value so many rows, or else groups of peers, before the current one.
+/// The column's value `count` rows, or else groups of peers, before the current one.
 fn earlier_value(column: usize, count: u16, counts_rows: bool) -> WindowExpr {
     let value = Operand::Column(column);
     if counts_rows {

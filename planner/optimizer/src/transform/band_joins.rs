@@ -25,8 +25,8 @@
 //!
 //! To floats, whose sums are rounded, and to bounds that are not a constant distance apart. Nor to
 //! values that can fail where another condition guards them, such as `a.t::int`. Adding a constant
-//! does not count: that stays in the conditions, and the buckets are those of `a.x` itself. What is
-//! left becomes a range join, which cannot spread the rows of one key over the workers.
+//! does not count: that stays in the conditions, and the buckets are those of `a.x` itself. A
+//! remaining join becomes a range join, which cannot spread the rows of one key over the workers.
 
 mod bounds;
 

@@ -234,7 +234,7 @@ fn narrow(mir: Mir, demand: &Demand, uses: &mut Uses) -> Mir {
             kind,
             types,
         } => {
-            // What one step does not read the next one may.
+            // Keep all columns: a later iteration may read a column that this one does not.
             let all: Demand = (0..types.len()).collect();
             let base = boxed(narrow(*base, &all, uses));
             let step = boxed(narrow(*step, &all, uses));
@@ -366,7 +366,7 @@ fn narrow_join(
         .collect();
     let implementation = match implementation {
         JoinImplementation::Dependent { .. } => implementation.clone(),
-        // Their keys name columns.
+        // Discard the implementation: its keys refer to the old column numbers.
         JoinImplementation::Unimplemented
         | JoinImplementation::Range
         | JoinImplementation::Linear { .. }

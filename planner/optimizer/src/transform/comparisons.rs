@@ -28,11 +28,12 @@ pub fn with_conjuncts(mut block: Block) -> Block {
 /// A predicate that holds if the first operand is less than the second. Both read columns.
 #[derive(Clone)]
 pub struct Inequality {
-    /// Its place among the predicates.
+    /// The inequality's index among the predicates.
     pub predicate: usize,
     pub operands: [ScalarExpr; 2],
     pub is_strict: bool,
-    /// Whether it also holds if the operand is NULL. Otherwise that row of the join is dropped.
+    /// Whether the inequality also holds if the operand is NULL. Otherwise that row of the join is
+    /// dropped.
     pub is_open: [bool; 2],
 }
 

@@ -9,8 +9,8 @@
 //! Hopping windows and lists of buckets are written so. As a join, all rows of `events` would be
 //! kept under one key, on one worker, for changes of the constant that never come.
 //!
-//! It does not apply if an equality reads the constant, because a lookup then reads less than all
-//! of its rows; nor to columns of arrays, because there are no arrays of arrays.
+//! The rewrite does not apply if an equality reads the constant, because a lookup then reads less
+//! than all of its rows; nor to columns of arrays, because there are no arrays of arrays.
 
 use crate::transform::equivalences::offsets;
 use crate::transform::join_fusion::join;

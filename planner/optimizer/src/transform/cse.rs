@@ -23,7 +23,7 @@ use std::collections::HashMap;
 
 /// Plans with more nodes than this are not searched for repetition.
 const NODES_MAX: usize = 500;
-/// At most so many subplans are shared.
+/// Maximum number of shared subplans.
 const SHARED_MAX: usize = 50;
 
 /// Binds repeated expensive subplans. All bindings move to the top of the plan, in the order of
@@ -68,7 +68,7 @@ pub fn hoist(mir: Mir, bindings: &mut Vec<(u64, Mir)>) -> Mir {
             bindings.push((id, value));
             hoist(*body, bindings)
         }
-        // What is bound inside the step may depend on the rows found last.
+        // Bindings inside the step may depend on the rows found last.
         Mir::Recursive {
             id,
             base,
@@ -150,7 +150,7 @@ fn largest_repeated(bindings: &[(u64, Mir)]) -> Option<Mir> {
     let mut order = vec![];
     for (_, value) in bindings {
         visit_outside_steps(value, &mut |node| {
-            // What is subtracted is shared below its sign: later stages recognize anti-joins by it.
+            // Share the input of a Negate, not the Negate: later stages recognize anti-joins by it.
             if is_expensive(node) && !is_negated(node) {
                 *counts.entry(node).or_default() += 1;
                 order.push(node);

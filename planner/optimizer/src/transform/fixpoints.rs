@@ -29,7 +29,7 @@
 //!   has no operators for them.
 //! * To a recursion that only a LIMIT above it ends: a dataflow computes all rows.
 //!
-//! These are refused.
+//! Such recursions are refused.
 
 mod analysis;
 
@@ -94,7 +94,7 @@ fn rewrite(mir: &mut Mir, next: &mut u64) -> Result<(), SqlError> {
         next,
     };
     let mut step = step.take();
-    // What is left of a step that constant folding has found to be empty, or to fail.
+    // Constant folding may have reduced the step to an empty or failing constant.
     let is_void = is_empty(&step) || matches!(step, Mir::Constant { rows: Err(_), .. });
     hoisting.hoist(&mut step)?;
     let mut base = base.take();
@@ -224,7 +224,7 @@ impl Terms {
                 "Equal intervals can differ. Use UNION ALL, or keep seconds in a number.",
             ));
         }
-        // There are only so many different rows of the same values.
+        // A step that only copies values can produce only finitely many distinct rows.
         let ends = is_distinct && copies_values(&self.step);
         let or = |limit| {
             if ends {

@@ -82,7 +82,7 @@ fn is_empty_result(mir: &Mir) -> bool {
             RecursionKind::UnionAll | RecursionKind::Union => {
                 is_empty(base) && step.is_empty_without(*id)
             }
-            // Its step runs also without rows.
+            // A fixpoint's step also runs on an empty input.
             RecursionKind::Fixpoint(_) => false,
         },
         Mir::Union { inputs } => inputs.iter().all(is_empty),
@@ -107,7 +107,7 @@ fn is_foldable(mir: &Mir) -> bool {
     let constants = mir.children().iter().all(|c| matches!(c, Mir::Constant { rows, .. } if rows.as_ref().is_ok_and(|r| r.len() <= ROWS_MAX)));
     let operator = match mir {
         Mir::Constant { .. } | Mir::Get { .. } | Mir::Let { .. } | Mir::ArrangeBy { .. } => false,
-        // It may not end.
+        // A recursion may not terminate.
         Mir::Recursive { .. } => false,
         Mir::FlatMap { func, .. } => !func.reads_catalog(),
         Mir::Project { .. }

@@ -102,7 +102,7 @@ struct Inliner<'a> {
     keep: KeepViews,
     next_local: u64,
     inlined: BTreeSet<GlobalId>,
-    /// Of the views that are replaced.
+    /// The sizes of the inlined views.
     sizes: BTreeMap<GlobalId, Size>,
 }
 
@@ -136,7 +136,7 @@ impl<'a> Inliner<'a> {
         let joined = match mir {
             Mir::Join { .. } if joined > JOINED_MAX => return Err(too_many_joined()),
             Mir::Join { .. } | Mir::Map { .. } | Mir::Filter { .. } | Mir::Project { .. } => joined,
-            // It may be the neutral input, which disappears.
+            // A constant may be the neutral input, which disappears.
             Mir::Constant { .. } => 0,
             Mir::Get { .. }
             | Mir::Let { .. }
@@ -183,7 +183,8 @@ impl<'a> Inliner<'a> {
                 self.inlined.insert(id);
                 unique_locals(mir, &mut self.next_local);
                 self.inline(mir)?;
-                // Its rows are the same for everybody, whether they are kept or computed again.
+                // The view's rows must be the same in every session, whether they are maintained or
+                // recomputed.
                 if self.catalog.has_kept_rows(id) {
                     bind_settings(mir, &FormatCtx::default());
                     replace_now(mir, &|| Some(logical_now()));
@@ -196,7 +197,7 @@ impl<'a> Inliner<'a> {
             .try_for_each(|child| self.inline(child))
     }
 
-    /// What the relation is to be replaced by, of which `arity` columns are read.
+    /// The definition to inline for a relation, of which `arity` columns are read.
     fn definition(&self, id: GlobalId, arity: usize) -> Result<Option<Arc<Mir>>, SqlError> {
         let indexed_in = |cluster| {
             self.catalog

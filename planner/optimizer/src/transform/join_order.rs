@@ -293,7 +293,7 @@ impl JoinGraph {
             .unwrap_or_default()
     }
 
-    /// Of equally good orders: the larger input last, then the order of the query.
+    /// Breaks ties between equally good orders: the larger input last, then the order of the query.
     fn prefer(&self, a: &[usize], b: &[usize]) -> bool {
         let sizes = |order: &[usize]| order.iter().map(|i| self.filtered[*i]).collect::<Vec<_>>();
         let (sa, sb) = (sizes(a), sizes(b));

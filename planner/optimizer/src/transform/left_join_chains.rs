@@ -16,9 +16,9 @@
 //! missing keys, and any other row has none. NULL is always missing; where `a.x` can be NULL, the
 //! join matches it with NULL.
 //!
-//! It applies only to joins on equalities alone, of types whose equal values are identical. The new
-//! form cannot use an index on `b`, so a join stays as it is unless it is part of a chain: its left
-//! side holds another such join, or it is in the left side of one.
+//! The rewrite applies only to joins on equalities alone, of types whose equal values are
+//! identical. The new form cannot use an index on `b`, so a join stays as it is unless it is part
+//! of a chain: its left side holds another such join, or it is in the left side of one.
 
 mod snowflake;
 

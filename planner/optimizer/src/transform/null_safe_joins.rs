@@ -9,8 +9,8 @@
 //! cannot be NULL, the plain equality says the same, and can use an index. As with every key,
 //! lowering compares values that are equal without being identical in their canonical form.
 //!
-//! It does not apply to `character(n)`, whose keys ignore trailing blanks. The planner compares
-//! such values as text.
+//! The rewrite does not apply to `character(n)`, whose keys ignore trailing blanks. The planner
+//! compares such values as text.
 
 use crate::transform::filtered_join::{FilteredJoin, Side, rewrite_joins};
 use crate::transform::scalars::null_safe;

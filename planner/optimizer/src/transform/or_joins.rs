@@ -71,7 +71,7 @@ fn split(mut join: FilteredJoin, next: &mut u64) -> Option<Mir> {
     Some(bind(bindings, Mir::Union { inputs }))
 }
 
-/// The two inputs that a disjunction joins, and its arms. Those without a key come first.
+/// The two inputs that a disjunction joins, and its arms. Arms without a key come first.
 fn arms(join: &FilteredJoin, predicate: &ScalarExpr) -> Option<([usize; 2], Vec<ScalarExpr>)> {
     let mut arms = vec![];
     expr::disjuncts(predicate.clone(), &mut arms);

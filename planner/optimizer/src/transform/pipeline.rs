@@ -2,7 +2,7 @@
 //!
 //! Bindings get unique ids, and dependent joins are simplified. Then the rewrites of [`LOGICAL`]
 //! repeat until the plan stops changing, because one often enables another. Each preserves the
-//! result, so it is safe to stop after [`ROUNDS_MAX`] rounds. Those of [`FINAL`] run once: a
+//! result, so it is safe to stop after [`ROUNDS_MAX`] rounds. The rewrites of [`FINAL`] run once: a
 //! subplan that is shared too early can no longer be optimized for each reader.
 //!
 //! A maintained plan goes through those of [`MAINTAINED`] before the final ones. They spend state
@@ -39,7 +39,7 @@ use plan::Mir;
 use repr::Level;
 use std::convert::Infallible;
 
-/// A plan that still changes after so many rounds is taken as it is.
+/// A plan that still changes after this number of rounds is taken as it is.
 pub const ROUNDS_MAX: usize = 12;
 
 /// One rewrite of the whole plan.
@@ -77,7 +77,7 @@ pub const MAINTAINED: &[(&str, MaintainedRewrite)] = &[
     ("panes", |mir, _| panes(mir)),
     // Early, because the others would find keys in the conditions on a constant.
     ("constant_joins", |mir, _| constant_joins(mir)),
-    // Its branches may need the next four.
+    // The branches that this rewrite makes may need the next four rewrites.
     ("or_joins", |mir, _| or_joins(mir)),
     ("null_safe_joins", |mir, _| null_safe_joins(mir)),
     ("array_joins", |mir, _| array_joins(mir)),
@@ -175,8 +175,8 @@ fn finished<E>(mut mir: Mir, check: &impl Fn() -> Result<(), E>) -> Result<Mir, 
     Ok(mir)
 }
 
-/// The plan after a rewrite of [`MAINTAINED`], if that applies. Those expect a fused plan, in which
-/// a Filter lies directly on its join or relation.
+/// The plan after a rewrite of [`MAINTAINED`], if that applies. These rewrites expect a fused plan,
+/// in which a Filter lies directly on its join or relation.
 pub(crate) fn changed_by(rewrite: MaintainedRewrite, mir: &Mir, zone: Zone) -> Option<Mir> {
     let before = fuse(mir.clone());
     let mut after = before.clone();

@@ -68,10 +68,10 @@ pub fn predicate_pushdown(mir: Mir) -> Mir {
     push(mir, vec![], &mut Uses::default())
 }
 
-/// What the readers of local bindings filter by.
+/// The predicates of the readers of local bindings.
 #[derive(Default)]
 struct Uses {
-    /// What all readers seen so far have in common.
+    /// The predicates that all readers seen so far have in common.
     common: BTreeMap<u64, BTreeSet<ScalarExpr>>,
     /// The conditions of a dependent join on its first input. The other reader of that binding only
     /// serves the join.
@@ -317,7 +317,7 @@ fn push_map(
     filtered(Mir::Map { input, scalars }, up)
 }
 
-/// What all uses of the binding filter by is filtered once, in its value.
+/// Pushes the predicates common to all uses of a binding into its value.
 fn push_let(id: u64, value: Mir, body: Mir, predicates: Vec<ScalarExpr>, uses: &mut Uses) -> Mir {
     // The body comes first: the readers' common predicates are known only after all of them were
     // visited.

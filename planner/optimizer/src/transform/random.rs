@@ -251,7 +251,7 @@ impl Relations {
     }
 }
 
-/// So many rows, some of them several times, with a column of each type that values are drawn for.
+/// `count` rows, some of them several times, with a column of each type that values are drawn for.
 pub fn random_constant(dice: &mut Dice, count: usize) -> Mir {
     let types = vec![
         ColumnType::new(SqlType::Int32, true),

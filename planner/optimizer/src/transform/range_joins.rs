@@ -12,9 +12,9 @@
 //!                                                s
 //! ```
 //!
-//! It is not chosen if both sides are unique in their key, if the key has the buckets of a band
-//! join, or if the cut would make a cross product of inputs that a condition connected. Nor inside
-//! a recursion, whose times are only partially ordered.
+//! A range join is not chosen if both sides are unique in their key, if the key has the buckets of
+//! a band join, or if the cut would make a cross product of inputs that a condition connected. Nor
+//! inside a recursion, whose times are only partially ordered.
 //!
 //! This runs after the logical rewrites, which would merge the joins again.
 

@@ -8,9 +8,9 @@
 //!   t                                         Map n = 1 (t)
 //! ```
 //!
-//! It does not apply if equal values of a key's type can differ (1.0 and 1.00): a group shows the
-//! canonical value, and the row may hold another. Only count, min, max and the boolean and bitwise
-//! aggregates are replaced; any other keeps the Reduce.
+//! The rewrite does not apply if equal values of a key's type can differ (1.0 and 1.00): a group
+//! shows the canonical value, and the row may hold another. Only count, min, max and the boolean
+//! and bitwise aggregates are replaced; any other keeps the Reduce.
 
 use crate::block::Block;
 use crate::transform::facts;

@@ -1,5 +1,5 @@
-//! Finds sums of numerics whose inputs all have the same display scale. Those can be kept as one
-//! integer per group.
+//! Finds sums of numerics whose inputs all have the same display scale. Such sums can be kept as
+//! one integer per group.
 //!
 //! Scales start at declared types and literals, and follow the rules of numeric arithmetic:
 //! addition takes the larger scale, multiplication the sum. With two columns of type

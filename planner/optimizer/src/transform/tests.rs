@@ -157,7 +157,7 @@ fn all_rewrites_together_keep_the_meaning() {
     });
 }
 
-/// Plans that no SQL gives. Those that lowering makes are tried in `optimize/script/random.rs`.
+/// Plans that no SQL gives. The plans that lowering makes are tried in `optimize/script/random.rs`.
 #[test]
 fn rewrites_for_maintained_plans_keep_the_meaning() {
     let mut changed = 0;

@@ -1,8 +1,8 @@
 //! Removes a TopK that keeps every row.
 //!
-//! That is one without a limit, or one with a constant limit of at least 1 whose group key includes
-//! a unique key of the input. Relations are unordered, so its order alone has no effect. With `id`
-//! unique:
+//! This applies to a TopK without a limit, or one with a constant limit of at least 1 whose group
+//! key includes a unique key of the input. Relations are unordered, so its order alone has no
+//! effect. With `id` unique:
 //!
 //! ```text
 //! TopK by id, order by a, limit 1 (t)     ->     t

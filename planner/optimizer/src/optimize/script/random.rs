@@ -425,7 +425,7 @@ fn tables(dice: &mut Dice, runner: &mut Runner) -> Relations {
 /// answer. Each of `rules` must change many queries that return rows.
 fn check(seeds: u64, query: fn(&mut Dice) -> String, rules: &[&str]) {
     let mut fired: BTreeMap<&str, usize> = BTreeMap::new();
-    // Its clocks change on one of the days above.
+    // Berlin's clocks change on one of the days above.
     let berlin = FormatCtx {
         timezone: TimeZone::parse("Europe/Berlin").unwrap(),
         ..FormatCtx::default()

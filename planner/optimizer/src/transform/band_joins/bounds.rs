@@ -1,4 +1,4 @@
-//! What comparisons imply about the distance between two values.
+//! Derives bounds on the distance between two values from comparisons.
 //!
 //! ```text
 //! b.x < a.x + 5                        b.x <= a.x + 5

@@ -32,7 +32,7 @@ pub struct Lineage(Vec<Option<ScalarExpr>>);
 
 /// Which columns an expression reads.
 pub enum Origin {
-    /// Those of the source alone; this is the expression over them.
+    /// The source's columns alone; this is the expression over them.
     Source(ScalarExpr),
     /// None of the source.
     Others,

@@ -39,7 +39,7 @@ pub enum Split {
 }
 
 impl Split {
-    /// The aggregate that combines partial results. Those of a sum must be numerics.
+    /// The aggregate that combines partial results. Partial sums must be numerics.
     pub fn total(self, expr: ScalarExpr) -> AggregateExpr {
         let func = match self {
             Split::Count => AggregateFunc::SumInt8,

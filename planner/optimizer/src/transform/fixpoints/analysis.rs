@@ -1,5 +1,5 @@
-//! What is known about the step of a recursion. All parts of it that do not depend on the rows of
-//! the recursion must be reads of bindings. The answers are conservative.
+//! Analyses of the step of a recursion. All parts of it that do not depend on the rows of the
+//! recursion must be reads of bindings. The answers are conservative.
 
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
@@ -11,7 +11,7 @@ pub enum Dependence {
     None,
     /// `f(a + b) = f(a) + f(b)`
     Linear,
-    /// It makes no rows of no rows.
+    /// An empty input gives an empty output.
     Strict,
     Other,
 }

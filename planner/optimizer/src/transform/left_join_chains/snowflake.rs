@@ -7,9 +7,9 @@
 //! The second join reads only columns of `stores`. An order without a store has NULL there, which
 //! equals nothing, so it is padded for both tables either way.
 //!
-//! It must not be applied if the second join's keys are expressions, which may have a value for
-//! NULL, or if anything else reads the first join. It does not pay unless both right sides are
-//! unique in their keys: the inner result could be larger than the whole.
+//! The rewrite must not be applied if the second join's keys are expressions, which may have a
+//! value for NULL, or if anything else reads the first join. It does not pay unless both right
+//! sides are unique in their keys: the inner result could be larger than the whole.
 
 use super::{EquiJoin, LeftJoin};
 use crate::block::Block;

@@ -306,7 +306,7 @@ pub(super) fn interval(months: i32, days: i32, micros: i64) -> ScalarExpr {
     ScalarExpr::literal(Datum::Interval(span), SqlType::Interval)
 }
 
-/// An interval of so many days, an int4.
+/// An interval of `count` days, an int4.
 fn days(count: ScalarExpr) -> ScalarExpr {
     let count = call("cast_int4_to_float8", [count], SqlType::Float64);
     let args = [interval(0, 1, 0), count];

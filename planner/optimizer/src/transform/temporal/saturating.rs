@@ -17,7 +17,7 @@ pub(super) enum Sign {
     Minus,
 }
 
-/// A finite date plus or minus so many days, an int4.
+/// A finite date plus or minus `count` days, an int4.
 pub(super) fn add_days(day: ScalarExpr, sign: Sign, count: ScalarExpr) -> ScalarExpr {
     let date = |day| ScalarExpr::literal(Datum::Date(day), SqlType::Date);
     let wide = |n| call("cast_int4_to_int8", [n], SqlType::Int64);
