@@ -100,7 +100,7 @@ pub enum AggregateFunc {
 /// Which measure of how far values are spread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Spread {
-    /// Of a sample, not of the whole population: NULL over one value.
+    /// The statistic of a sample, not of the whole population: NULL over one value.
     pub sample: bool,
     /// The standard deviation, not the variance.
     pub root: bool,

@@ -41,7 +41,7 @@ struct NextCheck {
 
 struct Budget {
     interrupt: Arc<dyn Interrupt>,
-    /// What the thread had allocated when the work began.
+    /// The bytes that the thread had allocated when the work began.
     allocated: isize,
     reservation: Option<Reservation>,
     exceeded: Option<SqlError>,
@@ -93,7 +93,7 @@ pub fn checkpoint() {
     NEXT.set(Some(next));
 }
 
-/// As [`checkpoint`], before so many bytes are allocated at once.
+/// As [`checkpoint`], before `bytes` are allocated at once.
 pub fn reserve(bytes: usize) {
     if bytes >= PIECE {
         check_or_unwind(bytes);

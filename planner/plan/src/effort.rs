@@ -18,7 +18,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Who knows whether an evaluation is still wanted.
+/// Tells whether an evaluation is still wanted.
 pub trait Interrupt: Send + Sync {
     /// # Errors
     /// Why it is to end.
@@ -30,11 +30,11 @@ pub trait Interrupt: Send + Sync {
     }
 }
 
-/// What the values may take together that are made on the way to one row.
+/// Maximum total size of the intermediate values of one row.
 static ROW_BYTES_MAX: AtomicUsize = AtomicUsize::new(1 << 30);
 
-/// Sets the limits of this process: the values of a row take at most so many bytes, in dataflows
-/// too, and reading long numbers counts as work.
+/// Sets the limits of this process: the values of a row take at most `bytes_max`, in dataflows too,
+/// and reading long numbers counts as work.
 pub fn limit_rows(bytes_max: usize) {
     ROW_BYTES_MAX.fetch_min(bytes_max, Ordering::Relaxed);
     repr::effort::observe(|steps, bytes| {
@@ -55,7 +55,7 @@ const STEPS_MAX: u64 = 1 << 33;
 
 thread_local! {
     static INTERRUPT: RefCell<Option<Arc<dyn Interrupt>>> = const { RefCell::new(None) };
-    /// What the largest row so far holds of the interrupt's pool.
+    /// The reservation in the interrupt's pool for the largest row so far.
     static ROW: RefCell<Option<Reservation>> = const { RefCell::new(None) };
     /// Steps since the evaluation began.
     static STEPS: Cell<u64> = const { Cell::new(0) };
@@ -82,7 +82,7 @@ pub fn interruptible<R>(interrupt: Arc<dyn Interrupt>, work: impl FnOnce() -> R)
     work()
 }
 
-/// What ends the evaluations of this thread, for others that help it.
+/// This thread's interrupt, to pass to other threads that share its work.
 pub fn current() -> Option<Arc<dyn Interrupt>> {
     INTERRUPT.with_borrow(Clone::clone)
 }
@@ -143,7 +143,7 @@ pub(crate) fn wanted() -> Result<(), SqlError> {
     INTERRUPT.with_borrow(|interrupt| interrupt.as_ref().map_or(Ok(()), |i| i.check()))
 }
 
-/// Reports that the values of the current row take so many bytes, or are about to.
+/// Reports that the values of the current row take `bytes`, or are about to.
 ///
 /// # Errors
 /// 53200.

@@ -1,7 +1,7 @@
 //! The interpreter: what a plan means, computed operator by operator over whole collections.
 //!
-//! It evaluates constants, and tests compare dataflows and crate `once` with it. It is written to
-//! be obviously right.
+//! The interpreter evaluates constants, and tests compare dataflows and crate `once` with it. It is
+//! written to be obviously right.
 //!
 //! Errors are data, as in a dataflow: a row whose evaluation fails leaves an error behind and the
 //! other rows go on. If any operator met errors, the result is the least of them. Map, Filter and
@@ -37,14 +37,14 @@ pub trait Collections {
     fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, SqlError>;
 }
 
-/// What an interpretation may cost, and when it has to stop.
+/// The resource limits and the cancellation check of an interpretation.
 #[derive(Clone, Copy)]
 pub struct Limits<'a> {
     /// The most rows that one operator may return.
     pub rows_max: usize,
     /// The most bytes of rows that one operator may hold. All together may hold twice as many.
     pub bytes_max: usize,
-    /// What all queries together may hold.
+    /// The memory pool that all queries share.
     pub pool: Option<&'a Arc<Pool>>,
     /// Asked every few thousand rows; an error ends the interpretation.
     pub check: &'a dyn Fn() -> Result<(), SqlError>,
@@ -66,7 +66,7 @@ pub struct Env<'a> {
     pub collections: &'a dyn Collections,
     pub ctx: &'a EvalCtx,
     pub limits: Limits<'a>,
-    /// What `mz_now()` is.
+    /// The value of `mz_now()`.
     pub time: Option<Timestamp>,
 }
 
@@ -111,7 +111,7 @@ fn interpret(plan: &Mir, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, SqlError> {
 /// How many rows pass between two calls of [`Limits::check`]: a row may cost milliseconds, the call
 /// costs no more than a simple row.
 const CHECK_ROWS: u32 = 16;
-/// So many bytes of a computed row count like another row.
+/// This number of bytes of a computed row counts as another row.
 const CHECK_BYTES: usize = 64 * 1024;
 
 struct Interpreter<'a> {
@@ -225,7 +225,7 @@ impl Interpreter<'_> {
         body.visit(&mut |m| {
             used |= matches!(m, Mir::Get { id: Id::Local(local), .. } if *local == id)
         });
-        // What nobody reads cannot fail the query.
+        // An unused binding must not fail the query.
         if !used {
             return self.eval(body);
         }
@@ -308,7 +308,7 @@ impl Interpreter<'_> {
             if let Some(error) = input.error {
                 output.fail(error);
             }
-            // They become the output's.
+            // The output accounts for these rows from now on.
             drop(input.held);
             for (row, diff) in Arc::unwrap_or_clone(input.rows) {
                 self.tick()?;

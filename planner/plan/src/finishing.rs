@@ -1,4 +1,4 @@
-//! What remains to be done with the rows of a peek before they are a query's answer.
+//! Sorts, limits and projects the rows of a peek into a query's result.
 
 use crate::mir::ColumnOrder;
 use repr::{Datum, Diff, Row, RowPacker, SqlError, SqlState};
@@ -38,8 +38,7 @@ impl Finishing {
         self.limit.map(|limit| limit.saturating_add(self.offset))
     }
 
-    /// Drops rows that others precede, so many that they cannot be in the answer. All
-    /// multiplicities are positive.
+    /// Drops rows that sort too late to be in the result. All multiplicities are positive.
     pub fn keep_first(&self, rows: &mut Vec<(Row, Diff)>) {
         let Some(wanted) = self.wanted() else {
             return;

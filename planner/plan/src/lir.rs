@@ -101,7 +101,7 @@ pub struct IndexImport {
 pub struct Export {
     /// The object the export implements: the index, the materialized view, or a transient id.
     pub id: GlobalId,
-    /// What is exported: an id bound in `objects` (or imported).
+    /// The exported collection: an id bound in `objects` (or imported).
     pub from: Id,
     pub kind: ExportKind,
 }

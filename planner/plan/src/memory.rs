@@ -1,4 +1,4 @@
-//! What queries hold, counted against their limits.
+//! Accounts for the memory of queries against their limits.
 
 use repr::{Diff, Row, SqlError, SqlState};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,14 +10,15 @@ const STEPS: usize = 2;
 /// Bytes of a step that are not looked at together with those of the others.
 const UNCOUNTED_MAX: usize = 64 * 1024;
 
-/// What is taken from a pool at a time: less than that is not counted.
+/// The unit in which memory is taken from a pool. Smaller amounts are not counted.
 pub(crate) const PIECE: usize = 1 << 20;
 
-/// What an [`MemoryAccount`] holds without asking its pool: ordinary sessions go on working while a query
-/// has all of it.
+/// The bytes that a [`MemoryAccount`] holds without asking its pool: ordinary sessions go on
+/// working while a query has the whole pool.
 const UNCHARGED_MAX: usize = 8 << 20;
 
-/// What the queries of a process or of a session may hold together, their answers included.
+/// The memory that the queries of a process or of a session may hold together, their answers
+/// included.
 #[derive(Debug)]
 pub struct Pool {
     held: AtomicUsize,
@@ -44,7 +45,7 @@ impl Pool {
         })
     }
 
-    /// Counts from now on. What is held already stays.
+    /// Sets the limit for future reservations. Existing ones stay.
     pub fn set_bytes_max(&self, bytes_max: usize) {
         self.bytes_max.store(bytes_max, Ordering::Relaxed);
     }
@@ -101,7 +102,7 @@ impl Pool {
     }
 }
 
-/// What somebody holds of a pool: given back when this is dropped.
+/// Memory reserved in a pool, released on drop.
 #[derive(Debug)]
 pub struct Reservation {
     of: Arc<Pool>,
@@ -181,7 +182,7 @@ impl Drop for Charge {
     }
 }
 
-/// What one query holds, counted against its limits.
+/// The memory that one query holds, counted against its limits.
 #[derive(Clone)]
 pub struct Ledger(Arc<Counted>, Option<Arc<AtomicUsize>>);
 
@@ -192,7 +193,7 @@ struct Counted {
 }
 
 impl Ledger {
-    /// A query whose steps may hold so many bytes each.
+    /// A query whose steps may hold `step_max` bytes each.
     pub fn new(step_max: usize, pool: Option<&Arc<Pool>>) -> Ledger {
         let counted = Counted {
             held: AtomicUsize::new(0),
@@ -239,7 +240,7 @@ impl Ledger {
     }
 }
 
-/// What one step holds: given back when this is dropped.
+/// The memory that one step holds, released on drop.
 pub struct MemoryReservation {
     of: Ledger,
     bytes: usize,

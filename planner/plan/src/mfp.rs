@@ -1,6 +1,6 @@
 //! Map, filter and project fused into one pass over a row.
 //!
-//! What a block means is defined by [`Mfp::eval`]: a row is dropped if a predicate is not true,
+//! The meaning of an MFP is defined by [`Mfp::eval`]: a row is dropped if a predicate is not true,
 //! even where another predicate or a mapped expression fails; an error is raised only where it
 //! decides something. [`MfpPlan`] computes the same, fast.
 

@@ -40,7 +40,7 @@ pub enum TableFunc {
     RegexpMatches,
     /// `generate_series(start, stop, step)` over numeric.
     GenerateSeriesNumeric,
-    /// One row: the arguments, so many of them.
+    /// One row of the `width` arguments.
     Once {
         width: usize,
     },
@@ -98,7 +98,7 @@ impl TableFunc {
         }
     }
 
-    /// Whether every release knows the function. Those that came later are used from level 1 on.
+    /// Whether every release knows the function. Newer functions are used from level 1 on.
     pub fn is_of_level_0(&self) -> bool {
         match self {
             TableFunc::GenerateSeriesInt32
@@ -126,7 +126,7 @@ impl TableFunc {
         (*self == TableFunc::RegexGroups).then_some(TableFunc::RegexpMatches)
     }
 
-    /// Whether it looks into the catalog, which an evaluation may or may not have.
+    /// Whether the function looks into the catalog, which an evaluation may or may not have.
     pub fn reads_catalog(&self) -> bool {
         match self {
             TableFunc::AclExplode => true,

@@ -85,7 +85,7 @@ impl ValueFunc {
         ValueFunc::Nth,
     ];
 
-    /// Its name in SQL.
+    /// The function's name in SQL.
     pub fn name(self) -> &'static str {
         match self {
             ValueFunc::Lag => "lag",
@@ -114,7 +114,7 @@ pub struct Frame<O = Operand> {
     pub exclude: Exclude,
 }
 
-/// What bounds count, and whether peers belong to the current row.
+/// The unit of a frame's bounds, and whether peers belong to the current row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum FrameUnits {
     Rows,
@@ -127,8 +127,8 @@ pub enum Bound<O = Operand> {
     /// The first or the last row of the partition.
     Unbounded,
     CurrentRow,
-    /// So many rows or groups of peers before the current one, int8. It is the same for the whole
-    /// partition.
+    /// This number of rows or groups of peers before the current one, int8. The offset is the same
+    /// for the whole partition.
     Preceding(O),
     Following(O),
     /// The value that the window's only column of order may reach from the current row on, as the
@@ -236,7 +236,7 @@ impl WindowExpr {
             | WindowFunc::IgnoreNulls(_) => {
                 let typ = |n: usize| self.args.get(n).map(|arg| arg.typ(input).ty);
                 let value = typ(0).unwrap_or(SqlType::Unknown);
-                // What `lag` returns beyond the end may be longer.
+                // The default of `lag` may exceed the value's type modifier.
                 match typ(2) {
                     Some(default) if default != value => value.without_typmod(),
                     Some(_) | None => value,

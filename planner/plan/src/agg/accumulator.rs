@@ -1,8 +1,8 @@
 //! The state of an aggregate that does not depend on the order of the values.
 //!
-//! It consists of sums and counts, so a value can be taken away again (a window frame moves on) and
-//! two states can be added (threads of one query have each seen a part). Counts, integers and
-//! booleans need one sum; the others have [counters](super::counters).
+//! The state consists of sums and counts, so a value can be taken away again (a window frame moves
+//! on) and two states can be added (threads of one query have each seen a part). Counts, integers
+//! and booleans need one sum; the others have [counters](super::counters).
 
 use super::bits::integer;
 use super::{AggregateFunc, Counter, Counters, ReductionKind};
@@ -11,7 +11,7 @@ use repr::{Datum, Diff, Numeric, Row, RowArena, SqlError};
 /// The state of one aggregate over one group or frame.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Accumulator {
-    /// Of the values that are not NULL.
+    /// Number of values that are not NULL.
     count: i128,
     sums: Sums,
 }
@@ -19,13 +19,13 @@ pub struct Accumulator {
 #[derive(Clone, Debug, PartialEq)]
 enum Sums {
     None,
-    /// Of integers, or of booleans as 0 and 1.
+    /// The sum of integers, or of booleans as 0 and 1.
     One(i128),
     Many(Counters<Counter>),
 }
 
 impl Accumulator {
-    /// Of no value; `None` if the aggregate is not accumulable.
+    /// An empty accumulator; `None` if the aggregate is not accumulable.
     pub fn new(func: &AggregateFunc) -> Option<Accumulator> {
         let sums = match func {
             AggregateFunc::Count => Sums::None,
@@ -39,7 +39,7 @@ impl Accumulator {
         Some(Accumulator { count: 0, sums })
     }
 
-    /// Takes in a value that is not NULL so many times; a negative number takes it away.
+    /// Adds a non-NULL value `times` times; a negative count removes it.
     #[inline]
     pub fn add(&mut self, func: &AggregateFunc, value: Datum<'_>, times: Diff) {
         let times = i128::from(times);
@@ -47,7 +47,7 @@ impl Accumulator {
         match &mut self.sums {
             Sums::None => {}
             Sums::One(sum) => *sum += i128::from(integer(value)) * times,
-            // They wrap only with more values than a bigint counts, which is an error.
+            // The counters wrap only with more values than a bigint counts, which is an error.
             Sums::Many(counters) => func.count_value(value, &mut |counter, amount| {
                 counters.update(counter, |total| {
                     total.wrapping_add(amount.wrapping_mul(times))

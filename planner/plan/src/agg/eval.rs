@@ -1,4 +1,4 @@
-//! What aggregates mean: the result over all values of a group.
+//! The semantics of aggregates: the result over all values of a group.
 //!
 //! Results do not depend on the order of the values: where it matters (sums of floats,
 //! concatenations, the choice among values that are equal but not identical) the order of
@@ -232,7 +232,7 @@ pub(crate) fn overflow() -> SqlError {
     )
 }
 
-/// Adds a value so many times.
+/// Adds a value `times` times.
 pub(crate) fn add_float32(sum: f32, value: f32, times: Diff) -> Result<f32, SqlError> {
     let next = value.mul_add(times as f32, sum);
     if next.is_infinite() && sum.is_finite() && value.is_finite() {
@@ -242,7 +242,7 @@ pub(crate) fn add_float32(sum: f32, value: f32, times: Diff) -> Result<f32, SqlE
     }
 }
 
-/// Adds a value so many times.
+/// Adds a value `times` times.
 pub(crate) fn add_float64(sum: f64, value: f64, times: Diff) -> Result<f64, SqlError> {
     let next = value.mul_add(times as f64, sum);
     if next.is_infinite() && sum.is_finite() && value.is_finite() {
@@ -283,7 +283,7 @@ fn decimal_sum<'a>(
     arena: &'a RowArena,
 ) -> Result<Datum<'a>, SqlError> {
     let mut sum: Option<Numeric> = None;
-    // What does not fit 38 digits.
+    // The part of the sum that does not fit 38 digits.
     let mut rest: Option<Decimal> = None;
     for (value, diff) in values {
         let before = sum.unwrap_or(Numeric::ZERO);
@@ -311,7 +311,7 @@ fn decimal_sum<'a>(
     })
 }
 
-/// What a fold starts from.
+/// The initial value of a fold.
 trait Start {
     const START: Self;
 }
@@ -356,7 +356,7 @@ fn interval_sum<'a>(
     sums.map_or(Ok(Datum::Null), counters::interval)
 }
 
-/// What collects more than [`COLLECTED_BYTES_MAX`] bytes ends with.
+/// The error of an aggregate that collects more than [`COLLECTED_BYTES_MAX`] bytes.
 pub fn too_large() -> SqlError {
     SqlError::new(
         SqlState::PROGRAM_LIMIT_EXCEEDED,

@@ -24,7 +24,8 @@ use serde::{Deserialize, Serialize};
 pub enum ExactFloat {
     Sum32,
     Sum64,
-    /// Of float8. A standard deviation is the root of the rounded variance.
+    /// Variance or standard deviation of float8. A standard deviation is the root of the rounded
+    /// variance.
     Spread(Spread),
 }
 
@@ -32,7 +33,7 @@ pub enum ExactFloat {
 const LIMB_BITS: u32 = 60;
 const LIMB: u128 = (1 << LIMB_BITS) - 1;
 
-/// What a type of floats can hold.
+/// The precision and range of a floating-point type.
 #[derive(Clone, Copy)]
 struct Format {
     mantissa_bits: i64,
@@ -277,7 +278,7 @@ mod tests {
         });
         for _ in 0..2000 {
             let bits = random();
-            // Of similar size, so that the bits of both matter.
+            // `a` and `b` are of similar size, so that the bits of both matter.
             let [a, b, gone] = [bits, bits ^ random() >> 7, random()].map(f64::from_bits);
             if !a.is_finite() || !b.is_finite() {
                 continue;

@@ -24,7 +24,7 @@ const VERSION: u8 = 0;
 pub enum TwoStep {
     Float(ExactFloat),
     SumInterval,
-    /// Of numerics.
+    /// Variance or standard deviation of numerics.
     Spread(Spread),
 }
 

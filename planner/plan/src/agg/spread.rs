@@ -36,7 +36,7 @@ impl Spread {
     }
 }
 
-/// Of numerics, which are brought to the largest of their scales.
+/// Variance or standard deviation of numerics, which are brought to the largest of their scales.
 pub(super) fn numeric<'a>(
     values: impl Iterator<Item = (Datum<'a>, Diff)>,
     measure: Spread,
@@ -53,7 +53,8 @@ pub(super) fn numeric<'a>(
     measure.of(&moments, total, infinite, precision, arena)
 }
 
-/// Of float8, by the updating formulas of Youngs and Cramer, which lose little to rounding.
+/// Variance or standard deviation of float8, by the updating formulas of Youngs and Cramer, which
+/// lose little to rounding.
 pub(super) fn float<'a>(
     values: impl Iterator<Item = (Datum<'a>, Diff)>,
     measure: Spread,
@@ -65,12 +66,12 @@ pub(super) fn float<'a>(
     Ok(state.measure(measure))
 }
 
-/// What is known of the values so far.
+/// The running state of a variance of floats.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Float {
     count: f64,
     sum: f64,
-    /// Of the differences from the mean.
+    /// The sum of squared differences from the mean.
     squares: f64,
 }
 

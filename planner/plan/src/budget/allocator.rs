@@ -4,7 +4,7 @@ use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 
 thread_local! {
-    /// It has no destructor and allocates nothing, so that an allocator may use it.
+    /// The counter has no destructor and allocates nothing, so that an allocator may use it.
     static ALLOCATED: Cell<isize> = const { Cell::new(0) };
 }
 

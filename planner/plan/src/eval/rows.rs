@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub(super) struct Rows {
     pub rows: Arc<Vec<(Row, Diff)>>,
     pub error: Option<SqlError>,
-    /// Their bytes, unless the plan or the catalog has them.
+    /// The reservation for the rows, unless the plan or the catalog owns them.
     pub held: Option<Rc<MemoryReservation>>,
 }
 

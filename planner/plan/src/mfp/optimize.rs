@@ -199,8 +199,8 @@ impl Shared {
         column
     }
 
-    /// Replaces what the expression certainly evaluates by columns. What it may skip stays inside,
-    /// so that it can be skipped.
+    /// Replaces subexpressions that are always evaluated with columns. Conditional ones stay
+    /// inside, so that they can be skipped.
     fn share_arguments(&mut self, expression: &mut ScalarExpr) {
         match expression {
             ScalarExpr::Call { func, args, .. } if is_lazy(*func) => {

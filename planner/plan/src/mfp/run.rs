@@ -291,7 +291,8 @@ impl MfpPlan {
         Ok(true)
     }
 
-    /// Whether the row is kept. What the predicates need is in the first slots then.
+    /// Whether the row is kept. Afterwards the first slots hold the values that the predicates
+    /// need.
     #[inline]
     fn test<'a>(
         &'a self,

@@ -4,7 +4,7 @@ use super::{Id, Mir};
 use repr::{SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
-/// What a [`Mir::Recursive`] makes of its base and its step.
+/// How a [`Mir::Recursive`] combines its base and its step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RecursionKind {
     /// The rows of the base, then what the step makes of them, then what it makes of those, until
@@ -62,9 +62,9 @@ fn is_empty(mir: &Mir, empty: &[u64]) -> bool {
 pub enum RecursionLimit {
     /// For a recursion that is known to end.
     Unlimited,
-    /// The rows after so many rounds are the result.
+    /// The rows after this number of rounds are the result.
     ReturnAt(u64),
-    /// It is an error if the last of so many rounds changes something.
+    /// Fails if the round with this number still changes something.
     ErrorAt(u64),
     /// The user has set none. As `ErrorAt(rounds)`. In a dataflow it is also an error if the
     /// changes of all rounds are larger than `bytes` plus `input_factor` times the inputs.

@@ -123,7 +123,7 @@ impl AggregateExpr {
             AggregateFunc::Count | AggregateFunc::ArrayAgg { .. } => false,
             // The record is never NULL, its fields may be.
             AggregateFunc::StringAgg | AggregateFunc::OrderStatistic(..) => true,
-            // Its parts may stand for a single value, which is no sample.
+            // The partial results may cover a single value, whose sample variance is NULL.
             AggregateFunc::Merged(_) => true,
             // One value is no sample.
             AggregateFunc::Spread { measure, .. }

@@ -1,7 +1,7 @@
 //! Functions that look something up in the catalog of the session.
 //!
 //! An evaluation finds the catalog in its [`EvalCtx`]; dataflows have none, and there these
-//! functions raise 0A000. What they mean is PostgreSQL's; names are resolved and printed along the
+//! functions raise 0A000. They behave as in PostgreSQL; names are resolved and printed along the
 //! session's search path.
 
 use crate::scalar::eval::EvalCtx;
@@ -12,7 +12,7 @@ use repr::{ArrayDim, Datum, EnumType, FormatCtx, Level, RowArena, SqlError, SqlS
 use std::fmt;
 use std::sync::Arc;
 
-/// What an OID alias type names.
+/// The kind of object that an OID alias type names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RegKind {
     Class,
@@ -82,7 +82,7 @@ pub enum FunctionPart {
     Definition,
     /// RETURN or BEGIN ATOMIC.
     SqlBody,
-    /// Of the parameter with this number, from 1.
+    /// The default of the parameter with this number, from 1.
     Default(i32),
 }
 
@@ -560,7 +560,7 @@ pub(super) static TABLE: &[FuncDef] = &[
         })
     })
     .since(Level(1)),
-    // Of what everybody may use, such as languages.
+    // For objects that everybody may use, such as languages.
     FuncDef::strict("has_privilege", |_, _, _, _| Ok(Datum::TRUE)),
     privilege_on!("parameter_access", PrivilegeOf::Parameter).since(Level(2)),
     privilege_on!("relation_privilege", PrivilegeOf::Relation),
@@ -614,14 +614,14 @@ pub(super) static TABLE: &[FuncDef] = &[
         }
     })
     .corrects("description", Level(1)),
-    // What release 0.1.0 has in its place: it knows no comments.
+    // The version of release 0.1.0, which has no comments.
     FuncDef::strict("description", |_, _, _, _| Ok(Datum::Null)).nullable(),
     // Definitions of kinds of objects that do not exist: triggers, partitions, extended statistics,
     // grants.
     FuncDef::strict("no_such_object", |_, _, _, _| Ok(Datum::Null)).nullable(),
     // Kinds of relations that do not exist: published ones, those of other sessions.
     FuncDef::strict("never", |_, _, _, _| Ok(Datum::FALSE)),
-    // What releases before 0.3.0 have for the size of anything.
+    // Releases before 0.3.0 use this function for all sizes.
     FuncDef::strict("size_on_disk", |_, _, _, _| Ok(Datum::Int64(0))),
     FuncDef::strict("tablespace_location", |_, _, _, _| Ok(Datum::String(""))),
     FuncDef::null_aware("set_config_by_name", set_config)

@@ -5,9 +5,9 @@
 //! descriptive one. Overloads are distinct functions; arguments already have the exact type that
 //! the implementation expects. Each family is one file with one table; [`all`] chains the tables.
 //!
-//! What some functions return depends on settings such as the time zone. Those go by the settings
-//! of whoever evaluates them, until they are bound to some ([`Func::bound_to`]): then a plan means
-//! the same wherever it runs.
+//! Some functions depend on settings such as the time zone. They use the settings of the
+//! evaluation, unless they are bound to fixed ones ([`Func::bound_to`]): then a plan means the same
+//! wherever it runs.
 
 use crate::scalar::eval::EvalCtx;
 use repr::format::FormatCtx;
@@ -40,7 +40,7 @@ pub use enumeration::lists_labels;
 pub use json::{JsonRows, RecordColumn};
 pub use text::quote::{quote_ident, quote_literal};
 
-/// What an implementation returns.
+/// The result of a function's implementation.
 pub type EvalResult<'a> = Result<Datum<'a>, SqlError>;
 
 /// An implementation over evaluated arguments. `ty` is the result type of the call, typmod
@@ -306,7 +306,7 @@ pub fn all() -> impl Iterator<Item = &'static FuncDef> {
 #[derive(Clone, Copy)]
 pub struct Func {
     def: &'static FuncDef,
-    /// What it goes by in place of the evaluation's settings. Only functions that depend on
+    /// Bound settings, which override those of the evaluation. Only functions that depend on
     /// settings have some.
     settings: Option<FormatCtx>,
 }

@@ -63,7 +63,7 @@ impl ScalarExpr {
     }
 }
 
-/// What a body reads: the columns around it, and its operands.
+/// The inputs of a body: the columns around it, and its operands.
 struct Scope<'s, 'a, C: ?Sized> {
     operands: &'a [ScalarExpr],
     values: SmallVec<[OnceCell<Result<Datum<'a>, SqlError>>; 2]>,

@@ -46,7 +46,7 @@ fn pairs(text: &str) -> Vec<(usize, usize)> {
     pairs
 }
 
-/// What stands in a text outside of quotes, parentheses and brackets.
+/// The keywords and operators in a text outside of quotes, parentheses and brackets.
 #[derive(Default)]
 struct Words {
     and: bool,

@@ -1,4 +1,5 @@
-//! What the functions of sequences, of advisory locks, and `pg_notify` ask the session.
+//! The requests that sequence functions, advisory lock functions and `pg_notify` make to the
+//! session.
 //!
 //! `nextval` may have to wait until numbers are reserved, and evaluation never waits. So an
 //! evaluation that meets such a call ends, and tells what was asked. The session finds the answer
@@ -51,7 +52,7 @@ pub struct LockFunction {
     pub action: LockAction,
     /// The lock may be shared with other sessions.
     pub shared: bool,
-    /// It ends with the transaction.
+    /// The lock ends with the transaction.
     pub of_transaction: bool,
 }
 
@@ -92,7 +93,7 @@ impl LockFunction {
         })
     }
 
-    /// Whether it returns a boolean, and not nothing.
+    /// Whether the function returns a boolean rather than void.
     pub fn returns_bool(self) -> bool {
         self.action != LockAction::Lock
     }

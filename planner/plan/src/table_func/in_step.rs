@@ -6,7 +6,7 @@ use crate::scalar::eval::EvalCtx;
 use repr::{Datum, Diff, Row, RowPacker, SqlError};
 use serde::{Deserialize, Serialize};
 
-/// One of several functions: it takes the next so many arguments.
+/// One of several functions: it takes the next `args` arguments.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StepCall {
     pub func: TableFunc,
@@ -39,7 +39,7 @@ pub(super) fn rows(
     }))
 }
 
-/// What one function still returns.
+/// The remaining rows of one function.
 struct Set {
     rows: Option<Box<dyn Iterator<Item = Row>>>,
     width: usize,

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 /// The argument's value at a position.
 pub(super) type Values<'v, 'a> = &'v dyn Fn(usize) -> Datum<'a>;
 
-/// What is known of the values in the parts of a frame. NULLs do not count.
+/// The aggregate state of the values in the parts of a frame. NULLs do not count.
 #[derive(Clone)]
 pub(super) enum FrameState {
     Sums(Accumulator),
@@ -55,7 +55,7 @@ pub(crate) fn aggregate<'a>(
 }
 
 impl FrameState {
-    /// Of no value. `moves`: whether rows leave the frame.
+    /// The state of an empty frame. `moves`: whether rows leave the frame.
     pub fn new(func: &AggregateFunc, moves: bool) -> FrameState {
         if let Some(sums) = Accumulator::new(func) {
             return FrameState::Sums(sums);
@@ -68,7 +68,7 @@ impl FrameState {
             AggregateFunc::SumFloat64 => FrameState::Float64(None),
             AggregateFunc::Min(_) | AggregateFunc::Max(_) => FrameState::Best(Default::default()),
             AggregateFunc::SpreadFloat(_) if !moves => FrameState::Spread(Float::default()),
-            // It is slow for some, but right for all.
+            // Rereading the frame can be slow, but is correct for every aggregate.
             _ => FrameState::Reread,
         }
     }

@@ -8,7 +8,8 @@ use std::cmp::Ordering;
 /// Positions, the last one exclusive.
 pub(super) type Range = (usize, usize);
 
-/// What EXCLUDE leaves of a frame, in order: before the row, the row or nothing, after it.
+/// The ranges of a frame that EXCLUDE leaves, in order: before the row, the row or nothing, after
+/// it.
 pub(super) type Parts = [Range; 3];
 
 /// The first and the last row of a frame, as far as they have been looked for.
@@ -55,7 +56,7 @@ fn find(
     };
     let distance = match operand {
         None => 0,
-        // It is the same for the whole partition.
+        // The offset is the same for the whole partition.
         Some(operand) => offset(view.value(operand, 0), is_end)?,
     };
     let distance = if is_following { distance } else { -distance };
@@ -170,7 +171,7 @@ pub fn comparable(key: Datum<'_>) -> Datum<'_> {
     }
 }
 
-/// What an EXCLUDE leaves of a frame.
+/// The ranges of a frame that EXCLUDE leaves.
 pub(super) fn parts(frame: Range, exclude: Exclude, position: usize, peers: Range) -> Parts {
     let (start, end) = frame;
     let (from, to) = match exclude {

@@ -22,7 +22,7 @@ use repr::{Datum, SqlError};
 pub(super) struct NonNull {
     /// Ascending.
     positions: Vec<usize>,
-    /// So many rows have been looked at.
+    /// Number of rows examined so far.
     seen: usize,
 }
 

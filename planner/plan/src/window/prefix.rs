@@ -1,5 +1,4 @@
-//! What window functions keep of the first rows of a partition, so that a computation can begin
-//! behind them.
+//! Summaries of the first rows of a partition, so that window functions can resume after them.
 //!
 //! Ranks need a count. A frame that starts at UNBOUNDED PRECEDING needs the state of its aggregate,
 //! or the one value that it may return. `lag` with IGNORE NULLS needs the last few values. Other
@@ -38,7 +37,7 @@ pub(super) enum Summary {
     Groups(usize),
     /// `first_value` or `nth_value` returns the value that follows after this many more rows.
     Ahead(usize),
-    /// Its value is in the prefix.
+    /// The function's value is in the prefix.
     Found(Row),
     /// The last value.
     Last(Option<Row>),
@@ -50,7 +49,7 @@ pub(super) enum Summary {
 }
 
 impl Prefix {
-    /// Of no row. `None` if a function may need all rows of a prefix, as `array_agg` does.
+    /// An empty prefix. `None` if a function may need all rows of a prefix, as `array_agg` does.
     pub fn new(spec: Spec<'_>) -> Option<Prefix> {
         let summaries: Option<_> = spec.functions.iter().map(Summary::new).collect();
         summaries.map(Prefix)
@@ -178,7 +177,7 @@ impl Summary {
         })
     }
 
-    /// For a function that returns the value so many values back.
+    /// For a function that returns the value `count` values back.
     fn behind(count: i64) -> Option<Summary> {
         match usize::try_from(count) {
             Ok(0) | Err(_) => Some(Summary::Nothing),
@@ -203,7 +202,7 @@ impl Summary {
         }
     }
 
-    /// What a rank adds to its count.
+    /// The number of rows or peer groups that a rank adds to its count.
     pub fn count(&self) -> usize {
         if let Summary::Rows(count) | Summary::Groups(count) = self {
             *count
@@ -212,7 +211,7 @@ impl Summary {
         }
     }
 
-    /// The last value that is not NULL, after so many have been skipped.
+    /// The last value that is not NULL, after skipping `skipped` such values.
     pub fn recent(&self, skipped: usize) -> Option<Datum<'_>> {
         if let Summary::Recent(values, _) = self {
             values.get(skipped).map(|value| value.column(0))

@@ -16,7 +16,7 @@ pub trait Partition {
     fn row(&self, position: usize) -> RowRef<'_>;
 }
 
-/// What is to be computed.
+/// The window functions to compute, and their ordering.
 #[derive(Clone, Copy)]
 pub struct Spec<'p> {
     pub order_key: &'p [ColumnOrder],
@@ -38,13 +38,13 @@ pub struct Evaluation {
 pub(super) struct Peers {
     /// Where each group ends.
     ends: Vec<usize>,
-    /// So many rows have been assigned to groups.
+    /// Number of rows assigned to groups so far.
     seen: usize,
     /// The group of the position whose values come next.
     current: usize,
 }
 
-/// What a function keeps from one position to the next.
+/// The state that a function keeps from one position to the next.
 #[derive(Default)]
 struct Function {
     edges: Edges,
@@ -56,7 +56,7 @@ struct Function {
     buckets: Option<(usize, i32)>,
     /// For IGNORE NULLS.
     non_null: NonNull,
-    /// Of the rows before position 0.
+    /// The summary of the rows before position 0.
     before: Summary,
 }
 

@@ -94,7 +94,8 @@ impl<'m> Planner<'m> {
             tests.push(Step::Test(Value::new(self.over_slots(predicate))));
         }
 
-        // What the output and the temporal bounds compute with; plain output columns are copied.
+        // The columns that the output and the temporal bounds compute with; plain output columns
+        // are copied.
         let mut computed: BTreeSet<usize> = mfp
             .projection
             .iter()

@@ -6,7 +6,7 @@ use repr::format::{FormatCtx, write_text};
 use repr::{Datum, SqlType, TimeZone};
 use std::sync::Arc;
 
-/// What an evaluation may know of its session.
+/// The session state available to an evaluation.
 ///
 /// The default (time zone UTC, ISO styles) is what materialized views and indexes are computed
 /// with, so that their content does not depend on who made or reads them. Dataflows know no other:

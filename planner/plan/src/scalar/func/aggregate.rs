@@ -1,4 +1,4 @@
-//! What aggregates and windows compute from values that were collected first.
+//! Functions that compute the results of aggregates and windows from collected values.
 
 pub(crate) mod fraction;
 pub(super) mod hypothetical;

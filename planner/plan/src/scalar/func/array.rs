@@ -91,7 +91,7 @@ pub(super) fn check_size<'d, 'a: 'd>(
     check_bytes(bytes)
 }
 
-/// What quotes and backslashes take at most in the text of a container with these parts, if each
+/// Maximum size of the quotes and backslashes in the text of a container with these parts, if each
 /// quote around a part is written `times` times. Each level of nesting doubles them, so a record of
 /// a few bytes can have a text of gigabytes, and printing cannot fail.
 fn quoting_bytes(parts: &mut dyn Iterator<Item = Datum<'_>>, times: usize) -> usize {
@@ -146,8 +146,8 @@ pub(super) fn check_bytes(bytes: usize) -> Result<(), SqlError> {
     }
 }
 
-/// Fails if a list of so many elements, which have so many bytes together, would be larger than a
-/// value may be. To be asked while they are gathered: each takes some bytes, too.
+/// Fails if a list of `count` elements with `bytes` in total would exceed the maximum size of a
+/// value. Call it while collecting the elements, which takes memory too.
 pub(super) fn check_elements(count: usize, bytes: usize) -> Result<(), SqlError> {
     check_bytes(bytes.saturating_add(count.saturating_mul(size_of::<Datum<'_>>())))
 }
@@ -357,8 +357,8 @@ mod tests {
     use crate::agg::{AggregateExpr, AggregateFunc};
     use crate::scalar::{Func, ScalarExpr};
 
-    /// What is longer than a row can say would be a panic, and the end of the process if a dataflow
-    /// computes it.
+    /// A value too long for the row format would panic, and end the process if a dataflow computes
+    /// it.
     #[test]
     fn much_text_in_one_value_is_an_error() {
         let text = "x".repeat(60 << 20);

@@ -10,7 +10,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::lazy("or", LazyKind::Or),
     FuncDef::lazy("coalesce", LazyKind::Coalesce),
     FuncDef::lazy("with_operands", LazyKind::WithOperands).since(Level(2)),
-    // It fails if what it stands for does.
+    // Fails if the operand that it stands for fails.
     FuncDef::lazy("operand", LazyKind::Operand)
         .erring()
         .since(Level(2)),

@@ -1,9 +1,9 @@
 //! Functions of `json` and `jsonb`.
 //!
 //! A `json` value is a text and a `jsonb` value is one piece of memory; each has its own
-//! implementation of what both can do. What turns other values into JSON needs to know what a datum
-//! does not tell: which texts are `json`, and the names of a record's fields. The planner adds that
-//! as an argument, see [`build`].
+//! implementation of what both can do. Conversions to JSON need facts that a datum lacks: which
+//! texts are `json`, and the names of a record's fields. The planner adds that as an argument, see
+//! [`build`].
 
 mod access;
 mod build;

@@ -1,4 +1,4 @@
-//! What PostgreSQL's system information functions say without looking into a catalog.
+//! PostgreSQL's system information functions that need no catalog.
 
 use super::{EvalResult, FuncDef};
 use crate::scalar::catalog_fns::{RegKind, catalog};
@@ -49,7 +49,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     .since(Level(1)),
 ];
 
-/// What stands for a type that does not exist.
+/// The name shown for a type that does not exist.
 const UNKNOWN_TYPE: &str = "???";
 
 /// PostgreSQL's number of the encoding UTF8.

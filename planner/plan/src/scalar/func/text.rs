@@ -126,7 +126,7 @@ pub(super) fn too_long() -> SqlError {
     )
 }
 
-/// Fails if a text of so many bytes must not be made.
+/// Fails if a text of length `bytes` would exceed the size or memory limit.
 pub(super) fn check_length(bytes: usize) -> Result<(), SqlError> {
     if bytes > TEXT_BYTES_MAX {
         Err(too_long())
@@ -370,7 +370,7 @@ fn chr<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], arena: &'a RowArena) -> Ev
 /// removed.
 fn translate<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], arena: &'a RowArena) -> EvalResult<'a> {
     let mut to = a[2].unwrap_str().chars();
-    // Of a character that is there twice the first place counts.
+    // If a character occurs twice, its first occurrence wins.
     let mut partners: HashMap<char, Option<char>> = HashMap::new();
     for c in a[1].unwrap_str().chars() {
         let partner = to.next();

@@ -81,8 +81,8 @@ fn frame_reach<'a>(
         }
         offset => {
             let offset = offset.unwrap_interval();
-            // Of an interval only the time counts for a time of day, which does not go on after
-            // midnight here.
+            // For a time of day only the interval's time part counts, and the result does not wrap
+            // at midnight.
             if let Datum::Time(value) = value {
                 check(offset.micros < 0)?;
                 let (value, offset) = (i128::from(value.0), i128::from(offset.micros));

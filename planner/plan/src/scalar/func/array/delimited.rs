@@ -11,7 +11,7 @@ pub(crate) static TABLE: &[FuncDef] = &[
         .nullable()
         .erring()
         .by_session(),
-    // They count as functions that cannot fail: only texts that no table holds have too many parts.
+    // These functions count as infallible: only texts that no table holds have too many parts.
     FuncDef::null_aware("text_to_array", text_to_array).nullable(),
     FuncDef::null_aware("text_to_array_null", text_to_array).nullable(),
 ];

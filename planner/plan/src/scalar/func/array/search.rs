@@ -299,7 +299,7 @@ fn overlap(x: Datum<'_>, y: Datum<'_>) -> bool {
     x.iter().any(|wanted| !wanted.is_null() && occurs(wanted))
 }
 
-/// Tells of values whether they are elements of the array; about so many will be asked for.
+/// Returns a membership test for the array, which will be called about `questions` times.
 fn occurrence<'a>(array: ArrayRef<'a>, questions: usize) -> impl Fn(Datum<'a>) -> bool {
     /// Comparisons from which on it pays to sort the elements first.
     const MANY: usize = 1024;

@@ -6,7 +6,7 @@ use repr::format::low_bits;
 use repr::{Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(crate) static TABLE: &[FuncDef] = &[
-    // A text as a string of so many bits.
+    // A text as a bit string of the given length.
     FuncDef::fallible("bits_of_text", |_, _, a, arena| {
         bits_of_text(a[0].unwrap_str(), a[1].unwrap_int32(), arena)
     })

@@ -1,4 +1,4 @@
-//! What `decode` did before level 1, for stored plans.
+//! The behaviour of `decode` before level 1, for stored plans.
 
 use super::BASE64;
 use repr::{SqlError, SqlState};

@@ -1,6 +1,6 @@
 //! `hashtext`: PostgreSQL's hash of a text, which applications use as the key of an advisory lock.
 //!
-//! It is Bob Jenkins' lookup3 (public domain) over the bytes, read as little-endian words.
+//! The hash is Bob Jenkins' lookup3 (public domain) over the bytes, read as little-endian words.
 
 use crate::scalar::func::FuncDef;
 use repr::{Datum, Level};

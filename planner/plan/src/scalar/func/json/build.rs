@@ -51,7 +51,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     })
     .by_session()
     .since(Level(1)),
-    // Of values that `to_json` made.
+    // The arguments are results of `to_json`.
     FuncDef::null_aware("json_build_array", |_, _, a, arena| {
         let mut text = String::from("[");
         for (i, value) in a.iter().enumerate() {
@@ -64,7 +64,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     })
     .erring()
     .since(Level(1)),
-    // Of texts and values that `to_json` made, by turns.
+    // The arguments alternate between text keys and results of `to_json`.
     FuncDef::null_aware("json_build_object", |_, _, a, arena| {
         let mut text = String::from("{");
         for (i, pair) in a.chunks_exact(2).enumerate() {
@@ -473,8 +473,8 @@ fn put_dimension<'a>(
     writer.end()
 }
 
-/// What `json_object` makes members of: an array of keys and values by turns, one of pairs, or one
-/// of keys and one of values.
+/// The members for `json_object`, from an array of alternating keys and values, one of pairs, or
+/// one of keys and one of values.
 fn pairs<'a>(a: &[Datum<'a>]) -> Result<Vec<(&'a str, Option<&'a str>)>, SqlError> {
     let wrong = |message: &str| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
     let texts = |datum: Datum<'a>| {

@@ -230,7 +230,7 @@ fn set<'a>(a: &[Datum<'a>], create: bool, arena: &'a RowArena) -> EvalResult<'a>
     change(value, &path(&a[1..2]), change_to, arena)
 }
 
-/// What happens at the end of a path.
+/// The edit to make at the end of a path.
 #[derive(Clone, Copy)]
 enum Change<'a> {
     Delete,

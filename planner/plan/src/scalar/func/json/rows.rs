@@ -8,7 +8,7 @@ use repr::{ArrayDim, Datum, JsonbRef, Row, RowArena, SqlError, SqlState, SqlType
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
-/// What the rows are made of. The first argument is the value, `json` or `jsonb`.
+/// A function that turns JSON into rows. The first argument is the value, `json` or `jsonb`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum JsonRows {
     /// Key and value of each member; `text`: the value as `->>` returns it.
@@ -24,7 +24,7 @@ pub enum JsonRows {
         columns: Vec<RecordColumn>,
         set: bool,
     },
-    /// What a path finds; the arguments are those of `jsonb_path_query`.
+    /// The items that a path finds; the arguments are those of `jsonb_path_query`.
     Path,
 }
 
@@ -93,7 +93,7 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// What `->>` returns.
+    /// The value as `->>` returns it.
     fn text(&self) -> Option<Cow<'a, str>> {
         match self {
             Json::Text(part) => part.clone().into_text(),
@@ -276,7 +276,7 @@ fn record(
     let arena = RowArena::new();
     let mut fields = Vec::with_capacity(columns.len());
     for (column, default) in columns.iter().zip(base) {
-        // Of several members with one key the last counts.
+        // With duplicate keys, the last member wins.
         let member = members.iter().rev().find(|(key, _)| *key == column.name);
         fields.push(match member {
             None => *default,

@@ -4,8 +4,8 @@
 //! value is an integer, a numeric or a time, which counts in seconds since 2000. The others are
 //! finite numerics, and the width is positive.
 //!
-//! It never decreases with the value, and never fails. The outermost buckets hold what is beyond
-//! them: infinities, and NaN, which is greater than all numbers.
+//! The bucket number never decreases with the value, and never fails. The outermost buckets hold
+//! the values beyond them: infinities, and NaN, which is greater than all numbers.
 
 use crate::scalar::func::FuncDef;
 use repr::time::{USECS_PER_DAY, USECS_PER_SEC};

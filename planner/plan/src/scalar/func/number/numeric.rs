@@ -1,10 +1,10 @@
 //! Arithmetic of numeric. Digits, scales and errors follow PostgreSQL.
 //!
-//! Almost all values and results fit 38 digits, and are calculated without an allocation. What does
-//! not is calculated again as a [`Decimal`]. The functions named `numeric_...` whose results may be
-//! larger have that limit for good (`compact`): those named `decimal_...` replace them, and below
-//! their level the planner falls back. So no value beyond 38 digits comes to a node that cannot
-//! read it.
+//! Almost all values and results fit 38 digits, and are calculated without an allocation. A result
+//! that does not fit is calculated again as a [`Decimal`]. The functions named `numeric_...` whose
+//! results may be larger have that limit for good (`compact`): those named `decimal_...` replace
+//! them, and below their level the planner falls back. So no value beyond 38 digits comes to a node
+//! that cannot read it.
 
 pub(crate) mod compact;
 pub(crate) mod steps;

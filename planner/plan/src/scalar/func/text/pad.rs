@@ -55,7 +55,8 @@ fn is_in(set: &str) -> impl Fn(char) -> bool {
     move |c| set.contains(&c)
 }
 
-/// What [`lpad`] and [`rpad`] share: the text cut to its length, and the fill that is missing.
+/// The common part of [`lpad`] and [`rpad`]: the text cut to its length, and the fill that is
+/// missing.
 fn pad<'a>(a: &[Datum<'a>]) -> Result<(&'a str, String), SqlError> {
     let (s, length) = (
         a[0].unwrap_str(),

@@ -34,7 +34,7 @@ const LONG: usize = 4096;
 /// Whether the whole of `text` matches the pattern: `%` any characters, `_` one, `\` takes the next
 /// character literally.
 pub fn like(text: &str, pattern: &str) -> Result<bool, SqlError> {
-    // Of an array of patterns each is compared.
+    // Count the work: the text may be compared with each pattern of an array.
     if text.len() >= LONG {
         effort(text.len() / 8)?;
     }

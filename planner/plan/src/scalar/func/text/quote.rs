@@ -17,7 +17,7 @@ pub(crate) static TABLE: &[FuncDef] = &[
     }),
 ];
 
-/// They count as functions that cannot fail: only what was quoted again and again gets too long.
+/// The quoting functions count as infallible: only text that is quoted repeatedly gets too long.
 fn quoted(text: String, arena: &RowArena) -> EvalResult<'_> {
     check_length(text.len())?;
     Ok(Datum::String(arena.push_string(text)))

@@ -27,7 +27,7 @@ mod syntax;
 /// Which match is taken where there are several at the same place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rules {
-    /// That of the first alternative: what release 0.1.0 does.
+    /// The match of the first alternative, as in release 0.1.0.
     First,
     /// PostgreSQL's: the longest or the shortest one, as the pattern prefers.
     Preferred,
@@ -236,7 +236,8 @@ fn compile(pattern: &str, mut flags: Flags, rules: Rules) -> Result<(Pattern, bo
         Preferred if !flags.literal => Pattern::new(pattern, flags, program_bytes_max),
         First | Preferred => as_written(pattern, flags, program_bytes_max),
     };
-    // What is large is built twice, but for those that are surely large.
+    // Try the small limit first, unless the pattern is surely large. If that fails, the program is
+    // built again.
     if pattern.len() < SMALL_PROGRAM_BYTES / 32
         && let Ok(compiled) = build(SMALL_PROGRAM_BYTES)
     {
@@ -340,7 +341,7 @@ struct Looks {
 }
 
 impl Looks {
-    /// Before a search in so many bytes.
+    /// Call before searching a text of length `bytes`.
     fn search(&mut self, bytes: usize) -> Result<(), SqlError> {
         self.searched += bytes;
         if self.searched > BYTES_PER_LOOK {
@@ -389,7 +390,7 @@ impl<'r, 't> Matches<'r, 't> {
         Ok(Some(found))
     }
 
-    /// The match after so many others.
+    /// The match after `skipped` others.
     fn nth(mut self, skipped: usize) -> Result<Option<Found<'t>>, SqlError> {
         for _ in 0..skipped {
             if self.next()?.is_none() {

@@ -1,8 +1,8 @@
 //! The extension unaccent: letters without their diacritics, and typographic signs in ASCII.
 //!
-//! Most characters are decomposed (NFKD) and lose their combining marks: `é` becomes `e`. Those
-//! that Unicode does not decompose, such as `ø` and `ß`, are listed. The results are those of
-//! PostgreSQL 15's dictionary `unaccent`.
+//! Most characters are decomposed (NFKD) and lose their combining marks: `é` becomes `e`.
+//! Characters that Unicode does not decompose, such as `ø` and `ß`, are listed. The results are
+//! those of PostgreSQL 15's dictionary `unaccent`.
 
 use crate::scalar::func::FuncDef;
 use repr::{Datum, Level, SqlError, SqlState};

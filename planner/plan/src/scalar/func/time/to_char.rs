@@ -72,7 +72,7 @@ fn offset_text(seconds: i32) -> String {
     }
 }
 
-/// What templates can ask for.
+/// The fields that templates can ask for.
 struct Parts {
     /// Astronomical; of an interval: the whole years.
     year: i64,
@@ -83,7 +83,7 @@ struct Parts {
     second: i64,
     micros: i64,
     day_of_year: i64,
-    /// What only a date has.
+    /// `None` for a value without a date.
     date: Option<repr::Date>,
     /// Offset in seconds and abbreviation.
     zone: Option<(i32, String)>,
@@ -320,7 +320,7 @@ impl Parts {
     }
 
     fn roman_index(&self) -> Option<usize> {
-        // Of an interval: whole years show as the last month, negative ones as the first; negative
+        // For an interval: whole years show as the last month, negative ones as the first; negative
         // months count from the end.
         match (self.month, self.year) {
             (0, 0) => None,

@@ -76,7 +76,7 @@ pub(super) enum Item<'e> {
     Moment(Moment),
 }
 
-/// What a path has found.
+/// The items that a path has found.
 pub(super) type Found<'e> = Vec<Item<'e>>;
 /// Where results go; none if only their existence matters.
 type Sink<'f, 'e> = Option<&'f mut Found<'e>>;
@@ -586,7 +586,7 @@ impl<'e> Run<'e> {
         self.call(func, &numbers)
     }
 
-    /// Calls a function of numerics. What it cannot calculate is an error of the path.
+    /// Calls a function of numerics. An arithmetic error is an error of the path.
     fn call(&self, func: &str, numbers: &[Datum<'e>]) -> Result<Datum<'e>, Failure> {
         let ty = SqlType::Numeric(None);
         let result = match Func::get(func).def().kind {

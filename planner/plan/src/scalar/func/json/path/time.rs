@@ -19,7 +19,7 @@ struct Fields<'t>(&'t str);
 type Parts = (Option<String>, Option<String>, Option<i32>);
 
 impl<'t> Fields<'t> {
-    /// Up to so many digits after spaces.
+    /// Reads up to `digits` digits after spaces.
     fn number(&mut self, digits: usize) -> Option<&'t str> {
         let text = self.0.trim_ascii_start();
         let length = text.bytes().take(digits).take_while(u8::is_ascii_digit);
@@ -138,7 +138,7 @@ impl Moment {
         })
     }
 
-    /// What `type()` returns.
+    /// The result of `type()`.
     pub fn type_name(self) -> &'static str {
         match self.value {
             Datum::Date(_) => "date",

@@ -7,7 +7,7 @@
 use repr::json::JsonValue;
 use repr::{Datum, Decimal};
 
-/// About so many decimal digits fit into a word.
+/// Approximate number of decimal digits in a word.
 const WORD_DIGITS: usize = 19;
 /// Words of the digits that operations choose to show after the point, which are at most 1000.
 const SCALE_WORDS: usize = 52;
@@ -16,7 +16,7 @@ const DIGITS_MAX: usize = 131_072 + 16_383;
 /// Words of the longest result of `exp` and `ln`.
 const SERIES_WORDS_MAX: usize = 190;
 
-/// Of the digits before and after the point, leading zeros included.
+/// Number of words for the digits before and after the point, leading zeros included.
 pub(super) fn words(number: &Decimal) -> usize {
     let bits = usize::try_from(number.mantissa().bits()).unwrap_or(usize::MAX);
     (bits / 64).max(usize::from(number.scale()) / WORD_DIGITS) + 1
@@ -97,7 +97,8 @@ pub(crate) fn digits(number: &Decimal) -> usize {
     text(words(number))
 }
 
-/// Text of so many bytes to a numeric. Spaces and leading zeros take no division.
+/// The steps to convert a text of length `bytes` to a numeric. Spaces and leading zeros take no
+/// division.
 pub(crate) fn from_text(bytes: usize) -> usize {
     text(bytes.min(DIGITS_MAX) / WORD_DIGITS)
 }

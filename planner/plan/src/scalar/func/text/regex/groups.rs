@@ -7,10 +7,10 @@ use super::parse::{Node, Parsed};
 use super::program::{Places, Program, Span, Subject, Way};
 use repr::SqlError;
 
-/// What decides how a part is taken apart.
+/// The properties of a subpattern that decide how its match is split into groups.
 #[derive(Clone, Copy, Default)]
 struct Traits {
-    /// Whether it prefers the longest text; `None` without a preference.
+    /// Whether the subpattern prefers the longest text; `None` without a preference.
     longest: Option<bool>,
     /// Parts of it prefer otherwise.
     mixed: bool,
@@ -488,7 +488,7 @@ impl Parts {
         }
         let min = min.max(1) as usize;
         let max = max.map_or(usize::MAX, |max| max as usize);
-        // Places from which so many rounds do not lead to the end.
+        // Combinations of position and round count that cannot reach the end.
         let mut dead = std::collections::HashSet::new();
         let mut taken: Vec<(usize, std::vec::IntoIter<usize>)> = vec![];
         let mut at = from;

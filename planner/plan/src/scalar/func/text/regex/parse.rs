@@ -24,7 +24,7 @@ pub(super) enum Node {
         min: u32,
         /// `None`: without limit.
         max: Option<u32>,
-        /// Whether it prefers the longest text. `{2}` has no preference.
+        /// Whether the repetition prefers the longest text. `{2}` has no preference.
         longest: Option<bool>,
     },
     /// One after the other; none matches the empty text.
@@ -33,7 +33,7 @@ pub(super) enum Node {
     Any(Vec<Node>),
 }
 
-/// What must hold at a place between characters.
+/// A zero-width assertion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
     /// `\A`
@@ -65,7 +65,7 @@ pub(super) struct Look {
 
 pub(super) struct Parsed {
     pub(super) node: Node,
-    /// What the groups contain.
+    /// The contents of the capture groups.
     pub(super) groups: Vec<Node>,
     pub(super) looks: Vec<Look>,
     /// Sets of characters, written as crate `regex` reads them.
@@ -259,7 +259,7 @@ impl Parser<'_> {
         Ok((node, true))
     }
 
-    /// `\1`, or `\12` if there are so many groups.
+    /// `\1`, or `\12` if there are that many groups.
     fn back_reference(&mut self, first: char) -> Result<(Node, bool), SqlError> {
         let mut number = first as usize - '0' as usize;
         if let Some(next) = self.chars.peek().and_then(|c| c.to_digit(10))

@@ -96,7 +96,7 @@ impl Pattern {
         })
     }
 
-    /// What crate `regex` alone searches for.
+    /// A pattern that crate `regex` alone searches for.
     pub(super) fn of(regex: Regex) -> Pattern {
         Pattern {
             groups: regex.captures_len() - 1,

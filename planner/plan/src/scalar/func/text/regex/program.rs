@@ -14,7 +14,7 @@ pub(super) const STEPS_MAX: usize = 200_000;
 pub(super) struct Set {
     /// A bit for each of the first 128 characters.
     ascii: u128,
-    /// The other ones, where there are some.
+    /// Matches the non-ASCII members, if there are any.
     others: Option<Regex>,
 }
 
@@ -144,8 +144,7 @@ impl Program {
         match node {
             Node::One(set) => self.push(Step::Take(*set, next)),
             Node::Always(condition) => self.push(Step::If(*condition, next)),
-            // What is the same text matches the same pattern; whether it is the same is looked at
-            // later.
+            // A back reference matches its group's pattern. Equality of the texts is checked later.
             Node::Group(number) | Node::Same(number) => self.add(&groups[*number], next, groups),
             Node::All(nodes) => {
                 let (mut next, way) = (next, self.way);
@@ -231,7 +230,7 @@ impl Places {
     }
 }
 
-/// What all automata of a pattern use.
+/// Data shared by all automata of a pattern.
 pub(super) struct Shared {
     pub(super) sets: Vec<Set>,
     pub(super) word: Set,

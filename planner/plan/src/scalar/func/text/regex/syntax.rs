@@ -19,15 +19,15 @@ pub(super) fn unsupported(what: &str) -> SqlError {
     )
 }
 
-/// What PostgreSQL says of a pattern that needs more than it gives one.
+/// PostgreSQL's error for a pattern that exceeds its resource limits.
 pub(super) fn too_complex() -> SqlError {
     invalid("regular expression is too complex")
 }
 
-/// What reading the pattern costs: a byte of it one, a class of characters as much as the list of
-/// its ranges is longer.
+/// The cost of parsing the pattern: one per byte, and more for a character class with many ranges.
 pub(super) fn cost(pattern: &str) -> usize {
-    /// Of the letters of all scripts; a program has room for some hundred of them.
+    /// The cost of a class with the letters of all scripts. A program has room for a few hundred
+    /// such classes.
     const CLASS: usize = 1024;
     let mut classes = 0;
     let mut bytes = pattern.bytes();

@@ -16,7 +16,7 @@ pub(super) enum Calendar {
     IsoWeeks,
 }
 
-/// What was read.
+/// The fields parsed from the input.
 #[derive(Default)]
 pub(super) struct Fields {
     pub calendar: Option<Calendar>,

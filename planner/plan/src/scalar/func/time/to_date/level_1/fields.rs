@@ -11,7 +11,7 @@ fn out_of_range(text: &str) -> SqlError {
     )
 }
 
-/// What was read.
+/// The fields parsed from the input.
 #[derive(Default)]
 pub(super) struct Fields {
     pub year: Option<i64>,
