@@ -10,8 +10,8 @@ const CHUNK_BYTES_MIN: usize = 1024;
 /// Chunks double up to this size.
 const CHUNK_BYTES_MAX: usize = 1024 * 1024;
 
-/// A bump allocator of bytes. What is pushed lives as long as the borrow of the arena; `clear`
-/// frees it and keeps the memory for the next use.
+/// A bump allocator of bytes. Pushed data lives as long as the borrow of the arena; `clear` frees
+/// it and keeps the memory for the next use.
 #[derive(Default)]
 pub struct RowArena {
     /// Invariant: a chunk's buffer never grows in place beyond its capacity, so addresses inside it

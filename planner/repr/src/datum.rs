@@ -75,7 +75,7 @@ pub enum Datum<'a> {
     Decimal(PackedDecimal<'a>),
     /// `jsonb`
     Jsonb(JsonbRef<'a>),
-    /// Of an enum type.
+    /// A value of an enum type.
     Enum(EnumRef<'a>),
     /// `inet` and `cidr`
     Inet(Inet),
@@ -88,7 +88,7 @@ pub enum Datum<'a> {
 const _: () = assert!(size_of::<Datum<'static>>() <= 24);
 
 impl Datum<'_> {
-    /// The most bytes that the datum takes in a row. What it is made of need not be looked at.
+    /// An upper bound on the datum's size in a row, computed without visiting its elements.
     pub fn packed_bytes_max(&self) -> usize {
         /// A tag, and a length or a value of a fixed size.
         const SMALL: usize = 24;

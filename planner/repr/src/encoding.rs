@@ -32,7 +32,7 @@ struct Set {
     /// In lower case, without anything but letters and digits; the name itself is one as well.
     aliases: &'static str,
     form: Form,
-    /// What the bytes from 0x80 on mean where each is a character.
+    /// The characters for the bytes from 0x80 on, in a single-byte encoding.
     high: OnceLock<[Option<char>; 128]>,
 }
 
@@ -68,7 +68,7 @@ const fn set(name: &'static str, aliases: &'static str, form: Form) -> Set {
 }
 
 static SETS: [Set; 41] = [
-    // Who asks for no conversion gets what is stored.
+    // SQL_ASCII means no conversion, so such clients get the stored UTF-8.
     set("UTF8", "unicode sqlascii", Utf8),
     set("LATIN1", "iso88591", Byte(WINDOWS_1252, Latin1)),
     set("LATIN2", "iso88592", Byte(ISO_8859_2, Latin1)),
@@ -121,7 +121,7 @@ static SETS: [Set; 41] = [
 ];
 
 impl Encoding {
-    /// That of all text here.
+    /// The server's encoding.
     pub fn utf8() -> Encoding {
         Encoding(&SETS[0])
     }
@@ -147,7 +147,7 @@ impl Encoding {
         })
     }
 
-    /// Its name as SHOW has it.
+    /// The name that SHOW prints.
     pub fn name(self) -> &'static str {
         self.0.name
     }
@@ -314,7 +314,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Appends the next piece of the text as UTF-8; `last`: nothing comes after it. What was read
+    /// Appends the next piece of the text as UTF-8; `last`: nothing comes after it. Text read
     /// before an error is appended. UTF-8 itself is not checked.
     ///
     /// # Errors
@@ -329,7 +329,7 @@ impl Reader {
             let DecoderResult::Malformed(length, after) = result else {
                 return Ok(());
             };
-            // It may have begun in the piece before.
+            // The invalid sequence may have begun in the previous piece.
             let end = read.saturating_sub(after.into());
             let sequence = &bytes[end.saturating_sub(length.into())..end];
             return Err(self.set.invalid(sequence));

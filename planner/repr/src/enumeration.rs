@@ -42,7 +42,7 @@ impl<'a> EnumRef<'a> {
         self.bytes[1..].split_at(usize::from(self.bytes[0]))
     }
 
-    /// What the value is compared by.
+    /// The value's sort key.
     #[inline]
     pub fn key(self) -> &'a [u8] {
         self.parts().0

@@ -101,7 +101,7 @@ pub struct FormatCtx {
     pub extra_float_digits: i32,
     /// `bytea_output`
     pub bytea_output: ByteaOutput,
-    /// What `'now'`, `'today'` and their like mean; without it they are refused.
+    /// The current time for inputs such as `'now'` and `'today'`; without it they are refused.
     pub now: Option<PgTimestamp>,
 }
 
@@ -124,7 +124,7 @@ impl Default for FormatCtx {
 pub enum Rules {
     /// PostgreSQL's.
     Current,
-    /// Those of [`level_0`](crate::level_0), for stored plans.
+    /// The rules of [`level_0`](crate::level_0), for stored plans.
     Level0,
 }
 

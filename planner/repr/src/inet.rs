@@ -83,7 +83,7 @@ impl Inet {
         }
     }
 
-    /// Its network, with the type `cidr`.
+    /// The address's network, with the type `cidr`.
     pub fn network(self) -> Inet {
         Inet {
             address: (self.address() & !self.host_mask()).to_be_bytes(),

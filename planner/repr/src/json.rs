@@ -39,7 +39,7 @@ const JSONB_BYTES_MAX: usize = 0x0fff_ffff;
 /// The version of `jsonb` and `jsonpath` in the binary protocol.
 pub(crate) const BINARY_VERSION: u8 = 1;
 
-/// What nests too deeply.
+/// The error for JSON that nests too deeply.
 pub fn too_deep() -> SqlError {
     SqlError::new(
         SqlState::STATEMENT_TOO_COMPLEX,

@@ -1,9 +1,9 @@
 //! Feature levels: what all nodes of an environment understand.
 //!
-//! Nodes of two releases serve side by side during an upgrade. What a newer release stores, sends
-//! or computes differently waits until every member runs that release: then ENV's leader commits
-//! the new [`Level`], each node applies it at the same entry of the log, and older binaries are
-//! refused from there on.
+//! Nodes of two releases serve side by side during an upgrade. Anything that a newer release
+//! stores, sends or computes differently waits until every member runs that release: then ENV's
+//! leader commits the new [`Level`], each node applies it at the same entry of the log, and older
+//! binaries are refused from there on.
 //!
 //! To add such a change: compare the catalog's level with the one that brings it, and do below it
 //! exactly what the older release does. After a release, the next change of this kind needs a new
@@ -13,7 +13,7 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// What every member of an environment understands. It only rises.
+/// The feature level that every member of an environment understands. It only rises.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

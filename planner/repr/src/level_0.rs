@@ -1,5 +1,5 @@
-//! What texts and names meant before [`Level`](crate::Level) 1, where that was not PostgreSQL's
-//! meaning.
+//! The parsing of texts and names before [`Level`](crate::Level) 1, where it differed from
+//! PostgreSQL's.
 //!
 //! Only functions of stored plans use this: a plan means the same for as long as it exists, and on
 //! nodes of both releases. It can go when no plan of level 0 can be left.

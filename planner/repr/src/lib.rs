@@ -14,7 +14,7 @@
 //! re-encoded. Operators read them with a [`DatumIter`] or, when they need few columns, with
 //! [`decode_columns`]. At the end, [`mod@format`] writes text or binary again.
 //!
-//! Two SQL values may be equal without being identical (numeric `1.0` and `1.00`). Whoever uses
+//! Two SQL values may be equal without being identical (numeric `1.0` and `1.00`). Code that uses
 //! packed bytes as a key (joins, grouping, uniqueness) first calls [`Datum::key_canonical`].
 //!
 //! # Caveats
@@ -76,7 +76,7 @@ pub type Timestamp = u64;
 const MILLIS: std::ops::Range<u64> = 1_000_000_000_000..10_000_000_000_000;
 
 /// The time that a number stands for: microseconds, but milliseconds if it is between 10^12 and
-/// 10^13. Those are the years 2001 to 2286 in milliseconds, which many programs count, and the
+/// 10^13. That range is the years 2001 to 2286 in milliseconds, which many programs count, and the
 /// first months of 1970 in microseconds.
 pub fn timestamp_of_number(number: u64) -> Timestamp {
     if MILLIS.contains(&number) {

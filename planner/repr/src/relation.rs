@@ -33,7 +33,7 @@ impl SqlType {
 pub struct ColumnOrigin {
     /// The table or view.
     pub relation: GlobalId,
-    /// Its number there, from 1.
+    /// The column's number in that relation, from 1.
     pub number: i16,
 }
 
@@ -47,8 +47,8 @@ pub struct RelationDesc {
     /// Each key is a set of column positions, ascending, whose values no two rows share. The empty
     /// key means: at most one row.
     pub keys: Vec<Vec<usize>>,
-    /// Of a query's answer: which columns of tables and views its columns are, unchanged. Those
-    /// from the end on are none.
+    /// For a query's result: the table or view column that each column passes on unchanged. Columns
+    /// past the end of the list have no origin.
     pub origins: Vec<Option<ColumnOrigin>>,
 }
 

@@ -25,7 +25,7 @@ pub enum ReprError {
     Malformed {
         /// Where the datum starts.
         offset: usize,
-        /// What is wrong with it.
+        /// Why the data is invalid.
         reason: &'static str,
     },
 }

@@ -1,8 +1,8 @@
-//! What an error means for the code that handles it.
+//! Classifies errors for the code that handles them.
 
 use super::{Cause, SqlError, SqlState};
 
-/// What some codes mean in clusterd, where that is narrower than their names.
+/// The meaning of some SQLSTATEs in clusterd, where that is narrower than their names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
     /// 08007: a transaction may have been committed.

@@ -3,7 +3,7 @@
 use super::{Diagnostic, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 
-/// What separates DETAIL from the CONTEXT behind it.
+/// The separator between DETAIL and the CONTEXT after it.
 const CONTEXT: &str = "\nCONTEXT:  ";
 
 /// The four fields that every release reads. The others belong to one client's statement, and are

@@ -23,7 +23,7 @@ fn malformed(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, message)
 }
 
-/// What is left of a binary value.
+/// The unread rest of a binary value.
 struct Reader<'a> {
     rest: &'a [u8],
 }

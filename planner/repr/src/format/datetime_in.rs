@@ -85,7 +85,7 @@ impl Problem {
     }
 }
 
-/// What a text says that must hold a date.
+/// The parsed value of a text that must contain a date.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Reading {
     Moment(Moment),
@@ -122,8 +122,8 @@ pub(crate) fn parse_iso_date(text: &[u8]) -> Option<Date> {
     Date::from_civil(year, digits(&[m1, m2])?, digits(&[d1, d2])?).ok()
 }
 
-/// `YYYY-MM-DD[ HH:MM:SS[.ffffff][+HH[:MM]]]`: the local time and the seconds east of UTC. What
-/// does not look exactly like this, or is out of range, is left to the general way.
+/// `YYYY-MM-DD[ HH:MM:SS[.ffffff][+HH[:MM]]]`: the local time and the seconds east of UTC. Text
+/// that does not look exactly like this, or is out of range, is left to the general parser.
 pub(crate) fn parse_iso_moment(text: &str) -> Option<(PgTimestamp, Option<i32>)> {
     let (date, rest) = text.as_bytes().split_at_checked(10)?;
     let midnight = parse_iso_date(date)?.to_timestamp().ok()?;

@@ -46,7 +46,7 @@ enum Unit {
     Millennium,
 }
 
-/// What a word means. The units that no interval has do no harm without a number.
+/// The meaning of a word. Units that intervals lack are harmless without a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Word {
     Unit(Unit),
@@ -55,7 +55,7 @@ enum Word {
 }
 
 fn word(text: &str) -> Option<Word> {
-    /// What follows in a longer word does not count.
+    /// Number of significant letters; the rest of a longer word is ignored.
     const LETTERS: usize = 10;
     Some(Word::Unit(match &text[..text.len().min(LETTERS)] {
         "us" | "usec" | "usecs" | "usecond" | "useconds" | "microsecon" => Unit::Microsecond,
@@ -227,7 +227,7 @@ struct Reader {
     sum: Sum,
     /// The units that were given, as bits. One that comes twice is an error.
     seen: u32,
-    /// What the next number to the left counts.
+    /// The unit of the next number to the left.
     unit: Option<Word>,
     default_unit: Unit,
     /// `1:30` is a minute and a half.
@@ -278,7 +278,7 @@ impl Reader {
     }
 
     fn set_clock(&mut self, micros: i64) -> Result<(), Problem> {
-        // It takes the place of what parts of days have left there.
+        // The clock time overwrites any microseconds from fractional days.
         self.sum.micros = if self.all_negative {
             -micros.abs()
         } else {

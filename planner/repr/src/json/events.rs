@@ -20,7 +20,7 @@ pub enum Event<'a> {
     ObjectEnd,
 }
 
-/// What may come next.
+/// The token that the parser expects next.
 #[derive(Clone, Copy)]
 enum State {
     Value,
@@ -35,7 +35,7 @@ enum State {
 pub struct Events<'a> {
     lexer: Lexer<'a>,
     state: State,
-    /// Of each open container whether it is an object.
+    /// For each open container, whether it is an object.
     open: Vec<bool>,
 }
 

@@ -14,7 +14,7 @@ const FREE_MAX: u64 = 400;
 const SUM_MAX: u64 = 64 * WHOLE_DIGITS_MAX as u64;
 
 thread_local! {
-    /// What all texts of [`limit_exponents`] share.
+    /// The budget that all texts of [`limit_exponents`] share.
     static SHARED: Cell<Option<ExponentBudget>> = const { Cell::new(None) };
 }
 

@@ -21,7 +21,7 @@ pub(super) enum Token {
     End,
 }
 
-/// What is wrong with a text.
+/// A JSON syntax error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Problem {
     EscapeInvalid,

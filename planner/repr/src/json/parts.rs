@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use super::events::{Event, Events};
 
-/// What a JSON value is.
+/// The type of a JSON value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartKind {
     Null,
@@ -17,7 +17,7 @@ pub enum PartKind {
 }
 
 impl PartKind {
-    /// What a `json` value is, by its first character.
+    /// The type of a `json` value, by its first character.
     pub fn of(text: &str) -> PartKind {
         match text.trim_start().as_bytes().first() {
             Some(b'{') => PartKind::Object,
@@ -33,12 +33,12 @@ impl PartKind {
 /// A value inside of another one.
 #[derive(Clone, Debug)]
 pub struct Part<'a> {
-    /// Of a member.
+    /// The key, if the part is an object's member.
     pub key: Cow<'a, str>,
     pub kind: PartKind,
     /// As it is written.
     pub text: &'a str,
-    /// Of a string what it means.
+    /// The unescaped content, if the part is a string.
     string: Cow<'a, str>,
 }
 
@@ -93,7 +93,7 @@ impl<'a> Parts<'a> {
         Ok(Parts { events, whole })
     }
 
-    /// What the value itself is.
+    /// The type of the whole value.
     pub fn kind(&self) -> PartKind {
         self.whole.kind
     }
@@ -142,7 +142,7 @@ fn kind_of(event: Option<Event<'_>>) -> (PartKind, Cow<'_, str>) {
         Some(Event::Number(_)) => PartKind::Number,
         Some(Event::ArrayStart) => PartKind::Array,
         Some(Event::ObjectStart) => PartKind::Object,
-        // The others begin no value.
+        // Of these events, only `Null` begins a value.
         Some(Event::Null | Event::ArrayEnd | Event::ObjectEnd | Event::Key(_)) | None => {
             PartKind::Null
         }

@@ -17,7 +17,7 @@ use std::fmt;
 use crate::datum::Datum;
 use crate::row::DatumIter;
 
-// Those up to 0x02, and from `NUMERIC` of rows on, are tags of rows.
+// Tags up to 0x02, and from the row format's `NUMERIC` on, are the same as in rows.
 pub(super) const NULL: u8 = 0x00;
 pub(super) const FALSE: u8 = 0x01;
 pub(super) const TRUE: u8 = 0x02;
@@ -108,7 +108,7 @@ impl<'a> JsonbRef<'a> {
 struct Parts<'a> {
     parts: &'a [u8],
     ends: &'a [u8],
-    /// Of elements or members.
+    /// Number of elements or members.
     count: usize,
     /// Bytes of a number, as a power of two.
     width: u8,

@@ -39,7 +39,7 @@ impl JsonbWriter {
         JsonbWriter::default()
     }
 
-    /// What was read from a text.
+    /// Appends an event from the JSON parser.
     ///
     /// # Errors
     /// 22003 for a number that no numeric can be; 54000, 54001 if the value is too large or nests
@@ -262,7 +262,7 @@ fn too_large(message: String) -> SqlError {
 
 /// Whether a value nests at most so deeply.
 fn fits(value: JsonbRef<'_>, depth: usize) -> bool {
-    /// Of an array around another one: a tag, an end and a count.
+    /// Size of an array around another one: a tag, an end and a count.
     const LEVEL_BYTES: usize = 3;
     if !value.is_container() || value.as_bytes().len() < LEVEL_BYTES * depth {
         return true;

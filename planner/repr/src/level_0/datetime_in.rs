@@ -14,7 +14,7 @@ use decode::{Decoder, Special, Zone};
 
 pub(super) use decode::parse_clock;
 
-/// What the text says, all fields taken together.
+/// All fields parsed from the text.
 #[derive(Clone, Debug, Default)]
 struct Parsed {
     year: Option<i32>,
@@ -96,7 +96,7 @@ impl Parsed {
             return Err(Problem::FieldRange);
         }
         let days = crate::time::calendar::days_from_civil(year.into(), month.into(), day.into());
-        // Whether it is in range is the caller's question: dates reach further than timestamps.
+        // The caller checks the range: dates reach further than timestamps.
         Ok(Date(i32::try_from(days).unwrap_or(if days < 0 {
             Date::NEG_INFINITY.0 + 1
         } else {

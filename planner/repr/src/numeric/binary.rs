@@ -11,7 +11,7 @@ const SIGN_NAN: u16 = 0xc000;
 const SIGN_INFINITY: u16 = 0xd000;
 const SIGN_NEG_INFINITY: u16 = 0xf000;
 
-/// What Postgres writes as the scale of an infinity.
+/// The scale that Postgres writes for an infinity.
 const INFINITY_SCALE: u16 = 0x20;
 
 /// Why bytes are not a binary numeric.
@@ -124,7 +124,7 @@ impl Numeric {
 
 /// A binary numeric whose base-10000 digits are still to be read.
 pub(super) struct Header<G> {
-    /// Of the first digit; 0: the units.
+    /// The weight of the first digit; 0: the units.
     pub(super) weight: i16,
     pub(super) kind: Kind,
     pub(super) negative: bool,

@@ -142,7 +142,7 @@ impl Decimal {
         }
     }
 
-    /// What a [`PackedDecimal`] views.
+    /// The bytes that a [`PackedDecimal`] views.
     fn packed(&self) -> Vec<u8> {
         let mut bytes = self.scale.to_le_bytes().to_vec();
         bytes.extend(self.mantissa.to_signed_bytes_le());
@@ -310,7 +310,7 @@ impl fmt::Display for PackedDecimal<'_> {
 
 /// Why bytes are no [`PackedDecimal`].
 pub(crate) fn check_packed(bytes: &[u8]) -> Result<(), &'static str> {
-    /// Of the largest mantissa: 147,455 digits.
+    /// Size of the largest mantissa: 147,455 digits.
     const MANTISSA_BYTES_MAX: usize = 61_230;
     let Some((scale, mantissa)) = bytes.split_first_chunk::<2>() else {
         return Err("numeric has no scale");

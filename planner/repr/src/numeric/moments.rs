@@ -20,7 +20,7 @@ pub struct Moments {
 }
 
 impl Moments {
-    /// Of no numbers. Those that are added have at most this scale.
+    /// Empty moments. Numbers added later must have at most this scale.
     pub fn new(scale: u16) -> Moments {
         Moments {
             count: BigInt::zero(),
@@ -40,7 +40,7 @@ impl Moments {
         }
     }
 
-    /// Adds a finite number so many times.
+    /// Adds a finite number `times` times.
     ///
     /// # Panics
     /// If it is not finite or has a larger scale.
@@ -54,7 +54,7 @@ impl Moments {
         self.squares += &mantissa * &mantissa * times;
     }
 
-    /// Those of both.
+    /// The moments of both sets of numbers together.
     pub fn merge(self, other: Moments) -> Moments {
         let scale = self.scale.max(other.scale);
         let (one, other) = (self.at(scale), other.at(scale));
@@ -96,8 +96,8 @@ impl Moments {
         let Some((mantissa, scale)) = self.exact_variance(sample) else {
             return Ok(None);
         };
-        // Of the rounded variance, at its scale; in units of a tenth of the last digit, which
-        // decides how to round.
+        // The root of the rounded variance, at its scale; in units of a tenth of the last digit,
+        // which decides how to round.
         let tenths = (mantissa * wide::big_ten_to(u32::from(scale) + 2)).sqrt();
         let root = wide::big_div_round(&tenths, &BigInt::from(10));
         Decimal::new(root, scale.into()).map(Some)
@@ -178,7 +178,7 @@ mod tests {
         result.unwrap().map_or("NULL".to_owned(), |n| n.to_string())
     }
 
-    /// What PostgreSQL 15 answers.
+    /// The expected values are PostgreSQL 15's.
     #[test]
     fn variances_have_the_digits_of_postgres() {
         let cases: [(u16, &[&str], [&str; 4]); 6] = [

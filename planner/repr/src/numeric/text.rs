@@ -64,7 +64,7 @@ fn parse_special(text: &str, body: &str, negative: bool) -> Option<Numeric> {
     None
 }
 
-/// What stands before and after the point of a number without sign, and the exponent.
+/// Splits an unsigned number into its integer digits, fraction digits and exponent.
 pub(super) fn split_number(body: &str) -> Result<(&str, &str, i32), NumericParseError> {
     let (digits, exponent) = match body.split_once(['e', 'E']) {
         Some((digits, exponent)) => (digits, parse_exponent(exponent)?),

@@ -49,7 +49,7 @@ impl<'a> DatumIter<'a> {
         }
     }
 
-    /// What is left, still packed.
+    /// The remaining datums, still packed.
     #[inline]
     pub fn remainder(&self) -> RowRef<'a> {
         RowRef { bytes: self.rest }

@@ -54,7 +54,7 @@ impl RowList {
         self.ends.extend(other.ends.iter().map(|end| offset + end));
     }
 
-    /// What the rows take, without spare room.
+    /// The size of the rows, without spare capacity.
     pub fn heap_bytes(&self) -> usize {
         self.bytes.len() + size_of_val(&*self.ends)
     }

@@ -6,12 +6,12 @@ use crate::datum::Datum;
 use crate::numeric::Numeric;
 use crate::time::{Date, PgTimestamp};
 
-/// What to do with a column.
+/// How a column is used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ColumnUse {
-    /// Its value is needed.
+    /// The column's value is needed.
     pub decode: bool,
-    /// Its packed bytes are needed.
+    /// The column's packed bytes are needed.
     pub copy: bool,
 }
 

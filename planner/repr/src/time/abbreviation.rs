@@ -2,14 +2,14 @@
 
 use chrono_tz::Tz;
 
-/// What an abbreviation stands for.
+/// The meaning of a time zone abbreviation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Abbreviation {
     /// Minutes east of UTC.
     Standard(i16),
     /// Minutes east of UTC, an hour of daylight saving among them.
     Daylight(i16),
-    /// Its offset has changed over time: the region tells which one it had.
+    /// The abbreviation's offset has changed over time: the region tells which one it had.
     Region(Tz),
     /// The same, and the region itself uses the abbreviation, though not all the time: between it
     /// means what it meant last.

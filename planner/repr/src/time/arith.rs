@@ -54,8 +54,8 @@ impl Interval {
         Interval::ZERO.checked_sub(self)
     }
 
-    /// The span times a factor. What a part loses moves to the smaller ones: months have 30 days,
-    /// days 24 hours.
+    /// The span times a factor. The fraction of a field carries over to the smaller ones: months
+    /// have 30 days, days 24 hours.
     ///
     /// # Errors
     /// Out of range.

@@ -1,4 +1,4 @@
-//! What can go wrong with dates and times.
+//! Errors of dates and times.
 
 use crate::SqlState;
 use thiserror::Error;

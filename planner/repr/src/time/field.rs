@@ -98,7 +98,8 @@ impl DateField {
         })
     }
 
-    /// Whether it grows without end with time, so that an infinite timestamp has an infinite value.
+    /// Whether the field grows without bound with time, so that an infinite timestamp has an
+    /// infinite value.
     fn is_monotonic(self) -> bool {
         matches!(
             self,

@@ -17,7 +17,7 @@ pub struct TimeTz {
 }
 
 impl TimeTz {
-    /// A local time in the zone so many seconds east of UTC.
+    /// A local time in the zone `east_secs` seconds east of UTC.
     ///
     /// # Errors
     /// The offset is too large (22009).

@@ -33,7 +33,7 @@ impl TimeZone {
         (-OFFSET_SECS_END < east && east < OFFSET_SECS_END).then_some(TimeZone::Fixed(east))
     }
 
-    /// What `AT TIME ZONE`, `date_trunc` and their like mean by a name: an abbreviation, which is
+    /// Parses a zone name for `AT TIME ZONE`, `date_trunc` and the like: an abbreviation, which is
     /// one offset all year, else what [`TimeZone::parse_region`] accepts. So `CET` never has
     /// daylight saving, although there is a region of that name.
     ///
@@ -78,9 +78,9 @@ impl TimeZone {
         }
     }
 
-    /// What the `TimeZone` setting accepts, and a name in a date: a region in any case, or a POSIX
+    /// Parses the `TimeZone` setting, or a zone name in a date: a region in any case, or a POSIX
     /// specification such as `UTC-3` or `+05:30`, whose positive offsets are *west* of Greenwich.
-    /// Abbreviations are none of these.
+    /// Abbreviations are not accepted.
     ///
     /// # Errors
     /// No such zone.
@@ -91,8 +91,8 @@ impl TimeZone {
         }
     }
 
-    /// What `SET TIME ZONE` accepts: a number of hours east, what [`TimeZone::parse_region`]
-    /// accepts, or an abbreviation that is no region.
+    /// Parses the argument of `SET TIME ZONE`: a number of hours east, what
+    /// [`TimeZone::parse_region`] accepts, or an abbreviation that is no region.
     ///
     /// # Errors
     /// No such zone.
@@ -166,7 +166,7 @@ impl TimeZone {
         if holds(after) { after } else { before }
     }
 
-    /// Whether it never had another offset, so that a time of day has one without a date.
+    /// Whether the zone never had another offset, so that a time of day has one without a date.
     pub(crate) fn has_one_offset(&self) -> bool {
         const HALF_YEAR: i64 = 182 * USECS_PER_DAY;
         let offset = |halves: i64| self.offset_at_utc(PgTimestamp(halves * HALF_YEAR));
@@ -328,8 +328,8 @@ fn posix(text: &str) -> Result<i32, TimeError> {
     }
 }
 
-/// What an abbreviation of a region's time means at a moment: the offset that it had last. Moscow's
-/// `MSK` was not in use in the summers that had `MSD`.
+/// The offset that a region's abbreviation last had as of `utc`. Moscow's `MSK` was not in use in
+/// the summers that had `MSD`.
 fn offset_of_abbreviation(tz: Tz, name: &str, utc: PgTimestamp) -> i32 {
     TimeZone::Region(tz).offset_at_utc(last_use(tz, name, utc))
 }

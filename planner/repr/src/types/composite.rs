@@ -17,7 +17,7 @@ pub struct CompositeType {
     pub relation: u32,
     pub name: String,
     pub names: Vec<String>,
-    /// What the fields are stored as.
+    /// The storage types of the fields.
     pub types: Vec<SqlType>,
     /// The OIDs of the fields' domains; 0 where a field has none.
     pub domains: Vec<u32>,

@@ -3,7 +3,7 @@
 use crate::time::{Interval, USECS_PER_HOUR, USECS_PER_MINUTE};
 use serde::{Deserialize, Serialize};
 
-/// What is kept of an interval: `interval(p)`, `interval day to second(p)`.
+/// The type modifier of an interval: `interval(p)`, `interval day to second(p)`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct IntervalTypmod {
     pub fields: IntervalFields,
@@ -88,7 +88,7 @@ impl IntervalTypmod {
         (i32::from(mask) << 16) | self.digits.map_or(ALL_DIGITS, i32::from)
     }
 
-    /// What follows the type's name: ` day to second(3)`.
+    /// The text after the type's name: ` day to second(3)`.
     pub fn words(self) -> String {
         let words = FIELDS.iter().find(|(f, _, _)| *f == self.fields);
         let words = words.map_or("", |(_, _, words)| words);

@@ -1,5 +1,5 @@
-//! Reading a date and time field by field, from left to right. What a field means depends on those
-//! before it.
+//! Reading a date and time field by field, from left to right. The meaning of a field depends on
+//! the fields before it.
 //!
 //! The rules are those of PostgreSQL 15, with its tolerance for odd spellings. A time alone has
 //! rules of its own, in `time_of_day`.
@@ -29,7 +29,7 @@ pub(super) struct Reader<'c> {
     pub(super) ctx: &'c FormatCtx,
     pub(super) fields: Vec<Field>,
     pub(super) seen: Parts,
-    /// What the next number is, by the letter before it.
+    /// The field of the next number, given by the letter before it.
     pub(super) label: Option<Label>,
     text_month: bool,
     year: i32,

@@ -11,7 +11,7 @@ pub(super) enum Special {
     Day(i32),
 }
 
-/// What the number after a letter is: `y2007m02d01`, `J2454133`.
+/// The field that a letter assigns to the number after it: `y2007m02d01`, `J2454133`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Label {
     Year,
@@ -28,7 +28,7 @@ pub(super) enum Label {
     Idle,
 }
 
-/// What a word can mean.
+/// The meaning of a word in a date or time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Word {
     Month(i32),

@@ -2,7 +2,7 @@
 
 use super::{Amount, Problem, Sum, Unit};
 
-/// What is left of a text.
+/// The unread rest of a text.
 struct Cursor<'a> {
     rest: &'a str,
 }

@@ -18,7 +18,7 @@ pub(super) enum Token {
 pub(super) struct Lexer<'a> {
     text: &'a str,
     at: usize,
-    /// What messages show as the place of the last token.
+    /// The text that error messages quote for the last token.
     pub near: &'a str,
 }
 
@@ -58,7 +58,7 @@ impl<'a> Lexer<'a> {
         error_at(self.near, what)
     }
 
-    /// Takes so many bytes.
+    /// Consumes `bytes` bytes.
     fn take(&mut self, bytes: usize) -> &'a str {
         let taken = &self.rest()[..bytes];
         self.at += bytes;

@@ -16,7 +16,7 @@ struct Parser<'a> {
     lexer: Lexer<'a>,
     /// The next token.
     token: Token,
-    /// What messages show of the one before.
+    /// The text that error messages quote for the previous token.
     before: &'a str,
     depth: usize,
     items: usize,
@@ -100,7 +100,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Whether the next token is this keyword. Those of JSON have to be in lower case.
+    /// Whether the next token is this keyword. JSON's literals have to be in lower case.
     fn is_word(&self, word: &str) -> bool {
         let exact = matches!(word, "null" | "true" | "false");
         matches!(&self.token, Token::Word(w) if w == word || !exact && w.eq_ignore_ascii_case(word))
@@ -144,7 +144,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// What is not a predicate.
+    /// Unwraps a value expression; a predicate is a syntax error.
     fn value_of(&self, parsed: Parsed) -> Parse<Box<PathItem>> {
         if parsed.is_predicate {
             Err(self.unexpected())
@@ -432,7 +432,7 @@ impl<'a> Parser<'a> {
         self.item(kind).map(Some)
     }
 
-    /// What comes after a dot.
+    /// Parses the accessor after a dot.
     fn member(&mut self) -> Parse<PathKind> {
         match self.advance()? {
             Token::Symbol("*") => Ok(PathKind::AnyKey),

@@ -1,4 +1,4 @@
-//! What each field means.
+//! Interprets each field of a date or time.
 
 use super::{ClockTime, Parsed, Problem};
 use crate::format::datetime_in::lexer::{self, Field};
@@ -51,7 +51,7 @@ impl Zone {
     }
 }
 
-/// What a word can mean.
+/// The meaning of a word in a date or time.
 enum Word {
     Month(u8),
     Weekday,

@@ -14,7 +14,7 @@ impl Decimal {
         Numeric::special(kind).into()
     }
 
-    /// What stands for this one where the other operand is NaN or an infinity: only its sign
+    /// A substitute for this number where the other operand is NaN or an infinity: only its sign
     /// matters.
     fn stand_in(&self) -> Numeric {
         match self.kind {

@@ -9,7 +9,7 @@ use crate::numeric::wide;
 /// Bits beyond those that are asked for, which rounding in the steps may spoil.
 const GUARD_BITS: u64 = 32;
 
-/// The number of bits that tell so many decimal digits apart.
+/// The number of bits needed for `digits` decimal digits.
 pub(super) fn bits_for(digits: u32) -> u64 {
     (f64::from(digits) * std::f64::consts::LOG2_10) as u64 + 1
 }

@@ -181,7 +181,7 @@ pub(super) fn exp_at_scale(
 }
 
 impl Precision {
-    /// The number, if it may have so many digits.
+    /// Returns the number if it fits this precision.
     ///
     /// # Errors
     /// Overflow.
@@ -192,7 +192,7 @@ impl Precision {
         }
     }
 
-    /// The scale, or less where so many digits before the point leave no room for it.
+    /// The scale, or less where `whole_digits` digits before the point leave no room for it.
     pub(super) fn fit(self, scale: u16, whole_digits: u32) -> Result<u16, NumericError> {
         match self {
             Precision::Full => Ok(scale),
