@@ -149,7 +149,7 @@ pub async fn alone<T>(mut request: impl Future<Output = T> + Unpin) -> T {
 /// The task that waits for a lone request.
 struct Requester {
     pub(crate) task: Waker,
-    /// Whether it was woken while its own thread was polling inline for it.
+    /// Whether the task was woken while its own thread was polling inline for it.
     woken: AtomicBool,
 }
 

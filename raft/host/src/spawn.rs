@@ -86,7 +86,7 @@ pub trait Routine {
     fn wait(&mut self, at_most: Option<Duration>) -> bool;
 }
 
-/// What a [`Routine`] does after a turn.
+/// The next action of a [`Routine`] after a turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
     /// Continue with another turn.

@@ -2,14 +2,14 @@
 //!
 //! Written bytes are visible at once, but are guaranteed to survive a power loss only after
 //! [`DiskFile::sync_data`]; names, including those of directories, only after [`Disk::sync_dir`].
-//! What happens to the rest is drawn from the seed, according to [`CrashStyle`]. Handles opened
+//! The fate of unsynced data is drawn from the seed, according to [`CrashStyle`]. Handles opened
 //! before a crash fail from then on, like those of a killed process.
 //!
-//! It also simulates the pitfalls of Linux. After a failed sync, the bytes stay readable although
-//! they are not on disk, and the next sync succeeds without writing them; writing them again in
-//! place does not help either. Unsynced writes of a killed process stay readable, but are still not
-//! durable. Preallocated space that was never written is a hole, and a file system may also report
-//! holes where there is data ([`SimDisk::report_false_holes`]).
+//! The disk also simulates the pitfalls of Linux. After a failed sync, the bytes stay readable
+//! although they are not on disk, and the next sync succeeds without writing them; writing them
+//! again in place does not help either. Unsynced writes of a killed process stay readable, but are
+//! still not durable. Preallocated space that was never written is a hole, and a file system may
+//! also report holes where there is data ([`SimDisk::report_false_holes`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,7 +25,7 @@ const SECTOR_BYTES: usize = 512;
 /// The unit in which a file system allocates, writes back, and tracks whether data was written.
 const BLOCK_BYTES: usize = 4096;
 
-/// What a crash does to unsynced writes.
+/// The effect of a crash on unsynced writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashStyle {
     /// The process dies, but the machine does not: nothing is lost yet, but the last write may be
