@@ -13,13 +13,14 @@ use crate::Part;
 use crate::part::bound;
 use crate::{KeyRange, Merge, PartRef, Result, Run, RunWriter, Scan, Store};
 
-/// So many runs of a similar size are merged.
+/// Number of runs of a similar size that triggers a merge.
 const TIER_RUNS: usize = 4;
 /// The largest of them has at most this many times the size of the smallest.
 const TIER_SPREAD: u64 = 3;
 /// With more runs, the smallest are merged whatever their sizes.
 const RUNS_MAX: usize = 16;
-/// Runs are also merged if one in so many entries, or bytes, belongs to a deletion that no one can read any more.
+/// Runs are also merged if `1 / DELETED_FRACTION` of the entries, or bytes, belong to deletions
+/// that no one can read any more.
 const DELETED_FRACTION: u64 = 5;
 /// A step writes this many parts for each input, so rewriting one of each costs little.
 const STEP_PARTS: usize = if cfg!(test) { 1 } else { 4 };

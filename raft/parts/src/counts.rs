@@ -1,7 +1,8 @@
 //! A map from keys to counts that may outgrow memory.
 //!
-//! It is a private LSM tree: a buffer, and runs that are merged by size. A key's count is the sum of
-//! its entries in all of them. Its parts are in no table, so they are deleted when it is dropped.
+//! The counts form a private LSM tree: a buffer, and runs that are merged by size. A key's count is
+//! the sum of its entries in all of them. Its parts are in no table, so they are deleted when it is
+//! dropped.
 
 use std::sync::Arc;
 
@@ -50,7 +51,8 @@ impl SpillingCounts {
     }
 
     fn spill(&mut self) -> Result<()> {
-        // It has room for all entries, so their order in the map has no effect on the parts.
+        // The sorter has room for all entries, so their order in the map has no effect on the
+        // parts.
         let mut sorter = Sorter::new(&self.store, usize::MAX);
         for (key, diff) in self.buffer.drain() {
             sorter.push(Entry {

@@ -8,7 +8,8 @@ use repr::NodeId;
 
 use crate::{Block, Caching, Extent, NewFile, Part, PartId, Result, Sizes, Store, damaged};
 
-/// Its sizes are so small that a few rows fill several parts. Clones share the files.
+/// An in-memory store whose size limits are so small that a few rows fill several parts. Clones
+/// share the files.
 #[derive(Clone, Default)]
 pub struct MemoryStore {
     era: u64,

@@ -14,7 +14,7 @@ use crate::block::prefix;
 use crate::read::Blocks;
 use crate::{Block, Caching, KeyRange, Result, Run, Store};
 
-/// What a [`Merge`] reads.
+/// The keys and times that a [`Merge`] reads.
 #[derive(Clone, Debug)]
 pub struct Scan {
     pub range: KeyRange,

@@ -1,4 +1,4 @@
-//! What ENV's state knows of a part.
+//! The metadata of a part in ENV's state.
 
 use std::fmt;
 use std::sync::Arc;

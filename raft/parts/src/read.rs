@@ -107,7 +107,7 @@ fn count_below(
     counts.sum()
 }
 
-/// Ascending keys that divide the runs into at most so many ranges of about equal size.
+/// Ascending keys that divide the runs into at most `ranges` ranges of about equal size.
 pub fn split_keys<'r>(
     store: &dyn Store,
     runs: impl Iterator<Item = &'r Run>,

@@ -110,7 +110,7 @@ struct PartWriter {
     data: Block,
     index: Block,
     root: Block,
-    /// Of the keys in the open section.
+    /// The hashes of the keys in the open section.
     hashes: Vec<u64>,
     stats: Stats,
     raw_bytes: usize,
