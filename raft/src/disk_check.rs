@@ -27,11 +27,11 @@ use crate::peers::{Peers, RpcKind};
 use crate::rpc::{self, DiskReport};
 use crate::wal::{GroupState, Wal};
 
-/// Pause between two reports once this node may vote. What the others remember may be out of date
-/// by as much.
+/// Pause between two reports once this node may vote. The other members' record of this disk may be
+/// out of date by as much.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 
-/// What other members have said about this node's own disk.
+/// The other members' answers about this node's own disk.
 #[derive(Debug, Default)]
 pub(crate) struct DiskCheck {
     /// All members support the request. Until then no disk is suspected.
@@ -44,7 +44,7 @@ pub(crate) struct DiskCheck {
 struct DiskStatus {
     /// A majority has answered since this node started.
     confirmed: bool,
-    /// What the disk held before it was set back.
+    /// The disk's state before it was set back.
     lost: Option<DiskState>,
 }
 
@@ -59,7 +59,7 @@ impl DiskCheck {
         confirmed && lost.is_none_or(has_it)
     }
 
-    /// What the disk held before it was set back, if another member has said so.
+    /// The disk's state before it was set back, if another member has reported that.
     pub fn lost(&self) -> Option<DiskState> {
         self.lock().lost
     }
@@ -69,7 +69,7 @@ impl DiskCheck {
     }
 }
 
-/// What this node's disk holds now.
+/// The current state of this node's disk.
 fn held(wal: &Wal, shared: &Shared) -> Option<DiskState> {
     let GroupState { vote, last, .. } = wal.state(shared.config.group);
     let (vote, last) = vote.zip(last)?;
@@ -80,9 +80,9 @@ fn held(wal: &Wal, shared: &Shared) -> Option<DiskState> {
 /// Handles a member's report about its disk. Returns what the disk is known to have held, if the
 /// report says less.
 ///
-/// That alone proves nothing: the member may have acknowledged more while its report was on its
-/// way. The member checks by itself whether its disk lacks what is returned, and says so in its
-/// next report.
+/// Such a report alone proves nothing: the member may have acknowledged more while the report was
+/// in flight. The member checks whether its disk lacks the returned state, and says so in its next
+/// report.
 pub(crate) fn answer(shared: &Shared, report: &DiskReport) -> Option<DiskState> {
     let DiskReport {
         node,

@@ -1,4 +1,4 @@
-//! What the other members' disks are known to have held, and which of them were set back to older
+//! Tracks the known states of the other members' disks, and which disks were set back to older
 //! copies.
 //!
 //! Raft relies on what members have acknowledged: an entry is committed because a quorum has it on
@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 use crate::group::GroupStatus;
 use crate::wal::LogPos;
 
-/// What a disk holds, or has held.
+/// The term and the end of the log on a disk, now or earlier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DiskState {
     /// The highest term in which the node had voted or followed a leader.
@@ -46,13 +46,13 @@ impl DiskState {
 /// A member whose disk was set back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Older {
-    /// It still has a vote. It is sent nothing, because its answers would count.
+    /// The member still has a vote. It is sent nothing, because its answers would count.
     Found,
-    /// It is a learner, and catches up to this position.
+    /// The member is a learner, and catches up to this position.
     CatchesUp(LogPos),
 }
 
-/// What it means that a follower reports a conflict.
+/// The cause of a conflict that a follower reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Conflict {
     /// An ordinary conflict: the follower has a different entry there, or none yet.
@@ -75,7 +75,7 @@ pub(crate) struct Disks {
 struct Known {
     /// The most that each peer's disk is known to have held.
     held: BTreeMap<u64, DiskState>,
-    /// What each follower has acknowledged to this node as its leader.
+    /// The state that each follower has acknowledged to this node as its leader.
     acknowledged: BTreeMap<u64, DiskState>,
     older: BTreeMap<u64, Older>,
 }
@@ -110,8 +110,8 @@ impl Disks {
         }
     }
 
-    /// What it means that a follower reports to lack `entry`. `before`: what it had acknowledged in
-    /// this term when the request was sent.
+    /// Classifies a follower's report that it lacks `entry`. `before`: the position that it had
+    /// acknowledged in this term when the request was sent.
     pub fn conflict(
         &self,
         peer: u64,
@@ -132,7 +132,7 @@ impl Disks {
         }
     }
 
-    /// What a peer's disk is known to have held, if it has lost some of that.
+    /// The known earlier state of a peer's disk, if `now` lacks part of it.
     pub fn lost(&self, peer: u64, now: DiskState) -> Option<DiskState> {
         let held = self.lock().held.get(&peer).copied();
         held.filter(|held| now.lacks(*held))

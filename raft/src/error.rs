@@ -47,7 +47,7 @@ pub enum GroupError {
     #[error("group {group} stopped: {reason}")]
     Stopped {
         group: u64,
-        /// What openraft said.
+        /// The error message from openraft.
         reason: String,
     },
     /// The state machine panicked while applying: its state is unknown.
@@ -99,7 +99,7 @@ pub enum ReadError {
     Closed { reason: String },
 }
 
-/// What is wrong with a snapshot.
+/// An error in reading or writing a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The file system failed.

@@ -69,7 +69,7 @@ mod tests {
     use crate::machine::{Committed, SnapshotWriter, StateMachine};
     use crate::{ENV_GROUP, GroupClass, GroupConfig, NoPeers, RaftGroup, WalConfig};
 
-    /// Its state is all bytes that it was given.
+    /// A state machine whose state is all bytes that it was given.
     struct Bytewise(Vec<u8>);
 
     impl SnapshotWriter for Vec<u8> {

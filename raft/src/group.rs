@@ -37,7 +37,7 @@ use crate::{
 
 /// Unit of the limit on proposals in flight.
 const PERMIT_BYTES: usize = 1024;
-/// On a full disk, a snapshot is taken only if it frees at least one part in this many of its own
+/// On a full disk, a snapshot is taken only if it frees at least `1 / RELIEF_SHARE` of its own
 /// size.
 const RELIEF_SHARE: u64 = 64;
 /// A member that lacks at most this many entries counts as caught up: under load some are always in
@@ -78,7 +78,7 @@ pub struct Progress {
 /// A proposal that was committed and applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Proposed<R> {
-    /// Its position in the log.
+    /// The proposal's position in the log.
     pub pos: LogPos,
     pub response: R,
 }
@@ -176,7 +176,7 @@ impl<SM: StateMachine> RaftGroup<SM> {
     }
 
     /// Removes a learner. Leader only, one change at a time. First waits until the node knows that
-    /// it is a learner, unless it does not answer: nobody tells a node that is no member.
+    /// it is a learner, unless it does not answer: a removed node gets no more messages.
     pub async fn remove_member(&self, node: u64) -> Result<(), GroupError> {
         let mut metrics = self.inner.raft.metrics();
         let knows = async {
@@ -274,7 +274,7 @@ impl<SM: StateMachine> RaftGroup<SM> {
         applied.is_some_and(|applied| applied.index >= pos.index)
     }
 
-    /// Tells the followers at once that the entry at `index` is committed: one waits for it.
+    /// Tells the followers at once that the entry at `index` is committed: a follower waits for it.
     pub fn announce_commit(&self, index: u64) {
         self.inner.shared.commit_delay.wants(index);
     }
@@ -484,7 +484,8 @@ impl<SM: StateMachine> RaftGroup<SM> {
     }
 
     /// Resolves when a leader turns out to have different entries where this node has committed
-    /// ones: the group has lost entries. From then on this member refuses what such a leader sends.
+    /// ones: the group has lost entries. From then on this member refuses the messages of such a
+    /// leader.
     pub async fn has_lost_entries(&self) {
         let mut replaced = self.inner.shared.replaced.subscribe();
         // Cannot fail: the sender lives as long as this handle.
@@ -506,8 +507,8 @@ impl<SM: StateMachine> RaftGroup<SM> {
     }
 }
 
-/// Removes what is stored of a group that no longer exists. This node's member must be shut down,
-/// see [`RaftGroup::shutdown`].
+/// Removes the log and the snapshots of a group that no longer exists. This node's member must be
+/// shut down, see [`RaftGroup::shutdown`].
 ///
 /// Snapshots are removed first: after a crash in between, the group is still in the log
 /// ([`Wal::groups`]), so that the caller knows to remove it again.

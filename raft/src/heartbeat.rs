@@ -7,7 +7,7 @@
 //!   moments, and share wake-ups and packets;
 //! * on a follower, until the minimum election timeout has passed since the leader's last append.
 //!
-//! Who may stand for election, and when exactly, remains openraft's decision.
+//! openraft still decides which members stand for election, and when.
 
 use std::future::pending;
 use std::pin::pin;

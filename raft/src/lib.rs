@@ -1,7 +1,7 @@
 //! Replicated logs: one write-ahead log per process, and on it one Raft group for the environment
 //! and one per CLUSTER.
 //!
-//! This is the only crate that knows openraft. What others see: [`Wal`], the process's log;
+//! This is the only crate that knows openraft. Its interface: [`Wal`], the process's log;
 //! [`RaftGroup`], a member of a group, with `propose` and `read_index`; [`StateMachine`], what a
 //! group replicates; [`Peers`], how requests of Raft travel. What this is not: it does not know
 //! what an entry means, and has no network of its own.

@@ -44,8 +44,8 @@ const READERS_GONE: Duration = Duration::from_millis(50);
 /// A committed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Its position in the log. Indexes increase, but not always by one: some entries are not
-    /// commands.
+    /// The entry's position in the log. Indexes increase, but not always by one: some entries are
+    /// not commands.
     pub pos: LogPos,
     /// The bytes that were proposed.
     pub payload: Bytes,
@@ -121,7 +121,7 @@ pub(crate) enum Inline {
     Never,
 }
 
-/// What a group's handle and its state machine share.
+/// State shared by a group's handle and its state machine.
 pub(crate) struct Shared {
     pub config: GroupConfig,
     pub host: Host,
@@ -151,7 +151,7 @@ pub(crate) struct Shared {
     pub read_index: ReadIndex,
     /// How long elections take on slow disks.
     pub vote_wait: VoteWait,
-    /// What the other members' disks are known to have held.
+    /// The known states of the other members' disks.
     pub disks: Disks,
     /// Whether this node's own disk was set back.
     pub disk_check: DiskCheck,

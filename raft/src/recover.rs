@@ -18,13 +18,13 @@ use crate::{Committed, GroupId, StateMachine, codec};
 /// How much of the log [`replay`] reads at a time.
 const REPLAY_BYTES: u64 = 1 << 20;
 
-/// What a stopped member has of its group.
+/// The term and log positions of a stopped member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SurvivingLog {
     /// The highest term it has seen.
     pub term: u64,
-    /// Its last entry. Of several surviving members, the one whose last entry has the highest term,
-    /// then index, has the most.
+    /// The member's last entry. Of several surviving members, the one whose last entry has the
+    /// highest term, then index, has the most complete log.
     pub last: Option<LogPos>,
     /// The last entry that it knew to be committed. Later ones may have been committed, too.
     pub committed: Option<LogPos>,

@@ -41,7 +41,7 @@ pub enum RpcKind {
 }
 
 impl RpcKind {
-    /// Its number on the wire.
+    /// The kind's number on the wire.
     pub fn to_u8(self) -> u8 {
         match self {
             RpcKind::AppendEntries => 1,
@@ -328,11 +328,11 @@ pub(crate) fn decode_term(bytes: &Bytes) -> Option<u64> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DiskReport {
     pub node: u64,
-    /// What its disk holds now: the highest term, and the last entry.
+    /// The current state of the sender's disk: the highest term, and the last entry.
     pub now: Option<DiskState>,
     /// The last entry that would survive a crash.
     pub durable: Option<LogPos>,
-    /// What its disk held before it was set back, as other members have told it.
+    /// The disk's state before it was set back, as other members have reported it.
     pub lost: Option<DiskState>,
 }
 
@@ -373,7 +373,7 @@ pub(crate) fn decode_disk_report(bytes: &Bytes) -> Option<DiskReport> {
     r.end(report)
 }
 
-/// What the disk is known to have held, if the report shows that some of it is lost.
+/// Encodes the answer to a report: the disk's known earlier state, if part of it is lost.
 pub(crate) fn encode_lost(lost: &Option<DiskState>) -> Bytes {
     let mut w = Writer::default();
     w.opt(lost.as_ref(), put_held);

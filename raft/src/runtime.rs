@@ -50,7 +50,7 @@ pub struct MeteredRuntime {
     inner: TokioRuntime,
 }
 
-/// What a task does for its group.
+/// The role of a task in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
     Core,

@@ -96,7 +96,7 @@ pub struct WalConfig {
     pub written_by: WrittenBy,
 }
 
-/// What writes a log.
+/// Whether threads or a task write the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WrittenBy {
     /// Dedicated threads.

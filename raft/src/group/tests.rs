@@ -19,7 +19,7 @@ use crate::peers::{LocalPeers, NoPeers};
 use crate::wal::WalConfig;
 use crate::{Committed, ENV_GROUP, GroupClass, SnapshotWriter};
 
-/// What a [`Toy`] has applied; shared with the test.
+/// The commands that a [`Toy`] has applied; shared with the test.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Applied {
     commands: Vec<Bytes>,
@@ -412,10 +412,10 @@ async fn a_failed_sync_or_apply_is_fatal_and_acknowledges_nothing() {
     node.stop().await;
 }
 
-/// What members have sent each other.
+/// Counts the messages between members.
 #[derive(Default)]
 struct Sent {
-    /// Of the largest AppendEntries.
+    /// Size of the largest AppendEntries.
     append_bytes_most: AtomicU64,
     /// AppendEntries that brought any.
     appends: AtomicU64,

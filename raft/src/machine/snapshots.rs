@@ -19,7 +19,7 @@ use crate::wal::SnapshotSpace;
 
 /// The size of the state is measured again after this time.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
-/// It is also measured again after this much log.
+/// The state's size is also measured again after this much log.
 const MEASURE_LOG_BYTES: u64 = 1 << 20;
 /// On a full disk, snapshots may take one part in this many of the time.
 pub(crate) const LOW_DISK_SHARE: u32 = 20;
@@ -33,7 +33,7 @@ const OVERESTIMATE_MAX: u64 = 4;
 /// Decides when the next snapshot is due.
 #[derive(Default)]
 pub(super) struct Due {
-    /// What was applied since the last snapshot, see [`crate::config::replay_cost`].
+    /// Cost of the log applied since the last snapshot, see [`crate::config::replay_cost`].
     log: u64,
     /// Size of the state at the last snapshot.
     cut_bytes: u64,

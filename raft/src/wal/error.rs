@@ -51,7 +51,7 @@ impl WalError {
     }
 }
 
-/// What to do about damage. Part of every message that reports it.
+/// Advice for recovering from damage. Part of every message that reports it.
 pub(crate) const RECOVERY: &str = "this node's copy cannot be trusted and nothing was changed. If other nodes hold \
      the data: remove this node (`clusterd node remove`), empty its data directory, join it again. If this is the \
      only node: restore the data directory from a backup";

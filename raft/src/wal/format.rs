@@ -15,7 +15,7 @@
 //! offset, since only one batch is ever being written. `chain` is the body CRC of the batch before.
 //! Numbers are little-endian, CRCs are CRC32C.
 
-/// What a device writes atomically, and the unit of the framing.
+/// The size that a device writes atomically, and the unit of the framing.
 pub(super) const SECTOR_BYTES: usize = 512;
 /// First bytes of every written sector.
 pub(super) const TAG: [u8; 2] = [0xc5, 0x7a];
@@ -122,7 +122,7 @@ pub(super) fn check_tags(file: &[u8], at: usize, end: usize) -> Tags {
     result
 }
 
-/// What the 48 bytes of a header are.
+/// The result of decoding the 48 bytes of a header.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Header<T> {
     /// A complete, valid header.
@@ -196,7 +196,7 @@ pub(super) struct BatchHeader {
     pub number: u64,
     /// The segment it is in.
     pub segment: u64,
-    /// Its own stream offset.
+    /// The batch's own stream offset.
     pub synced: u64,
     /// CRC of the body of batch `number - 1`.
     pub chain: u32,

@@ -41,7 +41,6 @@ pub enum EntryKind {
 /// One entry of a group's log. The payload is shared, never copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Its position.
     pub pos: LogPos,
     pub kind: EntryKind,
     pub payload: Bytes,

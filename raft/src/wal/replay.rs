@@ -19,7 +19,7 @@ pub(super) struct Replay {
     kept_bytes_max: u64,
 }
 
-/// What the log holds.
+/// The contents of the log after replay.
 pub(super) struct Replayed {
     pub groups: BTreeMap<GroupId, GroupLog>,
     /// Entries in memory, in log order.

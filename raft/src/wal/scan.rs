@@ -4,8 +4,8 @@
 //! of it may be missing, and reads as zeros. It was never acknowledged and is cut off; the log
 //! continues in a new segment, see `tail`. Anything else that is not as it was written is *damage*,
 //! and refused: a batch whose sectors are all there but whose CRC is wrong, a bad batch with a
-//! valid one after it, a missing segment. What follows the last batch of a segment does not matter
-//! if the next segment continues from that batch.
+//! valid one after it, a missing segment. Data after the last batch of a segment does not matter if
+//! the next segment continues from that batch.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -127,7 +127,7 @@ struct Scanner<'a> {
     /// Damage after the last valid batch. It does not matter if the next segment continues from
     /// that batch.
     doubt: Option<WalError>,
-    /// What is after the last batch of the newest segment.
+    /// The torn data after the last batch of the newest segment.
     torn: Option<Torn>,
     visit: &'a mut Visit<'a>,
 }

@@ -33,8 +33,8 @@ pub(super) struct Segment {
     pub number: u64,
     pub file: Arc<dyn DiskFile>,
     pub file_bytes: u64,
-    /// Its disk space was reserved when it was created, so writes within the file do not fail for
-    /// lack of space.
+    /// The segment's disk space was reserved when it was created, so writes within the file do not
+    /// fail for lack of space.
     pub is_reserved: bool,
 }
 

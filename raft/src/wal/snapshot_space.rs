@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotSpace {
     bytes: AtomicU64,
-    /// Of the snapshot that is being written: what is on disk already.
+    /// Bytes of the snapshot in progress that are already on disk.
     written: AtomicU64,
 }
 

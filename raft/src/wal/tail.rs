@@ -1,14 +1,15 @@
 //! The end of the log, as read at start-up.
 //!
-//! That a batch can be read does not mean that it is on disk: after a failed sync the kernel keeps
-//! the bytes in memory and treats them as written. A batch that is followed by another one was
-//! synced. The last one may not have been, so a start writes it again before anything relies on it.
+//! A readable batch may not be on disk: after a failed sync the kernel keeps the bytes in memory
+//! and treats them as written. A batch that is followed by another one was synced. The last one may
+//! not have been, so a start writes it again before anything relies on it.
 //!
-//! It is written to a new segment. That replaces the last segment if it has no other batch;
-//! otherwise the batch is cut off there once the new segment is durable. Writing the same bytes in
-//! place is not enough: after a failed write to preallocated blocks, ext4 lets a later one succeed,
-//! but does not record that the blocks hold data, and they read as zeros after a power loss. In a
-//! new segment, the remains of a torn batch cannot be taken for part of a later one either.
+//! The batch is written to a new segment. The new segment replaces the last one if that has no
+//! other batch; otherwise the batch is cut off there once the new segment is durable. Writing the
+//! same bytes in place is not enough: after a failed write to preallocated blocks, ext4 lets a
+//! later one succeed, but does not record that the blocks hold data, and they read as zeros after a
+//! power loss. In a new segment, the remains of a torn batch cannot be taken for part of a later
+//! one either.
 
 use bytes::Bytes;
 

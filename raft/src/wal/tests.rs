@@ -966,8 +966,7 @@ async fn failed_writes_and_syncs_end_the_log_and_acknowledge_nothing() {
         disk.crash(CrashStyle::PowerInOrder);
         let wal = open(&disk).unwrap();
         let last = wal.state(group).last.unwrap().index;
-        // Of a write that failed, everything may have reached the disk; of an acknowledged one,
-        // everything has.
+        // A failed write may still have reached the disk in full; an acknowledged write always has.
         assert!(last <= 1, "seed {seed}: {last}");
         wal.close();
     }
@@ -1034,7 +1033,7 @@ async fn a_start_reads_the_newest_entries_only_once() {
     let read = wal.read(group, newest, u64::MAX).unwrap();
     assert_eq!(read.last().unwrap(), &entry(2, 28, vec![3; 700]));
     assert!(wal.read(group, 5..6, u64::MAX).is_err());
-    // They are evicted like any others.
+    // Entries cached at the start are evicted like any others.
     wal.purge(group, LogPos { term: 2, index: 28 }).unwrap();
     wal.truncate_after(other, None).unwrap();
     wait(|| wal.shared.lock().cached_bytes == 0);

@@ -50,7 +50,7 @@ struct ToCopy {
     pinned: Pinned,
 }
 
-/// What one iteration of the loop works on.
+/// The work of one iteration of the writer's loop.
 struct Work {
     requests: Vec<Request>,
     copies: Vec<ToCopy>,
