@@ -11,8 +11,8 @@ const APART_MAX: Duration = Duration::from_secs(10);
 
 /// How far one clock is ahead of another, if that is too far. Both in microseconds since the Unix
 /// epoch.
-pub(crate) fn too_far_ahead(clock_us: u64, other_us: u64) -> Option<Ahead> {
-    let ahead = Ahead {
+pub(crate) fn too_far_ahead(clock_us: u64, other_us: u64) -> Option<ClockOffset> {
+    let ahead = ClockOffset {
         by: Duration::from_micros(clock_us.abs_diff(other_us)),
         is_behind: clock_us < other_us,
     };
@@ -21,22 +21,22 @@ pub(crate) fn too_far_ahead(clock_us: u64, other_us: u64) -> Option<Ahead> {
 
 /// Printed for the user as `3600 s ahead of` or `20 s behind`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ahead {
+pub(crate) struct ClockOffset {
     by: Duration,
     is_behind: bool,
 }
 
-impl Ahead {
+impl ClockOffset {
     /// The same difference, seen from the other clock.
-    pub fn reversed(self) -> Ahead {
-        Ahead {
+    pub fn reversed(self) -> ClockOffset {
+        ClockOffset {
             is_behind: !self.is_behind,
             ..self
         }
     }
 }
 
-impl std::fmt::Display for Ahead {
+impl std::fmt::Display for ClockOffset {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let where_to = if self.is_behind { "behind" } else { "ahead of" };
         write!(f, "{:.0} s {where_to}", self.by.as_secs_f64())

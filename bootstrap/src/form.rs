@@ -10,7 +10,7 @@ use crate::keys::{KeyFiles, Promise, PromisedFounder, Record};
 use crate::member;
 use crate::token::Secret;
 use crate::wire::{
-    self, Admitted, Authenticated, BootstrapRequest, Founder, MeetReply, Meeting, Reply,
+    self, Admitted, Authenticated, BootstrapRequest, Founder, FounderHello, MeetReply, Reply,
 };
 use bytes::Bytes;
 use host::{BoxFuture, Host, Instant, TaskHandle};
@@ -62,7 +62,7 @@ pub(crate) async fn form(
     let handler: Arc<dyn JoinHandler> = Arc::new(Answers(founder.clone()));
     let listener = JoinListener::start(socket, &key, host, handler)?;
     let listener = Arc::new(listener.held_at(invitation.held_at));
-    let mut asking = Asking::default();
+    let mut asking = ContactTasks::default();
     let formed = run(
         &founder,
         dir,
@@ -129,7 +129,7 @@ async fn run(
     (files, key): (&KeyFiles, &NodeKey),
     listener: &Arc<JoinListener>,
     invitation: &Invitation,
-    asking: &mut Asking,
+    asking: &mut ContactTasks,
     say: PrintHook,
 ) -> Result<(), JoinFailed> {
     let host = &context.host;
@@ -210,7 +210,7 @@ impl FormationContext {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn record_meeting(&self, meeting: Meeting) {
+    fn record_meeting(&self, meeting: FounderHello) {
         let clock = &self.host.clock;
         let ahead = too_far_ahead(meeting.wall_us, clock.wall_us());
         self.state()
@@ -219,7 +219,7 @@ impl FormationContext {
         self.changed.notify_one();
     }
 
-    fn meeting(&self) -> Meeting {
+    fn meeting(&self) -> FounderHello {
         let clock = &self.host.clock;
         self.state().formation.meeting(clock.now(), clock.wall_us())
     }
@@ -315,9 +315,9 @@ impl JoinHandler for Answers {
 
 /// A task for each name. Dropping this ends them.
 #[derive(Default)]
-struct Asking(BTreeMap<String, TaskHandle>);
+struct ContactTasks(BTreeMap<String, TaskHandle>);
 
-impl Asking {
+impl ContactTasks {
     fn begin(
         &mut self,
         context: &Arc<FormationContext>,
@@ -336,7 +336,7 @@ impl Asking {
     }
 }
 
-impl Drop for Asking {
+impl Drop for ContactTasks {
     fn drop(&mut self) {
         self.0.values().for_each(TaskHandle::abort);
     }

@@ -7,8 +7,8 @@
 //! node agrees to one set only, two sets that become environments share no node: if a partition
 //! splits the founders, no node ends up in two environments.
 
-use crate::apart::Ahead;
-use crate::wire::{Founder, Meeting};
+use crate::apart::ClockOffset;
+use crate::wire::{Founder, FounderHello};
 use host::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,15 +26,15 @@ pub(crate) struct Formation {
     me: Founder,
     process: u64,
     expect: u32,
-    others: BTreeMap<Key, Other>,
+    others: BTreeMap<Key, OtherFounder>,
     agreed: Option<Vec<Founder>>,
 }
 
-struct Other {
+struct OtherFounder {
     last_contact: Instant,
-    said: Meeting,
+    said: FounderHello,
     /// How far its clock is ahead of this node's, if that is too far.
-    ahead: Option<Ahead>,
+    ahead: Option<ClockOffset>,
 }
 
 /// A founder's next action.
@@ -84,7 +84,10 @@ pub(crate) enum Failure {
     #[error(
         "this node's clock is {ahead} those of most other founders, at {addresses}. Timestamps follow the clocks, and never go back: set it right, then start this node again"
     )]
-    Clock { ahead: Ahead, addresses: String },
+    Clock {
+        ahead: ClockOffset,
+        addresses: String,
+    },
     #[error(
         "the node at {address} has the same key as this one: one data directory is a copy of the other. Empty one of them"
     )]
@@ -110,7 +113,12 @@ impl Formation {
 
     /// Takes in what a founder with the token has sent. `ahead`: how far its clock is ahead of this
     /// node's, if that is too far.
-    pub(crate) fn record_meeting(&mut self, now: Instant, said: Meeting, ahead: Option<Ahead>) {
+    pub(crate) fn record_meeting(
+        &mut self,
+        now: Instant,
+        said: FounderHello,
+        ahead: Option<ClockOffset>,
+    ) {
         let address = &said.me.address;
         // A node whose disk was emptied comes back with another key.
         self.others
@@ -128,7 +136,7 @@ impl Formation {
             self.others.remove(&oldest);
         }
         let key = said.me.public_key.clone();
-        let other = Other {
+        let other = OtherFounder {
             last_contact: now,
             said,
             ahead,
@@ -143,8 +151,8 @@ impl Formation {
     }
 
     /// The message for other founders. `wall_us`: this node's clock.
-    pub(crate) fn meeting(&self, now: Instant, wall_us: u64) -> Meeting {
-        Meeting {
+    pub(crate) fn meeting(&self, now: Instant, wall_us: u64) -> FounderHello {
+        FounderHello {
             me: self.me.clone(),
             process: self.process,
             expect: self.expect,
@@ -167,7 +175,7 @@ impl Formation {
             return Step::Fail(failure);
         }
         let members = self.members(now);
-        let same = |other: &Other| keys(&other.said.met).eq(keys(&members));
+        let same = |other: &OtherFounder| keys(&other.said.met).eq(keys(&members));
         match &self.agreed {
             None => {
                 if let Some(agreed) = self.agreed_with_me(now) {
@@ -180,7 +188,7 @@ impl Formation {
                 if let Some(failure) = self.wrong_clock(now).filter(|_| complete) {
                     return Step::Fail(failure);
                 }
-                let fits = |other: &Other| same(other) && other.ahead.is_none();
+                let fits = |other: &OtherFounder| same(other) && other.ahead.is_none();
                 if complete && self.live(now).all(|(_, other)| fits(other)) {
                     Step::Agree(members)
                 } else {
@@ -258,7 +266,7 @@ impl Formation {
     /// If this node's clock is far from those of most others, it is the one that has to be set
     /// right.
     fn wrong_clock(&self, now: Instant) -> Option<Failure> {
-        let apart: Vec<(Ahead, Founder)> = self
+        let apart: Vec<(ClockOffset, Founder)> = self
             .live(now)
             .filter_map(|(_, other)| Some((other.ahead?, other.said.me.clone())))
             .collect();
@@ -300,8 +308,8 @@ impl Formation {
         members
     }
 
-    fn live(&self, now: Instant) -> impl Iterator<Item = (&Key, &Other)> {
-        let live = move |other: &Other| now.since(other.last_contact) <= SILENCE_MAX;
+    fn live(&self, now: Instant) -> impl Iterator<Item = (&Key, &OtherFounder)> {
+        let live = move |other: &OtherFounder| now.since(other.last_contact) <= SILENCE_MAX;
         self.others.iter().filter(move |(_, other)| live(other))
     }
 
@@ -311,8 +319,9 @@ impl Formation {
         let Some(agreed) = &self.agreed else {
             let missing = (self.expect as usize).saturating_sub(members.len());
             let here = addresses(&members);
-            let apart =
-                |(_, other): (&Key, &Other)| Some((other.ahead?, other.said.me.address.clone()));
+            let apart = |(_, other): (&Key, &OtherFounder)| {
+                Some((other.ahead?, other.said.me.address.clone()))
+            };
             if let Some((ahead, address)) = self.live(now).find_map(apart) {
                 return format!(
                     "{here} are here; the clock of the node at {address} is {ahead} this node's, and has to be set right first"

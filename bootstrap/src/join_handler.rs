@@ -5,9 +5,9 @@ use crate::data_dir::DataDir;
 use crate::error::OpenError;
 use crate::hex;
 use crate::keys::{KeyFiles, Peers, Promise};
-use crate::pace::Pace;
+use crate::rate_limiter::AddressRateLimiter;
 use crate::wire::{
-    self, Admitted, Authenticated, BootstrapRequest, Candidate, MeetReply, Meeting, Reply,
+    self, Admitted, Authenticated, BootstrapRequest, Candidate, FounderHello, MeetReply, Reply,
 };
 use bytes::Bytes;
 use host::{BoxFuture, Clock, Host};
@@ -81,8 +81,8 @@ pub struct MemberJoinHandler {
     admission: RwLock<Option<Arc<dyn Admission>>>,
     clock: Arc<dyn Clock>,
     admissions: Arc<Semaphore>,
-    admission_pace: Pace,
-    meeting_pace: Pace,
+    admission_pace: AddressRateLimiter,
+    meeting_pace: AddressRateLimiter,
     log_limit: Arc<LogLimit>,
 }
 
@@ -115,8 +115,8 @@ impl MemberJoinHandler {
             admission: RwLock::default(),
             clock: host.clock.clone(),
             admissions: Arc::new(Semaphore::new(ADMISSIONS_MAX)),
-            admission_pace: Pace::new(ADMISSION_BURST, ADMISSION_EVERY),
-            meeting_pace: Pace::new(MEETING_BURST, MEETING_EVERY),
+            admission_pace: AddressRateLimiter::new(ADMISSION_BURST, ADMISSION_EVERY),
+            meeting_pace: AddressRateLimiter::new(MEETING_BURST, MEETING_EVERY),
             log_limit: Arc::default(),
         }))
     }
@@ -151,7 +151,7 @@ impl MemberJoinHandler {
         if !said.is_proven(binding, hash, Role::Asking) {
             return Err("this node is in an environment, which was formed with another token: ask one of its nodes for a token to join it, with clusterd token new --sql-addr".to_owned());
         }
-        let meeting: Meeting = said.decode().map_err(|error| error.to_string())?;
+        let meeting: FounderHello = said.decode().map_err(|error| error.to_string())?;
         let reply = match self.founder(&meeting.me.public_key) {
             Some(admitted) => MeetReply::Admitted(admitted),
             None => {

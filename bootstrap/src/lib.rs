@@ -36,7 +36,7 @@ mod join;
 mod join_handler;
 mod keys;
 mod member;
-mod pace;
+mod rate_limiter;
 mod restored;
 mod secrets;
 mod token;

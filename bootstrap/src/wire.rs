@@ -20,7 +20,7 @@ const ADDRESS_BYTES_MAX: usize = 253 + 6;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum BootstrapRequest {
-    /// A [`Meeting`], from a founder with the bootstrap token. The answer is [`Reply::Met`].
+    /// A [`FounderHello`], from a founder with the bootstrap token. The answer is [`Reply::Met`].
     Meet(Authenticated),
     /// Which authority certifies nodes here? The answer is [`Reply::Authority`].
     Authority,
@@ -51,7 +51,7 @@ pub(crate) struct Authenticated {
 
 /// The message that founders exchange.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Meeting {
+pub(crate) struct FounderHello {
     pub me: Founder,
     /// Random for each process: two processes with one key run on copies of one disk.
     pub process: u64,
@@ -74,7 +74,7 @@ pub(crate) struct Founder {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MeetReply {
-    Meeting(Meeting),
+    Meeting(FounderHello),
     /// The environment is formed, and the asking node is one of its founders.
     Admitted(Admitted),
     /// The environment is formed without the asking node.
@@ -229,7 +229,7 @@ mod tests {
         golden(&Reply::Admitted(admitted()), &format!("0302{inside}"));
         golden(&MeetReply::Admitted(admitted()), &format!("0301{inside}"));
         golden(&MeetReply::Void("no".to_owned()), "0302026e6f");
-        let meeting = Meeting {
+        let meeting = FounderHello {
             me: founder(),
             process: 9,
             expect: 3,

@@ -49,7 +49,7 @@ const OPEN_WITHIN: Duration = Duration::from_secs(2);
 pub struct DetourTransport(Arc<Router>);
 
 /// The relay for messages to a peer, for each lane; `None`: they are sent directly.
-type Vias = [Option<NodeId>; Lane::PERMANENT.len()];
+type RelaysByLane = [Option<NodeId>; Lane::PERMANENT.len()];
 
 struct Router {
     inner: Arc<dyn Transport>,
@@ -68,7 +68,7 @@ struct Router {
 /// A peer that is being probed.
 #[derive(Default)]
 struct Watched {
-    vias: Vias,
+    vias: RelaysByLane,
     /// Another call got no answer since the last probe began.
     again: bool,
 }

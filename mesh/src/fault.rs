@@ -40,12 +40,12 @@ const SENT_AGAIN_AFTER: Duration = Duration::from_millis(50);
 /// See the module.
 pub struct FaultTransport {
     inner: Arc<dyn Transport>,
-    seam: Seam,
+    seam: FaultContext,
 }
 
 /// The context for deciding which faults to inject.
 #[derive(Clone)]
-struct Seam {
+struct FaultContext {
     faults: Arc<Faults>,
     host: Host,
     me: NodeId,
@@ -57,7 +57,7 @@ impl FaultTransport {
         let me = inner.node();
         let transport = FaultTransport {
             inner,
-            seam: Seam { faults, host, me },
+            seam: FaultContext { faults, host, me },
         };
         // Otherwise the inner transport would answer pings, without any faults.
         let echo = |request: Request| -> BoxFuture<'static, Result<Bytes, Refusal>> {
@@ -75,7 +75,7 @@ impl FaultTransport {
     }
 }
 
-impl Seam {
+impl FaultContext {
     fn fate(&self, direction: Direction, peer: NodeId, lane: Lane) -> FaultEffect {
         if peer == self.me {
             FaultEffect::default()
@@ -299,7 +299,7 @@ fn lost(to: NodeId) -> CallError {
 
 /// Handles an incoming request, with the faults of the request and of its answer.
 async fn serve(
-    seam: Seam,
+    seam: FaultContext,
     handler: Arc<dyn CallHandler>,
     request: Request,
 ) -> Result<Bytes, Refusal> {

@@ -25,11 +25,11 @@ pub(crate) struct PreAuthLimiter {
 #[derive(Default)]
 struct Inner {
     /// By the order in which they were taken.
-    places: BTreeMap<u64, Place>,
+    places: BTreeMap<u64, PreAuthSlot>,
     next: u64,
 }
 
-struct Place {
+struct PreAuthSlot {
     address: IpAddr,
     /// The connection is being served, and keeps its slot.
     is_busy: bool,
@@ -62,7 +62,7 @@ impl PreAuthLimiter {
         }
         let (number, lost) = (inner.next, Arc::new(Notify::new()));
         inner.next += 1;
-        let place = Place {
+        let place = PreAuthSlot {
             address: prefix(address),
             is_busy: false,
             lost: lost.clone(),

@@ -126,13 +126,13 @@ pub struct PlannedQuery {
 pub(crate) struct Env<'e> {
     /// Scopes outside of this one, the innermost first.
     outer: Option<&'e Ctx<'e>>,
-    nearest: Nearest,
+    nearest: OuterScopeKind,
     ctes: Option<&'e Cte<'e>>,
 }
 
 /// What the nearest of the outer scopes is.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Nearest {
+enum OuterScopeKind {
     /// The rows that a subquery or a LATERAL item is evaluated for.
     Visible,
     /// Items of the FROM clause that is being planned, to the left of the next one: LATERAL items
@@ -148,7 +148,7 @@ impl<'e> Env<'e> {
     fn root() -> Env<'e> {
         Env {
             outer: None,
-            nearest: Nearest::Visible,
+            nearest: OuterScopeKind::Visible,
             ctes: None,
         }
     }
@@ -157,7 +157,7 @@ impl<'e> Env<'e> {
     fn inside(ctx: &'e Ctx<'e>) -> Env<'e> {
         Env {
             outer: Some(ctx),
-            nearest: Nearest::Visible,
+            nearest: OuterScopeKind::Visible,
             ctes: ctx.env.ctes,
         }
     }
@@ -165,22 +165,22 @@ impl<'e> Env<'e> {
     /// The environment of a LATERAL item of the FROM clause that is being planned.
     fn lateral(self) -> Env<'e> {
         match self.nearest {
-            Nearest::Beside => Env {
-                nearest: Nearest::Visible,
+            OuterScopeKind::Beside => Env {
+                nearest: OuterScopeKind::Visible,
                 ..self
             },
-            Nearest::Visible | Nearest::Hidden => self,
+            OuterScopeKind::Visible | OuterScopeKind::Hidden => self,
         }
     }
 
     /// The environment of what does not see the other items of the FROM clause.
     fn without_items(self) -> Env<'e> {
         match self.nearest {
-            Nearest::Beside => Env {
-                nearest: Nearest::Hidden,
+            OuterScopeKind::Beside => Env {
+                nearest: OuterScopeKind::Hidden,
                 ..self
             },
-            Nearest::Visible | Nearest::Hidden => self,
+            OuterScopeKind::Visible | OuterScopeKind::Hidden => self,
         }
     }
 }
@@ -233,8 +233,8 @@ impl<'e> Ctx<'e> {
     }
 
     /// The scopes that names are looked up in, from the innermost on.
-    fn places(&'e self) -> impl Iterator<Item = Place<'e>> {
-        let own = Place {
+    fn places(&'e self) -> impl Iterator<Item = NameScope<'e>> {
+        let own = NameScope {
             ctx: self,
             level: 0,
             namespace: 0,
@@ -245,7 +245,7 @@ impl<'e> Ctx<'e> {
 
 /// A scope in which an expression may find names.
 #[derive(Clone, Copy)]
-pub(crate) struct Place<'e> {
+pub(crate) struct NameScope<'e> {
     ctx: &'e Ctx<'e>,
     /// How many scopes further out it is.
     level: usize,
@@ -253,19 +253,19 @@ pub(crate) struct Place<'e> {
     namespace: usize,
 }
 
-impl<'e> Place<'e> {
+impl<'e> NameScope<'e> {
     /// The next scope further out that is visible from here.
-    fn next(self) -> Option<Place<'e>> {
+    fn next(self) -> Option<NameScope<'e>> {
         let env = self.ctx.env;
-        let mut outer = Place {
+        let mut outer = NameScope {
             ctx: env.outer?,
             level: self.level + 1,
-            namespace: self.namespace + usize::from(env.nearest != Nearest::Beside),
+            namespace: self.namespace + usize::from(env.nearest != OuterScopeKind::Beside),
         };
-        if env.nearest != Nearest::Hidden {
+        if env.nearest != OuterScopeKind::Hidden {
             return Some(outer);
         }
-        while outer.ctx.env.nearest == Nearest::Beside {
+        while outer.ctx.env.nearest == OuterScopeKind::Beside {
             outer.ctx = outer.ctx.env.outer?;
             outer.level += 1;
         }
@@ -987,7 +987,7 @@ pub fn exists_from(
     let env = Env::inside(&outer);
     // USING is a clause beside the table that is written.
     let hidden = Env {
-        nearest: Nearest::Hidden,
+        nearest: OuterScopeKind::Hidden,
         ..env
     };
     let (mut hir, inner) = from::from(qcx, from, hidden)?;

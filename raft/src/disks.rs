@@ -45,7 +45,7 @@ impl DiskState {
 
 /// A member whose disk was set back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Older {
+enum DiskRollback {
     /// The member still has a vote. It is sent nothing, because its answers would count.
     Found,
     /// The member is a learner, and catches up to this position.
@@ -66,18 +66,18 @@ pub(crate) enum Conflict {
 /// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Disks {
-    known: Mutex<Known>,
+    known: Mutex<MemberDiskStates>,
     /// Signalled when a member is found whose disk was set back.
     pub found: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct MemberDiskStates {
     /// The most that each peer's disk is known to have held.
     held: BTreeMap<u64, DiskState>,
     /// The state that each follower has acknowledged to this node as its leader.
     acknowledged: BTreeMap<u64, DiskState>,
-    older: BTreeMap<u64, Older>,
+    older: BTreeMap<u64, DiskRollback>,
 }
 
 impl Disks {
@@ -102,7 +102,7 @@ impl Disks {
         let mut known = self.lock();
         let held = known.held.entry(peer).or_insert(now);
         *held = now.max(*held);
-        if let Some(Older::CatchesUp(upto)) = known.older.get(&peer)
+        if let Some(DiskRollback::CatchesUp(upto)) = known.older.get(&peer)
             && *upto <= now.last
         {
             known.older.remove(&peer);
@@ -142,7 +142,7 @@ impl Disks {
     pub fn found(&self, peer: u64) {
         let mut known = self.lock();
         let is_new = !known.older.contains_key(&peer);
-        known.older.entry(peer).or_insert(Older::Found);
+        known.older.entry(peer).or_insert(DiskRollback::Found);
         drop(known);
         if is_new {
             tracing::error!(
@@ -156,7 +156,7 @@ impl Disks {
     /// Whether a member may be sent entries. Not one that was set back and still has a vote: its
     /// answers would count.
     pub fn may_follow(&self, peer: u64) -> bool {
-        self.lock().older.get(&peer) != Some(&Older::Found)
+        self.lock().older.get(&peer) != Some(&DiskRollback::Found)
     }
 
     /// Whether a member's disk was set back and has not caught up: its votes and confirmations do
@@ -180,7 +180,7 @@ impl Disks {
         known.acknowledged.retain(|peer, _| is_member(peer));
         known.older.retain(|peer, older| {
             let votes = status.voters.contains(peer);
-            is_member(peer) && (*older == Older::Found || !votes)
+            is_member(peer) && (*older == DiskRollback::Found || !votes)
         });
     }
 
@@ -190,7 +190,7 @@ impl Disks {
         let waiting = known
             .older
             .iter()
-            .filter(|(_, older)| **older == Older::Found);
+            .filter(|(_, older)| **older == DiskRollback::Found);
         waiting.map(|(peer, _)| *peer).collect()
     }
 
@@ -199,10 +199,10 @@ impl Disks {
     pub fn catches_up(&self, peer: u64, last: LogPos) {
         let mut known = self.lock();
         known.acknowledged.remove(&peer);
-        known.older.insert(peer, Older::CatchesUp(last));
+        known.older.insert(peer, DiskRollback::CatchesUp(last));
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, MemberDiskStates> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

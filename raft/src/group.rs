@@ -26,7 +26,7 @@ use crate::error::{GroupError, ProposeError, ReadError};
 use crate::machine::{ErasedStateMachine, LOW_DISK_SHARE, Machine, Shared, StateMachine};
 use crate::network::{Network, Server};
 use crate::peers::{PeerError, Peers, Responder, RpcKind};
-use crate::read_index::{Confirmer, Witness};
+use crate::read_index::{Confirmer, VoterConfirmation};
 use crate::snapshot::SnapshotDir;
 use crate::store::GroupStore;
 use crate::types::{Member, Payload, Response, Types, log_pos};
@@ -248,7 +248,10 @@ impl<SM: StateMachine> RaftGroup<SM> {
 
     /// Like [`RaftGroup::read_index`], for a read on this node that another member has requested.
     /// `witness`: as in [`RaftGroup::read_position`].
-    pub async fn read_index_with(&self, witness: Option<Witness>) -> Result<LogPos, ReadError> {
+    pub async fn read_index_with(
+        &self,
+        witness: Option<VoterConfirmation>,
+    ) -> Result<LogPos, ReadError> {
         let pos = self.confirmed_position(witness).await?;
         self.wait_applied(pos.index).await?;
         Ok(pos)
@@ -279,7 +282,7 @@ impl<SM: StateMachine> RaftGroup<SM> {
         self.inner.shared.commit_delay.wants(index);
     }
 
-    /// The highest term in which this node has voted or followed a leader, for a [`Witness`]. 0
+    /// The highest term in which this node has voted or followed a leader, for a [`VoterConfirmation`]. 0
     /// while this node may not vote.
     pub fn voted_term(&self) -> u64 {
         let shared = &self.inner.shared;
@@ -302,7 +305,10 @@ impl<SM: StateMachine> RaftGroup<SM> {
     /// Like [`RaftGroup::read_index`], but does not wait for the position to be applied: for a read
     /// on another member, which waits there. `witness`: that member's own confirmation of this
     /// leader, which saves a request to it.
-    pub async fn read_position(&self, witness: Option<Witness>) -> Result<LogPos, ReadError> {
+    pub async fn read_position(
+        &self,
+        witness: Option<VoterConfirmation>,
+    ) -> Result<LogPos, ReadError> {
         let pos = self.confirmed_position(witness).await?;
         if witness.is_some() {
             self.announce_commit(pos.index);
@@ -310,7 +316,10 @@ impl<SM: StateMachine> RaftGroup<SM> {
         Ok(pos)
     }
 
-    async fn confirmed_position(&self, witness: Option<Witness>) -> Result<LogPos, ReadError> {
+    async fn confirmed_position(
+        &self,
+        witness: Option<VoterConfirmation>,
+    ) -> Result<LogPos, ReadError> {
         let inner = &self.inner;
         let now = inner.shared.host.clock.now();
         inner

@@ -17,7 +17,7 @@
 //! the core task that also drives the log. That remains the fallback when there is no quick answer:
 //! no committed entry of this term yet, no quorum, or another leader.
 //!
-//! A voter that asks for a read position sends its own voted term along, see [`Witness`]. That
+//! A voter that asks for a read position sends its own voted term along, see [`VoterConfirmation`]. That
 //! counts as its answer, because it was taken after its readers asked. In a group of three, this
 //! voter and the leader are a quorum.
 
@@ -101,7 +101,7 @@ impl ReadIndex {
 
 /// A voter's own confirmation of the leader, sent along when the voter asks for a read position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Witness {
+pub struct VoterConfirmation {
     pub node: u64,
     /// The voter's [`crate::RaftGroup::voted_term`], taken after the last of its readers had
     /// arrived.
@@ -139,10 +139,10 @@ pub(crate) struct Confirmer {
 impl Confirmer {
     /// The read position, if this node leads and a quorum confirms it quickly. `None`: no quick
     /// answer, ask openraft.
-    pub async fn confirm(&self, witness: Option<Witness>) -> Option<LogPos> {
+    pub async fn confirm(&self, witness: Option<VoterConfirmation>) -> Option<LogPos> {
         let lead = self.lead()?;
         let mut agreed = BTreeSet::from([self.shared.config.node]);
-        if let Some(Witness { node, term }) = witness
+        if let Some(VoterConfirmation { node, term }) = witness
             && !self.shared.disks.is_older(node)
             && (term == lead.term || planted::is("h1w"))
         {

@@ -50,7 +50,7 @@ use crate::{FatalHook, GroupId};
 use group::{Found, GroupLog, cached_bytes};
 use record::{ENTRY_RECORD_OVERHEAD, Record};
 use replay::{Replay, Replayed};
-use scan::Place;
+use scan::RecordLocation;
 use segment::{Segment, Spares};
 use snapshot_space::SnapshotSpaces;
 use tail::Tail;
@@ -194,7 +194,7 @@ struct State {
 /// An entry, or where to read it. The file stays readable even if its segment is removed meanwhile.
 enum Pinned {
     Cached(LogEntry),
-    At(LogPos, Place, Segment),
+    At(LogPos, RecordLocation, Segment),
 }
 
 impl State {
@@ -770,7 +770,11 @@ impl Shared {
 
     /// After a batch: notes where its entries are, evicts entries from the cache, and gives up the
     /// dead segments.
-    fn finish(&self, placed: impl Iterator<Item = (GroupId, LogPos, Place)>, dead: &[u64]) {
+    fn finish(
+        &self,
+        placed: impl Iterator<Item = (GroupId, LogPos, RecordLocation)>,
+        dead: &[u64],
+    ) {
         let mut state = self.lock();
         for (group, pos, place) in placed {
             let known = state

@@ -16,7 +16,7 @@ use host::{Clock, Host, Rng, SkewedClock, TokioSpawn};
 use mesh::{DetourTransport, FaultTransport, Faults, SimNet, Timing, Transport};
 use node::env::commit::Committer;
 use node::env::{Env, Machine, merge};
-use node::lead::{Clusters, Foundation};
+use node::lead::{ClusterDependencies, Clusters};
 use node::membership::{Neighbours, leases, level, members, placement};
 use node::raft_peers::{Groups, MeshPeers};
 use raft::{
@@ -331,7 +331,7 @@ impl Sim {
         spawn("members", Box::pin(keep));
         let end_leases = leases::run(env.clone(), host.clone(), neighbours.clone());
         spawn("leases", Box::pin(end_leases));
-        let clusters = Clusters::start(Foundation {
+        let clusters = Clusters::start(ClusterDependencies {
             env: env.clone(),
             host: host.clone(),
             wal: wal.clone(),

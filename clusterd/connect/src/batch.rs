@@ -72,11 +72,11 @@ struct Changed {
 struct Entry {
     /// Whether the changes imply that the table had such a row before the batch.
     was_stored: bool,
-    now: Now,
+    now: LatestRow,
 }
 
 #[derive(Debug)]
-enum Now {
+enum LatestRow {
     Gone,
     Row(Row),
     /// Columns `unchanged` are those of the row that was stored under `origin`.
@@ -196,7 +196,7 @@ impl Changed {
                 "a row has entered the publication's filter without its large values, which only REPLICA IDENTITY FULL sends",
             ),
             Change::Insert(new) => {
-                let now = Now::Row(new.row);
+                let now = LatestRow::Row(new.row);
                 self.put(new.key, now)
             }
             Change::Update { key, new } => {
@@ -216,9 +216,9 @@ impl Changed {
     /// Takes away the row with a key and returns it.
     fn remove(&mut self, key: &Row) -> Result<Old, Difference> {
         if let Some(entry) = self.keys.get_mut(key) {
-            return match mem::replace(&mut entry.now, Now::Gone) {
-                Now::Gone => Err("a row was changed after it was deleted"),
-                old @ (Now::Row(_) | Now::Partial { .. }) => Ok(Old::Changed(old)),
+            return match mem::replace(&mut entry.now, LatestRow::Gone) {
+                LatestRow::Gone => Err("a row was changed after it was deleted"),
+                old @ (LatestRow::Row(_) | LatestRow::Partial { .. }) => Ok(Old::Changed(old)),
             };
         }
         if self.is_truncated {
@@ -226,24 +226,24 @@ impl Changed {
         }
         let entry = Entry {
             was_stored: true,
-            now: Now::Gone,
+            now: LatestRow::Gone,
         };
         self.keys.insert(key.clone(), entry);
         Ok(Old::Stored)
     }
 
     /// Adds a row under a key that has none.
-    fn put(&mut self, key: Row, now: Now) -> Result<(), Difference> {
+    fn put(&mut self, key: Row, now: LatestRow) -> Result<(), Difference> {
         let entry = self.keys.entry(key).or_insert(Entry {
             was_stored: false,
-            now: Now::Gone,
+            now: LatestRow::Gone,
         });
         match entry.now {
-            Now::Gone => {
+            LatestRow::Gone => {
                 entry.now = now;
                 Ok(())
             }
-            Now::Row(_) | Now::Partial { .. } => Err(DUPLICATE),
+            LatestRow::Row(_) | LatestRow::Partial { .. } => Err(DUPLICATE),
         }
     }
 
@@ -258,9 +258,9 @@ impl Changed {
                 (true, Some(_)) | (false, None) => {}
             }
             let new = match entry.now {
-                Now::Gone => None,
-                Now::Row(row) => Some(row),
-                Now::Partial {
+                LatestRow::Gone => None,
+                LatestRow::Row(row) => Some(row),
+                LatestRow::Partial {
                     row,
                     unchanged,
                     origin,
@@ -283,23 +283,23 @@ enum Old {
     /// The stored row.
     Stored,
     /// The row after earlier changes of the batch.
-    Changed(Now),
+    Changed(LatestRow),
 }
 
 impl Old {
     /// The row after an UPDATE of the one with `key`.
-    fn changed_to(self, key: Row, row: Row, unchanged: Vec<usize>) -> Now {
+    fn changed_to(self, key: Row, row: Row, unchanged: Vec<usize>) -> LatestRow {
         if unchanged.is_empty() {
-            return Now::Row(row);
+            return LatestRow::Row(row);
         }
         match self {
-            Old::Stored => Now::Partial {
+            Old::Stored => LatestRow::Partial {
                 row,
                 unchanged,
                 origin: key,
             },
-            Old::Changed(Now::Row(old)) => Now::Row(filled(&row, &unchanged, &old)),
-            Old::Changed(Now::Partial {
+            Old::Changed(LatestRow::Row(old)) => LatestRow::Row(filled(&row, &unchanged, &old)),
+            Old::Changed(LatestRow::Partial {
                 row: old,
                 unchanged: missing,
                 origin,
@@ -308,16 +308,16 @@ impl Old {
                 let still = |column: &usize| missing.contains(column);
                 let unchanged: Vec<usize> = unchanged.into_iter().filter(still).collect();
                 if unchanged.is_empty() {
-                    Now::Row(row)
+                    LatestRow::Row(row)
                 } else {
-                    Now::Partial {
+                    LatestRow::Partial {
                         row,
                         unchanged,
                         origin,
                     }
                 }
             }
-            Old::Changed(Now::Gone) => unreachable!("a removed row was there"),
+            Old::Changed(LatestRow::Gone) => unreachable!("a removed row was there"),
         }
     }
 }

@@ -97,12 +97,12 @@ pub enum Error {
         id: TableId,
         table: String,
         column: String,
-        place: Place,
+        place: RowOrigin,
         #[source]
         source: SqlError,
     },
     #[error("the changes {place} have more than {bytes_max} bytes")]
-    LongTransaction { place: Place, bytes_max: usize },
+    LongTransaction { place: RowOrigin, bytes_max: usize },
     #[error("table {table} differs from the upstream one: {difference}")]
     Diverged {
         id: TableId,
@@ -143,18 +143,18 @@ pub enum Error {
 
 /// Where a row comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Place {
+pub enum RowOrigin {
     #[default]
     Copy,
     /// The transaction whose commit record is here.
     Transaction(Lsn),
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for RowOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Copy => f.write_str("in its copy"),
-            Place::Transaction(lsn) => write!(f, "in the transaction at {lsn}"),
+            RowOrigin::Copy => f.write_str("in its copy"),
+            RowOrigin::Transaction(lsn) => write!(f, "in the transaction at {lsn}"),
         }
     }
 }

@@ -60,7 +60,7 @@ mod target;
 pub mod tls;
 
 pub use address_filter::AddressFilter;
-pub use error::{Error, KeyProblem, Place, ServerError};
+pub use error::{Error, KeyProblem, RowOrigin, ServerError};
 pub use failure::{Failure, FailureKind};
 pub use hidden::is_hidden;
 pub use lag::Lag;

@@ -15,7 +15,7 @@ use session::login::ticket::Ticket;
 use std::sync::Arc;
 use std::time::Duration;
 use syntax::ast::Password;
-use web::{Ready, Site};
+use web::{Ready, RouteState};
 
 const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 const BODY_BYTES_MAX: usize = 4096;
@@ -29,7 +29,11 @@ struct Credentials {
 }
 
 /// A refusal has status 200, too: for 401 a browser would ask for the password itself.
-pub async fn login(Ready(adapter): Ready, State(site): State<Site>, request: Request) -> Response {
+pub async fn login(
+    Ready(adapter): Ready,
+    State(site): State<RouteState>,
+    request: Request,
+) -> Response {
     let headers = request.headers().clone();
     match authenticate(&adapter, &site, request).await {
         Ok((ticket, identity)) => {
@@ -60,7 +64,7 @@ pub fn ticket(adapter: &Adapter, headers: &HeaderMap) -> Result<Ticket> {
 
 async fn authenticate(
     adapter: &Arc<Adapter>,
-    site: &Site,
+    site: &RouteState,
     request: Request,
 ) -> Result<(Ticket, serde_json::Value)> {
     // Slow bodies and delayed attempts must leave connections for probes.

@@ -28,9 +28,9 @@ use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use web::Site;
+use web::RouteState;
 
-pub fn router(site: Site) -> Router {
+pub fn router(site: RouteState) -> Router {
     Router::new()
         .route("/console/login", post(auth::login))
         .route("/console/logout", post(auth::logout))
@@ -44,7 +44,7 @@ pub fn router(site: Site) -> Router {
 }
 
 /// Checks the host name, and adds the headers that all responses need.
-async fn protect(State(site): State<Site>, request: Request, next: Next) -> Response {
+async fn protect(State(site): State<RouteState>, request: Request, next: Next) -> Response {
     let mut response = match site.check_host(&request) {
         Ok(()) => next.run(request).await,
         Err(reason) => (StatusCode::FORBIDDEN, reason).into_response(),

@@ -24,7 +24,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
-use web::{Ready, Site};
+use web::{Ready, RouteState};
 
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(2);
@@ -42,7 +42,7 @@ pub struct SocketParams {
 /// Also accepts a client that it refuses, because a script cannot read the answer to a handshake.
 pub async fn upgrade(
     Ready(adapter): Ready,
-    State(site): State<Site>,
+    State(site): State<RouteState>,
     Extension(shared): Extension<SharedWork>,
     extract::Query(SocketParams { database }): extract::Query<SocketParams>,
     mut request: extract::Request,

@@ -30,7 +30,7 @@ pub struct Build {
 
 /// The sizes that decide whether a dataflow fits in memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Room {
+pub struct BuildMemorySizes {
     /// Memory limit of the CLUSTER.
     pub memory_bytes: u64,
     /// Memory used by the CLUSTER's other views and indexes.
@@ -39,13 +39,13 @@ pub struct Room {
     pub table_bytes: u64,
 }
 
-impl Room {
+impl BuildMemorySizes {
     fn free_bytes(&self) -> u64 {
         self.memory_bytes.saturating_sub(self.others_bytes)
     }
 
     /// Whether a dataflow that did not fit `before` may fit now.
-    fn is_better_than(&self, before: &Room) -> bool {
+    fn is_better_than(&self, before: &BuildMemorySizes) -> bool {
         self.free_bytes() > before.free_bytes() + before.memory_bytes / 8
             || self.table_bytes < before.table_bytes / 4 * 3
     }
@@ -68,7 +68,7 @@ pub struct BuildStatus {
     pub is_complete: bool,
     /// How long it has been complete, or how long it has been under construction.
     pub lasting: Duration,
-    pub room: Room,
+    pub room: BuildMemorySizes,
 }
 
 /// The record of one dataflow.
@@ -80,7 +80,7 @@ struct Record {
     /// The reason of the last failure.
     reason: String,
     /// The sizes at the last failure.
-    room: Room,
+    room: BuildMemorySizes,
     /// Whether the dataflow was being built when the record was written.
     building: bool,
     /// Whether memory was short when the record was written.
@@ -127,7 +127,7 @@ impl Builds {
     }
 
     /// Whether and when to build a dataflow, given these sizes. `name` is used in the error.
-    pub fn turn(&self, build: Build, room: Room, name: &str) -> BuildOrder {
+    pub fn turn(&self, build: Build, room: BuildMemorySizes, name: &str) -> BuildOrder {
         match self.records.iter().find(|record| record.build == build) {
             None => BuildOrder::Any,
             Some(record)
@@ -206,7 +206,7 @@ impl Builds {
                 build,
                 failures: 0,
                 reason: String::new(),
-                room: Room::default(),
+                room: BuildMemorySizes::default(),
                 building: false,
                 short: false,
             });
@@ -230,7 +230,7 @@ impl Record {
 mod tests {
     use super::*;
 
-    const ROOM: Room = Room {
+    const ROOM: BuildMemorySizes = BuildMemorySizes {
         memory_bytes: 1 << 30,
         others_bytes: 1 << 29,
         table_bytes: 1000,
@@ -253,7 +253,7 @@ mod tests {
         }
     }
 
-    fn is_off(builds: &Builds, room: Room) -> bool {
+    fn is_off(builds: &Builds, room: BuildMemorySizes) -> bool {
         matches!(builds.turn(build(1), room, "v"), BuildOrder::Never(_))
     }
 
@@ -275,7 +275,7 @@ mod tests {
         let mut tried = builds.clone();
         tried.look(&[seen(1, false, 9)], false, |_| true);
         assert!(!tried.is_off(ClusterId(1), GlobalId(1)));
-        let with = |memory_bytes, others_bytes, table_bytes| Room {
+        let with = |memory_bytes, others_bytes, table_bytes| BuildMemorySizes {
             memory_bytes,
             others_bytes,
             table_bytes,

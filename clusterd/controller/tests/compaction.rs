@@ -13,7 +13,7 @@
 //!   `clusterd/node/src/lead/driver.rs` passes it the leases;
 //! * [`Replica`]: epoch and since in `clusterd/compute/src/worker/{commands,peeks}.rs` and
 //!   `traces.rs`. Gateways also read from a replica without asking the leader: see
-//!   `clusterd/node/src/lead/site.rs`.
+//!   `clusterd/node/src/lead/local_cluster.rs`.
 //!
 //! Not modelled: Raft (an entry is committed or not, and a leader's proposals end with its term),
 //! rows and uppers, peeks that wait at a replica, and holds on the dataflow's inputs. The network

@@ -11,7 +11,7 @@ pub mod named;
 pub mod params;
 
 use crate::transaction::snapshot::{barrier_point, planning_point};
-use authorize::{Occasion, check_cluster};
+use authorize::{AuthorizationPhase, check_cluster};
 use catalog::Catalog;
 use compile::{CompileOptions, compile};
 use optimizer::optimize::Execution;
@@ -418,7 +418,7 @@ pub fn compile_part(attempt: &mut Attempt<'_>, plan: Plan, point: &ReadPoint) ->
     attempt.txn.read_catalog_if(looked_up);
     let catalog = attempt.txn.view(point).0.catalog();
     (attempt.context).with_view(catalog, |view| check_cluster(&compiled, view))?;
-    preparer(attempt).check_transaction(&compiled, &[], point, Occasion::Run)?;
+    preparer(attempt).check_transaction(&compiled, &[], point, AuthorizationPhase::Run)?;
     Ok(compiled)
 }
 

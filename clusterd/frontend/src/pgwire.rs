@@ -88,11 +88,11 @@ enum CloseReason {
 }
 
 /// A client that connects, and the state of the server.
-pub struct Arrival {
+pub struct IncomingClient {
     /// `Err` while the node is starting, with the current stage.
     pub adapter: Result<Arc<Adapter>, String>,
     pub tls: Arc<Tls>,
-    pub via: Via,
+    pub via: ClientTransport,
     /// Held until the client has logged in.
     pub pre_auth: PreAuthPermit,
     /// The session slots, of which the client takes one after login.
@@ -100,7 +100,7 @@ pub struct Arrival {
 }
 
 /// The transport over which a client has connected.
-pub enum Via {
+pub enum ClientTransport {
     /// TCP, with the networks of the load balancers that report their clients' addresses.
     Tcp(Arc<[Network]>),
     /// Through the Unix socket that has this port in its name.
@@ -108,7 +108,7 @@ pub enum Via {
 }
 
 /// Serves one accepted socket until it closes.
-pub fn serve(arrival: Arrival, stream: TcpStream) -> BoxFuture<'static, ()> {
+pub fn serve(arrival: IncomingClient, stream: TcpStream) -> BoxFuture<'static, ()> {
     let session = Box::pin(async move {
         let entered = tokio::select! {
             biased;
@@ -142,8 +142,8 @@ struct AuthenticatedClient {
     clippy::disallowed_methods,
     reason = "a node that is starting has no clock yet"
 )]
-async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<AuthenticatedClient> {
-    let Arrival {
+async fn enter(arrival: &IncomingClient, mut stream: TcpStream) -> Option<AuthenticatedClient> {
+    let IncomingClient {
         adapter,
         tls,
         via,
@@ -156,12 +156,12 @@ async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<Authenticated
     let mut start = SessionStart::default();
     let opened = async {
         match via {
-            Via::Tcp(proxies) => {
+            ClientTransport::Tcp(proxies) => {
                 let ends = Endpoints::of(&mut stream, proxies).await?;
                 pre_auth.is_at(ends.client.ip());
                 (start.client, start.port) = (Some(ends.client), Some(ends.server.port()));
             }
-            Via::Socket(account, port) => {
+            ClientTransport::Socket(account, port) => {
                 (start.account, start.port) = (Some(account.clone()), Some(*port));
             }
         }

@@ -19,7 +19,7 @@ mod write;
 use copy::transfer::run_copy;
 use execute::execute;
 use executor::advisory;
-use executor::prepare::authorize::Occasion;
+use executor::prepare::authorize::AuthorizationPhase;
 use executor::prepare::params::named_params;
 use executor::prepare::{self, current_plan};
 use executor::transaction::block::{end_single_statement, fail_transaction};
@@ -176,7 +176,12 @@ async fn attempt_control(
     // one again would not check them.
     attempt.txn.history_mut().give_up();
     let params = named_params(attempt.context, attempt.txn, params, &point)?;
-    prepare::preparer(&attempt).check_transaction(&current.compiled, &[], &point, Occasion::Run)?;
+    prepare::preparer(&attempt).check_transaction(
+        &current.compiled,
+        &[],
+        &point,
+        AuthorizationPhase::Run,
+    )?;
     drop(attempt);
     let output = control::run_control(session, &current, &params).await?;
     // In autocommit mode the next statement needs a new read point.
@@ -191,6 +196,6 @@ async fn attempt_control(
 fn authorize_control(attempt: &Attempt<'_>, prepared: &Prepared) -> Result<()> {
     let point = known_point(attempt.adapter, attempt.txn);
     let planner = prepare::preparer(attempt);
-    planner.check_transaction(&prepared.compiled, &[], &point, Occasion::Run)?;
+    planner.check_transaction(&prepared.compiled, &[], &point, AuthorizationPhase::Run)?;
     Ok(())
 }

@@ -16,7 +16,7 @@ use mesh::{DetourTransport, Fault, FaultTransport, Faults, Scope, SimNet, Transp
 use node::env::commit::Committer;
 use node::env::{Env, Machine};
 use node::fatal::fatal_hook;
-use node::lead::{Clusters, Foundation};
+use node::lead::{ClusterDependencies, Clusters};
 use node::membership::{Neighbours, placement};
 use node::raft_peers::{Groups, MeshPeers};
 use protocol::Lane;
@@ -157,7 +157,7 @@ fn put_together(
 ) -> Node {
     let id = transport.node();
     let (stop, stopping) = watch::channel(false);
-    let clusters = Clusters::start(Foundation {
+    let clusters = Clusters::start(ClusterDependencies {
         env: Arc::clone(&env),
         host: host.clone(),
         wal,

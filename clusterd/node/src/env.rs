@@ -56,14 +56,14 @@ const MARK_EVERY_US: u64 = 250_000;
 const MARKS_MAX: usize = 256;
 
 /// Indexes with the state's hash there, newest last.
-type Marks = Arc<Mutex<VecDeque<(u64, u64)>>>;
+type StateHashHistory = Arc<Mutex<VecDeque<(u64, u64)>>>;
 
 /// The state machine of ENV's group.
 pub struct Machine {
     state: Arc<Mutex<State>>,
     storage: Storage,
     files: Arc<PartFiles>,
-    marks: Marks,
+    marks: StateHashHistory,
     /// Bytes read of the snapshot that is being restored.
     restored: Arc<AtomicU64>,
     meter: BusyMeter,
@@ -80,7 +80,7 @@ impl Machine {
             state: Arc::clone(&state),
             storage: storage.clone(),
             files: Arc::clone(files),
-            marks: Marks::default(),
+            marks: StateHashHistory::default(),
             restored: Arc::default(),
             meter: BusyMeter::named("env-state-apply"),
         };
@@ -90,7 +90,7 @@ impl Machine {
 
 impl Machine {
     /// The recorded hashes of the state.
-    pub fn marks(&self) -> Marks {
+    pub fn marks(&self) -> StateHashHistory {
         Arc::clone(&self.marks)
     }
 
@@ -246,7 +246,7 @@ pub struct Env {
     memory_low: AtomicBool,
     /// The clocks of all nodes, and the environment's time.
     clocks: Clocks,
-    marks: Marks,
+    marks: StateHashHistory,
     /// The applied index at the last call of `newest_mark`.
     told: AtomicU64,
     /// Commits the transactions of other gateways while this node leads.
@@ -260,7 +260,7 @@ impl Env {
         group: RaftGroup<Machine>,
         storage: Storage,
         files: Arc<PartFiles>,
-        marks: Marks,
+        marks: StateHashHistory,
         host: Host,
         transport: Arc<dyn Transport>,
         election: Election,

@@ -39,6 +39,7 @@ mod lag;
 mod leader_search;
 mod leadership;
 mod link;
+mod local_cluster;
 mod local_replica;
 mod member;
 mod memory_monitor;
@@ -50,7 +51,6 @@ mod queue;
 mod remote_read;
 mod serve;
 mod shares;
-mod site;
 mod subscription;
 
 use crate::env::Env;
@@ -66,6 +66,7 @@ use host::metrics::{Histogram, IntCounter, SECONDS_BUCKETS, counter, histogram};
 use host::{Host, Instant};
 pub use info::{GroupInfo, describe, frontiers_of};
 use kept::KeptRows;
+use local_cluster::{DesiredPlacement, LocalCluster};
 use mesh::Transport;
 pub use operators::ReplicaReport;
 use parking_lot::{Mutex, RwLock};
@@ -76,7 +77,6 @@ use protocol::cluster::{BuildProgress, LedCluster};
 use raft::{Election, Wal};
 use repr::error::Result;
 use repr::{ClusterId, Diff, GlobalId, NodeId, Row, SqlError, SqlState, Timestamp};
-use site::{Site, Wanted};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -128,7 +128,7 @@ pub struct TransientQuery {
 
 /// All CLUSTERs of the environment.
 pub struct Clusters {
-    sites: RwLock<BTreeMap<ClusterId, Arc<Site>>>,
+    sites: RwLock<BTreeMap<ClusterId, Arc<LocalCluster>>>,
     /// Incremented when the sites have been updated to a newer catalog.
     followed: watch::Sender<u64>,
     /// When this node started; `None` once its groups have had their members, see
@@ -177,7 +177,7 @@ pub struct Shared {
 }
 
 /// The node's services and settings that the CLUSTERs depend on.
-pub struct Foundation {
+pub struct ClusterDependencies {
     pub env: Arc<Env>,
     pub host: Host,
     pub wal: Arc<Wal>,
@@ -191,8 +191,8 @@ pub struct Foundation {
 }
 
 impl Shared {
-    fn new(foundation: Foundation) -> Arc<Shared> {
-        let Foundation {
+    fn new(foundation: ClusterDependencies) -> Arc<Shared> {
+        let ClusterDependencies {
             env,
             host,
             wal,
@@ -248,7 +248,7 @@ impl Shared {
 impl Clusters {
     /// Starts the task that keeps a site for every CLUSTER in the catalog, and registers the
     /// handlers for other nodes.
-    pub fn start(foundation: Foundation) -> Arc<Clusters> {
+    pub fn start(foundation: ClusterDependencies) -> Arc<Clusters> {
         let shared = Shared::new(foundation);
         let spawn = Arc::clone(&shared.host.spawn);
         let clusters = Arc::new(Clusters {
@@ -307,7 +307,7 @@ impl Clusters {
             let state = storage.view();
             self.end_dropped(state.catalog());
             for cluster in state.catalog().clusters.values() {
-                let wanted = Wanted::of(&state, cluster, self.shared.node);
+                let wanted = DesiredPlacement::of(&state, cluster, self.shared.node);
                 let known = self.sites.read().get(&cluster.id).cloned();
                 match known {
                     Some(site) => {
@@ -315,7 +315,7 @@ impl Clusters {
                         site.want(wanted);
                     }
                     None => {
-                        let site = Site::start(&self.shared, cluster, wanted);
+                        let site = LocalCluster::start(&self.shared, cluster, wanted);
                         self.sites.write().insert(cluster.id, site);
                     }
                 }
@@ -356,7 +356,7 @@ impl Clusters {
     }
 
     /// The site of a CLUSTER. Waits if the CLUSTER has just been created.
-    async fn site(&self, cluster: ClusterId) -> Result<Arc<Site>> {
+    async fn site(&self, cluster: ClusterId) -> Result<Arc<LocalCluster>> {
         let known = || self.sites.read().get(&cluster).map(Arc::clone);
         if let Some(site) = known() {
             return Ok(site);
@@ -387,11 +387,11 @@ impl Clusters {
     }
 
     /// The site, if it exists already.
-    pub fn known_site(&self, cluster: ClusterId) -> Option<Arc<Site>> {
+    pub fn known_site(&self, cluster: ClusterId) -> Option<Arc<LocalCluster>> {
         self.sites.read().get(&cluster).map(Arc::clone)
     }
 
-    pub fn all_sites(&self) -> Vec<Arc<Site>> {
+    pub fn all_sites(&self) -> Vec<Arc<LocalCluster>> {
         self.sites.read().values().map(Arc::clone).collect()
     }
 

@@ -15,7 +15,7 @@ use compute::{ProcessConfig, Shape};
 use health::Health;
 use host::Host;
 use instance::Supervisor;
-use memory::{NodeMemory, Standings};
+use memory::{BuildAdmission, NodeMemory};
 use mesh::Transport;
 use process::Process;
 use protocol::cluster::ProcessStatus;
@@ -64,7 +64,7 @@ struct ReplicaContext {
     host: Host,
     transport: Arc<dyn Transport>,
     node_memory_bytes: u64,
-    standings: Standings,
+    standings: BuildAdmission,
     process: ArcSwapOption<Process>,
     health: Health,
 }
@@ -117,7 +117,7 @@ impl HostedReplica {
         let context = Arc::new(ReplicaContext {
             index: topology.process_on(env.node()).expect("it is placed here"),
             node_memory_bytes: memory.as_ref().map_or(0, |memory| memory.cluster_limit()),
-            standings: Standings::new(
+            standings: BuildAdmission::new(
                 memory,
                 storage.clone(),
                 topology.cluster,

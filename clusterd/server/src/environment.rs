@@ -40,7 +40,7 @@ const UNKNOWN_MEMORY_BYTES: u64 = 4 << 30;
 const LOST_WITHIN: Duration = Duration::from_secs(1);
 
 /// The addresses and version that this node announces to the others.
-pub(super) struct Place {
+pub(super) struct NodeAnnouncement {
     pub gateway: Gateway,
     pub mesh_addr: String,
     pub sql_addr: String,
@@ -158,18 +158,18 @@ async fn open_wal(host: &Host, member: &Member) -> Result<Arc<Wal>> {
 }
 
 /// The part of a start after this node's membership in ENV has begun.
-pub(super) struct Introduction<'a> {
+pub(super) struct NodeAnnouncer<'a> {
     pub env: &'a Arc<Env>,
     pub host: &'a Host,
     pub serving: &'a Serving,
     pub keys: &'a KeyManager,
 }
 
-impl Introduction<'_> {
+impl NodeAnnouncer<'_> {
     /// Waits for ENV, initializes the environment if this is its first start, and announces this
     /// start of the node.
-    pub async fn run(&self, member: &mut Member, place: Place) -> Result<()> {
-        let Introduction {
+    pub async fn run(&self, member: &mut Member, place: NodeAnnouncement) -> Result<()> {
+        let NodeAnnouncer {
             env, host, serving, ..
         } = *self;
         let applying = Arc::clone(env);
@@ -186,7 +186,7 @@ impl Introduction<'_> {
         if member.authority.is_some() {
             self.admit_founders(member).await?;
         }
-        let Place {
+        let NodeAnnouncement {
             gateway,
             mesh_addr,
             sql_addr,
@@ -225,7 +225,7 @@ impl Introduction<'_> {
     /// Waits until a quorum can be reached, for as long as that takes: before that, this node can
     /// do nothing useful.
     async fn await_leader(&self) {
-        let Introduction {
+        let NodeAnnouncer {
             env, host, serving, ..
         } = *self;
         let began = host.clock.now();

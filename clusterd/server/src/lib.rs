@@ -15,16 +15,16 @@ use bootstrap::{DataDir, Member, MemberJoinHandler};
 use catalog::session::Gateway;
 use config::Config;
 use descriptors::DescriptorBudget;
-use environment::Introduction;
-use front::{Front, Ports};
+use environment::NodeAnnouncer;
 use host::Host;
+use listeners::{ClientListeners, Ports};
 use mesh::{
     AdmittedKeys, DetourTransport, EnvironmentId, FaultTransport, Faults, NodeName, QuicConfig,
     QuicTransport, Timing, Transport,
 };
 use node::env::commit::Committer;
 use node::fatal::fatal_hook;
-use node::lead::{Clusters, Foundation};
+use node::lead::{ClusterDependencies, Clusters};
 use node::membership::keys::{self, KeyManager};
 use node::membership::{Neighbours, leases, level, members, placement, seek};
 use node::raft_peers::Groups;
@@ -51,9 +51,9 @@ mod certificate;
 pub mod connector;
 mod descriptors;
 mod environment;
-mod front;
 pub mod generator;
 mod join;
+mod listeners;
 pub mod log;
 mod passwords;
 mod provision;
@@ -120,7 +120,7 @@ impl Server {
         let tell = serving.clone().log_progress(host.clone());
         drop(host.spawn.spawn("tell-start", Box::pin(tell)));
         let (stop, stopping) = watch::channel(false);
-        let front = Front::open(&host, ports, serving.clone(), stopping.clone())?;
+        let front = ClientListeners::open(&host, ports, serving.clone(), stopping.clone())?;
         let advertised = config.advertised(mesh_socket.local_addr()?);
         let mut member = join::join(&config, &host, &serving, &mesh_socket, &advertised).await?;
         let orchestrator =
@@ -187,7 +187,7 @@ impl Server {
         drop(host.spawn.spawn("level", Box::pin(level)));
         env.share_commits(committer.clone());
         env.serve();
-        let place = environment::Place {
+        let place = environment::NodeAnnouncement {
             gateway,
             mesh_addr: advertised,
             sql_addr: front.sql.to_string(),
@@ -195,7 +195,7 @@ impl Server {
             version: config.announced_version(),
         };
         let mut removal = Removal::new(&env, &host, refusal);
-        let introduction = Introduction {
+        let introduction = NodeAnnouncer {
             env: &env,
             host: &host,
             serving: &serving,
@@ -216,7 +216,7 @@ impl Server {
 
         node::maintenance::start(&env, &host, gateway);
         let read_points = ReadPoints::new(Arc::clone(&env));
-        let clusters = Clusters::start(Foundation {
+        let clusters = Clusters::start(ClusterDependencies {
             env: Arc::clone(&env),
             host: host.clone(),
             wal: Arc::clone(&wal),
@@ -407,7 +407,7 @@ pub async fn serve_refusal(config: &Config, reason: &str) -> Result<()> {
     let (host, serving) = (Host::real(), Serving::default());
     serving.waits(reason);
     let (_stop, stopping) = watch::channel(false);
-    Front::open(
+    ClientListeners::open(
         &host,
         open_ports(config, &host, None).await?,
         serving,

@@ -7,11 +7,11 @@
 
 pub mod backup;
 pub mod fair;
-pub(crate) mod helpers;
 pub mod lease;
 pub mod notification_hub;
 mod own_commits;
 pub mod plan_cache;
+pub(crate) mod query_threads;
 pub mod read_point;
 mod remote_queue;
 pub mod sequences;
@@ -32,7 +32,6 @@ use catalog::logins::TokenHash;
 use catalog::session::Gateway;
 use config::Config;
 use fair::FairQueues;
-use helpers::Helpers;
 use host::metrics::{Histogram, IntCounter, SECONDS_BUCKETS, counter, histogram};
 use host::{BoxFuture, Host};
 use lease::Leases;
@@ -47,6 +46,7 @@ use parking_lot::Mutex;
 use plan::memory::Pool;
 use plan_cache::PlanCache;
 use protocol::{Cancel, Kind, Lane};
+use query_threads::QueryThreadLimiter;
 use read_point::{ReadPoint, ReadPoints};
 use repr::{GlobalId, PgTimestamp};
 use sequences::Sequences;
@@ -147,7 +147,7 @@ pub struct Adapter {
     /// sent.
     pub memory: Arc<Pool>,
     pub temp_dir: Arc<TempDir>,
-    pub helpers: Helpers,
+    pub helpers: QueryThreadLimiter,
     pub sessions: Sessions,
     pub policy: Policy,
     pub failures: Failures,
@@ -251,7 +251,7 @@ impl Adapter {
             plans: PlanCache::default(),
             system_relations: ReusedRelations::default(),
             memory: Pool::new(memory),
-            helpers: Helpers::new(),
+            helpers: QueryThreadLimiter::new(),
             leases: Leases::default(),
             switch_turn: tokio::sync::Mutex::default(),
             notification_hub,

@@ -17,13 +17,13 @@ use crate::monitoring::reports::Reports;
 use crate::numbers::SessionNumbers;
 use crate::registry::{CancelHandle, RunningGuard, SessionKey};
 use crate::running::RunningStatement;
-use crate::statement::compiled::LastBlock;
+use crate::statement::compiled::CachedMfp;
 use crate::statement::control::ControlPlans;
 use crate::statement::cursor::Cursors;
 use crate::statement::prepared::Statements;
 use crate::transaction::attempt::AttemptStart;
 use crate::transaction::claims::Claim;
-use crate::transaction::{Block, Transaction};
+use crate::transaction::{Transaction, TransactionBlock};
 use crate::{Session, SessionParts};
 use plan::Mfp;
 use plan::memory::{MemoryAccount, Pool};
@@ -121,7 +121,7 @@ impl Attempt<'_> {
     }
 
     /// Replaces the transaction by an empty one.
-    pub fn reset_transaction(&mut self, block: Block) {
+    pub fn reset_transaction(&mut self, block: TransactionBlock) {
         self.start = None;
         if self.txn.is_block() {
             self.adapter.leases.close(self.parts.key.number);
@@ -129,7 +129,7 @@ impl Attempt<'_> {
         }
         self.withdraw_snapshots();
         *self.txn = Transaction::new(block, self.context.settings.read_only_by_default());
-        if block != Block::Auto {
+        if block != TransactionBlock::Auto {
             self.txn.set_started(self.adapter.now());
         }
     }
@@ -209,7 +209,7 @@ impl Attempt<'_> {
             Mfp::clone(mfp),
             self.context.eval.clone(),
         ));
-        self.parts.last_block = Some(LastBlock {
+        self.parts.last_block = Some(CachedMfp {
             mfp: Arc::clone(mfp),
             derived_at,
             plan: Arc::clone(&plan),

@@ -63,14 +63,14 @@ use repr::{Notice, SqlError, SqlState, Timestamp};
 use rights::{is_identity, may_set_role};
 use running::RunningStatement;
 use settings::Settings;
-use statement::compiled::LastBlock;
+use statement::compiled::CachedMfp;
 use statement::control::ControlPlans;
 use statement::cursor::Cursors;
 use statement::portal::{Portals, close_portals};
 use statement::prepared::Statements;
 use std::sync::Arc;
 use std::time::Duration;
-use transaction::{Block, Transaction};
+use transaction::{Transaction, TransactionBlock};
 
 /// The state of one client's session.
 pub struct Session {
@@ -107,7 +107,7 @@ struct SessionParts {
     statements: Statements,
     controls: ControlPlans,
     cursors: Cursors,
-    last_block: Option<LastBlock>,
+    last_block: Option<CachedMfp>,
     /// The memory of settings, prepared statements and portals.
     kept: Arc<MemoryAccount>,
     temp_space: Arc<TempSpace>,
@@ -269,7 +269,7 @@ impl Session {
             cancel,
             memory,
             context,
-            txn: Transaction::new(Block::Auto, false),
+            txn: Transaction::new(TransactionBlock::Auto, false),
             messages,
             parts,
 
@@ -296,9 +296,9 @@ impl Session {
 
     pub fn status(&self) -> TransactionStatus {
         match self.txn.block() {
-            Block::Explicit if self.txn.has_failed() => TransactionStatus::Error,
-            Block::Explicit => TransactionStatus::Transaction,
-            Block::Auto | Block::Implicit => TransactionStatus::Idle,
+            TransactionBlock::Explicit if self.txn.has_failed() => TransactionStatus::Error,
+            TransactionBlock::Explicit => TransactionStatus::Transaction,
+            TransactionBlock::Auto | TransactionBlock::Implicit => TransactionStatus::Idle,
         }
     }
 
@@ -317,19 +317,21 @@ impl Session {
 
     pub fn idle_limit(&self) -> Option<Duration> {
         match self.txn.block() {
-            Block::Explicit => self.context.settings.idle_in_transaction_timeout(),
-            Block::Auto | Block::Implicit => self.context.settings.idle_timeout(),
+            TransactionBlock::Explicit => self.context.settings.idle_in_transaction_timeout(),
+            TransactionBlock::Auto | TransactionBlock::Implicit => {
+                self.context.settings.idle_timeout()
+            }
         }
     }
 
     /// The error that ends a session at its idle timeout.
     pub fn idle_too_long(&self) -> SqlError {
         match self.txn.block() {
-            Block::Explicit => SqlError::fatal(
+            TransactionBlock::Explicit => SqlError::fatal(
                 SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
                 "terminating connection due to idle-in-transaction timeout",
             ),
-            Block::Auto | Block::Implicit => SqlError::fatal(
+            TransactionBlock::Auto | TransactionBlock::Implicit => SqlError::fatal(
                 SqlState::IDLE_SESSION_TIMEOUT,
                 "terminating connection due to idle-session timeout",
             ),
@@ -346,7 +348,7 @@ impl Session {
         let before = attempt.context.settings.reported();
         attempt.context.settings.end_transaction(committed);
         attempt.report_changes(&before);
-        attempt.reset_transaction(Block::Auto);
+        attempt.reset_transaction(TransactionBlock::Auto);
         attempt.release_locks();
         drop(attempt);
         close_portals(&mut self.portals);

@@ -21,7 +21,7 @@ use catalog::access::{RoleDetails, Verifier};
 use catalog::logins::{Method, TokenHash};
 use catalog::{Catalog, Role};
 use host::block_in_place;
-use policy::{Demand, Refusal};
+use policy::{AuthRequirement, Refusal};
 use postgres_protocol::authentication::sasl::{ChannelBinding, ScramSha256};
 use repr::error::{ErrorKind, Result};
 use repr::time::UNIX_TO_PG_EPOCH_USECS;
@@ -132,10 +132,10 @@ impl Adapter {
         let catalog = &login.catalog;
         let database = catalog.database_by_name(database_of(catalog, start));
         match self.policy.demand(catalog, start, database.map(|d| d.id)) {
-            Demand::Nothing if login.proof == Proof::None => login.proof = Proof::Role,
-            Demand::Nothing | Demand::Trusted => {}
-            Demand::Password => return Ok(login.proof == Proof::None),
-            Demand::Refused(refusal) => return Err(self.refuse(login, start, refusal)),
+            AuthRequirement::Nothing if login.proof == Proof::None => login.proof = Proof::Role,
+            AuthRequirement::Nothing | AuthRequirement::Trusted => {}
+            AuthRequirement::Password => return Ok(login.proof == Proof::None),
+            AuthRequirement::Refused(refusal) => return Err(self.refuse(login, start, refusal)),
         }
         Ok(false)
     }

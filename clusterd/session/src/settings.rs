@@ -657,7 +657,7 @@ pub struct Settings {
     /// The operating system's defaults, for the settings where 0 selects them.
     system: BTreeMap<&'static str, String>,
     /// Parsed values that every statement needs. Updated by each change.
-    hot: Hot,
+    hot: CachedSettings,
     /// Which channels the session listens to is told like a setting.
     notification_hub: Option<(Arc<NotificationHub>, u64)>,
     /// Changes that `set_config` has asked for in rows of the running query. Copies of the settings
@@ -712,7 +712,7 @@ pub struct TcpSettings {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Hot {
+struct CachedSettings {
     role: Arc<str>,
     reported: Arc<[(&'static str, String)]>,
     lock_timeout: Option<Duration>,
@@ -778,7 +778,7 @@ impl Settings {
             node_started_at: PgTimestamp(0),
             notification_hub: None,
             system: BTreeMap::new(),
-            hot: Hot::default(),
+            hot: CachedSettings::default(),
             asked: Arc::default(),
             account: None,
         };
@@ -794,7 +794,7 @@ impl Settings {
     fn changed(&mut self) {
         self.generation += 1;
         let reported = SETTINGS.iter().filter(|def| def.reported);
-        self.hot = Hot {
+        self.hot = CachedSettings {
             role: match self.known("role") {
                 "none" => self.known("session_authorization").into(),
                 role => role.into(),

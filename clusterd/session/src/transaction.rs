@@ -43,7 +43,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use syntax::ast::SnapshotId;
 
-pub use status::{Block, Queued, controls_transaction, failed_transaction, is_end_of_transaction};
+pub use status::{
+    Queued, TransactionBlock, controls_transaction, failed_transaction, is_end_of_transaction,
+};
 pub use writes::{ROW_BYTES, ShardWrites, bytes_of, consolidate, gap, sort_by_row};
 
 /// State of a session's current transaction.
@@ -115,7 +117,7 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    pub fn new(block: Block, read_only: bool) -> Self {
+    pub fn new(block: TransactionBlock, read_only: bool) -> Self {
         Transaction {
             status: Status::new(block),
             read_only,

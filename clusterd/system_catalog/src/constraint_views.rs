@@ -14,10 +14,10 @@ pub(super) struct Constraint<'a> {
     name: String,
     pub schema: &'a Schema,
     pub table: &'a Item,
-    pub kind: Standard<'a>,
+    pub kind: StandardConstraint<'a>,
 }
 
-pub(super) enum Standard<'a> {
+pub(super) enum StandardConstraint<'a> {
     Key(&'a KeyConstraint),
     Rule(RuleConstraint<'a>),
     /// The name of the column.
@@ -39,14 +39,14 @@ pub(super) fn constraints<'a>(ctx: &BuiltinCtx<'a>) -> Vec<Constraint<'a>> {
             });
         };
         for key in definition.keys.iter().filter(|k| k.kind.is_constraint()) {
-            add(key.name.clone(), Standard::Key(key));
+            add(key.name.clone(), StandardConstraint::Key(key));
         }
         for (column, number) in definition.columns.iter().zip(0..) {
             if !column.nullable {
                 let (schema, table) = (oid(schema.id.0), oid(table.id.0));
                 let number = attribute_number(number);
                 let name = format!("{schema}_{table}_{number}_not_null");
-                add(name, Standard::NotNull(&column.name));
+                add(name, StandardConstraint::NotNull(&column.name));
             }
         }
     }
@@ -54,7 +54,7 @@ pub(super) fn constraints<'a>(ctx: &BuiltinCtx<'a>) -> Vec<Constraint<'a>> {
         name: rule.name.to_owned(),
         schema: rule.schema,
         table: rule.table,
-        kind: Standard::Rule(rule),
+        kind: StandardConstraint::Rule(rule),
     }));
     found.retain(|constraint| ctx.has_any_privilege(&Subject::Item(constraint.table.id)));
     found
@@ -86,15 +86,15 @@ pub(super) fn table_columns<'s>(
 pub(super) fn table_constraints(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for constraint in &constraints(ctx) {
         let (kind, nulls, (deferrable, deferred)) = match &constraint.kind {
-            Standard::Key(key) if key.kind.is_primary() => {
+            StandardConstraint::Key(key) if key.kind.is_primary() => {
                 ("PRIMARY KEY", Datum::Null, deferral(key.kind.deferral()))
             }
-            Standard::Key(key) => {
+            StandardConstraint::Key(key) => {
                 let nulls = yes_or_no(!key.kind.nulls_are_equal());
                 ("UNIQUE", nulls, deferral(key.kind.deferral()))
             }
-            Standard::NotNull(_) => ("CHECK", Datum::Null, (false, false)),
-            Standard::Rule(rule) => match rule.kind {
+            StandardConstraint::NotNull(_) => ("CHECK", Datum::Null, (false, false)),
+            StandardConstraint::Rule(rule) => match rule.kind {
                 RuleKind::Check(_) => ("CHECK", Datum::Null, (false, false)),
                 RuleKind::ForeignKey(key) => ("FOREIGN KEY", Datum::Null, deferral(key.deferral)),
             },
@@ -115,8 +115,8 @@ pub(super) fn table_constraints(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 pub(super) fn check_constraints(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for constraint in &constraints(ctx) {
         let clause = match &constraint.kind {
-            Standard::NotNull(column) => format!("{column} IS NOT NULL"),
-            Standard::Rule(RuleConstraint {
+            StandardConstraint::NotNull(column) => format!("{column} IS NOT NULL"),
+            StandardConstraint::Rule(RuleConstraint {
                 kind: RuleKind::Check(check),
                 ..
             }) => {
@@ -124,7 +124,7 @@ pub(super) fn check_constraints(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 let definition = ctx.with_short_types(check_text(check, shown, false));
                 definition["CHECK ".len()..].to_owned()
             }
-            Standard::Key(_) | Standard::Rule(_) => continue,
+            StandardConstraint::Key(_) | StandardConstraint::Rule(_) => continue,
         };
         let mut values = constraint.name_columns(ctx).to_vec();
         values.push(("check_clause", Datum::String(&clause)));
@@ -145,7 +145,7 @@ pub(super) fn check_constraints(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 
 pub(super) fn referential_constraints(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for constraint in &constraints(ctx) {
-        let Standard::Rule(RuleConstraint {
+        let StandardConstraint::Rule(RuleConstraint {
             kind: RuleKind::ForeignKey(key),
             ..
         }) = &constraint.kind
@@ -186,12 +186,12 @@ fn rule(action: Action) -> Datum<'static> {
 pub(super) fn key_column_usage(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for constraint in &constraints(ctx) {
         let (columns, foreign) = match &constraint.kind {
-            Standard::Key(key) => (&key.columns, None),
-            Standard::Rule(RuleConstraint {
+            StandardConstraint::Key(key) => (&key.columns, None),
+            StandardConstraint::Rule(RuleConstraint {
                 kind: RuleKind::ForeignKey(key),
                 ..
             }) => (&key.columns, Some(*key)),
-            Standard::Rule(_) | Standard::NotNull(_) => continue,
+            StandardConstraint::Rule(_) | StandardConstraint::NotNull(_) => continue,
         };
         let names = constraint.table.columns().unwrap_or_default();
         for (at, column) in columns.iter().enumerate() {
@@ -224,9 +224,9 @@ pub(super) fn constraint_column_usage(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for constraint in &constraints(ctx) {
         let own = (constraint.schema, constraint.table);
         let ((schema, on), columns) = match &constraint.kind {
-            Standard::Key(key) => (own, &key.columns),
-            Standard::NotNull(_) => continue,
-            Standard::Rule(rule) => match rule.kind {
+            StandardConstraint::Key(key) => (own, &key.columns),
+            StandardConstraint::NotNull(_) => continue,
+            StandardConstraint::Rule(rule) => match rule.kind {
                 RuleKind::Check(check) => (own, &check.columns),
                 RuleKind::ForeignKey(key) => match ctx.referenced(key) {
                     Some((schema, on, _)) => ((schema, on), &key.referenced),

@@ -1,7 +1,7 @@
 //! Usage of objects: the columns that views read, and the views `..._usage` of information_schema.
 
 use super::BuiltinCtx;
-use super::constraint_views::{Constraint, Standard, constraints, table_columns};
+use super::constraint_views::{Constraint, StandardConstraint, constraints, table_columns};
 use super::object::{Object, oid, relation_columns};
 use super::rules::RuleKind;
 use super::table::Table;
@@ -122,9 +122,9 @@ pub(super) fn constraint_tables(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ..
         } = constraint;
         let (schema, used) = match kind {
-            Standard::Key(_) => (*schema, *own),
-            Standard::NotNull(_) => continue,
-            Standard::Rule(rule) => match rule.kind {
+            StandardConstraint::Key(_) => (*schema, *own),
+            StandardConstraint::NotNull(_) => continue,
+            StandardConstraint::Rule(rule) => match rule.kind {
                 RuleKind::Check(_) => continue,
                 RuleKind::ForeignKey(key) => match ctx.referenced(key) {
                     Some((schema, table, _)) => (schema, table),

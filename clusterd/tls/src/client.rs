@@ -48,11 +48,11 @@ impl Client {
 
 impl MakeTlsConnect<Socket> for Client {
     type Stream = Encrypted;
-    type TlsConnect = To;
+    type TlsConnect = TlsTarget;
     type Error = io::Error;
 
-    fn make_tls_connect(&mut self, name: &str) -> io::Result<To> {
-        Ok(To {
+    fn make_tls_connect(&mut self, name: &str) -> io::Result<TlsTarget> {
+        Ok(TlsTarget {
             client: self.clone(),
             name: name.to_owned(),
         })
@@ -60,12 +60,12 @@ impl MakeTlsConnect<Socket> for Client {
 }
 
 /// A connection that begins.
-pub struct To {
+pub struct TlsTarget {
     client: Client,
     name: String,
 }
 
-impl TlsConnect<Socket> for To {
+impl TlsConnect<Socket> for TlsTarget {
     type Stream = Encrypted;
     type Error = io::Error;
     type Future = Pin<Box<dyn Future<Output = io::Result<Encrypted>> + Send>>;

@@ -18,7 +18,7 @@ pub mod client;
 mod client_verifier;
 mod files;
 pub mod issue;
-pub mod limited;
+pub mod pre_auth_stream;
 mod server_name;
 mod x509;
 
@@ -29,8 +29,8 @@ use client_verifier::ClientVerifier;
 use connect::tls::Authorities;
 use files::{Content, Pair};
 use host::metrics::{Gauge, gauge_f64};
-use limited::Limited;
 use parking_lot::Mutex;
+use pre_auth_stream::PreAuthStream;
 use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
@@ -228,7 +228,7 @@ impl Tls {
     ///
     /// # Errors
     /// If the client disconnects, refuses the certificate, or shows one that is not accepted.
-    pub async fn accept(&self, mut stream: Limited, port: Port) -> io::Result<Encrypted> {
+    pub async fn accept(&self, mut stream: PreAuthStream, port: Port) -> io::Result<Encrypted> {
         server_name::mask(&mut stream).await?;
         let in_use = self.in_use.load_full();
         let acceptor = match port {
@@ -330,7 +330,7 @@ pub struct Cipher {
 
 /// A connection after its TLS handshake.
 pub struct Encrypted {
-    stream: TlsStream<Limited>,
+    stream: TlsStream<PreAuthStream>,
     end_point: Option<Arc<[u8]>>,
 }
 
@@ -339,7 +339,7 @@ impl Encrypted {
         self.stream.get_ref().0.tcp()
     }
 
-    /// See [`Limited::unlimit`].
+    /// See [`PreAuthStream::unlimit`].
     pub fn unlimit(&mut self) {
         self.stream.get_mut().0.unlimit();
     }
@@ -384,15 +384,15 @@ impl Drop for Encrypted {
     fn drop(&mut self) {
         let (limited, tls) = self.stream.get_mut();
         tls.send_close_notify();
-        let mut tcp = AtOnce(limited.tcp());
+        let mut tcp = NonBlockingWriter(limited.tcp());
         while tls.wants_write() && tls.write_tls(&mut tcp).is_ok_and(|sent| sent > 0) {}
     }
 }
 
 /// Writes only what the socket takes without waiting.
-struct AtOnce<'a>(&'a TcpStream);
+struct NonBlockingWriter<'a>(&'a TcpStream);
 
-impl io::Write for AtOnce<'_> {
+impl io::Write for NonBlockingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.try_write(bytes)
     }

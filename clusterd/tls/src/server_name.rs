@@ -9,7 +9,7 @@
 //! several records, or if it is asked for a second one because it has offered no usable key share.
 
 use super::HANDSHAKE;
-use super::limited::Limited;
+use super::pre_auth_stream::PreAuthStream;
 use rustls::crypto::hash::{Context, Hash, HashAlgorithm, Output};
 use rustls::crypto::{CipherSuiteCommon, CryptoProvider};
 use rustls::pki_types::ServerName;
@@ -27,7 +27,7 @@ const SERVER_NAME: [u8; 2] = [0, 0];
 const MASKED: [u8; 2] = [0xff, 0x5e];
 
 /// Reads the client's first record, and puts it back with an invalid server name masked.
-pub(super) async fn mask(stream: &mut Limited) -> io::Result<()> {
+pub(super) async fn mask(stream: &mut PreAuthStream) -> io::Result<()> {
     let mut record = vec![0; RECORD_HEADER_BYTES];
     stream.read_exact(&mut record).await?;
     let length = usize::from(u16::from_be_bytes([record[3], record[4]]));

@@ -59,7 +59,7 @@ const BODY_WITHIN: Duration = Duration::from_secs(60);
 
 /// State shared by the routes.
 #[derive(Clone)]
-pub struct Site {
+pub struct RouteState {
     serving: Serving,
     /// The host names for which POST /sql answers.
     hosts: Arc<Hosts>,
@@ -74,10 +74,13 @@ pub struct Site {
 /// Extracts the adapter for requests that need one; returns 503 while there is none.
 pub struct Ready(pub Arc<Adapter>);
 
-impl FromRequestParts<Site> for Ready {
+impl FromRequestParts<RouteState> for Ready {
     type Rejection = (StatusCode, String);
 
-    async fn from_request_parts(_parts: &mut Parts, site: &Site) -> Result<Ready, Self::Rejection> {
+    async fn from_request_parts(
+        _parts: &mut Parts,
+        site: &RouteState,
+    ) -> Result<Ready, Self::Rejection> {
         let serving = &site.serving;
         let starting = || {
             let text = format!("starting: {}\n", serving.stage());
@@ -94,11 +97,11 @@ pub struct StreamPermit {
     _active: Option<Arc<serve::ActiveRequest>>,
 }
 
-impl Site {
+impl RouteState {
     /// `hosts`: additional names under which POST /sql answers on loopback. `connections_max`:
     /// connection limit of the HTTP port.
-    pub fn new(serving: Serving, hosts: Vec<String>, connections_max: usize) -> Site {
-        Site {
+    pub fn new(serving: Serving, hosts: Vec<String>, connections_max: usize) -> RouteState {
+        RouteState {
             serving,
             hosts: Arc::new(Hosts::new(hosts)),
             statements: Arc::new(Semaphore::new(connections_max - connections_max / 4)),
@@ -145,7 +148,7 @@ impl Site {
     }
 }
 
-pub fn router(site: Site) -> Router {
+pub fn router(site: RouteState) -> Router {
     Router::new()
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
@@ -213,7 +216,7 @@ struct SqlRequest {
 
 /// Runs the statements of `query` in a new session. The format is described in
 /// docs/reference/http.md, "Over HTTP".
-async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) -> Response {
+async fn sql(Ready(adapter): Ready, State(site): State<RouteState>, request: Request) -> Response {
     if let Err(refused) = site.check_host(&request) {
         return (StatusCode::FORBIDDEN, refused).into_response();
     }

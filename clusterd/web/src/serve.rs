@@ -2,7 +2,7 @@
 //!
 //! Orchestrators probe this port, and restart a node that does not answer. So when the limit is
 //! reached, the connection that has been idle for longest is closed for a new one, and POST /sql
-//! may occupy only part of the connections (`Site::statements`).
+//! may occupy only part of the connections (`RouteState::statements`).
 
 use axum::Router;
 use axum::http::Request;
@@ -20,7 +20,7 @@ use session::socket::ClientSocket;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tls::limited::Limited;
+use tls::pre_auth_stream::PreAuthStream;
 use tls::{Port, Tls, begins_with_handshake};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -46,7 +46,7 @@ pub async fn run(
     router: Router,
     places_max: usize,
 ) {
-    let places = Arc::new(Places::new(places_max));
+    let places = Arc::new(ConnectionLimiter::new(places_max));
     loop {
         let place = places.enter().await;
         match listener.accept().await {
@@ -85,7 +85,7 @@ async fn open(
         begins = begins => begins.ok()?,
         () = host.clock.sleep(HEAD_WITHIN) => return None,
     };
-    let stream = Limited::new(stream);
+    let stream = PreAuthStream::new(stream);
     let mut stream = if begins_with_handshake {
         tokio::select! {
             biased;
@@ -104,7 +104,7 @@ async fn open(
 async fn serve(
     opened: impl Future<Output = Option<(Stream, Endpoints)>>,
     router: Router,
-    place: Place,
+    place: ConnectionPermit,
 ) {
     let place = Arc::new(place);
     let (busy, router) = (Arc::clone(&place), TowerToHyperService::new(router));
@@ -144,7 +144,7 @@ async fn serve(
 }
 
 /// The connections, and their limit.
-struct Places {
+struct ConnectionLimiter {
     max: usize,
     taken: Mutex<OpenConnections>,
     /// Notified when a connection ends or becomes idle.
@@ -184,9 +184,9 @@ impl OpenConnections {
     }
 }
 
-impl Places {
-    fn new(max: usize) -> Places {
-        Places {
+impl ConnectionLimiter {
+    fn new(max: usize) -> ConnectionLimiter {
+        ConnectionLimiter {
             max,
             taken: Mutex::default(),
             changed: Notify::new(),
@@ -194,7 +194,7 @@ impl Places {
     }
 
     /// A slot for the next connection. Waits only while all connections have a request in progress.
-    async fn enter(self: &Arc<Self>) -> Place {
+    async fn enter(self: &Arc<Self>) -> ConnectionPermit {
         loop {
             let changed = self.changed.notified();
             {
@@ -207,14 +207,14 @@ impl Places {
         }
     }
 
-    fn take(self: &Arc<Self>, taken: &mut OpenConnections) -> Place {
+    fn take(self: &Arc<Self>, taken: &mut OpenConnections) -> ConnectionPermit {
         let (id, needed) = (taken.tick(), Arc::new(Notify::new()));
         let holder = Holder {
             silent_since: Some(id),
             needed: Arc::clone(&needed),
         };
         taken.by.insert(id, holder);
-        Place {
+        ConnectionPermit {
             places: Arc::clone(self),
             id,
             needed,
@@ -223,14 +223,14 @@ impl Places {
 }
 
 /// The slot of one connection, released on drop.
-struct Place {
-    places: Arc<Places>,
+struct ConnectionPermit {
+    places: Arc<ConnectionLimiter>,
     id: u64,
     /// Notified when the connection has to make room.
     needed: Arc<Notify>,
 }
 
-impl Place {
+impl ConnectionPermit {
     fn asks(&self, asks: bool) {
         let mut taken = self.places.taken.lock();
         let now = taken.tick();
@@ -244,7 +244,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.places.taken.lock().by.remove(&self.id);
         self.places.changed.notify_one();
@@ -253,10 +253,10 @@ impl Drop for Place {
 
 /// A request in progress. An answer that streams keeps it, so that its connection does not count as
 /// idle.
-pub(super) struct ActiveRequest(Arc<Place>);
+pub(super) struct ActiveRequest(Arc<ConnectionPermit>);
 
 impl ActiveRequest {
-    fn new(place: &Arc<Place>) -> ActiveRequest {
+    fn new(place: &Arc<ConnectionPermit>) -> ActiveRequest {
         place.asks(true);
         ActiveRequest(Arc::clone(place))
     }
@@ -273,13 +273,13 @@ mod tests {
     use super::*;
     use futures::FutureExt;
 
-    fn is_needed(place: &Place) -> bool {
+    fn is_needed(place: &ConnectionPermit) -> bool {
         place.needed.notified().now_or_never().is_some()
     }
 
     #[tokio::test]
     async fn the_longest_idle_connection_makes_room_and_busy_ones_do_not() {
-        let places = Arc::new(Places::new(3));
+        let places = Arc::new(ConnectionLimiter::new(3));
         let enter = async || Arc::new(places.enter().await);
         let (a, b, c) = (enter().await, enter().await, enter().await);
         let asks = ActiveRequest::new(&a);

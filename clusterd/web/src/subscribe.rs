@@ -6,7 +6,7 @@
 //! is told so.
 
 use super::feed::{Event, EventFeed};
-use super::{Ready, Site, check_texts, error_body, error_response, refusal, session_start};
+use super::{Ready, RouteState, check_texts, error_body, error_response, refusal, session_start};
 use axum::body::Body;
 use axum::extract::{Query, Request, State};
 use axum::http::StatusCode;
@@ -45,7 +45,7 @@ pub(super) struct SubscribeParams {
 
 pub(super) async fn subscribe(
     ready: Result<Ready, (StatusCode, String)>,
-    State(site): State<Site>,
+    State(site): State<RouteState>,
     Query(asked): Query<SubscribeParams>,
     request: Request,
 ) -> Response {
@@ -112,7 +112,7 @@ pub(super) async fn subscribe(
 
 async fn open(
     adapter: &Arc<Adapter>,
-    site: &Site,
+    site: &RouteState,
     asked: SubscribeParams,
     request: &Request<()>,
 ) -> Result<mpsc::Receiver<Event>> {

@@ -3,7 +3,7 @@
 
 mod rows;
 
-use super::{BODY_WITHIN, Ready, Site, error_body};
+use super::{BODY_WITHIN, Ready, RouteState, error_body};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
@@ -39,7 +39,7 @@ const INLINE_BODY_BYTES: usize = 32 << 10;
 
 /// State shared by the webhooks of a node.
 pub(super) struct Webhooks {
-    /// One permit per request, which also takes one of `Site::statements` and has to leave some.
+    /// One permit per request, which also takes one of `RouteState::statements` and has to leave some.
     requests: Arc<Semaphore>,
     sessions: Mutex<Sessions>,
     /// The planned conditions. That of a source never changes.
@@ -111,7 +111,7 @@ impl From<SqlError> for Refusal {
 
 pub(super) async fn deliver(
     Ready(adapter): Ready,
-    State(site): State<Site>,
+    State(site): State<RouteState>,
     Path(name): Path<(String, String, String)>,
     request: Request,
 ) -> Response {
@@ -142,7 +142,7 @@ pub(super) async fn deliver(
 /// Returns the number of new rows.
 async fn try_deliver(
     adapter: &Arc<Adapter>,
-    site: &Site,
+    site: &RouteState,
     name: &(String, String, String),
     request: Request,
     is_known: &mut bool,

@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio_postgres::Error;
 
-use super::client::{DEADLOCK, Failure, Hopper, Shared, think};
+use super::client::{DEADLOCK, Failure, MultiNodeClient, Shared, think};
 use crate::history::{Operation, Outcome, Recorder, parse_value};
 
 pub const SETUP: &str = "
@@ -42,7 +42,7 @@ enum Step {
 /// Runs transactions until the run is stopped.
 pub async fn run(shared: Arc<Shared>, lists: Arc<Lists>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     let mut process = shared.history.process();
     while shared.is_running() {
         let Some(sql) = hopper.hop().await else {
@@ -122,7 +122,7 @@ impl Lists {
 type Read = Vec<Option<String>>;
 
 async fn transaction(
-    hopper: &mut Hopper,
+    hopper: &mut MultiNodeClient,
     sql: &Sql,
     steps: &[Step],
 ) -> Result<Read, (Outcome, Failure)> {

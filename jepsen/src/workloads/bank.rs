@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio_postgres::Error;
 
-use super::client::{DEADLOCK, Failure, Hopper, Shared, think};
+use super::client::{DEADLOCK, Failure, MultiNodeClient, Shared, think};
 use super::entries::{Entries, WriteOutcome};
 
 pub const SETUP: &str = "
@@ -30,7 +30,7 @@ const READS_PER_COMPARISON: u64 = 20;
 /// Transfers and reads until the run is stopped.
 pub async fn run(shared: Arc<Shared>, transfers: Arc<Entries>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     let mut seq = 0;
     while shared.is_running() {
         let Some(sql) = hopper.hop().await else {
@@ -67,7 +67,7 @@ pub async fn check(sql: &Sql, transfers: &Entries) -> anyhow::Result<()> {
 
 /// Rolls back what did not come to its end; nothing of it may stay.
 async fn or_rollback<T>(
-    hopper: &mut Hopper,
+    hopper: &mut MultiNodeClient,
     sql: &Sql,
     result: Result<T, Failure>,
 ) -> Result<T, Failure> {
@@ -78,7 +78,7 @@ async fn or_rollback<T>(
 }
 
 async fn transfer(
-    hopper: &mut Hopper,
+    hopper: &mut MultiNodeClient,
     sql: &Sql,
     transfers: &Entries,
     rng: &mut StdRng,
@@ -108,7 +108,7 @@ async fn transfer(
     commit
 }
 
-async fn total(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(), Failure> {
+async fn total(shared: &Shared, hopper: &mut MultiNodeClient, sql: &Sql) -> Result<(), Failure> {
     let read = sql.rows("select total, n from account_total");
     let answer = hopper.attempt("read of a view", read).await?;
     if answer.rows() != [vec![Some(TOTAL.to_string()), Some(ACCOUNTS.to_string())]] {
@@ -118,7 +118,7 @@ async fn total(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(), Fa
     Ok(())
 }
 
-async fn balances(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(), Failure> {
+async fn balances(shared: &Shared, hopper: &mut MultiNodeClient, sql: &Sql) -> Result<(), Failure> {
     let read = sql.one("select sum(balance) from account");
     let sum = hopper.attempt("read", read).await?;
     if sum != TOTAL.to_string() {
@@ -129,7 +129,7 @@ async fn balances(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(),
 }
 
 /// Balance and transfers come from two tables of one transaction.
-async fn moved(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(), Failure> {
+async fn moved(shared: &Shared, hopper: &mut MultiNodeClient, sql: &Sql) -> Result<(), Failure> {
     let read =
         sql.rows("select id, balance, moved from account_view where balance <> 1000 + moved");
     let torn = hopper.attempt("read of a view", read).await?;
@@ -143,7 +143,7 @@ async fn moved(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(), Fa
 }
 
 /// One transaction reads the view, and then its definition.
-async fn compare(shared: &Shared, hopper: &mut Hopper, sql: &Sql) -> Result<(), Failure> {
+async fn compare(shared: &Shared, hopper: &mut MultiNodeClient, sql: &Sql) -> Result<(), Failure> {
     let steps = async {
         sql.run("begin").await?;
         let view = sql

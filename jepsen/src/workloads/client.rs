@@ -240,14 +240,14 @@ impl Failure {
     }
 }
 
-/// One client with at most one session per place.
-pub struct Hopper {
+/// One client with at most one session for each node.
+pub struct MultiNodeClient {
     shared: Arc<Shared>,
     /// `None`: that of the endpoints.
     role: Option<String>,
     /// Whether single statements ask for SERIALIZABLE, where that is strict.
     defaults_to_serializable: bool,
-    /// Transactions that [`Hopper::begin`] has begun.
+    /// Transactions that [`MultiNodeClient::begin`] has begun.
     begun: u64,
     sessions: Vec<Option<Session>>,
     at: usize,
@@ -267,10 +267,10 @@ impl Session {
     }
 }
 
-impl Hopper {
+impl MultiNodeClient {
     /// A client whose first operation goes to the node at place `first`.
-    pub fn new(shared: &Arc<Shared>, first: usize) -> Hopper {
-        Hopper {
+    pub fn new(shared: &Arc<Shared>, first: usize) -> MultiNodeClient {
+        MultiNodeClient {
             shared: Arc::clone(shared),
             role: None,
             defaults_to_serializable: false,
@@ -282,18 +282,18 @@ impl Hopper {
     }
 
     /// The same as another role.
-    pub fn of_role(shared: &Arc<Shared>, first: usize, role: &str) -> Hopper {
-        Hopper {
+    pub fn of_role(shared: &Arc<Shared>, first: usize, role: &str) -> MultiNodeClient {
+        MultiNodeClient {
             role: Some(role.to_owned()),
-            ..Hopper::new(shared, first)
+            ..MultiNodeClient::new(shared, first)
         }
     }
 
     /// The same with SERIALIZABLE as the default level, in releases where that is strict.
-    pub fn serializable(shared: &Arc<Shared>, first: usize) -> Hopper {
-        Hopper {
+    pub fn serializable(shared: &Arc<Shared>, first: usize) -> MultiNodeClient {
+        MultiNodeClient {
             defaults_to_serializable: true,
-            ..Hopper::new(shared, first)
+            ..MultiNodeClient::new(shared, first)
         }
     }
 
@@ -408,7 +408,7 @@ impl Hopper {
         }
     }
 
-    /// Waits for the answer to a statement of the session that [`Hopper::hop`] gave. What no fault
+    /// Waits for the answer to a statement of the session that [`MultiNodeClient::hop`] gave. What no fault
     /// explains is a finding.
     pub async fn attempt<T>(
         &mut self,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use anyhow::{Result, ensure};
 use harness::Sql;
 
-use super::client::{Failure, Hopper, Shared, think};
+use super::client::{Failure, MultiNodeClient, Shared, think};
 
 pub const SETUP: &str = "
     create table contended (k int primary key, n bigint not null);
@@ -26,7 +26,7 @@ pub struct Counter {
 }
 
 pub async fn run(shared: Arc<Shared>, counter: Arc<Counter>, number: usize) {
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     let mut round = number;
     while shared.is_running() {
         round += 1;
@@ -46,7 +46,7 @@ impl Counter {
     async fn increment(
         &self,
         shared: &Shared,
-        hopper: &mut Hopper,
+        hopper: &mut MultiNodeClient,
         sql: &Sql,
         round: usize,
     ) -> Result<(), Failure> {

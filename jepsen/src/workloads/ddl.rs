@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use harness::Sql;
 
-use super::client::{Failure, Hopper, Shared};
+use super::client::{Failure, MultiNodeClient, Shared};
 
 /// A client's own objects come and go until the run is stopped.
 pub async fn run(shared: Arc<Shared>, number: usize) {
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     for round in 0.. {
         if !shared.is_running() {
             return;
@@ -31,7 +31,7 @@ struct Life<'a> {
 }
 
 impl Life<'_> {
-    async fn run(&self, hopper: &mut Hopper) -> Result<(), Failure> {
+    async fn run(&self, hopper: &mut MultiNodeClient) -> Result<(), Failure> {
         let table = &self.table;
         self.done(hopper, &format!("create table {table} (k int primary key)"))
             .await?;
@@ -56,12 +56,17 @@ impl Life<'_> {
     }
 
     /// A step that only a fault can keep from succeeding.
-    async fn done(&self, hopper: &mut Hopper, statement: &str) -> Result<(), Failure> {
+    async fn done(&self, hopper: &mut MultiNodeClient, statement: &str) -> Result<(), Failure> {
         let sql = next(hopper).await?;
         hopper.attempt("ddl", sql.run(statement)).await
     }
 
-    async fn answer(&self, hopper: &mut Hopper, query: &str, wanted: &str) -> Result<(), Failure> {
+    async fn answer(
+        &self,
+        hopper: &mut MultiNodeClient,
+        query: &str,
+        wanted: &str,
+    ) -> Result<(), Failure> {
         let sql = next(hopper).await?;
         let answer = hopper.attempt("read after ddl", sql.one(query)).await?;
         if answer != wanted {
@@ -74,7 +79,7 @@ impl Life<'_> {
 
     async fn refusal(
         &self,
-        hopper: &mut Hopper,
+        hopper: &mut MultiNodeClient,
         statement: &str,
         state: &str,
     ) -> Result<(), Failure> {
@@ -92,7 +97,7 @@ impl Life<'_> {
     }
 }
 
-async fn next(hopper: &mut Hopper) -> Result<Arc<Sql>, Failure> {
+async fn next(hopper: &mut MultiNodeClient) -> Result<Arc<Sql>, Failure> {
     hopper.hop_while_running().await.ok_or_else(|| Failure {
         state: "connection".to_owned(),
         text: "the run has stopped".to_owned(),

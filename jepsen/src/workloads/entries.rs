@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use anyhow::{Context, Result, bail, ensure};
 use harness::{Answer, Sql};
 
-use super::client::{Failure, Hopper, Shared, think};
+use super::client::{Failure, MultiNodeClient, Shared, think};
 
 pub const SETUP: &str = "
     create table entry (client int, seq bigint);
@@ -62,7 +62,7 @@ impl NumberedWrites {
 
 /// Inserts until the run is stopped.
 pub async fn run(shared: Arc<Shared>, entries: Arc<Entries>, number: usize) {
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     let client = number as u64;
     for seq in 0.. {
         if !shared.is_running() {

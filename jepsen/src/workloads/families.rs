@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio_postgres::Error;
 
-use super::client::{Hopper, Shared, think};
+use super::client::{MultiNodeClient, Shared, think};
 
 pub const SETUP: &str = "
     create table parent (id int primary key);
@@ -24,7 +24,7 @@ const REFUSED: &str = "23503";
 /// Adds and removes rows until the run is stopped.
 pub async fn run(shared: Arc<Shared>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     while shared.is_running() {
         let Some(sql) = hopper.hop().await else {
             think().await;

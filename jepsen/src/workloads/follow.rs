@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use harness::{Answer, Sql};
 
-use super::client::{Hopper, Shared, think};
+use super::client::{MultiNodeClient, Shared, think};
 
 const VIEW: &str = "entry_view";
 /// A subscription without a word for so long is given up and taken up at the next node; no fault
@@ -31,8 +31,8 @@ struct Followed {
 
 /// Follows until the run is stopped.
 pub async fn run(shared: Arc<Shared>, number: usize) {
-    let mut hopper = Hopper::new(&shared, number);
-    let mut checker = Hopper::new(&shared, number + 1);
+    let mut hopper = MultiNodeClient::new(&shared, number);
+    let mut checker = MultiNodeClient::new(&shared, number + 1);
     let mut followed = Followed::default();
     while shared.is_running() {
         if let Some(sql) = hopper.hop().await {
@@ -72,7 +72,7 @@ fn may_end(reason: &str) -> bool {
 async fn follow(
     shared: &Shared,
     sql: &Sql,
-    checker: &mut Hopper,
+    checker: &mut MultiNodeClient,
     followed: &mut Followed,
 ) -> Result<(), String> {
     let subscribe = match followed.frontier {
@@ -108,7 +108,7 @@ async fn follow(
 }
 
 /// Compares with a SELECT at the same time, on some other node.
-async fn compare(shared: &Shared, checker: &mut Hopper, followed: &Followed) {
+async fn compare(shared: &Shared, checker: &mut MultiNodeClient, followed: &Followed) {
     let Some(sql) = checker.hop().await else {
         return;
     };

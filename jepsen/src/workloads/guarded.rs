@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::{Result, ensure};
 use harness::Sql;
 
-use super::client::{Failure, Hopper, Shared, think};
+use super::client::{Failure, MultiNodeClient, Shared, think};
 
 pub const SETUP: &str = "
     create table guarded (k int primary key, n bigint not null);
@@ -23,7 +23,7 @@ pub struct Guarded {
 
 /// Increments under the lock until the run is stopped.
 pub async fn run(shared: Arc<Shared>, guarded: Arc<Guarded>, number: usize) {
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     while shared.is_running() {
         if let Some(sql) = hopper.hop().await
             && guarded.increment(&mut hopper, &sql).await.is_err()
@@ -44,7 +44,7 @@ impl Guarded {
         }
     }
 
-    async fn increment(&self, hopper: &mut Hopper, sql: &Sql) -> Result<(), Failure> {
+    async fn increment(&self, hopper: &mut MultiNodeClient, sql: &Sql) -> Result<(), Failure> {
         let lock = format!("select pg_advisory_lock({})", self.lock);
         hopper.attempt("lock", sql.run(&lock)).await?;
         let read = sql.one("select n + 1 from guarded where k = 1");

@@ -10,7 +10,7 @@ use harness::Sql;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::client::{Hopper, Shared, think};
+use super::client::{MultiNodeClient, Shared, think};
 use super::entries::{NumberedWrites, WriteOutcome};
 use super::integers;
 use crate::history::{Time, parse_value};
@@ -45,7 +45,7 @@ struct Draw {
 /// Draws numbers until the run is stopped.
 pub async fn run(shared: Arc<Shared>, ids: Arc<Ids>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     while shared.is_running() {
         think().await;
         let Some(sql) = hopper.hop().await else {
@@ -74,7 +74,7 @@ impl Ids {
     /// The id is empty if the statement returns none.
     async fn draw(
         &self,
-        hopper: &mut Hopper,
+        hopper: &mut MultiNodeClient,
         sql: &Sql,
         seq: u64,
         rng: &mut StdRng,

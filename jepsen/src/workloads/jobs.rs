@@ -9,7 +9,7 @@ use harness::{Answer, Sql};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::client::{Hopper, Shared, think};
+use super::client::{MultiNodeClient, Shared, think};
 use super::entries::{NumberedWrites, WriteOutcome};
 use super::integers;
 use crate::history::parse_value;
@@ -42,7 +42,7 @@ struct Claims {
 /// Adds and does jobs until the run is stopped.
 pub async fn run(shared: Arc<Shared>, jobs: Arc<Jobs>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     while shared.is_running() {
         think().await;
         let Some(sql) = hopper.hop().await else {
@@ -67,7 +67,10 @@ pub async fn run(shared: Arc<Shared>, jobs: Arc<Jobs>, number: usize, seed: u64)
 }
 
 /// The id is empty if no job was free.
-async fn work_in_transaction(hopper: &mut Hopper, sql: &Sql) -> (WriteOutcome, Option<String>) {
+async fn work_in_transaction(
+    hopper: &mut MultiNodeClient,
+    sql: &Sql,
+) -> (WriteOutcome, Option<String>) {
     let steps = async {
         let id = sql.one(NEXT_JOB).await?;
         if !id.is_empty() {
@@ -79,7 +82,10 @@ async fn work_in_transaction(hopper: &mut Hopper, sql: &Sql) -> (WriteOutcome, O
     hopper.transaction("job", "", sql, steps).await
 }
 
-async fn work_in_statement(hopper: &mut Hopper, sql: &Sql) -> (WriteOutcome, Option<String>) {
+async fn work_in_statement(
+    hopper: &mut MultiNodeClient,
+    sql: &Sql,
+) -> (WriteOutcome, Option<String>) {
     let update = format!("update job set runs = runs + 1 where id = ({NEXT_JOB}) returning id");
     let id = hopper.attempt("job", sql.one(&update)).await;
     (WriteOutcome::of(&id), id.ok())
@@ -90,7 +96,7 @@ impl Jobs {
         self.claims.lock().expect("claims")
     }
 
-    async fn add(&self, hopper: &mut Hopper, sql: &Sql) {
+    async fn add(&self, hopper: &mut MultiNodeClient, sql: &Sql) {
         let seq = self.added.next();
         let insert = format!("insert into job (seq) values ({seq})");
         let added = hopper.attempt("new job", sql.run(&insert)).await;

@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::client::{DEADLOCK, Hopper, Shared, think};
+use super::client::{DEADLOCK, MultiNodeClient, Shared, think};
 use super::entries::{NumberedWrites, WriteOutcome};
 use crate::history::{Time, parse_value};
 use crate::release::FeatureLevel;
@@ -87,7 +87,7 @@ struct HeldLock {
 /// Locks the row until the run is stopped.
 pub async fn run(shared: Arc<Shared>, latch: Arc<LockedRow>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     while shared.is_running() {
         think().await;
         if let Some(sql) = hopper.hop().await {
@@ -104,7 +104,7 @@ impl LockedRow {
     async fn hold(
         &self,
         shared: &Shared,
-        hopper: &mut Hopper,
+        hopper: &mut MultiNodeClient,
         sql: &Sql,
         mode: LockMode,
         increments: bool,

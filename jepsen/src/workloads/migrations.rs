@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::client::{Hopper, Shared, think};
+use super::client::{MultiNodeClient, Shared, think};
 use super::entries::{NumberedWrites, WriteOutcome};
 use super::integers;
 
@@ -69,7 +69,7 @@ pub const BEGINNINGS: [Option<&str>; 3] = [
 /// Inserts rows until the run is stopped.
 pub async fn write(shared: Arc<Shared>, rows: Arc<NumberedWrites>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     while shared.is_running() {
         think().await;
         let Some(sql) = hopper.hop().await else {
@@ -104,7 +104,7 @@ pub async fn write(shared: Arc<Shared>, rows: Arc<NumberedWrites>, number: usize
 /// Applies, checks and undoes migrations until the run is stopped.
 pub async fn migrate(shared: Arc<Shared>, rows: Arc<NumberedWrites>, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, 0);
+    let mut hopper = MultiNodeClient::new(&shared, 0);
     while let Some(sql) = hopper.hop_while_running().await {
         let migration = *MIGRATIONS.choose(&mut rng).expect("there are migrations");
         let mut begin = *BEGINNINGS.choose(&mut rng).expect("there are beginnings");
@@ -135,7 +135,13 @@ pub async fn check(sql: &Sql, rows: &NumberedWrites) -> Result<()> {
 
 impl Migration {
     /// Whether all of its statements were acknowledged.
-    async fn apply(self, hopper: &mut Hopper, sql: &Sql, begin: Option<&str>, name: &str) -> bool {
+    async fn apply(
+        self,
+        hopper: &mut MultiNodeClient,
+        sql: &Sql,
+        begin: Option<&str>,
+        name: &str,
+    ) -> bool {
         if hopper.attempt("repair", sql.run(REPAIR)).await.is_err() {
             return false;
         }
@@ -160,7 +166,7 @@ impl Migration {
         true
     }
 
-    async fn verify(self, shared: &Shared, hopper: &mut Hopper, begin: Option<&str>) {
+    async fn verify(self, shared: &Shared, hopper: &mut MultiNodeClient, begin: Option<&str>) {
         let what = if self.violation().is_empty() {
             "check of a rewrite"
         } else {

@@ -12,7 +12,7 @@ use harness::Sql;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::client::{Failure, Hopper, Shared, think};
+use super::client::{Failure, MultiNodeClient, Shared, think};
 use super::entries::WriteOutcome;
 
 pub const SETUP: &str = "
@@ -42,7 +42,7 @@ struct Known {
 /// Orders, draws numbers and counts until the run is stopped.
 pub async fn run(shared: Arc<Shared>, orders: Arc<Orders>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     for seq in 0.. {
         if !shared.is_running() {
             return;
@@ -74,7 +74,7 @@ impl Orders {
         self.0.lock().expect("orders")
     }
 
-    async fn place(&self, hopper: &mut Hopper, sql: &Sql, (client, seq): (u64, u64)) {
+    async fn place(&self, hopper: &mut MultiNodeClient, sql: &Sql, (client, seq): (u64, u64)) {
         let steps = async {
             sql.run("begin").await?;
             let insert =
@@ -105,7 +105,7 @@ impl Orders {
         self.known().orders.insert((client, seq), (end, id));
     }
 
-    async fn draw(&self, shared: &Shared, hopper: &mut Hopper, sql: &Sql) {
+    async fn draw(&self, shared: &Shared, hopper: &mut MultiNodeClient, sql: &Sql) {
         let Ok(text) = hopper
             .attempt("nextval", sql.one("select nextval('ticket')"))
             .await
@@ -121,7 +121,7 @@ impl Orders {
         }
     }
 
-    async fn count(&self, hopper: &mut Hopper, sql: &Sql, counter: u64) {
+    async fn count(&self, hopper: &mut MultiNodeClient, sql: &Sql, counter: u64) {
         let upsert = format!(
             "insert into tally values ({counter}, 1) on conflict (k) do update set n = tally.n + excluded.n"
         );

@@ -8,7 +8,7 @@ use harness::{Answer, Sql};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::client::{Hopper, Shared, think};
+use super::client::{MultiNodeClient, Shared, think};
 use super::entries::NumberedWrites;
 use super::integers;
 
@@ -32,7 +32,7 @@ const SUMS: &str = "select (select coalesce(sum(delta), 0) from pgbench_history)
 /// Runs transactions until the run is stopped.
 pub async fn run(shared: Arc<Shared>, payments: Arc<NumberedWrites>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     while shared.is_running() {
         think().await;
         let Some(sql) = hopper.hop().await else {

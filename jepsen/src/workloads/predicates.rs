@@ -15,7 +15,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use tokio_postgres::Error;
 
-use super::client::{DEADLOCK, Hopper, Shared, think};
+use super::client::{DEADLOCK, MultiNodeClient, Shared, think};
 use super::entries::NumberedWrites;
 use super::integers;
 use super::locking::LockMode;
@@ -45,7 +45,7 @@ struct SeatQuery {
 /// Inserts seats until the run is stopped.
 pub async fn run(shared: Arc<Shared>, seats: Arc<Seats>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     while shared.is_running() {
         think().await;
         let Some(sql) = hopper.hop().await else {
@@ -69,7 +69,7 @@ pub async fn run(shared: Arc<Shared>, seats: Arc<Seats>, number: usize, seed: u6
 
 impl Seats {
     /// Makes sure that the room has a first seat, which queries can lock by its key.
-    async fn open_room(&self, hopper: &mut Hopper, sql: &Sql, room: u64) -> bool {
+    async fn open_room(&self, hopper: &mut MultiNodeClient, sql: &Sql, room: u64) -> bool {
         if room + 1 == self.rooms_opened.load(Ordering::Relaxed) {
             return true;
         }

@@ -9,7 +9,7 @@ use harness::Sql;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::client::{Hopper, Shared, think};
+use super::client::{MultiNodeClient, Shared, think};
 
 pub const SETUP: &str = "
     create table voucher (bucket int, position int, seen bigint);
@@ -21,7 +21,7 @@ const WIDTH: u32 = 4;
 
 pub async fn run(shared: Arc<Shared>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut hopper = Hopper::new(&shared, number);
+    let mut hopper = MultiNodeClient::new(&shared, number);
     while shared.is_running() {
         think().await;
         let Some(sql) = hopper.hop().await else {

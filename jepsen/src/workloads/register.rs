@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio_postgres::Error;
 
-use super::client::{Hopper, Shared, think};
+use super::client::{MultiNodeClient, Shared, think};
 use crate::history::{Operation, Outcome, Recorder, parse_value};
 
 pub const SETUP: &str = "
@@ -34,9 +34,9 @@ pub struct Registers {
 pub async fn run(shared: Arc<Shared>, registers: Arc<Registers>, number: usize, seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut hopper = if number.is_multiple_of(2) {
-        Hopper::new(&shared, number)
+        MultiNodeClient::new(&shared, number)
     } else {
-        Hopper::serializable(&shared, number)
+        MultiNodeClient::serializable(&shared, number)
     };
     let mut process = shared.history.process();
     while shared.is_running() {

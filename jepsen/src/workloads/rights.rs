@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::client::{Hopper, Shared, think};
+use super::client::{MultiNodeClient, Shared, think};
 
 pub const SETUP: &str = "create table entrusted_0 (n bigint)";
 
@@ -46,7 +46,7 @@ impl Rights {
 
 /// Grants and revokes until the run is stopped.
 pub async fn change(shared: Arc<Shared>, rights: Arc<Rights>) {
-    let mut hopper = Hopper::new(&shared, 0);
+    let mut hopper = MultiNodeClient::new(&shared, 0);
     let (mut grants, mut table) = (true, 0);
     while shared.is_running() {
         let Some(sql) = hopper.hop().await else {
@@ -86,7 +86,7 @@ pub async fn change(shared: Arc<Shared>, rights: Arc<Rights>) {
 
 /// Uses the privileges until the run is stopped.
 pub async fn run(shared: Arc<Shared>, rights: Arc<Rights>, number: usize) {
-    let mut hopper = Hopper::of_role(&shared, number, &rights.guest);
+    let mut hopper = MultiNodeClient::of_role(&shared, number, &rights.guest);
     while shared.is_running() {
         let Some(sql) = hopper.hop().await else {
             think().await;

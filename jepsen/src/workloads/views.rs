@@ -7,7 +7,7 @@ use std::time::Duration;
 use harness::Sql;
 use tokio_postgres::Error;
 
-use super::client::{Hopper, Shared};
+use super::client::{MultiNodeClient, Shared};
 
 /// A definition is computed from scratch, which must leave time for the other clients.
 const COMPARE_EVERY: Duration = Duration::from_millis(200);
@@ -26,7 +26,7 @@ pub fn created_by(statements: impl Iterator<Item = &'static str>) -> Vec<View> {
 
 /// Compares views until the run is stopped.
 pub async fn run(shared: Arc<Shared>, views: Vec<View>) {
-    let mut hopper = Hopper::new(&shared, 0);
+    let mut hopper = MultiNodeClient::new(&shared, 0);
     while shared.is_running() {
         let view = views[rand::random_range(0..views.len())];
         if let Some(sql) = hopper.hop().await {

@@ -3,7 +3,7 @@
 use protocol::Lane;
 use repr::NodeId;
 
-use super::Seam;
+use super::FaultContext;
 use super::rules::Direction;
 use crate::stream::Item;
 use crate::{Stream, StreamError, StreamReceiver, StreamSender};
@@ -12,7 +12,7 @@ use crate::{Stream, StreamError, StreamReceiver, StreamSender};
 const BATCH_FRAMES_MAX: usize = 1024;
 
 /// Wraps a stream, so that the faults of `seam` apply to it.
-pub(super) fn faulty(stream: Stream, seam: Seam, peer: NodeId, lane: Lane) -> Stream {
+pub(super) fn faulty(stream: Stream, seam: FaultContext, peer: NodeId, lane: Lane) -> Stream {
     let (user, own) = Stream::pair();
     let way = |direction| StreamDirection {
         seam: seam.clone(),
@@ -30,7 +30,7 @@ pub(super) fn faulty(stream: Stream, seam: Seam, peer: NodeId, lane: Lane) -> St
 
 /// One direction of a stream.
 struct StreamDirection {
-    seam: Seam,
+    seam: FaultContext,
     direction: Direction,
     peer: NodeId,
     lane: Lane,

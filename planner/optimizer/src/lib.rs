@@ -15,8 +15,8 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
-pub mod block;
 pub mod lower_lir;
+pub mod mir_mfp;
 pub mod optimize;
 mod simplify;
 pub mod transform;

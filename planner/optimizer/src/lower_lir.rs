@@ -30,7 +30,7 @@ mod tests;
 
 use crate::access::extract::{KeyForm, lookup_keys};
 use crate::access::lookup::LookupKeys;
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use plan::lir::{IndexImport, Node, ReducePlan, SourceImport, TopKPlan, WindowPlan};
 use plan::mir::Id;
 use plan::scalar::EvalCtx;
@@ -149,8 +149,8 @@ pub(crate) fn finished(mut mfp: Mfp, time: Time) -> Result<Mfp, SqlError> {
 }
 
 /// The block as the engine runs it.
-pub fn to_mfp(block: Block) -> Mfp {
-    let Block {
+pub fn to_mfp(block: MirMfp) -> Mfp {
+    let MirMfp {
         input_arity,
         scalars,
         predicates,
@@ -172,11 +172,11 @@ pub(crate) struct Lowering<'a> {
 
 impl Lowering<'_> {
     pub fn lower(&mut self, mir: Mir) -> Result<Node, SqlError> {
-        let (block, inner) = Block::extract(mir);
+        let (block, inner) = MirMfp::extract(mir);
         self.lower_through(block, inner)
     }
 
-    fn lower_through(&mut self, block: Block, inner: Mir) -> Result<Node, SqlError> {
+    fn lower_through(&mut self, block: MirMfp, inner: Mir) -> Result<Node, SqlError> {
         match inner {
             Mir::Get {
                 id: Id::Global(id),
@@ -185,7 +185,7 @@ impl Lowering<'_> {
             } => self.lower_get(block, id, types),
             Mir::Let { id, value, body } => {
                 let value = Box::new(self.lower(*value)?);
-                let (inner_block, body) = Block::extract(*body);
+                let (inner_block, body) = MirMfp::extract(*body);
                 let body = Box::new(self.lower_through(inner_block.then(block), body)?);
                 Ok(Node::Let { id, value, body })
             }
@@ -248,7 +248,7 @@ impl Lowering<'_> {
                 self.through(block, Node::Window { input, plan })
             }
             Mir::Negate { input } => {
-                let (inner_block, input) = Block::extract(*input);
+                let (inner_block, input) = MirMfp::extract(*input);
                 let input = Box::new(self.lower_through(inner_block.then(block), input)?);
                 Ok(Node::Negate { input })
             }
@@ -287,7 +287,7 @@ impl Lowering<'_> {
 
     fn lower_get(
         &mut self,
-        mut block: Block,
+        mut block: MirMfp,
         id: GlobalId,
         types: Vec<ColumnType>,
     ) -> Result<Node, SqlError> {
@@ -350,7 +350,7 @@ impl Lowering<'_> {
     }
 
     /// The node, through the block if that does anything.
-    fn through(&self, block: Block, node: Node) -> Result<Node, SqlError> {
+    fn through(&self, block: MirMfp, node: Node) -> Result<Node, SqlError> {
         let mfp = finished(to_mfp(block), self.time)?;
         Ok(if mfp.is_identity() {
             node
@@ -418,7 +418,7 @@ impl Lowering<'_> {
                 }
             }
             if missing && !self.import_source(id) {
-                let node = self.lower_get(Block::identity(arity), id, types)?;
+                let node = self.lower_get(MirMfp::identity(arity), id, types)?;
                 return Ok(Node::ArrangeBy {
                     input: Box::new(node),
                     keys,
@@ -436,13 +436,13 @@ impl Lowering<'_> {
     /// reads plain columns.
     fn lower_reduce(
         &mut self,
-        block: Block,
+        block: MirMfp,
         input: Mir,
         group_key: Vec<ScalarExpr>,
         aggregates: Vec<AggregateExpr>,
     ) -> Result<Node, SqlError> {
         let types = input.types();
-        let mut below = Below {
+        let mut below = ReduceInputColumns {
             arity: input.arity(),
             scalars: vec![],
             outputs: vec![],
@@ -466,7 +466,7 @@ impl Lowering<'_> {
                 ..a
             })
             .collect();
-        let (mut inner_block, inner) = Block::extract(input);
+        let (mut inner_block, inner) = MirMfp::extract(input);
         inner_block.map(below.scalars);
         inner_block.project(&below.outputs);
         let node = self.lower_through(inner_block, inner)?;
@@ -498,13 +498,13 @@ impl Lowering<'_> {
 }
 
 /// The columns that a reduction's input must have.
-struct Below {
+struct ReduceInputColumns {
     arity: usize,
     scalars: Vec<ScalarExpr>,
     outputs: Vec<usize>,
 }
 
-impl Below {
+impl ReduceInputColumns {
     /// The expression over the reduction's input.
     fn place(&mut self, e: ScalarExpr) -> ScalarExpr {
         let column = match e {

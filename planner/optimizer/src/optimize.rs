@@ -9,7 +9,7 @@
 pub mod bind;
 pub mod dataflow;
 pub mod explain;
-pub mod mistakes;
+pub mod known_plan_bugs;
 pub mod select;
 pub mod shared_indexes;
 
@@ -25,7 +25,7 @@ pub use bind::{
 };
 pub use dataflow::{DataflowExec, ExportSpec, optimize_dataflow};
 pub use explain::{Notes, explain_annotated, explain_optimized, explain_physical};
-pub use mistakes::mistake_of;
+pub use known_plan_bugs::mistake_of;
 pub use select::{
     Execution, SelectExec, SelectOptions, SelectPath, TableAccess, is_row_by_row,
     looks_into_catalog, optimize_select, row_by_row, select_size,

@@ -61,16 +61,16 @@ fn panicked(payload: &(dyn Any + Send)) -> SqlError {
 /// Calls `f` on behalf of a function; if it panics, the function is named in the error.
 #[inline(always)]
 pub(crate) fn blaming<R>(function: &'static str, f: impl FnOnce() -> R) -> R {
-    let blame = Blame(function);
+    let blame = PanicLocationGuard(function);
     let result = f();
     std::mem::forget(blame);
     result
 }
 
 /// Dropped only by a panic.
-struct Blame(&'static str);
+struct PanicLocationGuard(&'static str);
 
-impl Drop for Blame {
+impl Drop for PanicLocationGuard {
     #[cold]
     fn drop(&mut self) {
         if LEFT_BY_PANIC.get().is_none() {

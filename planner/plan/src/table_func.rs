@@ -1,7 +1,7 @@
 //! Functions that return a set of rows.
 
 mod acl;
-mod in_step;
+mod zipped_rows;
 
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::func::JsonRows;
@@ -13,7 +13,7 @@ use repr::{
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 
-pub use in_step::StepCall;
+pub use zipped_rows::StepCall;
 
 /// A set-returning function applied to each input row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -242,7 +242,7 @@ impl TableFunc {
             }
             TableFunc::Once { .. } => Box::new(std::iter::once((Row::pack_slice(args), 1))),
             TableFunc::InStep { calls, ordinality } => {
-                in_step::rows(calls, *ordinality, ctx, args)?
+                zipped_rows::rows(calls, *ordinality, ctx, args)?
             }
             TableFunc::Record { of } => Box::new(of.eval(ctx, args)?.map(|(row, times)| {
                 let arena = RowArena::new();

@@ -15,7 +15,7 @@ pub(crate) mod subquery;
 pub(super) mod system_column;
 mod variable;
 
-use super::{Ctx, Place, QueryContext};
+use super::{Ctx, NameScope, QueryContext};
 use crate::func;
 use crate::hir::{ColumnRef, HirScalar};
 use crate::query::function;
@@ -143,7 +143,7 @@ fn identifier(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, ident: &Ident) -> Result<Ty
     if let Some(value) = output_value(qcx, ctx, ident)? {
         return Ok(value);
     }
-    let mut found: Option<(Place<'_>, usize)> = None;
+    let mut found: Option<(NameScope<'_>, usize)> = None;
     for place in ctx.places() {
         match found {
             Some((first, _)) if qcx.stored || first.namespace != place.namespace => break,
@@ -165,7 +165,7 @@ fn identifier(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, ident: &Ident) -> Result<Ty
         return Ok(value);
     }
     // A column of any enclosing query comes before a row.
-    for Place { ctx, level, .. } in ctx.places() {
+    for NameScope { ctx, level, .. } in ctx.places() {
         match ctx.scope.whole_row(&name) {
             Some(WholeRow::Value(index)) => return Ok(plan_column(ctx, level, index, at)),
             Some(WholeRow::Columns(columns)) => {
@@ -261,7 +261,7 @@ fn columns_of<'c>(
     qcx: &QueryContext<'_>,
     ctx: &'c Ctx<'c>,
     written: &ObjectName,
-) -> Result<(Place<'c>, Vec<usize>, usize), SqlError> {
+) -> Result<(NameScope<'c>, Vec<usize>, usize), SqlError> {
     let (place, columns, at) = find_columns(ctx, written)?;
     let scope = place.ctx.scope;
     match written.0.as_slice() {
@@ -275,7 +275,7 @@ fn columns_of<'c>(
 pub(super) fn find_columns<'c>(
     ctx: &'c Ctx<'c>,
     written: &ObjectName,
-) -> Result<(Place<'c>, Vec<usize>, usize), SqlError> {
+) -> Result<(NameScope<'c>, Vec<usize>, usize), SqlError> {
     let name = Name::new(written)?;
     for place in ctx.places() {
         let scope = place.ctx.scope;
@@ -308,7 +308,7 @@ fn compound(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, parts: &[Ident]) -> Result<Ty
         }
     };
     for place in ctx.places() {
-        let Place { ctx, level, .. } = place;
+        let NameScope { ctx, level, .. } = place;
         match ctx.scope.resolve_qualified(schema, relation, name) {
             Ok(Some(index)) => {
                 if schema.is_none() {

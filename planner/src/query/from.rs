@@ -5,7 +5,7 @@ mod asof;
 pub(super) mod rows_from;
 
 use super::order::view_order;
-use super::{Ctx, Env, NameUse, Nearest, QueryContext};
+use super::{Ctx, Env, NameUse, OuterScopeKind, QueryContext};
 use crate::builtin::terraform;
 use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
 use crate::names::Relation;
@@ -84,7 +84,7 @@ fn tree_item(
     }
     let ctx = Ctx::new(left, env, "FROM");
     let inner = Env {
-        nearest: Nearest::Beside,
+        nearest: OuterScopeKind::Beside,
         ..Env::inside(&ctx)
     };
     let (mut hir, scope) = join_tree(qcx, tree, inner)?;

@@ -5,21 +5,17 @@
 //! rewritten so that `span.start.column` is the character position in the whole SQL text (the first
 //! character being 1); see [`position`].
 
-mod block;
 pub mod clauses;
 mod connector;
 mod external;
 mod function;
 mod grant;
 mod login;
+mod plpgsql_block;
 mod role;
 mod sequence;
 mod types;
 
-pub use block::{
-    Block, BlockStatement, Command, Condition, Declaration, Destination, Handler, Loop, LoopKind,
-    Raise, RaiseOption, Rows, Severity, Target, VariableType,
-};
 use catalog::Identity;
 pub use connector::*;
 pub use external::{ExternalChange, ExternalStatement};
@@ -29,6 +25,10 @@ pub use function::{
 };
 pub use grant::{GrantStatement, GrantTerms, GrantedOn};
 pub use login::{LoginStatement, ValidFor};
+pub use plpgsql_block::{
+    BlockStatement, Command, Condition, Declaration, Destination, Handler, Loop, LoopKind,
+    PlpgsqlBlock, Raise, RaiseOption, Rows, Severity, Target, VariableType,
+};
 use repr::Timestamp;
 pub use role::{Password, RoleOption, RoleSetting, RoleStatement};
 pub use sequence::{AlterSequence, CreateSequence, Overriding, SequenceChange, SequenceOption};
@@ -168,7 +168,7 @@ pub enum Statement {
     },
     /// `PREPARE TRANSACTION 'name'`.
     PrepareTransaction,
-    Do(Box<Block>),
+    Do(Box<PlpgsqlBlock>),
     Listen {
         channel: String,
     },

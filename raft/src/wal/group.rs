@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::record::{ENTRY_RECORD_OVERHEAD, GroupState, LogEntry, LogPos, StoredVote};
 use super::replay;
-use super::scan::Place;
+use super::scan::RecordLocation;
 
 /// One entry.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ struct Slot {
     /// Bytes of its record.
     bytes: u32,
     /// `None` until the writer has written it.
-    place: Option<Place>,
+    place: Option<RecordLocation>,
     /// `None` once evicted; then `place` is set.
     cached: Option<LogEntry>,
 }
@@ -22,7 +22,7 @@ struct Slot {
 /// An entry, or where to read it.
 pub(super) enum Found {
     Cached(LogEntry),
-    At(LogPos, Place),
+    At(LogPos, RecordLocation),
 }
 
 /// Number and size of live entries.
@@ -221,7 +221,7 @@ impl GroupLog {
     }
 
     /// Notes where an entry was written. False: it is no longer in the log.
-    pub fn placed(&mut self, pos: LogPos, place: Place) -> bool {
+    pub fn placed(&mut self, pos: LogPos, place: RecordLocation) -> bool {
         let Some(at) = self.slot_at(pos) else {
             return false;
         };
@@ -311,7 +311,7 @@ impl GroupLog {
         &self.live
     }
 
-    fn count(&mut self, place: Place, up: bool) {
+    fn count(&mut self, place: RecordLocation, up: bool) {
         let live = self.live.entry(place.segment).or_default();
         let bytes = u64::from(place.bytes);
         if up {

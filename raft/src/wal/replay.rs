@@ -6,7 +6,7 @@ use std::path::Path;
 use super::WalError;
 use super::group::{GroupLog, cached_bytes, next_index};
 use super::record::{GroupState, LogEntry, LogPos, Record};
-use super::scan::Place;
+use super::scan::RecordLocation;
 use crate::GroupId;
 
 /// The groups according to the records read so far, and the newest entries themselves: they are
@@ -39,7 +39,7 @@ struct Log {
 /// One entry that the log has.
 pub(super) struct Found {
     pub term: u64,
-    pub place: Place,
+    pub place: RecordLocation,
     /// The entry itself, if it is kept in memory.
     pub entry: Option<LogEntry>,
 }
@@ -56,7 +56,13 @@ impl Replay {
     }
 
     /// Handles one record of a batch whose body has `body_bytes`. Records come in log order.
-    pub fn record(&mut self, group: GroupId, record: Record, place: Place, body_bytes: usize) {
+    pub fn record(
+        &mut self,
+        group: GroupId,
+        record: Record,
+        place: RecordLocation,
+        body_bytes: usize,
+    ) {
         let entry = match &record {
             Record::Entry(entry) | Record::Copy(entry) => Some(entry.pos),
             Record::Vote(_)
@@ -90,7 +96,7 @@ impl Replay {
         }
     }
 
-    fn take(&mut self, group: GroupId, record: Record, place: Place) {
+    fn take(&mut self, group: GroupId, record: Record, place: RecordLocation) {
         if record == Record::Forget {
             self.groups.remove(&group);
             return;
@@ -157,7 +163,7 @@ impl Replay {
 }
 
 impl Log {
-    fn insert(&mut self, entry: LogEntry, place: Place) {
+    fn insert(&mut self, entry: LogEntry, place: RecordLocation) {
         let LogPos { term, index } = entry.pos;
         let entry = Some(entry);
         self.entries.insert(index, Found { term, place, entry });

@@ -22,7 +22,7 @@ use crate::GroupId;
 
 /// Where a record is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct RecordLocation {
     pub segment: u64,
     /// Offset in the segment's stream.
     pub at: u32,
@@ -39,7 +39,7 @@ struct Torn {
 }
 
 /// Called with every record in order, and with the size of the body that it was read from.
-pub(super) type Visit<'a> = dyn FnMut(GroupId, Record, Place, usize) + 'a;
+pub(super) type Visit<'a> = dyn FnMut(GroupId, Record, RecordLocation, usize) + 'a;
 
 /// Reads the whole log in `dir`, once, one segment at a time, and passes every record to `visit`.
 /// `None`: there is no log, which is damage if `expected`.
@@ -411,7 +411,7 @@ impl Scanner<'_> {
                     "a record's checksum is wrong",
                 ));
             };
-            let place = Place {
+            let place = RecordLocation {
                 segment: number,
                 at: at as u32,
                 bytes: bytes as u32,

@@ -17,7 +17,7 @@ use host::metrics::{BusyMeter, waiting};
 use super::format::{self, BatchHeader, HEADER_BYTES, SegmentHeader};
 use super::group::next_index;
 use super::record::{self, GroupState, LogEntry, LogPos, Record};
-use super::scan::Place;
+use super::scan::RecordLocation;
 use super::segment::Segment;
 use super::tail::{LastBatch, Tail};
 use super::{Done, Pinned, Request, Shared, WalError};
@@ -63,7 +63,7 @@ struct Work {
 struct Placed {
     group: GroupId,
     pos: LogPos,
-    place: Place,
+    place: RecordLocation,
 }
 
 pub(super) struct Writer {
@@ -274,7 +274,7 @@ impl Writer {
                 Record::Entry(entry) | Record::Copy(entry) => placed.push(Placed {
                     group,
                     pos: entry.pos,
-                    place: Place {
+                    place: RecordLocation {
                         segment: self.segment.number,
                         at: (2 * HEADER_BYTES + self.body.len()) as u32,
                         bytes: bytes as u32,
@@ -426,7 +426,7 @@ impl Writer {
     fn encode(&mut self, group: GroupId, record: &Record, placed: &mut Vec<Placed>) {
         let at = self.body.len();
         let bytes = record::encode(group, record, &mut self.body);
-        let place = Place {
+        let place = RecordLocation {
             segment: 0,
             at: at as u32,
             bytes: bytes as u32,

@@ -1,7 +1,7 @@
 //! Logs that end, begin anew, or have what a source cannot read.
 
 use connect::FailureKind;
-use mysql::Place;
+use mysql::BinlogPosition;
 
 use crate::*;
 
@@ -13,7 +13,7 @@ fn the_text_of_a_position_stays_as_it_is() {
     let position = Position {
         server: "3e11fa47-71ca-11e1-9e33-c80aa9429562".to_owned(),
         created: 1_766_700_000,
-        place: Place {
+        place: BinlogPosition {
             file: "db:1-bin.1000000".to_owned(),
             offset: 157,
         },

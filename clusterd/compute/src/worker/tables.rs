@@ -45,10 +45,10 @@ pub struct Source {
 struct Commit {
     /// All changes before this time are in earlier commits.
     lower: T,
-    unfed: Unfed,
+    unfed: PendingInput,
 }
 
-enum Unfed {
+enum PendingInput {
     /// With the number of rows that have been fed.
     Rows(Arc<dyn TableUpdates>, usize),
     Segments(ReadAhead),
@@ -168,7 +168,7 @@ impl Source {
             !more
         } else if let Some(commit) = commits.front_mut() {
             match &mut commit.unfed {
-                Unfed::Rows(updates, fed) => {
+                PendingInput::Rows(updates, fed) => {
                     let piece = *fed..updates.rows().min(*fed + rows);
                     *fed = piece.end;
                     updates.visit(piece, *resume, arity, &mut |row, ts, diff| {
@@ -178,7 +178,7 @@ impl Source {
                     });
                     *fed == updates.rows()
                 }
-                Unfed::Segments(scan) => !scan.next_chunk(rows, |row, ts, diff| {
+                PendingInput::Segments(scan) => !scan.next_chunk(rows, |row, ts, diff| {
                     if ts >= *resume {
                         take(row, ts, diff);
                     }
@@ -270,15 +270,17 @@ impl ComputeWorker {
                 let sources = running.sources.iter_mut();
                 for source in sources.filter(|source| source.shard() == write.shard) {
                     let unfed = match &write.updates {
-                        Written::Rows(updates) => Unfed::Rows(Arc::clone(updates), 0),
+                        Written::Rows(updates) => PendingInput::Rows(Arc::clone(updates), 0),
                         Written::Segments(..) if changes.upper <= source.resume => continue,
-                        Written::Segments(segments, layout) => Unfed::Segments(ReadAhead::new(
-                            None,
-                            segments,
-                            layout,
-                            source.port.arity(),
-                            &source.share,
-                        )),
+                        Written::Segments(segments, layout) => {
+                            PendingInput::Segments(ReadAhead::new(
+                                None,
+                                segments,
+                                layout,
+                                source.port.arity(),
+                                &source.share,
+                            ))
+                        }
                     };
                     source.commits.push_back(Commit { lower, unfed });
                 }

@@ -14,7 +14,7 @@ mod schema;
 use catalog::topic::Format;
 use repr::RowArena;
 
-use crate::logical::Typing;
+use crate::logical::LogicalTypeSet;
 use crate::part::{Read, Shape, Writers};
 use crate::value::Value;
 use crate::wire::Input;
@@ -27,7 +27,7 @@ use schema::Schema;
 /// # Errors
 /// If the schema is not valid or not supported.
 pub fn avro_format(schema: &Registered, is_framed: bool) -> Result<Format, Error> {
-    let parsed = Schema::parse(schema, Typing::Basic)?;
+    let parsed = Schema::parse(schema, LogicalTypeSet::Basic)?;
     columns::check_nesting(&parsed)?;
     let schema = if schema.references.is_empty() {
         schema.text.clone()
@@ -39,12 +39,12 @@ pub fn avro_format(schema: &Registered, is_framed: bool) -> Result<Format, Error
 
 /// Whether the schema is that of Debezium's events from a database whose times are durations.
 pub(crate) fn has_long_times(text: &str) -> bool {
-    let schema = parse_own(text, Typing::Basic);
+    let schema = parse_own(text, LogicalTypeSet::Basic);
     schema.is_ok_and(|schema| columns::source_name(&schema).is_some_and(debezium::has_long_times))
 }
 
 /// A table's schema, which has no references.
-fn parse_own(text: &str, typing: Typing) -> Result<Schema, Error> {
+fn parse_own(text: &str, typing: LogicalTypeSet) -> Result<Schema, Error> {
     let schema = Registered {
         text: text.to_owned(),
         references: Vec::new(),
@@ -54,7 +54,7 @@ fn parse_own(text: &str, typing: Typing) -> Result<Schema, Error> {
 
 pub(crate) struct Reader {
     schema: Schema,
-    typing: Typing,
+    typing: LogicalTypeSet,
     plans: Plans,
 }
 
@@ -70,7 +70,7 @@ impl Reader {
         text: &str,
         is_framed: bool,
         is_event: bool,
-        typing: Typing,
+        typing: LogicalTypeSet,
     ) -> Result<(Reader, Shape), Error> {
         let whole = parse_own(text, typing)?;
         columns::check_nesting(&whole)?;

@@ -4,7 +4,7 @@ use catalog::topic::{Decoding, Included};
 use repr::{Datum, Row, RowArena, SqlType};
 
 use crate::error::excerpt;
-use crate::layout::{Assembly, Key};
+use crate::layout::{ColumnSources, Key};
 use crate::part::Read;
 use crate::value::{self, Value};
 use crate::{Error, Registered};
@@ -38,13 +38,13 @@ pub enum Decoded {
 }
 
 /// Reads the messages of one table.
-pub struct Decoder(Assembly);
+pub struct Decoder(ColumnSources);
 
 impl Decoder {
     /// # Errors
     /// As [`crate::layout()`].
     pub fn new(decoding: &Decoding) -> Result<Decoder, Error> {
-        Assembly::new(decoding).map(Decoder)
+        ColumnSources::new(decoding).map(Decoder)
     }
 
     /// Learns the schema that [`Decoded::NeedsSchema`] has asked for. If it does not fit the table,
@@ -53,7 +53,7 @@ impl Decoder {
     /// # Errors
     /// If it is not a valid schema.
     pub fn add_schema(&mut self, id: u32, schema: &Registered) -> Result<(), Error> {
-        let Assembly { key, value, .. } = &mut self.0;
+        let ColumnSources { key, value, .. } = &mut self.0;
         let as_key = key.as_mut().and_then(|key| key.part.add_schema(id, schema));
         match (value.add_schema(id, schema), as_key) {
             (Some(Ok(())), _) | (_, Some(Ok(()))) | (None, None) => Ok(()),
@@ -67,7 +67,7 @@ impl Decoder {
     /// If the message does not have the table's format, or a value in it has no place in its
     /// column.
     pub fn decode(&self, message: &Message<'_>) -> Result<Decoded, Error> {
-        let Assembly {
+        let ColumnSources {
             layout,
             key,
             value,

@@ -19,7 +19,7 @@ use repr::{Datum, JsonbRef, RowArena};
 
 use crate::Error;
 use crate::debezium::{CONNECT_DECIMAL, VARIABLE_SCALE_DECIMAL};
-use crate::logical::{Logical, Storage, Typing};
+use crate::logical::{Logical, LogicalTypeSet, Storage};
 use crate::value::{self, Budget, Value, deeper};
 
 /// A message, or a part of one.
@@ -123,7 +123,7 @@ fn decode<'a>(
 
 /// Within a day, a duration has the same text as a time.
 fn logical(name: &str, storage: Storage) -> Option<Logical> {
-    Logical::named(name, storage, Typing::FullWithLongTimes)
+    Logical::named(name, storage, LogicalTypeSet::FullWithLongTimes)
 }
 
 /// The names and schemas of a struct's fields.

@@ -28,11 +28,11 @@ pub struct Layout {
 /// # Errors
 /// If the decoding is not valid or not supported.
 pub fn layout(decoding: &Decoding) -> Result<Layout, Error> {
-    Ok(Assembly::new(decoding)?.layout)
+    Ok(ColumnSources::new(decoding)?.layout)
 }
 
 /// Where each column of a table comes from.
-pub(crate) struct Assembly {
+pub(crate) struct ColumnSources {
     pub layout: Layout,
     /// `None` if no column needs it.
     pub key: Option<Key>,
@@ -51,8 +51,8 @@ pub(crate) struct Key {
     pub columns: Vec<usize>,
 }
 
-impl Assembly {
-    pub fn new(decoding: &Decoding) -> Result<Assembly, Error> {
+impl ColumnSources {
+    pub fn new(decoding: &Decoding) -> Result<ColumnSources, Error> {
         let Decoding {
             key: _,
             value,
@@ -91,7 +91,7 @@ impl Assembly {
             }
         }
         check_names(&mut columns)?;
-        Ok(Assembly {
+        Ok(ColumnSources {
             layout: Layout {
                 columns,
                 key: primary,

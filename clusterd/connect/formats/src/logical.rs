@@ -17,7 +17,7 @@ const NEG_INFINITE_DAYS: i32 = i32::MIN + UNIX_TO_PG_EPOCH_DAYS;
 
 /// Which logical types a table knows. That decides its columns, so it never changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Typing {
+pub(crate) enum LogicalTypeSet {
     /// The logical types of feature level 1.
     Basic,
     Full,
@@ -67,11 +67,11 @@ pub(crate) enum Storage {
 
 impl Logical {
     /// A type of Kafka Connect or Debezium, other than decimals.
-    pub fn named(name: &str, storage: Storage, typing: Typing) -> Option<Logical> {
+    pub fn named(name: &str, storage: Storage, typing: LogicalTypeSet) -> Option<Logical> {
         use Storage::{Int32, Int64, String};
         let time = |unit| match typing {
-            Typing::Basic | Typing::Full => Logical::Time(unit),
-            Typing::FullWithLongTimes => Logical::Duration(unit),
+            LogicalTypeSet::Basic | LogicalTypeSet::Full => Logical::Time(unit),
+            LogicalTypeSet::FullWithLongTimes => Logical::Duration(unit),
         };
         Some(match (name, storage) {
             ("io.debezium.time.Date", Int32) => Logical::Date,
@@ -83,7 +83,7 @@ impl Logical {
             ("io.debezium.time.NanoTimestamp", Int64) => Logical::Timestamp(Unit::Nanos),
             ("io.debezium.data.Uuid", String) => Logical::Uuid,
             ("io.debezium.data.Json", String) => Logical::Json,
-            _ if typing == Typing::Basic => return None,
+            _ if typing == LogicalTypeSet::Basic => return None,
             ("io.debezium.time.MicroDuration", Int64) => Logical::Duration(Unit::Micros),
             ("io.debezium.time.NanoDuration", Int64) => Logical::Duration(Unit::Nanos),
             ("io.debezium.time.Interval", String) => Logical::Iso(Iso::Interval),

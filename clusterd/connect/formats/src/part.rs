@@ -4,7 +4,7 @@ use catalog::Column;
 use catalog::topic::Format;
 use repr::{Datum, RowArena, SqlType};
 
-use crate::logical::Typing;
+use crate::logical::LogicalTypeSet;
 use crate::value::{self, Value};
 use crate::{Error, Registered, avro, csv, debezium, protobuf};
 
@@ -103,7 +103,7 @@ pub(crate) struct Part {
     pub shape: Shape,
     reader: Reader,
     role: Role,
-    typing: Typing,
+    typing: LogicalTypeSet,
 }
 
 enum Reader {
@@ -123,12 +123,12 @@ impl Part {
             | Format::Json
             | Format::Csv { .. }
             | Format::Avro { .. }
-            | Format::Protobuf { .. } => Typing::Basic,
+            | Format::Protobuf { .. } => LogicalTypeSet::Basic,
             Format::TypedAvro { .. } | Format::TypedProtobuf { .. } if has_long_times => {
-                Typing::FullWithLongTimes
+                LogicalTypeSet::FullWithLongTimes
             }
             Format::TypedJson | Format::TypedAvro { .. } | Format::TypedProtobuf { .. } => {
-                Typing::Full
+                LogicalTypeSet::Full
             }
         };
         let is_event = role == Role::DebeziumValue;
@@ -223,7 +223,7 @@ impl Part {
         let Datum::Jsonb(json) = value::json(bytes, arena)? else {
             unreachable!("JSON is read as jsonb");
         };
-        let is_typed = self.typing != Typing::Basic;
+        let is_typed = self.typing != LogicalTypeSet::Basic;
         let part = match self.role {
             Role::UpsertValue if is_typed => {
                 debezium::check_json_row(debezium::json_payload(json).json)?;
@@ -245,7 +245,7 @@ impl Part {
         arena: &'a RowArena,
     ) -> Result<Option<Vec<Datum<'a>>>, Error> {
         let tree = match self.role {
-            Role::UpsertValue if self.typing != Typing::Basic => {
+            Role::UpsertValue if self.typing != LogicalTypeSet::Basic => {
                 debezium::check_row(&tree)?;
                 tree
             }

@@ -17,7 +17,7 @@ use catalog::topic::Format;
 use prost_reflect::{DescriptorPool, FileDescriptor, Kind, MessageDescriptor};
 use repr::RowArena;
 
-use crate::logical::Typing;
+use crate::logical::LogicalTypeSet;
 use crate::part::{Read, Role, Shape, Writers};
 use crate::value::{DEPTH_MAX, Value};
 use crate::wire::Input;
@@ -91,7 +91,7 @@ impl Reader {
         message: &str,
         is_framed: bool,
         role: Role,
-        typing: Typing,
+        typing: LogicalTypeSet,
     ) -> Result<(Reader, Shape), Error> {
         let pool = DescriptorPool::decode(descriptors)
             .map_err(|error| Error::new(format!("invalid Protobuf descriptors: {error}")))?;
@@ -99,7 +99,7 @@ impl Reader {
         let (plan, shape) = Plan::new(&message, role == Role::DebeziumValue, typing)?;
         let frame = is_framed.then(|| Frame {
             name: message.full_name().to_owned(),
-            matches_names: typing != Typing::Basic
+            matches_names: typing != LogicalTypeSet::Basic
                 && matches!(role, Role::DebeziumKey | Role::DebeziumValue),
             writers: Writers::new(),
         });

@@ -25,7 +25,7 @@ use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::types::RDKafkaType;
 
-pub(crate) use admin::{NewTopic, Place, Topic};
+pub(crate) use admin::{NewTopic, OffsetSpec, Topic};
 pub(crate) use config::{Config, TopicConfig};
 pub(crate) use consumer::{Consumer, Item, Message};
 pub(crate) use producer::Producer;

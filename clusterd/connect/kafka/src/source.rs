@@ -1,7 +1,7 @@
 //! Tables that follow a topic.
 
+mod batch_collector;
 mod compaction;
-mod gather;
 mod position;
 mod progress;
 mod reader;
@@ -19,8 +19,8 @@ use connect::{
 use host::BoxFuture;
 use repr::{Level, Row, SqlType};
 
+use self::batch_collector::{Batch, BatchCollector, Changes, Stop};
 use self::compaction::Compaction;
-use self::gather::{Batch, Changes, Gather, Stop};
 use self::position::Position;
 use self::progress::Progress;
 use self::reader::Reader;
@@ -113,7 +113,8 @@ impl Source {
         let reader = Reader::start(self, position.least()).await?;
         let mut progress = Progress::new(run, &position, ends.offsets.clone());
         let compaction = Compaction::new(config, ends);
-        let mut gather = Gather::new(self, position, &new, reader, compaction, &**run.clock)?;
+        let mut gather =
+            BatchCollector::new(self, position, &new, reader, compaction, &**run.clock)?;
         let mut config_at = run.clock.now() + CONFIG_PERIOD;
         let mut survey_at = run.clock.now() + SURVEY_PERIOD;
         loop {

@@ -16,7 +16,7 @@ use crate::rows::RowMaker;
 use crate::server::{Flavor, SILENCE_MAX, Session, quote_name, within};
 use crate::settings::{LogStatus, Settings};
 use crate::stream::BATCH_BYTES;
-use crate::{Place, Position, Source, Table, inspect, size};
+use crate::{BinlogPosition, Position, Source, Table, inspect, size};
 
 const BEGIN: &str = "start transaction with consistent snapshot, read only";
 
@@ -102,7 +102,7 @@ impl<'a> Snapshot<'a> {
 }
 
 /// MariaDB tells the place of a snapshot.
-async fn begin_with_place(session: &mut Session) -> Result<Place, Error> {
+async fn begin_with_place(session: &mut Session) -> Result<BinlogPosition, Error> {
     session.rows(BEGIN).await?;
     let rows = session
         .rows("show session status like 'binlog\\_snapshot\\_%'")
@@ -113,7 +113,7 @@ async fn begin_with_place(session: &mut Session) -> Result<Place, Error> {
             .find(|row| row.text(0).eq_ignore_ascii_case(name));
         row.ok_or(Error::Protocol("a snapshot has no place in the log"))
     };
-    Ok(Place {
+    Ok(BinlogPosition {
         file: row("binlog_snapshot_file")?.text(1).to_owned(),
         offset: row("binlog_snapshot_position")?.number(1)?,
     })

@@ -2,7 +2,7 @@
 
 use connect::{Failure, FailureKind, TableId, TargetError};
 
-use crate::{Place, Table};
+use crate::{BinlogPosition, Table};
 
 const REFRESH: &str = "ALTER SOURCE ... REFRESH copies the tables anew.";
 
@@ -52,20 +52,32 @@ pub(crate) enum Error {
     #[error("another client reads the binary log with the same server id")]
     SameServerId,
     #[error("the snapshot is at {snapshot}, but the other tables are at {tables}")]
-    SnapshotMissed { snapshot: Place, tables: Place },
+    SnapshotMissed {
+        snapshot: BinlogPosition,
+        tables: BinlogPosition,
+    },
 
     #[error("the source has followed server {expected}, but this is server {found}")]
     OtherServer { expected: String, found: String },
     #[error("the upstream server cannot send its binary log from {place}: {message}")]
-    LogGone { place: Place, message: String },
+    LogGone {
+        place: BinlogPosition,
+        message: String,
+    },
     #[error(
         "{file} is not the file that the source has read: the binary log was reset, or this is another server"
     )]
     OtherLog { file: String },
     #[error("cannot follow the binary log after {place}: {problem}")]
-    Unreadable { place: Place, problem: Unreadable },
+    Unreadable {
+        place: BinlogPosition,
+        problem: Unreadable,
+    },
     #[error("the transaction after {place} has more than {bytes_max} bytes")]
-    LongTransaction { place: Place, bytes_max: usize },
+    LongTransaction {
+        place: BinlogPosition,
+        bytes_max: usize,
+    },
     #[error("the tables have about {bytes} bytes, and at most {bytes_max} can be copied at once")]
     TooLarge { bytes: u64, bytes_max: u64 },
 

@@ -54,6 +54,6 @@ mod types;
 mod watch;
 
 pub use inspect::{Found, FoundTable, inspect};
-pub use position::{InvalidPosition, Place, Position};
+pub use position::{BinlogPosition, InvalidPosition, Position};
 pub use server::{Server, try_login};
 pub use source::{Column, Source, Table, check_copy};

@@ -9,7 +9,7 @@ use mysql_async::{BinlogStream, BinlogStreamRequest};
 
 use crate::error::{Error, Unreadable, code};
 use crate::server::{SILENCE_MAX, Session, caught, within};
-use crate::{Place, Position, Server};
+use crate::{BinlogPosition, Position, Server};
 
 /// Codes of the types of events.
 pub(crate) mod event {
@@ -55,7 +55,7 @@ const NO_SERVER_ID: u32 = 0;
 
 pub(crate) struct Log {
     events: BinlogStream,
-    start: Place,
+    start: BinlogPosition,
 }
 
 impl Log {
@@ -85,7 +85,7 @@ impl Log {
     /// See [`Position::created`]. It disturbs no other reader.
     pub(crate) async fn created(
         server: &Server,
-        place: &Place,
+        place: &BinlogPosition,
         clock: &Arc<dyn Clock>,
     ) -> Result<u32, Error> {
         let session = Session::open(server, clock).await?;
@@ -96,7 +96,7 @@ impl Log {
     pub(crate) async fn open(
         mut session: Session,
         server_id: u32,
-        place: &Place,
+        place: &BinlogPosition,
     ) -> Result<(Log, u32), Error> {
         if u32::try_from(place.offset).is_err() {
             return Err(Error::LogGone {

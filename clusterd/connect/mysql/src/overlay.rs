@@ -15,7 +15,7 @@ use crate::log::Log;
 use crate::received::Received;
 use crate::server::{SILENCE_MAX, Session, within};
 use crate::settings::Settings;
-use crate::{Place, Position, Source};
+use crate::{BinlogPosition, Position, Source};
 
 /// The rows of a table that count in place of those of the snapshot.
 #[derive(Default)]
@@ -55,8 +55,8 @@ impl Overlay {
 pub(crate) async fn read(
     source: &Source,
     settings: &Settings,
-    first: Place,
-    second: &Place,
+    first: BinlogPosition,
+    second: &BinlogPosition,
     clock: &Arc<dyn Clock>,
 ) -> Result<(BTreeMap<TableId, Overlay>, Position), Error> {
     let mut session = Session::open(&source.server, clock).await?;

@@ -12,12 +12,12 @@ pub struct Position {
     /// When the file was begun, in seconds since the Unix epoch. After a reset of the log, and on
     /// another server, a file of the same name has another time.
     pub created: u32,
-    pub place: Place,
+    pub place: BinlogPosition,
 }
 
 /// A place in a binary log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct BinlogPosition {
     pub file: String,
     pub offset: u64,
 }
@@ -26,7 +26,7 @@ pub struct Place {
 #[error("this is not a position in a binary log")]
 pub struct InvalidPosition;
 
-impl Place {
+impl BinlogPosition {
     /// Orders the places of one log.
     pub fn order(&self) -> (u64, u64) {
         (file_number(&self.file), self.offset)
@@ -42,9 +42,9 @@ pub(crate) fn file_number(file: &str) -> u64 {
     number.unwrap_or(0)
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for BinlogPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Place { file, offset } = self;
+        let BinlogPosition { file, offset } = self;
         write!(f, "{file}:{offset}")
     }
 }
@@ -70,7 +70,7 @@ impl FromStr for Position {
         Ok(Position {
             server: server.to_owned(),
             created: created.parse().map_err(|_| InvalidPosition)?,
-            place: Place {
+            place: BinlogPosition {
                 file: file.to_owned(),
                 offset: offset.parse().map_err(|_| InvalidPosition)?,
             },

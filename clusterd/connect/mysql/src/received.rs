@@ -14,7 +14,7 @@ use crate::input::Input;
 use crate::layout::{Layout, Operation};
 use crate::log::event;
 use crate::statement::{Effect, Statement, is_same_name};
-use crate::{Place, Position, Source};
+use crate::{BinlogPosition, Position, Source};
 
 /// Flags of an event.
 const USES_TEMPORARY_TABLE: u16 = 0x04;
@@ -150,7 +150,7 @@ impl<'a> Received<'a> {
         self.open = None;
         self.offset = offset;
         self.complete.created = created;
-        self.complete.place = Place { file, offset };
+        self.complete.place = BinlogPosition { file, offset };
         Ok(())
     }
 

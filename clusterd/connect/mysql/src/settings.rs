@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::Place;
+use crate::BinlogPosition;
 use crate::error::Error;
 use crate::server::{Flavor, Session, quote_text};
 
@@ -103,7 +103,7 @@ impl Settings {
 
 /// The end of the log, and which databases it has.
 pub(crate) struct LogStatus {
-    pub end: Place,
+    pub end: BinlogPosition,
     only: String,
     ignored: String,
 }
@@ -116,7 +116,7 @@ impl LogStatus {
         };
         let row = session.rows(sql).await?.pop().ok_or(Error::NoLog)?;
         Ok(LogStatus {
-            end: Place {
+            end: BinlogPosition {
                 file: row.text(0).to_owned(),
                 offset: row.number(1)?,
             },

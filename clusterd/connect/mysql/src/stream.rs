@@ -17,7 +17,7 @@ use crate::log::Log;
 use crate::received::Received;
 use crate::server::{SILENCE_MAX, Session};
 use crate::watch::watch;
-use crate::{Place, Position, Source};
+use crate::{BinlogPosition, Position, Source};
 
 /// Whole transactions are gathered into one commit up to this size. While a commit runs and as much
 /// is waiting, nothing is read from the socket.
@@ -37,7 +37,7 @@ pub(crate) async fn stream(
     mut session: Session,
     ignores_case: bool,
     position: &mut Position,
-    end: Option<&Place>,
+    end: Option<&BinlogPosition>,
 ) -> Result<(), Error> {
     let clock = run.clock;
     let cascades = Cascades::read(&mut session, source).await?;
@@ -106,7 +106,7 @@ struct Stream<'a> {
     run: Run<'a>,
     log: Log,
     received: Received<'a>,
-    end: Option<&'a Place>,
+    end: Option<&'a BinlogPosition>,
     committing: Option<Committing<'a>>,
     /// When the server last sent something. Without changes it sends heartbeats.
     heard_at: Instant,

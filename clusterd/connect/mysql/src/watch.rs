@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::position::file_number;
 use crate::server::Session;
 use crate::settings::LogStatus;
-use crate::{Place, Source, inspect};
+use crate::{BinlogPosition, Source, inspect};
 
 /// How often it asks for the end of the log.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -20,7 +20,11 @@ const TABLES_EVERY: u32 = 10;
 
 /// Looks until something is wrong with a table. While the server is away it goes on: the stream
 /// notices.
-pub(crate) async fn watch(source: &Source, run: Run<'_>, mut applied: Receiver<Place>) -> Error {
+pub(crate) async fn watch(
+    source: &Source,
+    run: Run<'_>,
+    mut applied: Receiver<BinlogPosition>,
+) -> Error {
     loop {
         let Err(error) = look(source, run, &mut applied).await;
         if let Error::Table { .. } = error {
@@ -34,13 +38,13 @@ pub(crate) async fn watch(source: &Source, run: Run<'_>, mut applied: Receiver<P
 async fn look(
     source: &Source,
     run: Run<'_>,
-    applied: &mut Receiver<Place>,
+    applied: &mut Receiver<BinlogPosition>,
 ) -> Result<Infallible, Error> {
     let mut session = Session::open(&source.server, run.clock).await?;
     let mut lag = Lag::default();
     // The end of the log after a difference was seen. The stream gets there first: it applies what
     // came before, and may know the cause.
-    let mut differs_at: Option<Place> = None;
+    let mut differs_at: Option<BinlogPosition> = None;
     loop {
         for _ in 0..TABLES_EVERY {
             let end = LogStatus::read(&mut session).await?.end;
@@ -71,7 +75,11 @@ async fn look(
 }
 
 /// The bytes of the log between two places.
-async fn distance(session: &mut Session, from: &Place, to: &Place) -> Result<u64, Error> {
+async fn distance(
+    session: &mut Session,
+    from: &BinlogPosition,
+    to: &BinlogPosition,
+) -> Result<u64, Error> {
     if from.order() >= to.order() {
         return Ok(0);
     }

@@ -109,7 +109,7 @@ impl Received {
         match decode(bytes).map_err(|source| Error::Decode { after, source })? {
             Message::Begin { commit } if commit >= self.end => self.complete = self.end,
             Message::Begin { commit } => {
-                self.reader.place = crate::Place::Transaction(commit);
+                self.reader.place = crate::RowOrigin::Transaction(commit);
                 self.open = Some(Open::default());
             }
             Message::Commit { end } => {

@@ -2,7 +2,7 @@
 
 use super::source::{Column, Table};
 use crate::batch::{NewRow, key_of};
-use crate::{Error, Place, TableId};
+use crate::{Error, RowOrigin, TableId};
 use repr::format::{read_datum, text_of};
 use repr::{Datum, FormatCtx, Row, RowArena, RowPacker, SqlError};
 
@@ -13,7 +13,7 @@ pub(super) struct RowReader {
     packer: RowPacker,
     settings: FormatCtx,
     /// Where the next rows come from.
-    pub place: Place,
+    pub place: RowOrigin,
 }
 
 /// A value of a row.

@@ -3,12 +3,12 @@
 //! They are idempotent, so a command whose outcome is unknown is sent again.
 
 mod copies;
-mod departure;
+mod removal_waiter;
 
 use bootstrap::Token;
 use catalog::Cluster;
-use departure::Departure;
 use planner::plans::AdminPlan;
+use removal_waiter::NodeRemovalWaiter;
 use repr::error::Result;
 use repr::{Datum, NodeId, Notice, Row, SqlError, SqlState};
 use session::Attempt;
@@ -101,8 +101,8 @@ pub(crate) async fn change_node(
     done
 }
 
-fn departure<'a>(attempt: &'a Attempt<'_>) -> Departure<'a> {
-    Departure {
+fn departure<'a>(attempt: &'a Attempt<'_>) -> NodeRemovalWaiter<'a> {
+    NodeRemovalWaiter {
         adapter: attempt.adapter,
         cancel: attempt.cancel,
     }

@@ -79,7 +79,7 @@ enum Value {
 }
 
 /// A pass over the old rows.
-struct Walk<'a> {
+struct RewriteScan<'a> {
     rewrite: &'a Rewrite,
     table: &'a Table,
     cursor: RowCursor,
@@ -190,7 +190,7 @@ impl Rewrite {
     pub fn load(&self, attempt: &mut Attempt<'_>) -> Result<()> {
         let mut writer = load::begin(attempt, &self.point, self.shard(), true)?;
         // The load checks the keys, without holding them in memory.
-        let mut walk = Walk {
+        let mut walk = RewriteScan {
             keys: vec![],
             ..self.walk()?
         };
@@ -220,7 +220,7 @@ impl Rewrite {
         Ok(rows)
     }
 
-    fn walk(&self) -> Result<Walk<'_>> {
+    fn walk(&self) -> Result<RewriteScan<'_>> {
         let ItemKind::Table(table) = &self.new.kind else {
             return Err(SqlError::internal(
                 "new values for something else than a table",
@@ -233,7 +233,7 @@ impl Rewrite {
             space: spaces[*number].clone(),
             seen: HashSet::new(),
         });
-        Ok(Walk {
+        Ok(RewriteScan {
             rewrite: self,
             table,
             cursor: self.shard.read(CoveredBy::TableRead).cursor(self.ts)?,
@@ -270,7 +270,7 @@ impl Rewrite {
     }
 }
 
-impl Walk<'_> {
+impl RewriteScan<'_> {
     /// Computes the next rows, until about `bytes_max` bytes are there. Returns false after the
     /// last one.
     fn go_on(

@@ -20,7 +20,7 @@ use session::statement::compiled::Compiled;
 
 /// When a statement is authorized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Occasion {
+pub enum AuthorizationPhase {
     /// Before it runs.
     Run,
     /// At COMMIT, because the catalog has changed since the statement ran. The mode of the
@@ -41,11 +41,11 @@ impl Preparer<'_> {
         compiled: &'c Compiled,
         params: &[(Row, SqlType)],
         point: &ReadPoint,
-        occasion: Occasion,
+        occasion: AuthorizationPhase,
     ) -> Result<&'c Compiled> {
         check_level(point, params.iter().map(|(value, _)| value))?;
         let access = AccessMode::of(compiled);
-        if occasion == Occasion::Run {
+        if occasion == AuthorizationPhase::Run {
             if let Some(statement) = access.writes
                 && !self.writes_temporary_rows(compiled, &access, point)
             {

@@ -12,7 +12,7 @@ use session::Attempt;
 use session::adapter::read_point::{ReadPoint, latest_state};
 use session::transaction::failure::Failure;
 use session::transaction::reads::{Reads, RepeatableQuery};
-use session::transaction::{Block, Transaction};
+use session::transaction::{Transaction, TransactionBlock};
 
 /// Moves the transaction past the commits of those whose locks it has got.
 pub async fn advance(attempt: &mut Attempt<'_>) -> Result<(), RefreshError> {
@@ -59,7 +59,10 @@ async fn repeat(
     if *settings_hash != attempt.context.hash {
         return Err(SqlError::conflict().into());
     }
-    let own = std::mem::replace(attempt.txn, Transaction::new(Block::Explicit, false));
+    let own = std::mem::replace(
+        attempt.txn,
+        Transaction::new(TransactionBlock::Explicit, false),
+    );
     let guard = SuspendedTransaction { attempt, own };
     let attempt = &mut *guard.attempt;
     attempt.txn.set_read_point(point.clone());

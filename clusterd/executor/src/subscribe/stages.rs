@@ -23,7 +23,7 @@ use session::statement::subscription::dependencies::{
     SubscriptionDependencies, definition_changed, has_other_fields,
 };
 use session::statement::subscription::difference::Difference;
-use session::statement::subscription::switch::{Stage, Successors};
+use session::statement::subscription::switch::{Stage, SubscriptionReplanner};
 use session::statement::values::StatementValues;
 use state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,7 +108,7 @@ pub(super) fn named_view(query: &Mir, catalog: &Catalog) -> Option<GlobalId> {
     matches!(catalog.item(*id)?.kind, ItemKind::MaterializedView(_)).then_some(*id)
 }
 
-impl Successors for Stages {
+impl SubscriptionReplanner for Stages {
     fn plan(&self, state: &State, at: Timestamp) -> Result<Stage> {
         let catalog = state.catalog();
         let query = self.query.as_ref().map_err(SqlError::clone)?;

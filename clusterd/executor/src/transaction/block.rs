@@ -8,7 +8,7 @@ use repr::{Notice, SqlError, SqlState};
 use session::Attempt;
 use session::context::Context;
 use session::statement::output::Output;
-use session::transaction::{Block, Transaction};
+use session::transaction::{Transaction, TransactionBlock};
 use syntax::ast::{IsolationLevel, SnapshotId, TransactionMode, TransactionScope};
 
 /// SET TRANSACTION SNAPSHOT: the transaction reads what another one reads.
@@ -35,7 +35,7 @@ fn import_snapshot(attempt: &mut Attempt<'_>, id: SnapshotId) -> Result<()> {
 /// `frontend::run::commit::finish_pipeline` share.
 pub fn begin_pipeline(attempt: &mut Attempt<'_>) {
     if attempt.txn.is_single() {
-        attempt.reset_transaction(Block::Implicit);
+        attempt.reset_transaction(TransactionBlock::Implicit);
         attempt.context.settings.begin_transaction();
     }
 }
@@ -50,25 +50,25 @@ pub fn fail_transaction(attempt: &mut Attempt<'_>) {
 /// Ends the transaction of a single statement that has nothing to commit.
 pub fn end_single_statement(attempt: &mut Attempt<'_>) {
     if attempt.txn.is_single() {
-        attempt.reset_transaction(Block::Auto);
+        attempt.reset_transaction(TransactionBlock::Auto);
     }
 }
 
 pub fn begin(attempt: &mut Attempt<'_>, modes: &[TransactionMode]) -> Result<()> {
     match attempt.txn.block() {
-        Block::Explicit => {
+        TransactionBlock::Explicit => {
             attempt.messages.notice(Notice::warning(
                 SqlState::ACTIVE_SQL_TRANSACTION,
                 "there is already a transaction in progress",
             ));
         }
 
-        Block::Implicit => {
+        TransactionBlock::Implicit => {
             attempt.txn.make_explicit();
             attempt.context.settings.keep_modes();
         }
-        Block::Auto => {
-            attempt.reset_transaction(Block::Explicit);
+        TransactionBlock::Auto => {
+            attempt.reset_transaction(TransactionBlock::Explicit);
             attempt.context.settings.begin_transaction();
             attempt.context.settings.keep_modes();
         }
@@ -165,7 +165,7 @@ pub fn set_mode(
 /// Reports COMMIT and ROLLBACK outside of a transaction block. They still end an implicit
 /// transaction.
 pub fn check_begun(attempt: &mut Attempt<'_>, statement: &str, chain: bool) -> Result<()> {
-    if attempt.txn.block() == Block::Explicit {
+    if attempt.txn.block() == TransactionBlock::Explicit {
         return Ok(());
     }
     if chain {

@@ -22,7 +22,7 @@ use session::adapter::notification_hub::lost_locks;
 use session::audit;
 use session::rights::rights_check;
 use session::transaction::failure::{Failure, LockRetry, ReadConflict, WantedLocks};
-use session::transaction::{Block, Transaction};
+use session::transaction::{Transaction, TransactionBlock};
 use state::command::{CatalogOp, Check};
 use state::lock::{Lock, LockMode, NotLocked, Unlock};
 use state::shard::TreeKey;
@@ -165,7 +165,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
             .note_released(&Unlock::Transaction);
     }
     if attempt.txn.is_single() {
-        attempt.reset_transaction(Block::Auto);
+        attempt.reset_transaction(TransactionBlock::Auto);
     } else {
         // The effects were committed or rejected. The end of the block must not commit them
         // again.

@@ -11,7 +11,7 @@ use node::env::locks::SINCE;
 use repr::error::Result;
 use repr::{Diff, Level, Row, ShardId};
 use session::Attempt;
-use session::adapter::fair::Contended;
+use session::adapter::fair::ContentionKey;
 use session::transaction::claims::{Claim, ClaimTarget, Writer};
 use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::references::Side;
@@ -114,7 +114,7 @@ pub(super) async fn wait_for_written_rows(attempt: &mut Attempt<'_>) -> Result<(
         };
         // The other statements of a round must not wait for this one.
         if attempt.txn.is_in_round() {
-            return Err(Failure::LeavesRound(Contended::table(table)));
+            return Err(Failure::LeavesRound(ContentionKey::table(table)));
         }
         let _running = attempt.mark_running();
         if request_row_locks(attempt, rows).await? == LockReply::Waits {

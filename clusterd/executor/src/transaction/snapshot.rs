@@ -11,7 +11,7 @@ use session::messages::Messages;
 use session::rights::confirm_rights;
 use session::settings::StaleReads;
 use session::statement::access::needs_read_point;
-use session::transaction::{Block, Transaction};
+use session::transaction::{Transaction, TransactionBlock};
 use std::time::Duration;
 use syntax::ast::Statement;
 
@@ -119,7 +119,9 @@ pub(crate) async fn planning_point(
 pub async fn barrier_point(attempt: &mut Attempt<'_>) -> Result<ReadPoint> {
     match attempt.txn.read_point() {
         Some(point) => Ok(point.clone()),
-        None if attempt.txn.block() == Block::Explicit => statement_read_point(attempt).await,
+        None if attempt.txn.block() == TransactionBlock::Explicit => {
+            statement_read_point(attempt).await
+        }
         None => new_point(attempt.adapter, attempt.context, attempt.messages).await,
     }
 }

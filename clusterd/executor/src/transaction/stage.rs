@@ -2,7 +2,7 @@
 //! the commit refers to them.
 
 use crate::transaction::commit::CHUNK_BYTES;
-use crate::transaction::places::take_deletions;
+use crate::transaction::delete_positions::take_deletions;
 use crate::transaction::rejection;
 use crate::transaction::scratch::empty_txn;
 use repr::error::Result;

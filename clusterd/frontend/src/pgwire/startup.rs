@@ -7,7 +7,7 @@ use futures::FutureExt;
 use repr::SqlState;
 use std::collections::BTreeMap;
 use std::io;
-use tls::limited::Limited;
+use tls::pre_auth_stream::PreAuthStream;
 use tls::{POSTGRESQL, Port, Tls, begins_with_handshake};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -79,8 +79,8 @@ pub struct Opened {
 /// If the client disconnects, or the TLS handshake fails.
 pub async fn open(stream: TcpStream, tls: Option<&Tls>) -> io::Result<Opened> {
     let mut stream = match (begins_with_handshake(&stream).await?, tls) {
-        (true, Some(tls)) => Box::pin(direct_tls(Limited::new(stream), tls)).await?,
-        (_, _) => Stream::Plain(Limited::new(stream)),
+        (true, Some(tls)) => Box::pin(direct_tls(PreAuthStream::new(stream), tls)).await?,
+        (_, _) => Stream::Plain(PreAuthStream::new(stream)),
     };
     // One TLS and one GSS request may precede the startup packet, in either order.
     for _ in 0..3 {
@@ -119,7 +119,7 @@ pub async fn open(stream: TcpStream, tls: Option<&Tls>) -> io::Result<Opened> {
 
 /// TLS without a request before it. Such a client has to name the protocol, as in PostgreSQL 17, so
 /// that nobody can redirect clients of another protocol to this port.
-async fn direct_tls(stream: Limited, tls: &Tls) -> io::Result<Stream> {
+async fn direct_tls(stream: PreAuthStream, tls: &Tls) -> io::Result<Stream> {
     let stream = tls.accept(stream, Port::Sql).await?;
     if stream.speaks(POSTGRESQL) {
         Ok(Stream::Tls(Box::new(stream)))
@@ -130,7 +130,7 @@ async fn direct_tls(stream: Limited, tls: &Tls) -> io::Result<Stream> {
     }
 }
 
-async fn requested_tls(mut stream: Limited, tls: &Tls) -> io::Result<Stream> {
+async fn requested_tls(mut stream: PreAuthStream, tls: &Tls) -> io::Result<Stream> {
     stream.write_all(b"S").await?;
     let stream = tls.accept(stream, Port::Sql).await?;
     Ok(Stream::Tls(Box::new(stream)))

@@ -6,7 +6,7 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use tls::limited::Limited;
+use tls::pre_auth_stream::PreAuthStream;
 use tls::{Cipher, Encrypted};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -14,7 +14,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 /// A connection to a client.
 pub enum Stream {
-    Plain(Limited),
+    Plain(PreAuthStream),
     Tls(Box<Encrypted>),
 }
 
@@ -26,7 +26,7 @@ impl Stream {
         }
     }
 
-    /// See [`Limited::unlimit`].
+    /// See [`PreAuthStream::unlimit`].
     pub fn unlimit(&mut self) {
         match self {
             Stream::Plain(stream) => stream.unlimit(),
@@ -265,7 +265,10 @@ mod tests {
             answer
         });
         let (stream, _) = listener.accept().await.unwrap();
-        let stream = tls.accept(Limited::new(stream), Port::Sql).await.unwrap();
+        let stream = tls
+            .accept(PreAuthStream::new(stream), Port::Sql)
+            .await
+            .unwrap();
         let stream = Stream::Tls(Box::new(stream));
         let hash = digest(&SHA256, server.der()).as_ref().to_vec();
         assert_eq!(stream.channel_binding(), Some(hash));

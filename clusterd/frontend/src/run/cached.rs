@@ -88,7 +88,7 @@ pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Outpu
 /// and reported when it is run without the cache.
 async fn plan_lifted(
     attempt: &mut Attempt<'_>,
-    lifted: &plan_cache::Lifted<'_>,
+    lifted: &plan_cache::ParameterizedSql<'_>,
 ) -> Result<Option<Arc<Prepared>>> {
     let parsed = prepare::parse(attempt, &lifted.text).ok();
     let Some([parsed]) = parsed.and_then(|parsed| <[Parsed; 1]>::try_from(parsed).ok()) else {
@@ -100,7 +100,7 @@ async fn plan_lifted(
 
 fn plan_shared(
     attempt: &Attempt<'_>,
-    lifted: &plan_cache::Lifted<'_>,
+    lifted: &plan_cache::ParameterizedSql<'_>,
     parsed: Parsed,
     point: &ReadPoint,
 ) -> Option<Arc<Prepared>> {

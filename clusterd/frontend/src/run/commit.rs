@@ -13,17 +13,17 @@ use executor::transaction::references::settle_deferred;
 use executor::transaction::temporary::empty_temporary_tables;
 use repr::{ShardId, SqlState};
 use session::Attempt;
-use session::adapter::fair::{Contended, Place};
+use session::adapter::fair::{ContentionKey, QueueWaitOutcome};
 
 use repr::error::Result;
 use session::Session;
 use session::statement::output::Output;
 use session::transaction::failure::{Failure, LockRetry, ReadConflict};
-use session::transaction::{Block, Transaction};
+use session::transaction::{Transaction, TransactionBlock};
 
 /// Commits the implicit transaction, if there is one.
 pub async fn finish_pipeline(session: &mut Session) -> Result<()> {
-    if session.txn().block() != Block::Implicit {
+    if session.txn().block() != TransactionBlock::Implicit {
         return Ok(());
     }
     let failed = session.txn().has_failed();
@@ -129,7 +129,11 @@ struct RevalidatingCommit {
 impl Retryable for &mut RevalidatingCommit {
     type Output = ();
 
-    async fn attempt(&mut self, session: &mut Session, _: Option<Place>) -> Result<(), Failure> {
+    async fn attempt(
+        &mut self,
+        session: &mut Session,
+        _: Option<QueueWaitOutcome>,
+    ) -> Result<(), Failure> {
         if let Some(shard) = self.changed.take() {
             let advanced = advance(&mut session.attempt()).await;
             advanced.map_err(|why| conflict::at_statement(&session.attempt(), shard, why))?;
@@ -139,8 +143,8 @@ impl Retryable for &mut RevalidatingCommit {
             return Err(Failure::Locking(LockRetry::Changed(shard)));
         }
         if session.txn().depends_on_catalog() {
-            if self.turns == 0 && session.adapter().fair.is_queued(Contended::CATALOG) {
-                return Err(Failure::Queued(Contended::CATALOG));
+            if self.turns == 0 && session.adapter().fair.is_queued(ContentionKey::CATALOG) {
+                return Err(Failure::Queued(ContentionKey::CATALOG));
             }
             let version = session.adapter().env.storage().view().catalog().version;
             if self.turns > 0 || version != session.txn().catalog_version() {
@@ -167,7 +171,7 @@ impl Retryable for &mut RevalidatingCommit {
         let Some(shard) = changed else {
             self.turns += 1;
             return Ok(Retry::Turn {
-                of: Contended::CATALOG,
+                of: ContentionKey::CATALOG,
                 joins_round: false,
             });
         };

@@ -25,11 +25,11 @@ use repr::{Datum, Row, SqlError, SqlState, SqlType};
 use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
 use session::statement::prepared::{Prepared, Source};
-use session::transaction::{Block as Transaction, controls_transaction};
+use session::transaction::{TransactionBlock as Transaction, controls_transaction};
 use session::{Session, limits};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use syntax::ast::{Block, BlockStatement, Command, Destination, Handler, Statement, Target};
+use syntax::ast::{BlockStatement, Command, Destination, Handler, PlpgsqlBlock, Statement, Target};
 use syntax::parse::Parsed;
 use variables::{Fields, Slot, Variables};
 
@@ -64,7 +64,7 @@ enum Flow {
     Return,
 }
 
-pub(crate) fn run_do<'s>(session: &'s mut Session, block: &'s Block) -> Running<'s, Output> {
+pub(crate) fn run_do<'s>(session: &'s mut Session, block: &'s PlpgsqlBlock) -> Running<'s, Output> {
     Box::pin(async move {
         let limit = session.context().settings.statement_timeout();
         let deadline = limit.map(|limit| session.adapter().host.clock.now() + limit);
@@ -79,7 +79,7 @@ pub(crate) fn run_do<'s>(session: &'s mut Session, block: &'s Block) -> Running<
 
 async fn run_outermost(
     session: &mut Session,
-    block: &Block,
+    block: &PlpgsqlBlock,
     frame: &mut Frame,
     deadline: Option<Instant>,
 ) -> Result<()> {
@@ -93,7 +93,7 @@ async fn run_outermost(
 
 fn run_block<'s>(
     session: &'s mut Session,
-    block: &'s Block,
+    block: &'s PlpgsqlBlock,
     frame: &'s mut Frame,
 ) -> Running<'s, Flow> {
     Box::pin(async move {
@@ -113,8 +113,8 @@ fn run_block<'s>(
     })
 }
 
-async fn run_body(session: &mut Session, block: &Block, frame: &mut Frame) -> Result<Flow> {
-    let Block {
+async fn run_body(session: &mut Session, block: &PlpgsqlBlock, frame: &mut Frame) -> Result<Flow> {
+    let PlpgsqlBlock {
         label: _,
         variables: _,
         statements,

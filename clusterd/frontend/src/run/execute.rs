@@ -4,7 +4,7 @@
 use super::replay::remember_step;
 use super::{copy, cursor, explain, write};
 use ddl::admin;
-use executor::prepare::authorize::Occasion;
+use executor::prepare::authorize::AuthorizationPhase;
 use executor::prepare::params::named_params;
 use executor::prepare::{self, current_plan};
 use executor::query::advance::advance;
@@ -19,7 +19,7 @@ use planner::plans::{CopyToSource, DdlPlan, DeclareSource, QueryPlan, WritePlan}
 use repr::SqlError;
 use repr::error::Result;
 use session::Attempt;
-use session::adapter::fair::Contended;
+use session::adapter::fair::ContentionKey;
 use session::adapter::read_point::ReadPoint;
 use session::rights::{check_still_allowed, rights_check};
 use session::statement::compiled::Compiled;
@@ -69,10 +69,11 @@ pub(super) async fn execute(
         && attempt.txn.is_in_round()
     {
         // A foreign key was created after the statement had joined.
-        return Err(Failure::LeavesRound(Contended::CATALOG));
+        return Err(Failure::LeavesRound(ContentionKey::CATALOG));
     }
     let planner = prepare::preparer(attempt);
-    let authorized = planner.check_transaction(&current.compiled, params, &point, Occasion::Run)?;
+    let authorized =
+        planner.check_transaction(&current.compiled, params, &point, AuthorizationPhase::Run)?;
     check_still_allowed(attempt, &current.needs, &point)?;
     if only_reads(authorized) {
         attempt.cancel.set_only_reads();

@@ -28,7 +28,7 @@ use session::statement::compiled::Compiled;
 use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
-use session::transaction::{Block, Transaction};
+use session::transaction::{Transaction, TransactionBlock};
 use std::fmt::Write;
 use std::sync::Arc;
 use syntax::ast::{ExplainFormat, ExplainStage};
@@ -277,12 +277,12 @@ async fn explain_timestamp(
 
 fn how_determined(point: &ReadPoint, txn: &Transaction) -> &'static str {
     match (!point.is_confirmed(), txn.block()) {
-        (true, Block::Auto) => "newest local state, no read point",
-        (false, Block::Auto) => "read point: ReadIndex at ENV's leader",
-        (true, Block::Implicit | Block::Explicit) => {
+        (true, TransactionBlock::Auto) => "newest local state, no read point",
+        (false, TransactionBlock::Auto) => "read point: ReadIndex at ENV's leader",
+        (true, TransactionBlock::Implicit | TransactionBlock::Explicit) => {
             "newest local state at the transaction's first read, no read point"
         }
-        (false, Block::Implicit | Block::Explicit) => {
+        (false, TransactionBlock::Implicit | TransactionBlock::Explicit) => {
             "the transaction's read point: ReadIndex at ENV's leader at its first read"
         }
     }

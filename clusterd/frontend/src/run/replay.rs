@@ -21,7 +21,7 @@ mod tables;
 use catalog::Catalog;
 use ddl::replay_ddl;
 use executor::introspection::shows_activity;
-use executor::prepare::authorize::Occasion;
+use executor::prepare::authorize::AuthorizationPhase;
 use executor::prepare::{self, Sources, current_plan};
 use executor::query::{rows_before_calls, select_rows};
 use session::Attempt;
@@ -407,7 +407,7 @@ async fn step_again(
         return Ok(false);
     }
     let planner = prepare::preparer(attempt);
-    planner.check_transaction(&again.compiled, &[], point, Occasion::Commit)?;
+    planner.check_transaction(&again.compiled, &[], point, AuthorizationPhase::Commit)?;
     let catalog = Arc::clone(attempt.txn.view(point).0.catalog());
     let same = match &mut step.answer {
         Answer::OfRows => {

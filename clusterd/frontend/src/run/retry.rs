@@ -12,7 +12,7 @@ use repr::ShardId;
 use repr::error::Result;
 use session::Attempt;
 use session::Session;
-use session::adapter::fair::{Contended, Place};
+use session::adapter::fair::{ContentionKey, QueueWaitOutcome};
 use session::transaction::failure::{Failure, LockRetry};
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ pub(super) trait Retryable {
     fn attempt(
         &mut self,
         session: &mut Session,
-        round: Option<Place>,
+        round: Option<QueueWaitOutcome>,
     ) -> impl Future<Output = Result<Self::Output, Failure>> + Send;
 
     /// Cleans up after a failed attempt and says what has to happen before the next one, or returns the client's error.
@@ -44,7 +44,7 @@ pub(super) enum Retry {
     Locking(LockRetry),
     /// Wait behind the statements that change the same data, and share a commit with them if `joins_round`.
     Turn {
-        of: Contended,
+        of: ContentionKey,
         joins_round: bool,
     },
     /// Keep others from committing to these tables.
@@ -65,7 +65,7 @@ pub(super) async fn run<W: Retryable>(session: &mut Session, mut work: W) -> Res
     }
 }
 
-async fn prepare(attempt: &mut Attempt<'_>, retry: Retry) -> Result<Option<Place>> {
+async fn prepare(attempt: &mut Attempt<'_>, retry: Retry) -> Result<Option<QueueWaitOutcome>> {
     // The commit at the end of a pipeline does not run under a guard.
     if attempt.cancel.is_running() {
         attempt.cancel.check()?;
@@ -113,9 +113,9 @@ async fn wait_and_advance(attempt: &mut Attempt<'_>, why: LockRetry) -> Result<(
 /// Returns a place in a round, or keeps the turn for all further attempts.
 async fn take_turn(
     attempt: &mut Attempt<'_>,
-    of: Contended,
+    of: ContentionKey,
     joins_round: bool,
-) -> Result<Option<Place>> {
+) -> Result<Option<QueueWaitOutcome>> {
     if attempt.held_locks().turn() == Some(of) {
         return Ok(None);
     }
@@ -127,7 +127,7 @@ async fn take_turn(
         error = attempt.cancel.ended_early() => return Err(error),
     };
     Ok(match place {
-        Place::First(turn) if !joins_round => {
+        QueueWaitOutcome::First(turn) if !joins_round => {
             attempt.held_locks_mut().set_turn(Some(turn));
             None
         }

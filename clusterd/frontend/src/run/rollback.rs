@@ -6,12 +6,12 @@ use repr::SqlError;
 use repr::error::Result;
 use session::Session;
 use session::statement::output::Output;
-use session::transaction::Block;
+use session::transaction::TransactionBlock;
 use syntax::ast::ONE_PHASE;
 
 /// Rolls back the implicit transaction, if there is one.
 pub(crate) fn abandon_pipeline(session: &mut Session) {
-    if session.txn().block() == Block::Implicit {
+    if session.txn().block() == TransactionBlock::Implicit {
         session.end_block(false);
     }
 }
@@ -37,7 +37,7 @@ pub(crate) fn prepare_transaction(session: &mut Session) -> Result<Output> {
     if session.txn().has_failed() {
         return rollback_block(session, false);
     }
-    if session.txn().block() == Block::Explicit {
+    if session.txn().block() == TransactionBlock::Explicit {
         session.end_block(false);
     }
     Err(SqlError::unsupported("PREPARE TRANSACTION", ONE_PHASE))

@@ -7,14 +7,14 @@ use node::outcome::unknown_outcome;
 use repr::error::Result;
 use session::Attempt;
 use session::Session;
-use session::adapter::fair::Place;
+use session::adapter::fair::QueueWaitOutcome;
 use session::settings::StaleReads;
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
 use session::transaction::failure::{Failure, ReadConflict};
 use session::transaction::round::{Round, RoundStatus};
-use session::transaction::{Block, Queued, Transaction};
+use session::transaction::{Queued, Transaction, TransactionBlock};
 use std::sync::Arc;
 
 /// Whether the statement may share a transaction with those of other sessions: it depends only
@@ -34,7 +34,7 @@ pub(crate) fn attempt_in_round<'a>(
     session: &'a mut Session,
     prepared: &'a Arc<Prepared>,
     params: &'a Params,
-    place: Place,
+    place: QueueWaitOutcome,
 ) -> BoxFuture<'a, Result<Output, Failure>> {
     Box::pin(take_part(session, prepared, params, place))
 }
@@ -43,17 +43,17 @@ async fn take_part(
     session: &mut Session,
     prepared: &Arc<Prepared>,
     params: &Params,
-    place: Place,
+    place: QueueWaitOutcome,
 ) -> Result<Output, Failure> {
     let clock = Arc::clone(&session.adapter().host.clock);
     let mut round = match place {
-        Place::First(turn) => Box::new(Round::begin(turn, clock.now())),
-        Place::Next(round) => round,
+        QueueWaitOutcome::First(turn) => Box::new(Round::begin(turn, clock.now())),
+        QueueWaitOutcome::Next(round) => round,
     };
     let of = round.turn.of();
     round.statements += 1;
     let shared = round.statements > 1 || round.turn.has_next();
-    let empty = Transaction::new(Block::Auto, false);
+    let empty = Transaction::new(TransactionBlock::Auto, false);
     *session.txn_mut() = std::mem::replace(&mut round.txn, empty);
     session.txn_mut().set_queued(Queued::InRound { shared });
     let done = run::attempt(session, prepared, params, false).await;
@@ -85,7 +85,7 @@ async fn take_part(
 
 fn take_transaction(session: &mut Session) -> Transaction {
     let empty = Transaction::new(
-        Block::Auto,
+        TransactionBlock::Auto,
         session.context().settings.read_only_by_default(),
     );
     std::mem::replace(session.txn_mut(), empty)

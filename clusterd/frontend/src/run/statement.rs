@@ -11,13 +11,13 @@ use executor::sequence::forget_overtaken_numbers;
 use repr::error::Result;
 use session::Attempt;
 use session::Session;
-use session::adapter::fair::Place;
+use session::adapter::fair::QueueWaitOutcome;
 use session::statement::compiled::{Compiled, DmlKind};
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
 use session::transaction::failure::Failure;
-use session::transaction::{Block, Queued};
+use session::transaction::{Queued, TransactionBlock};
 use std::sync::Arc;
 
 /// After more conflicts than this, a statement makes the commits to its table wait.
@@ -70,7 +70,7 @@ impl Retryable for Statement<'_> {
     async fn attempt(
         &mut self,
         session: &mut Session,
-        round: Option<Place>,
+        round: Option<QueueWaitOutcome>,
     ) -> Result<Output, Failure> {
         if !std::mem::take(&mut self.is_first_attempt) {
             session.begin_retry();
@@ -123,7 +123,7 @@ impl Retryable for Statement<'_> {
         self.is_blind = false;
         if is_single {
             // The snapshot would keep old rows in memory for as long as the session waits.
-            session.attempt().reset_transaction(Block::Auto);
+            session.attempt().reset_transaction(TransactionBlock::Auto);
         }
         Ok(retry)
     }

@@ -6,7 +6,7 @@
 //! the time. Other nodes' clocks are stored as an offset to CLOCK_BOOTTIME, which cannot be set: so
 //! setting this node's wall clock does not affect them.
 
-use super::steering::{ClockBounds, Course, Inputs, Steering};
+use super::steering::{ClockBounds, Inputs, Steering, SteeringStatus};
 use host::Clock;
 use parking_lot::Mutex;
 use repr::{NodeId, Timestamp};
@@ -50,10 +50,10 @@ impl Reading {
 /// The measured clocks of the members, and the environment's time.
 pub struct Clocks {
     own: NodeId,
-    known: Mutex<Known>,
+    known: Mutex<ClockObservations>,
 }
 
-struct Known {
+struct ClockObservations {
     readings: BTreeMap<NodeId, Reading>,
     /// The combined result of the clocks at the last step, and CLOCK_BOOTTIME at that moment.
     told: Option<(ClockBounds, u64)>,
@@ -84,7 +84,7 @@ pub struct Errors {
 impl Clocks {
     /// The initial state on the node `own`.
     pub fn new(own: NodeId) -> Clocks {
-        let known = Known {
+        let known = ClockObservations {
             readings: BTreeMap::new(),
             told: None,
             steering: Steering::default(),
@@ -182,7 +182,7 @@ fn seconds(micros: i64) -> f64 {
     micros as f64 / 1e6
 }
 
-impl Known {
+impl ClockObservations {
     /// The current time according to the members' clocks; if they do not agree, the environment's
     /// time.
     fn right(&self, own: Reading, last_ts: Timestamp) -> u64 {
@@ -199,7 +199,7 @@ impl Known {
     /// Logs changes in the state of the clocks and of the time: once when a problem begins, and
     /// once when it ends.
     fn report(&mut self, own: NodeId, told: ClockBounds, right: u64, boot_us: u64) {
-        let Known {
+        let ClockObservations {
             readings,
             steering,
             reported,
@@ -259,29 +259,29 @@ impl Reported {
         }
     }
 
-    fn report(&mut self, course: Course) {
+    fn report(&mut self, course: SteeringStatus) {
         let (was_slow, was_unbelieved) = (self.slow, self.unbelieved);
-        self.slow = matches!(course, Course::Slow { .. });
-        self.unbelieved = matches!(course, Course::Unbelieved { .. });
+        self.slow = matches!(course, SteeringStatus::Slow { .. });
+        self.unbelieved = matches!(course, SteeringStatus::Unbelieved { .. });
         match course {
-            Course::Steady if was_slow => {
+            SteeringStatus::Steady if was_slow => {
                 tracing::info!(
                     "the environment's time agrees with its nodes' clocks again, and runs at full speed"
                 );
             }
-            Course::Steady => {}
-            Course::Moved { by } if by < WRONG_FROM => {}
-            Course::Moved { by } => tracing::info!(
+            SteeringStatus::Steady => {}
+            SteeringStatus::Moved { by } if by < WRONG_FROM => {}
+            SteeringStatus::Moved { by } => tracing::info!(
                 by_seconds = by.as_secs_f64(),
                 "the environment's time was behind its nodes' clocks and has moved forward"
             ),
-            Course::Slow { .. } if was_slow => {}
-            Course::Slow { ahead } => tracing::warn!(
+            SteeringStatus::Slow { .. } if was_slow => {}
+            SteeringStatus::Slow { ahead } => tracing::warn!(
                 ahead_seconds = ahead.as_secs_f64(),
                 "the environment's time is ahead of its nodes' clocks: running it at half speed until they agree"
             ),
-            Course::Unbelieved { .. } if was_unbelieved => {}
-            Course::Unbelieved { ahead } => tracing::error!(
+            SteeringStatus::Unbelieved { .. } if was_unbelieved => {}
+            SteeringStatus::Unbelieved { ahead } => tracing::error!(
                 ahead_days = ahead.as_secs() / 86_400,
                 "this node's clock is more than 30 days ahead of the environment's time, and no other node can confirm it, so it is ignored. If the clock is right, start the node with --trust-clock"
             ),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use host::BoxFuture;
 use mesh::{Refusal, Request};
 use protocol::{Kind, Lane, ProposeAnswer, ReadPointAnswer, ReadPointCall};
-use raft::{ProposeError, ReadError, Witness};
+use raft::{ProposeError, ReadError, VoterConfirmation};
 use repr::NodeId;
 use repr::error::ErrorKind;
 use state::{Command, Txn};
@@ -91,7 +91,7 @@ impl Env {
         }
     }
 
-    async fn answer_reader(&self, witness: Option<Witness>) -> ReadPointAnswer {
+    async fn answer_reader(&self, witness: Option<VoterConfirmation>) -> ReadPointAnswer {
         let position = pin!(self.group.read_position(witness));
         let confirmed = self.while_confirmed(position).await;
         match confirmed.unwrap_or(Err(ReadError::NoQuorum)) {
@@ -106,13 +106,13 @@ impl Env {
 }
 
 /// The vote that a gateway reports; none if it runs a version that sends an empty body.
-fn witness_of(request: &Request) -> Result<Option<Witness>, Refusal> {
+fn witness_of(request: &Request) -> Result<Option<VoterConfirmation>, Refusal> {
     if request.body.is_empty() {
         return Ok(None);
     }
     let ReadPointCall { voted_term } = ReadPointCall::decode(&request.body)
         .map_err(|error| Refusal::Malformed(error.to_string()))?;
-    Ok(Some(Witness {
+    Ok(Some(VoterConfirmation {
         node: request.from.node.0,
         term: voted_term,
     }))

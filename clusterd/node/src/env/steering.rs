@@ -113,7 +113,7 @@ impl Inputs {
 
 /// The state of the leader's time, for the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Course {
+pub enum SteeringStatus {
     /// Correct, as far as known, or this node does not lead.
     Steady,
     /// The leader's time was behind by this much and has just jumped forward.
@@ -140,7 +140,7 @@ pub struct Steering {
     is_fresh: bool,
     /// Whether a single clock is accepted however far ahead it is.
     trusts: bool,
-    course: Course,
+    course: SteeringStatus,
 }
 
 impl Default for Steering {
@@ -153,7 +153,7 @@ impl Default for Steering {
             wrong_since_us: None,
             is_fresh: true,
             trusts: false,
-            course: Course::Steady,
+            course: SteeringStatus::Steady,
         }
     }
 }
@@ -164,7 +164,7 @@ impl Steering {
         self.trusts = true;
     }
 
-    pub fn course(&self) -> Course {
+    pub fn course(&self) -> SteeringStatus {
         self.course
     }
 
@@ -184,7 +184,7 @@ impl Steering {
     /// Re-evaluates the speed; returns the current time.
     pub fn step(&mut self, now: &Inputs) -> Timestamp {
         let time = self.time(now.boot_us, now.last_ts);
-        self.course = Course::Steady;
+        self.course = SteeringStatus::Steady;
         let (time, speed_ppm) = if now.leads {
             self.lead(time, now)
         } else {
@@ -228,17 +228,17 @@ impl Steering {
         let is_believed = at_once || self.wrong_since_us.is_some_and(lasts);
 
         if behind > micros(ALONE_AHEAD_MAX) && now.told.clocks == 1 && !self.trusts {
-            self.course = Course::Unbelieved { ahead: apart };
+            self.course = SteeringStatus::Unbelieved { ahead: apart };
             return (time, 0);
         }
         if behind > 0 && is_believed {
             self.wrong_since_us = None;
-            self.course = Course::Moved { by: apart };
+            self.course = SteeringStatus::Moved { by: apart };
             return (now.told.correct(time), 0);
         }
         // Half speed corrects half a step per step; the rest is corrected gradually.
         if behind < -micros(STEP_EVERY) && (was_slow || is_wrong && is_believed) {
-            self.course = Course::Slow { ahead: apart };
+            self.course = SteeringStatus::Slow { ahead: apart };
             return (time, HALF_SPEED_PPM);
         }
         if is_wrong {

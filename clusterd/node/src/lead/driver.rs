@@ -5,9 +5,9 @@ use super::error::LeaderError;
 use super::group::ClusterGroup;
 use super::leadership::{ControllerProgress, Failures, Lead};
 use super::link::{Commands, Link, Target};
-use super::member::Tap;
+use super::local_cluster::{DesiredPlacement, LocalCluster, cluster_dropped};
+use super::member::GrantSubscriber;
 use super::queue::SubscribeQueue;
-use super::site::{Site, Wanted, cluster_dropped};
 use super::{Shared, orders};
 use crate::named;
 use controller::log::Entry;
@@ -108,11 +108,11 @@ impl LeadEvents {
 /// Runs the controller until the term ends, another leader is known, or `stop` is set. The catalog
 /// version of `state` must already be committed in the group's log.
 pub(super) async fn lead(
-    site: &Arc<Site>,
+    site: &Arc<LocalCluster>,
     group: &ClusterGroup,
     term: u64,
     state: Arc<State>,
-    tap: &Tap,
+    tap: &GrantSubscriber,
     stop: &mut watch::Receiver<bool>,
 ) {
     let (events, receiver) = mpsc::unbounded_channel();
@@ -169,7 +169,7 @@ pub(super) async fn lead(
 }
 
 struct Driver {
-    site: Arc<Site>,
+    site: Arc<LocalCluster>,
     shared: Arc<Shared>,
     epoch: Epoch,
     controller: Controller,
@@ -184,7 +184,7 @@ struct Driver {
     owners: BTreeMap<GlobalId, Owner>,
     desired: BTreeMap<GlobalId, Desired>,
     /// The next set of dataflows for the replicas, until its catalog version is committed.
-    intended: Option<Intent>,
+    intended: Option<DesiredDataflows>,
     holds: BTreeMap<ShardId, Timestamp>,
     /// The task that changes the members of the group.
     moving: Option<TaskHandle>,
@@ -210,7 +210,7 @@ fn is_busy(task: &Option<TaskHandle>) -> bool {
 }
 
 /// The desired dataflows of a newer catalog version.
-struct Intent {
+struct DesiredDataflows {
     catalog_version: u64,
     desired: BTreeMap<GlobalId, Desired>,
     /// Proposed, but neither committed nor refused yet.
@@ -326,7 +326,7 @@ impl Driver {
     }
 
     /// Keeps a connection to each replica on the node where it is placed.
-    fn keep_links(&mut self, wanted: &Wanted) {
+    fn keep_links(&mut self, wanted: &DesiredPlacement) {
         let stays =
             |replica: &ReplicaId, link: &Link| wanted.replicas.get(replica) == Some(&link.node);
         let gone: Vec<ReplicaId> = self
@@ -348,7 +348,7 @@ impl Driver {
     }
 
     /// Changes the group's members to the wanted ones, one change at a time.
-    fn keep_members(&mut self, wanted: &Wanted) {
+    fn keep_members(&mut self, wanted: &DesiredPlacement) {
         let busy = is_busy(&self.moving);
         let Some(wanted) = wanted.group.as_ref().filter(|_| !busy) else {
             return;
@@ -413,7 +413,7 @@ impl Driver {
         // be updated.
         let waits = self.intended.as_ref().is_some_and(|intent| intent.proposed);
         if !waits {
-            self.intend(Intent {
+            self.intend(DesiredDataflows {
                 catalog_version: version,
                 desired,
                 proposed: true,
@@ -444,7 +444,7 @@ impl Driver {
 
     /// Commits the catalog version before its dataflows are sent to replicas: a later leader with
     /// an older catalog must not send them any.
-    fn intend(&mut self, intent: Intent) {
+    fn intend(&mut self, intent: DesiredDataflows) {
         let catalog_version = intent.catalog_version;
         self.intended = Some(intent);
         let (group, site) = (self.group.clone(), Arc::clone(&self.site));
@@ -469,7 +469,7 @@ impl Driver {
             }
             // The next tick retries, if this node still leads.
             Some(intent) => {
-                self.intended = Some(Intent {
+                self.intended = Some(DesiredDataflows {
                     proposed: false,
                     ..intent
                 })

@@ -13,8 +13,8 @@
 use super::error::{LeaderError, LeaderResult};
 use super::leader_search::{Leader, LeaderSearch};
 use super::leadership::Lead;
+use super::local_cluster::LocalCluster;
 use super::remote_read::{RemoteAnswer, query_call, read_of, send_read};
-use super::site::Site;
 use super::subscription::SubscribeHandle;
 use super::{Clusters, PLACED_WITHIN, PeekRequest, Rows, TransientQuery};
 use futures::StreamExt;
@@ -73,7 +73,7 @@ impl Clusters {
 }
 
 /// The ways of a peek, in the order in which they are tried.
-impl Site {
+impl LocalCluster {
     /// Way 1, then the others.
     async fn route_peek(&self, request: &PeekRequest) -> Result<Rows> {
         if let Some(lead) = self.leading() {
@@ -146,7 +146,7 @@ impl Site {
         };
         let answer = LeaderSearch::new(self, longest).send(send);
         if request.is_relaxed() {
-            // The caller has an alternative, see `Site::unless_env_is_lost`.
+            // The caller has an alternative, see `LocalCluster::unless_env_is_lost`.
             answer.await
         } else {
             self.unless_cut_off(answer).await
@@ -191,7 +191,7 @@ impl Site {
 }
 
 /// When to stop waiting for an answer.
-impl Site {
+impl LocalCluster {
     /// Resolves when the node that should answer is silent: it is unknown, or does not answer a
     /// ping. A slow read alone does not count.
     pub(super) async fn until_silent(&self, named: impl Fn() -> Option<NodeId>) {

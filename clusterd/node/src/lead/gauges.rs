@@ -1,7 +1,7 @@
 //! The metrics of a CLUSTER, labelled with its name.
 
+use super::local_cluster::LocalCluster;
 use super::process_metrics::ProcessMetrics;
-use super::site::Site;
 use host::metrics::{GaugeVec, IntGaugeVec, gauge_f64_vec, gauge_vec};
 use parking_lot::Mutex;
 use std::sync::atomic::Ordering;
@@ -90,7 +90,7 @@ impl Default for Gauges {
 }
 
 impl Gauges {
-    pub fn set(&self, site: &Site) {
+    pub fn set(&self, site: &LocalCluster) {
         let Gauges {
             name,
             pending_peeks,

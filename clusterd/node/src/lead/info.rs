@@ -1,7 +1,7 @@
 //! State of the CLUSTERs according to their leaders, for EXPLAIN and system relations.
 
+use super::local_cluster::LocalCluster;
 use super::process_reports::combine_builds;
-use super::site::Site;
 use super::{Clusters, Shared};
 use crate::named;
 use catalog::Catalog;
@@ -216,7 +216,7 @@ impl Clusters {
     }
 }
 
-impl Site {
+impl LocalCluster {
     /// The leader's report. If there is none, the previous one is kept.
     async fn refresh_info(&self) -> Option<ClusterInfo> {
         let info = self.request_info().await;

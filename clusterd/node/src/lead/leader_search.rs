@@ -3,7 +3,7 @@
 use super::error::{LeaderError, LeaderResult};
 use super::gateway::{RELAXED_WITHIN, SILENCE};
 use super::leadership::Lead;
-use super::site::Site;
+use super::local_cluster::LocalCluster;
 use host::Instant;
 use raft::GroupStatus;
 use repr::NodeId;
@@ -25,7 +25,7 @@ pub(super) enum Leader {
 
 /// The search for the leader on behalf of one statement.
 pub(super) struct LeaderSearch<'a> {
-    site: &'a Site,
+    site: &'a LocalCluster,
     /// Time-out without an elected leader, and the resulting deadline.
     longest: Duration,
     until: Instant,
@@ -44,7 +44,7 @@ pub(super) struct LeaderSearch<'a> {
 
 impl<'a> LeaderSearch<'a> {
     /// `longest`: time-out without an elected leader.
-    pub fn new(site: &'a Site, longest: Duration) -> LeaderSearch<'a> {
+    pub fn new(site: &'a LocalCluster, longest: Duration) -> LeaderSearch<'a> {
         LeaderSearch {
             site,
             longest,

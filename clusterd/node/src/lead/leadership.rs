@@ -7,8 +7,8 @@ use super::driver::{LeadEvent, LeadEvents, Owner};
 use super::env_contact::CHECK_EVERY;
 use super::error::{LeaderError, LeaderResult};
 use super::link::Target;
+use super::local_cluster::LocalCluster;
 use super::queue::{Receiver, SubscribeQueue};
-use super::site::Site;
 use super::{PLACED_WITHIN, PeekRequest, Rows, Shared, TransientQuery};
 use controller::{Controller, ExportFrontier, HoldTable, Hydration, Routes};
 use parking_lot::{Mutex, RwLock};
@@ -85,7 +85,7 @@ fn not_ready() -> SqlError {
 
 impl Lead {
     pub fn new(
-        site: &Site,
+        site: &LocalCluster,
         epoch: Epoch,
         controller: &Controller,
         events: LeadEvents,

@@ -3,7 +3,7 @@
 
 use super::Shared;
 use super::driver::{LeadEvent, LeadEvents};
-use super::site::Site;
+use super::local_cluster::LocalCluster;
 use crate::replica::Topology;
 use crate::replica::connection::{NotAttached, Session};
 use crate::replica::process::Process;
@@ -77,7 +77,7 @@ enum End {
 
 /// The state of one link's task.
 struct LinkTask {
-    site: Arc<Site>,
+    site: Arc<LocalCluster>,
     replica: ReplicaId,
     node: NodeId,
     epoch: Epoch,
@@ -86,7 +86,7 @@ struct LinkTask {
 
 impl Link {
     pub fn open(
-        site: &Arc<Site>,
+        site: &Arc<LocalCluster>,
         replica: ReplicaId,
         node: NodeId,
         epoch: Epoch,

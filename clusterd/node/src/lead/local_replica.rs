@@ -1,7 +1,7 @@
 //! Peeks at replicas on this node.
 
+use super::local_cluster::LocalCluster;
 use super::shares::peek_processes;
-use super::site::Site;
 use super::{PeekRequest, Rows, Shared};
 use crate::replica::HostedReplica;
 use crate::replica::process::Process;
@@ -11,7 +11,7 @@ use repr::error::Result;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-impl Site {
+impl LocalCluster {
     /// Reads from a replica on this node without asking the leader. `None`: no local replica can
     /// answer.
     ///

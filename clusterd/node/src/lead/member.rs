@@ -4,7 +4,7 @@
 use super::Shared;
 use super::driver::{self, LeadEvents};
 use super::group::{self, ClusterGroup, Incarnation};
-use super::site::{Site, WantedGroup};
+use super::local_cluster::{DesiredGroup, LocalCluster};
 use crate::named;
 use controller::log::Entry;
 use host::TaskHandle;
@@ -26,7 +26,7 @@ const RENEW_AGAIN: Duration = Duration::from_secs(1);
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 
 /// The receiver of committed grants: the lead, while there is one.
-pub(super) type Tap = Arc<Mutex<Option<LeadEvents>>>;
+pub(super) type GrantSubscriber = Arc<Mutex<Option<LeadEvents>>>;
 
 pub(crate) struct Member {
     group: ClusterGroup,
@@ -39,9 +39,12 @@ pub(crate) struct Member {
 
 impl Member {
     /// Joins the group. If this node is one of its founders, founds it.
-    pub async fn start(site: &Arc<Site>, wanted: &WantedGroup) -> Result<Member, GroupError> {
+    pub async fn start(
+        site: &Arc<LocalCluster>,
+        wanted: &DesiredGroup,
+    ) -> Result<Member, GroupError> {
         let shared = &site.shared;
-        let tap = Tap::default();
+        let tap = GrantSubscriber::default();
         let granted = Arc::clone(&tap);
         let tell = move |term, grants| {
             if let Some(events) = &*granted.lock() {
@@ -74,7 +77,7 @@ impl Member {
     }
 
     /// Ends the leadership, if there is one, and the membership.
-    pub async fn end(self, site: &Site) {
+    pub async fn end(self, site: &LocalCluster) {
         let Member {
             group,
             stop,
@@ -127,7 +130,11 @@ pub(super) fn remove(shared: &Shared, group: Incarnation) {
 
 /// Replaces a group that has lost committed entries because disks were reset to older copies. Its
 /// state is soft, so a new group can start from the state of ENV and the replicas.
-async fn renew_when_lost(site: Arc<Site>, group: ClusterGroup, mut stop: watch::Receiver<bool>) {
+async fn renew_when_lost(
+    site: Arc<LocalCluster>,
+    group: ClusterGroup,
+    mut stop: watch::Receiver<bool>,
+) {
     let renew = async {
         group.has_lost_entries().await;
         loop {
@@ -164,9 +171,9 @@ fn next_incarnation(state: &State, lost: Incarnation) -> Option<Command> {
 }
 
 async fn lead_when_elected(
-    site: Arc<Site>,
+    site: Arc<LocalCluster>,
     group: ClusterGroup,
-    tap: Tap,
+    tap: GrantSubscriber,
     mut stop: watch::Receiver<bool>,
 ) {
     let mut status = group.status();
@@ -209,7 +216,7 @@ async fn lead_when_elected(
 ///
 /// A leader with an older catalog would make replicas drop dataflows created since, and then
 /// rebuild them.
-async fn with_catalog(site: &Site, group: &ClusterGroup, term: u64) -> Option<Arc<State>> {
+async fn with_catalog(site: &LocalCluster, group: &ClusterGroup, term: u64) -> Option<Arc<State>> {
     let storage = site.shared.env.storage();
     let mut applied = storage.watch_applied();
     let mut status = group.status();

@@ -7,8 +7,8 @@
 use super::error::LeaderResult;
 use super::leader_search::{Leader, LeaderSearch};
 use super::leadership::Lead;
+use super::local_cluster::LocalCluster;
 use super::remote_read::{call_until_silent, query_call, read_answer, send_read};
-use super::site::Site;
 use super::{Clusters, PLACED_WITHIN, Rows, TransientQuery};
 use crate::replica::Topology;
 use futures::StreamExt;
@@ -97,7 +97,7 @@ impl Clusters {
     }
 }
 
-impl Site {
+impl LocalCluster {
     /// Runs and measures a query as the leader.
     pub(super) async fn analyze_here(
         &self,

@@ -2,7 +2,7 @@
 //! every node keeps the latest ones that it has got.
 
 use super::Clusters;
-use super::site::Site;
+use super::local_cluster::LocalCluster;
 use bytes::Bytes;
 use controller::runners::{Runners, SILENT_TICKS};
 use futures::StreamExt;
@@ -63,7 +63,7 @@ impl Clusters {
     }
 }
 
-impl Site {
+impl LocalCluster {
     /// Whether process 0 of a replica runs here. Connectors run only beside that one.
     fn has_replica(&self) -> bool {
         let hosted = self.hosted_by_id();
@@ -108,7 +108,7 @@ impl Site {
 }
 
 /// Gives orders as the leader of this epoch, until the future is dropped.
-pub(super) async fn run(site: &Site, epoch: Epoch) {
+pub(super) async fn run(site: &LocalCluster, epoch: Epoch) {
     let storage = site.shared.env.storage();
     let (_, mut catalog) = storage.listen_for(|changes| changes.catalog_changed);
     // A node loses its connectors after about the time in which a leader would lose its office.
@@ -175,7 +175,7 @@ fn connectors_of(state: &State, cluster: ClusterId) -> BTreeSet<GlobalId> {
 }
 
 /// The node of each replica, and whether the replica is leaving.
-fn replicas_of(site: &Site) -> Vec<(NodeId, bool)> {
+fn replicas_of(site: &LocalCluster) -> Vec<(NodeId, bool)> {
     let wanted = site.wanted();
     let wanted = wanted.borrow();
     let replicas = wanted.replicas.iter();
@@ -184,7 +184,7 @@ fn replicas_of(site: &Site) -> Vec<(NodeId, bool)> {
         .collect()
 }
 
-fn members_of(state: &State, site: &Site) -> impl Iterator<Item = NodeId> + use<> {
+fn members_of(state: &State, site: &LocalCluster) -> impl Iterator<Item = NodeId> + use<> {
     let nodes = state.nodes().iter();
     let members = nodes.filter(|(_, node)| node.status != NodeStatus::Removed);
     let members: BTreeSet<NodeId> = members

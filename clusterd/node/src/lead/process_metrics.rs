@@ -1,6 +1,6 @@
 //! The metrics of the processes that this node runs for one CLUSTER.
 
-use super::site::Site;
+use super::local_cluster::LocalCluster;
 use host::metrics::{IntCounterVec, IntGaugeVec, counter_vec, gauge_vec};
 use parking_lot::Mutex;
 use protocol::cluster::ProcessStatus;
@@ -59,7 +59,7 @@ impl Default for ProcessMetrics {
 }
 
 impl ProcessMetrics {
-    pub fn set(&self, site: &Site) {
+    pub fn set(&self, site: &LocalCluster) {
         let mut shown = self.shown.lock();
         let before = std::mem::take(&mut *shown);
         for (replica, status) in site.process_statuses() {

@@ -1,7 +1,7 @@
 //! The processes of replicas: where they run, what they use, and why they wait. Their nodes are
 //! asked directly, so this works while a CLUSTER has no leader.
 
-use super::site::{Site, Wanted};
+use super::local_cluster::{DesiredPlacement, LocalCluster};
 use super::{Clusters, Shared};
 use catalog::size::ServiceId;
 use futures::future::join_all;
@@ -109,7 +109,7 @@ impl Clusters {
     }
 }
 
-impl Site {
+impl LocalCluster {
     pub(super) fn process_statuses(&self) -> Vec<(ReplicaId, ProcessStatus)> {
         let hosted = self.hosted_by_id().into_iter();
         hosted.map(|(id, hosted)| (id, hosted.status())).collect()
@@ -136,7 +136,7 @@ impl Site {
     }
 }
 
-impl Wanted {
+impl DesiredPlacement {
     /// The nodes that run any process of a replica, some of them repeatedly.
     pub(super) fn hosts(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.replicas

@@ -3,8 +3,8 @@
 
 use super::error::{LeaderError, LeaderResult, to_failure};
 use super::leadership::Lead;
+use super::local_cluster::LocalCluster;
 use super::local_replica::{peek_for_replica, peek_replica_of, peek_without_hold};
-use super::site::Site;
 use super::{Clusters, PeekRequest, Rows, TransientQuery};
 use crate::replica::connection::NotAttached;
 use crate::replica::feed::{FEED_BYTES_MAX, Feed};
@@ -347,7 +347,7 @@ impl Clusters {
 
     /// The leadership of a CLUSTER, if this node has it. Waits if this node does not know the
     /// CLUSTER yet.
-    async fn lead_of(&self, cluster: ClusterId) -> LeaderResult<(Arc<Site>, Arc<Lead>)> {
+    async fn lead_of(&self, cluster: ClusterId) -> LeaderResult<(Arc<LocalCluster>, Arc<Lead>)> {
         let site = self
             .site(cluster)
             .await
@@ -358,7 +358,7 @@ impl Clusters {
         }
     }
 
-    fn leader_elsewhere(&self, site: &Site) -> Option<NodeId> {
+    fn leader_elsewhere(&self, site: &LocalCluster) -> Option<NodeId> {
         let leader = site.group()?.leader();
         leader.filter(|node| *node != self.shared.node)
     }

@@ -4,8 +4,8 @@ use super::PLACED_WITHIN;
 use super::error::{LeaderError, LeaderResult, from_failure};
 use super::leader_search::{Leader, LeaderSearch};
 use super::leadership::Transient;
+use super::local_cluster::LocalCluster;
 use super::queue::Receiver;
-use super::site::Site;
 use crate::wire::MessageReceiver;
 use controller::Resume;
 use host::TaskHandle;
@@ -27,7 +27,7 @@ const OPEN_WITHIN: Duration = Duration::from_secs(2);
 
 /// A running subscription. Dropping it ends its dataflow.
 pub struct SubscribeHandle {
-    site: Arc<Site>,
+    site: Arc<LocalCluster>,
     dataflow: Dataflow,
     catalog_version: u64,
     seen: Resume,
@@ -57,7 +57,7 @@ impl Drop for Pump {
 
 impl SubscribeHandle {
     pub(super) async fn begin(
-        site: Arc<Site>,
+        site: Arc<LocalCluster>,
         dataflow: Dataflow,
         catalog_version: u64,
     ) -> Result<SubscribeHandle> {

@@ -35,7 +35,7 @@ enum Change {
 
 /// Whether a node can be a voter of ENV's group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fitness {
+enum VoterEligibility {
     /// Reachable: may become a voter.
     Good,
     /// Silent for less than the grace time: stays a voter if it is one.
@@ -50,7 +50,7 @@ enum Fitness {
 
 /// The next change, if one is needed. `nodes`: the nodes that should be members.
 fn next_change(
-    nodes: &BTreeMap<NodeId, Fitness>,
+    nodes: &BTreeMap<NodeId, VoterEligibility>,
     status: &GroupStatus,
     me: NodeId,
 ) -> Option<Change> {
@@ -59,19 +59,29 @@ fn next_change(
     if let Some(new) = nodes.keys().find(|id| !member(id)) {
         return Some(Change::Learner(*new));
     }
-    let good = |id: &NodeId| nodes[id] == Fitness::Good;
+    let good = |id: &NodeId| nodes[id] == VoterEligibility::Good;
     let mut chosen: BTreeSet<u64> = BTreeSet::new();
     // Preference: the leader, other current voters (first those that answer), other nodes; unfit voters only if there are no
     // better candidates.
-    let fit = |id: &NodeId| matches!(nodes[id], Fitness::Good | Fitness::Doubtful);
+    let fit = |id: &NodeId| {
+        matches!(
+            nodes[id],
+            VoterEligibility::Good | VoterEligibility::Doubtful
+        )
+    };
     let by_rank: [&dyn Fn(&NodeId) -> bool; 5] = [
         &|id| *id == me && fit(id),
         &|id| voter(id) && good(id),
         &|id| voter(id) && fit(id),
         &|id| good(id),
-        &|id| voter(id) && nodes[id] != Fitness::Older,
+        &|id| voter(id) && nodes[id] != VoterEligibility::Older,
     ];
-    let wanted = env_voters(nodes.values().filter(|of| **of != Fitness::Pool).count());
+    let wanted = env_voters(
+        nodes
+            .values()
+            .filter(|of| **of != VoterEligibility::Pool)
+            .count(),
+    );
     for rank in by_rank {
         for id in nodes.keys().filter(|id| rank(id)) {
             if chosen.len() < wanted {
@@ -102,7 +112,7 @@ fn next_change(
 /// The node to which this leader should transfer its leadership, because it drains or will not be a
 /// voter any more. If it removed itself, the others would have no leader until an election.
 fn successor(
-    nodes: &BTreeMap<NodeId, Fitness>,
+    nodes: &BTreeMap<NodeId, VoterEligibility>,
     change: Option<&Change>,
     status: &GroupStatus,
     me: NodeId,
@@ -111,8 +121,8 @@ fn successor(
         Some(Change::Voters(voters)) => voters.clone(),
         Some(Change::Learner(_) | Change::Leave(_)) | None => status.voters.clone(),
     };
-    let leaves = nodes.get(&me) != Some(&Fitness::Good) || !stays.contains(&me.0);
-    let is_good = |id: &&u64| nodes.get(&NodeId(**id)) == Some(&Fitness::Good);
+    let leaves = nodes.get(&me) != Some(&VoterEligibility::Good) || !stays.contains(&me.0);
+    let is_good = |id: &&u64| nodes.get(&NodeId(**id)) == Some(&VoterEligibility::Good);
     let mut successors = status.voters.iter().filter(|id| **id != me.0);
     let successor = successors
         .find(|id| stays.contains(id) && is_good(id))
@@ -133,17 +143,17 @@ fn with_leader(change: Change, status: &GroupStatus, me: NodeId) -> Change {
 }
 
 /// Adjusts the nodes' fitness by what the leader knows about their logs.
-fn weigh(env: &Env, status: &GroupStatus, nodes: &mut BTreeMap<NodeId, Fitness>) {
+fn weigh(env: &Env, status: &GroupStatus, nodes: &mut BTreeMap<NodeId, VoterEligibility>) {
     let older = env.group().older_disks();
     for (node, fitness) in nodes {
-        if older.contains(&node.0) && *fitness != Fitness::Pool {
-            *fitness = Fitness::Older;
-        } else if *fitness == Fitness::Good
+        if older.contains(&node.0) && *fitness != VoterEligibility::Pool {
+            *fitness = VoterEligibility::Older;
+        } else if *fitness == VoterEligibility::Good
             && !status.voters.contains(&node.0)
             && !env.group().is_level(node.0)
         {
             // Waiting for it to catch up would also block other changes.
-            *fitness = Fitness::Doubtful;
+            *fitness = VoterEligibility::Doubtful;
         }
     }
 }
@@ -152,20 +162,20 @@ fn weigh(env: &Env, status: &GroupStatus, nodes: &mut BTreeMap<NodeId, Fitness>)
 fn wanted(
     state: &State,
     silent_for: impl Fn(NodeId) -> Option<Duration>,
-) -> BTreeMap<NodeId, Fitness> {
+) -> BTreeMap<NodeId, VoterEligibility> {
     let fitness = |id| match silent_for(id) {
-        Some(Duration::ZERO) => Fitness::Good,
+        Some(Duration::ZERO) => VoterEligibility::Good,
         // A node that has not been asked yet counts as silent for a moment.
-        None => Fitness::Doubtful,
-        Some(silence) if silence <= GRACE => Fitness::Doubtful,
-        Some(_) => Fitness::Unfit,
+        None => VoterEligibility::Doubtful,
+        Some(silence) if silence <= GRACE => VoterEligibility::Doubtful,
+        Some(_) => VoterEligibility::Unfit,
     };
     let member = |(id, node): (&NodeId, &Arc<Node>)| match node.status {
         NodeStatus::Active | NodeStatus::Draining if state.is_pool_node(*id) => {
-            Some((*id, Fitness::Pool))
+            Some((*id, VoterEligibility::Pool))
         }
         NodeStatus::Active => Some((*id, fitness(*id))),
-        NodeStatus::Draining => Some((*id, Fitness::Unfit)),
+        NodeStatus::Draining => Some((*id, VoterEligibility::Unfit)),
         NodeStatus::Removed => None,
     };
     state.nodes().iter().filter_map(member).collect()
@@ -284,7 +294,7 @@ async fn carry_out(env: &Env, host: &Host, state: &State, change: Change) {
 
 #[cfg(test)]
 mod tests {
-    use super::Fitness::{Doubtful, Good, Older, Unfit};
+    use super::VoterEligibility::{Doubtful, Good, Older, Unfit};
     use super::*;
 
     fn status(voters: &[u64], members: &[u64]) -> GroupStatus {
@@ -306,7 +316,7 @@ mod tests {
         }
     }
 
-    fn next(nodes: &[(u64, Fitness)], voters: &[u64], members: &[u64]) -> Option<Change> {
+    fn next(nodes: &[(u64, VoterEligibility)], voters: &[u64], members: &[u64]) -> Option<Change> {
         let nodes = nodes.iter().map(|(id, fit)| (NodeId(*id), *fit)).collect();
         next_change(&nodes, &status(voters, members), NodeId(1))
     }
@@ -339,10 +349,11 @@ mod tests {
 
     #[test]
     fn a_leader_that_drains_or_loses_its_vote_transfers_its_leadership() {
-        let successor = |nodes: &[(u64, Fitness)], change: Option<Change>, status: &GroupStatus| {
-            let nodes = nodes.iter().map(|(id, fit)| (NodeId(*id), *fit)).collect();
-            super::successor(&nodes, change.as_ref(), status, NodeId(1))
-        };
+        let successor =
+            |nodes: &[(u64, VoterEligibility)], change: Option<Change>, status: &GroupStatus| {
+                let nodes = nodes.iter().map(|(id, fit)| (NodeId(*id), *fit)).collect();
+                super::successor(&nodes, change.as_ref(), status, NodeId(1))
+            };
         let three = status(&[1, 2, 3], &[1, 2, 3, 4]);
         let good = [(1, Good), (2, Doubtful), (3, Good), (4, Good)];
         assert_eq!(successor(&good, None, &three), None);

@@ -6,7 +6,7 @@
 //! addition, this module sends responses to only one session, and notifies a session that was
 //! replaced.
 
-use super::memory::Standings;
+use super::memory::BuildAdmission;
 use compute::{BuildPolicy, ReplicaHandle};
 use parking_lot::Mutex;
 use protocol::instance::ProcessOrder;
@@ -22,7 +22,7 @@ pub type Responses = Arc<dyn Fn(Response) + Send + Sync>;
 /// The sessions of one replica. Only the last one is active.
 pub struct Sessions {
     current: Mutex<Current>,
-    standings: Standings,
+    standings: BuildAdmission,
 }
 
 /// Why a leader is refused.
@@ -63,7 +63,7 @@ pub struct Session {
 }
 
 impl Sessions {
-    pub fn new(standings: Standings) -> Arc<Sessions> {
+    pub fn new(standings: BuildAdmission) -> Arc<Sessions> {
         Arc::new(Sessions {
             current: Mutex::default(),
             standings,
@@ -246,7 +246,13 @@ mod tests {
             &*host.spawn,
         )
         .expect("threads");
-        let sessions = Sessions::new(Standings::new(None, storage, repr::ClusterId(1), 1, None));
+        let sessions = Sessions::new(BuildAdmission::new(
+            None,
+            storage,
+            repr::ClusterId(1),
+            1,
+            None,
+        ));
         let epoch = Epoch {
             incarnation: 1,
             term: 1,

@@ -1,7 +1,7 @@
 //! The memory limit of this node's replicas, and the record of dataflows that did not fit.
 
 use compute::{BuildPolicy, DataflowUse, is_temporary};
-use controller::builds::{Build, BuildOrder, BuildStatus, Builds, Room};
+use controller::builds::{Build, BuildMemorySizes, BuildOrder, BuildStatus, Builds};
 use host::{Host, Instant, Memory, OpenMode};
 use parking_lot::Mutex;
 use plan::Dataflow;
@@ -41,7 +41,7 @@ struct BuildRecords {
     lasting: BTreeMap<u64, (bool, Instant)>,
     /// The sizes when a leader last ordered the dataflow to be built, by the number of processes: a
     /// node may run a replica beside its successor.
-    rooms: BTreeMap<(ClusterId, GlobalId, usize), Room>,
+    rooms: BTreeMap<(ClusterId, GlobalId, usize), BuildMemorySizes>,
     /// Dataflows that did not fit into some process of their replica, and have not been complete since.
     failed_in_replica: BTreeSet<(ClusterId, GlobalId)>,
     /// Whether the process is stopping.
@@ -118,7 +118,7 @@ impl NodeMemory {
         let others_bytes: u64 = complete.map(|(_, bytes)| bytes).sum();
         let is_off = |id: &GlobalId| kept.builds.is_off(build.cluster, *id);
         let is_known = kept.settled.contains(&build.cluster) || others.iter().all(is_off);
-        let room = Room {
+        let room = BuildMemorySizes {
             memory_bytes: cluster_limit
                 .unwrap_or(u64::MAX)
                 .min(self.limit_bytes)
@@ -265,7 +265,7 @@ fn write(host: &Host, path: &std::path::Path, builds: &Builds) -> io::Result<()>
 
 /// Decides whether and when each dataflow of one replica is built.
 #[derive(Clone)]
-pub struct Standings {
+pub struct BuildAdmission {
     /// None: there is no limit, so all dataflows are built at once.
     memory: Option<Arc<NodeMemory>>,
     storage: Storage,
@@ -276,15 +276,15 @@ pub struct Standings {
     suspected_elsewhere: Arc<Mutex<BTreeSet<GlobalId>>>,
 }
 
-impl Standings {
+impl BuildAdmission {
     pub fn new(
         memory: Option<Arc<NodeMemory>>,
         storage: Storage,
         cluster: ClusterId,
         processes: usize,
         limit_bytes: Option<u64>,
-    ) -> Standings {
-        Standings {
+    ) -> BuildAdmission {
+        BuildAdmission {
             memory,
             storage,
             cluster,

@@ -3,7 +3,7 @@
 
 use super::connection::{NotAttached, Responses, Session, Sessions};
 use super::feed::Batches;
-use super::memory::{Running, Standings};
+use super::memory::{BuildAdmission, Running};
 use super::{ReplicaContext, Topology};
 use compute::{Link, ProcessConfig, Replica, ReplicaConfig, ReplicaHandle};
 use host::metrics::BusyMeter;
@@ -33,7 +33,7 @@ pub struct Process {
     feed: TaskHandle,
     /// Changes of subscriptions by session, until the leader opens the stream for them.
     unfetched: Mutex<BTreeMap<u64, Batches>>,
-    standings: Standings,
+    standings: BuildAdmission,
 }
 
 impl Process {

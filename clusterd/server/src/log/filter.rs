@@ -33,6 +33,9 @@ const ALIASES: &[(&str, &[&str])] = &[
     ("clusterd::serving", &["web::serving"]),
     ("clusterd::tls", &["tls"]),
     ("clusterd::upstream", &["upstream"]),
+    // Release 0.3.0 has these modules under other paths.
+    ("node::lead::site", &["node::lead::local_cluster"]),
+    ("server::front", &["server::listeners"]),
     (
         "clusterd",
         &[

@@ -27,35 +27,35 @@ const LINGER_LOOKUPS: usize = 8;
 /// A hash of what statements compete for. Two things with the same hash share a queue, which is
 /// slower but correct.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Contended(u64);
+pub struct ContentionKey(u64);
 
-impl Contended {
+impl ContentionKey {
     /// The catalog of the environment.
-    pub const CATALOG: Contended = Contended(0);
+    pub const CATALOG: ContentionKey = ContentionKey(0);
 
     /// One key of a PRIMARY KEY or UNIQUE constraint.
-    pub fn key(shard: ShardId, space: u32, key: &Row) -> Contended {
-        Contended::of(("key", shard, space, key))
+    pub fn key(shard: ShardId, space: u32, key: &Row) -> ContentionKey {
+        ContentionKey::of(("key", shard, space, key))
     }
 
     /// All rows of a table.
-    pub fn table(shard: ShardId) -> Contended {
-        Contended::of(("table", shard))
+    pub fn table(shard: ShardId) -> ContentionKey {
+        ContentionKey::of(("table", shard))
     }
 
     /// From the number sent by another node.
-    pub fn numbered(number: u64) -> Contended {
-        Contended(number)
+    pub fn numbered(number: u64) -> ContentionKey {
+        ContentionKey(number)
     }
 
     pub fn number(self) -> u64 {
         self.0
     }
 
-    fn of(thing: impl Hash) -> Contended {
+    fn of(thing: impl Hash) -> ContentionKey {
         let mut hasher = Xxh3::new();
         thing.hash(&mut hasher);
-        Contended(hasher.finish())
+        ContentionKey(hasher.finish())
     }
 }
 
@@ -65,7 +65,7 @@ pub struct FairQueues {
 }
 
 struct Shared {
-    queues: Mutex<BTreeMap<Contended, Queue>>,
+    queues: Mutex<BTreeMap<ContentionKey, Queue>>,
     /// Number of queues. While it is zero, statements do not look for their queue.
     count: AtomicUsize,
     /// The data of the last shared round, and the lookups for which it still counts as queued. Both are only hints.
@@ -87,11 +87,11 @@ struct Waiter {
     number: u64,
     /// Whether the statement may take part in a round that another one began.
     joins: bool,
-    call: oneshot::Sender<Place>,
+    call: oneshot::Sender<QueueWaitOutcome>,
 }
 
 /// The result of waiting in a queue.
-pub enum Place {
+pub enum QueueWaitOutcome {
     /// The statement is the first in the queue.
     First(QueuePermit),
     /// The statement is the next in this round.
@@ -102,7 +102,7 @@ pub enum Place {
 /// it.
 pub struct QueuePermit {
     shared: Arc<Shared>,
-    of: Contended,
+    of: ContentionKey,
     /// Statements with lower numbers were waiting when the round began.
     until: u64,
     pub(super) at_leader: Option<LeaderTurn>,
@@ -139,13 +139,13 @@ impl Default for FairQueues {
 impl FairQueues {
     /// Waits in the queue. `joins`: the statement may take part in a round. Dropping the future
     /// leaves the queue.
-    pub async fn wait(&self, of: Contended, joins: bool) -> Place {
+    pub async fn wait(&self, of: ContentionKey, joins: bool) -> QueueWaitOutcome {
         let called = {
             let mut queues = self.shared.queues.lock();
             let Some(queue) = queues.get_mut(&of) else {
                 queues.insert(of, Queue::default());
                 self.shared.count.fetch_add(1, Ordering::Relaxed);
-                return Place::First(QueuePermit::new(&self.shared, of));
+                return QueueWaitOutcome::First(QueuePermit::new(&self.shared, of));
             };
             let (call, called) = oneshot::channel();
             queue.waiting.push_back(Waiter {
@@ -162,10 +162,12 @@ impl FairQueues {
     }
 
     /// Waits for a turn that is not shared in a round.
-    pub async fn turn(&self, of: Contended) -> QueuePermit {
+    pub async fn turn(&self, of: ContentionKey) -> QueuePermit {
         match self.wait(of, false).await {
-            Place::First(turn) => turn,
-            Place::Next(_) => unreachable!("only those who join are called into a round"),
+            QueueWaitOutcome::First(turn) => turn,
+            QueueWaitOutcome::Next(_) => {
+                unreachable!("only those who join are called into a round")
+            }
         }
     }
 
@@ -182,7 +184,7 @@ impl FairQueues {
     }
 
     /// Whether a statement has its turn in this queue, or the queue [lingers](QueuePermit::linger).
-    pub fn is_queued(&self, of: Contended) -> bool {
+    pub fn is_queued(&self, of: ContentionKey) -> bool {
         let shared = &self.shared;
         let lingers = || {
             let counted = shared.lingering_lookups.fetch_update(
@@ -197,7 +199,7 @@ impl FairQueues {
 }
 
 impl QueuePermit {
-    fn new(shared: &Arc<Shared>, of: Contended) -> QueuePermit {
+    fn new(shared: &Arc<Shared>, of: ContentionKey) -> QueuePermit {
         QueuePermit {
             shared: Arc::clone(shared),
             of,
@@ -207,7 +209,7 @@ impl QueuePermit {
         }
     }
 
-    pub fn of(&self) -> Contended {
+    pub fn of(&self) -> ContentionKey {
         self.of
     }
 
@@ -237,7 +239,7 @@ impl QueuePermit {
 
     /// Removes the next statement of the round from the queue and returns the channel that wakes
     /// it. A statement that does not join rounds ends the round, so that the queue keeps its order.
-    pub fn call_next(&mut self) -> Option<oneshot::Sender<Place>> {
+    pub fn call_next(&mut self) -> Option<oneshot::Sender<QueueWaitOutcome>> {
         let mut queues = self.shared.queues.lock();
         let waiting = &mut queues.get_mut(&self.of)?.waiting;
         while waiting.front().is_some_and(|next| next.call.is_closed()) {
@@ -270,11 +272,11 @@ impl Drop for QueuePermit {
         }
         while let Some(next) = self.leave() {
             let turn = QueuePermit::new(&self.shared, self.of);
-            match next.call.send(Place::First(turn)) {
+            match next.call.send(QueueWaitOutcome::First(turn)) {
                 Ok(()) => return,
                 // The statement was cancelled in the meantime: call the one after it.
-                Err(Place::First(mut turn)) => turn.over = true,
-                Err(Place::Next(_)) => unreachable!("it was sent a turn"),
+                Err(QueueWaitOutcome::First(mut turn)) => turn.over = true,
+                Err(QueueWaitOutcome::Next(_)) => unreachable!("it was sent a turn"),
             }
         }
     }
@@ -285,10 +287,10 @@ mod tests {
     use super::*;
     use futures::FutureExt;
 
-    const THING: Contended = Contended(1);
+    const THING: ContentionKey = ContentionKey(1);
 
-    fn is_first(place: &Option<Place>) -> bool {
-        matches!(place, Some(Place::First(_)))
+    fn is_first(place: &Option<QueueWaitOutcome>) -> bool {
+        matches!(place, Some(QueueWaitOutcome::First(_)))
     }
 
     #[tokio::test]
@@ -303,8 +305,8 @@ mod tests {
         for waiting in [&mut second, &mut cancelled, &mut third] {
             assert!(waiting.as_mut().now_or_never().is_none(), "not its turn");
         }
-        drop(fair.turn(Contended(2)).await);
-        assert!(!fair.is_queued(Contended(2)));
+        drop(fair.turn(ContentionKey(2)).await);
+        assert!(!fair.is_queued(ContentionKey(2)));
         drop(cancelled);
         drop(first);
         assert!(third.as_mut().now_or_never().is_none(), "not its turn yet");
@@ -319,7 +321,7 @@ mod tests {
         let fair = FairQueues::default();
         fair.turn(THING).await.linger();
         assert!(fair.is_queued(THING));
-        assert!((1..LINGER_LOOKUPS).all(|_| !fair.is_queued(Contended(2))));
+        assert!((1..LINGER_LOOKUPS).all(|_| !fair.is_queued(ContentionKey(2))));
         assert!(!fair.is_busy());
     }
 
@@ -354,7 +356,7 @@ mod tests {
         drop(turn);
         let place = alone.now_or_never();
         assert!(is_first(&place));
-        let Some(Place::First(mut turn)) = place else {
+        let Some(QueueWaitOutcome::First(mut turn)) = place else {
             return;
         };
         let mut late = Box::pin(fair.wait(THING, true));

@@ -23,7 +23,7 @@ const LITERALS_MAX: usize = 256;
 
 /// A statement with its literals replaced by parameters.
 #[derive(Debug, PartialEq)]
-pub struct Lifted<'a> {
+pub struct ParameterizedSql<'a> {
     /// The text with `$n` in place of the literals.
     pub text: String,
     pub literals: Vec<Literal<'a>>,
@@ -57,7 +57,7 @@ impl Literal<'_> {
     }
 }
 
-impl Lifted<'_> {
+impl ParameterizedSql<'_> {
     /// The cache key of such statements.
     pub fn key(&self, context: u64) -> Key {
         Key {
@@ -118,7 +118,7 @@ impl PlanCache {
 }
 
 /// Replaces the literals of a single SELECT, INSERT, UPDATE or DELETE; `None` for any other text.
-pub fn lift(sql: &str) -> Option<Lifted<'_>> {
+pub fn lift(sql: &str) -> Option<ParameterizedSql<'_>> {
     if sql.len() > TEXT_BYTES_MAX {
         return None;
     }
@@ -167,7 +167,7 @@ pub fn lift(sql: &str) -> Option<Lifted<'_>> {
         lifter.text.clear();
         lifter.text.push_str(&sql[..end]);
     }
-    Some(Lifted {
+    Some(ParameterizedSql {
         text: lifter.text,
         literals: lifter.literals,
     })

@@ -6,7 +6,7 @@
 //! commit ensure correctness.
 
 use crate::adapter::Adapter;
-use crate::adapter::fair::{Contended, Place, QueuePermit};
+use crate::adapter::fair::{ContentionKey, QueuePermit, QueueWaitOutcome};
 use bytes::Bytes;
 use catalog::session::Session;
 use host::BoxFuture;
@@ -42,10 +42,10 @@ impl Drop for LeaderTurn {
 impl Adapter {
     /// Waits in the queue of this node and, if the statement is the first there, in the queue at
     /// ENV's leader.
-    pub async fn queue(&self, of: Contended, joins: bool) -> Place {
+    pub async fn queue(&self, of: ContentionKey, joins: bool) -> QueueWaitOutcome {
         match self.fair.wait(of, joins).await {
-            Place::First(turn) => Place::First(self.at_leader(turn).await),
-            next @ Place::Next(_) => next,
+            QueueWaitOutcome::First(turn) => QueueWaitOutcome::First(self.at_leader(turn).await),
+            next @ QueueWaitOutcome::Next(_) => next,
         }
     }
 
@@ -117,7 +117,7 @@ impl Adapter {
                 match adapter.upgrade() {
                     Some(adapter) => {
                         adapter
-                            .lend_turn(Contended::numbered(call.of), stream)
+                            .lend_turn(ContentionKey::numbered(call.of), stream)
                             .await
                     }
                     None => stream.refuse(Refusal::Stopping),
@@ -127,7 +127,7 @@ impl Adapter {
         transport.serve_streams(Lane::Control, Kind::TURN, Arc::new(serve));
     }
 
-    async fn lend_turn(&self, of: Contended, stream: Stream) {
+    async fn lend_turn(&self, of: ContentionKey, stream: Stream) {
         let Stream {
             sender,
             mut receiver,

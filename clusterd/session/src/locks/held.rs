@@ -1,6 +1,6 @@
 //! A session's record of its locks in the lock manager, so that it asks for each lock only once.
 
-use crate::adapter::fair::{Contended, QueuePermit};
+use crate::adapter::fair::{ContentionKey, QueuePermit};
 use catalog::lock_mode::LockModes;
 use repr::ShardId;
 use state::lock::{Lock, LockMode, LockObject};
@@ -183,7 +183,7 @@ impl HeldLocks {
     }
 
     /// The data for which the statement has its turn.
-    pub fn turn(&self) -> Option<Contended> {
+    pub fn turn(&self) -> Option<ContentionKey> {
         self.turn.as_ref().map(QueuePermit::of)
     }
 

@@ -27,7 +27,7 @@ pub struct Policy {
 
 /// The authentication that a client needs to get a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Demand {
+pub enum AuthRequirement {
     /// The connection shows who it is, or a rule says to believe it.
     Nothing,
     /// The client is trusted as long as the first superuser has no password.
@@ -61,11 +61,11 @@ impl Policy {
         catalog: &Catalog,
         start: &SessionStart,
         database: Option<DatabaseId>,
-    ) -> Demand {
+    ) -> AuthRequirement {
         let role = catalog.role_by_name(&start.user).map(|role| role.id);
         let account = start.account.as_ref();
         if role == Some(DEFAULT_ROLE) && account.is_some_and(|account| account.runs_node) {
-            return Demand::Nothing;
+            return AuthRequirement::Nothing;
         }
         let is_peer = account.is_some_and(|account| account.name.as_ref() == Some(&start.user));
         let is_certified = start.certified.as_ref() == Some(&start.user);
@@ -80,20 +80,20 @@ impl Policy {
         match catalog.logins.rules.iter().find(|(_, rule)| matches(rule)) {
             Some((number, rule)) => match rule.method {
                 Method::Trust | Method::Password if lacks_tls && rule.encrypted.is_none() => {
-                    Demand::Refused(Refusal::NoTls)
+                    AuthRequirement::Refused(Refusal::NoTls)
                 }
-                Method::Trust => Demand::Nothing,
-                Method::Password => Demand::Password,
-                Method::Peer if is_peer => Demand::Nothing,
-                Method::Certificate if is_certified => Demand::Nothing,
+                Method::Trust => AuthRequirement::Nothing,
+                Method::Password => AuthRequirement::Password,
+                Method::Peer if is_peer => AuthRequirement::Nothing,
+                Method::Certificate if is_certified => AuthRequirement::Nothing,
                 Method::Peer | Method::Certificate | Method::Reject => {
-                    Demand::Refused(Refusal::Rule(*number, rule.method))
+                    AuthRequirement::Refused(Refusal::Rule(*number, rule.method))
                 }
             },
-            None if is_peer || is_certified => Demand::Nothing,
-            None if lacks_tls => Demand::Refused(Refusal::NoTls),
-            None if self.trusts(catalog, role) => Demand::Trusted,
-            None => Demand::Password,
+            None if is_peer || is_certified => AuthRequirement::Nothing,
+            None if lacks_tls => AuthRequirement::Refused(Refusal::NoTls),
+            None if self.trusts(catalog, role) => AuthRequirement::Trusted,
+            None => AuthRequirement::Password,
         }
     }
 
@@ -117,8 +117,8 @@ impl Policy {
     /// Why the client is refused, if it is whichever database it will name.
     pub fn refuses_anyway(&self, catalog: &Catalog, start: &SessionStart) -> Option<Refusal> {
         let refusal = |database| match self.demand(catalog, start, database) {
-            Demand::Refused(refusal) => Some(refusal),
-            Demand::Nothing | Demand::Trusted | Demand::Password => None,
+            AuthRequirement::Refused(refusal) => Some(refusal),
+            AuthRequirement::Nothing | AuthRequirement::Trusted | AuthRequirement::Password => None,
         };
         let mut named = catalog
             .logins
@@ -188,24 +188,24 @@ mod tests {
             [0, 1, 2].map(|n| policy.demand(catalog, &clients[n], None))
         };
         let closed = [
-            Demand::Password,
-            Demand::Password,
-            Demand::Refused(Refusal::NoTls),
+            AuthRequirement::Password,
+            AuthRequirement::Password,
+            AuthRequirement::Refused(Refusal::NoTls),
         ];
-        assert_eq!(demands(PRIVATE, &catalog)[0], Demand::Trusted);
+        assert_eq!(demands(PRIVATE, &catalog)[0], AuthRequirement::Trusted);
         assert_eq!(demands(PUBLIC, &catalog), closed);
-        assert_eq!(demands(INSECURE, &catalog), [Demand::Trusted; 3]);
+        assert_eq!(demands(INSECURE, &catalog), [AuthRequirement::Trusted; 3]);
         Arc::make_mut(&mut catalog.logins).had_password = true;
         assert_eq!(demands(PRIVATE, &catalog), closed);
-        assert_eq!(demands(INSECURE, &catalog), [Demand::Trusted; 3]);
+        assert_eq!(demands(INSECURE, &catalog), [AuthRequirement::Trusted; 3]);
     }
 
     #[test]
     fn only_a_rule_that_says_so_does_without_tls() {
         let mut catalog = catalog();
         for (encrypted, wanted) in [
-            (None, Demand::Refused(Refusal::NoTls)),
-            (Some(false), Demand::Password),
+            (None, AuthRequirement::Refused(Refusal::NoTls)),
+            (Some(false), AuthRequirement::Password),
         ] {
             let rule = LoginRule {
                 role: None,
@@ -241,7 +241,7 @@ mod tests {
         rules.insert(10, rule(Some(DatabaseId(7)), Method::Password));
         assert_eq!(PUBLIC.refuses_anyway(&catalog, &start), None);
         let demand = |id| PUBLIC.demand(&catalog, &start, Some(DatabaseId(id)));
-        assert_eq!(demand(7), Demand::Password);
-        assert_eq!(demand(8), Demand::Refused(rejected));
+        assert_eq!(demand(7), AuthRequirement::Password);
+        assert_eq!(demand(8), AuthRequirement::Refused(rejected));
     }
 }

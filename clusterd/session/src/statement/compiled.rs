@@ -399,7 +399,7 @@ impl Compiled {
 }
 
 /// The MFP that was compiled last for reading a table, and what it was compiled from.
-pub struct LastBlock {
+pub struct CachedMfp {
     pub mfp: Arc<Mfp>,
     /// The version of the settings that text formats depend on.
     pub derived_at: Option<u64>,

@@ -1,6 +1,6 @@
 //! Why one attempt at a statement ended, and whether another one may help.
 
-use crate::adapter::fair::Contended;
+use crate::adapter::fair::ContentionKey;
 use repr::{ShardId, SqlError};
 use state::lock::Lock;
 
@@ -16,10 +16,10 @@ pub enum Failure {
     /// S rejected the transaction because a check failed. Nothing was changed.
     Conflict(ReadConflict),
     /// Other statements are queued to change the same data. Nothing was sent.
-    Queued(Contended),
+    Queued(ContentionKey),
     /// A statement that shared the transaction was rejected: this one must be retried in a
     /// transaction of its own.
-    LeavesRound(Contended),
+    LeavesRound(ContentionKey),
     /// S rejected the transaction because an object was changed or dropped since planning.
     CatalogMoved,
     /// The history that the read point needs has been compacted.
@@ -37,14 +37,14 @@ pub enum Failure {
 /// Data that a transaction has read and another one has changed.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadConflict {
-    pub of: Contended,
+    pub of: ContentionKey,
     pub table: Option<ShardId>,
 }
 
 impl ReadConflict {
     /// A conflict with a change of the catalog.
     pub const CATALOG: ReadConflict = ReadConflict {
-        of: Contended::CATALOG,
+        of: ContentionKey::CATALOG,
         table: None,
     };
 }
@@ -80,7 +80,7 @@ impl Failure {
             | Failure::Rejected(error)
             | Failure::SnapshotTooOld(error)
             | Failure::PlanOutdated(error) => error,
-            Failure::Conflict(lost) if lost.of != Contended::CATALOG => SqlError::conflict(),
+            Failure::Conflict(lost) if lost.of != ContentionKey::CATALOG => SqlError::conflict(),
             Failure::Queued(_)
             | Failure::LeavesRound(_)
             | Failure::Unconfirmed

@@ -6,7 +6,7 @@
 //! closed, because its statement has failed or was cancelled, counts in full. [`UncheckedRead`] lists the
 //! only reasons for which an answered statement omits reads.
 
-use crate::adapter::fair::Contended;
+use crate::adapter::fair::ContentionKey;
 use crate::adapter::read_point::ReadPoint;
 use crate::statement::params::Params;
 use catalog::predicate::Predicate;
@@ -290,26 +290,26 @@ impl ReadSet {
 
     /// The data that a statement which has read the table queues for after a conflict: the key, if it has
     /// looked up only one, otherwise the whole table.
-    pub fn contended(&self, shard: ShardId) -> Contended {
+    pub fn contended(&self, shard: ShardId) -> ContentionKey {
         let mut keys = self
             .all()
             .flat_map(|reads| &reads.keys)
             .filter(|(of, ..)| *of == shard);
         match (keys.next(), keys.next()) {
             (Some((_, space, key)), None) if self.scanned().all(|of| *of != shard) => {
-                Contended::key(shard, *space, key)
+                ContentionKey::key(shard, *space, key)
             }
-            (_, _) => Contended::table(shard),
+            (_, _) => ContentionKey::table(shard),
         }
     }
 
     /// Everything that a statement with these reads may have to queue for.
-    pub fn all_contended(&self) -> BTreeSet<Contended> {
+    pub fn all_contended(&self) -> BTreeSet<ContentionKey> {
         let keys = self
             .all()
             .flat_map(|reads| &reads.keys)
             .map(|(shard, ..)| shard);
-        let catalog = self.has_catalog().then_some(Contended::CATALOG);
+        let catalog = self.has_catalog().then_some(ContentionKey::CATALOG);
         let tables = self.scanned().chain(keys);
         tables
             .map(|shard| self.contended(*shard))

@@ -8,8 +8,8 @@
 //! So if many clients increment one row, a single log entry contains all increments that have
 //! arrived since the previous one.
 
-use crate::adapter::fair::{Place, QueuePermit};
-use crate::transaction::{Block, Transaction};
+use crate::adapter::fair::{QueuePermit, QueueWaitOutcome};
+use crate::transaction::{Transaction, TransactionBlock};
 use host::Instant;
 use repr::{ShardId, SqlError, Timestamp};
 use std::time::Duration;
@@ -53,7 +53,7 @@ impl Round {
     pub fn begin(mut turn: QueuePermit, now: Instant) -> Round {
         turn.admit();
         Round {
-            txn: Transaction::new(Block::Auto, false),
+            txn: Transaction::new(TransactionBlock::Auto, false),
             statements: 0,
             begun: now,
             fate: watch::Sender::new(RoundStatus::Open),
@@ -70,11 +70,11 @@ impl Round {
             return Some(round);
         }
         while let Some(next) = round.turn.call_next() {
-            match next.send(Place::Next(round)) {
+            match next.send(QueueWaitOutcome::Next(round)) {
                 Ok(()) => return None,
                 // That statement was cancelled in the meantime.
-                Err(Place::Next(back)) => round = back,
-                Err(Place::First(_)) => unreachable!("it was sent a round"),
+                Err(QueueWaitOutcome::Next(back)) => round = back,
+                Err(QueueWaitOutcome::First(_)) => unreachable!("it was sent a round"),
             }
         }
         Some(round)

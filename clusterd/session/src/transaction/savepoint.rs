@@ -26,7 +26,7 @@ use crate::settings::SavedSettings;
 use crate::transaction::reads::Read;
 use crate::transaction::references::Modes;
 use crate::transaction::sequences::OwnSequences;
-use crate::transaction::{Block, ShardWrites, Transaction};
+use crate::transaction::{ShardWrites, Transaction, TransactionBlock};
 use repr::error::Result;
 use repr::{Diff, GlobalId, Row, ShardId, SqlError, SqlState};
 use state::State;
@@ -184,8 +184,8 @@ impl Transaction {
     /// Savepoints exist only between BEGIN and COMMIT.
     pub fn check_block(&self, statement: &str) -> Result<()> {
         match self.block() {
-            Block::Explicit => Ok(()),
-            Block::Auto | Block::Implicit => Err(SqlError::new(
+            TransactionBlock::Explicit => Ok(()),
+            TransactionBlock::Auto | TransactionBlock::Implicit => Err(SqlError::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 format!("{statement} can only be used in transaction blocks"),
             )),
@@ -405,7 +405,7 @@ mod tests {
     #[test]
     fn released_savepoints_leave_nothing_behind() {
         let settings = Settings::new("me").save();
-        let mut txn = Transaction::new(Block::Explicit, false);
+        let mut txn = Transaction::new(TransactionBlock::Explicit, false);
         txn.set_savepoint("outer", settings.clone());
         let bytes = txn.savepoints.bytes();
         for n in 0..100_000 {
@@ -423,7 +423,7 @@ mod tests {
     #[test]
     fn open_savepoints_are_joined_at_commit() {
         let settings = Settings::new("me").save();
-        let mut txn = Transaction::new(Block::Explicit, false);
+        let mut txn = Transaction::new(TransactionBlock::Explicit, false);
         for n in 0..100_000 {
             insert(&mut txn, n);
             txn.set_savepoint("s", settings.clone());
@@ -439,7 +439,7 @@ mod tests {
     #[test]
     fn a_truncation_replaces_only_what_was_written_before_it() {
         let settings = Settings::new("me").save();
-        let mut txn = Transaction::new(Block::Explicit, false);
+        let mut txn = Transaction::new(TransactionBlock::Explicit, false);
         insert(&mut txn, 1);
         txn.set_savepoint("s", settings);
         txn.writes.entry(TABLE).or_default().truncate = true;

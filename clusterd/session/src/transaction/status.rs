@@ -7,7 +7,7 @@ use syntax::ast::Statement;
 
 /// How statements are grouped into a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Block {
+pub enum TransactionBlock {
     /// Each statement is a transaction of its own.
     Auto,
     /// Several statements of one query string, or of one pipeline up to its Sync.
@@ -30,11 +30,11 @@ pub(super) enum Status {
 }
 
 impl Status {
-    pub(super) fn new(block: Block) -> Status {
+    pub(super) fn new(block: TransactionBlock) -> Status {
         match block {
-            Block::Auto => Status::Single,
-            Block::Implicit => Status::Open { is_explicit: false },
-            Block::Explicit => Status::Open { is_explicit: true },
+            TransactionBlock::Auto => Status::Single,
+            TransactionBlock::Implicit => Status::Open { is_explicit: false },
+            TransactionBlock::Explicit => Status::Open { is_explicit: true },
         }
     }
 }
@@ -52,13 +52,13 @@ pub enum Queued {
 }
 
 impl Transaction {
-    pub fn block(&self) -> Block {
+    pub fn block(&self) -> TransactionBlock {
         match self.status {
-            Status::Single => Block::Auto,
+            Status::Single => TransactionBlock::Auto,
             Status::Open { is_explicit } | Status::Failed { is_explicit } if is_explicit => {
-                Block::Explicit
+                TransactionBlock::Explicit
             }
-            Status::Open { .. } | Status::Failed { .. } => Block::Implicit,
+            Status::Open { .. } | Status::Failed { .. } => TransactionBlock::Implicit,
         }
     }
 
@@ -191,10 +191,10 @@ impl Transaction {
     /// must be the first.
     pub fn check_alone(&self, statement: &str) -> Result<()> {
         let alone = match self.block() {
-            Block::Auto => true,
+            TransactionBlock::Auto => true,
             // Allowed, because often only a Sync follows, which has not been read yet.
-            Block::Implicit => self.statements == 1,
-            Block::Explicit => false,
+            TransactionBlock::Implicit => self.statements == 1,
+            TransactionBlock::Explicit => false,
         };
         if alone {
             Ok(())

@@ -1,7 +1,7 @@
 //! Finds the predicates that fix all columns of a key to constants or parameters.
 
 use crate::access::lookup::{KEYS_MAX, KeyColumn, KeyExpr, LookupKeys};
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use crate::simplify::simplify_predicates;
 use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
@@ -22,11 +22,11 @@ pub enum KeyForm {
 /// The keys that the block's predicates select, and the block without those predicates. `key` is
 /// over the block's input columns.
 pub fn lookup_keys(
-    block: &Block,
+    block: &MirMfp,
     key: &[ScalarExpr],
     types: &[ColumnType],
     form: KeyForm,
-) -> Option<(LookupKeys, Block)> {
+) -> Option<(LookupKeys, MirMfp)> {
     if key.is_empty() {
         return None;
     }

@@ -31,8 +31,8 @@
 //!
 //! A join without an implementation is an error here: it had too many inputs to be ordered.
 
-use crate::block::Block;
 use crate::lower_lir::{Lowering, Time, canonical, canonical_as, finished, to_mfp};
+use crate::mir_mfp::MirMfp;
 use crate::transform::equivalences::{input_of, offsets};
 use crate::transform::inline_views::too_many_joined;
 use plan::lir::{DeltaPath, JoinPlan, JoinStage, Node};
@@ -48,7 +48,7 @@ type Order = [(usize, Vec<ScalarExpr>)];
 impl Lowering<'_> {
     pub(crate) fn lower_join(
         &mut self,
-        block: Block,
+        block: MirMfp,
         inputs: Vec<Mir>,
         equivalences: Vec<Vec<ScalarExpr>>,
         implementation: JoinImplementation,
@@ -113,7 +113,7 @@ struct Shape {
 }
 
 /// The predicates and the lookup key of the step that joins one more input.
-struct Arrival {
+struct JoinStepExprs {
     /// Conditions that can be checked now, over the join's columns.
     predicates: Vec<ScalarExpr>,
     /// Over the join's columns, what the stream is looked up by.
@@ -197,7 +197,7 @@ impl Shape {
         &self,
         start: usize,
         order: &Order,
-        block: &Block,
+        block: &MirMfp,
         arranged: bool,
         time: Time,
     ) -> Result<(Mfp, Vec<JoinStage>), SqlError> {
@@ -242,10 +242,10 @@ impl Shape {
         progress: &mut Progress,
         input: usize,
         key: &[ScalarExpr],
-    ) -> Result<Arrival, SqlError> {
+    ) -> Result<JoinStepExprs, SqlError> {
         let before = progress.set;
         let after = before | (1 << input);
-        let mut arrival = Arrival {
+        let mut arrival = JoinStepExprs {
             predicates: vec![],
             stream_key: vec![],
         };
@@ -309,8 +309,8 @@ impl Shape {
     fn kept_columns(
         &self,
         order: &[usize],
-        arrivals: &[Arrival],
-        block: &Block,
+        arrivals: &[JoinStepExprs],
+        block: &MirMfp,
         alias: &BTreeMap<usize, usize>,
         arranged: bool,
     ) -> Vec<Vec<usize>> {
@@ -347,7 +347,7 @@ impl Shape {
     fn stages(
         &self,
         path: &Path,
-        arrivals: Vec<Arrival>,
+        arrivals: Vec<JoinStepExprs>,
     ) -> Result<(Mfp, Vec<JoinStage>), SqlError> {
         let last = path.order.len() - 1;
         let none = BTreeSet::new();
@@ -395,7 +395,7 @@ struct Path {
     kept: Vec<Vec<usize>>,
     alias: BTreeMap<usize, usize>,
     /// The MFP over the joined row.
-    block: Block,
+    block: MirMfp,
     time: Time,
 }
 
@@ -484,7 +484,7 @@ pub(super) fn canonical_type(class: &[ScalarExpr], types: &[ColumnType]) -> Opti
 }
 
 /// Takes the predicates out of the block where they can be written over the join's columns.
-fn split_block(block: &Block) -> (Block, Vec<ScalarExpr>) {
+fn split_block(block: &MirMfp) -> (MirMfp, Vec<ScalarExpr>) {
     let mut block = block.clone();
     block.normalize();
     let (mut early, mut late) = (vec![], vec![]);

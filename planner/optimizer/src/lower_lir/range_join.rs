@@ -2,9 +2,9 @@
 //!
 //! The operator then knows which columns are only compared, and can tell that a row has moved.
 
-use crate::block::Block;
 use crate::lower_lir::join::canonical_type;
 use crate::lower_lir::{Lowering, canonical, finished, to_mfp};
+use crate::mir_mfp::MirMfp;
 use crate::transform::comparisons::{best_two, with_conjuncts};
 use plan::lir::{Comparison, JoinPlan, Node, RangeJoin};
 use plan::{Mir, ScalarExpr};
@@ -14,7 +14,7 @@ impl Lowering<'_> {
     /// There are two inputs, and each class has a member of the first, then one of the second.
     pub(super) fn lower_range_join(
         &mut self,
-        block: Block,
+        block: MirMfp,
         inputs: Vec<Mir>,
         classes: Vec<Vec<ScalarExpr>>,
     ) -> Result<Node, SqlError> {

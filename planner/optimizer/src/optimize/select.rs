@@ -31,8 +31,8 @@ use crate::access::catalog::{Arrangement, OptimizerCatalog, StoredRelation};
 use crate::access::extract::{KeyForm, lookup_keys};
 use crate::access::footprint::Footprint;
 use crate::access::lookup::LookupKeys;
-use crate::block::Block;
 use crate::lower_lir::to_mfp;
+use crate::mir_mfp::MirMfp;
 use crate::optimize::dataflow::{ExportSpec, build};
 use crate::transform::inline_views::{KeepViews, expanded_size, inline_views};
 use crate::transform::pipeline::optimize_while;
@@ -348,7 +348,7 @@ impl Chooser<'_> {
         if reads_catalog(&mir) {
             return Ok(None);
         }
-        let (mut block, inner) = Block::extract(mir);
+        let (mut block, inner) = MirMfp::extract(mir);
         let Mir::Get {
             id: Id::Global(id),
             types,
@@ -407,7 +407,7 @@ impl Chooser<'_> {
         &self,
         id: GlobalId,
         stored: StoredRelation,
-        block: Block,
+        block: MirMfp,
         types: &[ColumnType],
     ) -> (SelectPath, Option<GlobalId>) {
         for (space, key) in stored.keys.iter().enumerate() {
@@ -472,7 +472,7 @@ impl Chooser<'_> {
             return found;
         }
         mir.visit(&mut |node| {
-            let (mut block, inner) = Block::extract(node.clone());
+            let (mut block, inner) = MirMfp::extract(node.clone());
             if matches!(&inner, Mir::Get { id: Id::Global(read), .. } if *read == id) {
                 block.normalize();
                 let types = inner.types();
@@ -497,10 +497,10 @@ impl Chooser<'_> {
     fn peek_by_key(
         &self,
         id: GlobalId,
-        block: &Block,
+        block: &MirMfp,
         types: &[ColumnType],
     ) -> Option<(SelectPath, GlobalId)> {
-        let mut best: Option<(usize, Arrangement, LookupKeys, Block)> = None;
+        let mut best: Option<(usize, Arrangement, LookupKeys, MirMfp)> = None;
         for arrangement in self.arrangements(id) {
             if let Some((keys, rest)) =
                 lookup_keys(block, &arrangement.key, types, KeyForm::Arranged)
@@ -534,7 +534,7 @@ impl Chooser<'_> {
     fn peek(
         &self,
         id: GlobalId,
-        block: Block,
+        block: MirMfp,
         types: &[ColumnType],
     ) -> Option<(SelectPath, Option<GlobalId>)> {
         if let Some((path, export)) = self.peek_by_key(id, &block, types) {
@@ -665,7 +665,7 @@ fn makes_rows(mir: &Mir) -> bool {
 /// The plan as one MFP over the one relation that it reads; `None` if it has other operators.
 pub fn row_by_row(mir: &Mir) -> Option<Arc<Mfp>> {
     is_row_by_row(mir).then(|| {
-        let (mut block, _) = Block::extract(mir.clone());
+        let (mut block, _) = MirMfp::extract(mir.clone());
         block.normalize();
         mfp(block)
     })
@@ -686,7 +686,7 @@ pub fn is_row_by_row(mir: &Mir) -> bool {
     }
 }
 
-fn mfp(block: Block) -> Arc<Mfp> {
+fn mfp(block: MirMfp) -> Arc<Mfp> {
     let mut mfp = to_mfp(block);
     mfp.optimize();
     Arc::new(mfp)

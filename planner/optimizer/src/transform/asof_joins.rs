@@ -34,10 +34,10 @@
 //! can fail, because the window computes it for rows without a partner. It does not pay if the left
 //! side would be a cross product, or if a left row has at most one partner anyway.
 
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use crate::transform::comparisons::{CANDIDATES_MAX, Inequality, inequalities, with_conjuncts};
 use crate::transform::facts::is_negated;
-use crate::transform::join_cut::{Cut, Uncut, components};
+use crate::transform::join_cut::{SplitJoin, UnsplitJoin, components};
 use crate::transform::scalars::{call, parts, place, unwidened};
 use plan::mir::{ColumnOrder, JoinImplementation};
 use plan::window::{Bound, Frame, FrameUnits, Operand};
@@ -75,7 +75,7 @@ struct FirstRows {
 
 impl FirstRows {
     /// In terms of the input of `block`, which is that of the node.
-    fn of(node: &Mir, block: &Block) -> Option<FirstRows> {
+    fn of(node: &Mir, block: &MirMfp) -> Option<FirstRows> {
         let inlined = |e: &ScalarExpr| {
             let mut e = e.clone();
             e.permute(&|c| block.projection[c]);
@@ -146,8 +146,8 @@ fn narrowed_input(node: &Mir) -> Option<(Mir, bool)> {
         return None;
     };
     let inner = filtered_join(input)?;
-    let join = Uncut::of(inner).filter(|_| !inner.children().into_iter().any(is_negated))?;
-    let block = with_conjuncts(Block::extract((**input).clone()).0);
+    let join = UnsplitJoin::of(inner).filter(|_| !inner.children().into_iter().any(is_negated))?;
+    let block = with_conjuncts(MirMfp::extract((**input).clone()).0);
     let grouped = join.read_by(&FirstRows::of(node, &block)?.group);
     // One group costs no more than one left row.
     if grouped == 0 {
@@ -178,7 +178,7 @@ fn filtered_join(mut mir: &Mir) -> Option<&Mir> {
     is_filtered.then_some(mir)
 }
 
-fn nearest_pairs(mut first: FirstRows, mut cut: Cut) -> Option<(Mir, bool)> {
+fn nearest_pairs(mut first: FirstRows, mut cut: SplitJoin) -> Option<(Mir, bool)> {
     let (left_arity, types) = (cut.sides[0].arity(), cut.types());
     let is_left = |e: &ScalarExpr| e.support().iter().all(|c| *c < left_arity);
     // Expressions over the left side are the same for all partners of a left row.
@@ -220,7 +220,7 @@ fn nearest_pairs(mut first: FirstRows, mut cut: Cut) -> Option<(Mir, bool)> {
         SqlType::Bool,
     );
     let is_last = call("is_null", vec![next], SqlType::Bool);
-    let mut nearest = Block::identity(types.len() + 1);
+    let mut nearest = MirMfp::identity(types.len() + 1);
     nearest.filter(vec![expr::or(vec![is_last, beyond])]);
     nearest.project(&(0..types.len()).collect::<Vec<_>>());
     cut.block = nearest.then(cut.block);
@@ -229,7 +229,7 @@ fn nearest_pairs(mut first: FirstRows, mut cut: Cut) -> Option<(Mir, bool)> {
 
 /// The inequality that the first rows are nearest to, and which operand is the right side's. `None`
 /// unless all other predicates bound the same value from the other end.
-fn near_bound(first: &FirstRows, cut: &Cut) -> Option<(Inequality, usize)> {
+fn near_bound(first: &FirstRows, cut: &SplitJoin) -> Option<(Inequality, usize)> {
     let mut bounds = vec![];
     for inequality in inequalities(&cut.block.predicates, &cut.types()) {
         let right = 1 - inequality.left_operand(cut.sides[0].arity())?;
@@ -269,7 +269,7 @@ fn rises_with(value: &ScalarExpr, sorted: &ScalarExpr) -> bool {
 
 /// The right side with one more column: the value that is `count` places nearer the front.
 fn with_next(
-    cut: &Cut,
+    cut: &SplitJoin,
     first: &FirstRows,
     value: &ScalarExpr,
     (sorted, desc): (&ScalarExpr, bool),
@@ -310,7 +310,7 @@ fn with_next(
         .collect();
     outputs.push(columns.len());
 
-    let mut below = Block::identity(types.len());
+    let mut below = MirMfp::identity(types.len());
     below.filter(vec![expr::is_not_null(localized(value))]);
     let mapped: Vec<usize> = (types.len()..types.len() + columns.len()).collect();
     below.map(columns);

@@ -5,14 +5,14 @@
 //! b.until IS NULL OR a.x < b.until  a.x is less than b.until, which is open: NULL is no bound
 //! ```
 
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use crate::transform::scalars::{parts, unwidened};
 use plan::ScalarExpr;
 use planner::mir::expr;
 use repr::ColumnType;
 
 /// The block with its predicates as conjuncts over its input columns, unless they grow too large.
-pub fn with_conjuncts(mut block: Block) -> Block {
+pub fn with_conjuncts(mut block: MirMfp) -> MirMfp {
     for predicate in std::mem::take(&mut block.predicates) {
         let inlined = block.inlined(&predicate).unwrap_or(predicate);
         let mut plain = inlined.clone();

@@ -4,7 +4,7 @@
 //! are conservative: a column that is not reported may still be constant. Equal does not mean
 //! identical (1.0 and 1.00); see [`equal_is_identical`].
 
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
 use planner::mir::expr;
@@ -110,7 +110,7 @@ pub fn equal_is_identical(ty: &SqlType) -> bool {
 }
 
 /// The base relation that a chain of Maps, Filters and Projects reads, with the block over it.
-pub fn base_relation(mir: &Mir) -> Option<(repr::GlobalId, Block)> {
+pub fn base_relation(mir: &Mir) -> Option<(repr::GlobalId, MirMfp)> {
     let mut inner = mir;
     loop {
         match inner {
@@ -119,7 +119,7 @@ pub fn base_relation(mir: &Mir) -> Option<(repr::GlobalId, Block)> {
             }
             Mir::Get {
                 id: Id::Global(id), ..
-            } => return Some((*id, Block::extract(mir.clone()).0)),
+            } => return Some((*id, MirMfp::extract(mir.clone()).0)),
             _ => return None,
         }
     }

@@ -13,7 +13,7 @@
 //! A Reduce absorbs the Map and Project below it, unless its expressions would grow too large. Two
 //! Negates cancel, and two Thresholds become one. Any other operator ends a chain.
 
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use crate::simplify::{simplify, simplify_predicates};
 use plan::Mir;
 use planner::mir::{boxed, expr};
@@ -22,7 +22,7 @@ use planner::mir::{boxed, expr};
 pub fn fuse(mir: Mir) -> Mir {
     match mir {
         Mir::Map { .. } | Mir::Filter { .. } | Mir::Project { .. } => {
-            let (block, inner) = Block::extract(mir);
+            let (block, inner) = MirMfp::extract(mir);
             let inner = fuse(inner);
             fuse_block(block, inner)
         }
@@ -35,7 +35,7 @@ pub fn fuse(mir: Mir) -> Mir {
     }
 }
 
-fn fuse_block(mut block: Block, inner: Mir) -> Mir {
+fn fuse_block(mut block: MirMfp, inner: Mir) -> Mir {
     block.normalize();
     let mut columns = inner.types();
     for scalar in &mut block.scalars {
@@ -124,7 +124,7 @@ fn absorb_into_reduce(mir: Mir) -> Mir {
     else {
         return mir;
     };
-    let (mut block, inner) = Block::extract(*input);
+    let (mut block, inner) = MirMfp::extract(*input);
     let predicates = std::mem::take(&mut block.predicates);
     let all = group_key.iter().chain(aggregates.iter().map(|a| &a.expr));
     let inlined: Option<Vec<_>> = all
@@ -142,7 +142,7 @@ fn absorb_into_reduce(mir: Mir) -> Mir {
                 .iter_mut()
                 .zip(arguments)
                 .for_each(|(a, e)| a.expr = e);
-            let mut filter = Block::identity(block.input_arity);
+            let mut filter = MirMfp::identity(block.input_arity);
             filter.predicates = predicates;
             Mir::Reduce {
                 input: boxed(filter.into_mir(inner)),

@@ -16,7 +16,7 @@
 //! replaced.
 
 use crate::access::catalog::OptimizerCatalog;
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use crate::transform::inline_lets::unique_locals;
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
@@ -236,7 +236,7 @@ fn with_sort_keys(definition: Mir, own: usize, wanted: &[ColumnType]) -> Mir {
             ScalarExpr::null(wanted.ty.clone())
         }
     });
-    let mut block = Block::identity(types.len());
+    let mut block = MirMfp::identity(types.len());
     block.map(keys.collect());
     let outputs = (0..own).chain(types.len()..block.projection.len());
     block.project(&outputs.collect::<Vec<_>>());

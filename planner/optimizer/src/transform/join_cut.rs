@@ -11,7 +11,7 @@
 //! Inner joins commute and associate, so any cut gives the same rows. A condition over one side
 //! moves into it. An equivalence class with members on both sides gives them a key.
 
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use crate::transform::comparisons::is_of_row;
 use crate::transform::equivalences::{input_of, offsets};
 use crate::transform::inline_views::JOINED_MAX;
@@ -25,23 +25,23 @@ use repr::ColumnType;
 pub type InputSet = u64;
 
 /// A join whose implementation is not chosen.
-pub struct Uncut<'a> {
+pub struct UnsplitJoin<'a> {
     inputs: &'a [Mir],
     equivalences: &'a [Vec<ScalarExpr>],
     offsets: Vec<usize>,
 }
 
 /// A block over the join of two sides.
-pub struct Cut {
+pub struct SplitJoin {
     pub sides: [Mir; 2],
     /// Equal expressions, each over the columns of its own side.
     pub keys: Vec<[ScalarExpr; 2]>,
     /// Over the columns of the left side, then those of the right one.
-    pub block: Block,
+    pub block: MirMfp,
 }
 
-impl<'a> Uncut<'a> {
-    pub fn of(node: &'a Mir) -> Option<Uncut<'a>> {
+impl<'a> UnsplitJoin<'a> {
+    pub fn of(node: &'a Mir) -> Option<UnsplitJoin<'a>> {
         let Mir::Join {
             inputs,
             equivalences,
@@ -50,11 +50,13 @@ impl<'a> Uncut<'a> {
         else {
             return None;
         };
-        (2..=JOINED_MAX).contains(&inputs.len()).then(|| Uncut {
-            inputs,
-            equivalences,
-            offsets: offsets(inputs),
-        })
+        (2..=JOINED_MAX)
+            .contains(&inputs.len())
+            .then(|| UnsplitJoin {
+                inputs,
+                equivalences,
+                offsets: offsets(inputs),
+            })
     }
 
     pub fn all(&self) -> InputSet {
@@ -83,7 +85,7 @@ impl<'a> Uncut<'a> {
 
     /// `block` is over this join, and has its predicates as conjuncts. `None` if a member of an
     /// equivalence class reads both sides.
-    pub fn cut(&self, block: &Block, right: InputSet) -> Option<Cut> {
+    pub fn cut(&self, block: &MirMfp, right: InputSet) -> Option<SplitJoin> {
         let side_of = |e: &ScalarExpr| match self.read_by([e]) {
             read if read & right == 0 => Some(0),
             read if read & !right == 0 => Some(1),
@@ -127,7 +129,7 @@ impl<'a> Uncut<'a> {
             side.inspect(|side| filters[*side].push(localized(predicate)))
                 .is_none()
         });
-        let mut reordered = Block::identity(places.len());
+        let mut reordered = MirMfp::identity(places.len());
         let columns: Vec<usize> = places
             .iter()
             .map(|(side, c)| side * arities[0] + c)
@@ -143,7 +145,7 @@ impl<'a> Uncut<'a> {
             };
             expr::filtered(joined, std::mem::take(&mut filters[side]))
         });
-        Some(Cut {
+        Some(SplitJoin {
             sides,
             keys,
             block: reordered.then(above),
@@ -173,7 +175,7 @@ fn reachable(from: InputSet, within: InputSet, edges: &[InputSet]) -> InputSet {
     set
 }
 
-impl Cut {
+impl SplitJoin {
     pub fn types(&self) -> Vec<ColumnType> {
         self.sides.iter().flat_map(Mir::types).collect()
     }

@@ -16,7 +16,7 @@
 //! between them are too large to substitute. The result has no implementation, so this must run
 //! after `dependent_joins` and before `join_implementation`.
 
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use plan::mir::JoinImplementation;
 use plan::{Mir, ScalarExpr};
 use planner::mir::expr;
@@ -50,7 +50,7 @@ fn is_unit(mir: &Mir) -> bool {
 
 /// The new inputs, and what each old column is in terms of the new ones.
 #[derive(Default)]
-struct Flat {
+struct FlattenedJoin {
     inputs: Vec<Mir>,
     arity: usize,
     columns: Vec<ScalarExpr>,
@@ -67,7 +67,7 @@ fn flatten(join: Mir) -> Mir {
     else {
         return join;
     };
-    let mut flat = Flat::default();
+    let mut flat = FlattenedJoin::default();
     for input in inputs {
         flat.add(input);
     }
@@ -97,7 +97,7 @@ fn flatten(join: Mir) -> Mir {
             implementation: JoinImplementation::Unimplemented,
         },
     };
-    let mut block = Block::identity(flat.arity);
+    let mut block = MirMfp::identity(flat.arity);
     block.filter(flat.predicates);
     let width = columns.len();
     block.map(columns);
@@ -123,7 +123,7 @@ fn class_predicates(classes: Vec<Vec<ScalarExpr>>, input: &Mir) -> Vec<ScalarExp
     predicates
 }
 
-impl Flat {
+impl FlattenedJoin {
     fn add(&mut self, input: Mir) {
         if is_unit(&input) {
             return;
@@ -136,7 +136,7 @@ impl Flat {
             self.inputs.push(input);
             return;
         }
-        let (block, inner) = Block::extract(input);
+        let (block, inner) = MirMfp::extract(input);
         let outputs: Option<Vec<_>> = (0..block.projection.len())
             .map(|o| block.output(o))
             .collect();

@@ -26,7 +26,7 @@
 //! This runs after the logical rewrites, which would discard the choice.
 
 use crate::access::extract::{KeyForm, lookup_keys};
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use crate::transform::equivalences::{merge, single_input};
 use crate::transform::facts;
 use crate::transform::inline_views::JOINED_MAX;
@@ -46,7 +46,7 @@ pub fn join_implementation<E>(
     arrangements: Arrangements<'_>,
     check: &impl Fn() -> Result<(), E>,
 ) -> Result<Mir, E> {
-    let (block, mut inner) = Block::extract(mir);
+    let (block, mut inner) = MirMfp::extract(mir);
     for child in inner.children_mut() {
         *child = join_implementation(child.take(), arrangements, check)?;
     }
@@ -69,7 +69,7 @@ struct IndexedInput {
     types: Vec<ColumnType>,
     keys: Vec<Vec<usize>>,
     /// From the relation to the input.
-    block: Block,
+    block: MirMfp,
     arrangements: Vec<Vec<ScalarExpr>>,
 }
 
@@ -100,7 +100,7 @@ impl IndexedInput {
     }
 }
 
-fn can_move(block: &Block) -> bool {
+fn can_move(block: &MirMfp) -> bool {
     let outputs = (0..block.projection.len()).all(|o| block.output(o).is_some());
     outputs
         && block
@@ -268,7 +268,7 @@ impl Problem {
 }
 
 fn implement(
-    block: Block,
+    block: MirMfp,
     inputs: Vec<Mir>,
     equivalences: Vec<Vec<ScalarExpr>>,
     arrangements: Arrangements<'_>,
@@ -304,7 +304,7 @@ fn implement(
 /// The join over the inputs as they are read: relations with an arrangement bare, others as they
 /// were.
 fn rebuild(
-    block: Block,
+    block: MirMfp,
     inputs: Vec<Mir>,
     equivalences: Vec<Vec<ScalarExpr>>,
     problem: &Problem,
@@ -365,7 +365,7 @@ fn rebuild(
         equivalences: merge(equivalences),
         implementation,
     };
-    let mut over = Block::identity(arity);
+    let mut over = MirMfp::identity(arity);
     over.filter(predicates);
     let width = columns.len();
     over.map(columns);

@@ -22,7 +22,7 @@
 
 mod snowflake;
 
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use crate::transform::equivalences::{offsets, single_input};
 use crate::transform::facts::equal_is_identical;
 use crate::transform::join_fusion::join;
@@ -87,7 +87,7 @@ struct Read {
 
 impl Read {
     fn of(mir: &Mir) -> Option<Read> {
-        let (block, Mir::Get { id, .. }) = Block::extract(mir.clone()) else {
+        let (block, Mir::Get { id, .. }) = MirMfp::extract(mir.clone()) else {
             return None;
         };
         let predicates = block.predicates.iter().map(|p| block.inlined(p));
@@ -112,7 +112,7 @@ struct EquiJoin {
 
 impl EquiJoin {
     fn of(mir: &Mir) -> Option<EquiJoin> {
-        let (block, inner) = Block::extract(mir.clone());
+        let (block, inner) = MirMfp::extract(mir.clone());
         let Mir::Join {
             inputs,
             equivalences,
@@ -162,7 +162,7 @@ impl LeftJoin {
         let [matched, padded] = branches(mir)? else {
             return None;
         };
-        let (padding, unmatched) = Block::extract(padded.clone());
+        let (padding, unmatched) = MirMfp::extract(padded.clone());
         let [all, Mir::Negate { input: subtracted }] = branches(&unmatched)? else {
             return None;
         };

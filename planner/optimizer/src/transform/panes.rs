@@ -14,7 +14,7 @@
 //! cannot be combined from parts, nor if equal values of a key can differ. It does not pay if a
 //! window is computed from a plain column, or a pane has a single row.
 
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use crate::transform::eager_aggregation::{Split, reduce_as};
 use crate::transform::facts::equal_is_identical;
 use crate::transform::join_fusion::join;
@@ -82,7 +82,7 @@ fn rewrite(node: &Mir) -> Option<Mir> {
 
 /// The two inputs of a cross join with several constant rows, and a block without predicates over
 /// it. The block reads the columns of the constant first.
-fn product(mir: &Mir) -> Option<(Block, [Mir; 2])> {
+fn product(mir: &Mir) -> Option<(MirMfp, [Mir; 2])> {
     let mut below = mir;
     while let Mir::Map { input, .. } | Mir::Project { input, .. } = below {
         below = input;
@@ -104,9 +104,9 @@ fn product(mir: &Mir) -> Option<(Block, [Mir; 2])> {
     let (constant, rows) = (inputs[at].clone(), inputs[1 - at].clone());
     let mut order: Vec<usize> = (0..below.arity()).collect();
     order.rotate_left(at * constant.arity());
-    let mut reordered = Block::identity(order.len());
+    let mut reordered = MirMfp::identity(order.len());
     reordered.project(&order);
-    let block = reordered.then(Block::extract(mir.clone()).0);
+    let block = reordered.then(MirMfp::extract(mir.clone()).0);
     Some((block, [rows, constant]))
 }
 

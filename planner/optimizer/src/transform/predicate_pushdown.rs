@@ -304,7 +304,7 @@ fn push_map(
     uses: &mut Uses,
 ) -> Mir {
     let arity = input.arity();
-    let mut block = crate::block::Block::identity(arity);
+    let mut block = crate::mir_mfp::MirMfp::identity(arity);
     block.map(scalars.clone());
     let (mut down, mut up) = (vec![], vec![]);
     for predicate in predicates {

@@ -18,18 +18,18 @@
 //!
 //! This runs after the logical rewrites, which would merge the joins again.
 
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use crate::transform::band_joins::is_bucket;
 use crate::transform::comparisons::{
     CANDIDATES_MAX, Inequality, best_two, inequalities, with_conjuncts,
 };
-use crate::transform::join_cut::{Cut, InputSet, Uncut, components};
+use crate::transform::join_cut::{InputSet, SplitJoin, UnsplitJoin, components};
 use plan::Mir;
 use plan::mir::JoinImplementation;
 use std::cmp::Reverse;
 
 pub fn range_joins(mir: Mir) -> Mir {
-    let (block, mut inner) = Block::extract(mir);
+    let (block, mut inner) = MirMfp::extract(mir);
     if let Some(mut cut) = best_cut(&block, &inner) {
         cut.sides = cut.sides.map(range_joins);
         return cut.into_mir(JoinImplementation::Range);
@@ -42,8 +42,8 @@ pub fn range_joins(mir: Mir) -> Mir {
     block.into_mir(inner)
 }
 
-fn best_cut(block: &Block, node: &Mir) -> Option<Cut> {
-    let join = Uncut::of(node).filter(|_| !block.predicates.is_empty())?;
+fn best_cut(block: &MirMfp, node: &Mir) -> Option<SplitJoin> {
+    let join = UnsplitJoin::of(node).filter(|_| !block.predicates.is_empty())?;
     let block = with_conjuncts(block.clone());
     let inequalities = inequalities(&block.predicates, &node.types());
     let by_keys = join.edges();
@@ -68,7 +68,7 @@ fn best_cut(block: &Block, node: &Mir) -> Option<Cut> {
 }
 
 /// Whether the inequalities rule out pairs that the key alone would have to read.
-fn pays(cut: &Cut) -> bool {
+fn pays(cut: &SplitJoin) -> bool {
     let searched = best_two(&cut.block.predicates, &cut.types(), cut.sides[0].arity());
     let is_band =
         cut.keys.iter().flatten().any(is_bucket) && searched.iter().all(Inequality::is_closed);

@@ -36,7 +36,7 @@ impl PartialJoin {
 }
 
 /// One equality that ties the next input to the rows joined so far.
-struct Tie {
+struct JoinEquality {
     left: ScalarExpr,
     right: ScalarExpr,
     ty: ColumnType,
@@ -123,7 +123,7 @@ impl Interpreter<'_> {
         joined: &mut PartialJoin,
         input: &[(Row, Diff)],
         range: &Range<usize>,
-        ties: &[Tie],
+        ties: &[JoinEquality],
         errors: &mut super::Output,
     ) -> Result<(), SqlError> {
         let key = |exprs: Vec<&ScalarExpr>| -> Vec<(ScalarExpr, ColumnType)> {
@@ -268,7 +268,7 @@ fn ties(
     range: &Range<usize>,
     equivalences: &[Vec<ScalarExpr>],
     types: &[ColumnType],
-) -> Vec<Tie> {
+) -> Vec<JoinEquality> {
     let over_input = |e: &ScalarExpr| {
         let support = e.support();
         !support.is_empty() && support.iter().all(|c| range.contains(c))
@@ -278,7 +278,7 @@ fn ties(
         let right = class.iter().find(|e| over_input(e))?;
         let mut local = right.clone();
         local.permute(&|c| c - range.start);
-        Some(Tie {
+        Some(JoinEquality {
             left: joined.localize(left),
             right: local,
             ty: right.typ(types),

@@ -1,7 +1,7 @@
 //! The columns that every table has without being asked.
 
 use crate::hir::{ColumnRef, HirScalar};
-use crate::query::{Ctx, Place, QueryContext};
+use crate::query::{Ctx, NameScope, QueryContext};
 use crate::scope::{RelationName, TABLEOID, Written, ambiguous_column};
 use crate::types::coerce::Typed;
 use repr::{Datum, SqlError, SqlType};
@@ -42,7 +42,7 @@ pub(super) fn system_column(
 /// The same of a FROM item that this place has.
 pub(super) fn system_column_of(
     qcx: &QueryContext<'_>,
-    place: Place<'_>,
+    place: NameScope<'_>,
     of: (Option<&str>, &str),
     name: &str,
     at: usize,
@@ -73,7 +73,7 @@ pub(super) fn refuse_in_definition(ctx: &Ctx<'_>, name: &str) -> Result<(), SqlE
 
 fn system_column_at(
     qcx: &QueryContext<'_>,
-    place: Place<'_>,
+    place: NameScope<'_>,
     of: Option<(Option<&str>, &str)>,
     name: &str,
     at: usize,
@@ -115,7 +115,7 @@ fn system_column_at(
 
 /// 0 for rows that nobody deletes or locks. ON CONFLICT DO UPDATE locks the rows that it updates,
 /// but not those that it inserts: that is how applications tell one from the other.
-fn xmax(place: Place<'_>, relation: &Rc<RelationName>) -> Typed {
+fn xmax(place: NameScope<'_>, relation: &Rc<RelationName>) -> Typed {
     let transaction = |id| HirScalar::literal(Datum::Oid(id), SqlType::Xid);
     let written = place.ctx.scope.written.as_ref();
     let written = written.filter(|(table, _)| Rc::ptr_eq(table, relation));
@@ -131,7 +131,12 @@ fn xmax(place: Place<'_>, relation: &Rc<RelationName>) -> Typed {
 }
 
 /// A value that each row of a table has; NULL where an outer join found no row of it.
-fn of_row(place: Place<'_>, relation: &Rc<RelationName>, value: HirScalar, ty: SqlType) -> Typed {
+fn of_row(
+    place: NameScope<'_>,
+    relation: &Rc<RelationName>,
+    value: HirScalar,
+    ty: SqlType,
+) -> Typed {
     let Some(index) = place.ctx.scope.witness(relation) else {
         return Typed::new(value, ty);
     };

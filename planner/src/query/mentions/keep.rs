@@ -1,7 +1,7 @@
 //! How the text of a definition keeps its meaning when what it reads gets more columns: stars,
 //! NATURAL and names without a relation are written out, as in PostgreSQL's `pg_get_viewdef`.
 
-use crate::query::{Ctx, NameUse, NaturalUse, Place, QueryContext};
+use crate::query::{Ctx, NameScope, NameUse, NaturalUse, QueryContext};
 use crate::scope::Scope;
 use syntax::ast::position;
 use syntax::ast::sql::{Ident, Spanned, TableFactor, WildcardAdditionalOptions};
@@ -40,7 +40,7 @@ pub(crate) fn keep_columns(
 pub(crate) fn keep_column(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,
-    place: Place<'_>,
+    place: NameScope<'_>,
     column: usize,
     ident: &Ident,
 ) {

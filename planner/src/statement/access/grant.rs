@@ -37,7 +37,7 @@ impl Object {
 }
 
 /// Who has a privilege from whom.
-type Parties = (Option<RoleId>, RoleId);
+type GranteeAndGrantor = (Option<RoleId>, RoleId);
 
 pub(super) fn grant_statement(
     session: &SessionView<'_>,
@@ -367,7 +367,7 @@ fn change(
     }
 }
 
-fn revoke(grants: &mut [Grant], (to, by): Parties, taken: Privileges, option_only: bool) {
+fn revoke(grants: &mut [Grant], (to, by): GranteeAndGrantor, taken: Privileges, option_only: bool) {
     for grant in grants.iter_mut().filter(|g| (g.to, g.by) == (to, by)) {
         grant.grantable = grant.grantable.without(taken);
         if !option_only {

@@ -23,7 +23,7 @@ use repr::{ClusterId, GlobalId, Level, SchemaId, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use syntax::ast::sql::{Ident, ObjectName};
 use syntax::ast::{
-    ColumnWishes, IngestStatement, NewConnector, ObjectKind, SourceFrom, TableFromSource,
+    IngestStatement, NewConnector, ObjectKind, SourceFrom, TableFromSource, UpstreamColumnOptions,
     UpstreamTables,
 };
 use syntax::name::Name;
@@ -148,7 +148,7 @@ fn source_of_tables(
     session: &SessionView<'_>,
     mut new: Connector,
     from: &SourceFrom,
-    columns: &ColumnWishes,
+    columns: &UpstreamColumnOptions,
     tables: &UpstreamTables,
 ) -> Result<Plan, SqlError> {
     let (origin, connection) = origin::origin(session, from)?;
@@ -277,7 +277,7 @@ fn table_from_source(session: &SessionView<'_>, table: &TableFromSource) -> Resu
     let source = source_with_tables(session, &Name::new(source)?)?;
     let into = (schema.id, name.name);
     let wrong = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-    let has_wishes = *columns != ColumnWishes::default();
+    let has_wishes = *columns != UpstreamColumnOptions::default();
     let (tables, upstream) = match (source.origin(), reference, messages) {
         (Some(Origin::Kafka(_) | Origin::Generator(_)), ..) if has_wishes => {
             return wrong(

@@ -12,7 +12,7 @@ pub enum IngestStatement {
     Source {
         head: NewConnector,
         from: SourceFrom,
-        columns: ColumnWishes,
+        columns: UpstreamColumnOptions,
         tables: UpstreamTables,
     },
     /// `CREATE SOURCE ... FROM WEBHOOK`
@@ -61,13 +61,13 @@ pub struct TableFromSource {
     pub if_not_exists: bool,
     pub source: ObjectName,
     pub reference: Option<ObjectName>,
-    pub columns: ColumnWishes,
+    pub columns: UpstreamColumnOptions,
     pub messages: Option<Box<MessageClauses>>,
 }
 
 /// What happens to some columns of upstream tables.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ColumnWishes {
+pub struct UpstreamColumnOptions {
     /// TEXT COLUMNS
     pub text: Vec<ObjectName>,
     /// EXCLUDE COLUMNS

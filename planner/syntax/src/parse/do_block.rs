@@ -9,7 +9,7 @@ mod raise;
 mod scan;
 
 use super::{Parse, Parsed, StatementParser, lex, parse_statements};
-use crate::ast::{Block, BlockStatement, Command, Destination, Handler, Statement, Target};
+use crate::ast::{BlockStatement, Command, Destination, Handler, PlpgsqlBlock, Statement, Target};
 use crate::error::unsupported_feature;
 use repr::{SqlError, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -43,7 +43,7 @@ fn language(parser: &mut StatementParser<'_>) -> Parse<()> {
 }
 
 /// Places in the block mean nothing in the statement that contains it.
-fn block(text: &str) -> Parse<Block> {
+fn block(text: &str) -> Parse<PlpgsqlBlock> {
     if text.trim_start().starts_with('#') {
         let error = unsupported_feature("#variable_conflict");
         return Err(error.with_hint("Write the table before the name of a column."));
@@ -81,7 +81,7 @@ struct Body<'t> {
 
 impl Body<'_> {
     /// A block from its DECLARE or BEGIN to its END.
-    fn whole_block(&mut self, label: Option<String>) -> Parse<Block> {
+    fn whole_block(&mut self, label: Option<String>) -> Parse<PlpgsqlBlock> {
         let variables = if self.accept("DECLARE") {
             self.declarations()?
         } else {
@@ -109,7 +109,7 @@ impl Body<'_> {
         }
         self.expect("END")?;
         self.label_again(label.as_deref())?;
-        Ok(Block {
+        Ok(PlpgsqlBlock {
             label,
             variables,
             statements,

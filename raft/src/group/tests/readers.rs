@@ -2,12 +2,12 @@
 //! others have seen.
 
 use super::*;
-use crate::Witness;
+use crate::VoterConfirmation;
 
 /// How long to wait for a position that must not come.
 const NO_POSITION_WAIT: Duration = Duration::from_millis(300);
 
-async fn position(group: &RaftGroup<Toy>, witness: Option<Witness>) -> Option<LogPos> {
+async fn position(group: &RaftGroup<Toy>, witness: Option<VoterConfirmation>) -> Option<LogPos> {
     let asked = group.read_position(witness);
     tokio::time::timeout(NO_POSITION_WAIT, asked)
         .await
@@ -27,24 +27,24 @@ async fn witnesses() -> Result<(), String> {
     wait(|| voter.voted_term() == last.term).await;
     three.isolate(leader, true);
     let term = voter.voted_term();
-    let found = position(group, Some(Witness { node, term })).await;
+    let found = position(group, Some(VoterConfirmation { node, term })).await;
     // If an election was under way, the leader need not answer.
     if group.is_leader() && voter.voted_term() == term {
         let reached = found.is_some_and(|pos| pos >= last);
         assert!(reached, "{found:?} after {last:?}");
     }
     let wrong = [
-        Witness {
+        VoterConfirmation {
             node,
             term: term + 1,
         },
-        Witness {
+        VoterConfirmation {
             node,
             term: term - 1,
         },
         // A node that is no voter, and the leader itself.
-        Witness { node: 9, term },
-        Witness { node: leader, term },
+        VoterConfirmation { node: 9, term },
+        VoterConfirmation { node: leader, term },
     ];
     for witness in wrong {
         if let Some(pos) = position(group, Some(witness)).await {
@@ -86,7 +86,7 @@ async fn a_deposed_leader_learns_so_from_the_voters_it_asks() {
     }
     let term = three.nodes[&rest[0]].group.voted_term();
     let node = rest[0];
-    for witness in [None, Some(Witness { node, term })] {
+    for witness in [None, Some(VoterConfirmation { node, term })] {
         let found = position(group, witness).await;
         assert!(
             found.is_none_or(|pos| pos >= seen),
@@ -116,7 +116,7 @@ async fn positions_are_never_behind_what_a_member_has_shown() {
         let term = reader.group.voted_term();
         let asked = three.nodes[&leader]
             .group
-            .read_position(Some(Witness { node, term }));
+            .read_position(Some(VoterConfirmation { node, term }));
         let Ok(pos) = asked.await else { continue };
         reader.group.wait_applied(pos.index).await.unwrap();
         assert!(Some(reader.toy.len()) >= seen);

@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use crate::Error;
 use crate::debezium::CONNECT_DECIMAL;
-use crate::logical::{Logical, Storage, Typing, Unit};
+use crate::logical::{Logical, LogicalTypeSet, Storage, Unit};
 use crate::value::{self, Budget};
 use crate::wire::Input;
 
@@ -102,10 +102,10 @@ pub(super) fn read_bytes<'a>(input: &mut Input<'a>) -> Result<&'a [u8], Error> {
 
 impl Leaf {
     /// A logical type that is unknown or not valid is ignored, as the specification demands.
-    pub fn new(physical: Physical, json: &Json, typing: Typing) -> Result<Leaf, Error> {
+    pub fn new(physical: Physical, json: &Json, typing: LogicalTypeSet) -> Result<Leaf, Error> {
         let (own, connect) = (json["logicalType"].as_str(), json["connect.name"].as_str());
         let name = own.or(connect).unwrap_or_default();
-        let is_full = typing != Typing::Basic;
+        let is_full = typing != LogicalTypeSet::Basic;
         let logical = match avro_logical(name, physical, json)? {
             None if is_full && connect == Some(CONNECT_DECIMAL) && physical == Physical::Bytes => {
                 connect_decimal(&json["connect.parameters"])

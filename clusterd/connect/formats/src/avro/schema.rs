@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 use super::leaf::{Leaf, Physical};
 use crate::debezium::VARIABLE_SCALE_DECIMAL;
 use crate::error::excerpt;
-use crate::logical::Typing;
+use crate::logical::LogicalTypeSet;
 use crate::{Error, Registered};
 
 /// The place of a type in [`Schema::nodes`].
@@ -55,7 +55,7 @@ pub(super) struct Field {
 }
 
 impl Schema {
-    pub fn parse(registered: &Registered, typing: Typing) -> Result<Schema, Error> {
+    pub fn parse(registered: &Registered, typing: LogicalTypeSet) -> Result<Schema, Error> {
         registered.check_size()?;
         let mut parser = Parser {
             nodes: Vec::new(),
@@ -127,7 +127,7 @@ pub(super) fn invalid(what: impl AsRef<str>) -> Error {
 struct Parser {
     nodes: Vec<Node>,
     names: BTreeMap<String, NodeId>,
-    typing: Typing,
+    typing: LogicalTypeSet,
 }
 
 impl Parser {
@@ -215,7 +215,7 @@ impl Parser {
                 Kind::Record(self.fields(required(json, "fields")?, namespace)?)
             }
         };
-        let is_decimal = self.typing != Typing::Basic
+        let is_decimal = self.typing != LogicalTypeSet::Basic
             && (name == VARIABLE_SCALE_DECIMAL || json["connect.name"] == VARIABLE_SCALE_DECIMAL)
             && matches!(&kind, Kind::Record(fields) if self.are_scale_and_digits(fields));
         self.nodes[id] = Node {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use prost_reflect::{FieldDescriptor, Kind, MapKey, MessageDescriptor, Value as Reflected};
 use repr::{Datum, Row, SqlType};
 
-use crate::logical::{Logical, Storage, Typing};
+use crate::logical::{Logical, LogicalTypeSet, Storage};
 use crate::part::{Shape, column};
 use crate::value::{self, deeper, recursive};
 use crate::{Error, debezium};
@@ -24,14 +24,14 @@ pub(super) type Numbers = Vec<Vec<(u32, usize)>>;
 
 #[derive(Default)]
 pub(super) struct Type {
-    pub meaning: Meaning,
+    pub meaning: WellKnownType,
     /// In the order of their declaration.
     pub fields: Vec<Field>,
 }
 
 /// The interpretation of a message type: a plain record, or a well-known type.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Meaning {
+pub(super) enum WellKnownType {
     #[default]
     Record,
     Timestamp,
@@ -97,7 +97,7 @@ impl Plan {
     pub fn new(
         message: &MessageDescriptor,
         is_event: bool,
-        typing: Typing,
+        typing: LogicalTypeSet,
     ) -> Result<(Plan, Shape), Error> {
         let mut planner = Planner {
             types: Vec::new(),
@@ -159,7 +159,7 @@ impl Plan {
         let event = self
             .types
             .first()
-            .filter(|ty| ty.meaning == Meaning::Record);
+            .filter(|ty| ty.meaning == WellKnownType::Record);
         let mut fields = event?.fields.iter();
         let after = fields.find(|field| field.name == debezium::AFTER)?;
         match (&after.content, &after.count) {
@@ -172,7 +172,7 @@ impl Plan {
 
     fn shape(&self, id: TypeId) -> Shape {
         let ty = &self.types[id];
-        if ty.meaning != Meaning::Record {
+        if ty.meaning != WellKnownType::Record {
             let ty = self.scalar_type(&Content::Message(id));
             return Shape::single("data", ty.unwrap_or(SqlType::Jsonb), true);
         }
@@ -203,17 +203,20 @@ impl Plan {
             Content::Scalar(scalar) => Some(scalar.sql_type()),
             Content::Enum(_) => Some(SqlType::Text),
             Content::Message(id) => match (self.types[*id].meaning, &self.types[*id].fields[..]) {
-                (Meaning::Timestamp, _) => Some(SqlType::Timestamp(None)),
-                (Meaning::Decimal | Meaning::VariableScaleDecimal | Meaning::TextDecimal, _) => {
-                    Some(SqlType::Numeric(None))
-                }
-                (Meaning::Date, _) => Some(SqlType::Date),
-                (Meaning::Time, _) => Some(SqlType::Time),
-                (Meaning::Wrapper, [only]) => match only.content {
+                (WellKnownType::Timestamp, _) => Some(SqlType::Timestamp(None)),
+                (
+                    WellKnownType::Decimal
+                    | WellKnownType::VariableScaleDecimal
+                    | WellKnownType::TextDecimal,
+                    _,
+                ) => Some(SqlType::Numeric(None)),
+                (WellKnownType::Date, _) => Some(SqlType::Date),
+                (WellKnownType::Time, _) => Some(SqlType::Time),
+                (WellKnownType::Wrapper, [only]) => match only.content {
                     Content::Scalar(scalar) => Some(scalar.sql_type()),
                     Content::Enum(_) | Content::Message(_) => None,
                 },
-                (Meaning::Record | Meaning::Wrapper | Meaning::Choice, _) => None,
+                (WellKnownType::Record | WellKnownType::Wrapper | WellKnownType::Choice, _) => None,
             },
         }
     }
@@ -238,7 +241,7 @@ impl Scalar {
 struct Planner {
     types: Vec<Type>,
     numbers: Numbers,
-    typing: Typing,
+    typing: LogicalTypeSet,
     /// By full names. With whether all of its fields are planned.
     known: BTreeMap<String, (TypeId, bool)>,
 }
@@ -253,7 +256,7 @@ impl Planner {
         let name = message.full_name();
         let meaning = meaning(message, self.typing);
         match self.known.get(name) {
-            Some((_, false)) if meaning == Meaning::Record => {
+            Some((_, false)) if meaning == WellKnownType::Record => {
                 return Err(recursive(name));
             }
             Some((id, _)) => return Ok(*id),
@@ -306,12 +309,12 @@ impl Planner {
 
     /// The logical type in the option `confluent.field_meta`.
     fn logical(&self, field: &FieldDescriptor, content: &Content) -> Option<Logical> {
-        if self.typing == Typing::Basic {
+        if self.typing == LogicalTypeSet::Basic {
             return None;
         }
         let content = match content {
             Content::Message(id) => match (self.types[*id].meaning, &self.types[*id].fields[..]) {
-                (Meaning::Wrapper, [only]) if matches!(only.count, Count::Optional(_)) => {
+                (WellKnownType::Wrapper, [only]) if matches!(only.count, Count::Optional(_)) => {
                     &only.content
                 }
                 _ => return None,
@@ -393,35 +396,35 @@ fn declared(field: &FieldDescriptor) -> String {
 }
 
 /// A schema can define a well-known name in its own way, so the fields are checked as well.
-fn meaning(message: &MessageDescriptor, typing: Typing) -> Meaning {
+fn meaning(message: &MessageDescriptor, typing: LogicalTypeSet) -> WellKnownType {
     let fields: Vec<_> = message.fields().collect();
     let is_singular = fields.iter().all(|field| !field.is_list());
     match (message.full_name(), fields.len()) {
-        ("google.protobuf.Timestamp", 2) => Meaning::Timestamp,
-        ("confluent.type.Decimal", 3) => Meaning::Decimal,
-        ("google.protobuf.Value", 6) => Meaning::Choice,
+        ("google.protobuf.Timestamp", 2) => WellKnownType::Timestamp,
+        ("confluent.type.Decimal", 3) => WellKnownType::Decimal,
+        ("google.protobuf.Value", 6) => WellKnownType::Choice,
         ("google.protobuf.Struct" | "google.protobuf.ListValue", 1)
             if fields[0].kind().as_message().is_some() =>
         {
-            Meaning::Wrapper
+            WellKnownType::Wrapper
         }
         (name, 1)
             if is_singular && name.starts_with("google.protobuf.") && name.ends_with("Value") =>
         {
-            Meaning::Wrapper
+            WellKnownType::Wrapper
         }
-        _ if typing == Typing::Basic || !is_singular => Meaning::Record,
-        ("google.type.Date", 3) => Meaning::Date,
-        ("google.type.TimeOfDay", 4) => Meaning::Time,
-        ("google.type.Decimal", 1) => Meaning::TextDecimal,
+        _ if typing == LogicalTypeSet::Basic || !is_singular => WellKnownType::Record,
+        ("google.type.Date", 3) => WellKnownType::Date,
+        ("google.type.TimeOfDay", 4) => WellKnownType::Time,
+        ("google.type.Decimal", 1) => WellKnownType::TextDecimal,
         // Kafka Connect defines it inside the first message that uses it.
         (_, 2)
             if message.name() == "VariableScaleDecimal"
                 && (fields[0].kind(), fields[1].kind()) == (Kind::Int32, Kind::Bytes) =>
         {
-            Meaning::VariableScaleDecimal
+            WellKnownType::VariableScaleDecimal
         }
-        _ => Meaning::Record,
+        _ => WellKnownType::Record,
     }
 }
 

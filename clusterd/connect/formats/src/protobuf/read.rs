@@ -3,7 +3,7 @@
 use repr::format::parse_datum;
 use repr::{Date, Datum, FormatCtx, RowArena, SqlType};
 
-use super::plan::{Content, Count, Field, Meaning, Numbers, Plan, Scalar, Type, TypeId};
+use super::plan::{Content, Count, Field, Numbers, Plan, Scalar, Type, TypeId, WellKnownType};
 use crate::Error;
 use crate::logical::{Logical, Unit};
 use crate::value::{self, Budget, Value, deeper};
@@ -212,7 +212,7 @@ fn convert<'a>(
 }
 
 fn interpret<'a>(
-    meaning: Meaning,
+    meaning: WellKnownType,
     mut fields: Vec<(&'a str, Value<'a>)>,
     budget: &mut Budget,
     arena: &'a RowArena,
@@ -220,30 +220,30 @@ fn interpret<'a>(
     use Datum::{Bytes, Int32, Int64, String};
     use Value::Scalar;
     match (meaning, &fields[..]) {
-        (Meaning::Record, _) => Ok(Value::Object(fields)),
-        (Meaning::Wrapper, _) => Ok(fields.swap_remove(0).1),
-        (Meaning::Choice, _) => {
+        (WellKnownType::Record, _) => Ok(Value::Object(fields)),
+        (WellKnownType::Wrapper, _) => Ok(fields.swap_remove(0).1),
+        (WellKnownType::Choice, _) => {
             // The first field stands for null.
             let mut values = fields.into_iter().skip(1).map(|(_, value)| value);
             Ok(values.find(|value| !value.is_null()).unwrap_or(Value::NULL))
         }
         (
-            Meaning::Timestamp,
+            WellKnownType::Timestamp,
             [
                 (_, Scalar(Int64(seconds))),
                 (_, Scalar(Int32(nanos @ 0..1_000_000_000))),
             ],
         ) => value::timestamp(i128::from(*seconds) * 1_000_000 + i128::from(nanos / 1000))
             .map(Scalar),
-        (Meaning::Timestamp, _) => Err(Error::new("a timestamp is not valid")),
-        (Meaning::Decimal, [(_, Scalar(Bytes(digits))), _, (_, Scalar(Int32(scale)))])
+        (WellKnownType::Timestamp, _) => Err(Error::new("a timestamp is not valid")),
+        (WellKnownType::Decimal, [(_, Scalar(Bytes(digits))), _, (_, Scalar(Int32(scale)))])
         | (
-            Meaning::VariableScaleDecimal,
+            WellKnownType::VariableScaleDecimal,
             [(_, Scalar(Int32(scale))), (_, Scalar(Bytes(digits)))],
         ) => value::scaled(digits, (*scale).into(), budget, arena).map(Scalar),
         // `google.type.Decimal` defines the empty string as zero.
-        (Meaning::TextDecimal, [(_, Scalar(String("")))]) => Ok(Scalar(value::integer(0))),
-        (Meaning::TextDecimal, [(_, Scalar(String(text)))]) => {
+        (WellKnownType::TextDecimal, [(_, Scalar(String("")))]) => Ok(Scalar(value::integer(0))),
+        (WellKnownType::TextDecimal, [(_, Scalar(String(text)))]) => {
             let exponent = text
                 .split_once(['e', 'E'])
                 .and_then(|(_, exponent)| exponent.parse::<i32>().ok());
@@ -255,11 +255,14 @@ fn interpret<'a>(
                 arena,
             )?))
         }
-        (Meaning::Decimal | Meaning::VariableScaleDecimal | Meaning::TextDecimal, _) => {
-            Err(Error::new("a decimal is not valid"))
-        }
         (
-            Meaning::Date,
+            WellKnownType::Decimal
+            | WellKnownType::VariableScaleDecimal
+            | WellKnownType::TextDecimal,
+            _,
+        ) => Err(Error::new("a decimal is not valid")),
+        (
+            WellKnownType::Date,
             [
                 (_, Scalar(Int32(year @ 1..))),
                 (_, Scalar(Int32(month))),
@@ -269,9 +272,9 @@ fn interpret<'a>(
             let date = Date::from_civil(*year, *month, *day).map_err(|_| not_a_date())?;
             Ok(Scalar(Datum::Date(date)))
         }
-        (Meaning::Date, _) => Err(not_a_date()),
+        (WellKnownType::Date, _) => Err(not_a_date()),
         (
-            Meaning::Time,
+            WellKnownType::Time,
             [
                 (_, Scalar(Int32(hours @ 0..=24))),
                 (_, Scalar(Int32(minutes @ 0..60))),
@@ -284,7 +287,7 @@ fn interpret<'a>(
                 .integer(seconds * 1_000_000_000 + i64::from(*nanos))
                 .map(Scalar)
         }
-        (Meaning::Time, _) => Err(Error::new("a time is not valid")),
+        (WellKnownType::Time, _) => Err(Error::new("a time is not valid")),
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct NewTopic<'a> {
 
 /// A place in a partition.
 #[derive(Clone, Copy)]
-pub(crate) enum Place {
+pub(crate) enum OffsetSpec {
     Oldest,
     /// Behind the newest message, even if its transaction is open.
     End,
@@ -95,15 +95,15 @@ impl Client {
         &self,
         topic: &str,
         partitions: usize,
-        place: Place,
+        place: OffsetSpec,
     ) -> Result<Vec<i64>, Failure> {
         topic_name(topic)?;
         let doing = format!("look up the offsets of topic \"{topic}\"");
         let mut wait = self.wait(&doing, ANSWER_TIME_MAX);
         let wanted = match place {
-            Place::Oldest => Offset::Beginning,
-            Place::End => Offset::End,
-            Place::Time(ms) => Offset::Offset(ms.max(0)),
+            OffsetSpec::Oldest => Offset::Beginning,
+            OffsetSpec::End => Offset::End,
+            OffsetSpec::Time(ms) => Offset::Offset(ms.max(0)),
         };
         let mut list = TopicPartitionList::with_capacity(partitions);
         for partition in (0..).take(partitions) {
@@ -126,7 +126,7 @@ impl Client {
                 }
                 let at = usize::try_from(found.partition).ok();
                 if let Some(offset) = at.and_then(|at| offsets.get_mut(at)) {
-                    let is_valid = found.offset >= 0 || matches!(place, Place::Time(_));
+                    let is_valid = found.offset >= 0 || matches!(place, OffsetSpec::Time(_));
                     *offset = is_valid.then_some(found.offset);
                 }
             }

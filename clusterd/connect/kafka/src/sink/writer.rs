@@ -8,7 +8,7 @@ use formats::{Encoder, Record};
 use super::progress::Progress;
 use super::{Batch, CREATE_AGAIN, Sink};
 use crate::brokers::missing;
-use crate::native::{NewTopic, Place, Producer};
+use crate::native::{NewTopic, OffsetSpec, Producer};
 use crate::worker::Worker;
 use crate::{format_failure, ids_differ, permanent};
 
@@ -85,7 +85,7 @@ impl Writer {
 
     pub(super) fn progress_end(&self) -> Result<i64, Failure> {
         let client = &self.producer.client;
-        Ok(client.offsets(&self.progress_topic, 1, Place::End)?[0])
+        Ok(client.offsets(&self.progress_topic, 1, OffsetSpec::End)?[0])
     }
 
     /// Creates the topic if nothing was written yet. Otherwise it has to be the one that was

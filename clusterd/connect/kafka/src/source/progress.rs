@@ -2,7 +2,7 @@
 
 use connect::{Run, State};
 
-use super::{Gather, Position};
+use super::{BatchCollector, Position};
 
 /// Stands in for the mean size of messages until one was read.
 const MESSAGE_BYTES_GUESS: u64 = 100;
@@ -36,7 +36,7 @@ impl<'a> Progress<'a> {
 
     /// An error stays in the status until reading works: brokers may answer questions and refuse
     /// fetches.
-    pub(super) fn note_reading(&mut self, gather: &Gather<'_>) {
+    pub(super) fn note_reading(&mut self, gather: &BatchCollector<'_>) {
         if !self.is_streaming && gather.works() {
             self.is_streaming = true;
             let status = self.run.status;

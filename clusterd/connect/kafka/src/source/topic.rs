@@ -7,7 +7,7 @@ use host::Clock;
 
 use super::{Position, Source};
 use crate::brokers::missing;
-use crate::native::{Client, Config, Place, Topic};
+use crate::native::{Client, Config, OffsetSpec, Topic};
 use crate::worker::Worker;
 use crate::{ids_differ, permanent, transient};
 
@@ -69,8 +69,8 @@ impl<'a> Inspector<'a> {
             );
         }
         self.check_identity(&position, &topic)?;
-        let oldest = self.offsets(&topic, Place::Oldest).await?;
-        let ends = self.offsets(&topic, Place::End).await?;
+        let oldest = self.offsets(&topic, OffsetSpec::Oldest).await?;
+        let ends = self.offsets(&topic, OffsetSpec::End).await?;
         for next in position.tables.values_mut() {
             // All messages of a partition that was added are new.
             next.resize(topic.partitions, 0);
@@ -108,7 +108,7 @@ impl<'a> Inspector<'a> {
         if !wants_ends {
             return Ok(None);
         }
-        let ends = self.offsets(&topic, Place::End).await?;
+        let ends = self.offsets(&topic, OffsetSpec::End).await?;
         self.check_ends(position, &ends)?;
         Ok(Some(Ends {
             offsets: ends,
@@ -133,7 +133,7 @@ impl<'a> Inspector<'a> {
         let oldest = async {
             let topic = self.topic().await?;
             self.check_identity(position, &topic)?;
-            Ok::<_, Failure>(self.offsets(&topic, Place::Oldest).await?[partition])
+            Ok::<_, Failure>(self.offsets(&topic, OffsetSpec::Oldest).await?[partition])
         };
         match oldest.await {
             Ok(oldest) if offset < oldest => {
@@ -186,7 +186,7 @@ impl<'a> Inspector<'a> {
                 offsets.clone()
             }
             Start::Timestamp(ms) => {
-                let found = self.offsets(topic, Place::Time(*ms)).await?;
+                let found = self.offsets(topic, OffsetSpec::Time(*ms)).await?;
                 // A message that has arrived since `ends` is read in any case.
                 let or_end =
                     |(found, end): (i64, &i64)| if found < 0 { *end } else { found.min(*end) };
@@ -258,7 +258,7 @@ impl<'a> Inspector<'a> {
         found.ok_or_else(|| missing(self.name))
     }
 
-    async fn offsets(&self, topic: &Topic, place: Place) -> Result<Vec<i64>, Failure> {
+    async fn offsets(&self, topic: &Topic, place: OffsetSpec) -> Result<Vec<i64>, Failure> {
         let (name, partitions) = (self.name.to_owned(), topic.partitions);
         let ask = move |client: &mut Client| client.offsets(&name, partitions, place);
         self.client.call(ask).await

@@ -5,7 +5,7 @@
 //! at once, unless rows would go with it.
 
 use super::change_nodes;
-use super::departure::Departure;
+use super::removal_waiter::NodeRemovalWaiter;
 use futures::future::try_join_all;
 use node::backup::size_text;
 use node::env::transfer;
@@ -28,15 +28,15 @@ const PROGRESS_WITHIN: Duration = Duration::from_secs(600);
 
 /// Parts of a node that have too few copies on the others.
 #[derive(Default)]
-pub(super) struct Shortfall {
+pub(super) struct UnderReplicatedParts {
     parts: usize,
     bytes: u64,
     tables: Vec<String>,
 }
 
-impl fmt::Display for Shortfall {
+impl fmt::Display for UnderReplicatedParts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Shortfall {
+        let UnderReplicatedParts {
             parts,
             bytes,
             tables,
@@ -54,8 +54,8 @@ impl fmt::Display for Shortfall {
 /// # Errors
 /// If the node is silent and has the only copy of a part, if copying stalls, or if the statement is
 /// cancelled. The node has not been removed.
-pub(super) async fn await_copies(departure: &Departure<'_>, id: NodeId) -> Result<()> {
-    let Departure { adapter, cancel } = departure;
+pub(super) async fn await_copies(departure: &NodeRemovalWaiter<'_>, id: NodeId) -> Result<()> {
+    let NodeRemovalWaiter { adapter, cancel } = departure;
     let (storage, clock) = (adapter.env.storage(), &adapter.host.clock);
     let has_parts = storage
         .view()
@@ -118,7 +118,7 @@ pub(super) async fn await_copies(departure: &Departure<'_>, id: NodeId) -> Resul
 }
 
 /// Has one other holder of each part read its copy, and repair it while this node is still there.
-async fn verify_copies(departure: &Departure<'_>, id: NodeId) -> Result<()> {
+async fn verify_copies(departure: &NodeRemovalWaiter<'_>, id: NodeId) -> Result<()> {
     let env = &departure.adapter.env;
     let (state, others) = (
         env.storage().view().for_backup(),
@@ -155,14 +155,18 @@ async fn verify_copies(departure: &Departure<'_>, id: NodeId) -> Result<()> {
 }
 
 /// The parts that the other nodes have yet to copy from a draining node.
-pub(super) fn pending(departure: &Departure<'_>, state: &State, id: NodeId) -> Option<Shortfall> {
+pub(super) fn pending(
+    departure: &NodeRemovalWaiter<'_>,
+    state: &State,
+    id: NodeId,
+) -> Option<UnderReplicatedParts> {
     let mut takers = answering(departure, state, id);
     takers.retain(|node| state.nodes()[node].status == NodeStatus::Active);
     shortfall(state, id, &takers, takers.len().clamp(1, COPIES))
 }
 
 /// The other core nodes that answer.
-fn answering(departure: &Departure<'_>, state: &State, id: NodeId) -> BTreeSet<NodeId> {
+fn answering(departure: &NodeRemovalWaiter<'_>, state: &State, id: NodeId) -> BTreeSet<NodeId> {
     state
         .core_nodes()
         .map(|node| node.id)
@@ -175,8 +179,8 @@ fn shortfall(
     id: NodeId,
     others: &BTreeSet<NodeId>,
     copies: usize,
-) -> Option<Shortfall> {
-    let (mut found, mut shards) = (Shortfall::default(), BTreeSet::new());
+) -> Option<UnderReplicatedParts> {
+    let (mut found, mut shards) = (UnderReplicatedParts::default(), BTreeSet::new());
     for listed in state.parts().values() {
         if listed.holders.contains(&id) && listed.holders.intersection(others).count() < copies {
             found.parts += 1;

@@ -10,12 +10,12 @@ use host::Instant;
 use repr::SqlState;
 use repr::error::Result;
 use session::Session;
-use session::adapter::fair::Place;
+use session::adapter::fair::QueueWaitOutcome;
 use session::transaction::failure::Failure;
-use syntax::ast::{Block, Statement};
+use syntax::ast::{PlpgsqlBlock, Statement};
 
 struct SingleDo<'a> {
-    block: &'a Block,
+    block: &'a PlpgsqlBlock,
     deadline: Option<Instant>,
     retries: u32,
     /// Whether a rollback has undone all that the last attempt did.
@@ -25,7 +25,7 @@ struct SingleDo<'a> {
 /// Runs the block in a transaction of its own, and commits that.
 pub(super) async fn run_alone(
     session: &mut Session,
-    block: &Block,
+    block: &PlpgsqlBlock,
     deadline: Option<Instant>,
 ) -> Result<()> {
     retry::run(
@@ -43,7 +43,11 @@ pub(super) async fn run_alone(
 impl Retryable for SingleDo<'_> {
     type Output = ();
 
-    async fn attempt(&mut self, session: &mut Session, _: Option<Place>) -> Result<(), Failure> {
+    async fn attempt(
+        &mut self,
+        session: &mut Session,
+        _: Option<QueueWaitOutcome>,
+    ) -> Result<(), Failure> {
         settle_locks(&mut session.attempt()).await?;
         // Advisory locks of the session outlast a rollback.
         let locks = session.durable_locks().session_locks().clone();

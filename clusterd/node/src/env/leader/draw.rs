@@ -4,7 +4,7 @@ use super::{Attempt, Env, Failed};
 use bytes::Bytes;
 use protocol::Kind;
 use protocol::sequences::{Draw, DrawAnswer, DrawCall, Drawn};
-use raft::{ReadError, Witness};
+use raft::{ReadError, VoterConfirmation};
 use repr::NodeId;
 use repr::error::Result;
 use std::pin::pin;
@@ -47,7 +47,7 @@ impl Env {
     /// was committed before this call. `voter`: the requesting node and its voted term, which saves
     /// a request to it.
     pub async fn confirm_lead(&self, voter: Option<(NodeId, u64)>) -> Result<(), ReadError> {
-        let witness = voter.map(|(node, term)| Witness { node: node.0, term });
+        let witness = voter.map(|(node, term)| VoterConfirmation { node: node.0, term });
         let confirmed = pin!(self.group.read_index_with(witness));
         let confirmed = self.while_confirmed(confirmed).await;
         confirmed.unwrap_or(Err(ReadError::NoQuorum)).map(drop)

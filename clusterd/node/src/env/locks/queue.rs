@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// A request is granted if it conflicts neither with a holder nor with an earlier waiter.
 #[derive(Default)]
 pub(super) struct LockQueue {
-    holders: BTreeMap<Session, Holding>,
+    holders: BTreeMap<Session, SessionLockModes>,
     /// The number of holders in each mode, so that a request need not look at all holders.
     counts: [u32; LockMode::ALL.len()],
     waiters: VecDeque<Waiter>,
@@ -17,7 +17,7 @@ pub(super) struct LockQueue {
 
 /// The modes in which one session holds an object.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Holding {
+pub(super) struct SessionLockModes {
     /// Modes that the manager has granted.
     pub granted: LockModes,
     /// Modes that the session has in the log. Only the log ends them.
@@ -44,7 +44,7 @@ impl Waiter {
     }
 }
 
-impl Holding {
+impl SessionLockModes {
     fn modes(self) -> LockModes {
         self.granted.union(self.durable).union(self.committing)
     }
@@ -65,15 +65,19 @@ impl LockQueue {
             .is_some_and(|waiter| waiter.session == *session)
     }
 
-    pub fn holding(&self, session: &Session) -> Holding {
+    pub fn holding(&self, session: &Session) -> SessionLockModes {
         self.holders.get(session).copied().unwrap_or_default()
     }
 
     /// Changes the modes that a session holds, and returns them as they were before.
-    pub fn change(&mut self, session: Session, change: impl FnOnce(&mut Holding)) -> Holding {
+    pub fn change(
+        &mut self,
+        session: Session,
+        change: impl FnOnce(&mut SessionLockModes),
+    ) -> SessionLockModes {
         let mut entry = match self.holders.entry(session) {
             Entry::Occupied(entry) => entry,
-            Entry::Vacant(entry) => entry.insert_entry(Holding::default()),
+            Entry::Vacant(entry) => entry.insert_entry(SessionLockModes::default()),
         };
         let holding = entry.get_mut();
         let before = *holding;

@@ -1,7 +1,7 @@
 //! The changes of a subscription, batch by batch. Each batch is compared with a catalog that is at
 //! least as new, before the client gets it.
 
-use super::switch::{PendingSwitch, RunningStage, Stage, Successors};
+use super::switch::{PendingSwitch, RunningStage, Stage, SubscriptionReplanner};
 use crate::adapter::Adapter;
 use crate::adapter::lease::SubscriptionLease;
 use crate::adapter::view_errors::with_view_name;
@@ -31,7 +31,7 @@ pub struct Changes {
     early_bytes: usize,
     /// Changes before this time have been returned, or are not wanted.
     returned: Timestamp,
-    successors: Arc<dyn Successors>,
+    successors: Arc<dyn SubscriptionReplanner>,
     switch: Option<PendingSwitch>,
     has_switched: bool,
     /// A relation that it reads was dropped. This error follows the changes that have arrived.
@@ -45,7 +45,7 @@ impl Changes {
     pub async fn begin(
         adapter: &Arc<Adapter>,
         stage: Stage,
-        successors: Arc<dyn Successors>,
+        successors: Arc<dyn SubscriptionReplanner>,
         lease: SubscriptionLease,
         admission: Admission,
     ) -> Result<Changes> {

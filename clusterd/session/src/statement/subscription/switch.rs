@@ -73,7 +73,7 @@ pub fn set_snapshot(dataflow: &mut Dataflow, is_wanted: bool) {
 }
 
 /// Plans a subscription's query again.
-pub trait Successors: Send + Sync {
+pub trait SubscriptionReplanner: Send + Sync {
     /// The stage that begins with the rows at the switch `at`.
     ///
     /// # Errors
@@ -138,7 +138,7 @@ impl PendingSwitch {
     pub fn begin(
         adapter: &Arc<Adapter>,
         state: &State,
-        successors: &dyn Successors,
+        successors: &dyn SubscriptionReplanner,
         old: &Stage,
         from: Timestamp,
         at: Timestamp,

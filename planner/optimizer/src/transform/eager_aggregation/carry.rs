@@ -20,7 +20,7 @@ use planner::mir::{boxed, expr};
 use repr::Datum;
 
 /// A plan with the columns of the partial results, followed by those that it had.
-pub struct Carried {
+pub struct PlanWithPartials {
     pub mir: Mir,
     pub lineage: Lineage,
 }
@@ -105,11 +105,11 @@ fn carriers(mir: &Mir, source: Id, column: Option<usize>) -> Vec<(usize, Option<
 }
 
 /// The plan over the partial results, to which it adds the keys that it reads.
-pub fn carry(mir: &Mir, column: Option<usize>, partial: &mut Partial) -> Option<Carried> {
+pub fn carry(mir: &Mir, column: Option<usize>, partial: &mut Partial) -> Option<PlanWithPartials> {
     if is_read(mir, partial.source) {
         let types = mir.types();
         let columns = (0..types.len()).map(|c| Some(ScalarExpr::Column(c)));
-        return Some(Carried {
+        return Some(PlanWithPartials {
             lineage: Lineage(columns.collect()),
             mir: Mir::Map {
                 input: boxed(partial.read(mir)?),
@@ -135,7 +135,7 @@ pub fn carry(mir: &Mir, column: Option<usize>, partial: &mut Partial) -> Option<
         Mir::Map { scalars, .. } => mapped(mir, scalars, below, width),
         Mir::Project { outputs, .. } => {
             let own = outputs.iter().map(|c| c + width);
-            Some(Carried {
+            Some(PlanWithPartials {
                 lineage: Lineage(
                     outputs
                         .iter()
@@ -151,12 +151,12 @@ pub fn carry(mir: &Mir, column: Option<usize>, partial: &mut Partial) -> Option<
                 matches!(below.lineage.origin(p), Origin::Others).then(|| shifted(p, width))
             };
             let predicates = predicates.iter().map(of_others).collect::<Option<_>>()?;
-            Some(Carried {
+            Some(PlanWithPartials {
                 mir: expr::filtered(below.mir, predicates),
                 lineage: below.lineage,
             })
         }
-        Mir::Negate { .. } => Some(Carried {
+        Mir::Negate { .. } => Some(PlanWithPartials {
             mir: Mir::Negate {
                 input: boxed(below.mir),
             },
@@ -173,8 +173,13 @@ fn project(input: Mir, outputs: impl Iterator<Item = usize>) -> Mir {
     }
 }
 
-fn mapped(map: &Mir, scalars: &[ScalarExpr], below: Carried, width: usize) -> Option<Carried> {
-    let Carried { mir, mut lineage } = below;
+fn mapped(
+    map: &Mir,
+    scalars: &[ScalarExpr],
+    below: PlanWithPartials,
+    width: usize,
+) -> Option<PlanWithPartials> {
+    let PlanWithPartials { mir, mut lineage } = below;
     let types = map.types();
     let mut kept = vec![];
     for scalar in scalars {
@@ -194,7 +199,7 @@ fn mapped(map: &Mir, scalars: &[ScalarExpr], below: Carried, width: usize) -> Op
         input: boxed(mir),
         scalars: kept,
     };
-    Some(Carried { mir, lineage })
+    Some(PlanWithPartials { mir, lineage })
 }
 
 /// The join with `below` in place of the input at `position`.
@@ -202,9 +207,9 @@ fn joined(
     inputs: &[Mir],
     equivalences: &[Vec<ScalarExpr>],
     position: usize,
-    below: Carried,
+    below: PlanWithPartials,
     partial: &mut Partial,
-) -> Option<Carried> {
+) -> Option<PlanWithPartials> {
     let (start, width) = (offsets(inputs)[position], partial.arity());
     let arity: usize = inputs.iter().map(Mir::arity).sum();
     let mut lineage = Lineage([vec![None; start], below.lineage.0].concat());
@@ -229,7 +234,7 @@ fn joined(
     }
     inputs.insert(position, below.mir);
     let outputs = (start..start + width).chain((0..arity).map(moved));
-    Some(Carried {
+    Some(PlanWithPartials {
         mir: project(join(inputs, classes), outputs),
         lineage,
     })
@@ -239,7 +244,7 @@ fn union(
     inputs: &[Mir],
     carriers: &[(usize, Option<usize>)],
     partial: &mut Partial,
-) -> Option<Carried> {
+) -> Option<PlanWithPartials> {
     // Groups do not cancel against single rows.
     if carriers.len() < inputs.len() && inputs.iter().any(facts::is_negated) {
         return None;
@@ -259,7 +264,7 @@ fn union(
         .map(|(carried, input)| carried.or_else(|| padded(input, &lineage, partial)))
         .collect::<Option<_>>()?;
     let mir = Mir::Union { inputs };
-    Some(Carried { mir, lineage })
+    Some(PlanWithPartials { mir, lineage })
 }
 
 /// A branch that has NULL in all columns of the source, with the partial results of such a row.

@@ -16,7 +16,7 @@
 //! scale stays. A product is split only if its factors have declared scales. That rules out
 //! rounding, and infinities, for which `(0 + 1) * y` is not `0 * y + 1 * y`.
 
-use super::carry::{Carried, Lineage, Origin, shifted};
+use super::carry::{Lineage, Origin, PlanWithPartials, shifted};
 use super::partial::Partial;
 use crate::transform::scalars::{
     as_number, call, case, int8, numeric_call, parts, to_numeric, unwidened,
@@ -89,7 +89,7 @@ impl Split {
 
 /// The Reduce over an input that carries partial results. `types` are those that the input had.
 pub fn combine(
-    input: Carried,
+    input: PlanWithPartials,
     types: &[ColumnType],
     group_key: &[ScalarExpr],
     aggregates: &[AggregateExpr],

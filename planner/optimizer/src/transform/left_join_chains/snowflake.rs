@@ -12,7 +12,7 @@
 //! sides are unique in their keys: the inner result could be larger than the whole.
 
 use super::{EquiJoin, LeftJoin};
-use crate::block::Block;
+use crate::mir_mfp::MirMfp;
 use crate::transform::cse::hoist;
 use crate::transform::facts::base_relation;
 use crate::transform::inline_lets::{bind, count_uses, get_local};
@@ -51,7 +51,7 @@ pub fn nest(mir: &mut Mir) {
 /// both joins, and the read of it that replaces `second`.
 fn nested(id: u64, first: &Mir, second: &Mir) -> Option<(Mir, Mir)> {
     let mut second = LeftJoin::of(second).filter(|join| join.matched.read.id == Id::Local(id))?;
-    let (block, first) = Block::extract(first.clone());
+    let (block, first) = MirMfp::extract(first.clone());
     let mut first = LeftJoin::of(&first)?;
     let fits = block.scalars.is_empty()
         && block.predicates.is_empty()

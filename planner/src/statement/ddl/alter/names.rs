@@ -82,7 +82,7 @@ pub(crate) fn with_new_names(
 }
 
 /// Items, and the rules of tables.
-type Retold = (Vec<Item>, Vec<(GlobalId, Vec<Rule>)>);
+type RewrittenDefinitions = (Vec<Item>, Vec<(GlobalId, Vec<Rule>)>);
 
 /// Items and rules of tables whose texts are others after a type has another name, or one of its
 /// labels or fields. Those that do not have the old word in their texts are not looked at.
@@ -90,7 +90,7 @@ pub(crate) fn after_type_change(
     before: &Catalog,
     after: &Catalog,
     word: &str,
-) -> Result<Retold, SqlError> {
+) -> Result<RewrittenDefinitions, SqlError> {
     let after = &with_functions_renamed(before, after);
     let renaming = Renaming { before, after };
     let (mut updates, mut rules) = (vec![], vec![]);

@@ -1,8 +1,8 @@
 //! CREATE SOURCE, CREATE TABLE FROM SOURCE and ALTER SOURCE REFRESH.
 
 use crate::ast::{
-    ColumnWishes, CreateSource, IngestStatement, NewConnector, SourceFrom, Statement,
-    TableFromSource, UpstreamTables,
+    CreateSource, IngestStatement, NewConnector, SourceFrom, Statement, TableFromSource,
+    UpstreamColumnOptions, UpstreamTables,
 };
 use crate::error::unsupported_feature;
 use crate::parse::connector::messages::message_clauses;
@@ -99,7 +99,7 @@ pub(crate) fn create_source(parser: &mut StatementParser<'_>) -> Parse<Statement
         let webhook = IngestStatement::Webhook(head, webhook_clauses(parser)?);
         return Ok(Statement::Ingest(Box::new(webhook)));
     }
-    let mut columns = ColumnWishes::default();
+    let mut columns = UpstreamColumnOptions::default();
     let from = match source_from(parser, &mut columns)? {
         None => return unsupported_after(parser, "CREATE SOURCE FROM"),
         Some(SourceFrom::Generator { name, options }) if name == "counter" => {
@@ -133,7 +133,7 @@ pub(crate) fn create_source(parser: &mut StatementParser<'_>) -> Parse<Statement
 /// `None` if it is no known kind of source.
 fn source_from(
     parser: &mut StatementParser<'_>,
-    columns: &mut ColumnWishes,
+    columns: &mut UpstreamColumnOptions,
 ) -> Parse<Option<SourceFrom>> {
     Ok(Some(if parser.accept(&["POSTGRES"]) {
         let connection = connection_name(parser)?;
@@ -233,7 +233,7 @@ fn upstream_tables(parser: &mut StatementParser<'_>) -> Parse<UpstreamTables> {
 }
 
 /// `TEXT COLUMNS (...)` or `EXCLUDE COLUMNS (...)`
-fn column_wish(parser: &mut StatementParser<'_>, columns: &mut ColumnWishes) -> Parse<()> {
+fn column_wish(parser: &mut StatementParser<'_>, columns: &mut UpstreamColumnOptions) -> Parse<()> {
     let list = if parser.accept(&["TEXT"]) {
         &mut columns.text
     } else {
@@ -248,7 +248,10 @@ fn column_wish(parser: &mut StatementParser<'_>, columns: &mut ColumnWishes) -> 
 }
 
 /// The rest of a list of them, with its closing parenthesis.
-fn more_column_wishes(parser: &mut StatementParser<'_>, columns: &mut ColumnWishes) -> Parse<()> {
+fn more_column_wishes(
+    parser: &mut StatementParser<'_>,
+    columns: &mut UpstreamColumnOptions,
+) -> Parse<()> {
     while parser.accept_token(&Token::Comma) {
         column_wish(parser, columns)?;
     }
@@ -281,7 +284,7 @@ pub(crate) fn create_table_from_source(parser: &mut StatementParser<'_>) -> Pars
         reference = Some(parser.object_name()?);
         parser.expect_token(&Token::RParen)?;
     }
-    let mut columns = ColumnWishes::default();
+    let mut columns = UpstreamColumnOptions::default();
     if parser.accept(&["WITH"]) {
         parser.expect_token(&Token::LParen)?;
         column_wish(parser, &mut columns)?;

@@ -336,11 +336,11 @@ fn regexp_like<'a>(a: &[Datum<'a>], rules: Rules) -> EvalResult<'a> {
 /// Looks whether many searches, of which each may go to the end of the text whatever it finds, are
 /// still wanted.
 #[derive(Default)]
-struct Looks {
+struct CancelCheckCounter {
     searched: usize,
 }
 
-impl Looks {
+impl CancelCheckCounter {
     /// Call before searching a text of length `bytes`.
     fn search(&mut self, bytes: usize) -> Result<(), SqlError> {
         self.searched += bytes;
@@ -358,7 +358,7 @@ struct Matches<'r, 't> {
     search: Search<'r, 't>,
     text: &'t str,
     from: Option<usize>,
-    looks: Looks,
+    looks: CancelCheckCounter,
 }
 
 impl<'r, 't> Matches<'r, 't> {
@@ -367,7 +367,7 @@ impl<'r, 't> Matches<'r, 't> {
             search: regex.search(text),
             text,
             from,
-            looks: Looks::default(),
+            looks: CancelCheckCounter::default(),
         }
     }
 

@@ -7,7 +7,7 @@ use crate::parse::Parsed;
 use repr::SqlState;
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Block {
+pub struct PlpgsqlBlock {
     pub label: Option<String>,
     pub variables: Vec<Declaration>,
     pub statements: Vec<BlockStatement>,
@@ -120,7 +120,7 @@ pub enum BlockStatement {
     Raise(Raise),
     /// RAISE without anything: the error that a handler has caught goes on.
     RaiseAgain,
-    Block(Block),
+    Block(PlpgsqlBlock),
 }
 
 /// EXECUTE: the text of a statement with the values of its parameters.

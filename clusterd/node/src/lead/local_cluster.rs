@@ -30,7 +30,7 @@ const HAND_OVER_WITHIN: Duration = Duration::from_secs(2);
 
 /// The intended placement of a CLUSTER.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Wanted {
+pub struct DesiredPlacement {
     pub size: Size,
     /// The nodes of all replicas, including leaving ones.
     pub replicas: BTreeMap<ReplicaId, NodeId>,
@@ -39,18 +39,18 @@ pub struct Wanted {
     pub processes: BTreeMap<ReplicaId, Vec<NodeId>>,
     /// The numbers of workers of leaving replicas, which keep the ones that they were built with.
     pub leaving: BTreeMap<ReplicaId, u32>,
-    pub group: Option<WantedGroup>,
+    pub group: Option<DesiredGroup>,
 }
 
 /// The intended members of the CLUSTER's group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WantedGroup {
+pub struct DesiredGroup {
     pub incarnation: Incarnation,
     pub founders: BTreeSet<NodeId>,
     pub voters: BTreeSet<NodeId>,
 }
 
-impl Wanted {
+impl DesiredPlacement {
     /// `None`: the replica is not placed.
     pub fn topology(&self, cluster: ClusterId, replica: ReplicaId) -> Option<Topology> {
         let first = *self.replicas.get(&replica)?;
@@ -74,7 +74,7 @@ impl Wanted {
 
     /// The placement according to S. If the CLUSTER has not been placed and there is only one node,
     /// it runs there.
-    pub fn of(state: &State, cluster: &Cluster, me: NodeId) -> Wanted {
+    pub fn of(state: &State, cluster: &Cluster, me: NodeId) -> DesiredPlacement {
         let size = Size::of(cluster);
         let in_incarnation = |number| Incarnation {
             cluster: cluster.id,
@@ -83,14 +83,14 @@ impl Wanted {
         if let Some(placement) = state.placements().get(&cluster.id) {
             let in_catalog = |id: &ReplicaId| cluster.replicas.contains(id);
             let replicas = placement.replicas.iter();
-            let group = WantedGroup {
+            let group = DesiredGroup {
                 incarnation: in_incarnation(placement.incarnation),
                 founders: state.founders(cluster.id).cloned().unwrap_or_default(),
                 voters: placement.voters.clone(),
             };
             let leaving = || state.leaving(cluster.id);
             let all = cluster.replicas.iter().copied();
-            return Wanted {
+            return DesiredPlacement {
                 size,
                 replicas: replicas
                     .filter(|(id, _)| in_catalog(id))
@@ -110,7 +110,7 @@ impl Wanted {
         let alone = state.nodes().keys().all(|node| *node == me) && me == state::state::FIRST_NODE;
         let here = |id: &ReplicaId| (*id, me);
         let only_me = BTreeSet::from([me]);
-        Wanted {
+        DesiredPlacement {
             size,
             replicas: cluster
                 .replicas
@@ -126,7 +126,7 @@ impl Wanted {
                 .collect(),
             processes: BTreeMap::new(),
             leaving: BTreeMap::new(),
-            group: alone.then(|| WantedGroup {
+            group: alone.then(|| DesiredGroup {
                 incarnation: in_incarnation(cluster.incarnation),
                 founders: only_me.clone(),
                 voters: only_me,
@@ -135,11 +135,11 @@ impl Wanted {
     }
 }
 
-pub struct Site {
+pub struct LocalCluster {
     pub cluster: ClusterId,
-    pub name: SiteName,
+    pub name: LocalClusterName,
     pub shared: Arc<Shared>,
-    wanted: watch::Sender<Wanted>,
+    wanted: watch::Sender<DesiredPlacement>,
     /// Set when the CLUSTER is dropped, so that waiting statements fail.
     dropped: watch::Sender<bool>,
     is_dropped: AtomicBool,
@@ -159,9 +159,9 @@ pub struct Site {
 }
 
 /// The CLUSTER's current name.
-pub struct SiteName(RwLock<String>);
+pub struct LocalClusterName(RwLock<String>);
 
-impl SiteName {
+impl LocalClusterName {
     pub fn set(&self, name: &str) {
         if *self.0.read() != name {
             name.clone_into(&mut self.0.write());
@@ -169,21 +169,21 @@ impl SiteName {
     }
 }
 
-impl fmt::Display for SiteName {
+impl fmt::Display for LocalClusterName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0.read())
     }
 }
 
 /// Formats the CLUSTER for the log: `name (id)`.
-impl fmt::Display for Site {
+impl fmt::Display for LocalCluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.name, self.cluster)
     }
 }
 
 /// The error for statements that are running when their CLUSTER is dropped.
-pub(super) fn cluster_dropped(name: &SiteName) -> SqlError {
+pub(super) fn cluster_dropped(name: &LocalClusterName) -> SqlError {
     SqlError::new(
         SqlState::UNDEFINED_OBJECT,
         format!("cluster \"{name}\" was dropped"),
@@ -191,11 +191,15 @@ pub(super) fn cluster_dropped(name: &SiteName) -> SqlError {
     .with_hint("SHOW CLUSTERS lists the clusters; SET cluster = name chooses one.")
 }
 
-impl Site {
-    pub fn start(shared: &Arc<Shared>, cluster: &Cluster, wanted: Wanted) -> Arc<Site> {
-        let site = Arc::new(Site {
+impl LocalCluster {
+    pub fn start(
+        shared: &Arc<Shared>,
+        cluster: &Cluster,
+        wanted: DesiredPlacement,
+    ) -> Arc<LocalCluster> {
+        let site = Arc::new(LocalCluster {
             cluster: cluster.id,
-            name: SiteName(RwLock::new(cluster.name.clone())),
+            name: LocalClusterName(RwLock::new(cluster.name.clone())),
             shared: Arc::clone(shared),
             wanted: watch::Sender::new(wanted),
             dropped: watch::Sender::new(false),
@@ -215,7 +219,7 @@ impl Site {
     }
 
     /// Changes the intended placement.
-    pub fn want(&self, wanted: Wanted) {
+    pub fn want(&self, wanted: DesiredPlacement) {
         self.wanted.send_if_modified(|old| {
             let changed = *old != wanted;
             *old = wanted;
@@ -223,7 +227,7 @@ impl Site {
         });
     }
 
-    pub fn wanted(&self) -> watch::Receiver<Wanted> {
+    pub fn wanted(&self) -> watch::Receiver<DesiredPlacement> {
         self.wanted.subscribe()
     }
 
@@ -371,7 +375,7 @@ impl Site {
     }
 
     /// Starts and stops replicas according to the placement; false if one could not be started.
-    async fn host_replicas(&self, wanted: &Wanted) -> bool {
+    async fn host_replicas(&self, wanted: &DesiredPlacement) -> bool {
         let me = self.shared.node;
         let belongs = |id: &ReplicaId, hosted: &HostedReplica| {
             wanted.topology(self.cluster, *id).as_ref() == Some(hosted.topology())
@@ -400,7 +404,7 @@ impl Site {
     }
 
     /// The size of a replica. A CLUSTER without a memory limit of its own gets the node's.
-    fn size_of(&self, wanted: &Wanted, replica: ReplicaId) -> Size {
+    fn size_of(&self, wanted: &DesiredPlacement, replica: ReplicaId) -> Size {
         let memory = self.shared.memory.as_ref();
         wanted
             .size_of(replica)
@@ -450,7 +454,7 @@ impl Site {
     /// retried.
     async fn keep_membership(
         self: &Arc<Self>,
-        wanted: &Wanted,
+        wanted: &DesiredPlacement,
         member: &mut Option<Member>,
         left: Option<Incarnation>,
     ) -> bool {

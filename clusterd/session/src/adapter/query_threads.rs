@@ -8,18 +8,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Limits the number of additional threads of all queries together.
-pub struct Helpers {
+pub struct QueryThreadLimiter {
     free: AtomicUsize,
 }
 
-impl Helpers {
+impl QueryThreadLimiter {
     /// Allows one thread less than there are processors. Allows none in a single-threaded runtime,
     /// which simulations use to be repeatable.
-    pub fn new() -> Helpers {
+    pub fn new() -> QueryThreadLimiter {
         let is_alone = Handle::try_current()
             .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::CurrentThread);
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        Helpers {
+        QueryThreadLimiter {
             free: AtomicUsize::new(if is_alone { 0 } else { processors - 1 }),
         }
     }
@@ -34,7 +34,7 @@ impl Helpers {
     }
 }
 
-impl Threads for Helpers {
+impl Threads for QueryThreadLimiter {
     fn share(&self, others: usize, work: &(dyn Fn() + Sync)) {
         let taken = self.take(others);
         std::thread::scope(|scope| {
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn all_queries_share_the_helpers() {
-        let helpers = Helpers {
+        let helpers = QueryThreadLimiter {
             free: AtomicUsize::new(2),
         };
         let (running, most) = (AtomicUsize::new(0), AtomicUsize::new(0));

@@ -6,7 +6,7 @@
 
 use super::descriptors::DescriptorBudget;
 use super::socket::{self, Socket};
-use frontend::pgwire::{self, Arrival, Via};
+use frontend::pgwire::{self, ClientTransport, IncomingClient};
 use host::Host;
 use repr::Network;
 use session::adapter::Adapter;
@@ -25,7 +25,7 @@ use web::serving::Serving;
 /// descriptors or memory.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
-pub(super) struct Front {
+pub(super) struct ClientListeners {
     pub sql: SocketAddr,
     pub http: SocketAddr,
     serving: Serving,
@@ -37,7 +37,7 @@ pub(super) struct Ports {
     pub sockets: Vec<Socket>,
     pub http: TcpListener,
     pub places: DescriptorBudget,
-    /// See [`web::Site::new`].
+    /// See [`web::RouteState::new`].
     pub http_hosts: Vec<String>,
     /// Load balancers that tell the addresses of their clients.
     pub proxies: Arc<[Network]>,
@@ -47,14 +47,14 @@ pub(super) struct Ports {
     pub faults: Option<FaultInjectors>,
 }
 
-impl Front {
+impl ClientListeners {
     /// Accepts connections on both ports from now on, until the server stops.
     pub fn open(
         host: &Host,
         ports: Ports,
         serving: Serving,
         stopping: watch::Receiver<bool>,
-    ) -> std::io::Result<Front> {
+    ) -> std::io::Result<ClientListeners> {
         let Ports {
             sql,
             sockets,
@@ -66,12 +66,12 @@ impl Front {
             tls,
             faults,
         } = ports;
-        let front = Front {
+        let front = ClientListeners {
             sql: sql.local_addr()?,
             http: http.local_addr()?,
             serving: serving.clone(),
         };
-        let site = web::Site::new(serving.clone(), http_hosts, places.http);
+        let site = web::RouteState::new(serving.clone(), http_hosts, places.http);
         let mut router = web::router(site.clone()).merge(console::router(site));
         if let Some(faults) = faults {
             tracing::warn!(
@@ -79,7 +79,7 @@ impl Front {
             );
             router = router.merge(web::faults::router(faults));
         }
-        let entrance = Entrance {
+        let entrance = SqlListenerState {
             host: host.clone(),
             serving,
             tls: Arc::clone(&tls),
@@ -116,11 +116,11 @@ enum Listener {
 
 impl Listener {
     /// The next connection, the address that it counts for, and how it has come.
-    async fn accept(&self) -> std::io::Result<(TcpStream, IpAddr, Via)> {
+    async fn accept(&self) -> std::io::Result<(TcpStream, IpAddr, ClientTransport)> {
         match self {
             Listener::Tcp(listener, proxies) => {
                 let (stream, from) = listener.accept().await?;
-                Ok((stream, from.ip(), Via::Tcp(Arc::clone(proxies))))
+                Ok((stream, from.ip(), ClientTransport::Tcp(Arc::clone(proxies))))
             }
             Listener::Socket(socket, port) => {
                 let (stream, uid) = socket.accept().await?;
@@ -128,7 +128,7 @@ impl Listener {
                 Ok((
                     stream,
                     Ipv4Addr::UNSPECIFIED.into(),
-                    Via::Socket(account, *port),
+                    ClientTransport::Socket(account, *port),
                 ))
             }
         }
@@ -137,7 +137,7 @@ impl Listener {
 
 /// State shared by all listeners of the Postgres protocol.
 #[derive(Clone)]
-struct Entrance {
+struct SqlListenerState {
     host: Host,
     serving: Serving,
     tls: Arc<Tls>,
@@ -146,7 +146,7 @@ struct Entrance {
     stopping: watch::Receiver<bool>,
 }
 
-impl Entrance {
+impl SqlListenerState {
     async fn accept(mut self, listener: Listener) {
         loop {
             let accepted = tokio::select! {
@@ -162,7 +162,7 @@ impl Entrance {
                     continue;
                 }
             };
-            let arrival = Arrival {
+            let arrival = IncomingClient {
                 adapter: self.serving.adapter().ok_or_else(|| self.serving.stage()),
                 tls: Arc::clone(&self.tls),
                 via,

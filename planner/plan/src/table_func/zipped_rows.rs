@@ -31,7 +31,7 @@ pub(super) fn rows(
             width: call.func.width(),
         });
     }
-    Ok(Box::new(InStep {
+    Ok(Box::new(ZippedRows {
         sets,
         ordinality,
         number: 0,
@@ -45,14 +45,14 @@ struct Set {
     width: usize,
 }
 
-struct InStep {
+struct ZippedRows {
     sets: Vec<Set>,
     ordinality: bool,
     number: i64,
     packer: RowPacker,
 }
 
-impl Iterator for InStep {
+impl Iterator for ZippedRows {
     type Item = (Row, Diff);
 
     fn next(&mut self) -> Option<(Row, Diff)> {

@@ -70,7 +70,7 @@ impl Changes {
     }
 }
 
-pub(super) struct Gather<'a> {
+pub(super) struct BatchCollector<'a> {
     pub compaction: Compaction,
     topic: &'a str,
     level: Level,
@@ -115,7 +115,7 @@ impl From<formats::Error> for Undecodable {
     }
 }
 
-impl<'a> Gather<'a> {
+impl<'a> BatchCollector<'a> {
     pub(super) fn new(
         source: &'a Source,
         position: Position,
@@ -123,7 +123,7 @@ impl<'a> Gather<'a> {
         reader: Reader,
         compaction: Compaction,
         clock: &'a dyn Clock,
-    ) -> Result<Gather<'a>, Failure> {
+    ) -> Result<BatchCollector<'a>, Failure> {
         let follower = |id: &TableId| {
             let follower = Follower::new(*id, &source.tables[id], new.contains(id));
             follower.map_err(|failure| Failure {
@@ -132,7 +132,7 @@ impl<'a> Gather<'a> {
             })
         };
         let tables = position.tables.keys().map(follower);
-        Ok(Gather {
+        Ok(BatchCollector {
             compaction,
             topic: &source.topic,
             level: source.level,

@@ -15,7 +15,7 @@ use plan::{AggregateFunc, Func, ScalarExpr};
 use repr::Level;
 
 /// A kind of plans that earlier releases got wrong.
-struct Mistake {
+struct KnownPlanBug {
     /// From this level on plans are right. Each object is examined once, when this level is
     /// reached.
     corrected_at: Level,
@@ -25,28 +25,28 @@ struct Mistake {
     may_be_in: fn(&Node) -> bool,
 }
 
-const MISTAKES: &[Mistake] = &[
-    Mistake {
+const MISTAKES: &[KnownPlanBug] = &[
+    KnownPlanBug {
         corrected_at: Level(1),
         what: "EXCEPT compared equal values by how they are written, as 0.1 and 0.10",
         may_be_in: |node| matches!(node, Node::Threshold { .. }),
     },
-    Mistake {
+    KnownPlanBug {
         corrected_at: Level(1),
         what: "DISTINCT ON compared equal values by how they are written, as 0.1 and 0.10",
         may_be_in: |node| matches!(node, Node::TopK { plan, .. } if !plan.group_key.is_empty()),
     },
-    Mistake {
+    KnownPlanBug {
         corrected_at: Level(1),
         what: "UNION and INTERSECT took equal values for different ones if the lengths of their types differ, as char(3) and char(5)",
         may_be_in: |node| matches!(node, Node::Reduce { input, .. } if is_union(input)),
     },
-    Mistake {
+    KnownPlanBug {
         corrected_at: Level(1),
         what: "sums and deviations of numerics had at most 38 digits",
         may_be_in: sums_few_digits,
     },
-    Mistake {
+    KnownPlanBug {
         corrected_at: Level(2),
         what: "DISTINCT ON chose among the rows of a set-returning function in its select list",
         may_be_in: |node| {
@@ -54,7 +54,7 @@ const MISTAKES: &[Mistake] = &[
                 && is_anywhere(node, |below| matches!(below, Node::FlatMap { .. }))
         },
     },
-    Mistake {
+    KnownPlanBug {
         corrected_at: Level(2),
         what: "sums and deviations of floats were rounded after each value",
         may_be_in: |node| {
@@ -73,7 +73,7 @@ pub fn mistake_of(dataflow: &Dataflow, examined: Level, level: Level) -> Option<
             func.name()
         ));
     }
-    let due = |mistake: &&Mistake| {
+    let due = |mistake: &&KnownPlanBug| {
         (examined < mistake.corrected_at && mistake.corrected_at <= level)
             && dataflow
                 .objects

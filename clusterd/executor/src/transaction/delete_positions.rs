@@ -13,7 +13,7 @@ const GAP_ROWS: u32 = 1024;
 
 /// Collects positions during a scan of a table.
 #[derive(Default)]
-struct Places {
+struct DeletePositions {
     /// The previous row of the scan, deleted or not.
     before: Vec<u8>,
     /// Where the first deletion is found: see [`place_of`].
@@ -32,7 +32,7 @@ fn place_of(before: &[u8], row: RowRef<'_>) -> Row {
     parts.find(tells).expect("at last the whole row").to_row()
 }
 
-impl Places {
+impl DeletePositions {
     fn add(&mut self, row: RowRef<'_>, goes: bool) {
         if self.first.is_none() && goes {
             self.first = Some(place_of(&self.before, row));
@@ -88,7 +88,7 @@ pub(crate) fn take_deletions(
         gone.sort_unstable();
     }
     let mut gone = gone.into_iter().peekable();
-    let (mut places, mut found) = (Places::default(), vec![]);
+    let (mut places, mut found) = (DeletePositions::default(), vec![]);
 
     while gone.peek().is_some()
         && let Some((stored, copies)) = cursor.next_stored()
@@ -114,8 +114,8 @@ mod tests {
     use repr::Datum;
 
     fn places(goes: impl Fn(u32) -> bool) -> Vec<(u32, Vec<u32>)> {
-        let (mut places, mut chunks) = (Places::default(), vec![]);
-        let mut finish = |places: &mut Places| {
+        let (mut places, mut chunks) = (DeletePositions::default(), vec![]);
+        let mut finish = |places: &mut DeletePositions| {
             if let Some((first, runs)) = places.finish() {
                 chunks.push((first.column(0).unwrap_int32() as u32, runs));
             }

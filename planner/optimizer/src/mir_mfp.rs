@@ -8,16 +8,16 @@ use planner::mir::expr;
 ///
 /// Scalar `i` may read the input columns and scalars before it; predicates may read all of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Block {
+pub struct MirMfp {
     pub input_arity: usize,
     pub scalars: Vec<ScalarExpr>,
     pub predicates: Vec<ScalarExpr>,
     pub projection: Vec<usize>,
 }
 
-impl Block {
+impl MirMfp {
     pub fn identity(input_arity: usize) -> Self {
-        Block {
+        MirMfp {
             input_arity,
             scalars: vec![],
             predicates: vec![],
@@ -32,24 +32,24 @@ impl Block {
     }
 
     /// Takes all Maps, Filters and Projects off the top of a plan.
-    pub fn extract(mir: Mir) -> (Block, Mir) {
+    pub fn extract(mir: Mir) -> (MirMfp, Mir) {
         match mir {
             Mir::Map { input, scalars } => {
-                let (mut block, inner) = Block::extract(*input);
+                let (mut block, inner) = MirMfp::extract(*input);
                 block.map(scalars);
                 (block, inner)
             }
             Mir::Filter { input, predicates } => {
-                let (mut block, inner) = Block::extract(*input);
+                let (mut block, inner) = MirMfp::extract(*input);
                 block.filter(predicates);
                 (block, inner)
             }
             Mir::Project { input, outputs } => {
-                let (mut block, inner) = Block::extract(*input);
+                let (mut block, inner) = MirMfp::extract(*input);
                 block.project(&outputs);
                 (block, inner)
             }
-            other => (Block::identity(other.arity()), other),
+            other => (MirMfp::identity(other.arity()), other),
         }
     }
 
@@ -75,7 +75,7 @@ impl Block {
     }
 
     /// This block, then another over its output.
-    pub fn then(mut self, next: Block) -> Block {
+    pub fn then(mut self, next: MirMfp) -> MirMfp {
         self.map(next.scalars);
         self.filter(next.predicates);
         self.project(&next.projection);
@@ -189,7 +189,7 @@ impl Block {
 
     /// The block as Filter, Map, Filter, Project over `input`, each only if it does something.
     pub fn into_mir(self, input: Mir) -> Mir {
-        let Block {
+        let MirMfp {
             input_arity,
             scalars,
             predicates,

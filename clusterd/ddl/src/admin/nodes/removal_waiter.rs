@@ -28,12 +28,12 @@ const HANDOVER_WITHIN: Duration = PATIENCE.saturating_add(Duration::from_secs(12
 const VOTES_WITHIN: Duration = Duration::from_secs(5);
 
 /// Waits for other nodes on behalf of a statement.
-pub(super) struct Departure<'a> {
+pub(super) struct NodeRemovalWaiter<'a> {
     pub adapter: &'a Adapter,
     pub cancel: &'a Arc<CancelHandle>,
 }
 
-impl Departure<'_> {
+impl NodeRemovalWaiter<'_> {
     /// Waits until no replica on a draining node is needed any more. It does not wait for replicas
     /// that no other node can take over, nor if the node does not answer.
     ///

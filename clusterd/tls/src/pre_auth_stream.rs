@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 /// Maximum number of bytes that a client may send until it has logged in, TLS handshake included.
 const BYTES_MAX: usize = 10 * 1024;
 
-pub struct Limited {
+pub struct PreAuthStream {
     tcp: TcpStream,
     /// `None`: the client has logged in.
     left: Option<usize>,
@@ -18,9 +18,9 @@ pub struct Limited {
     unread: Bytes,
 }
 
-impl Limited {
-    pub fn new(tcp: TcpStream) -> Limited {
-        Limited {
+impl PreAuthStream {
+    pub fn new(tcp: TcpStream) -> PreAuthStream {
+        PreAuthStream {
             tcp,
             left: Some(BYTES_MAX),
             unread: Bytes::new(),
@@ -46,7 +46,7 @@ impl Limited {
     }
 }
 
-impl AsyncRead for Limited {
+impl AsyncRead for PreAuthStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -72,7 +72,7 @@ impl AsyncRead for Limited {
     }
 }
 
-impl AsyncWrite for Limited {
+impl AsyncWrite for PreAuthStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -118,7 +118,7 @@ mod tests {
         let at = listener.local_addr().unwrap();
         let mut client = TcpStream::connect(at).await.unwrap();
         let (tcp, _) = listener.accept().await.unwrap();
-        let mut limited = Limited::new(tcp);
+        let mut limited = PreAuthStream::new(tcp);
         let mut received = vec![0; BYTES_MAX];
         client.write_all(&received).await.unwrap();
         limited.read_exact(&mut received).await.unwrap();

@@ -11,16 +11,16 @@ use std::time::Duration;
 const SOURCES_MAX: usize = 1024;
 
 /// Allows a burst of requests for each address, and then one more in each interval.
-pub(crate) struct Pace {
+pub(crate) struct AddressRateLimiter {
     at_once: u32,
     every: Duration,
     /// By address: when it may send a full burst again.
     busy_until: Mutex<BTreeMap<IpAddr, Instant>>,
 }
 
-impl Pace {
-    pub(crate) fn new(at_once: u32, every: Duration) -> Pace {
-        Pace {
+impl AddressRateLimiter {
+    pub(crate) fn new(at_once: u32, every: Duration) -> AddressRateLimiter {
+        AddressRateLimiter {
             at_once,
             every,
             busy_until: Mutex::default(),
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn each_address_has_a_burst_and_then_a_pace() {
-        let pace = Pace::new(3, Duration::from_millis(100));
+        let pace = AddressRateLimiter::new(3, Duration::from_millis(100));
         let at = |ms: u64| Instant::from_nanos(ms * 1_000_000);
         let (one, two) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
         let asked = |from, ms| (0..10).filter(|_| pace.admits(from, at(ms))).count();
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     #[ignore = "slow"]
     fn more_addresses_than_can_be_remembered_come_again() {
-        let pace = Pace::new(1, Duration::from_secs(1));
+        let pace = AddressRateLimiter::new(1, Duration::from_secs(1));
         let from = |n: u32| IpAddr::from(n.to_be_bytes());
         let admitted = |at| (0..5000).filter(|n| pace.admits(from(*n), at)).count();
         assert_eq!(admitted(Instant::default()), SOURCES_MAX);
