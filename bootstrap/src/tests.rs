@@ -256,10 +256,10 @@ async fn a_founder_whose_disk_was_emptied_is_refused_with_the_old_token() {
 }
 
 #[cfg(debug_assertions)]
-#[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
 #[tokio::test(flavor = "multi_thread")]
 async fn planted_admissions_are_caught() {
-    let planted = planted::switch();
+    let planted = fault_injection::switch();
     let told = told_with_an_emptied_disk(|| planted.choose(Some("h18"))).await;
     assert!(!told.is_some_and(|text| text.contains("void")), "h18");
 }

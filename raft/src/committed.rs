@@ -81,7 +81,7 @@ impl<'a> LocalLog<'a> {
 
     /// The first entry that is committed here and that this request would replace.
     pub fn replaced_by(&self, request: &AppendEntriesRequest<Types>) -> Option<u64> {
-        if planted::is("h40") || !self.follows(&request.vote) {
+        if fault_injection::is("h40") || !self.follows(&request.vote) {
             return None;
         }
         let previous = request.prev_log_id.as_ref().map(log_pos);
@@ -114,7 +114,7 @@ impl<'a> LocalLog<'a> {
         let committed = self.committed?;
         let is_behind = last.index <= committed.index;
         let replaced = is_behind && self.differs(last) || !is_behind && last.term < committed.term;
-        let replaced = replaced && self.follows(vote) && !planted::is("h40");
+        let replaced = replaced && self.follows(vote) && !fault_injection::is("h40");
         replaced.then_some(last.index.min(committed.index))
     }
 
@@ -131,7 +131,7 @@ impl<'a> LocalLog<'a> {
         let replaced = last.index >= committed.index
             && theirs.is_some_and(|term| term != committed.term)
             && self.follows(vote)
-            && !planted::is("h40");
+            && !fault_injection::is("h40");
         replaced.then_some(committed.index)
     }
 

@@ -327,7 +327,7 @@ impl<SM: StateMachine> RaftGroup<SM> {
             .read_nanos
             .store(now.as_nanos(), Ordering::SeqCst);
         let deadline = inner.leader_deadline();
-        if planted::is("h1")
+        if fault_injection::is("h1")
             && self.is_leader()
             && let Some(pos) = *inner.shared.applied.borrow()
         {

@@ -144,7 +144,7 @@ impl Confirmer {
         let mut agreed = BTreeSet::from([self.shared.config.node]);
         if let Some(VoterConfirmation { node, term }) = witness
             && !self.shared.disks.is_older(node)
-            && (term == lead.term || planted::is("h1w"))
+            && (term == lead.term || fault_injection::is("h1w"))
         {
             agreed.insert(node);
         }

@@ -320,7 +320,7 @@ impl Wal {
             Some(tail) => tail,
             None => Wal::first_segment(host, &config)?,
         };
-        let last = tail.last.take().filter(|_| !planted::is("h19r"));
+        let last = tail.last.take().filter(|_| !fault_injection::is("h19r"));
         let written = groups
             .iter()
             .map(|(group, log)| (*group, log.state()))

@@ -55,7 +55,7 @@ const PURE: &[&str] = &[
     "parts",
     "repr",
     "plan",
-    "once",
+    "batch_executor",
     "catalog",
     "syntax",
     "planner",

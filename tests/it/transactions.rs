@@ -796,7 +796,7 @@ fn modes_are_not_reset_after_the_first_query() {
 /// Each planted bug makes the test of its hazard fail, in a process of its own whose servers have
 /// the bug.
 #[cfg(debug_assertions)]
-#[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
 #[test]
 fn planted_bugs_are_caught() {
     let bugs = [

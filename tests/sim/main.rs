@@ -255,7 +255,7 @@ fn same_seed_same_run() {
 
 /// Each planted bug makes the script of its row fail, which passes without it: see `scripts`.
 #[cfg(debug_assertions)]
-#[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
 #[test]
 fn planted_bugs_are_caught() {
     let bugs = [

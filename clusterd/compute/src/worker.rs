@@ -387,7 +387,7 @@ impl ComputeWorker {
 
     /// Ends this worker before its next step, and the others of its process: see `routine`.
     fn halt(&mut self, reason: Halt) {
-        if planted::is("h56") && reason == Halt::LostHistory {
+        if fault_injection::is("h56") && reason == Halt::LostHistory {
             return self
                 .dataflows
                 .values_mut()

@@ -345,7 +345,7 @@ fn a_view_is_not_idle_before_it_has_processed_its_last_write() {
 
 /// Each planted bug must make the corresponding test fail.
 #[cfg(debug_assertions)]
-#[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
 #[test]
 fn planted_bugs_of_skipped_work_are_caught() {
     let bugs: [(_, fn()); 2] = [

@@ -750,7 +750,7 @@ fn replicas_agree_at_every_time() {
 }
 
 #[cfg(debug_assertions)]
-#[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
 #[test]
 fn planted_bugs_are_caught() {
     engine::check_planted_bugs(&[

@@ -704,7 +704,7 @@ fn a_view_that_is_being_built_holds_no_commits_back() {
 
 /// Each planted bug must make the corresponding test fail.
 #[cfg(debug_assertions)]
-#[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
 #[test]
 fn planted_bugs_are_caught() {
     let bugs: [(_, fn()); 5] = [

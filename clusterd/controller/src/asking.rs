@@ -83,7 +83,7 @@ impl PeekAttempt {
         }
         match answer {
             PeekResponse::Rows(_) | PeekResponse::Error(_) => Next::Answer(answer),
-            PeekResponse::Refused(_) if planted::is("h35") => Next::Answer(answer),
+            PeekResponse::Refused(_) if fault_injection::is("h35") => Next::Answer(answer),
             PeekResponse::Refused(refusal) => {
                 if refusal_rank(refusal) > refusal_rank(self.refusal) {
                     self.refusal = refusal;

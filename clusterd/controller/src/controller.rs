@@ -140,7 +140,7 @@ impl Controller {
             }
             Event::LimitChanged => self.hurry_retries(),
             Event::DropTransient { id } => self.drop_transient(id, actions),
-            Event::CancelPeek { .. } if planted::is("h28") => {}
+            Event::CancelPeek { .. } if fault_injection::is("h28") => {}
             Event::CancelPeek { id } => {
                 self.broadcast(&Command::CancelPeek { id }, actions);
             }

@@ -31,14 +31,14 @@ impl Controller {
         let epoch = leading.epoch;
         self.set_goal(last_ts);
         self.retry_failed(Due::AsScheduled, actions);
-        let window = if planted::is("h7") {
+        let window = if fault_injection::is("h7") {
             last_ts
         } else {
             last_ts.saturating_sub(self.config.read_window_us)
         };
         let held = |limit: Timestamp| oldest_lease.map_or(limit, |lease| lease.min(limit));
         let grants = self.advance_frontiers(held(window), held(last_ts), retained);
-        if planted::is("h16") {
+        if fault_injection::is("h16") {
             self.grant_committed(grants.clone(), actions);
         }
         actions.extend((!grants.is_empty()).then_some(Action::ProposeGrants(grants)));

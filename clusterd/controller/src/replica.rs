@@ -202,7 +202,7 @@ impl Controller {
     ) {
         let desired = self.desired[&id].clone();
         let frontier = self.readable_from(id, &desired);
-        let kept = running.filter(|entry| entry.hash == desired.hash || planted::is("h37"));
+        let kept = running.filter(|entry| entry.hash == desired.hash || fault_injection::is("h37"));
         if running.is_some() && kept.is_none() {
             self.send(
                 replica,

@@ -51,7 +51,7 @@ impl Resume {
             return None;
         }
         if let Ok(updates) = &mut batch.updates
-            && !planted::is("h23")
+            && !fault_injection::is("h23")
         {
             updates.retain(|(time, _, _)| *time >= delivered);
         }

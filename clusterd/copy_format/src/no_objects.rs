@@ -1,9 +1,9 @@
 //! Stands for `objects.rs` in a build without the feature `objects`.
 
 use super::store::{Parquet, Store};
+use connector_config::{Options, not_built};
 use host::Host;
 use repr::error::Result;
-use upstream::{Options, not_built};
 
 pub fn s3(_: Options<'_>, _: &Host) -> Result<Box<dyn Store>> {
     Err(not_built("S3"))

@@ -4,6 +4,7 @@ use super::encode::RowEncoder;
 use super::json::Value;
 use super::store::{Export, FileEncoder, GroupRows, Input, Parquet, ParquetFile, Store};
 use bytes::Bytes;
+use connector_config::{Options, aws};
 use futures::{FutureExt, TryFutureExt};
 use host::block_in_place;
 use host::{BoxFuture, Host};
@@ -15,7 +16,6 @@ use repr::error::Result;
 use repr::{Datum, RelationDesc, Row, SqlError, SqlType};
 use std::ops::Range;
 use std::sync::Arc;
-use upstream::{Options, aws};
 
 pub fn s3(connection: Options<'_>, host: &Host) -> Result<Box<dyn Store>> {
     Ok(Box::new(S3 {

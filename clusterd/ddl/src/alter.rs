@@ -97,7 +97,7 @@ pub(super) async fn alter(
     if let Some(references) = references {
         references.add_to(attempt.txn)?;
         // Before the first row is looked at, because an error tells the client about the rows, too.
-        if !planted::is("h70") {
+        if !fault_injection::is("h70") {
             attempt
                 .txn
                 .read_tables(catalog.item(plan.id).and_then(|table| table.shard()));

@@ -8,10 +8,10 @@ mod kafka;
 mod mysql;
 pub(crate) mod postgres;
 
-use ::upstream::{self, Options, to_sql_error};
 use catalog::external::External;
 use catalog::source::{Generator, TableOrigin};
 use catalog::{Catalog, Column, Item, Origin};
+use connector_config::{self, Options, to_sql_error};
 use draft::Draft;
 use executor::transaction::catalog_ops::add_ops;
 use planner::statement::{IngestPlan, NewTable};
@@ -89,7 +89,7 @@ pub(crate) async fn ingest(
             .await?
         }
         #[cfg(not(feature = "mysql"))]
-        Some(Origin::MySql { .. }) => return Err(upstream::not_built("MySQL")),
+        Some(Origin::MySql { .. }) => return Err(connector_config::not_built("MySQL")),
         #[cfg(feature = "kafka")]
         Some(Origin::Kafka(origin)) => {
             await_upstream(
@@ -102,7 +102,7 @@ pub(crate) async fn ingest(
             }
         }
         #[cfg(not(feature = "kafka"))]
-        Some(Origin::Kafka(_)) => return Err(upstream::not_built("Kafka")),
+        Some(Origin::Kafka(_)) => return Err(connector_config::not_built("Kafka")),
         Some(Origin::Counter { .. } | Origin::Webhook(_)) | None => {
             return Err(SqlError::conflict());
         }
@@ -122,7 +122,7 @@ pub(crate) async fn create_sink(
     )
     .await;
     #[cfg(not(feature = "kafka"))]
-    let checked: Result<()> = Err(upstream::not_built("Kafka"));
+    let checked: Result<()> = Err(connector_config::not_built("Kafka"));
     checked?;
     add_upstream_ops(
         attempt,
@@ -160,8 +160,9 @@ async fn await_upstream<T>(
 }
 
 fn add_generated(draft: &mut Draft<'_>, generator: &Generator, catalog: &Catalog) -> Result<()> {
-    let kind = upstream::generator::kind(generator);
-    generators::check_size(kind, upstream::copy_bytes_max(catalog)).map_err(to_sql_error)?;
+    let kind = connector_config::generator::kind(generator);
+    generators::check_size(kind, connector_config::copy_bytes_max(catalog))
+        .map_err(to_sql_error)?;
     draft.copy_all_again();
     let tables = generators::tables(kind);
     for wanted in draft.wanted(tables.iter().map(|table| ("public", table.name)))? {

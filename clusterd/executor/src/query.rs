@@ -24,12 +24,12 @@ use crate::steps::rows_in_steps;
 use crate::transaction::settings::set_and_report;
 use crate::transaction::snapshot::statement_read_point;
 use analyze::Recorder;
+use batch_executor::{Answer, OutputSpec};
 use catalog::{Catalog, ItemKind};
 use controller::desired::name_imports;
 use index_reads::IndexReads;
 use inline::InlineBudget;
 use node::lead::{PeekRequest, TransientQuery};
-use once::{Answer, OutputSpec};
 use optimizer::optimize::{
     BoundAccess, BoundPath, BoundSelect, Execution, SelectExec, SelectPath, TableAccess,
     is_row_by_row, row_by_row,
@@ -1094,13 +1094,13 @@ fn interpret(
         eval::eval_in_order(mir, &env).map(Answer::Memory)
     };
     let once = |relations: GatewayRelations<'_>| {
-        let limits = once::Limits {
+        let limits = batch_executor::Limits {
             spill: spill.as_ref(),
             bytes_max: budget.bytes_max,
             pool,
             check: &check,
         };
-        let env = once::Env {
+        let env = batch_executor::Env {
             relations: &relations,
             ctx: &ctx,
             limits,
@@ -1109,7 +1109,7 @@ fn interpret(
         };
         match &budget.recorder {
             Some(recorder) => recorder.run_once(mir, demand, &env),
-            None => once::run(mir, demand, &env),
+            None => batch_executor::run(mir, demand, &env),
         }
     };
     let evaluate = |inline: Option<&InlineBudget>| {

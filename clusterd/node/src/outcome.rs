@@ -9,7 +9,7 @@ const LAST_ATTEMPT: &str = " The last attempt ended with: ";
 
 /// The transaction was sent, and may have been committed.
 pub fn unknown_outcome() -> SqlError {
-    if planted::is("h14") {
+    if fault_injection::is("h14") {
         return SqlError::conflict();
     }
     SqlError::new(

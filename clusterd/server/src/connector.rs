@@ -75,7 +75,7 @@ impl RunnerSpec {
     fn of(adapter: &Adapter, state: &State, item: &Item) -> Option<RunnerSpec> {
         let catalog = state.catalog();
         let order = order::order(adapter, item).filter(|_| item.has_progress())?;
-        let tables = upstream::tables(catalog, item.id).map(|(table, _)| &**table);
+        let tables = connector_config::tables(catalog, item.id).map(|(table, _)| &**table);
         let used = tables.chain([item]).flat_map(|item| &item.depends_on);
         let mut externals: Vec<_> = used
             .filter_map(|id| catalog.externals.get(*id))
@@ -100,7 +100,7 @@ impl RunnerSpec {
         Some(RunnerSpec {
             order,
             name: format!("{}.{}.{}", database.name, schema.name, item.name),
-            copies: upstream::copies(catalog, item.id),
+            copies: connector_config::copies(catalog, item.id),
             externals,
             level: is_kafka.then_some(catalog.level),
         })
@@ -197,7 +197,7 @@ impl Runners {
         self.next_session = id.copy_session().number + 1;
         let status = StatusSender::new(Status::default());
         let tables = Tables::new(adapter, item, &made_for, id, status.subscribe());
-        let server = upstream::postgres::server(adapter.upstream_context(state), item);
+        let server = connector_config::postgres::server(adapter.upstream_context(state), item);
         let end = End {
             has_ended: Arc::default(),
             ended: Arc::clone(&self.ended),
@@ -215,7 +215,9 @@ impl Runners {
         };
         let runner = Runner {
             made_for,
-            slot: server.ok().zip(upstream::postgres::slot(state, item)),
+            slot: server
+                .ok()
+                .zip(connector_config::postgres::slot(state, item)),
             task: spawn.spawn("connector", Box::pin(work)),
             has_ended,
         };
@@ -261,16 +263,16 @@ fn connector(adapter: &Arc<Adapter>, state: &State, item: &Item) -> Result<Arc<d
         #[cfg(feature = "kafka")]
         Some(sink) => {
             let feed = Arc::new(feed::SinkFeed::new(adapter, item.id));
-            Ok(Arc::new(upstream::kafka::sink(
+            Ok(Arc::new(connector_config::kafka::sink(
                 outside, item.id, sink, feed,
             )?))
         }
         #[cfg(not(feature = "kafka"))]
-        Some(_) => Err(upstream::not_built("Kafka")),
+        Some(_) => Err(connector_config::not_built("Kafka")),
         None => {
             let part = adapter.clusters.memory_limit_bytes() / TRANSACTION_PART;
             let part = part.min(state::state::STAGED_BYTES_MAX);
-            upstream::source(outside, item, usize::try_from(part).unwrap_or(usize::MAX))
+            connector_config::source(outside, item, usize::try_from(part).unwrap_or(usize::MAX))
         }
     }
 }

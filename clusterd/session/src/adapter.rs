@@ -369,8 +369,8 @@ impl Adapter {
     pub fn upstream_context<'a>(
         &'a self,
         state: &'a state::State,
-    ) -> upstream::UpstreamContext<'a> {
-        upstream::UpstreamContext {
+    ) -> connector_config::UpstreamContext<'a> {
+        connector_config::UpstreamContext {
             state,
             node: self.gateway.node,
             keys: self.keys.get(),

@@ -286,7 +286,7 @@ impl Link {
         let mut state = self.admit(body.len())?;
         let id = state.next_id;
         state.next_id += 1;
-        if planted::is("h30") {
+        if fault_injection::is("h30") {
             state.next_id %= 4;
         }
         state.pending.insert(id, done);

@@ -4,7 +4,7 @@
 //! the translation to dataflows ([`lower_lir`]), and their driver, [`optimize`]. Each uses only
 //! those named before it, and `access`.
 //!
-//! What this is not: no SQL text and no names (crate `planner`), no execution (crates `once` and
+//! What this is not: no SQL text and no names (crate `planner`), no execution (crates `batch_executor` and
 //! `compute`). Equal plans and catalogs give equal results.
 //!
 //! The life of one query: [`optimize::optimize_select`] inlines views, applies the rewrites and

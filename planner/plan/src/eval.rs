@@ -1,6 +1,6 @@
 //! The interpreter: what a plan means, computed operator by operator over whole collections.
 //!
-//! The interpreter evaluates constants, and tests compare dataflows and crate `once` with it. It is
+//! The interpreter evaluates constants, and tests compare dataflows and crate `batch_executor` with it. It is
 //! written to be obviously right.
 //!
 //! Errors are data, as in a dataflow: a row whose evaluation fails leaves an error behind and the

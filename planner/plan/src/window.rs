@@ -6,7 +6,7 @@
 //! as many positions, one after another.
 //!
 //! [`crate::eval`] says what the functions mean. [`Evaluation`] computes the same without looking
-//! at every row for every row; crate `once` and dataflows use it.
+//! at every row for every row; crate `batch_executor` and dataflows use it.
 
 mod accumulate;
 mod frame;

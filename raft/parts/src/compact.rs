@@ -121,7 +121,7 @@ impl Compaction {
             },
         );
         let (mut writer, mut end) = (RunWriter::new(&self.store), next_movable);
-        if planted::is("h62") {
+        if fault_injection::is("h62") {
             merge.next_group()?;
         }
         while let Some(group) = merge.next_group()? {

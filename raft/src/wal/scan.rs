@@ -326,7 +326,7 @@ impl Scanner<'_> {
             let mut stream = vec![0; header.batch_bytes() - HEADER_BYTES];
             format::unframe(file, 0, stream_at, &mut stream);
             match format::check_body(file, at, &header, &stream) {
-                Body::Damaged(offset) if !planted::is("h39") => {
+                Body::Damaged(offset) if !fault_injection::is("h39") => {
                     return Err(self.damaged(number, offset, "a batch's checksum is wrong"));
                 }
                 Body::Torn | Body::Damaged(_) => {

@@ -415,7 +415,7 @@ fn loses_what_a_start_has_read(seed: u64) -> bool {
         Err(_) => {}
         // Only a start that writes nothing does not notice the fault.
         Ok(wal) => {
-            assert!(planted::is("h19r"));
+            assert!(fault_injection::is("h19r"));
             wal.close();
         }
     }
@@ -633,10 +633,10 @@ async fn error_of_a_bad_last_batch() -> Option<String> {
 }
 
 #[cfg(debug_assertions)]
-#[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
 #[tokio::test]
 async fn planted_cuts_are_caught() {
-    let planted = planted::switch();
+    let planted = fault_injection::switch();
     assert!(error_of_a_bad_last_batch().await.is_some());
     planted.choose(Some("h39"));
     assert!(error_of_a_bad_last_batch().await.is_none(), "h39");

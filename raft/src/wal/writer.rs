@@ -397,7 +397,7 @@ impl Writer {
         }
         guard.take();
         let before = self.shared.clock.now();
-        if !planted::is("h19") {
+        if !fault_injection::is("h19") {
             waiting(|| self.segment.file.sync_data())
                 .map_err(|e| WalError::io("sync", path(), e))?;
         }

@@ -40,7 +40,7 @@ pub fn catch<R: Runner>(
     bugs: &[(&'static str, &str)],
     new: impl Fn() -> R,
 ) -> io::Result<()> {
-    let planted = planted::switch();
+    let planted = fault_injection::switch();
     for (bug, script) in bugs {
         let expected = std::fs::read_to_string(Path::new(dir).join(script))?;
         let passes = || {

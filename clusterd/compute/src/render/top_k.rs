@@ -127,7 +127,7 @@ pub fn compare_rows(order: &[ColumnOrder], left: RowRef<'_>, right: RowRef<'_>) 
             return by_column;
         }
     }
-    if planted::is("h25") {
+    if fault_injection::is("h25") {
         by_chance(left).cmp(&by_chance(right))
     } else {
         left.cmp(&right)

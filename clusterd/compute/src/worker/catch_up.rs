@@ -32,7 +32,11 @@ impl ComputeWorker {
             };
             let since = |id: &_| self.traces.get_mut(*id).map_or(0, |export| export.since);
             let since = running.exports.iter().map(since).min().unwrap_or(0);
-            let since = if planted::is("h7f") { T::MAX } else { since };
+            let since = if fault_injection::is("h7f") {
+                T::MAX
+            } else {
+                since
+            };
             let time = since.min(changed_before.saturating_sub(1));
             if time > running.floor.allowed()
                 && running.subscribes.is_empty()

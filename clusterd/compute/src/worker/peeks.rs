@@ -156,7 +156,7 @@ impl ComputeWorker {
             return task.refuse(Refusal::StaleEpoch);
         }
         let early = peek.epoch > self.epoch || peek.after > self.processed;
-        if early && !planted::is("h34") {
+        if early && !fault_injection::is("h34") {
             if self.peeks.early.len() >= self.peeks.waiting_max {
                 return task.refuse(Refusal::Busy);
             }
@@ -166,7 +166,7 @@ impl ComputeWorker {
         let id = peek.target.id;
         match self.traces.get_mut(id) {
             None => task.refuse(Refusal::UnknownId),
-            Some(managed) if peek.ts < managed.since && !planted::is("h7s") => {
+            Some(managed) if peek.ts < managed.since && !fault_injection::is("h7s") => {
                 task.refuse(Refusal::HoldLost)
             }
             Some(_) if self.peeks.count >= self.peeks.waiting_max => task.refuse(Refusal::Busy),
@@ -186,7 +186,7 @@ impl ComputeWorker {
         let since = managed.since;
         let ready: Vec<PeekTask> = tasks
             .extract_if(.., |task| {
-                upper.is_none_or(|upper| task.peek.ts < upper) || planted::is("h6")
+                upper.is_none_or(|upper| task.peek.ts < upper) || fault_injection::is("h6")
             })
             .collect();
         if tasks.is_empty() {
@@ -197,7 +197,7 @@ impl ComputeWorker {
         }
         // The time of an accepted peek is protected from compaction.
         assert!(
-            ready.iter().all(|task| since <= task.peek.ts) || planted::is("h7s"),
+            ready.iter().all(|task| since <= task.peek.ts) || fault_injection::is("h7s"),
             "an accepted peek's time is held"
         );
         // An arrangement that is behind the tables would be of no use to the next reader.

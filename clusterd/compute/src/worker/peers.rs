@@ -132,7 +132,7 @@ impl Peers {
 
     /// Has all workers advance the dataflow's inputs to this time.
     pub fn needs(&mut self, running: &Running, time: T) {
-        if !planted::is("h59") {
+        if !fault_injection::is("h59") {
             self.send(running, Event::Needs(time));
         }
     }

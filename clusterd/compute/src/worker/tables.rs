@@ -255,7 +255,7 @@ impl ComputeWorker {
         let lower = self.upper.get();
         for write in &changes.writes {
             if let Some(frontier) = write.lost_before
-                && !planted::is("h36")
+                && !fault_injection::is("h36")
             {
                 self.lose_history(write.shard, frontier);
             }

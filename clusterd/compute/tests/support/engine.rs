@@ -25,7 +25,7 @@ pub struct Answer(mpsc::Receiver<PeekResponse>);
 impl Answer {
     pub fn recv(&self) -> Result<PeekResponse, mpsc::RecvTimeoutError> {
         // This bug is a read that waits for ever.
-        self.0.recv_timeout(if planted::is("h59") {
+        self.0.recv_timeout(if fault_injection::is("h59") {
             Duration::from_secs(3)
         } else {
             ANSWERS_WITHIN
@@ -516,7 +516,7 @@ impl Engine {
 /// Each test must fail with its planted bug, and pass without it.
 #[cfg(debug_assertions)]
 pub fn check_planted_bugs(bugs: &[(&str, fn())]) {
-    let planted = planted::switch();
+    let planted = fault_injection::switch();
     for &(bug, test) in bugs {
         planted.choose(Some(bug));
         let missed = std::panic::catch_unwind(test);

@@ -62,7 +62,7 @@ pub(super) async fn check_in_passes(
         }
         attempt.txn.set_read_point(point.clone());
         attempt.txn.forget_scratch();
-        if is_locked && planted::is("h78") {
+        if is_locked && fault_injection::is("h78") {
             return Ok(point);
         }
         show_ops(attempt.context, attempt.txn, ops, &point)?;

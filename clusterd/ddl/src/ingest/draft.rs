@@ -180,7 +180,7 @@ impl<'a> Draft<'a> {
         wanted: &WantedTable,
         is_same: impl Fn(&TableOrigin) -> bool,
     ) -> Result<()> {
-        if upstream::tables(&self.after, self.plan.source.id)
+        if connector_config::tables(&self.after, self.plan.source.id)
             .any(|(_, other)| is_same(&other.origin))
         {
             Err(twice(&wanted.schema, &wanted.name))

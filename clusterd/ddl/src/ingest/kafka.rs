@@ -4,13 +4,13 @@ use super::draft::Draft;
 use catalog::Item;
 use catalog::source::{KafkaSource, TableOrigin, TopicTable};
 use catalog::topic::{Decoding, Format, Start};
+use connector_config::kafka::{brokers, progress_topic, registry, unfit};
+use connector_config::{Options, UpstreamContext, to_sql_error};
 use formats::{Encoder, Registered};
 use planner::statement::{IngestPlan, NewTable, WantedTables};
 use repr::error::Result;
 use repr::{GlobalId, Level, Notice, SqlError, SqlState};
 use syntax::ast::FormatClause;
-use upstream::kafka::{brokers, progress_topic, registry, unfit};
-use upstream::{Options, UpstreamContext, to_sql_error};
 
 pub(super) async fn add_tables(
     draft: &mut Draft<'_>,

@@ -2,6 +2,8 @@
 
 use super::draft::{Draft, changed, copied_columns};
 use catalog::source::TableOrigin;
+use connector_config::mysql::{source, stored};
+use connector_config::{UpstreamContext, to_sql_error};
 use host::Clock;
 use mysql::{Found, FoundTable, Source, Table, check_copy, inspect};
 use planner::statement::NewTable;
@@ -9,8 +11,6 @@ use repr::error::Result;
 use repr::{GlobalId, Level, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use upstream::mysql::{source, stored};
-use upstream::{UpstreamContext, to_sql_error};
 
 pub(super) async fn add_tables(
     draft: &mut Draft<'_>,

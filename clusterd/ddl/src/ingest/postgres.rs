@@ -2,14 +2,14 @@
 
 use super::draft::{Draft, changed, copied_columns, twice};
 use connect::postgres::{FoundTable, Source, Table, check_copy, inspect};
+use connector_config::postgres::{parts, source, stored};
+use connector_config::{UpstreamContext, to_sql_error};
 use host::Clock;
 use planner::statement::NewTable;
 use repr::error::Result;
 use repr::{SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use upstream::postgres::{parts, source, stored};
-use upstream::{UpstreamContext, to_sql_error};
 
 pub(super) async fn add_tables(
     draft: &mut Draft<'_>,

@@ -1,9 +1,9 @@
 //! The status of sources and sinks, according to the rows that their runners commit. Every node has
 //! these rows.
 
-use ::upstream::runner::RunnerId;
 use catalog::grants::Privileges;
 use catalog::{Item, Origin, Subject};
+use connector_config::runner::RunnerId;
 use planner::statement::rights::Authorizer;
 use repr::{Datum, GlobalId, Level, NodeId, PgTimestamp};
 use session::adapter::Adapter;
@@ -75,7 +75,7 @@ pub(super) fn connector_statuses(
         };
         let hidden = (!guard.as_ref().is_some_and(may_read)).then_some("<insufficient privilege>");
         let seen = connector_state(adapter, state, item);
-        let slot = upstream::postgres::slot(state, item);
+        let slot = connector_config::postgres::slot(state, item);
         let node = ("node_id", seen.node.map_or(Datum::Null, |n| number(n.0)));
         let error = seen.source.error.as_deref();
         row.extend([
@@ -87,7 +87,7 @@ pub(super) fn connector_statuses(
         ]);
         row.extend(slot.as_deref().map(|slot| ("slot", Datum::String(slot))));
         table.add(&row);
-        for (fed, copy) in upstream::copies(catalog, item.id) {
+        for (fed, copy) in connector_config::copies(catalog, item.id) {
             let (status, error, hint) = seen.table(fed, copy);
             table.add(&[
                 ("id", Datum::String(&fed.to_string())),
@@ -236,7 +236,7 @@ fn connector_state(adapter: &Adapter, state: &State, item: &Item) -> ConnectorSt
     let node = gateway.map(|gateway| gateway.node).filter(|_| !is_paused);
     let neighbours = adapter.neighbours.known();
     let silent_since = node.and_then(|node| neighbours.get(&node)?.silent_since);
-    let copies = upstream::copies(state.catalog(), item.id);
+    let copies = connector_config::copies(state.catalog(), item.id);
     let is_known = |(id, copy)| progress.tables.get(id).is_some_and(|t| t.copy == copy);
     let awaits_copy = !copies.iter().map(|(id, copy)| (id, *copy)).all(is_known);
     let is_settled = matches!(source.status.as_str(), "running" | "created");

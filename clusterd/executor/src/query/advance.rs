@@ -75,7 +75,7 @@ async fn repeat(
 }
 
 fn is_same_answer(query: &RepeatableQuery, answer: &[Row]) -> bool {
-    if planted::is("h72") {
+    if fault_injection::is("h72") {
         return answer.len() == query.answer.len();
     }
     let (mut first, mut answer) = (Vec::from_iter(&query.answer), Vec::from_iter(answer));

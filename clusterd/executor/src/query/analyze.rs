@@ -1,9 +1,9 @@
 //! Runs a query for EXPLAIN ANALYZE: as any other, but with a recorder that each path reports to.
 
 use super::{Budget, Rows, budgeted_answer, sent_row_by_row};
+use batch_executor::{Answer, OutputSpec};
 use host::{Clock, Instant};
 use node::lead::{Clusters, TransientQuery};
-use once::{Answer, OutputSpec};
 use optimizer::optimize::{SelectExec, SelectPath};
 use plan::{Finishing, Mir};
 use protocol::operators::OperatorFigures;
@@ -94,18 +94,19 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// Stands in for [`once::run`].
+    /// Stands in for [`batch_executor::run`].
     pub(super) fn run_once(
         &self,
         mir: &Mir,
         demand: OutputSpec<'_>,
-        env: &once::Env<'_>,
+        env: &batch_executor::Env<'_>,
     ) -> Result<Answer> {
         let clock = || match self.timing {
             true => self.clock.now().as_nanos(),
             false => 0,
         };
-        let once::ProfiledRows { rows, operators } = once::analyze(mir, demand, env, &clock)?;
+        let batch_executor::ProfiledRows { rows, operators } =
+            batch_executor::analyze(mir, demand, env, &clock)?;
         let spilled = operators.iter().map(|(at, of)| (*at, of.spilled_bytes));
         lock(&self.analysis).spilled_by_operator = spilled.collect();
         let operators = operators.into_iter().map(|(operator, of)| OperatorFigures {

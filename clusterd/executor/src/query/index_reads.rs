@@ -4,8 +4,8 @@
 //! stops. But if a table was read only through indexes, the same run on any other state with the
 //! same rows in these places gives the same answer.
 
+use batch_executor::KeyRange;
 use catalog::predicate::{Comparison, Operator, Predicate};
-use once::KeyRange;
 use repr::{Datum, Row, RowRef, ShardId};
 use std::collections::BTreeMap;
 use std::ops::Bound;

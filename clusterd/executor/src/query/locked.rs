@@ -387,7 +387,7 @@ fn manager_locks<'t>(
         };
         let Some(table) = state
             .shard(shard)
-            .filter(|table| table.key_spaces().len() > 1 && !planted::is("h74"))
+            .filter(|table| table.key_spaces().len() > 1 && !fault_injection::is("h74"))
         else {
             continue;
         };

@@ -36,7 +36,7 @@ pub(super) fn remember_reads(
                 .cloned()
                 .for_each(|key| txn.read(Read::Key { shard, space, key }));
         }
-        BoundPath::Peek { .. } if planted::is("h31v") => {}
+        BoundPath::Peek { .. } if fault_injection::is("h31v") => {}
         BoundPath::Constant { .. }
         | BoundPath::Table {
             access: BoundAccess::Scan,

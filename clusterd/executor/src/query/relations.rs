@@ -6,7 +6,7 @@ use crate::query::Budget;
 use crate::query::index_reads::IndexReads;
 use crate::query::inline::InlineBudget;
 use crate::query::view::TableView;
-use ::once::{self, Index, KeyRange, Next, OpenIndex, RowSink};
+use batch_executor::{Index, KeyRange, Next, OpenIndex, RowSink};
 use catalog::Catalog;
 use catalog::ItemKind;
 use plan::eval::Collections;
@@ -148,7 +148,7 @@ impl Collections for GatewayRelations<'_> {
     }
 }
 
-impl once::Relations for GatewayRelations<'_> {
+impl batch_executor::Relations for GatewayRelations<'_> {
     fn size(&self, id: GlobalId) -> std::result::Result<u64, SqlError> {
         if id.is_system() {
             self.system_rows(id).map(|rows| rows.len() as u64)
@@ -181,7 +181,7 @@ impl once::Relations for GatewayRelations<'_> {
     fn parts<'a>(
         &'a self,
         id: GlobalId,
-    ) -> std::result::Result<Option<Box<dyn once::Parts + 'a>>, SqlError> {
+    ) -> std::result::Result<Option<Box<dyn batch_executor::Parts + 'a>>, SqlError> {
         if id.is_system() {
             return Ok(None);
         }
@@ -189,7 +189,7 @@ impl once::Relations for GatewayRelations<'_> {
             .whole_shard(id)?
             .read(CoveredBy::QueryPlan)
             .pieces(self.view.ts)?;
-        Ok(parts.map(|parts| Box::new(TableParts(parts)) as Box<dyn once::Parts>))
+        Ok(parts.map(|parts| Box::new(TableParts(parts)) as Box<dyn batch_executor::Parts>))
     }
 
     fn sample(
@@ -306,7 +306,7 @@ impl once::Relations for GatewayRelations<'_> {
 
 struct TableParts(Pieces);
 
-impl once::Parts for TableParts {
+impl batch_executor::Parts for TableParts {
     fn count(&self) -> usize {
         self.0.count()
     }

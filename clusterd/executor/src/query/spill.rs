@@ -3,7 +3,7 @@
 use super::relations::GatewayRelations;
 use super::view::TableView;
 use super::{Budget, Rows};
-use once::{Answer, OutputSpec};
+use batch_executor::{Answer, OutputSpec};
 use plan::{Finishing, Mfp};
 use repr::GlobalId;
 use repr::error::{ErrorKind, Result};
@@ -28,9 +28,9 @@ pub(crate) enum SpillScope {
 }
 
 impl Budget {
-    pub(super) fn spill(&self, attempt: &Attempt<'_>) -> Option<once::Spill> {
+    pub(super) fn spill(&self, attempt: &Attempt<'_>) -> Option<batch_executor::Spill> {
         let limit = attempt.context.settings.temp_file_kilobytes_max();
-        (self.spill_scope != SpillScope::Nothing).then(|| once::Spill {
+        (self.spill_scope != SpillScope::Nothing).then(|| batch_executor::Spill {
             threshold_bytes: self.threshold_bytes(attempt),
             files: attempt.temp_space().files(limit),
         })
@@ -83,19 +83,19 @@ pub(super) fn scan_table(
         rows => return rows.map(Answer::Memory),
     }
     let spill = budget.spill(attempt);
-    let env = once::Env {
+    let env = batch_executor::Env {
         relations: &GatewayRelations::new(attempt, view, view.state.catalog(), budget),
         ctx: &attempt.context.eval,
-        limits: once::Limits {
+        limits: batch_executor::Limits {
             bytes_max: budget.bytes_max,
             pool: Some(attempt.memory),
             spill: spill.as_ref(),
             check: &|| attempt.cancel.check(),
         },
-        threads: &once::Alone,
+        threads: &batch_executor::Alone,
         time: Some(view.ts),
     };
     let wanted = finishing.wanted().filter(|_| finishing.order_by.is_empty());
     let demand = budget.demand(wanted, finishing);
-    host::block_in_place(|| once::scan(table, mfp.clone(), demand, &env))
+    host::block_in_place(|| batch_executor::scan(table, mfp.clone(), demand, &env))
 }

@@ -1,6 +1,6 @@
 //! The rows that a statement writes, which may be too many for memory.
 
-use once::Answer;
+use batch_executor::Answer;
 use optimizer::optimize::{SelectExec, SelectPath, TableAccess};
 use plan::Finishing;
 use plan::mir::ColumnOrder;

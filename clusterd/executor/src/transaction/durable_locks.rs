@@ -86,7 +86,7 @@ async fn change_locks(
 /// An entry about locks has no effect on the client's data, so its unknown outcome is not that of a commit.
 /// Locks that it may have taken are released before the next statement.
 fn not_a_commit(error: SqlError) -> SqlError {
-    if error.sqlstate != SqlState::TRANSACTION_RESOLUTION_UNKNOWN || planted::is("h79") {
+    if error.sqlstate != SqlState::TRANSACTION_RESOLUTION_UNKNOWN || fault_injection::is("h79") {
         return error;
     }
     SqlError::new(

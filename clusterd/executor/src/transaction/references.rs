@@ -321,7 +321,7 @@ fn missing_parent(
     link: &Link<'_>,
     key: &Row,
 ) -> SqlError {
-    if !txn.is_read_committed() && !planted::is("h70") {
+    if !txn.is_read_committed() && !fault_injection::is("h70") {
         let (shard, space) = link.key_space();
         txn.read(Read::Key {
             shard,
@@ -340,7 +340,7 @@ fn remaining_child(
     key: &Row,
     row: &Row,
 ) -> SqlError {
-    if !planted::is("h70") {
+    if !fault_injection::is("h70") {
         actions::read_children(txn, link, [row]);
     }
     dangling(context, link, key, Side::Removed)

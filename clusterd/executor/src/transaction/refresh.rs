@@ -88,7 +88,7 @@ fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshE
     if let Some(check) = changed {
         return Err(RefreshError::Read(check));
     }
-    if planted::is("h55") {
+    if fault_injection::is("h55") {
         new.state = Arc::clone(&old.state);
     }
     txn.move_to(new, keeps_catalog)

@@ -1,6 +1,7 @@
 //! Drops the replication slots of sources that a transaction has dropped.
 
 use connect::postgres::{Upstream, drop_slot};
+use connector_config::postgres::{server, slot};
 use futures::future::join_all;
 use repr::error::Result;
 use repr::{Notice, SqlState};
@@ -8,7 +9,6 @@ use session::adapter::Adapter;
 use session::messages::Messages;
 use state::command::CatalogOp;
 use std::time::Duration;
-use upstream::postgres::{server, slot};
 
 /// How long a statement that has dropped a source waits for the upstream server.
 const DROP_SLOT_WITHIN: Duration = Duration::from_secs(10);

@@ -107,7 +107,7 @@ pub(crate) async fn planning_point(
     }
     match attempt.txn.read_point() {
         Some(point) => Ok(point.clone()),
-        None if !needs_read_point(statement) || planted::is("h33") => {
+        None if !needs_read_point(statement) || fault_injection::is("h33") => {
             Ok(latest_state(attempt.adapter))
         }
         None => barrier_point(attempt).await,

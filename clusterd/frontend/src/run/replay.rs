@@ -413,7 +413,7 @@ async fn step_again(
         Answer::OfRows => {
             let used = rows_used(&old.compiled, &step.catalog).map(|used| made.renumber(used));
             let same = used == rows_used(&again.compiled, &catalog) && same_columns(old, &again);
-            same || planted::is("h12b")
+            same || fault_injection::is("h12b")
         }
         Answer::OfCatalog { params, hash } => {
             let Compiled::Select(select) = &again.compiled else {

@@ -58,7 +58,7 @@ pub(super) async fn run<W: Retryable>(session: &mut Session, mut work: W) -> Res
             Ok(output) => return Ok(output),
             Err(failure) => work.discard(session, failure)?,
         };
-        if !planted::is("h73") {
+        if !fault_injection::is("h73") {
             session.messages_mut().forget_notices(notices);
         }
         round = Box::pin(prepare(&mut session.attempt(), retry)).await?;

@@ -172,7 +172,7 @@ impl Traffic {
     /// others.
     fn go_alone(&self, txns: usize) -> Option<DirectEntry<'_>> {
         // The planted bug `h5` is meant for transactions that go through the queue.
-        if self.waiting.load(Ordering::SeqCst) > 0 || planted::is("h5") {
+        if self.waiting.load(Ordering::SeqCst) > 0 || fault_injection::is("h5") {
             return None;
         }
         let free = self
@@ -543,7 +543,7 @@ fn early(replies: Vec<Reply>, ts: repr::Timestamp) -> Vec<Reply> {
 async fn commit(env: Arc<Env>, metrics: Metrics, entry: Entry) -> usize {
     let Entry { mut txns, replies } = entry;
     let locks = CommitLocks::take(&env, &mut txns);
-    let replies = if planted::is("h5") {
+    let replies = if fault_injection::is("h5") {
         early(replies, env.storage().view().last_ts() + 1)
     } else {
         replies

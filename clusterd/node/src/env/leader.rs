@@ -220,7 +220,7 @@ impl Env {
 
     async fn try_read_index(&self) -> Attempt<()> {
         match self.leader_elsewhere()? {
-            None if planted::is("h3") && self.group.has_quorum() => Ok(Ok(())),
+            None if fault_injection::is("h3") && self.group.has_quorum() => Ok(Ok(())),
             // The view is published before the group reports the entry as applied.
             None => match self.while_confirmed(pin!(self.group.read_index())).await {
                 None => Err(Failed::not_done(ReadError::NoQuorum)),

@@ -26,7 +26,7 @@ impl Outage {
     }
 
     pub fn is_ongoing(&self) -> bool {
-        *self.majority_is_silent.borrow() && (self.env.is_lost() || planted::is("h83"))
+        *self.majority_is_silent.borrow() && (self.env.is_lost() || fault_injection::is("h83"))
     }
 
     /// Reports that a read point has failed.
@@ -53,7 +53,7 @@ impl Outage {
             };
             match answer {
                 Err(error) if error.kind() == ErrorKind::Unreachable => {
-                    if planted::is("h82") {
+                    if fault_injection::is("h82") {
                         break;
                     }
                     let now = clock.now();
@@ -85,7 +85,7 @@ impl Outage {
             self.majority_is_silent.send_replace(true);
             // Each call looks up the voters again.
             while !self.env.hears_majority(silence).await {}
-            if planted::is("h83") {
+            if fault_injection::is("h83") {
                 continue;
             }
             self.majority_is_silent.send_replace(false);

@@ -24,7 +24,7 @@ impl Env {
 
     /// The time that this node proposes for log entries: see [`super::steering`].
     pub fn time_us(&self) -> Timestamp {
-        if planted::is("h21") {
+        if fault_injection::is("h21") {
             return self.host.clock.wall_us();
         }
         let last_ts = self.storage.view().last_ts();

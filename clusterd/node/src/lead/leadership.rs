@@ -121,7 +121,7 @@ impl Lead {
 
     fn is_ready(&self, version: u64) -> bool {
         let seen = *self.seen.borrow();
-        seen.ready && (seen.catalog_version >= version || planted::is("h10"))
+        seen.ready && (seen.catalog_version >= version || fault_injection::is("h10"))
     }
 
     /// With REPLICATION FACTOR 0 there is nothing to wait for. An older catalog than the reader's does

@@ -107,7 +107,8 @@ fn garbage(env: &Env, state: &State, present: &BTreeSet<PartId>) -> (Vec<PartId>
             !listed.holders.contains(&env.node()) && placement.is_spare_copy(listed, env.node())
         }
         None => {
-            !state.may_name(**id) && (!env.files().pins().is_in_use(**id) || planted::is("h63"))
+            !state.may_name(**id)
+                && (!env.files().pins().is_in_use(**id) || fault_injection::is("h63"))
         }
     };
     present
@@ -131,7 +132,7 @@ async fn delete(env: &Env, present: &BTreeSet<PartId>) -> Result<()> {
             || node.status == NodeStatus::Removed
             || node.id == env.node()
             || state.copy_policy().absent.contains(&node.id)
-            || planted::is("h63")
+            || fault_injection::is("h63")
         {
             continue;
         }

@@ -2,13 +2,13 @@
 
 use catalog::Item;
 use catalog::session::Session;
+use connector_config::runner::RunnerId;
 use host::Clock;
 use session::adapter::Adapter;
 use state::State;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use upstream::runner::RunnerId;
 
 /// How often a node looks whether runners have ended, if no order comes.
 const LOOK_EVERY: Duration = Duration::from_millis(200);

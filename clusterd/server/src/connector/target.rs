@@ -10,10 +10,10 @@
 use super::RunnerSpec;
 use super::loads::Loads;
 use super::report::status_name;
-use ::upstream::runner::RunnerId;
 use catalog::Item;
 use catalog::session::Session;
 use connect::{Claim, Failure, State as Stage, Status, TableChanges, TableId, Target, TargetError};
+use connector_config::runner::RunnerId;
 use executor::transaction::stage::into_chunks;
 use host::BoxFuture;
 use node::outcome::unknown_outcome;
@@ -452,7 +452,7 @@ impl Target for Tables {
         Box::pin(async move {
             let mut known = self.known.lock().await;
             let state = self.latest().await?;
-            if upstream::copies(state.catalog(), self.source) != self.copies {
+            if connector_config::copies(state.catalog(), self.source) != self.copies {
                 return Err(TargetError::Deposed);
             }
             known.progress = Progress::read(&state, self.shard);

@@ -32,7 +32,7 @@ const ALIASES: &[(&str, &[&str])] = &[
     ("clusterd::server", &["server"]),
     ("clusterd::serving", &["web::serving"]),
     ("clusterd::tls", &["tls"]),
-    ("clusterd::upstream", &["upstream"]),
+    ("clusterd::upstream", &["connector_config"]),
     // Release 0.3.0 has these modules under other paths.
     ("node::lead::site", &["node::lead::local_cluster"]),
     ("server::front", &["server::listeners"]),
@@ -49,7 +49,7 @@ const ALIASES: &[(&str, &[&str])] = &[
             "server",
             "session",
             "tls",
-            "upstream",
+            "connector_config",
             "web",
         ],
     ),

@@ -3,7 +3,7 @@
 //! The threads run for one step of a query. Creating a thread takes about 50 microseconds, and it
 //! saves milliseconds. The workers of CLUSTERs are separate threads.
 
-use once::Threads;
+use batch_executor::Threads;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::runtime::{Handle, RuntimeFlavor};
 

@@ -142,7 +142,7 @@ impl ReadPoints {
             let answer = self.ask(&mut kept).await;
             timer.observe_duration();
             let mut members = members;
-            if planted::is("h2") {
+            if fault_injection::is("h2") {
                 members.append(&mut *self.waiting.lock());
             }
             for member in members {
@@ -152,7 +152,7 @@ impl ReadPoints {
         }
     }
     async fn ask(&self, kept: &mut StaleReadPoint) -> Result<ReadPoint> {
-        if planted::is("h4")
+        if fault_injection::is("h4")
             && let Some((until_us, point)) = &kept.0
             && self.env.wall_us() < *until_us
         {
@@ -163,7 +163,7 @@ impl ReadPoints {
         confirmed.inspect_err(|_| self.outage.suspect())?;
         *self.confirmed_at.lock() = Some(began);
         let point = ReadPoint::latest(&self.env, true);
-        if planted::is("h4") {
+        if fault_injection::is("h4") {
             kept.0 = Some((self.env.wall_us() + 50_000, point.clone()));
         }
         Ok(point)

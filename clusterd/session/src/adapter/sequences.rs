@@ -251,7 +251,7 @@ impl Sequences {
         let mut held = held.lock();
         held.forget_before(value.set_at);
         if is_ordered(view.catalog(), id)
-            && !planted::is("h81")
+            && !fault_injection::is("h81")
             && let Err(request) = held.forget_overtaken(value)
         {
             return NumbersReply::Soon(request);

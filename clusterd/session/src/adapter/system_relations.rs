@@ -1,8 +1,8 @@
 //! Rows of system relations that follow from the catalog alone. They are computed once for each
 //! version of the catalog, and queries find them by OID or name.
 
+use batch_executor::{Index, KeyRange, Next, OpenIndex, RowSink};
 use catalog::Catalog;
-use once::{Index, KeyRange, Next, OpenIndex, RowSink};
 use planner::builtin;
 use repr::{Datum, Diff, GlobalId, Row, RowRef, SqlError, SqlType};
 use std::cmp::Ordering;

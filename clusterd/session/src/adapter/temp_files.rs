@@ -128,7 +128,10 @@ impl TempSpace {
     }
 
     /// For a query that fails if the session's files together exceed this size.
-    pub fn files(self: &Arc<Self>, kilobytes_max: Option<u64>) -> Arc<dyn once::TempFiles> {
+    pub fn files(
+        self: &Arc<Self>,
+        kilobytes_max: Option<u64>,
+    ) -> Arc<dyn batch_executor::TempFiles> {
         Arc::new(Quota {
             space: Arc::clone(self),
             kilobytes_max,
@@ -141,8 +144,8 @@ impl TempSpace {
     }
 }
 
-impl once::TempFiles for Quota {
-    fn create(&self) -> Result<Box<dyn once::TempFile>> {
+impl batch_executor::TempFiles for Quota {
+    fn create(&self) -> Result<Box<dyn batch_executor::TempFile>> {
         let dir = &self.space.dir;
         let Ok(descriptor) = Arc::clone(&dir.descriptors).try_acquire_owned() else {
             let message = format!("{FILES_MAX} queries of this node have temporary files already");
@@ -193,7 +196,7 @@ impl UnlinkedFile {
     }
 }
 
-impl once::TempFile for UnlinkedFile {
+impl batch_executor::TempFile for UnlinkedFile {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<()> {
         let (space, len) = (&self.quota.space, bytes.len() as u64);
         block_in_place(|| {

@@ -87,7 +87,7 @@ impl TemporaryFile {
             .map_err(failed)?;
         self.is_renamed = true;
         files.forget_file(self.id);
-        if planted::is("h60") {
+        if fault_injection::is("h60") {
             return Ok(());
         }
         files.host.disk.sync_dir(&files.dir).map_err(failed)

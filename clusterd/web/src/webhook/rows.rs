@@ -4,12 +4,12 @@ use super::Refusal;
 use axum::http::{HeaderMap, StatusCode};
 use catalog::Column;
 use catalog::webhook::{BodyFormat, Check, HeaderFilter, VariableValue, Webhook};
+use connector_config::UpstreamContext;
 use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
 use repr::json::{JsonValue, parse_jsonb};
 use repr::{Datum, PgTimestamp, Row, RowArena, SqlError, SqlState, SqlType};
 use serde::de::IgnoredAny;
-use upstream::UpstreamContext;
 
 /// The rows of a request are one entry of the log. Each repeats the included headers.
 const ROWS_BYTES_MAX: usize = 8 << 20;

@@ -62,10 +62,10 @@ async fn many_calls_at_a_time_get_each_their_own_answer() {
 }
 
 #[cfg(debug_assertions)]
-#[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
 #[tokio::test(flavor = "multi_thread")]
 async fn planted_numbers_are_caught() {
-    let planted = planted::switch();
+    let planted = fault_injection::switch();
     planted.choose(Some("h30"));
     assert_ne!(mixed_up().await, 0, "h30");
 }

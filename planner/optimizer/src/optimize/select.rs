@@ -23,7 +23,7 @@
 //! SELECT k, count(*) FROM mv GROUP BY k    Dataflow
 //! ```
 //!
-//! An interpreted plan is run by crate `once` on the session's node. Arrangements lack a
+//! An interpreted plan is run by crate `batch_executor` on the session's node. Arrangements lack a
 //! transaction's uncommitted writes, so a query that must see them sets
 //! [`SelectOptions::inline_materialized`].
 
@@ -119,7 +119,7 @@ pub enum SelectPath {
         rows: Result<Vec<(Row, Diff)>, SqlError>,
     },
     /// Optimized plan over system relations and tables, or over nothing but parameters, for crate
-    /// `once`.
+    /// `batch_executor`.
     Interpret { mir: Arc<Mir> },
     /// One table, read from the gateway's own storage.
     Table {

@@ -17,7 +17,7 @@
 //! ```
 //!
 //! Sets of inputs are bits of a `u64`, so callers must limit the number of inputs. Joins that run
-//! without a dataflow are ordered by crate `once`, which knows the real sizes.
+//! without a dataflow are ordered by crate `batch_executor`, which knows the real sizes.
 
 use crate::transform::equivalences::{offsets, single_input};
 use plan::{Mir, ScalarExpr};

@@ -5,7 +5,7 @@ mod window;
 
 pub use window::random_window;
 
-use ::once::{self, Next};
+use batch_executor::Next;
 use plan::agg::AggregateFunc;
 use plan::eval::{Collections, Env, Limits};
 use plan::mir::{ColumnOrder, Id, JoinImplementation};
@@ -70,12 +70,12 @@ impl Collections for Relations {
 /// with an index on every key and on the first column.
 pub struct Stored<'a>(pub &'a Relations);
 
-impl once::Relations for Stored<'_> {
+impl batch_executor::Relations for Stored<'_> {
     fn size(&self, id: GlobalId) -> Result<u64, SqlError> {
         Ok(self.0.rows(id)?.len() as u64 * 1_000)
     }
 
-    fn scan(&self, id: GlobalId, sink: once::RowSink<'_>) -> Result<Next, SqlError> {
+    fn scan(&self, id: GlobalId, sink: batch_executor::RowSink<'_>) -> Result<Next, SqlError> {
         for (row, diff) in self.0.rows(id)?.iter() {
             if sink(row.as_ref(), *diff)? == Next::Enough {
                 return Ok(Next::Enough);
@@ -84,18 +84,18 @@ impl once::Relations for Stored<'_> {
         Ok(Next::More)
     }
 
-    fn indexes(&self, id: GlobalId) -> Vec<once::Index> {
+    fn indexes(&self, id: GlobalId) -> Vec<batch_executor::Index> {
         let keys = self.0.0[&id].keys.iter().map(|key| (key.clone(), true));
         keys.chain([(vec![0], false), (vec![1, 0], false)])
-            .map(|(columns, is_unique)| once::Index { columns, is_unique })
+            .map(|(columns, is_unique)| batch_executor::Index { columns, is_unique })
             .collect()
     }
 
     fn open<'a>(
         &'a self,
         id: GlobalId,
-        index: &once::Index,
-    ) -> Result<Box<dyn once::OpenIndex + 'a>, SqlError> {
+        index: &batch_executor::Index,
+    ) -> Result<Box<dyn batch_executor::OpenIndex + 'a>, SqlError> {
         let mut rows = self.0.rows(id)?.to_vec();
         let columns = index.columns.clone();
         let key = |row: &Row| Row::pack(columns.iter().map(|c| row.column(*c)));
@@ -118,7 +118,7 @@ impl Sorted {
             .unwrap_or(Ordering::Equal)
     }
 
-    fn is_between(&self, row: &Row, between: &once::KeyRange) -> bool {
+    fn is_between(&self, row: &Row, between: &batch_executor::KeyRange) -> bool {
         let from = match &between.from {
             Bound::Included(key) => self.compare(row, key.as_ref()).is_ge(),
             Bound::Excluded(key) => self.compare(row, key.as_ref()).is_gt(),
@@ -132,12 +132,12 @@ impl Sorted {
     }
 }
 
-impl once::OpenIndex for Sorted {
-    fn find(&self, key: RowRef<'_>, sink: once::RowSink<'_>) -> Result<Next, SqlError> {
-        self.scan(&once::KeyRange::equal(&key.to_row()), false, sink)
+impl batch_executor::OpenIndex for Sorted {
+    fn find(&self, key: RowRef<'_>, sink: batch_executor::RowSink<'_>) -> Result<Next, SqlError> {
+        self.scan(&batch_executor::KeyRange::equal(&key.to_row()), false, sink)
     }
 
-    fn count(&self, between: &once::KeyRange) -> Result<u64, SqlError> {
+    fn count(&self, between: &batch_executor::KeyRange) -> Result<u64, SqlError> {
         let rows = self.rows.iter();
         Ok(rows
             .filter(|(row, _)| self.is_between(row, between))
@@ -146,9 +146,9 @@ impl once::OpenIndex for Sorted {
 
     fn scan(
         &self,
-        between: &once::KeyRange,
+        between: &batch_executor::KeyRange,
         backwards: bool,
-        sink: once::RowSink<'_>,
+        sink: batch_executor::RowSink<'_>,
     ) -> Result<Next, SqlError> {
         let mut rows: Vec<&(Row, Diff)> = self.rows.iter().collect();
         if backwards {
@@ -224,7 +224,7 @@ impl Relations {
     /// The same by [`plan::once`].
     pub fn run_once(&self, mir: &Mir) -> Result<Vec<(Row, Diff)>, SqlError> {
         let mut rows = self
-            .answer(mir, once::OutputSpec::default(), None)?
+            .answer(mir, batch_executor::OutputSpec::default(), None)?
             .in_memory()?;
         plan::eval::consolidate(&mut rows)?;
         Ok(rows)
@@ -233,21 +233,21 @@ impl Relations {
     pub fn answer(
         &self,
         mir: &Mir,
-        demand: once::OutputSpec<'_>,
-        spill: Option<&once::Spill>,
-    ) -> Result<once::Answer, SqlError> {
-        let env = once::Env {
+        demand: batch_executor::OutputSpec<'_>,
+        spill: Option<&batch_executor::Spill>,
+    ) -> Result<batch_executor::Answer, SqlError> {
+        let env = batch_executor::Env {
             relations: &Stored(self),
             ctx: &EvalCtx::default(),
-            limits: once::Limits {
+            limits: batch_executor::Limits {
                 bytes_max: 1 << 24,
                 spill,
-                ..once::Limits::NONE
+                ..batch_executor::Limits::NONE
             },
-            threads: &once::Alone,
+            threads: &batch_executor::Alone,
             time: None,
         };
-        once::run(mir, demand, &env)
+        batch_executor::run(mir, demand, &env)
     }
 }
 

@@ -60,10 +60,10 @@ async fn a_voter_that_asks_confirms_the_leader_of_its_own_term_only() {
 }
 
 #[cfg(debug_assertions)]
-#[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn planted_witnesses_are_caught() {
-    let planted = planted::switch();
+    let planted = fault_injection::switch();
     planted.choose(Some("h1w"));
     let caught = witnesses().await;
     println!("h1w is noticed: {}", caught.unwrap_err());

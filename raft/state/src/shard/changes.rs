@@ -29,7 +29,7 @@ impl Shard {
             if seen == rows_max {
                 return self.any_changed_row(since, rows_max, matches);
             }
-            if matches(entry.row) && !(entry.diff > 0 && planted::is("h31r")) {
+            if matches(entry.row) && !(entry.diff > 0 && fault_injection::is("h31r")) {
                 found.push(entry);
             }
         }

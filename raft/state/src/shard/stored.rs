@@ -111,7 +111,7 @@ impl Shard {
     pub(crate) fn horizon(&self) -> Timestamp {
         self.stored
             .as_ref()
-            .filter(|_| !planted::is("h61"))
+            .filter(|_| !fault_injection::is("h61"))
             .map_or(0, |stored| stored.header.horizon)
     }
 

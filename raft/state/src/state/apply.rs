@@ -217,13 +217,13 @@ impl State {
     fn batch(&mut self, batch: &Batch, effects: &mut Effects) -> Vec<Outcome> {
         let ts = self.next_ts(batch.wall_us);
         effects.ts = Some(ts);
-        let mut outcomes: Vec<Outcome> = if planted::is("h20") {
+        let mut outcomes: Vec<Outcome> = if fault_injection::is("h20") {
             self.in_hash_order(batch, ts, effects)
         } else {
             let outcomes = batch.txns.iter().map(|txn| self.txn(txn, ts, effects));
             outcomes.collect()
         };
-        if planted::is("h32")
+        if fault_injection::is("h32")
             && let Some(first) = outcomes.first().cloned()
         {
             outcomes.fill(first);

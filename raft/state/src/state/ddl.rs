@@ -604,7 +604,7 @@ impl State {
             .cluster_incarnation(plan.cluster)
             .ok_or(Outcome::CatalogMoved)?;
         plan.as_of = ts;
-        if !planted::is("h8") {
+        if !fault_injection::is("h8") {
             self.take_holds(plan, incarnation, ts);
         }
         Ok(item)

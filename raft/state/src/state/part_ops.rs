@@ -309,7 +309,7 @@ impl State {
             .map(|run| run.0.iter().map(&mut intern).collect())
             .collect();
         if new.iter().map(Run::sums).sum::<Sums>() != old.iter().map(Run::sums).sum()
-            && !planted::is("h62")
+            && !fault_injection::is("h62")
         {
             return Err(other_content());
         }

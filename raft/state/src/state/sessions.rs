@@ -57,7 +57,7 @@ impl Sessions {
     }
 
     pub(super) fn admit(&self, token: &Token) -> Admission {
-        if planted::is("h13") {
+        if fault_injection::is("h13") {
             return Admission::New;
         }
         if self.is_over(token.session.gateway) || self.ended.at.contains_key(&token.session) {
@@ -88,7 +88,7 @@ impl Sessions {
         if self.last(&session).is_some() {
             Arc::make_mut(self.bucket_mut(&session)).remove(&session);
         }
-        if planted::is("h38") {
+        if fault_injection::is("h38") {
             return;
         }
         let ended = Arc::make_mut(&mut self.ended);

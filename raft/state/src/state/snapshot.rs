@@ -326,7 +326,7 @@ impl State {
         let sessions: Vec<_> = self
             .sessions
             .live()
-            .filter(|_| !planted::is("h17"))
+            .filter(|_| !fault_injection::is("h17"))
             .map(|(session, last)| (*session, last.seq, last.outcome.clone()))
             .collect();
         for part in sessions.chunks(FRAME_SESSIONS) {

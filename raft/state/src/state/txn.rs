@@ -140,7 +140,7 @@ impl State {
         effects: &mut Effects,
     ) -> Result<(), Outcome> {
         self.check_schema(txn)?;
-        if !planted::is("h22") {
+        if !fault_injection::is("h22") {
             txn.checks
                 .iter()
                 .try_for_each(|check| self.check_in_memory(check))?;
@@ -205,7 +205,7 @@ impl State {
                 .item(*id)
                 .is_some_and(|item| item.version == *version)
         };
-        if txn.schema.iter().all(same) || planted::is("h12") {
+        if txn.schema.iter().all(same) || fault_injection::is("h12") {
             Ok(())
         } else {
             Err(Outcome::CatalogMoved)
@@ -262,7 +262,7 @@ impl State {
                 }
             }
             Check::ShardUnchanged { shard, since } => self.check_shard(*shard, |read| {
-                read.last_write <= *since || planted::is("h31") && only_grew(read, *since)
+                read.last_write <= *since || fault_injection::is("h31") && only_grew(read, *since)
             }),
             Check::KeyUnchanged {
                 shard,

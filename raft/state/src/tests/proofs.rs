@@ -530,7 +530,7 @@ fn a_stale_load_fences_other_writers_off_for_a_second() {
 #[ignore = "enables bugs for the whole process"]
 fn planted_bugs_of_parts_are_caught() {
     for bug in ["h61", "h62"] {
-        let switch = planted::switch();
+        let switch = fault_injection::switch();
         switch.choose(Some(bug));
         assert!(
             std::panic::catch_unwind(proofs_and_parts_give_the_outcomes_and_rows_of_memory)

@@ -883,7 +883,7 @@ fn scripts() -> std::io::Result<()> {
 }
 
 #[cfg(debug_assertions)]
-#[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
 #[test]
 fn planted_bugs_are_caught() -> std::io::Result<()> {
     let bugs = [

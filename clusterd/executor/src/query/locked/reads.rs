@@ -64,12 +64,12 @@ impl<'a> LockingQuery<'a> {
         }
         let catalog = txn.view(point).0.catalog();
         let is_lookup = matches!(&exec.path, SelectPath::Table { access, .. } if !matches!(access, TableAccess::Scan));
-        let takes_first_rows = !is_lookup && (fills_limit || planted::is("h71"));
+        let takes_first_rows = !is_lookup && (fills_limit || fault_injection::is("h71"));
         let is_queue = |table: &&Table<'_>| {
             (skips || takes_first_rows && table.mode >= RowLockMode::NoKeyUpdate)
                 && table.key.is_some()
                 && table.of.is_alone
-                && (planted::is("h71v") || !is_below_view(catalog, exec, table.of.table))
+                && (fault_injection::is("h71v") || !is_below_view(catalog, exec, table.of.table))
         };
         let queues: Vec<ShardId> = tables
             .iter()

@@ -7,6 +7,7 @@ use crate::run::commit::finish_pipeline;
 use crate::run::copy::{check_copied, finish_copy, load_copied};
 use crate::run::rollback::abandon_pipeline;
 use crate::run::statement::run_with_retries;
+use connector_config::Options;
 use copy_format::encode::RowEncoder;
 use copy_format::files::Files;
 use copy_format::objects;
@@ -29,7 +30,6 @@ use session::{Session, limits};
 use std::pin::pin;
 use std::sync::Arc;
 use syntax::ast::{Copy, CopySource};
-use upstream::Options;
 
 /// Size of one read. For S3 this is one request.
 const READ_BYTES: usize = 8 << 20;

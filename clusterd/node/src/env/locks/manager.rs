@@ -190,7 +190,7 @@ impl LockManager {
     /// grants anything, and they end when the log ends them, not when a stream breaks.
     pub fn follow_log(&mut self) {
         let state = self.storage.view();
-        if Arc::ptr_eq(state.locks(), &self.durable) || planted::is("h76") {
+        if Arc::ptr_eq(state.locks(), &self.durable) || fault_injection::is("h76") {
             return;
         }
         let earlier = std::mem::replace(&mut self.durable, Arc::clone(state.locks()));
@@ -256,7 +256,7 @@ impl LockManager {
             self.table.release(session, &[]);
             return self.deferred.push((session, request));
         }
-        if planted::is("lose_locks") && (request.id + session.number).is_multiple_of(3) {
+        if fault_injection::is("lose_locks") && (request.id + session.number).is_multiple_of(3) {
             let running = self
                 .table
                 .sessions()
@@ -280,7 +280,9 @@ impl LockManager {
 
     /// Whether a gateway may have granted a lock that conflicts with this one.
     fn is_delegated(&self, lock: &Lock) -> bool {
-        lock.needs_recall() && self.delegations.contains_key(&lock.object) && !planted::is("h77")
+        lock.needs_recall()
+            && self.delegations.contains_key(&lock.object)
+            && !fault_injection::is("h77")
     }
 
     /// Delegates a relation unless a session holds or wants it against writers.

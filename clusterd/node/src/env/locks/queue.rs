@@ -118,7 +118,7 @@ impl LockQueue {
     /// A holder goes before the first waiter that waits for it. Other sessions go to the end.
     fn place_for(&self, session: &Session) -> usize {
         let held = self.holding(session).modes();
-        if held.is_empty() || planted::is("h75") {
+        if held.is_empty() || fault_injection::is("h75") {
             return self.waiters.len();
         }
         let first = self

@@ -99,7 +99,7 @@ impl LockTable {
     fn are_free(&self, session: &Session, locks: &[Lock]) -> bool {
         locks.iter().all(|lock| {
             self.admits(session, lock)
-                || planted::is("h77c") && !self.is_held_against(session, lock)
+                || fault_injection::is("h77c") && !self.is_held_against(session, lock)
         })
     }
 

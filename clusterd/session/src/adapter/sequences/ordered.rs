@@ -128,7 +128,7 @@ impl Sequences {
         draws: &[Draw],
         voter: Option<(NodeId, u64)>,
     ) -> DrawAnswer {
-        if !planted::is("h80")
+        if !fault_injection::is("h80")
             && let Err(error) = self.env.confirm_lead(voter).await
         {
             let reason = error.to_string();

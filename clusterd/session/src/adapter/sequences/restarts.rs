@@ -28,7 +28,7 @@ impl Sequences {
     pub fn begin_commit(self: &Arc<Self>, own: &mut OwnSequences) -> RestartGuard {
         self.overlook_setval(own);
         let started: Vec<GlobalId> = own.started().collect();
-        if started.is_empty() || planted::is("h84") {
+        if started.is_empty() || fault_injection::is("h84") {
             return RestartGuard(None);
         }
         let mut restarts = self.restarts.lock();

@@ -3,7 +3,7 @@
 use super::{PLANS, for_random_plans};
 use crate::transform::pipeline::optimize;
 use crate::transform::random::{Dice, Relations, random_constant, random_window};
-use once::{Answer, OutputSpec, Spill, TempFile, TempFiles};
+use batch_executor::{Answer, OutputSpec, Spill, TempFile, TempFiles};
 use plan::explain::{NoNames, explain_mir};
 use plan::mir::ColumnOrder;
 use plan::{Finishing, Mir};

@@ -85,7 +85,7 @@ impl LockTable {
             .find(|(_, reason)| *reason == WaitReason::EarlierWaiter);
         if let Some(waiter) = sessions.clone().find(has_provisional) {
             self.preempt(waiter);
-        } else if let Some((waiter, _)) = queued.filter(|_| !planted::is("h75")) {
+        } else if let Some((waiter, _)) = queued.filter(|_| !fault_injection::is("h75")) {
             self.let_pass(*waiter);
         } else {
             self.refuse(sessions.find(wants_table).unwrap_or(start));
