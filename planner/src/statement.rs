@@ -14,7 +14,9 @@ pub mod dml;
 mod maintenance;
 mod query;
 pub mod rights;
+pub mod row_steps;
 mod show;
+pub mod volatile_calls;
 
 pub use access::login::LoginChange;
 pub use access::role::{RoleChange, RolePlan};
@@ -26,10 +28,7 @@ pub use copy::place::{CopyPattern, CopyPlace};
 pub use ddl::cluster::bytes_of;
 pub use ddl::retain::can_retain;
 pub use ddl::rules::{KeyPart, RowRules, RuleViolation, default_value, key_parts};
-pub use ddl::sequence::{
-    AlterSequencePlan, CalledColumn, CalledValue, RowRange, RowStep, RowSteps, SequenceCalls,
-    check_restart,
-};
+pub use ddl::sequence::{AlterSequencePlan, check_restart};
 pub use ddl::temporary::TemporaryPlan;
 pub use ddl::types::{AlterTypePlan, DomainRule, DomainScan, TypePlan, TypeStep, broken_rule};
 pub use definition::stored::{
@@ -38,7 +37,9 @@ pub use definition::stored::{
 pub use dml::locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use dml::random_defaults::{RandomDefault, with_random_defaults};
 pub use dml::session_relations::{PAIRS, WRITTEN_ROWS, is_session_relation};
+pub use row_steps::{RowRange, RowStep, RowSteps};
 pub use show::create_sql;
+pub use volatile_calls::{CalledColumn, CalledValue, SequenceCalls};
 
 use crate::params::ParamTypes;
 use crate::plans::{AdminPlan, ControlPlan, Plan, QueryPlan, WritePlan};

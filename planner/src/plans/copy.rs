@@ -3,7 +3,7 @@
 use crate::plans::{Plan, SelectPlan, SubscribePlan};
 use crate::statement::copy::place::CopyPlace;
 use crate::statement::ddl::rules::RowRules;
-use crate::statement::ddl::sequence::SequenceCalls;
+use crate::statement::volatile_calls::SequenceCalls;
 use plan::ScalarExpr;
 use repr::{Encoding, GlobalId, RelationDesc};
 

@@ -2,8 +2,9 @@
 
 use super::ResumeToken;
 use crate::plans::{CopyToPlan, Plan};
-use crate::statement::ddl::sequence::{RowSteps, SequenceCalls};
 use crate::statement::dml::locked::LockedRows;
+use crate::statement::row_steps::RowSteps;
+use crate::statement::volatile_calls::SequenceCalls;
 use plan::{Finishing, Mir, ScalarExpr};
 use repr::{Datum, RelationDesc, SqlType};
 use syntax::ast::{ExplainFormat, ExplainStage};

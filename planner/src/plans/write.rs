@@ -2,8 +2,8 @@
 
 use crate::plans::{CopyFromPlan, Plan};
 use crate::statement::ddl::rules::RowRules;
-use crate::statement::ddl::sequence::SequenceCalls;
 use crate::statement::dml::random_defaults::RandomDefault;
+use crate::statement::volatile_calls::SequenceCalls;
 use plan::{Mir, ScalarExpr};
 use repr::{GlobalId, RelationDesc};
 

@@ -4,9 +4,9 @@ mod options;
 pub(crate) mod place;
 
 use super::ddl::rules::generated_columns;
-use super::ddl::sequence::calls::{asks, of_defaults};
 use super::dml::Target;
 use super::dml::random_defaults::over_row_number;
+use super::volatile_calls::{asks, of_defaults};
 use super::{SequenceCalls, StatementContext};
 use crate::hir::Hir;
 use crate::lower::lower;

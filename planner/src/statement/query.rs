@@ -1,8 +1,8 @@
 //! Statements around queries: SELECT itself, SUBSCRIBE, EXPLAIN, cursors, prepared statements.
 
 use super::StatementContext;
-use super::ddl::sequence::calls::lower_parts;
-use super::ddl::sequence::steps::lower_in_steps;
+use super::row_steps::lower_in_steps;
+use super::volatile_calls::lower_parts;
 use crate::hir::HirScalar;
 use crate::lower::{lower, lower_scalar};
 use crate::names::Relation;

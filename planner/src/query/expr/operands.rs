@@ -6,7 +6,7 @@
 //! operands are bound once instead: see [`plan::scalar::operands`].
 
 use crate::hir::{Hir, HirScalar};
-use crate::statement::ddl::sequence::calls::asks;
+use crate::statement::volatile_calls::asks;
 use crate::types::coerce::Typed;
 use plan::scalar::Unmaterializable;
 use repr::{Datum, SqlType};

@@ -1,7 +1,7 @@
 //! Functions of advisory locks and notifications.
 //!
 //! Like `nextval`, they act once for each row, so the session evaluates them when it has the rows:
-//! see `statement::ddl::sequence::calls`.
+//! see `statement::volatile_calls`.
 
 use crate::func;
 use crate::hir::HirScalar;

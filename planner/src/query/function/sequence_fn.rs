@@ -1,6 +1,6 @@
 //! `nextval`, `currval`, `lastval`, `setval`, `pg_sequence_last_value`.
 //!
-//! Each call is counted: `statement::ddl::sequence::calls` takes them out of the plan, and has to
+//! Each call is counted: `statement::volatile_calls` takes them out of the plan, and has to
 //! find them all. `currval` and `lastval` of a known sequence may stay where nothing else in the
 //! statement changes their value.
 
@@ -10,7 +10,7 @@ use crate::names::item_desc;
 use crate::query::{QueryContext, desc_scope};
 use crate::scope::Scope;
 use crate::session::{MZ_INTERNAL, SessionView};
-use crate::statement::ddl::sequence::calls::asks;
+use crate::statement::volatile_calls::asks;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use catalog::Item;

@@ -14,7 +14,7 @@ use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
 use crate::query::expr::operands::{Operands, binds_operands};
 use crate::query::expr::{not, record};
 use crate::query::{Ctx, QueryContext};
-use crate::statement::ddl::sequence::calls::asks;
+use crate::statement::volatile_calls::asks;
 use crate::types::coerce::Typed;
 use repr::Datum;
 use repr::{SqlError, SqlType};

@@ -24,10 +24,10 @@ use crate::plans::{AddedColumn, AlterPlan, DdlPlan, DropPlan, Plan, SequenceChan
 use crate::session::SessionView;
 use crate::statement::ddl::drop::drop_cascade;
 use crate::statement::ddl::rules::{check_rules_known, dependents};
-use crate::statement::ddl::sequence::calls::of_new_columns;
 use crate::statement::ddl::temporary::check_defaults_last;
 use crate::statement::definition::declared::change_parameters;
 use crate::statement::query::{item_kind, item_of_kind};
+use crate::statement::volatile_calls::of_new_columns;
 use crate::statement::{RowRules, StatementContext};
 use catalog::lock_mode::LockMode;
 use catalog::rules::{ForeignKey, Rule};

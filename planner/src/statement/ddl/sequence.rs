@@ -3,15 +3,11 @@
 //! `column` makes the sequences of serial and identity columns, `calls` takes calls of `nextval`
 //! out of plans, and [`text`] has the texts in which defaults and sequences are stored and shown.
 
-pub(crate) mod calls;
 pub(crate) mod column;
 pub(super) mod options;
-pub(crate) mod steps;
 pub mod text;
 
-pub use calls::{CalledColumn, CalledValue, SequenceCalls};
 pub use options::check_restart;
-pub use steps::{RowRange, RowStep, RowSteps};
 
 use super::temporary::{TemporaryPlan, check_move};
 use crate::names::Relation;

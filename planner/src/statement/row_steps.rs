@@ -7,7 +7,7 @@
 //! Only operators that look at one row at a time can be done so. A WITH query that is read once is
 //! done in place, as PostgreSQL reads it row by row.
 
-use super::calls::{asks, refused, take_subqueries};
+use super::volatile_calls::{asks, refused, take_subqueries};
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::lower::lower_scalar;
 use crate::query::with::lower_with_ctes;
