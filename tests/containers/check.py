@@ -14,7 +14,7 @@ from typing import Any
 import kubernetes_validate
 import yaml  # type: ignore[import-untyped]
 
-FOLDER = Path(__file__).resolve().parents[2] / "docs/containers"
+FOLDER = Path(__file__).resolve().parents[2] / "clusterd/package"
 CHART = FOLDER / "chart"
 # The oldest release with all the fields that are used, and the newest that is known.
 VERSIONS = ["1.27", "1.37"]
@@ -73,7 +73,7 @@ def check_objects(binary: str, text: str) -> None:
 def main(binary: str) -> None:
     subprocess.run(["helm", "lint", "--strict", "--quiet", CHART], check=True)
     generated = subprocess.check_output([FOLDER / "manifests.sh"], text=True)
-    assert generated == (FOLDER / "kubernetes.yaml").read_text(), "run docs/containers/manifests.sh >docs/containers/kubernetes.yaml"
+    assert generated == (FOLDER / "kubernetes.yaml").read_text(), "run clusterd/package/manifests.sh >clusterd/package/kubernetes.yaml"
     version = subprocess.check_output([binary, "--version"], text=True).split()[1]
     assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == version, "the chart names another release"
     for setting, word in INVALID.items():

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Builds docs/containers/Dockerfile without a registry, and leaves archives of the images in FOLDER.
+# Builds clusterd/package/Dockerfile without a registry, and leaves archives of the images in FOLDER.
 #
 #   images.sh FOLDER BINARY RELEASED-BINARY
 #
@@ -46,7 +46,7 @@ derive pause:1 'FROM localhost/debian' 'ENTRYPOINT ["sleep", "infinity"]'
 stamp=$(mktemp -p "$root" .image-XXXXXX.log)
 trap 'rm "$stamp"' EXIT
 build clusterd:current --build-arg BUILD_IMAGE=localhost/rust --build-arg RUNTIME_IMAGE=localhost/debian -v "$folder/prebuilt:/mnt:ro" \
-  --ignorefile "$root/docs/containers/Dockerfile.dockerignore" -f "$root/docs/containers/Dockerfile" "$root"
+  --ignorefile "$root/clusterd/package/Dockerfile.dockerignore" -f "$root/clusterd/package/Dockerfile" "$root"
 derive clusterd:0.2.0 'FROM localhost/clusterd:current' 'COPY released /usr/local/bin/clusterd'
 for image in pause:1 clusterd:current clusterd:0.2.0; do save $image; done
 echo "the images are built after $SECONDS s"

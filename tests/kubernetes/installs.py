@@ -6,7 +6,7 @@ from cluster import HERE, SOURCE, Namespace, cordoned, timed, wait
 from load import expect_answers, load, sized_cluster
 from release import CHART, Release
 
-MANIFESTS = SOURCE / "docs/containers/kubernetes.yaml"
+MANIFESTS = SOURCE / "clusterd/package/kubernetes.yaml"
 
 
 def uninstall(namespace: Namespace) -> None:

@@ -9,7 +9,7 @@ import psycopg
 from cluster import HERE, RUN, SOURCE, Namespace, run, wait
 from psycopg.rows import dict_row
 
-CHART = SOURCE / "docs/containers/chart"
+CHART = SOURCE / "clusterd/package/chart"
 
 
 class Release:

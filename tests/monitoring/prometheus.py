@@ -22,8 +22,8 @@ DOCS = Path(__file__).resolve().parents[2] / "docs"
 MANUAL = DOCS / "operations/monitoring.md"
 MACHINES = DOCS / "operations/prometheus/machines.yaml"
 PODS = DOCS / "operations/prometheus/kubernetes.yaml"
-RULES = DOCS / "containers/chart/files/rules.yaml"
-DASHBOARD = DOCS / "containers/chart/files/dashboard.json"
+RULES = DOCS.parent / "clusterd/package/chart/files/rules.yaml"
+DASHBOARD = DOCS.parent / "clusterd/package/chart/files/dashboard.json"
 
 # Scrapes must stay over two seconds apart: nodes commit, and update their gauges, once a second.
 SPEEDUP = 6

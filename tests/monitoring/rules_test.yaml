@@ -1,6 +1,6 @@
 # For `promtool test rules`. In each test, environment `bad` has the fault, and `good` has something close to it.
 # All firing alerts are compared, so each test also shows that the others stay silent.
-rule_files: [../../docs/containers/chart/files/rules.yaml]
+rule_files: [../../clusterd/package/chart/files/rules.yaml]
 evaluation_interval: 30s
 tests:
   - name: all pods vanish, or are replaced

@@ -1,4 +1,4 @@
-//! The orchestrator for Kubernetes, and the hook of the Helm chart in `docs/containers/chart`.
+//! The orchestrator for Kubernetes, and the hook of the Helm chart in `clusterd/package/chart`.
 //!
 //! The chart creates the StatefulSet of the core nodes, whose pods are the slots. A service is a
 //! StatefulSet of one pod, a Secret and a claim, which the core StatefulSet owns.

@@ -1,4 +1,4 @@
-# From the root of the repository: docker build -f docs/containers/Dockerfile -t clusterd .
+# From the root of the repository: docker build -f clusterd/package/Dockerfile -t clusterd .
 ARG BUILD_IMAGE=docker.io/library/rust:1.95-slim-trixie
 ARG RUNTIME_IMAGE=docker.io/library/debian:trixie-slim
 
