@@ -9,7 +9,7 @@ use std::process::Command;
 
 use harness::Sql;
 
-use crate::node::{Node, binary, run};
+use crate::support::node::{Node, binary, run};
 use examples::{Reader, blocks, read, root};
 
 /// Runs the examples of these pages in order, on one new node.

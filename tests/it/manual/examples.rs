@@ -11,8 +11,8 @@ use harness::Sql;
 use harness::sql::error_text;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-use crate::node::Node;
-use crate::wait::soon;
+use crate::support::node::Node;
+use crate::support::wait::soon;
 
 /// The root of the repository.
 pub fn root() -> PathBuf {

@@ -8,9 +8,9 @@ use std::thread::spawn;
 use harness::Launch;
 use harness::s3::{ACCESS_KEY, S3, SECRET_KEY};
 
-use crate::command::failure;
-use crate::node::{Node, all, binary, run};
-use crate::part_checks::{assert_loaded, load, small_parts, text};
+use crate::support::command::failure;
+use crate::support::node::{Node, all, binary, run};
+use crate::support::part_checks::{assert_loaded, load, small_parts, text};
 
 /// A proxy that stops forwarding in the middle of a part, and keeps the connection open.
 fn stalling_proxy(server: SocketAddr) -> SocketAddr {

@@ -10,8 +10,8 @@ use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
-use crate::node::{Node, run};
-use crate::wait::PATIENCE;
+use crate::support::node::{Node, run};
+use crate::support::wait::PATIENCE;
 use examples::{Block, Reader, blocks, read, run_block};
 
 /// The blocks of a guide, with the address of the test's server in place of the one that it shows.

@@ -12,17 +12,12 @@ mod sources;
 #[allow(dead_code, reason = "tests/it uses the rest")]
 #[path = "../../it"]
 mod it {
-    pub mod command;
-    pub mod copy_checks;
-    pub mod mesh;
-    pub mod node;
-    pub mod part_checks;
-    pub mod small_disk;
-    pub mod source_checks;
-    pub mod tls {
-        pub mod files;
+    pub mod access {
+        pub mod tls {
+            pub mod files;
+        }
     }
-    pub mod wait;
+    pub mod support;
 }
 
-use it::{command, copy_checks, mesh, node, part_checks, small_disk, source_checks, tls, wait};
+use it::{access, support};

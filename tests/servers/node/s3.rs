@@ -7,8 +7,8 @@ use harness::Sql;
 use harness::s3::{ACCESS_KEY, S3, SECRET_KEY, Scripted};
 use tokio_postgres::NoTls;
 
-use crate::copy_checks::{copied, refused};
-use crate::node::{Node, column, run};
+use crate::support::copy_checks::{copied, refused};
+use crate::support::node::{Node, column, run};
 
 const MANIFEST: &str = "_clusterd_manifest.json";
 

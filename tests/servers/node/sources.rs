@@ -15,11 +15,11 @@ use harness::Sql;
 use harness::postgres::Postgres;
 use tokio_postgres::Client;
 
-use crate::command::back_up;
-use crate::node::{Node, all, binary, column, refusal, run};
-use crate::part_checks::small_parts;
-use crate::source_checks::{refused, status};
-use crate::wait::{soon, until};
+use crate::support::command::back_up;
+use crate::support::node::{Node, all, binary, column, refusal, run};
+use crate::support::part_checks::small_parts;
+use crate::support::source_checks::{refused, status};
+use crate::support::wait::{soon, until};
 
 const SLOTS: &str = "select count(*)::text from pg_replication_slots";
 
@@ -284,7 +284,7 @@ fn a_restored_environment_leaves_the_slot_of_the_old_one_alone() {
         let (file, dir) = (node.beside("backup"), node.beside("restored"));
         back_up(&node.server, &file);
         let [from, to] = [&file, &dir].map(|path| path.to_str().expect("a path"));
-        crate::command::printed(&["restore", from, "--data-dir", to, "--without-secrets"]);
+        crate::support::command::printed(&["restore", from, "--data-dir", to, "--without-secrets"]);
         change(&upstream, "delete from orders where id < 10").await;
         let copy = harness::Launch::new(binary(), dir).start().expect("a node");
         let other = copy.target().connect().await.expect("a session");

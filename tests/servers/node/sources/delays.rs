@@ -11,8 +11,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::{change, status};
-use crate::node::{Node, all, column, run};
-use crate::wait::soon;
+use crate::support::node::{Node, all, column, run};
+use crate::support::wait::soon;
 
 const SOURCE: &str = "create source s from postgres connection pg (publication 'p') for all tables";
 

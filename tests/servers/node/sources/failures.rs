@@ -3,9 +3,9 @@
 use harness::postgres::Postgres;
 
 use super::{SLOTS, change, connected, connection, one, soon_equal, status};
-use crate::node::{all, column, refusal, run};
-use crate::small_disk::{fill, node_on_small_disk};
-use crate::wait::{said, soon, until};
+use crate::support::node::{all, column, refusal, run};
+use crate::support::small_disk::{fill, node_on_small_disk};
+use crate::support::wait::{said, soon, until};
 
 const TWO: &str =
     "create table a (id int primary key, v int); create table b (id int primary key, v int);

@@ -9,9 +9,9 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use super::{refused, status};
-use crate::mesh::{form, sessions};
-use crate::node::{Node, all, column, run};
-use crate::wait::{PATIENCE, soon, until};
+use crate::support::mesh::{form, sessions};
+use crate::support::node::{Node, all, column, run};
+use crate::support::wait::{PATIENCE, soon, until};
 
 fn client<T: rdkafka::config::FromClientConfig>(broker: &Broker) -> T {
     ClientConfig::new()

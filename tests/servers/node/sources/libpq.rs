@@ -5,7 +5,7 @@ use std::process::Command;
 
 use harness::certificates::{path, pem};
 
-use crate::node::{Node, run};
+use crate::support::node::{Node, run};
 
 #[test]
 fn psql_connects_with_certificates_of_version_1_and_any_server_name() {

@@ -3,8 +3,8 @@
 use harness::mariadb::MariaDb;
 
 use super::{refused, status};
-use crate::node::{Node, all, column, run};
-use crate::wait::soon;
+use crate::support::node::{Node, all, column, run};
+use crate::support::wait::soon;
 
 #[test]
 fn tables_follow_the_binary_log() {

@@ -3,9 +3,9 @@
 use harness::postgres::Postgres;
 
 use super::{SLOTS, change, connected, one, refused, status};
-use crate::node::{Node, all, column, refusal, run};
-use crate::tls::files::Authority;
-use crate::wait::soon;
+use crate::access::tls::files::Authority;
+use crate::support::node::{Node, all, column, refusal, run};
+use crate::support::wait::soon;
 
 #[test]
 fn what_cannot_work_is_refused_before_anything_is_made() {

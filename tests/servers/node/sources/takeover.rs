@@ -10,9 +10,9 @@ use harness::postgres::Postgres;
 use tokio_postgres::Client;
 
 use super::{change, connection, one, soon_equal, status};
-use crate::mesh::form;
-use crate::node::{all, binary, column, run};
-use crate::wait::{PATIENCE, soon, until};
+use crate::support::mesh::form;
+use crate::support::node::{all, binary, column, run};
+use crate::support::wait::{PATIENCE, soon, until};
 
 /// Each transaction moves money from `a` to `b`, and notes the amount in `moves`.
 const MONEY: &str = "create table a (id int primary key, n int); create table b (id int primary key, n int); create table moves (id serial primary key, n int);

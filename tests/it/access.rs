@@ -1,0 +1,9 @@
+//! Logins, privileges, keys and secrets.
+
+mod authentication;
+pub mod keys;
+mod login;
+pub mod rights;
+mod secrets;
+mod strangers;
+pub mod tls;

@@ -1,0 +1,8 @@
+//! Types on the wire, on disk and in views.
+
+mod inet;
+mod json;
+mod level_2_types;
+mod numerics;
+mod types;
+mod user_types;

@@ -1,0 +1,12 @@
+//! Changes of the schema, and constraints.
+
+mod alter;
+mod columns;
+mod constraints_in_time;
+mod create_as;
+mod foreign_keys;
+mod overlapping_ddl;
+mod rules;
+mod sequences;
+mod temporary;
+mod unique_indexes;

@@ -1,0 +1,656 @@
+//! Sequences, serial and identity columns: the numbers that rows get, and that none is given twice.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use futures::SinkExt;
+use harness::Sql;
+
+use crate::support::mesh::{form, sessions};
+use crate::support::node::{Node, all, column, refusal, run};
+
+/// Each query with its answer.
+async fn answers(sql: &Sql, cases: &[(&str, &str)]) {
+    for (query, answer) in cases {
+        assert_eq!(column(sql, query).await, *answer, "{query}");
+    }
+}
+
+/// Each statement with the start of its error.
+async fn refusals(sql: &Sql, cases: &[(&str, &str)]) {
+    for (statement, error) in cases {
+        let text = refusal(sql, statement).await;
+        assert!(text.starts_with(error), "{statement}: {text}");
+    }
+}
+
+/// Returns the number of copied rows.
+async fn copy_in(sql: &Sql, statement: &str, lines: &'static [u8]) -> u64 {
+    let sink = sql.client().copy_in(statement).await.expect("copy");
+    futures::pin_mut!(sink);
+    let lines = bytes::Bytes::from_static(lines);
+    sink.send(lines).await.expect("data");
+    sink.finish().await.expect("the end")
+}
+
+#[test]
+fn rows_get_consecutive_numbers_in_their_order() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after("create table t (id serial primary key, a text, n bigint default 0)")
+            .await;
+        answers(
+            &sql,
+            &[
+                ("insert into t (a) values ('c'), ('a'), ('b') returning id, a", "1|c 2|a 3|b"),
+                ("insert into t values (default, 'd'), (100, 'e'), (default, 'f') returning id", "4 100 5"),
+                ("select currval('t_id_seq'), lastval()", "5|5"),
+                ("insert into t default values returning id", "6"),
+                ("insert into t (a) select x from (values ('z'), ('x'), ('y')) v (x) order by x returning id, a", "7|x 8|y 9|z"),
+                ("insert into t (a) select 'same' from generate_series(1, 3) returning id", "10 11 12"),
+                ("update t set n = nextval('t_id_seq') where id = 1 returning n", "13"),
+                ("select nextval('public.t_id_seq'::regclass) + 1, a from t where id < 4 order by a desc limit 2", "15|c 16|b"),
+                ("select setval('t_id_seq', max(id)) from t", "100"),
+                ("insert into t (a) values ('g') returning id", "101"),
+                ("select setval('t_id_seq', 200, false), currval('t_id_seq')", "200|101"),
+                ("insert into t (a) values (currval('t_id_seq')::text) returning id, a", "200|200"),
+                ("select setval('t_id_seq', coalesce((select max(id) + 1 from t), 1), false)", "201"),
+                ("select last_value, is_called from t_id_seq", "201|f"),
+            ],
+        )
+        .await;
+        assert_eq!(copy_in(&sql, "copy t (a) from stdin", b"p\nq\n").await, 2);
+        answers(
+            &sql,
+            &[(
+                "select id from t where a in ('p', 'q') order by a",
+                "201 202",
+            )],
+        )
+        .await;
+
+        // A number that a failed or rolled back statement has got is not given again.
+        refusals(
+            &sql,
+            &[(
+                "insert into t (a, n) values ('h', 1 / (length('') * 0))",
+                "22012",
+            )],
+        )
+        .await;
+        sql.run("begin; insert into t (a) values ('i'); rollback")
+            .await
+            .expect("a block");
+        let next: i64 = sql
+            .one("select nextval('t_id_seq')")
+            .await
+            .expect("a number")
+            .parse()
+            .expect("a number");
+        assert!((204..=205).contains(&next), "{next}");
+
+        // Statements of several sessions that conflict run again, without gaps.
+        sql.run("create table u (id bigserial primary key, a int); insert into u (a) values (0)")
+            .await
+            .expect("u");
+        let mut writers = vec![];
+        for _ in 0..4 {
+            let writer = node.sql().await;
+            writers.push(tokio::spawn(async move {
+                for _ in 0..25 {
+                    writer
+                        .run("insert into u (a) select max(a) + 1 from u")
+                        .await
+                        .expect("a row");
+                }
+            }));
+        }
+        for writer in writers {
+            writer.await.expect("a writer");
+        }
+        answers(
+            &sql,
+            &[("select count(*), max(id), max(a) from u", "101|101|100")],
+        )
+        .await;
+    });
+}
+
+#[test]
+fn identity_columns_decide_who_gives_the_value() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after(
+                "create table t (id int generated always as identity (start with 10 increment by 10), a int);
+                create table u (id bigint generated by default as identity primary key, a int)",
+            )
+            .await;
+        answers(
+            &sql,
+            &[
+                ("insert into t (a) values (1) returning id", "10"),
+                ("insert into t values (default, 2) returning id", "20"),
+                ("insert into t overriding system value values (5, 3) returning id", "5"),
+                ("insert into t overriding user value values (5, 4) returning id", "30"),
+                ("update t set id = default where a = 3 returning id", "40"),
+                ("insert into u values (7, 1), (default, 2) returning id", "7 1"),
+                ("insert into u overriding user value select 9, a from t where a = 1 returning id", "2"),
+                ("select pg_get_serial_sequence('t', 'id'), pg_get_serial_sequence('u', 'a')", "public.t_id_seq|NULL"),
+            ],
+        )
+        .await;
+        refusals(
+            &sql,
+            &[
+                (
+                    "insert into t values (1, 1)",
+                    "428C9: cannot insert a non-DEFAULT value into column \"id\"",
+                ),
+                ("insert into t (id) select 1", "428C9"),
+                (
+                    "update t set id = 1",
+                    "428C9: column \"id\" can only be updated to DEFAULT",
+                ),
+                ("drop sequence t_id_seq cascade", "2BP01"),
+                (
+                    "create table x (id text generated always as identity)",
+                    "22023",
+                ),
+                (
+                    "create table x (id int generated always as identity default 1)",
+                    "42601",
+                ),
+                ("create table x (id serial default 1)", "42601"),
+            ],
+        )
+        .await;
+        // COPY gives the values, whatever the column says.
+        assert_eq!(copy_in(&sql, "copy t from stdin", b"77\t9\n").await, 1);
+        answers(&sql, &[("select id from t where a = 9", "77")]).await;
+    });
+}
+
+#[test]
+fn sequences_follow_their_options() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after(
+                "create sequence s increment 2 minvalue 1 maxvalue 5;
+                create sequence down as smallint increment by -1 cycle minvalue -2;
+                create sequence if not exists s;
+                create table t (a int)",
+            )
+            .await;
+        answers(
+            &sql,
+            &[
+                ("select nextval('s') from generate_series(1, 3)", "1 3 5"),
+                (
+                    "select nextval('down') from generate_series(1, 5)",
+                    "-1 -2 -1 -2 -1",
+                ),
+                (
+                    "select last_value from pg_sequences where sequencename = 's'",
+                    "5",
+                ),
+            ],
+        )
+        .await;
+        refusals(
+            &sql,
+            &[
+                (
+                    "select nextval('s')",
+                    "2200H: nextval: reached maximum value of sequence \"s\" (5)",
+                ),
+                (
+                    "select setval('s', 6)",
+                    "22003: setval: value 6 is out of bounds for sequence \"s\" (1..5)",
+                ),
+                (
+                    "alter sequence s maxvalue 4",
+                    "22023: RESTART value (5) cannot be greater than MAXVALUE (4)",
+                ),
+                (
+                    "create sequence x increment 0",
+                    "22023: INCREMENT must not be zero",
+                ),
+                ("create sequence x minvalue 5 maxvalue 5", "22023"),
+                ("create sequence x as text", "22023"),
+                ("create sequence x cache 0", "22023"),
+                ("create sequence x cycle no cycle", "42601"),
+                ("create sequence x owned by t.b", "42703"),
+                ("create sequence s", "42P07"),
+                (
+                    "select nextval('nothing')",
+                    "42P01: relation \"nothing\" does not exist",
+                ),
+                ("select nextval('t')", "42809: \"t\" is not a sequence"),
+                ("alter sequence nothing restart", "42P01"),
+                ("drop sequence t", "42809"),
+                ("drop table s", "42809"),
+                ("insert into s values (1)", "42809"),
+                ("create index on s (last_value)", "42809"),
+                ("select nextval('s') where nextval('s') > 0", "0A000"),
+                ("select a from t where a = nextval('s')", "0A000"),
+                ("select (select nextval('s') from t)", "0A000"),
+                ("select (select nextval('s')), a from t", "0A000"),
+                ("select count(nextval('s')) from t", "0A000"),
+                ("create materialized view v as select nextval('s')", "0A000"),
+            ],
+        )
+        .await;
+        let other = node.sql().await;
+        refusals(
+            &other,
+            &[
+                (
+                    "select currval('s')",
+                    "55000: currval of sequence \"s\" is not yet defined in this session",
+                ),
+                (
+                    "select lastval()",
+                    "55000: lastval is not yet defined in this session",
+                ),
+            ],
+        )
+        .await;
+        sql.run("alter sequence s maxvalue 100 increment 10")
+            .await
+            .expect("alter");
+        answers(
+            &sql,
+            &[("select nextval('s')", "15"), ("select nextval('s')", "25")],
+        )
+        .await;
+        sql.run("alter sequence s restart").await.expect("restart");
+        answers(&other, &[("select nextval('s')", "1")]).await;
+        sql.run("alter sequence s restart with 50 owned by t.a; alter sequence s rename to s2")
+            .await
+            .expect("alter");
+        answers(
+            &sql,
+            &[(
+                "select nextval('s2'), pg_get_serial_sequence('t', 'a')",
+                "50|public.s2",
+            )],
+        )
+        .await;
+        sql.run("discard sequences").await.expect("discard");
+        assert_eq!(sql.state("select lastval()").await, "55000");
+        sql.run("begin read only").await.expect("begin");
+        refusals(
+            &sql,
+            &[(
+                "select nextval('s2')",
+                "25006: cannot execute nextval() in a read-only transaction",
+            )],
+        )
+        .await;
+        sql.run("rollback").await.expect("rollback");
+        // The sequence goes with the table that it belongs to.
+        sql.run("drop table t").await.expect("drop");
+        refusals(&sql, &[("select nextval('s2')", "42P01")]).await;
+
+        sql.run("create sequence own; create table d (id int default nextval('own'))")
+            .await
+            .expect("d");
+        refusals(&sql, &[("drop sequence own", "2BP01")]).await;
+        sql.run("drop sequence own cascade; insert into d default values")
+            .await
+            .expect("no default is left");
+        answers(&sql, &[("select id from d", "NULL")]).await;
+    });
+}
+
+#[test]
+fn catalogs_show_sequences_as_tools_expect() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after(
+                "create table t (id serial primary key, b bigint generated always as identity (start 5), c int);
+                create sequence s as int maxvalue 9 cache 3",
+            )
+            .await;
+        answers(
+            &sql,
+            &[
+                ("select relname from pg_class where relkind = 'S' order by 1", "s t_b_seq t_id_seq"),
+                ("select seqtypid::regtype, seqstart, seqincrement, seqmax, seqmin, seqcache, seqcycle from pg_sequence where seqrelid = 's'::regclass", "integer|1|1|9|1|3|f"),
+                ("select schemaname, sequencename, data_type, start_value, last_value from pg_sequences order by 2", "public|s|integer|1|NULL public|t_b_seq|bigint|5|NULL public|t_id_seq|integer|1|NULL"),
+                ("select sequence_name, data_type, maximum_value, cycle_option from information_schema.sequences order by 1", "s|integer|9|NO t_id_seq|integer|2147483647|NO"),
+                ("select attname, attidentity, atthasdef from pg_attribute where attrelid = 't'::regclass and attnum > 0 order by attnum", "id||t b|a|f c||f"),
+                ("select pg_get_expr(adbin, adrelid) from pg_attrdef", "nextval('t_id_seq'::regclass)"),
+                ("select column_name, column_default, is_nullable, is_identity, identity_generation, identity_start from information_schema.columns where table_name = 't' order by ordinal_position", "id|nextval('t_id_seq'::regclass)|NO|NO|NULL|NULL b|NULL|NO|YES|ALWAYS|5 c|NULL|YES|NO|NULL|NULL"),
+                ("select s.relname, d.refobjsubid, d.deptype from pg_depend d join pg_class s on s.oid = d.objid and d.classid = 'pg_class'::regclass where s.relkind = 'S' and d.refobjid = 't'::regclass order by 1", "t_b_seq|2|i t_id_seq|1|a"),
+                ("select pg_sequence_last_value('s')", "NULL"),
+            ],
+        )
+        .await;
+        let shown = column(&sql, "show create table t").await;
+        for part in [
+            "id serial NOT NULL",
+            "b bigint GENERATED ALWAYS AS IDENTITY (START WITH 5) NOT NULL",
+        ] {
+            assert!(shown.contains(part), "{shown}");
+        }
+        sql.run("set search_path = pg_catalog")
+            .await
+            .expect("a path");
+        answers(
+            &sql,
+            &[(
+                "select pg_get_expr(adbin, adrelid) from pg_attrdef",
+                "nextval('public.t_id_seq'::regclass)",
+            )],
+        )
+        .await;
+    });
+}
+
+#[test]
+fn a_block_keeps_what_it_does_with_its_own_sequences() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after("create table old (id serial, a int); insert into old (a) values (1), (2)")
+            .await;
+        sql.run("begin; create table t (id serial, a int); insert into t (a) values (1), (2)")
+            .await
+            .expect("a block");
+        answers(
+            &sql,
+            &[("select max(id), currval('t_id_seq') from t", "2|2")],
+        )
+        .await;
+        sql.run("rollback").await.expect("rollback");
+        // The id of the sequence is used again.
+        sql.run("create table u (id serial, a int)")
+            .await
+            .expect("u");
+        assert_eq!(sql.state("select currval('u_id_seq')").await, "55000");
+
+        sql.run("begin; create table t (id serial, a int); insert into t (a) values (1), (2); select setval('t_id_seq', 10); insert into t (a) values (3)").await.expect("a block");
+        // Another change of the catalog makes the block plan its statements again.
+        let other = node.sql().await;
+        other
+            .run("create sequence between_them")
+            .await
+            .expect("a sequence");
+        sql.run("commit").await.expect("commit");
+        answers(
+            &sql,
+            &[
+                ("select max(id), currval('t_id_seq') from t", "11|11"),
+                ("insert into t (a) values (4) returning id", "12"),
+            ],
+        )
+        .await;
+        answers(&other, &[("select nextval('between_them')", "1")]).await;
+
+        sql.run("begin; truncate old restart identity; insert into old (a) values (3)")
+            .await
+            .expect("a block");
+        answers(&sql, &[("select id from old", "1")]).await;
+        sql.run("rollback").await.expect("rollback");
+        answers(
+            &sql,
+            &[("insert into old (a) values (3) returning id", "3")],
+        )
+        .await;
+        sql.run("truncate old restart identity")
+            .await
+            .expect("truncate");
+        answers(
+            &other,
+            &[("insert into old (a) values (3) returning id", "1")],
+        )
+        .await;
+
+        sql.run("begin; alter sequence old_id_seq increment 5")
+            .await
+            .expect("a block");
+        refusals(&sql, &[("select nextval('old_id_seq')", "0A000")]).await;
+        sql.run("rollback").await.expect("rollback");
+        answers(&other, &[("select nextval('old_id_seq')", "2")]).await;
+
+        sql.run("begin; create table kept (id serial, a int); savepoint s; insert into kept (a) values (1); create sequence undone; truncate old restart identity; rollback to s; insert into kept (a) values (2); commit")
+            .await
+            .expect("a block");
+        answers(
+            &sql,
+            &[
+                ("select id from kept", "2"),
+                ("select nextval('old_id_seq')", "3"),
+            ],
+        )
+        .await;
+        refusals(&sql, &[("select nextval('undone')", "42P01")]).await;
+    });
+}
+
+#[test]
+fn no_number_is_given_again_after_a_restart() {
+    run(async {
+        let mut node = Node::start();
+        let sql = node
+            .sql_after(
+                "create table t (id serial primary key, a int); insert into t (a) values (1), (2)",
+            )
+            .await;
+        drop(sql);
+        node.crash();
+        let sql = node.sql().await;
+        let id: i64 = sql
+            .one("insert into t (a) values (3) returning id")
+            .await
+            .expect("a row")
+            .parse()
+            .expect("a number");
+        assert!(id > 2, "{id}");
+        drop(sql);
+        // A node that stops gives unused numbers back.
+        assert!(
+            node.server
+                .terminate()
+                .is_some_and(|status| status.success())
+        );
+        node.crash();
+        let next = format!("{}", id + 1);
+        answers(
+            &node.sql().await,
+            &[("insert into t (a) values (4) returning id", &next)],
+        )
+        .await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn nodes_share_a_sequence_and_notice_that_it_is_set() {
+    run(async {
+        let (mut mesh, _dir) = form(3).await;
+        let each = sessions(&mesh).await;
+        each[0]
+            .run("create table t (id bigserial primary key, a int)")
+            .await
+            .expect("t");
+        let mut seen = BTreeSet::new();
+        let mut insert = async |sql: &Sql| {
+            let id = sql
+                .one("insert into t (a) values (1) returning id")
+                .await
+                .expect("a row");
+            let id: i64 = id.parse().expect("a number");
+            assert!(seen.insert(id), "{id} was given before");
+            id
+        };
+        for _ in 0..50 {
+            for sql in &each {
+                insert(sql).await;
+            }
+        }
+        for (place, start) in [(0, 100_000), (1, 200_000), (2, 300_000)] {
+            let set = format!("select setval('t_id_seq', {start})");
+            each[place].run(&set).await.expect("setval");
+            for sql in &each {
+                assert!(insert(sql).await > start);
+                let next = sql
+                    .one("select nextval('t_id_seq')")
+                    .await
+                    .expect("a number");
+                assert!(next.parse::<i64>().expect("a number") > start);
+            }
+        }
+        let roles = mesh.roles(0, None).await.expect("roles");
+        let leader = mesh.place(roles.env_leader).expect("a leader");
+        mesh.node_mut(leader).kill9();
+        for (place, sql) in each.iter().enumerate() {
+            if place != leader {
+                for _ in 0..100 {
+                    assert!(insert(sql).await > 300_000);
+                }
+            }
+        }
+    });
+}
+
+#[test]
+fn numbers_rise_from_node_to_node() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let each = sessions(&mesh).await;
+        let setup = [
+            "create table t (id int generated always as identity, n int)",
+            "create sequence down increment -1; create sequence cached cache 20",
+            "create sequence short maxvalue 2",
+        ];
+        all(&each[0], &setup).await;
+        for (n, sql) in (1..=6).zip(each.iter().cycle()) {
+            let insert = format!("insert into t (n) values ({n}) returning id");
+            let (number, down) = (n.to_string(), (-n).to_string());
+            answers(
+                sql,
+                &[(&insert, &number), ("select nextval('down')", &down)],
+            )
+            .await;
+        }
+        for sql in &each {
+            let last = "select last_value from pg_sequences where sequencename = 'down'";
+            let positions = [
+                (last, "-6"),
+                ("select last_value from t_id_seq", "6"),
+                ("select pg_sequence_last_value('down')", "-6"),
+            ];
+            answers(sql, &positions).await;
+        }
+
+        // A larger CACHE keeps a range on each node.
+        let cached = "select nextval('cached')";
+        for (place, number) in [(0, "1"), (1, "33"), (0, "2")] {
+            answers(&each[place], &[(cached, number)]).await;
+        }
+
+        let roles = mesh.roles(0, None).await.expect("roles");
+        let follower = (mesh.place(roles.env_leader).expect("a leader") + 1) % 3;
+        let (sql, other) = (&each[follower], &each[(follower + 1) % 3]);
+        // One request gets all numbers of a statement, and no others.
+        let rounds = || mesh.metric(follower, "clusterd_sequence_draw_batch_size_count");
+        for (statement, id, down) in [
+            (
+                "insert into t (n) select nextval('down') from generate_series(1, 1000)",
+                "1007",
+                "-1007",
+            ),
+            (
+                "select nextval('down'), nextval('down') + nextval('t_id_seq') from generate_series(1, 10)",
+                "1018",
+                "-1028",
+            ),
+            (
+                "select case when x % 2 = 0 then nextval(pg_get_serial_sequence('t', 'id')) end from generate_series(1, 10) x",
+                "1024",
+                "-1029",
+            ),
+        ] {
+            let before = rounds().expect("a metric");
+            all(sql, &[statement]).await;
+            assert_eq!(rounds(), Some(before + 1.0), "{statement}");
+            let next = [
+                ("select nextval('t_id_seq')", id),
+                ("select nextval('down')", down),
+            ];
+            answers(other, &next).await;
+        }
+        copy_in(sql, "copy t (n) from stdin", b"7\n8\n").await;
+        let copied = "select id from t where n > 6 order by n";
+        answers(other, &[(copied, "1025 1026")]).await;
+
+        // The leader gives its unused numbers back.
+        all(sql, &["alter sequence down increment -10"]).await;
+        answers(other, &[("select nextval('down')", "-1039")]).await;
+        let set = "select nextval('down'), setval('down', -5) from generate_series(1, 2)";
+        answers(sql, &[(set, "-1049|-5 -15|-5")]).await;
+        answers(other, &[("select nextval('short')", "1")]).await;
+        answers(sql, &[("select nextval('short')", "2")]).await;
+        refusals(sql, &[("select nextval('short')", "2200H")]).await;
+    });
+}
+
+#[test]
+fn concurrent_sessions_get_numbers_above_all_that_were_returned() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let sql = mesh.sql(0).await.expect("a session");
+        all(&sql, &["create table t (id bigserial primary key)"]).await;
+        let highest = AtomicI64::new(0);
+        let insert = async |place: usize| {
+            let sql = mesh.sql(place % 3).await.expect("a session");
+            for _ in 0..40 {
+                let returned = highest.load(Ordering::SeqCst);
+                let id = column(&sql, "insert into t default values returning id").await;
+                let id: i64 = id.parse().expect("a number");
+                assert!(id > returned, "{id} was drawn after {returned}");
+                highest.fetch_max(id, Ordering::SeqCst);
+            }
+        };
+        futures::future::join_all((0..9).map(insert)).await;
+    });
+}
+
+/// At level 2 no lock makes RESTART wait for the transaction, so only the check is tested.
+#[test]
+fn one_node_rejects_numbers_from_before_a_restart_but_not_a_setval() {
+    run(async {
+        let node = Node::start_with(|launch| launch.args(&["--hold-level", "2"]));
+        let table = "create sequence s; create table t (id int default nextval('s'), n int);
+            create table owner (id int); alter sequence s owned by owner.id";
+        let (a, b) = (node.sql_after(table).await, node.sql().await);
+        for (change, outcome) in [
+            ("select setval('s', 100)", "00000"),
+            ("alter sequence s restart", "40001"),
+            ("alter sequence s increment 2", "00000"),
+            ("truncate owner restart identity", "40001"),
+            (
+                "alter sequence s restart; commit; select setval('s', 7)",
+                "40001",
+            ),
+            ("select setval('s', 200); select setval('s', 300)", "00000"),
+        ] {
+            for copies in [false, true] {
+                all(&a, &["begin"]).await;
+                if copies {
+                    copy_in(&a, "copy t (n) from stdin", b"1\n").await;
+                } else {
+                    all(&a, &["insert into t (n) values (1)"]).await;
+                }
+                all(&b, &[change]).await;
+                assert_eq!(a.state("commit").await, outcome, "{change}, COPY: {copies}");
+            }
+        }
+    });
+}

@@ -1,0 +1,15 @@
+//! Several nodes: membership, placement and failover.
+
+mod addresses;
+mod clocks;
+mod clusters;
+mod failover;
+mod formation;
+mod handover;
+mod lagging;
+mod membership;
+mod nodes;
+mod placement;
+mod pool;
+mod processes;
+mod processes_placement;

@@ -1,0 +1,10 @@
+//! COPY, load generators and webhooks.
+
+mod copy;
+mod copy_binary;
+mod copy_detect;
+mod copy_files;
+mod generators;
+mod loads;
+mod progress;
+mod webhooks;

@@ -1,0 +1,9 @@
+//! Maintained views and subscriptions.
+
+mod history;
+mod replacements;
+mod subscribe;
+mod temporal_filters;
+mod view_errors;
+mod views;
+mod waiting_reads;

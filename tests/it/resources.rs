@@ -1,0 +1,8 @@
+//! Limits on time, memory and the size of statements.
+
+pub mod exhaustion;
+mod fuzzing;
+mod limits;
+pub mod nesting;
+mod runaway;
+mod spill;

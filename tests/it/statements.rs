@@ -1,0 +1,15 @@
+//! Queries and statements that change rows.
+
+mod do_blocks;
+mod errors;
+mod explain;
+mod functions;
+mod joins;
+mod merges;
+mod queries;
+mod recursion;
+mod sql;
+mod statement_values;
+mod upserts;
+mod windows;
+mod with_writes;

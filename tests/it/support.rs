@@ -1,0 +1,10 @@
+//! Nodes, commands and checks that the tests share.
+
+pub mod command;
+pub mod copy_checks;
+pub mod mesh;
+pub mod node;
+pub mod part_checks;
+pub mod small_disk;
+pub mod source_checks;
+pub mod wait;

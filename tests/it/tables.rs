@@ -1,0 +1,7 @@
+//! Tables on disk.
+
+mod disk;
+mod durability;
+mod lost_parts;
+mod parts;
+mod storage_status;
