@@ -30,7 +30,7 @@ use plan::mir::ColumnOrder;
 use repr::{ColumnType, RelationDesc, SqlError, SqlState, SqlType};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use syntax::ast::clauses::mutually_recursive;
+use syntax::ast::clauses::Clauses;
 use syntax::ast::position;
 use syntax::ast::sql::{Expr, Query, SetExpr, Spanned, Values};
 use syntax::error::unsupported_feature;
@@ -38,6 +38,8 @@ use syntax::error::unsupported_feature;
 /// Plans the queries of one statement.
 pub struct QueryContext<'a> {
     pub session: &'a SessionView<'a>,
+    /// The clauses of the text that is planned.
+    clauses: Clauses,
     params: RefCell<ParamTypes>,
     next_cte: Cell<u64>,
     depth: Cell<usize>,
@@ -277,6 +279,7 @@ impl<'a> QueryContext<'a> {
     pub fn new(session: &'a SessionView<'a>, params: ParamTypes) -> QueryContext<'a> {
         QueryContext {
             session,
+            clauses: Clauses::default(),
             params: RefCell::new(params),
             next_cte: Cell::new(0),
             depth: Cell::new(0),
@@ -328,7 +331,16 @@ impl<'a> QueryContext<'a> {
         }
     }
 
-    /// What is known about the parameters by now.
+    pub fn with_clauses(mut self, clauses: Clauses) -> QueryContext<'a> {
+        self.clauses = clauses;
+        self
+    }
+
+    pub(crate) fn clauses(&self) -> &Clauses {
+        &self.clauses
+    }
+
+    /// The types of the parameters, as far as they are known.
     pub fn into_params(self) -> ParamTypes {
         self.params.into_inner()
     }
@@ -439,8 +451,10 @@ fn plan_query(
         let in_order = in_order || order::input::is_cut(query) && qcx.depth.get() > 1;
         match &query.with {
             None => query_body(qcx, query, env, in_order),
-            Some(with) if with.recursive => match mutually_recursive(with) {
-                Some(clause) => with::mutual::plan(qcx, &clause, query, env, in_order),
+            Some(with) if with.recursive => match qcx.clauses.mutually_recursive(with) {
+                Some(clause) => {
+                    with::mutual::plan(qcx, clause, &with.cte_tables, query, env, in_order)
+                }
                 None => with_recursive(qcx, &with.cte_tables, query, env, in_order),
             },
             Some(with) => {
@@ -464,7 +478,7 @@ fn with_ctes(
     let Some((first, rest)) = ctes.split_first() else {
         return query_body(qcx, query, env, in_order);
     };
-    with::search_cycle::refuse_clauses(first)?;
+    with::search_cycle::refuse_clauses(qcx, first)?;
     let name = syntax::parse::fold(&first.alias.name);
     let planned = plan_query(qcx, &first.query, env, ctes_in_order)?;
     let planned = concrete_outputs(qcx, planned)?;

@@ -70,6 +70,7 @@ use plan::guard::without_panic;
 use repr::{Notice, SqlError, SqlState};
 use rights::{Needs, check_superuser};
 use std::cell::RefCell;
+use syntax::ast::clauses::Clauses;
 use syntax::ast::{Discard, Overriding, Statement, sql};
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
@@ -78,20 +79,23 @@ use syntax::parse::fold;
 pub fn plan_statement(
     session: &SessionView<'_>,
     statement: &Statement,
+    clauses: &Clauses,
     params: &mut ParamTypes,
 ) -> Result<Plan, SqlError> {
-    plan_with_needs(session, statement, params).map(|(plan, _)| plan)
+    plan_with_needs(session, statement, clauses, params).map(|(plan, _)| plan)
 }
 
 /// The same, with the privileges on relations that the statement needs, and that its role has.
 pub fn plan_with_needs(
     session: &SessionView<'_>,
     statement: &Statement,
+    clauses: &Clauses,
     params: &mut ParamTypes,
 ) -> Result<(Plan, Needs), SqlError> {
     let needs = RefCell::default();
     let planner = StatementContext {
         session,
+        clauses,
         needs: &needs,
         overriding: None,
         ctes: None,
@@ -110,6 +114,7 @@ pub fn plan_with_needs(
 #[derive(Clone, Copy)]
 pub(crate) struct StatementContext<'a> {
     pub(crate) session: &'a SessionView<'a>,
+    clauses: &'a Clauses,
     /// The privileges on relations that all parts of the statement need.
     needs: &'a RefCell<Needs>,
     /// OVERRIDING ... VALUE of the INSERT that is planned.
@@ -128,7 +133,8 @@ impl<'a> StatementContext<'a> {
         params: &mut ParamTypes,
         f: impl FnOnce(&QueryContext<'a>) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
-        let mut planner = QueryContext::new(self.session, std::mem::take(params));
+        let mut planner = QueryContext::new(self.session, std::mem::take(params))
+            .with_clauses(self.clauses.clone());
         planner.inlining.mode = InlineMode::Statement;
         if let Some(ctes) = self.ctes {
             planner = planner.for_statement(ctes);
@@ -272,7 +278,7 @@ fn plan_whole(
         Statement::Close { name } => Ok(Plan::Control(ControlPlan::Close {
             name: name.as_ref().map(fold),
         })),
-        Statement::Prepare(prepare) => query::prepare(scx.session, prepare),
+        Statement::Prepare(prepare) => query::prepare(scx, prepare),
         Statement::Execute { name, args } => query::execute(scx, name, args, params),
         Statement::Deallocate { name } => Ok(Plan::Control(ControlPlan::Deallocate {
             name: name.as_ref().map(fold),

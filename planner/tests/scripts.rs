@@ -125,7 +125,7 @@ impl Runner {
                 eval: &eval,
                 settings: &TestSettings,
             };
-            let plan = plan_statement(&session, &parsed.statement, &mut params)?;
+            let plan = plan_statement(&session, &parsed.statement, &parsed.clauses, &mut params)?;
             if tags.contains(&"params") {
                 let types: Vec<String> = params.finish()?.iter().map(SqlType::pg_name).collect();
                 writeln!(out, "params: {}", types.join(", ")).expect("a string");
@@ -970,7 +970,12 @@ fn refuse_recursion_bombs() {
     ];
     for bomb in bombs {
         let outcome = parse(&bomb).and_then(|parsed| {
-            plan_statement(&session, &parsed[0].statement, &mut ParamTypes::default())
+            plan_statement(
+                &session,
+                &parsed[0].statement,
+                &parsed[0].clauses,
+                &mut ParamTypes::default(),
+            )
         });
         let error = outcome.expect_err("a bomb was taken for a statement");
         assert!(

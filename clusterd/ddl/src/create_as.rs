@@ -90,7 +90,12 @@ pub(crate) async fn create_table_from_prepared(
         ..create.clone()
     }));
     let types = prepared.param_types.iter().cloned().map(Some).collect();
-    let source = Source::new(statement.into_shared(), &prepared.source.text, types);
+    let source = Source::new(
+        statement.into_shared(),
+        prepared.source.clauses.clone(),
+        &prepared.source.text,
+        types,
+    );
     let (planned, _) = prepare::preparer(attempt).plan(point, source, Sources::Any)?;
     check_still_allowed(attempt, &planned.needs, point)?;
     attempt.txn.read_catalog_if(planned.reads_catalog);

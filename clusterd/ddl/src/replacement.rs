@@ -100,7 +100,12 @@ fn plan_change(
 ) -> Result<Change, Failure> {
     let preparer = prepare::preparer(attempt);
     let statement = Statement::CreateView(plan.statement.clone()).into_shared();
-    let source = Source::new(statement, &plan.statement.query_text, vec![]);
+    let source = Source::new(
+        statement,
+        plan.clauses.clone(),
+        &plan.statement.query_text,
+        vec![],
+    );
     let (planned, _) = preparer.plan(point, source, Sources::Any)?;
     let Some(Plan::Ddl(DdlPlan::ReplaceMaterializedView(now))) = planned.compiled.plan() else {
         // The view was dropped: the statement is a plain CREATE now.

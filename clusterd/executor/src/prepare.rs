@@ -35,7 +35,6 @@ use session::statement::values::{StatementValues, statement_time, with_values};
 use session::transaction::history::remember_refusal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use syntax::ast::clauses::has_asof_alias;
 use syntax::parse::Parsed;
 
 /// Longer statements are parsed and planned in `block_in_place`: they could delay the other tasks
@@ -106,7 +105,7 @@ impl Preparer<'_> {
             let is_reusable = compiled.plan().is_none() && !values.is_single_use.get();
             let prepared = Prepared {
                 scope: is_reusable.then(|| PlanScope::new(self.attempt.txn, catalog)),
-                advice: has_asof_alias(&source.text).then_some(
+                advice: source.clauses.has_asof_alias().then_some(
                     "\"asof\" is an alias here; for an ASOF JOIN, give its table another",
                 ),
                 source,
@@ -237,7 +236,7 @@ impl Preparer<'_> {
     pub fn refused_parameters(self, catalog: &Arc<Catalog>, source: &Source) -> SqlError {
         let planned = self.attempt.context.with_view(catalog, |view| {
             let mut none = ParamTypes::forbidden();
-            planner::plan_statement(view, &source.statement, &mut none).map(drop)
+            planner::plan_statement(view, &source.statement, &source.clauses, &mut none).map(drop)
         });
         match planned {
             Err(error) => error,
@@ -263,7 +262,7 @@ fn plan_source(
     let attempt = |view: &SessionView<'_>, reads_clock| {
         let params = ParamTypes::new(source.declared.clone());
         let mut params = params.with_variables(Arc::clone(&source.variables));
-        let plan = plan_with_needs(view, &source.statement, &mut params);
+        let plan = plan_with_needs(view, &source.statement, &source.clauses, &mut params);
         plan.map(|(plan, needs)| (plan, needs, params, reads_clock))
     };
     match attempt(values.view, false) {
@@ -319,7 +318,7 @@ pub async fn prepare_text(
     match parsed.pop() {
         None => Ok(Arc::new(Prepared::empty())),
         Some(parsed) => {
-            let source = Source::new(parsed.statement, sql, declared);
+            let source = Source::new(parsed.statement, parsed.clauses, sql, declared);
             let prepared = prepare_statement(attempt, source, true).await?;
             attempt.controls_mut().keep(&parsed.text, &prepared);
             Ok(prepared)

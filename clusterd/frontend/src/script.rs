@@ -60,7 +60,7 @@ pub fn run_simple(session: &mut Session, parsed: Parsed) -> BoxFuture<'_, Result
     Box::pin(async move {
         session.txn().accepts(&parsed.statement)?;
         let guard = limits::statement_limits(&session.attempt());
-        let source = Source::new(parsed.statement, &parsed.text, vec![]);
+        let source = Source::new(parsed.statement, parsed.clauses, &parsed.text, vec![]);
         let prepared = guard
             .run(pin!(prepare_statement(
                 &mut session.attempt(),

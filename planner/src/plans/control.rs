@@ -3,6 +3,7 @@
 use plan::ScalarExpr;
 use repr::SqlType;
 use std::sync::Arc;
+use syntax::ast::clauses::Clauses;
 use syntax::ast::{
     Discard, FetchDirection, SetValue, Statement, TransactionMode, TransactionScope,
 };
@@ -83,6 +84,7 @@ pub enum ControlPlan {
 pub struct PreparePlan {
     pub name: String,
     pub statement: Arc<Statement>,
+    pub clauses: Clauses,
     /// The SQL text of the statement.
     pub text: String,
     pub declared: Vec<Option<SqlType>>,

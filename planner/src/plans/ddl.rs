@@ -17,6 +17,7 @@ use plan::{Finishing, Mir, ScalarExpr};
 use repr::{ClusterId, DatabaseId, GlobalId, NodeId, Notice, RelationDesc, RoleId, SchemaId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::ast::clauses::Clauses;
 use syntax::ast::{CreateTableAs, CreateView, ObjectKind};
 
 /// A statement about objects of the catalog.
@@ -122,6 +123,7 @@ pub struct ReplacementPlan {
     pub create: CreateDataflowPlan,
     /// It is planned again when its dataflows are built.
     pub statement: CreateView,
+    pub clauses: Clauses,
     /// RETAIN HISTORY. Without it the view keeps its setting.
     pub retain_us: Option<u64>,
 }

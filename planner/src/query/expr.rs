@@ -632,6 +632,11 @@ pub(super) fn access(
             AccessExpr::Subscript(subscript) => {
                 subscripts.push(array::array_part(qcx, ctx, subscript)?);
             }
+            AccessExpr::Dot(Expr::Wildcard(star)) => {
+                let message = "row expansion via \"*\" is not supported here";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .at(position(star.0.span)));
+            }
             AccessExpr::Dot(field) => {
                 let message = format!(
                     "column notation .{field} applied to type {}, which is not a composite type",

@@ -398,7 +398,7 @@ fn item(
             with_ordinality,
             ..
         } => {
-            let calls = rows_from::written(name, &args.args)?;
+            let calls = rows_from::written(qcx, name, &args.args)?;
             rows_from::function_item(qcx, calls, *with_ordinality, alias.as_ref(), left, env)
         }
         TableFactor::Function {
@@ -408,7 +408,7 @@ fn item(
             alias,
             ..
         } => {
-            let calls = rows_from::written(name, args)?;
+            let calls = rows_from::written(qcx, name, args)?;
             rows_from::function_item(qcx, calls, *with_ordinality, alias.as_ref(), left, env)
         }
         TableFactor::UNNEST {

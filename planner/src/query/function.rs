@@ -33,12 +33,12 @@ use plan::AggregateFunc;
 use plan::mir::ColumnOrder;
 use repr::error::Cause;
 use repr::{Datum, SqlError, SqlState, SqlType};
-use syntax::ast::clauses::is_variadic;
 use syntax::ast::position;
 use syntax::ast::sql::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
     FunctionArguments, ObjectName, ObjectNamePart, OrderByExpr, Spanned,
 };
+use syntax::ast::variadic_array;
 use syntax::error::unsupported_feature;
 use syntax::extension;
 use syntax::parse::fold;
@@ -629,22 +629,16 @@ pub(super) fn ordered_array(
 
 /// The argument behind VARIADIC, and those before it.
 fn variadic(args: &[FunctionArg]) -> Option<(&Expr, &[FunctionArg])> {
-    match args.split_last()? {
-        (
-            FunctionArg::ExprNamed {
-                name: Expr::Identifier(name),
-                arg: FunctionArgExpr::Expr(array),
-                ..
-            },
-            first,
-        ) if is_variadic(name) => Some((array, first)),
-        _ => None,
-    }
+    let (last, first) = args.split_last()?;
+    Some((variadic_array(last)?, first))
 }
 
 /// An argument without a name.
 fn plain_arg(arg: &FunctionArg) -> Result<&Expr, SqlError> {
     match arg {
+        _ if variadic_array(arg).is_some() => {
+            Err(unsupported_feature("VARIADIC in this call").at(position(arg.span())))
+        }
         FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Ok(expr),
         FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => Err(SqlError::new(
             SqlState::SYNTAX_ERROR,

@@ -35,10 +35,8 @@ use repr::Level;
 use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use std::cell::Cell;
 use std::sync::Arc;
-use syntax::ast::clauses::{is_no_alias, is_rows_from};
 use syntax::ast::sql::{
-    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, TableAlias,
-    TableFactor,
+    Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, TableAlias, TableFactor,
 };
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
@@ -262,7 +260,9 @@ pub(super) fn from_item(
         } => (name, args, alias, *with_ordinality),
         _ => return Ok(None),
     };
-    refuse_rows_from(qcx, name, args)?;
+    if qcx.clauses.is_rows_from(name) {
+        return refuse_rows_from(qcx, args).map(|()| None);
+    }
     in_lateral(left, env, |env, lateral| {
         let scope = Scope::default();
         let ctx = Ctx::new(&scope, env, "FROM");
@@ -303,17 +303,8 @@ pub(super) fn from_item(
     })
 }
 
-fn refuse_rows_from(
-    qcx: &QueryContext<'_>,
-    name: &ObjectName,
-    args: &[FunctionArg],
-) -> Result<(), SqlError> {
-    let has_calls = name
-        .0
-        .iter()
-        .filter_map(|part| part.as_ident())
-        .any(is_rows_from);
-    for arg in args.iter().filter(|_| has_calls) {
+fn refuse_rows_from(qcx: &QueryContext<'_>, args: &[FunctionArg]) -> Result<(), SqlError> {
+    for arg in args {
         if let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Function(call))) = arg
             && overload::candidates(qcx, &call.name)?.is_some()
         {
@@ -359,8 +350,7 @@ fn with_columns(
 ) -> Result<(Hir, Scope), SqlError> {
     let BodyPlan { hir, order, value } = rows;
     let function = &call.function;
-    let own_name = alias.filter(|alias| !is_no_alias(&alias.name));
-    let relation = own_name.map_or_else(|| function.name.clone(), |alias| fold(&alias.name));
+    let relation = alias.map_or_else(|| function.name.clone(), |alias| fold(&alias.name));
     let defined = alias.map_or(Ok(None), |alias| rows_from::definitions(qcx, alias))?;
     let is_anonymous = function.returns == TypeRef::Record && function.outputs().next().is_none();
     if is_anonymous != defined.is_some() {
@@ -421,7 +411,7 @@ fn with_columns(
             ..named
         };
     }
-    match own_name {
+    match alias {
         Some(alias) => Ok((hir, alias_scope(scope, &rows_from::without_types(alias))?)),
         None => Ok((hir, scope)),
     }

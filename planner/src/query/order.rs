@@ -267,13 +267,16 @@ pub(super) fn limit(
             let message = "WITH TIES cannot be specified without ORDER BY clause";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        let skips = |lock| syntax::ast::clauses::written_lock(lock).is_some_and(|lock| lock.skips);
-        if fetch.with_ties && !qcx.stored && query.locks.iter().any(skips) {
+        let skips = qcx
+            .clauses
+            .locking(query)
+            .iter()
+            .any(|lock| lock.skip_locked);
+        if fetch.with_ties && !qcx.stored && skips {
             let message = "SKIP LOCKED and WITH TIES options cannot be used together";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        limit = match &fetch.quantity {
-            Some(quantity) if syntax::ast::clauses::is_limit(quantity) => limit,
+        limit = match qcx.clauses.fetch_count(query) {
             _ if limit.is_some() && !qcx.stored => {
                 return Err(SqlError::new(
                     SqlState::SYNTAX_ERROR,

@@ -171,7 +171,7 @@ fn plan_clauses(
     } else {
         let mut group_ctx = Ctx::new(&scope, env, "GROUP BY");
         group_ctx.table_functions = true;
-        let keys = group::group_exprs(qcx, &group_ctx, &select.group_by, &items, &typed)?;
+        let keys = group::group_exprs(qcx, &group_ctx, select, &items, &typed)?;
         let no_keys = keys.exprs.is_empty();
         let mut exprs: Vec<&HirScalar> = typed.iter().map(|t| &t.expr).collect();
         exprs.extend(having.iter().chain(&qualify));

@@ -234,7 +234,7 @@ pub(super) fn cte_relation(
     cte: &Cte,
     env: Env<'_>,
 ) -> Result<(Hir, Scope), SqlError> {
-    search_cycle::refuse_clauses(cte)?;
+    search_cycle::refuse_clauses(qcx, cte)?;
     let planned = plan_query(qcx, &cte.query, env, false)?;
     let planned = concrete_outputs(qcx, planned)?;
     let (hir, scope) = as_source(planned)?;

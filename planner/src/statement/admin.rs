@@ -98,8 +98,13 @@ mod tests {
                 eval: &eval,
                 settings: &NoSettings,
             };
-            let statement = parse(sql).unwrap().remove(0).statement;
-            plan_statement(&view, &statement, &mut ParamTypes::forbidden())
+            let parsed = parse(sql).unwrap().remove(0);
+            plan_statement(
+                &view,
+                &parsed.statement,
+                &parsed.clauses,
+                &mut ParamTypes::forbidden(),
+            )
         };
         for sql in [
             "create cluster c",

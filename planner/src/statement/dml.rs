@@ -45,7 +45,6 @@ use returning::{returning, with_returning};
 use std::rc::Rc;
 use std::sync::Arc;
 use subfield::{field_target, with_field};
-use syntax::ast::clauses::subscripts;
 use syntax::ast::position;
 use syntax::ast::sql::{
     AccessExpr, Assignment, AssignmentTarget, Delete, Expr, FromTable, Ident, Insert, ObjectName,
@@ -285,8 +284,9 @@ pub(super) fn insert(
         let alias = insert.table_alias.as_ref().map(|a| fold(&a.alias));
         let scope = target_scope(scx.session, &target, alias);
         watch_target(planner, &scope, target.item.id, target.views());
+        let inference = scx.clauses.inference(insert);
         let on_conflict = on_conflict
-            .map(|on| conflict::on_conflict(scx.session, planner, &target, &scope, on))
+            .map(|on| conflict::on_conflict(scx.session, planner, &target, &scope, on, inference))
             .transpose()?;
         let updates = on_conflict.as_ref().is_some_and(|on| on.update.is_some());
         let written = if updates {
@@ -581,7 +581,7 @@ pub(super) fn assigned_row(
     let mut values: Vec<Option<HirScalar>> = vec![None; arity];
     let mut in_parts = vec![];
     for assignment in assignments {
-        if let Some((column, part)) = part_of_column(target, &assignment.target)? {
+        if let Some((column, part)) = part_of_column(planner, target, &assignment.target)? {
             let before = match &values[column] {
                 Some(value) if in_parts.contains(&column) => value.clone(),
                 Some(_) => return Err(assigned_twice(target, column)),
@@ -684,6 +684,7 @@ fn plan_assignment(
 
 /// The column of a target with subscripts or fields, and these.
 fn part_of_column<'s>(
+    planner: &'s QueryContext<'_>,
     target: &Target<'_>,
     assigned: &'s AssignmentTarget,
 ) -> Result<Option<(usize, Part<'s>)>, SqlError> {
@@ -693,14 +694,12 @@ fn part_of_column<'s>(
     if let Some((column, fields)) = field_target(target, name) {
         return Ok(Some((column, Part::Field(fields))));
     }
-    let [ObjectNamePart::Identifier(ident), part] = name.0.as_slice() else {
+    let [ObjectNamePart::Identifier(ident)] = name.0.as_slice() else {
         return Ok(None);
     };
-    match subscripts(part) {
-        Some(Expr::CompoundFieldAccess { access_chain, .. }) => {
-            Ok(Some((target.column(ident)?, Part::Element(access_chain))))
-        }
-        Some(_) | None => Ok(None),
+    match planner.clauses().subscripts(ident) {
+        Some(subscripts) => Ok(Some((target.column(ident)?, Part::Element(subscripts)))),
+        None => Ok(None),
     }
 }
 

@@ -402,18 +402,19 @@ pub(super) fn fetch(session: &SessionView<'_>, fetch: &Fetch) -> Result<Plan, Sq
     })))
 }
 
-pub(super) fn prepare(session: &SessionView<'_>, prepare: &Prepare) -> Result<Plan, SqlError> {
+pub(super) fn prepare(scx: &StatementContext<'_>, prepare: &Prepare) -> Result<Plan, SqlError> {
     if matches!(&*prepare.statement, syntax::ast::Statement::Copy(copy) if !copy.streams()) {
         let error = unsupported_feature("PREPARE of COPY with a file or S3");
         return Err(error.with_hint("Run the COPY itself."));
     }
     let mut declared = vec![];
     for ty in &prepare.types {
-        declared.push(Some(session.plain_type(ty)?.without_typmod()));
+        declared.push(Some(scx.session.plain_type(ty)?.without_typmod()));
     }
     Ok(Plan::Control(ControlPlan::Prepare(PreparePlan {
         name: fold(&prepare.name),
         statement: prepare.statement.as_ref().clone().into_shared(),
+        clauses: scx.clauses.clone(),
         text: prepare.text.clone(),
         declared,
     })))

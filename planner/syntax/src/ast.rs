@@ -49,6 +49,24 @@ pub fn position(span: sqlparser::tokenizer::Span) -> usize {
     }
 }
 
+/// The array of an argument that is written `VARIADIC array`.
+pub fn variadic_array(arg: &sql::FunctionArg) -> Option<&Expr> {
+    let sql::FunctionArg::Unnamed(sql::FunctionArgExpr::Expr(Expr::Prefixed { prefix, value })) =
+        arg
+    else {
+        return None;
+    };
+    prefix
+        .value
+        .eq_ignore_ascii_case("variadic")
+        .then_some(value)
+}
+
+/// Whether the join was written with ASOF, the only word that may stand before its kind.
+pub fn is_asof(join: &sql::Join) -> bool {
+    join.global || matches!(join.join_operator, sql::JoinOperator::AsOf { .. })
+}
+
 // Parsed once per statement: the size of the largest does not matter.
 #[allow(clippy::large_enum_variant)]
 #[derive(Clone, Debug, PartialEq)]

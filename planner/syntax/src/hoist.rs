@@ -154,7 +154,9 @@ pub fn apart(statement: &ast::Statement, which: HoistScope) -> Result<Option<Wit
     has_any |= !further.is_empty();
     ctes.extend(further);
     let clause = sql::With {
-        with_token: AttachedToken::empty(),
+        with_token: clause
+            .as_ref()
+            .map_or_else(AttachedToken::empty, |clause| clause.with_token.clone()),
         recursive: clause.is_some_and(|clause| clause.recursive),
         cte_tables: ctes,
     };
@@ -177,7 +179,7 @@ fn calls(query: &Query) -> bool {
 pub fn query_of(body: &SetExpr) -> Result<Query, SqlError> {
     let mut query = match body {
         SetExpr::Query(query) => return Ok((**query).clone()),
-        _ => crate::parse::parse_query("select 1")?,
+        _ => crate::parse::parse_generated_query("select 1")?,
     };
     *query.body = body.clone();
     Ok(*query)
@@ -301,7 +303,7 @@ impl Hoister {
         }
         let name = format!("locked rows {}{MARK}", self.first + self.queries.len() + 1);
         let read = format!("with \"{name}\" as (select 1) select * from \"{name}\"");
-        let mut read = crate::parse::parse_query(&read)?;
+        let mut read = crate::parse::parse_generated_query(&read)?;
         let with = read.with.take();
         let mut ctes = with.map_or_else(Vec::new, |with| with.cte_tables);
         std::mem::swap(query, &mut read);

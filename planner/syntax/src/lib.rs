@@ -6,10 +6,10 @@
 //!
 //! What this is not: no names are resolved and no types are checked (crate `planner`).
 //!
-//! The life of one text: it is split into tokens, each with its position for error messages. A
-//! statement's first words select the function that parses it. PostgreSQL syntax that sqlparser
-//! lacks is rewritten into tokens that it accepts. The result is one [`ast::Statement`] per
-//! statement.
+//! The life of one text: it is split into tokens, each with its position for error messages. One
+//! pass takes out the clauses that sqlparser lacks, and records them by position. A statement's
+//! first words select the function that parses it. The result is an [`ast::Statement`] with its
+//! [`ast::clauses::Clauses`].
 
 #![forbid(unsafe_code)]
 

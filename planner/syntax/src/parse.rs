@@ -9,6 +9,7 @@
 
 mod access;
 pub mod admin;
+mod clauses;
 mod connector;
 mod control;
 pub mod ddl;
@@ -20,9 +21,9 @@ mod missing;
 mod misspelled;
 mod option;
 mod query;
-pub(crate) mod rewrite;
 pub mod stored;
 
+use crate::ast::clauses::Clauses;
 use crate::ast::{Discard, Drop, NoOp, ObjectKind, Prepare, Statement, Truncate, sql};
 use crate::error::unsupported_feature;
 use crate::parse::access::grant::{self, drop_owned, reassign_owned};
@@ -35,13 +36,10 @@ use crate::parse::ddl::sequence::take_overriding;
 use crate::parse::ddl::types::{drop_type, type_keyword};
 use crate::parse::ddl::{alter, comment};
 use crate::parse::query::{copy, explain, merge, with};
-use crate::parse::rewrite::conflict::take_conflict_targets;
-use crate::parse::rewrite::subscript::take_subscripts;
 use lex::Source;
 use plan::guard::without_panic;
 use repr::error::Cause;
 use repr::{SqlError, SqlState};
-use rewrite::subscript::AssignmentScope;
 use sqlparser::ast::{Ident, ObjectName};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -54,6 +52,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Parsed {
     pub statement: Arc<Statement>,
+    pub clauses: Clauses,
     /// Bytes of the whole text that are this statement, without the semicolon.
     pub span: Range<usize>,
     /// The statement's own text.
@@ -67,27 +66,23 @@ pub fn parse(sql: &str) -> Result<Vec<Parsed>, SqlError> {
 
 fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
     repr::format::checked_text(sql)?;
-    let (source, tokens) = lex::tokenize_checked(sql)?;
+    let (source, tokens) = lex::tokenize(sql)?;
+    source.check_names(&tokens)?;
     let mut parsed = vec![];
     let mut end = 0;
     while let Some(rest) = tokens.get(end..) {
         let group = &rest[..statement_length(rest)];
         let semicolon = tokens.get(end + group.len());
         end += group.len() + 1;
-        let significant = |t: &&TokenWithSpan| !matches!(t.token, Token::Whitespace(_));
-        let (Some(first), Some(last)) = (
-            group.iter().find(significant),
-            group.iter().rev().find(significant),
-        ) else {
+        let (Some(first), Some(last)) = (group.first(), group.last()) else {
             continue;
         };
         let span = source.byte_range(first).start..source.byte_range(last).end;
-        lex::depth::check(group)?;
-        let mut front = StatementParser::new(&source, group.to_vec());
-        let statement = whole_statement(&mut front);
+        let statement = StatementParser::of_written(&source, group)
+            .and_then(|mut parser| Ok((whole_statement(&mut parser)?, parser.clauses)));
         let statement = statement.map_err(|error| connector::ingest::not_supported(group, error));
         let statement = statement.map_err(|error| missing::not_supported(group, error));
-        let statement = statement.map_err(|error| match semicolon {
+        let (statement, clauses) = statement.map_err(|error| match semicolon {
             Some(token) if error.cause == Some(Cause::EndOfInput) => source.syntax_error(token),
             Some(_) | None => error,
         })?;
@@ -96,6 +91,7 @@ fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
             matches!(statement, Statement::Unsupported { .. }) && missing::continues(group);
         parsed.push(Parsed {
             statement: statement.into_shared(),
+            clauses,
             text: sql[span.clone()].to_owned(),
             span,
         });
@@ -106,14 +102,31 @@ fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
     Ok(parsed)
 }
 
-/// Parses one expression, as stored for a column default or an index key.
+/// Parses one expression, as stored for a column default or an index key. These have neither
+/// subqueries nor windows, and so no [`Clauses`].
 pub fn parse_expr(sql: &str) -> Result<sql::Expr, SqlError> {
-    let (source, tokens) = lex::tokenize(sql)?;
-    lex::depth::check(&tokens)?;
-    let mut front = StatementParser::new(&source, tokens);
-    let expr = front.expr()?;
-    front.expect_end()?;
-    Ok(expr)
+    parse_fragment(sql, Parser::parse_expr)
+}
+
+/// Parses a query that the planner has written, and that needs no [`Clauses`].
+pub fn parse_generated_query(sql: &str) -> Result<Box<sql::Query>, SqlError> {
+    parse_fragment(sql, Parser::parse_query)
+}
+
+/// A fragment may become part of a statement's tree. Its spans are on a line of their own, so that
+/// none of its nodes finds a clause of that statement.
+fn parse_fragment<T>(
+    sql: &str,
+    parse: fn(&mut Parser<'static>) -> Result<T, ParserError>,
+) -> Parse<T> {
+    let (source, mut tokens) = lex::tokenize(sql)?;
+    for TokenWithSpan { span, .. } in &mut tokens {
+        (span.start.line, span.end.line) = (2, 2);
+    }
+    let mut parser = StatementParser::of_written(&source, &tokens)?;
+    let fragment = parser.sql(parse)?;
+    parser.expect_end()?;
+    Ok(fragment)
 }
 
 /// The first characters of the tokens of a text with the ones after their last, counted from 1.
@@ -126,13 +139,12 @@ pub fn token_places(sql: &str) -> Result<BTreeMap<usize, usize>, SqlError> {
 }
 
 /// Parses one query, as stored for a view.
-pub fn parse_query(sql: &str) -> Result<Box<sql::Query>, SqlError> {
+pub fn parse_query(sql: &str) -> Result<(Box<sql::Query>, Clauses), SqlError> {
     let (source, tokens) = lex::tokenize(sql)?;
-    lex::depth::check(&tokens)?;
-    let mut front = StatementParser::new(&source, tokens);
-    let query = front.sql(|p| p.parse_query())?;
-    front.expect_end()?;
-    Ok(query)
+    let mut parser = StatementParser::of_written(&source, &tokens)?;
+    let query = parser.sql(Parser::parse_query)?;
+    parser.expect_end()?;
+    Ok((query, parser.clauses))
 }
 
 /// An identifier's value: folded to lower case unless it was quoted, cut to 63 bytes.
@@ -166,6 +178,10 @@ pub(crate) struct StatementParser<'s> {
     /// The tokens of `sqlparser`, whose indexes are those of `Parser::index`.
     tokens: Vec<TokenWithSpan>,
     sqlparser: Parser<'static>,
+    /// The clauses that were taken out of the tokens.
+    clauses: Clauses,
+    /// The character after the last token as it was written.
+    end: u64,
     /// Statements inside statements: EXPLAIN, PREPARE, COPY.
     depth: usize,
 }
@@ -173,10 +189,24 @@ pub(crate) struct StatementParser<'s> {
 pub(crate) type Parse<T> = Result<T, SqlError>;
 
 impl<'s> StatementParser<'s> {
+    /// A parser for tokens that come from the lexer.
+    fn of_written(source: &'s Source<'s>, written: &[TokenWithSpan]) -> Parse<StatementParser<'s>> {
+        let (tokens, clauses) = clauses::extract(source, written)?;
+        lex::depth::check(&tokens)?;
+        Ok(StatementParser {
+            clauses,
+            end: end_of(written),
+            ..StatementParser::new(source, tokens)
+        })
+    }
+
+    /// A parser for tokens whose clauses have been taken out.
     pub(crate) fn new(source: &'s Source<'s>, tokens: Vec<TokenWithSpan>) -> StatementParser<'s> {
         StatementParser {
             source,
             sqlparser: new_parser(&tokens),
+            clauses: Clauses::default(),
+            end: end_of(&tokens),
             tokens,
             depth: 0,
         }
@@ -307,6 +337,13 @@ impl<'s> StatementParser<'s> {
         self.sqlparser.get_current_token()
     }
 
+    /// The byte after the text that has been read, including clauses that were taken out of it.
+    fn consumed_end(&self) -> usize {
+        let next = self.sqlparser.peek_token_ref().span.start.column;
+        self.source
+            .token_end_before(if self.at_end() { self.end } else { next })
+    }
+
     /// A syntax error at the next token.
     fn unexpected(&self) -> SqlError {
         self.error_at(self.sqlparser.peek_token_ref())
@@ -315,8 +352,9 @@ impl<'s> StatementParser<'s> {
     /// PostgreSQL's syntax has more than the library knows: what follows from it is no mistake of
     /// the text.
     fn error_at(&self, token: &TokenWithSpan) -> SqlError {
-        let before = self.tokens.iter().filter(lex::is_significant);
-        let before: Vec<_> = before
+        let before: Vec<_> = self
+            .tokens
+            .iter()
             .take_while(|t| t.span.start < token.span.start)
             .collect();
         let refused = match before.as_slice() {
@@ -462,14 +500,10 @@ fn dml(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     } else {
         None
     };
-    let conflicts = take_conflict_targets(parser)?;
-    let subscripts = take_subscripts(parser, AssignmentScope::Outside)?;
     let mut statement = parser.sql(|p| p.parse_statement())?;
-    rewrite::subscript::put_back(&mut statement, &subscripts);
     let locked = crate::hoist::take_locking(&mut statement, 0)?;
     let statement = match statement {
-        sql::Statement::Insert(mut insert) => {
-            rewrite::conflict::put_back(&mut insert, &conflicts);
+        sql::Statement::Insert(insert) => {
             let insert = Box::new(insert);
             match overriding {
                 None => Statement::Insert(insert),
@@ -609,7 +643,7 @@ fn prepare(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         .byte_range(parser.sqlparser.peek_token_ref())
         .start;
     let statement = Box::new(statement(parser)?);
-    let end = parser.source.byte_range(parser.last_token()).end;
+    let end = parser.consumed_end();
     Ok(Statement::Prepare(Prepare {
         name,
         types,
@@ -763,6 +797,10 @@ fn cascade(parser: &mut StatementParser<'_>) -> bool {
         parser.accept(&["RESTRICT"]);
     }
     cascade
+}
+
+fn end_of(tokens: &[TokenWithSpan]) -> u64 {
+    tokens.last().map_or(0, |last| last.span.end.column)
 }
 
 fn new_parser(tokens: &[TokenWithSpan]) -> Parser<'static> {

@@ -105,7 +105,7 @@ fn plan_shared(
     point: &ReadPoint,
 ) -> Option<Arc<Prepared>> {
     let declared = lifted.literals.iter().map(Literal::declared).collect();
-    let source = Source::new(parsed.statement, &lifted.text, declared);
+    let source = Source::new(parsed.statement, parsed.clauses, &lifted.text, declared);
     let (mut prepared, volatile) = prepare::preparer(attempt)
         .plan(point, source, Sources::Any)
         .ok()?;

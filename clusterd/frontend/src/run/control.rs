@@ -31,6 +31,7 @@ use session::statement::prepared::{Prepared, Source, StatementOrigin, Statements
 use session::transaction::failure::Failure;
 use session::transaction::notifications::Listening;
 use std::sync::Arc;
+use syntax::ast::clauses::Clauses;
 use syntax::ast::{Discard, SetValue, Statement};
 
 pub(crate) async fn run_control(
@@ -76,7 +77,12 @@ pub(crate) async fn run_control(
         ControlPlan::Prepare(prepare) => {
             session.statements().check_new(&prepare.name)?;
             let declared = prepare.declared.clone();
-            let source = Source::new(Arc::clone(&prepare.statement), &prepare.text, declared);
+            let source = Source::new(
+                Arc::clone(&prepare.statement),
+                prepare.clauses.clone(),
+                &prepare.text,
+                declared,
+            );
             let statement = prepare_statement(&mut session.attempt(), source, true).await?;
             let made = StatementOrigin {
                 at: session.adapter().now(),
@@ -303,7 +309,7 @@ async fn discard_temporary(session: &mut Session) -> Result<()> {
     }
     drop(latest);
     let statement = Statement::Discard(Discard::Temp).into_shared();
-    let source = Source::new(statement, "DISCARD TEMP", vec![]);
+    let source = Source::new(statement, Clauses::default(), "DISCARD TEMP", vec![]);
     let prepared = prepare_statement(&mut session.attempt(), source, false).await?;
     Box::pin(run_with_retries(session, prepared, &Params::default())).await?;
     Ok(())

@@ -314,7 +314,12 @@ async fn run_statement_with(
     let declared = values.iter().map(|(_, ty)| Some(ty.clone())).collect();
     let source = Source {
         variables,
-        ..Source::new(Arc::clone(&parsed.statement), &parsed.text, declared)
+        ..Source::new(
+            Arc::clone(&parsed.statement),
+            parsed.clauses.clone(),
+            &parsed.text,
+            declared,
+        )
     };
     let guard = limits::statement_limits(&session.attempt());
     let prepared = guard

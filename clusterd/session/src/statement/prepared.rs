@@ -12,6 +12,7 @@ use repr::{Datum, PgTimestamp, RelationDesc, RowArena, SqlError, SqlState, SqlTy
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use syntax::ast::Statement;
+use syntax::ast::clauses::Clauses;
 use system_catalog::table::Table;
 
 /// A statement that can be planned.
@@ -19,6 +20,7 @@ use system_catalog::table::Table;
 pub struct Source {
     pub text: Arc<str>,
     pub statement: Arc<Statement>,
+    pub clauses: Clauses,
     /// Parameter types that were declared by the client or follow from literals; `None`: inferred.
     pub declared: Vec<Option<SqlType>>,
     /// The first parameters, if they are variables of a block.
@@ -28,10 +30,16 @@ pub struct Source {
 }
 
 impl Source {
-    pub fn new(statement: Arc<Statement>, text: &str, declared: Vec<Option<SqlType>>) -> Source {
+    pub fn new(
+        statement: Arc<Statement>,
+        clauses: Clauses,
+        text: &str,
+        declared: Vec<Option<SqlType>>,
+    ) -> Source {
         Source {
             text: Arc::from(text),
             statement,
+            clauses,
             declared,
             variables: Arc::default(),
             query_id: OnceLock::new(),
@@ -138,6 +146,7 @@ impl Prepared {
         Prepared {
             source: Source::new(
                 Statement::Rollback { chain: false }.into_shared(),
+                Clauses::default(),
                 "",
                 vec![],
             ),

@@ -70,8 +70,8 @@ fn session<'a>(
 fn plan_query(catalog: &Catalog, sql: &str) -> Result<(Mir, Finishing, Vec<String>), SqlError> {
     let (path, eval) = (vec!["public".to_owned()], EvalCtx::default());
     let session = session(catalog, &path, &eval);
-    let planner = QueryContext::new(&session, ParamTypes::default());
-    let query = syntax::parse::parse_query(sql)?;
+    let (query, clauses) = syntax::parse::parse_query(sql)?;
+    let planner = QueryContext::new(&session, ParamTypes::default()).with_clauses(clauses);
     let planned = query::root(&planner, &query)?;
     let names = planned
         .scope

@@ -7,18 +7,13 @@ use crate::query::{Ctx, QueryContext};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use repr::{Datum, SqlError, SqlState, SqlType};
-use syntax::ast::clauses::is_all_fields;
 use syntax::ast::position;
 use syntax::ast::sql::{AccessExpr, Expr, Ident, Spanned};
 use syntax::parse::fold;
 
 /// A field by its name. `root` is what the value is written as.
 pub(super) fn field(value: Typed, field: &Ident, root: &Expr) -> Result<Typed, SqlError> {
-    let (name, at) = (fold(field), position(field.span));
-    if is_all_fields(field) {
-        let message = "row expansion via \"*\" is not supported here";
-        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-    }
+    let name = fold(field);
     let Some(types) = value.ty.fields() else {
         let message = format!(
             "column notation .{name} applied to type {}, which is not a composite type",
@@ -78,7 +73,7 @@ pub(crate) fn before_star(expr: &Expr) -> Option<Expr> {
         return None;
     };
     let (last, before) = access_chain.split_last()?;
-    if !matches!(last, AccessExpr::Dot(Expr::Identifier(field)) if is_all_fields(field)) {
+    if !matches!(last, AccessExpr::Dot(Expr::Wildcard(_))) {
         return None;
     }
     Some(if before.is_empty() {

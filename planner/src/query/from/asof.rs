@@ -17,7 +17,7 @@ use crate::query::QueryContext;
 use plan::Func;
 use plan::mir::ColumnOrder;
 use repr::{Datum, Level, SqlError, SqlType};
-pub(super) use syntax::ast::clauses::is_asof;
+pub(super) use syntax::ast::is_asof;
 use syntax::ast::sql::{Expr, Join, JoinConstraint, JoinOperator};
 
 pub(super) fn match_condition(join: &Join) -> Option<&Expr> {

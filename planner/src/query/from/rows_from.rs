@@ -23,11 +23,9 @@ use plan::TableFunc;
 use plan::table_func::StepCall;
 use repr::{Row, SqlError, SqlState, SqlType};
 use std::rc::Rc;
-use syntax::ast::clauses::{is_no_alias, is_rows_from};
 use syntax::ast::position;
 use syntax::ast::sql::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Spanned,
-    TableAlias,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Spanned, TableAlias,
 };
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
@@ -59,13 +57,12 @@ type Column = (Option<String>, SqlType);
 /// The calls that a FROM item means: one, those of ROWS FROM, or an `unnest` for each of several
 /// arrays.
 pub(super) fn written<'s>(
+    qcx: &QueryContext<'_>,
     name: &ObjectName,
     args: &'s [FunctionArg],
 ) -> Result<Vec<FromCall<'s>>, SqlError> {
-    if let [ObjectNamePart::Identifier(ident)] = name.0.as_slice()
-        && is_rows_from(ident)
-    {
-        let calls: Result<Vec<_>, _> = args.iter().map(inner_call).collect();
+    if qcx.clauses.is_rows_from(name) {
+        let calls: Result<Vec<_>, _> = args.iter().map(|arg| inner_call(qcx, arg)).collect();
         return Ok(calls?.into_iter().flatten().collect());
     }
     let (name, at) = crate::query::function::function_name(name)?;
@@ -82,12 +79,15 @@ pub(super) fn written<'s>(
 }
 
 /// A call inside ROWS FROM.
-fn inner_call(arg: &FunctionArg) -> Result<Vec<FromCall<'_>>, SqlError> {
+fn inner_call<'s>(
+    qcx: &QueryContext<'_>,
+    arg: &'s FunctionArg,
+) -> Result<Vec<FromCall<'s>>, SqlError> {
     let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Function(function))) = arg else {
         return Err(SqlError::syntax(Some(&arg.to_string())).at(position(arg.span())));
     };
     match &function.args {
-        FunctionArguments::List(list) => written(&function.name, &list.args),
+        FunctionArguments::List(list) => written(qcx, &function.name, &list.args),
         FunctionArguments::None | FunctionArguments::Subquery(_) => {
             let error = unsupported_feature("this form of a call in ROWS FROM");
             Err(error.at(position(function.name.span())))
@@ -171,8 +171,7 @@ pub(super) fn function_item(
             hir = populated_rows(hir, populated)?;
         }
         let is_value = is_value && columns.len() == 1;
-        let own_name = alias.filter(|a| !is_no_alias(&a.name));
-        let relation = own_name.map_or_else(|| first.name.clone(), |a| fold(&a.name));
+        let relation = alias.map_or_else(|| first.name.clone(), |a| fold(&a.name));
         let shared = Rc::new(RelationName {
             schema: None,
             name: relation.clone(),
@@ -190,7 +189,7 @@ pub(super) fn function_item(
             columns: columns.collect(),
             ..Scope::default()
         };
-        let scope = match own_name {
+        let scope = match alias {
             Some(alias) => alias_scope(scope, &without_types(alias))?,
             None => scope,
         };

@@ -20,7 +20,7 @@ use plan::window::{Bound, Frame, FrameUnits, Operand};
 use plan::{WindowExpr, WindowFunc};
 use repr::error::Cause;
 use repr::{ColumnType, SqlError, SqlState, SqlType};
-use syntax::ast::clauses::window_head;
+use syntax::ast::Span;
 use syntax::ast::position;
 use syntax::ast::sql::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
@@ -176,7 +176,7 @@ pub(super) fn window_function(
         let call = func::plan_window_function(&qcx.coercer(), &name, typed, at);
         let (func, args, ty) = call.map_err(|e| e.at(at))?;
         let func = null_treatment::applied(function, &name, func);
-        let window = plan_window(qcx, ctx, over, at)?;
+        let window = plan_window(qcx, ctx, over, function.name.span())?;
         let nullable = !matches!(
             func,
             WindowFunc::RowNumber
@@ -230,7 +230,7 @@ pub(super) fn window_function(
         };
         func::plan_aggregate(&qcx.coercer(), call, &|_| None)?
     };
-    let window = plan_window(qcx, ctx, over, at)?;
+    let window = plan_window(qcx, ctx, over, function.name.span())?;
     window.take_aggregates(&mut call.expr);
     Ok(call.at(at))
 }
@@ -239,16 +239,16 @@ fn plan_window(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,
     over: &WindowType,
-    at: usize,
+    function: Span,
 ) -> Result<Window, SqlError> {
-    let windows = allowed(ctx, at)?;
+    let windows = allowed(ctx, position(function))?;
     match over {
         WindowType::NamedWindow(ident) => {
             let name = fold(ident);
             let window = find(windows, &name).cloned();
             window.ok_or_else(|| no_window(&name).at(position(ident.span)))
         }
-        WindowType::WindowSpec(spec) => window_of_spec(qcx, ctx, spec, windows, ""),
+        WindowType::WindowSpec(spec) => window_of_spec(qcx, ctx, spec, function, windows, ""),
     }
 }
 
@@ -266,9 +266,9 @@ pub(crate) fn named_windows(
         let name = fold(ident);
         if find(&windows, &name).is_some() {
             let message = format!("window \"{name}\" is already defined");
-            return Err(windowing(message).at(window_head(spec).position));
+            return Err(windowing(message).at(qcx.clauses.window(ident.span).position));
         }
-        let window = window_of_spec(qcx, ctx, spec, &windows, &name)?;
+        let window = window_of_spec(qcx, ctx, spec, ident.span, &windows, &name)?;
         windows.push(window);
     }
     Ok(windows)
@@ -278,16 +278,17 @@ fn window_of_spec(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,
     spec: &WindowSpec,
+    owner: Span,
     windows: &[Window],
     name: &str,
 ) -> Result<Window, SqlError> {
-    let head = window_head(spec);
-    let refused = |message: String| Err(windowing(message).at(head.position));
-    let extended = match head.extends {
+    let options = qcx.clauses.window(owner);
+    let refused = |message: String| Err(windowing(message).at(options.position));
+    let extended = match &spec.window_name.as_ref().map(fold) {
         None => None,
         Some(name) => {
             let found = find(windows, name);
-            Some(found.ok_or_else(|| no_window(name).at(head.position))?)
+            Some(found.ok_or_else(|| no_window(name).at(options.position))?)
         }
     };
     let definition = |inner: &mut Ctx<'_>| {
@@ -322,7 +323,7 @@ fn window_of_spec(
         }
         if extended.has_frame {
             let message = format!("cannot copy window \"{base}\" because it has a frame clause");
-            let error = windowing(message).at(head.position);
+            let error = windowing(message).at(options.position);
             let is_plain = name.is_empty() && order_by.is_empty() && spec.window_frame.is_none();
             return Err(if is_plain {
                 error.with_hint("Omit the parentheses in this OVER clause.")
@@ -338,8 +339,8 @@ fn window_of_spec(
     let frame = match &spec.window_frame {
         None => Frame::default(),
         Some(frame) => Frame {
-            exclude: head.exclude,
-            ..plan_frame(qcx, ctx, frame, &order_by, head.position)?
+            exclude: options.exclude,
+            ..plan_frame(qcx, ctx, frame, &order_by, options.position)?
         },
     };
     Ok(Window {

@@ -14,18 +14,19 @@ use catalog::functions::{BodyForm, TypeRef, UserFunction};
 use plan::scalar::EvalCtx;
 use repr::{SqlError, SqlState, SqlType};
 use std::sync::Arc;
+use syntax::ast::clauses::Clauses;
 use syntax::ast::sql::Query;
 use syntax::ast::{QueryStatement, Statement};
 use syntax::error::unsupported_feature;
 use syntax::parse::ddl::function::invalid;
 
 /// The query that a body is.
-pub(crate) fn parse(sql: &str) -> Result<Box<Query>, SqlError> {
+pub(crate) fn parse(sql: &str) -> Result<(Box<Query>, Clauses), SqlError> {
     let statements = syntax::parse::parse(sql)?;
     match statements.first().map(|first| &*first.statement) {
         None => Err(invalid("the body of the function is empty")),
         Some(Statement::Query(QueryStatement { query, as_of: None })) if statements.len() == 1 => {
-            Ok(query.clone())
+            Ok((query.clone(), statements[0].clauses.clone()))
         }
         Some(_) => Err(
             unsupported_feature("a function that is not one query without writes")
@@ -184,7 +185,8 @@ fn rows(qcx: &mut QueryContext<'_>, call: &Call, in_order: bool) -> Result<BodyP
         ..Scope::default()
     };
     let around = Ctx::new(&row, Env::root(), "SELECT");
-    let query = parse(&call.function.body.sql)?;
+    let (query, clauses) = parse(&call.function.body.sql)?;
+    qcx.clauses = clauses;
     let mut planned = plan_query(qcx, &query, Env::inside(&around), in_order)?;
     let (arity, types) = (planned.arity, result::column_types(qcx, call));
     for (at, column) in planned.scope.columns[..arity].iter_mut().enumerate() {

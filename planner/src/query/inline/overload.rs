@@ -12,8 +12,8 @@ use crate::types::coerce::Typed;
 use catalog::functions::{Mode, Parameter, TypeRef, UserFunction};
 use repr::{SqlError, SqlState, SqlType};
 use std::sync::Arc;
-use syntax::ast::clauses::is_variadic;
 use syntax::ast::sql::{Expr, FunctionArg, FunctionArgExpr, ObjectName};
+use syntax::ast::variadic_array;
 use syntax::name::Name;
 use syntax::parse::fold;
 
@@ -134,21 +134,16 @@ fn written_args(
 ) -> Result<Option<Vec<(Notation, Typed)>>, SqlError> {
     let mut all: Vec<(Notation, Typed)> = vec![];
     for arg in args {
+        let array = variadic_array(arg);
         let (notation, arg) = match arg {
+            FunctionArg::Unnamed(arg) if array.is_some() => (Notation::Variadic, arg),
             FunctionArg::Unnamed(arg) => (Notation::Positional, arg),
             FunctionArg::Named { name, arg, .. }
             | FunctionArg::ExprNamed {
                 name: Expr::Identifier(name),
                 arg,
                 ..
-            } => (
-                if is_variadic(name) {
-                    Notation::Variadic
-                } else {
-                    Notation::Named(fold(name))
-                },
-                arg,
-            ),
+            } => (Notation::Named(fold(name)), arg),
             FunctionArg::ExprNamed { .. } => return Ok(None),
         };
         let problem = match &notation {
@@ -165,7 +160,7 @@ fn written_args(
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
         let value = match arg {
-            FunctionArgExpr::Expr(expr) => plan_expr(qcx, ctx, expr)?,
+            FunctionArgExpr::Expr(expr) => plan_expr(qcx, ctx, array.unwrap_or(expr))?,
             FunctionArgExpr::QualifiedWildcard(name) => row_of(qcx, ctx, name)?,
             FunctionArgExpr::Wildcard | FunctionArgExpr::WildcardWithOptions(_) => return Ok(None),
         };

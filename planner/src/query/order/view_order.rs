@@ -84,9 +84,9 @@ fn planned(
     sql: &str,
     arity: usize,
 ) -> Result<ViewOrder, SqlError> {
-    let query = syntax::parse::parse_query(sql)?;
+    let (query, clauses) = syntax::parse::parse_query(sql)?;
     stored_view_session(outside.session.catalog, id, |session| {
-        let mut planner = QueryContext::of_stored(session);
+        let mut planner = QueryContext::of_stored(session).with_clauses(clauses);
         planner.view_orders = outside.view_orders.clone();
         planner.view_orders.depth += 1;
         planner.depth.set(outside.depth.get());

@@ -11,8 +11,8 @@ use crate::types::coerce::Typed;
 use crate::types::equality::check_equality;
 use repr::{Datum, Level, SqlError, SqlState, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
-use syntax::ast::clauses::is_distinct_sets;
 use syntax::ast::position;
+use syntax::ast::sql::Select;
 use syntax::ast::sql::{Expr, GroupByExpr, Spanned};
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
@@ -48,11 +48,11 @@ pub(super) struct GroupKeys {
 pub(super) fn group_exprs(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,
-    group_by: &GroupByExpr,
+    select: &Select,
     select_list: &[(Option<&Expr>, String)],
     typed: &[Typed],
 ) -> Result<GroupKeys, SqlError> {
-    let exprs = match group_by {
+    let exprs = match &select.group_by {
         GroupByExpr::Expressions(exprs, modifiers) if modifiers.is_empty() => exprs,
         GroupByExpr::Expressions(..) | GroupByExpr::All(_) => {
             return Err(unsupported_feature("this form of GROUP BY"));
@@ -67,16 +67,12 @@ pub(super) fn group_exprs(
             keys.len() - 1
         }))
     };
-    let (is_distinct, exprs) = match exprs.split_first() {
-        Some((Expr::Identifier(mark), rest)) if is_distinct_sets(mark) => (true, rest),
-        _ => (false, exprs.as_slice()),
-    };
     let mut items = vec![];
     for expr in exprs {
         items.push(grouping_sets::sets_of(expr, &mut add)?);
     }
     let mut sets = grouping_sets::product(items)?;
-    if is_distinct {
+    if qcx.clauses.is_group_by_distinct(select) {
         let mut known = BTreeSet::new();
         sets.retain(|set| known.insert(set.iter().copied().collect::<BTreeSet<_>>()));
     }

@@ -10,7 +10,6 @@ use crate::query::{Ctx, QueryContext};
 use crate::types::cast;
 use crate::types::coerce::Typed;
 use repr::{ColumnType, Datum, RowPacker, SqlError, SqlState, SqlType};
-use syntax::ast::clauses::is_grouping_sets;
 use syntax::ast::position;
 use syntax::ast::sql::GroupByExpr;
 use syntax::ast::sql::{
@@ -48,7 +47,6 @@ pub(super) fn sets_of(
         check_count(sets.len())?;
     }
     match kind {
-        Kind::Sets if elements.is_empty() => Ok(vec![vec![]]),
         Kind::Sets => Ok(sets),
         Kind::Rollup => rollup(&sets),
         Kind::Cube => cube(&sets, item),
@@ -62,10 +60,12 @@ enum Kind {
     Cube,
 }
 
-/// The elements of GROUPING SETS, ROLLUP or CUBE, which the parser gives as calls.
+/// The elements of GROUPING SETS, ROLLUP or CUBE. The parser gives the last two as calls.
 fn elements_of(item: &Expr) -> Result<Option<(Kind, Vec<&Expr>)>, SqlError> {
-    let Expr::Function(function) = item else {
-        return Ok(None);
+    let function = match item {
+        Expr::GroupingSets(sets) => return Ok(Some((Kind::Sets, sets.iter().flatten().collect()))),
+        Expr::Function(function) => function,
+        _ => return Ok(None),
     };
     let ([ObjectNamePart::Identifier(name)], FunctionArguments::List(list)) =
         (function.name.0.as_slice(), &function.args)
@@ -73,7 +73,6 @@ fn elements_of(item: &Expr) -> Result<Option<(Kind, Vec<&Expr>)>, SqlError> {
         return Ok(None);
     };
     let kind = match fold(name).as_str() {
-        _ if is_grouping_sets(name) => Kind::Sets,
         "rollup" => Kind::Rollup,
         "cube" => Kind::Cube,
         _ => return Ok(None),

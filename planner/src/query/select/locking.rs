@@ -15,7 +15,7 @@ use repr::{SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
-use syntax::ast::clauses::written_lock;
+use syntax::ast::clauses::LockingClause;
 use syntax::ast::position;
 use syntax::ast::sql::{Distinct, Ident, ObjectNamePart, Query, Select, SetExpr, TableFactor};
 use syntax::error::unsupported_feature;
@@ -44,6 +44,17 @@ pub(crate) struct Clause {
 }
 
 impl Clause {
+    fn new(written: &LockingClause) -> Clause {
+        let name = |ident: &Ident| (fold(ident), position(ident.span));
+        Clause {
+            kind: written.kind,
+            mode: written.mode,
+            of: written.of.iter().map(name).collect(),
+            nowait: written.nowait,
+            skips: written.skip_locked,
+        }
+    }
+    //BLANK
     fn is_not_allowed_with(&self, what: &str) -> SqlError {
         let message = format!("{} is not allowed with {what}", self.kind);
         SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
@@ -69,33 +80,18 @@ pub fn take_locked_rows(qcx: &QueryContext<'_>) -> Option<LockedRows> {
 
 /// Reads the clauses of a query before its body is planned.
 pub(crate) fn note_locks(qcx: &QueryContext<'_>, query: &Query) -> Result<(), SqlError> {
-    let Some(first) = query.locks.first() else {
+    if query.locks.is_empty() {
         return Ok(());
-    };
+    }
+    let written = qcx.clauses.locking(query);
     let is_root = qcx.depth.get() == 1;
     let allowed = is_root && matches!(*qcx.locking.borrow(), Locking::Allowed);
-    let kind = written_lock(first).map_or("FOR UPDATE", |written| written.kind);
-    if !allowed {
+    let kind = written.first().map_or("FOR UPDATE", |first| first.kind);
+    if !allowed || written.is_empty() {
         return Err(unsupported_feature(format!("{kind} in this place"))
                 .with_hint("Lock the rows in the main query, in a WITH query, or in the WHERE clause of UPDATE and DELETE."));
     }
-    let mut clauses = vec![];
-    for clause in &query.locks {
-        let written = written_lock(clause).ok_or_else(|| {
-            SqlError::new(
-                SqlState::INTERNAL_ERROR,
-                "a locking clause without its kind",
-            )
-        })?;
-        let name = |ident: &&Ident| (fold(ident), position(ident.span));
-        clauses.push(Clause {
-            kind: written.kind,
-            mode: written.mode,
-            of: written.of.iter().map(name).collect(),
-            nowait: written.nowait,
-            skips: written.skips,
-        });
-    }
+    let clauses: Vec<Clause> = written.iter().map(Clause::new).collect();
     match query.body.as_ref() {
         SetExpr::SetOperation { .. } => {
             Err(clauses[0].is_not_allowed_with("UNION/INTERSECT/EXCEPT"))

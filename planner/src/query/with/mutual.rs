@@ -56,7 +56,8 @@ struct Member<'q> {
 
 pub(crate) fn plan(
     qcx: &QueryContext<'_>,
-    clause: &MutuallyRecursive<'_>,
+    clause: MutuallyRecursive,
+    queries: &[sql::Cte],
     query: &Query,
     env: Env<'_>,
     in_order: bool,
@@ -64,13 +65,13 @@ pub(crate) fn plan(
     if qcx.session.catalog.level < Level(2) {
         return Err(not_yet("WITH MUTUALLY RECURSIVE"));
     }
-    if clause.queries.len() > QUERIES_MAX {
+    if queries.len() > QUERIES_MAX {
         return Err(SqlError::too_complex());
     }
-    check_names(clause.queries)?;
+    check_names(queries)?;
     let (mut members, mut types) = (Vec::<Member<'_>>::new(), vec![]);
-    for cte in clause.queries {
-        search_cycle::refuse_clauses(cte)?;
+    for cte in queries {
+        search_cycle::refuse_clauses(qcx, cte)?;
         let (id, scope, start) = (fresh_cte(qcx), declared(qcx, cte)?, types.len());
         types.extend(scope.types());
         let columns = start..types.len();

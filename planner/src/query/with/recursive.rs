@@ -220,8 +220,13 @@ pub(crate) fn with_recursive(
 ) -> Result<PlannedQuery, SqlError> {
     let walked: Vec<sql::Cte>;
     let mut ctes = ctes;
-    if ctes.iter().any(|cte| cte.from.is_some()) {
-        let with_columns = ctes.iter().map(super::search_cycle::with_columns);
+    if ctes
+        .iter()
+        .any(|cte| qcx.clauses.search_and_cycle(cte).is_some())
+    {
+        let with_columns = ctes
+            .iter()
+            .map(|cte| super::search_cycle::with_columns(qcx, cte));
         walked = with_columns.collect::<Result<_, _>>()?;
         ctes = &walked;
     }

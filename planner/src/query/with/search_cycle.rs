@@ -1,15 +1,16 @@
 //! SEARCH and CYCLE of recursive WITH queries: the query itself carries the columns that they add.
 
+use crate::query::QueryContext;
 use crate::query::select::output_name;
 use repr::{SqlError, SqlState};
-use syntax::ast::clauses::{Cycle, Search, search_and_cycle};
+use syntax::ast::clauses::{Cycle, Search, SearchAndCycle, without_search_and_cycle};
 use syntax::ast::sql::{
     self, Cte, Expr, Ident, ObjectName, Query, Select, SelectItem,
     SelectItemQualifiedWildcardKind as Star, SetExpr, TableFactor,
 };
 use syntax::error::unsupported_feature;
 use syntax::name::quote;
-use syntax::parse::{fold, parse_expr, parse_query};
+use syntax::parse::{fold, parse_expr, parse_generated_query};
 
 /// The relation of the rows to which columns are added.
 const ROWS: &str = "\"walked rows\"";
@@ -19,20 +20,19 @@ fn not_recursive() -> SqlError {
 }
 
 /// Only recursive queries have the clauses.
-pub(crate) fn refuse_clauses(cte: &Cte) -> Result<(), SqlError> {
-    match &cte.from {
-        Some(name) => search_and_cycle(name).and(Err(not_recursive())),
+pub(crate) fn refuse_clauses(qcx: &QueryContext<'_>, cte: &Cte) -> Result<(), SqlError> {
+    match qcx.clauses.search_and_cycle(cte) {
+        Some(_) => Err(not_recursive()),
         None => Ok(()),
     }
 }
 
 /// The WITH query without the clauses, but with their columns.
-pub(super) fn with_columns(cte: &Cte) -> Result<Cte, SqlError> {
-    let mut cte = cte.clone();
-    let Some(name) = cte.from.take() else {
-        return Ok(cte);
+pub(super) fn with_columns(qcx: &QueryContext<'_>, cte: &Cte) -> Result<Cte, SqlError> {
+    let Some(SearchAndCycle { search, cycle }) = qcx.clauses.search_and_cycle(cte) else {
+        return Ok(cte.clone());
     };
-    let (search, cycle) = search_and_cycle(&name)?;
+    let mut cte = without_search_and_cycle(cte);
     let table = fold(&cte.alias.name);
     let columns = columns(&cte)?;
     let SetExpr::SetOperation { left, right, .. } = cte.query.body.as_mut() else {
@@ -261,7 +261,7 @@ fn around(
         items.join(", "),
         names.join(", ")
     );
-    let mut query: Query = *parse_query(&text)?;
+    let mut query: Query = *parse_generated_query(&text)?;
     if let SetExpr::Select(select) = query.body.as_mut()
         && let Some(tree) = select.from.first_mut()
         && let TableFactor::Derived { subquery, .. } = &mut tree.relation

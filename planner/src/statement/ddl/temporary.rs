@@ -60,6 +60,7 @@ pub(crate) fn creating(
         ..*scx.session
     };
     let planner = StatementContext {
+        clauses: scx.clauses,
         session: &session,
         needs: scx.needs,
         overriding: scx.overriding,

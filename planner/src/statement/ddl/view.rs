@@ -55,7 +55,7 @@ pub(crate) fn create_view(
             None
         }
     };
-    let planner = QueryContext::of_definition(scx.session);
+    let planner = QueryContext::of_definition(scx.session).with_clauses(scx.clauses.clone());
     let (hir, mut desc) = root_relation(&planner, &create.query)?;
     if planner.is_random() {
         // The view would mean something else each time it is used.
@@ -171,6 +171,7 @@ pub(crate) fn create_view(
         Plan::Ddl(match replaced {
             None => DdlPlan::CreateMaterializedView(planned),
             Some(_) => DdlPlan::ReplaceMaterializedView(Box::new(ReplacementPlan {
+                clauses: scx.clauses.clone(),
                 create: planned,
                 statement: create.clone(),
                 retain_us: None,

@@ -114,9 +114,9 @@ struct ViewReadOptions {
 /// The text of a stored query with its stars written out: release 0.1.0 stored them. It means the
 /// same when what it reads gets more columns.
 pub fn stable_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<String, SqlError> {
-    let query = syntax::parse::parse_query(sql)?;
+    let (query, clauses) = syntax::parse::parse_query(sql)?;
     stored_session(catalog, database_of(catalog, id), |session| {
-        let planner = QueryContext::of_stored_definition(session);
+        let planner = QueryContext::of_stored_definition(session).with_clauses(clauses);
         root_relation(&planner, &query)?;
         crate::statement::ddl::view::independent_text(sql, 1, &planner)
     })
@@ -128,9 +128,10 @@ pub fn origins_of_query(
     id: GlobalId,
     sql: &str,
 ) -> Result<Vec<Option<ColumnOrigin>>, SqlError> {
-    let query = syntax::parse::parse_query(sql)?;
-    stored_planner(catalog, id, |planner| {
-        let planned = query::root(planner, &query)?;
+    let (query, clauses) = syntax::parse::parse_query(sql)?;
+    stored_session(catalog, database_of(catalog, id), |session| {
+        let planner = QueryContext::of_stored(session).with_clauses(clauses);
+        let planned = query::root(&planner, &query)?;
         Ok(planned.scope.columns[..planned.arity]
             .iter()
             .map(|column| column.origin)
@@ -140,9 +141,11 @@ pub fn origins_of_query(
 
 /// What the text of a stored query names.
 pub fn mentions_of_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Mentions, SqlError> {
-    let query = syntax::parse::parse_query(sql)?;
+    let (query, clauses) = syntax::parse::parse_query(sql)?;
     stored_session(catalog, database_of(catalog, id), |session| {
-        let planner = QueryContext::of_stored(session).with_mentions();
+        let planner = QueryContext::of_stored(session)
+            .with_clauses(clauses)
+            .with_mentions();
         root_relation(&planner, &query)?;
         Ok(planner.take_mentions())
     })
@@ -184,12 +187,12 @@ fn plan_as(
     stored: &RelationDesc,
     reading: ViewReadOptions,
 ) -> Result<Mir, SqlError> {
-    let mut query = syntax::parse::parse_query(sql)?;
+    let (mut query, clauses) = syntax::parse::parse_query(sql)?;
     if reading.is_materialized && catalog.level >= Level(2) {
         store_constants(&mut query)?;
     }
     stored_session(catalog, database, |session| {
-        let planner = QueryContext::of_stored(session);
+        let planner = QueryContext::of_stored(session).with_clauses(clauses);
         if reading.any_time {
             read_at_any_time(&planner);
         }

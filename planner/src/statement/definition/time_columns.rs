@@ -25,7 +25,7 @@ pub(crate) fn time_columns(item: &Item) -> Result<Vec<usize>, SqlError> {
     if !text.contains("now") && !text.contains("_timestamp") {
         return Ok(vec![]);
     }
-    let mut query = parse_query(&view.query_sql)?;
+    let (mut query, _) = parse_query(&view.query_sql)?;
     Ok(positions(&select_lists(&mut query)))
 }
 

@@ -23,7 +23,7 @@ use catalog::KeyConstraint;
 use plan::ScalarExpr;
 use repr::{SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
-use syntax::ast::clauses::{Inference, inference};
+use syntax::ast::clauses::Inference;
 use syntax::ast::position;
 use syntax::ast::sql::{ConflictTarget, DoUpdate, OnConflict, OnConflictAction};
 use syntax::name::Name;
@@ -36,16 +36,21 @@ pub(crate) fn on_conflict(
     target: &Target<'_>,
     scope: &Scope,
     on: &OnConflict,
+    inference: Option<&Inference>,
 ) -> Result<ConflictPlan, SqlError> {
-    if on.conflict_target.is_some() {
+    let has_target = on.conflict_target.is_some() || inference.is_some();
+    if has_target {
         // The statement tells which values of this key are taken.
         note_target_read(planner);
     }
-    let arbiters = find_arbiters(session, planner, target, scope, on.conflict_target.as_ref())?;
+    let arbiters = match inference {
+        Some(inference) => inferred(session, planner, target, scope, inference)?,
+        None => arbiters(target, on.conflict_target.as_ref())?,
+    };
     check_arbiters(target, &arbiters)?;
     let update = match &on.action {
         OnConflictAction::DoNothing => None,
-        OnConflictAction::DoUpdate(_) if on.conflict_target.is_none() => {
+        OnConflictAction::DoUpdate(_) if !has_target => {
             let message =
                 "ON CONFLICT DO UPDATE requires inference specification or constraint name";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
@@ -104,21 +109,6 @@ fn conflict_update(
         .project(new_columns.chain([number]).collect());
     let (rows, sequences) = lower_rows(planner, rows, arity + 1)?;
     Ok(ConflictUpdate { rows, sequences })
-}
-
-fn find_arbiters(
-    session: &SessionView<'_>,
-    planner: &QueryContext<'_>,
-    target: &Target<'_>,
-    scope: &Scope,
-    on: Option<&ConflictTarget>,
-) -> Result<Vec<usize>, SqlError> {
-    if let Some(ConflictTarget::OnConstraint(name)) = on
-        && let Some(inference) = inference(name)
-    {
-        return inferred(session, planner, target, scope, &inference);
-    }
-    arbiters(target, on)
 }
 
 /// The keys with these elements, in any order, whose WHERE clause follows from the given one.

@@ -14,11 +14,12 @@ use repr::error::Cause;
 use repr::{GlobalId, RelationDesc, SqlError, SqlState};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use syntax::ast::clauses::without_search_and_cycle;
 use syntax::ast::sql::{self, Cte, Query, SetExpr, Statement as SqlStatement};
 use syntax::ast::{QueryStatement, Statement, With, position};
 use syntax::error::unsupported_feature;
 use syntax::hoist::{HoistScope, apart, hoisted_name, is_apart, query_of};
-use syntax::parse::{fold, parse_query};
+use syntax::parse::{fold, parse_generated_query};
 
 /// Plans a statement whose subqueries lock something, so that each of them runs once, before it.
 pub(crate) fn in_parts(
@@ -55,7 +56,7 @@ pub(crate) fn plan_with(
             "WITH inside a data-modifying WITH query",
         ));
     }
-    if syntax::ast::clauses::mutually_recursive(&with.clause).is_some() {
+    if scx.clauses.mutually_recursive(&with.clause).is_some() {
         let what = "WITH MUTUALLY RECURSIVE around a statement that changes or locks rows";
         return Err(unsupported_feature(what).with_hint("Put the clause into a subquery."));
     }
@@ -245,8 +246,8 @@ fn recursive(clause: &sql::With, number: usize) -> Result<Cte, SqlError> {
     if !names(cte) {
         return Ok(cte.clone());
     }
-    let mut alone = cte.clone();
-    alone.query = parse_query(&format!("SELECT * FROM {}", cte.alias.name))?;
+    let mut alone = without_search_and_cycle(cte);
+    alone.query = parse_generated_query(&format!("SELECT * FROM {}", cte.alias.name))?;
     alone.query.with = Some(sql::With {
         cte_tables: vec![cte.clone()],
         ..clause.clone()

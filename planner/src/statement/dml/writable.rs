@@ -137,7 +137,7 @@ fn shown_relation<'c>(catalog: &'c Catalog, item: &Item) -> Option<&'c Item> {
     let ItemKind::View(view) = &item.kind else {
         return None;
     };
-    let query = parse_query(&view.query_sql).ok()?;
+    let (query, _) = parse_query(&view.query_sql).ok()?;
     let is_column = |item: &SelectItem| {
         let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else {
             return false;
@@ -171,7 +171,7 @@ pub(super) fn shown_table<'a>(
             .with_detail(format!("Views {what} cannot be written."))
             .with_hint("Change the table itself.")
     };
-    let query = parse_query(&view.query_sql)?;
+    let (query, clauses) = parse_query(&view.query_sql)?;
     let (select, table) = plain(&query).map_err(refused)?;
     let TableFactor::Table { name, alias, .. } = table else {
         return Err(refused(
@@ -186,7 +186,7 @@ pub(super) fn shown_table<'a>(
         &target,
         alias.as_ref().map(|alias| fold(&alias.name)),
     );
-    let planner = QueryContext::of_stored(session);
+    let planner = QueryContext::of_stored(session).with_clauses(clauses);
     let mut shown = ViewMapping {
         name: item.name.clone(),
         schema: match session.catalog.schemas.get(&item.schema) {

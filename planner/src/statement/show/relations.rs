@@ -8,7 +8,7 @@ use crate::statement::query;
 use repr::SqlError;
 use syntax::ast::sql::SetExpr;
 use syntax::ast::{QueryStatement, ShowFilter, ShowKind};
-use syntax::parse::parse_query;
+use syntax::parse::parse_generated_query;
 
 /// The query behind a list. Rows are ordered by its first two columns.
 pub(super) struct Listing {
@@ -72,7 +72,8 @@ pub(super) fn query_list(
         }
         Some(ShowFilter::Where(_)) | None => (*query).to_owned(),
     };
-    let mut query = parse_query(&format!("SELECT * FROM ({rows}) AS list ORDER BY 1, 2"))?;
+    let mut query =
+        parse_generated_query(&format!("SELECT * FROM ({rows}) AS list ORDER BY 1, 2"))?;
     if let (Some(ShowFilter::Where(condition)), SetExpr::Select(select)) =
         (filter, &mut *query.body)
     {

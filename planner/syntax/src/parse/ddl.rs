@@ -2,6 +2,7 @@
 
 pub(super) mod alter;
 pub(super) mod comment;
+mod constraint_notes;
 pub(super) mod create;
 pub(super) mod create_as;
 pub mod function;

@@ -9,6 +9,7 @@ mod qualify;
 
 use super::lex::keyword;
 use operand::{opens_query, operand};
+use sqlparser::ast::AccessExpr;
 use sqlparser::ast::{BinaryOperator, ColumnOption, Expr, UnaryOperator};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
@@ -20,6 +21,9 @@ use std::any::TypeId;
 pub(super) struct Postgres;
 
 const LIBRARY: PostgreSqlDialect = PostgreSqlDialect {};
+
+/// The postfix operator of `(record).*`, which binds more strongly than any other.
+pub(super) const ALL_FIELDS: &str = ".*";
 
 /// Signs bind more strongly than COLLATE, AT TIME ZONE and `^`, and less than subscripts and `::`
 /// (PostgreSQL 15, 4.1.6).
@@ -77,6 +81,9 @@ impl Dialect for Postgres {
         precedence: u8,
     ) -> Option<Result<Expr, ParserError>> {
         let token = parser.peek_token_ref();
+        if matches!(&token.token, Token::CustomBinaryOperator(name) if name == ALL_FIELDS) {
+            return Some(Ok(all_fields(left.clone(), parser.next_token())));
+        }
         if is_isnull(&token.token) {
             parser.advance_token();
             return Some(Ok(Expr::IsNull(Box::new(left.clone()))));
@@ -143,6 +150,7 @@ impl Dialect for Postgres {
             | Token::ExclamationMarkDoubleTildeAsterisk
             | Token::DoubleEq
             | Token::Spaceship => OTHER,
+            Token::CustomBinaryOperator(name) if name == ALL_FIELDS => OPERAND - 1,
             // It names an argument.
             Token::Assignment => NONE,
             Token::Word(word) => match word.keyword {
@@ -154,6 +162,10 @@ impl Dialect for Postgres {
                 | Keyword::MATCH
                 | Keyword::GLOB
                 | Keyword::MEMBER => NONE,
+                // `SUBSTRING(text SIMILAR pattern ESCAPE character)`
+                Keyword::SIMILAR if keyword(parser.peek_nth_token_ref(1)) != Some(Keyword::TO) => {
+                    NONE
+                }
                 // `SELECT created at, ...`
                 Keyword::AT if keyword(parser.peek_nth_token_ref(1)) != Some(Keyword::TIME) => NONE,
                 // `DEFAULT 5 NOT NULL` is no test of 5.
@@ -214,17 +226,11 @@ impl Dialect for Postgres {
         if *keyword == Keyword::QUALIFY {
             return qualify::is_alias(parser);
         }
-        *keyword == super::rewrite::asof::MARK || LIBRARY.is_table_alias(keyword, parser)
+        *keyword == super::clauses::asof::JOIN_PREFIX || LIBRARY.is_table_alias(keyword, parser)
     }
 
     /// `lag(x IGNORE NULLS)`
     fn supports_window_function_null_treatment_arg(&self) -> bool {
-        true
-    }
-
-    /// WITH queries may end with FROM and a name: so they are told about SEARCH and CYCLE, see
-    /// `rewrite::search_cycle`.
-    fn supports_from_first_insert(&self) -> bool {
         true
     }
 
@@ -273,6 +279,16 @@ impl Dialect for Postgres {
         supports_string_escape_constant,
         supports_xml_expressions,
     );
+}
+
+/// `(record).*`, as a chain of accesses that ends with a wildcard.
+fn all_fields(record: Expr, star: TokenWithSpan) -> Expr {
+    let (root, mut access_chain) = match record {
+        Expr::CompoundFieldAccess { root, access_chain } => (root, access_chain),
+        root => (Box::new(root), vec![]),
+    };
+    access_chain.push(AccessExpr::Dot(Expr::Wildcard(star.into())));
+    Expr::CompoundFieldAccess { root, access_chain }
 }
 
 /// All of `a OR b OR c`, or of ANDs, as a balanced tree: generated conditions have thousands of
@@ -416,10 +432,7 @@ fn is_spelled_out(token: &TokenWithSpan) -> bool {
     let span = token.span;
     let length = span.end.column.saturating_sub(span.start.column);
     length > "operator()".len() as u64
-        && !matches!(
-            token.token,
-            Token::Word(_) | Token::CustomBinaryOperator(_) | Token::Whitespace(_)
-        )
+        && !matches!(token.token, Token::Word(_) | Token::CustomBinaryOperator(_))
 }
 
 #[cfg(test)]

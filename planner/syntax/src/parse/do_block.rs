@@ -49,9 +49,6 @@ fn block(text: &str) -> Parse<PlpgsqlBlock> {
         return Err(error.with_hint("Write the table before the name of a column."));
     }
     let parsed = lex::tokenize(text).and_then(|(source, tokens)| {
-        let tokens: Vec<TokenWithSpan> = (tokens.into_iter())
-            .filter(|t| !matches!(t.token, Token::Whitespace(_)))
-            .collect();
         let mut body = Body {
             text,
             source,

@@ -1,10 +1,8 @@
 //! Syntax of PostgreSQL that is not supported and that the parser does not read: its syntax error
 //! becomes 0A000.
 
-use super::rewrite::records::{is_no_alias, is_rows_from};
 use crate::error::unsupported_feature;
 use repr::{SqlError, SqlState};
-use sqlparser::ast::Ident;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// The words that a statement begins with, words that it has, and what is not supported. A `_`
@@ -44,8 +42,7 @@ pub(super) fn not_supported(statement: &[TokenWithSpan], error: SqlError) -> Sql
     if error.sqlstate != SqlState::SYNTAX_ERROR {
         return error;
     }
-    let tokens = statement.iter().filter(super::lex::is_significant);
-    let words: Vec<String> = tokens.map(|t| word(&t.token)).collect();
+    let words: Vec<String> = statement.iter().map(|t| word(&t.token)).collect();
     let found = MISSING.iter().find(|(first, wanted, _)| {
         let wanted: Vec<&str> = wanted.split(' ').collect();
         let fits = |found: &[String]| found.iter().zip(&wanted).all(|(f, w)| *w == "_" || f == w);
@@ -62,10 +59,6 @@ pub(super) fn not_supported(statement: &[TokenWithSpan], error: SqlError) -> Sql
             unsupported_feature("a comparison of the stored forms of rows")
                 .with_hint("Use the plain operator, or compare the rows as text.")
         }
-        None if has_mark(statement, is_rows_from) && has_mark(statement, is_no_alias) => {
-            unsupported_feature("a column definition list inside ROWS FROM")
-                .with_hint("Call the function as a FROM item of its own.")
-        }
         None => error,
     }
 }
@@ -78,17 +71,12 @@ fn word(token: &Token) -> String {
     }
 }
 
-/// See `rewrite::records`.
-fn has_mark(statement: &[TokenWithSpan], is_mark: fn(&Ident) -> bool) -> bool {
-    let is_it =
-        |t: &TokenWithSpan| matches!(&t.token, Token::Word(w) if is_mark(&w.to_ident(t.span)));
-    statement.iter().any(is_it)
-}
-
 /// `*=`, `*<` and the like, which are two tokens for the library.
 fn is_image_operator(pair: &[TokenWithSpan]) -> bool {
     use Token::{Eq, Gt, GtEq, Lt, LtEq, Neq};
-    pair[0].token == Token::Mul && matches!(pair[1].token, Eq | Neq | Lt | LtEq | Gt | GtEq)
+    pair[0].token == Token::Mul
+        && pair[0].span.end == pair[1].span.start
+        && matches!(pair[1].token, Eq | Neq | Lt | LtEq | Gt | GtEq)
 }
 
 /// `INSERT INTO t (a[1])`

@@ -80,17 +80,13 @@ pub(super) fn subscribe(parser: &mut StatementParser<'_>) -> Parse<Subscribe> {
 /// The index of an `AS` that begins an AS OF at this level of parentheses.
 fn find_as_of(tokens: &[TokenWithSpan], start: usize) -> Option<usize> {
     let mut depth = 0usize;
-    let significant: Vec<usize> = (start..tokens.len())
-        .filter(|i| !matches!(tokens[*i].token, Token::Whitespace(_)))
-        .collect();
-    for (n, &i) in significant.iter().enumerate() {
-        match tokens[i].token {
+    for (i, token) in tokens.iter().enumerate().skip(start) {
+        match token.token {
             Token::LParen => depth += 1,
             Token::RParen if depth == 0 => return None,
             Token::RParen => depth -= 1,
-            Token::Word(_) if depth == 0 && n > 0 && is_keyword(&tokens[i], Keyword::AS) => {
-                let of = significant.get(n + 1).map(|j| &tokens[*j]);
-                let after = significant.get(n + 2).map(|j| &tokens[*j].token);
+            Token::Word(_) if depth == 0 && i > start && is_keyword(token, Keyword::AS) => {
+                let (of, after) = (tokens.get(i + 1), tokens.get(i + 2).map(|t| &t.token));
                 // `SELECT 1 AS of` names a column.
                 let names_column = match after {
                     None | Some(Token::Comma) | Some(Token::RParen) => true,

@@ -4,11 +4,12 @@ use super::{fold, lex};
 use repr::SqlError;
 use sqlparser::ast::Ident;
 use sqlparser::keywords::Keyword;
-use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
+use sqlparser::tokenizer::{Span, Token};
 
 /// Whether an expression has a subquery in it. Planning may have replaced it by its value.
 pub fn has_subquery(sql: &str) -> Result<bool, SqlError> {
-    let (_, tokens) = lex::tokenize(sql)?;
+    let (source, tokens) = lex::tokenize(sql)?;
+    let (tokens, _) = super::clauses::extract(&source, &tokens)?;
     Ok(tokens.iter().any(|t| super::is_keyword(t, Keyword::SELECT)))
 }
 
@@ -16,10 +17,6 @@ pub fn has_subquery(sql: &str) -> Result<bool, SqlError> {
 /// keeps its meaning when the table is renamed.
 pub fn without_table(sql: &str, table: &str) -> Result<String, SqlError> {
     let (source, tokens) = lex::tokenize(sql)?;
-    let tokens: Vec<&TokenWithSpan> = tokens
-        .iter()
-        .filter(|t| !matches!(t.token, Token::Whitespace(_)))
-        .collect();
     let token = |at: usize| tokens.get(at).map(|t| &t.token);
     let (mut text, mut copied, mut at) = (String::new(), 0, 0);
     while at < tokens.len() {
@@ -30,8 +27,8 @@ pub fn without_table(sql: &str, table: &str) -> Result<String, SqlError> {
         }
         let is_column = last > at && token(last + 1) != Some(&Token::LParen);
         if is_column && name(token(last - 2)).as_deref() == Some(table) {
-            text.push_str(&sql[copied..source.byte_range(tokens[at]).start]);
-            copied = source.byte_range(tokens[last]).start;
+            text.push_str(&sql[copied..source.byte_range(&tokens[at]).start]);
+            copied = source.byte_range(&tokens[last]).start;
         }
         at = last + 1;
     }

@@ -62,7 +62,6 @@ const ICEBERG_HINT: &str = "Sinks write INTO KAFKA. COPY ... TO writes Parquet f
 /// 0A000 in place of a syntax error, if the statement asks for one of these features.
 pub(crate) fn not_supported(statement: &[TokenWithSpan], error: SqlError) -> SqlError {
     let tokens = statement.iter().map(|token| &token.token);
-    let tokens = tokens.filter(|token| !matches!(token, Token::Whitespace(_)));
     let word = |token: &Token| match token {
         Token::Word(word) if word.quote_style.is_none() => word.value.to_uppercase(),
         _ => String::new(),

@@ -83,7 +83,7 @@ fn webhook_check(parser: &mut StatementParser<'_>) -> Parse<(Vec<CheckVariable>,
         .byte_range(parser.sqlparser.peek_token_ref())
         .start;
     parser.expr()?;
-    let end = parser.source.byte_range(parser.last_token()).end;
+    let end = parser.consumed_end();
     parser.expect_token(&Token::RParen)?;
     let sql = with_headers_as_text(&parser.source.text()[start..end], &variables)?;
     Ok((variables, sql))
@@ -125,8 +125,7 @@ fn with_headers_as_text(sql: &str, variables: &[CheckVariable]) -> Parse<String>
             .iter()
             .any(|variable| variable.value == CheckValue::Headers && variable.name == name)
     };
-    let (source, mut tokens) = crate::parse::lex::tokenize(sql)?;
-    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    let (source, tokens) = crate::parse::lex::tokenize(sql)?;
     let mut sql = sql.to_owned();
     for pair in tokens.windows(2).rev() {
         if is_headers(&pair[0].token) && pair[1].token == Token::Arrow {

@@ -15,13 +15,13 @@ use crate::parse::connector::ingest::{
 };
 use crate::parse::connector::sink::create_sink;
 use crate::parse::control::set::setting_value;
+use crate::parse::ddl::constraint_notes::constraint_notes;
 use crate::parse::ddl::create_as::{create_table_as, peek_create_table_as};
 use crate::parse::ddl::function::create_function;
 use crate::parse::ddl::like::create_table_like;
 use crate::parse::ddl::sequence::create_sequence;
 use crate::parse::ddl::types::{create_domain, create_type};
 use crate::parse::option::{self, parenthesized_options};
-use crate::parse::rewrite::constraint::constraint_notes;
 use crate::parse::{Parse, StatementParser, query, unsupported_after};
 use repr::{SqlError, SqlState};
 use sqlparser::ast::{Expr, Ident, OrderBySort};
@@ -219,7 +219,7 @@ fn create_view(
         parser.source.byte_range(first).start,
     );
     let mut query = query::query(parser)?;
-    let end = parser.source.byte_range(parser.last_token()).end;
+    let end = parser.consumed_end();
     let mut query_text = parser.source.text()[start..end.max(start)].to_owned();
     let mut query_start = query_start;
     if recursive {
@@ -234,7 +234,7 @@ fn create_view(
         };
         query_text =
             format!("WITH RECURSIVE {own} ({names}) AS ({query_text}) SELECT {names} FROM {own}");
-        query.query = crate::parse::parse_query(&query_text)?;
+        (query.query, parser.clauses) = crate::parse::parse_query(&query_text)?;
         query_start = 1;
     }
     if query.as_of.is_some() {

@@ -1,6 +1,5 @@
 //! CREATE, ALTER and DROP FUNCTION.
 
-use crate::ast::clauses::is_variadic;
 use crate::ast::{
     CreateFunction, FunctionChange, FunctionName, FunctionOption, FunctionParameter,
     FunctionStatement, FunctionType, SetValue, Statement,
@@ -25,7 +24,7 @@ pub(crate) fn function_keyword(parser: &mut StatementParser<'_>) -> bool {
 
 /// The number of tokens of the first statement. Semicolons in BEGIN ATOMIC do not end it.
 pub(crate) fn statement_length(tokens: &[TokenWithSpan]) -> usize {
-    let mut words = tokens.iter().filter(lex::is_significant).take(4);
+    let mut words = tokens.iter().take(4);
     let is_function =
         words.next().is_some_and(|t| is_word(t, "create")) && words.any(|t| is_word(t, "function"));
     let (mut last, mut in_body, mut begins) = (None, false, false);
@@ -34,7 +33,7 @@ pub(crate) fn statement_length(tokens: &[TokenWithSpan]) -> usize {
         if is_semicolon && !in_body {
             return at;
         }
-        if is_function && lex::is_significant(&token) {
+        if is_function {
             let opens = is_word(token, "atomic") && last.is_some_and(|t| is_word(t, "begin"));
             // The END of a CASE never stands where a statement begins.
             let closes = begins && is_word(token, "end");
@@ -148,20 +147,13 @@ fn expr_text(parser: &mut StatementParser<'_>) -> Parse<String> {
     Ok(text_since(parser, start))
 }
 
-/// What was consumed from this token on, as written. Rewrites may have reordered the tokens.
+/// The text that was consumed from this token on.
 fn text_since(parser: &StatementParser<'_>, start: usize) -> String {
-    let tokens = parser
-        .tokens
-        .iter()
-        .take(parser.sqlparser.index())
-        .skip(start);
-    let ranges = tokens
-        .filter(lex::is_significant)
-        .map(|t| parser.source.byte_range(t));
-    let whole = ranges
-        .filter(|range| !range.is_empty())
-        .reduce(|a, b| a.start.min(b.start)..a.end.max(b.end));
-    parser.source.text()[whole.unwrap_or_default()].to_owned()
+    let start = parser
+        .source
+        .byte_range(parser.sqlparser.token_at(start))
+        .start;
+    parser.source.text()[start..parser.consumed_end().max(start)].to_owned()
 }
 
 fn parameter_list(parser: &mut StatementParser<'_>) -> Parse<Vec<FunctionParameter>> {
@@ -204,13 +196,6 @@ fn parameter(parser: &mut StatementParser<'_>) -> Parse<FunctionParameter> {
 }
 
 fn parameter_mode(parser: &mut StatementParser<'_>) -> Option<Mode> {
-    // After a comma or a parenthesis, VARIADIC was rewritten as for a call.
-    let next = parser.sqlparser.peek_token_ref();
-    if matches!(&next.token, Token::Word(word) if is_variadic(&word.to_ident(next.span))) {
-        parser.sqlparser.advance_token();
-        parser.accept_token(&Token::RArrow);
-        return Some(Mode::Variadic);
-    }
     let modes: [(&[&str], Mode); 5] = [
         (&["IN", "OUT"], Mode::InOut),
         (&["INOUT"], Mode::InOut),
@@ -325,8 +310,7 @@ fn estimate(parser: &mut StatementParser<'_>, word: &str) -> Parse<f32> {
 /// Parses the text of a `regproc` or a `regprocedure`.
 pub fn parse_function_name(text: &str) -> Result<FunctionName, SqlError> {
     let (source, tokens) = lex::tokenize(text)?;
-    lex::depth::check(&tokens)?;
-    let mut parser = StatementParser::new(&source, tokens);
+    let mut parser = StatementParser::of_written(&source, &tokens)?;
     let name = function_name(&mut parser)?;
     parser.expect_end()?;
     Ok(name)

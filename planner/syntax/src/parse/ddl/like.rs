@@ -116,9 +116,7 @@ fn elements(tokens: &[TokenWithSpan]) -> Vec<std::ops::Range<usize>> {
 
 /// Whether an element begins with one of these words, not quoted.
 fn is(tokens: &[TokenWithSpan], element: &std::ops::Range<usize>, words: &[&str]) -> bool {
-    let mut tokens = tokens[element.clone()].iter();
-    let first = tokens.find(|token| !matches!(token.token, Token::Whitespace(_)));
-    match first.map(|token| &token.token) {
+    match tokens[element.clone()].first().map(|token| &token.token) {
         Some(Token::Word(word)) if word.quote_style.is_none() => {
             words.iter().any(|w| word.value.eq_ignore_ascii_case(w))
         }

@@ -7,7 +7,7 @@ use crate::parse::ddl::create;
 use crate::parse::{Parse, StatementParser, is_word};
 use repr::{SqlError, SqlState};
 use sqlparser::ast::ObjectName;
-use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::ops::Range;
 
 /// Any CREATE, with or without the option.
@@ -19,9 +19,7 @@ pub(crate) fn create_retaining(parser: &mut StatementParser<'_>) -> Parse<Statem
     let mut front = StatementParser::new(parser.source, parser.tokens[option].to_vec());
     let interval = retain_history(&mut front)?;
     front.expect_end()?;
-    for token in &mut parser.tokens[cut] {
-        token.token = Token::Whitespace(Whitespace::Space);
-    }
+    parser.tokens.drain(cut);
     if find_option(&parser.tokens, start).is_some() {
         return Err(SqlError::new(
             SqlState::SYNTAX_ERROR,
@@ -81,10 +79,7 @@ fn retain_history(parser: &mut StatementParser<'_>) -> Parse<String> {
 /// The tokens of the option in a `WITH (...)` of the statement itself, and those to cut out with
 /// it: a comma, or the whole clause if it has no other option.
 fn find_option(tokens: &[TokenWithSpan], start: usize) -> Option<(Range<usize>, Range<usize>)> {
-    let all = tokens.iter().enumerate().skip(start);
-    let all: Vec<_> = all
-        .filter(|(_, t)| !matches!(t.token, Token::Whitespace(_)))
-        .collect();
+    let all: Vec<_> = tokens.iter().enumerate().skip(start).collect();
     let is = |at: usize, word| all.get(at).is_some_and(|(_, token)| is_word(token, word));
     // `with` is the WITH of the clause that is open; `before` precedes its current option.
     let (mut depth, mut with, mut before) = (0_usize, None, 0);

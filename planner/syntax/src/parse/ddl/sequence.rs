@@ -65,22 +65,20 @@ pub(super) fn alter_sequence(parser: &mut StatementParser<'_>) -> Parse<Statemen
 pub(crate) fn take_overriding(parser: &mut StatementParser<'_>) -> Option<Overriding> {
     let start = parser.sqlparser.index();
     let (place, overriding) = find_overriding(&parser.tokens, start)?;
-    let tokens = std::mem::take(&mut parser.tokens).into_iter().enumerate();
-    let rest = tokens.filter(|(i, _)| *i >= start && !place.contains(i));
-    parser.tokens = rest.map(|(_, token)| token).collect();
-    parser.restart_at(0);
+    parser.tokens.drain(place);
+    parser.restart_at(start);
     Some(overriding)
 }
 
 /// The tokens of an OVERRIDING clause: it stands before the rows, outside of parentheses.
-fn find_overriding(tokens: &[TokenWithSpan], start: usize) -> Option<(Vec<usize>, Overriding)> {
-    let significant: Vec<usize> = (start..tokens.len())
-        .filter(|i| !matches!(tokens[*i].token, Token::Whitespace(_)))
-        .collect();
-    let word = |n: usize| significant.get(n).and_then(|i| unquoted(&tokens[*i].token));
+fn find_overriding(
+    tokens: &[TokenWithSpan],
+    start: usize,
+) -> Option<(std::ops::Range<usize>, Overriding)> {
+    let word = |n: usize| unquoted(&tokens.get(n)?.token);
     let mut depth = 0usize;
-    for n in 0..significant.len() {
-        match (&tokens[significant[n]].token, depth) {
+    for (n, token) in tokens.iter().enumerate().skip(start) {
+        match (&token.token, depth) {
             (Token::LParen, _) => depth += 1,
             (Token::RParen, _) => depth = depth.saturating_sub(1),
             (Token::Word(_), 0) => match word(n)?.as_str() {
@@ -92,7 +90,7 @@ fn find_overriding(tokens: &[TokenWithSpan], start: usize) -> Option<(Vec<usize>
                         "USER" => Overriding::User,
                         _ => return None,
                     };
-                    return Some((significant[n..n + 3].to_vec(), overriding));
+                    return Some((n..n + 3, overriding));
                 }
                 _ => {}
             },

@@ -1,7 +1,10 @@
 //! Operands of expressions that the library does not read.
 
-use crate::parse::lex::{is_significant, keyword};
+use crate::parse::is_word;
+use crate::parse::lex::keyword;
+use sqlparser::ast::UnaryOperator;
 use sqlparser::ast::{CastKind, DataType, Expr, TypedString};
+use sqlparser::dialect::{Dialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -14,8 +17,29 @@ pub(super) fn operand(parser: &mut Parser) -> Option<Result<Expr, ParserError>> 
             _ => opens_query(parser).then(|| subquery(parser)),
         },
         Token::Word(_) => {
-            let is_call = parser.peek_nth_token_ref(1).token == Token::LParen;
-            match (keyword(parser.peek_token_ref()), is_call) {
+            let (before, [word, next]) = (parser.get_current_token(), parser.peek_tokens_ref());
+            let follows_between = keyword(before) == Some(Keyword::BETWEEN);
+            match (keyword(word), next.token == Token::LParen) {
+                (Some(Keyword::VARIADIC), _)
+                    if matches!(before.token, Token::LParen | Token::Comma) =>
+                {
+                    Some(variadic(parser))
+                }
+                (Some(Keyword::SYMMETRIC), _) if follows_between => Some(symmetric_bound(parser)),
+                (Some(Keyword::ASYMMETRIC), _) if follows_between => {
+                    parser.advance_token();
+                    Some(parser.parse_prefix())
+                }
+                // A column may be called `interval`.
+                (Some(Keyword::INTERVAL), _) if is_binary_operator(&next.token) => {
+                    Some(parser.parse_identifier().map(Expr::Identifier))
+                }
+                _ if is_word(word, "grouping")
+                    && is_word(next, "sets")
+                    && parser.peek_nth_token_ref(2).token == Token::LParen =>
+                {
+                    Some(grouping_sets(parser))
+                }
                 (Some(Keyword::TRIM), true) => Some(trim(parser)),
                 (Some(Keyword::SUBSTRING), true) => Some(substring(parser)),
                 (Some(Keyword::TRIM | Keyword::EXISTS | Keyword::STRUCT), false) => {
@@ -26,6 +50,48 @@ pub(super) fn operand(parser: &mut Parser) -> Option<Result<Expr, ParserError>> 
         }
         _ => None,
     }
+}
+
+fn is_binary_operator(token: &Token) -> bool {
+    use Token::{Div, Eq, Gt, GtEq, Lt, LtEq, Minus, Mul, Neq, Plus};
+    matches!(
+        token,
+        Eq | Neq | Lt | LtEq | Gt | GtEq | Plus | Minus | Mul | Div
+    )
+}
+
+/// `VARIADIC array`; see [`crate::ast::variadic_array`].
+fn variadic(parser: &mut Parser) -> Result<Expr, ParserError> {
+    Ok(Expr::Prefixed {
+        prefix: parser.parse_identifier()?,
+        value: Box::new(parser.parse_expr()?),
+    })
+}
+
+/// The first bound of BETWEEN SYMMETRIC is negated in the tree. `BETWEEN NOT` means nothing else,
+/// and is the form in which the catalog stores such constraints.
+fn symmetric_bound(parser: &mut Parser) -> Result<Expr, ParserError> {
+    parser.advance_token();
+    let bound = parser.parse_subexpr(super::LIBRARY.prec_value(Precedence::UnaryNot))?;
+    Ok(Expr::UnaryOp {
+        op: UnaryOperator::Not,
+        expr: Box::new(bound),
+    })
+}
+
+/// `GROUPING SETS (a, (b, c), ROLLUP (d), ())`. Each set is one expression, so that they can nest.
+fn grouping_sets(parser: &mut Parser) -> Result<Expr, ParserError> {
+    parser.advance_token();
+    parser.advance_token();
+    let set = |parser: &mut Parser| {
+        if parser.consume_tokens(&[Token::LParen, Token::RParen]) {
+            return Ok(vec![Expr::Tuple(vec![])]);
+        }
+        Ok(vec![parser.parse_expr()?])
+    };
+    parser
+        .parse_parenthesized(|parser| parser.parse_comma_separated(set))
+        .map(Expr::GroupingSets)
 }
 
 /// `TRIM([side] [characters] FROM text)`, `TRIM([side] [FROM] text [, characters])`
@@ -56,12 +122,17 @@ fn trim(parser: &mut Parser) -> Result<Expr, ParserError> {
     })
 }
 
-/// `SUBSTRING(text [FROM start] [FOR length])` in either order, or with commas.
+/// `SUBSTRING(text [FROM start] [FOR length])` in either order, or with commas. For texts,
+/// `SIMILAR pattern ESCAPE character` means the same as FROM and FOR.
 fn substring(parser: &mut Parser) -> Result<Expr, ParserError> {
     parser.advance_token();
     parser.expect_token(&Token::LParen)?;
     let expr = Box::new(parser.parse_expr()?);
     let special = parser.peek_token_ref().token == Token::Comma;
+    let (first, second) = match keyword(parser.peek_token_ref()) {
+        Some(Keyword::SIMILAR) => (Keyword::SIMILAR, Keyword::ESCAPE),
+        _ => (Keyword::FROM, Keyword::FOR),
+    };
     let mut argument = |word| {
         if parser.parse_keyword(word) || parser.consume_token(&Token::Comma) {
             parser.parse_expr().map(|expr| Some(Box::new(expr)))
@@ -69,8 +140,8 @@ fn substring(parser: &mut Parser) -> Result<Expr, ParserError> {
             Ok(None)
         }
     };
-    let mut substring_from = argument(Keyword::FROM)?;
-    let substring_for = argument(Keyword::FOR)?;
+    let mut substring_from = argument(first)?;
+    let substring_for = argument(second)?;
     if substring_from.is_none() {
         substring_from = argument(Keyword::FROM)?;
     }
@@ -87,8 +158,7 @@ fn substring(parser: &mut Parser) -> Result<Expr, ParserError> {
 /// The tokens that are still to be read.
 fn ahead<'p>(parser: &'p Parser) -> impl Iterator<Item = &'p TokenWithSpan> {
     let tokens = (parser.index()..).map(move |at| parser.token_at(at));
-    let tokens = tokens.take_while(|t| t.token != Token::EOF);
-    tokens.filter(is_significant)
+    tokens.take_while(|t| t.token != Token::EOF)
 }
 
 /// Whether a parenthesis comes next that has a query in it: also `(VALUES (1))` and

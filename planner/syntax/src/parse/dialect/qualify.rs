@@ -10,15 +10,14 @@
 //! ```
 
 use crate::parse::is_word;
-use crate::parse::lex::{is_significant, keyword};
+use crate::parse::lex::keyword;
 use sqlparser::keywords::{Keyword, RESERVED_FOR_TABLE_ALIAS};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// Whether the `qualify` that the parser has just read is an alias.
 pub(super) fn is_alias(parser: &Parser) -> bool {
-    let rest = (parser.index()..).map(|at| parser.token_at(at));
-    let mut rest = rest.filter(is_significant);
+    let mut rest = (parser.index()..).map(|at| parser.token_at(at));
     if parser.peek_token_ref().token == Token::LParen {
         if !begins_columns(parser) {
             return false;

@@ -5,7 +5,7 @@
 //! a tree recurse and cannot fail. So the tokens are counted first. The count is an upper bound:
 //! the depth at one level of brackets is that of its chains plus that of the deepest level inside.
 
-use super::{is_significant, keyword};
+use super::keyword;
 use repr::SqlError;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -165,7 +165,7 @@ impl BracketDepth {
 /// Refuses statements whose trees would be too deep to walk.
 pub(crate) fn check(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     let (mut level, mut outer) = (BracketDepth::default(), Vec::<BracketDepth>::new());
-    let mut tokens = tokens.iter().filter(is_significant).peekable();
+    let mut tokens = tokens.iter().peekable();
     loop {
         let (token, next) = (tokens.next(), tokens.peek().copied());
         match token {

@@ -2,13 +2,11 @@
 
 use crate::ast::{Merge, MergeAction, MergeClause, Statement};
 use crate::parse::ddl::create;
-use crate::parse::rewrite::subscript::{self, AssignmentScope, take_subscripts};
 use crate::parse::{Parse, StatementParser};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 pub(crate) fn merge(parser: &mut StatementParser<'_>) -> Parse<Statement> {
-    let subscripts = take_subscripts(parser, AssignmentScope::Outside)?;
     parser.expect("MERGE")?;
     parser.expect("INTO")?;
     parser.accept(&["ONLY"]);
@@ -26,11 +24,6 @@ pub(crate) fn merge(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     let mut clauses = vec![merge_clause(parser)?];
     while parser.peek_words(&["WHEN"]) {
         clauses.push(merge_clause(parser)?);
-    }
-    for clause in &mut clauses {
-        if let MergeAction::Update(assignments) = &mut clause.action {
-            subscript::put_into(assignments, &subscripts);
-        }
     }
     Ok(Statement::Merge(Box::new(Merge {
         target,

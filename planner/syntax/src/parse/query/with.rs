@@ -2,8 +2,6 @@
 
 use crate::ast::{Statement, With, sql};
 use crate::parse::ddl::create_as::select_into;
-use crate::parse::rewrite::conflict::{self, ConflictInference, take_conflict_targets};
-use crate::parse::rewrite::subscript::{self, AssignmentScope, take_subscripts};
 use crate::parse::{Parse, StatementParser, query};
 use crate::{hoist, parse};
 use sqlparser::ast::SetExpr;
@@ -12,24 +10,20 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 
 pub(crate) fn with(parser: &mut StatementParser<'_>) -> Parse<Statement> {
-    let conflicts = take_conflict_targets(parser)?;
-    let mut clause = with_clause(parser, &conflicts)?;
+    let mut clause = with_clause(parser)?;
     let statement = match parser.word(0).as_deref() {
         Some("INSERT" | "UPDATE" | "DELETE" | "MERGE") => parse::statement(parser)?,
         Some("WITH") => return Err(parser.unexpected()),
         Some(_) | None => Statement::Query(query::query(parser)?),
     };
     // Subqueries of the statement that lock rows.
-    let mut statement = match statement {
+    let statement = match statement {
         Statement::With(with) => {
             clause.cte_tables.extend(with.clause.cte_tables);
             with.statement
         }
         statement => statement,
     };
-    if let Statement::Insert(insert) | Statement::InsertOverriding { insert, .. } = &mut statement {
-        conflict::put_back(insert, &conflicts);
-    }
     let only_reads = |cte: &sql::Cte| !changes_rows(&cte.query);
     match statement {
         Statement::Query(mut statement) if clause.cte_tables.iter().all(only_reads) => {
@@ -40,11 +34,7 @@ pub(crate) fn with(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     }
 }
 
-fn with_clause(
-    parser: &mut StatementParser<'_>,
-    conflicts: &[ConflictInference],
-) -> Parse<sql::With> {
-    let subscripts = take_subscripts(parser, AssignmentScope::Inside)?;
+fn with_clause(parser: &mut StatementParser<'_>) -> Parse<sql::With> {
     let clause = parser.sql(|p| {
         p.expect_keyword_is(Keyword::WITH)?;
         let with_token = p.get_current_token().clone().into();
@@ -61,12 +51,8 @@ fn with_clause(
         | SetExpr::Update(statement)
         | SetExpr::Delete(statement) = &mut *cte.query.body
         {
-            subscript::put_back(statement, &subscripts);
             // Their names differ from those of the statement itself.
             ctes.extend(hoist::take_locking(statement, 100 + ctes.len())?);
-        }
-        if let SetExpr::Insert(sql::Statement::Insert(insert)) = &mut *cte.query.body {
-            conflict::put_back(insert, conflicts);
         }
         ctes.push(cte);
     }

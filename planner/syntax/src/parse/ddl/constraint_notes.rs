@@ -1,4 +1,4 @@
-//! What the library's parser does not know about constraints.
+//! The parts of CREATE TABLE and ALTER TABLE that sqlparser does not know.
 //!
 //! Its grammar lacks the columns of ON DELETE SET NULL and NULLS NOT DISTINCT for one column. These
 //! words are taken out of the tokens first, and planning gets them beside the library's syntax,
@@ -16,33 +16,26 @@ pub(crate) fn constraint_notes(parser: &mut StatementParser<'_>, creates: bool) 
     let start = parser.sqlparser.index();
     let mut notes = ConstraintNotes::default();
     let mut tokens = parser.tokens.split_off(start);
-    let mut significant: Vec<usize> = (0..tokens.len())
-        .filter(|i| !matches!(tokens[*i].token, Token::Whitespace(_)))
-        .collect();
     let mut at = 0;
     let mut found = false;
-    while at < significant.len() {
-        let next: Vec<&Token> = significant[at..]
-            .iter()
-            .take(5)
-            .map(|i| &tokens[*i].token)
-            .collect();
+    while at < tokens.len() {
+        let next: Vec<&Token> = tokens[at..].iter().take(5).map(|t| &t.token).collect();
         let count = if starts(&next, &["DELETE", "SET", "NULL"])
             || starts(&next, &["DELETE", "SET", "DEFAULT"])
         {
             at += 3;
-            let columns = columns(&tokens, &significant[at..]);
+            let columns = columns(&tokens[at..]);
             let count = columns.len() * 2 + 1;
             if columns.is_empty() {
                 continue;
             }
-            let place = position(tokens[significant[at]].span);
+            let place = position(tokens[at].span);
             notes.set_columns.push((place, columns));
             count
         } else if starts(&next, &["UNIQUE", "NULLS", "NOT", "DISTINCT"])
             && next.get(4) != Some(&&Token::LParen)
         {
-            let place = position(tokens[significant[at]].span);
+            let place = position(tokens[at].span);
             notes.equal_nulls.push(place);
             at += 1;
             3
@@ -52,7 +45,7 @@ pub(crate) fn constraint_notes(parser: &mut StatementParser<'_>, creates: bool) 
                 None => true,
                 // Otherwise it may be a part of a condition: `CHECK (NOT valid)`.
                 Some(Token::Comma | Token::RParen) => {
-                    let before = at.checked_sub(1).map(|before| &tokens[significant[before]]);
+                    let before = at.checked_sub(1).map(|before| &tokens[before]);
                     before.is_some_and(|t| {
                         t.token == Token::RParen || crate::parse::is_word(t, "inherit")
                     })
@@ -63,8 +56,7 @@ pub(crate) fn constraint_notes(parser: &mut StatementParser<'_>, creates: bool) 
             2
         } else if let Some(count) = storage_words(
             &next,
-            at.checked_sub(1)
-                .map(|before| &tokens[significant[before]].token),
+            at.checked_sub(1).map(|before| &tokens[before].token),
             creates,
         ) {
             count
@@ -73,10 +65,8 @@ pub(crate) fn constraint_notes(parser: &mut StatementParser<'_>, creates: bool) 
             continue;
         };
         found = true;
-        let gone: Vec<usize> = significant.drain(at..at + count).collect();
-        for i in gone {
-            tokens[i].token = Token::Whitespace(sqlparser::tokenizer::Whitespace::Space);
-        }
+        plan::budget::checkpoint();
+        tokens.drain(at..at + count);
     }
     parser.tokens.extend(tokens);
     if found {
@@ -122,9 +112,9 @@ fn starts(tokens: &[&Token], words: &[&str]) -> bool {
 }
 
 /// The names in `(a, b)`; none if something else comes next.
-fn columns(tokens: &[TokenWithSpan], next: &[usize]) -> Vec<Ident> {
+fn columns(tokens: &[TokenWithSpan]) -> Vec<Ident> {
     let mut names = vec![];
-    let mut rest = next.iter().map(|i| &tokens[*i]);
+    let mut rest = tokens.iter();
     if rest.next().map(|t| &t.token) != Some(&Token::LParen) {
         return names;
     }
