@@ -20,4 +20,5 @@ pub mod hoist;
 pub mod name;
 pub mod normalize;
 pub mod parse;
+pub mod scan;
 pub mod similar;

@@ -3,14 +3,15 @@
 //!
 //! Literals are replaced by typed parameters where this cannot change the meaning of the statement:
 //! after a comparison operator or BETWEEN, in the tuples of `INSERT ... VALUES`, and where UPDATE
-//! adds or subtracts them. All others remain part of the key. A statement that the lexer does not
-//! understand is not cached.
+//! adds or subtracts them. All others remain part of the key. Statements with comments, parameters
+//! or other forms of strings are not cached.
 
 use crate::statement::prepared::Prepared;
 use parking_lot::RwLock;
 use repr::SqlType;
 use std::collections::HashMap;
 use std::sync::Arc;
+use syntax::scan::{Kind, Token, Tokens};
 
 /// Statements longer than this are planned each time.
 const TEXT_BYTES_MAX: usize = 4096;
@@ -122,18 +123,9 @@ pub fn lift(sql: &str) -> Option<ParameterizedSql<'_>> {
     if sql.len() > TEXT_BYTES_MAX {
         return None;
     }
-    let mut lexer = Lexer {
-        sql,
-        at: 0,
-        expects_operand: false,
-    };
-    let first = lexer.next()?;
-    let insert = first.is_word("insert");
-    if !(insert
-        || ["select", "update", "delete"]
-            .iter()
-            .any(|w| first.is_word(w)))
-    {
+    let mut tokens = Tokens::new(sql);
+    let first = tokens.next()?;
+    if !first.is_any(&["select", "insert", "update", "delete"]) {
         return None;
     }
     let mut lifter = Lifter {
@@ -141,32 +133,25 @@ pub fn lift(sql: &str) -> Option<ParameterizedSql<'_>> {
         literals: vec![],
         sql,
         copied: 0,
-        insert,
+        insert: first.is("insert"),
         values: false,
-        assignments: first.is_word("update"),
+        assignments: first.is("update"),
         between: false,
     };
-    let mut previous = first;
-    let mut current = lexer.next()?;
-    loop {
-        let next = lexer.next()?;
-        match current.kind {
-            Kind::End => break,
-            Kind::Semicolon if next.kind == Kind::End => break,
-            // A second statement, a parameter, or something the lexer does not know.
-            Kind::Semicolon | Kind::Foreign => return None,
-            Kind::Word | Kind::Operator | Kind::Number | Kind::String | Kind::Punctuation => {}
+    let (mut previous, mut current) = (Token::NONE, first);
+    while !current.is_any(&["", ";"]) {
+        if current.kind == Kind::OtherConstant || !current.space.trim_ascii().is_empty() {
+            return None;
         }
-        lifter.token(&previous, &current, &next)?;
-        previous = current;
-        current = next;
+        let next = tokens.next().unwrap_or(Token::NONE);
+        lifter.token(&previous, &current, &next);
+        (previous, current) = (current, next);
     }
-    let end = current.start;
-    lifter.text.push_str(&sql[lifter.copied..end]);
-    if lifter.literals.is_empty() {
-        lifter.text.clear();
-        lifter.text.push_str(&sql[..end]);
+    // A comment or a second statement may follow.
+    if !matches!(sql[previous.end()..].trim_ascii(), "" | ";") {
+        return None;
     }
+    lifter.text.push_str(&sql[lifter.copied..previous.end()]);
     Some(ParameterizedSql {
         text: lifter.text,
         literals: lifter.literals,
@@ -189,56 +174,45 @@ struct Lifter<'a> {
 }
 
 impl<'a> Lifter<'a> {
-    fn token(&mut self, previous: &Token<'a>, current: &Token<'a>, next: &Token<'a>) -> Option<()> {
-        if self.insert && current.is_word("values") {
+    fn token(&mut self, previous: &Token<'a>, current: &Token<'a>, next: &Token<'a>) {
+        if self.insert && current.is("values") {
             self.values = true;
-        } else if current.kind == Kind::Word {
-            self.values = self.values
-                && matches!(
-                    current.text.to_ascii_lowercase().as_str(),
-                    "null" | "true" | "false" | "default"
-                );
+        } else if matches!(current.kind, Kind::Word | Kind::QuotedName) {
+            self.values = self.values && current.is_any(&["null", "true", "false", "default"]);
         }
-        self.assignments &= !["select", "from", "where"]
-            .iter()
-            .any(|word| current.is_word(word));
-        let is_bound = previous.is_word("between") || self.between && previous.is_word("and");
-        self.between = current.is_word("between") || self.between && !previous.is_word("and");
+        self.assignments = self.assignments && !current.is_any(&["select", "from", "where"]);
+        let is_bound = previous.is("between") || self.between && previous.is("and");
+        self.between = current.is("between") || self.between && !previous.is("and");
         let literal = match current.kind {
             // `- 2147483648` is an integer, although the number alone is a bigint.
             Kind::Number => number(current.text).filter(|n| *n != Literal::Int8(1 << 31)),
             Kind::String => plain_string(current.text),
-            _ => None,
+            Kind::Word | Kind::QuotedName | Kind::OtherConstant | Kind::Symbol => None,
         };
-        let Some(literal) = literal else {
-            return Some(());
+        // Without a space, `$1` would continue a word, and a sign may be part of an operator.
+        let is_attached = current.space.is_empty()
+            && (previous.kind == Kind::Word || previous.is("!=") && current.text.starts_with('-'));
+        let Some(literal) = literal.filter(|_| !is_attached) else {
+            return;
         };
-        let compared = previous.kind == Kind::Operator
-            && matches!(previous.text, "=" | "<" | ">" | "<=" | ">=" | "<>" | "!=");
-        let ends = matches!(next.kind, Kind::End | Kind::Semicolon | Kind::Word)
-            || matches!(next.text, ")" | ",");
+        let compared = matches!(previous.text, "=" | "<" | ">" | "<=" | ">=" | "<>" | "!=");
         // A word after the literal must not change its meaning, as in `5 second` or `'x' collate`.
-        let safe_word = next.kind != Kind::Word || is_clause_word(next.text);
+        let ends = matches!(next.text, "" | ";" | ")" | ",") || is_clause_word(next.text);
         let in_tuple =
             self.values && matches!(previous.text, "(" | ",") && matches!(next.text, ")" | ",");
         let is_added =
             self.assignments && current.kind == Kind::Number && matches!(previous.text, "+" | "-");
-        if !(in_tuple || (compared || is_bound || is_added) && ends && safe_word)
+        if !(in_tuple || (compared || is_bound || is_added) && ends)
             || self.literals.len() >= LITERALS_MAX
         {
-            return Some(());
+            return;
         }
         self.text.push_str(&self.sql[self.copied..current.start]);
         self.literals.push(literal);
         self.text.push('$');
-        self.text.push_str(itoa(self.literals.len()).as_str());
-        self.copied = current.start + current.text.len();
-        Some(())
+        self.text.push_str(&self.literals.len().to_string());
+        self.copied = current.end();
     }
-}
-
-fn itoa(n: usize) -> String {
-    n.to_string()
 }
 
 fn is_clause_word(word: &str) -> bool {
@@ -270,128 +244,6 @@ fn number(text: &str) -> Option<Literal<'static>> {
 fn plain_string(text: &str) -> Option<Literal<'_>> {
     let inner = text.strip_prefix('\'')?.strip_suffix('\'')?;
     (!inner.contains('\'') && !inner.contains('\\')).then_some(Literal::Unknown(inner))
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    Word,
-    Number,
-    String,
-    Operator,
-    Punctuation,
-    Semicolon,
-    Foreign,
-    End,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Token<'a> {
-    kind: Kind,
-    text: &'a str,
-    start: usize,
-}
-
-impl Token<'_> {
-    fn is_word(&self, word: &str) -> bool {
-        self.kind == Kind::Word && self.text.eq_ignore_ascii_case(word)
-    }
-}
-
-/// Splits plain SQL into tokens. Comments, dollar quotes, parameters and prefixed strings are
-/// [`Kind::Foreign`].
-struct Lexer<'a> {
-    sql: &'a str,
-    at: usize,
-    /// A minus before the next token is its sign.
-    expects_operand: bool,
-}
-
-impl<'a> Lexer<'a> {
-    /// The next token; `None` if the text cannot be split into tokens.
-    fn next(&mut self) -> Option<Token<'a>> {
-        let bytes = self.sql.as_bytes();
-        while self.at < bytes.len() && bytes[self.at].is_ascii_whitespace() {
-            self.at += 1;
-        }
-        let start = self.at;
-        let Some(&first) = bytes.get(start) else {
-            return Some(Token {
-                kind: Kind::End,
-                text: "",
-                start,
-            });
-        };
-        let (kind, length) = match first {
-            b'a'..=b'z' | b'A'..=b'Z' | b'_' => self.word(start),
-            b'0'..=b'9' => (Kind::Number, number_length(&bytes[start..])),
-            b'-' if self.expects_operand
-                && bytes.get(start + 1).is_some_and(u8::is_ascii_digit) =>
-            {
-                (Kind::Number, 1 + number_length(&bytes[start + 1..]))
-            }
-            b'\'' => (Kind::String, quoted(&bytes[start..], b'\'')?),
-            b'"' => (Kind::Word, quoted(&bytes[start..], b'"')?),
-            b'(' | b')' | b',' | b'.' | b'[' | b']' | b':' => (Kind::Punctuation, 1),
-            b';' => (Kind::Semicolon, 1),
-            b'-' if bytes.get(start + 1) == Some(&b'-') => (Kind::Foreign, 1),
-            b'/' if bytes.get(start + 1) == Some(&b'*') => (Kind::Foreign, 1),
-            b'=' | b'<' | b'>' | b'!' | b'+' | b'-' | b'*' | b'/' | b'%' | b'~' | b'|' | b'&'
-            | b'#' | b'^' | b'@' => (
-                Kind::Operator,
-                run(&bytes[start..], |b| b"=<>!+-*/%~|&#^@".contains(&b)),
-            ),
-            _ => (Kind::Foreign, 1),
-        };
-        if kind == Kind::Operator
-            && (self.sql[start..start + length].contains("--")
-                || self.sql[start..start + length].contains("/*"))
-        {
-            return None;
-        }
-        self.at = start + length;
-        self.expects_operand = kind == Kind::Operator || matches!(first, b'(' | b',');
-        Some(Token {
-            kind,
-            text: self.sql.get(start..start + length)?,
-            start,
-        })
-    }
-
-    fn word(&self, start: usize) -> (Kind, usize) {
-        let bytes = &self.sql.as_bytes()[start..];
-        let length = run(bytes, |b| {
-            b.is_ascii_alphanumeric() || b == b'_' || b == b'$' || b >= 0x80
-        });
-        // E'..', B'..', U&'..': strings with their own syntax.
-        let prefixed = matches!(bytes.get(length), Some(b'\''))
-            || bytes.get(length) == Some(&b'&') && length == 1;
-        (if prefixed { Kind::Foreign } else { Kind::Word }, length)
-    }
-}
-
-fn number_length(bytes: &[u8]) -> usize {
-    run(bytes, |b| {
-        b.is_ascii_alphanumeric() || b == b'.' || b == b'_'
-    })
-}
-
-fn run(bytes: &[u8], accept: impl Fn(u8) -> bool) -> usize {
-    bytes
-        .iter()
-        .position(|b| !accept(*b))
-        .unwrap_or(bytes.len())
-}
-
-/// Length of a quoted token, including doubled quotes in it.
-fn quoted(bytes: &[u8], quote: u8) -> Option<usize> {
-    let mut at = 1;
-    loop {
-        at += bytes[at..].iter().position(|b| *b == quote)? + 1;
-        if bytes.get(at) != Some(&quote) {
-            return Some(at);
-        }
-        at += 1;
-    }
 }
 
 #[cfg(test)]
@@ -438,6 +290,9 @@ mod tests {
             "select x from t where k = 1.5",
             "select x from t where k = -5::int2",
             "select x -5 from t",
+            "select x from t where s = 'open",
+            "select x from t where s between'a' and'b'",
+            "update t set v = 1e-5",
             "select x from t where k in (1, 2)",
             "insert into t select 5, 'a'",
             "select x from t where k = 5 + 1",
@@ -458,7 +313,6 @@ mod tests {
             "select 1 -- x",
             "select /* x */ 1",
             "select $$a$$",
-            "select 'open",
             "",
         ] {
             assert_eq!(lift(sql), None, "{sql}");

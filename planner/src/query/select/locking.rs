@@ -54,7 +54,7 @@ impl Clause {
             skips: written.skip_locked,
         }
     }
-    //BLANK
+
     fn is_not_allowed_with(&self, what: &str) -> SqlError {
         let message = format!("{} is not allowed with {what}", self.kind);
         SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
