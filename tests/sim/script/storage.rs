@@ -53,12 +53,13 @@ impl Script {
                 self.id(args.next_pos())?,
                 number(args.next_pos())?,
             )?,
-            // fill NODE, low NODE, free NODE: see `Space`.
-            "fill" | "low" | "free" => {
+            // fill NODE, low NODE, exhaust NODE, free NODE: see `Space`.
+            "fill" | "low" | "exhaust" | "free" => {
                 let id = self.id(args.next_pos())?;
                 *self.sim.node(id)?.space.lock() = match verb {
                     "fill" => Space::Full,
                     "low" => Space::Low,
+                    "exhaust" => Space::Exhausted,
                     _ => Space::Unlimited,
                 };
             }

@@ -17,6 +17,8 @@ pub enum Space {
     Full,
     /// It reports room for only a few parts.
     Low,
+    /// The disk reports only the room that is reserved for the log.
+    Exhausted,
 }
 
 #[derive(Clone)]
@@ -38,7 +40,7 @@ impl PartDisk {
     fn allocate(&self) -> io::Result<&SimDisk> {
         let mut space = self.space.lock();
         match *space {
-            Space::Unlimited | Space::Low => {}
+            Space::Unlimited | Space::Low | Space::Exhausted => {}
             Space::Calls(0) | Space::Full => {
                 *space = Space::Full;
                 return Err(io::ErrorKind::StorageFull.into());
@@ -90,10 +92,12 @@ impl Disk for PartDisk {
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        if *self.space.lock() == Space::Low {
-            return Ok(258 << 20);
+        let space = *self.space.lock();
+        match space {
+            Space::Low => Ok(258 << 20),
+            Space::Exhausted => Ok(256 << 20),
+            Space::Unlimited | Space::Calls(_) | Space::Full => self.live()?.free_bytes(dir),
         }
-        self.live()?.free_bytes(dir)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
