@@ -29,9 +29,9 @@ function chartsOf(samples: Sample[]) {
     charts: [
       {
         title: "Statements",
-        note: "per second",
+        note: "per second; errors include refused logins and text that does not parse",
         format: count,
-        lines: [combined("all", "statements", sum), combined("failed", "errors", sum)],
+        lines: [combined("executed", "statements", sum), combined("errors", "errors", sum)],
       },
       {
         title: "Latency",
