@@ -1,5 +1,5 @@
-//! Syntax of PostgreSQL that is not supported and that the parser does not read: its syntax error
-//! becomes 0A000.
+//! Syntax of PostgreSQL and Materialize that is not supported and that the parser does not read:
+//! its syntax error becomes 0A000.
 
 use crate::error::unsupported_feature;
 use repr::{SqlError, SqlState};
@@ -28,6 +28,13 @@ const MISSING: &[(&str, &str, &str)] = &[
     ("", "TABLESAMPLE", "TABLESAMPLE"),
     ("", "COLLATION FOR (", "COLLATION FOR"),
     ("", "FOR READ ONLY", "FOR READ ONLY"),
+    ("SUBSCRIBE", "ENVELOPE", "ENVELOPE in SUBSCRIBE"),
+    ("", "WITHIN TIMESTAMP ORDER", "WITHIN TIMESTAMP ORDER BY"),
+    ("CREATE", "REFRESH EVERY", "REFRESH EVERY"),
+    ("CREATE", "ASSERT NOT NULL", "ASSERT NOT NULL"),
+    ("CREATE", "CLUSTER REPLICA", "CREATE CLUSTER REPLICA"),
+    ("CREATE", "TO SQL SERVER", "a connection to SQL Server"),
+    ("", "INPUT GROUP SIZE", "a hint on the size of groups"),
     ("", "IS DOCUMENT", "type xml"),
     ("", "IS NOT DOCUMENT", "type xml"),
     ("", "XMLELEMENT (", "type xml"),
