@@ -221,6 +221,9 @@ fn print_banner(banner: &Banner) {
     } = banner;
     let (ip, port) = (sql.ip(), sql.port());
     println!("clusterd {}", env!("CARGO_PKG_VERSION"));
+    if let Some(profile) = option_env!("UNOPTIMIZED_PROFILE") {
+        println!("  build           {profile}, not fully optimized; measure with --release");
+    }
     println!("  data directory  {}", data_dir.display());
     let Some(user) = user else {
         return println!("  HTTP            http://{http}\n");
