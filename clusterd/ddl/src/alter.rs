@@ -41,9 +41,9 @@ use session::transaction::Transaction;
 use session::transaction::failure::Failure;
 use session::transaction::reads::Read;
 use session::transaction::reads::UncheckedRead;
+use state::NewKeys;
 use state::command::CatalogOp;
 use state::lock::LockMode;
-use state::shard::NewKeys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -182,7 +182,7 @@ impl Kind {
     /// To ENV's leader, on [`Lane::Control`], a [`RangesCall`](crate::sequences::RangesCall): how
     /// far it has used its ranges of numbers. Sent from feature level 3 on.
     pub const NUMBER_RANGES: Kind = Kind(43);
-    /// To any node, on [`Lane::Control`], [`NewKeys`](state::shard::NewKeys): the empty answer says that the node has
+    /// To any node, on [`Lane::Control`], [`NewKeys`](state::NewKeys): the empty answer says that the node has
     /// indexed its rows in memory for these keys. Sent from feature level 3 on.
     pub const NEW_KEYS: Kind = Kind(44);
 }

@@ -11,6 +11,7 @@ use crate::keys::KeyOp;
 use crate::lock::{Lock, LockRequest, NotLocked, Notification, Unlock};
 use crate::node::{Authority, NodeStatus, Placement, ProcessNodes};
 use crate::state::ReservedNumbers;
+use crate::table::Violation;
 use catalog::access::{Membership, RoleDetails};
 use catalog::external::External;
 use catalog::functions::UserFunction;
@@ -630,6 +631,17 @@ impl Outcome {
     pub(crate) fn missing_row(shard: ShardId) -> Outcome {
         Outcome::Invalid {
             reason: format!("a row that is not in {shard} is deleted"),
+        }
+    }
+}
+
+impl From<Violation> for Outcome {
+    fn from(violation: Violation) -> Outcome {
+        match violation {
+            Violation::MissingRow { shard } => Outcome::missing_row(shard),
+            Violation::DuplicateKey { shard, space, key } => {
+                Outcome::UniqueViolation { shard, space, key }
+            }
         }
     }
 }

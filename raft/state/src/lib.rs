@@ -31,6 +31,7 @@ pub mod audit;
 pub mod command;
 pub mod keys;
 pub mod lock;
+mod new_keys;
 pub mod node;
 pub mod progress;
 pub mod shard;
@@ -40,6 +41,7 @@ pub mod table;
 mod tests;
 
 pub use command::{Batch, Command, NodeOp, Outcome, Txn};
+pub use new_keys::NewKeys;
 pub use node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement, ProcessNodes};
 pub use shard::Shard;
 pub use state::{Applied, Changes, ReadError, Signal, State};

@@ -18,7 +18,9 @@ mod order;
 mod overlay;
 mod pieces;
 mod rekey;
+mod staged;
 mod stored;
+mod thresholds;
 mod tree_key;
 
 use std::sync::Arc;
@@ -39,10 +41,14 @@ pub(crate) use order::Ordered;
 pub use order::{KeepRunning, Range};
 pub use overlay::RebaseError;
 pub(crate) use pieces::BatchPieces;
-pub use rekey::{NewKeys, Uniqueness};
-pub(crate) use stored::{Seal, StoreHandle, StoredHeader};
+pub use rekey::Uniqueness;
+pub(crate) use stored::{Seal, StoreHandle, Stored, StoredHeader};
+pub use thresholds::Thresholds;
 pub(crate) use tree_key::{Projection, encode_values};
 pub use tree_key::{RowSplits, TreeKey};
+
+/// Counted for each row in addition to its packed bytes.
+pub const ROW_OVERHEAD_BYTES: u64 = 32;
 
 /// One durable collection. Clones share the batches.
 #[derive(Clone, Debug)]
@@ -59,7 +65,7 @@ pub struct Shard {
     pub(crate) batches: Vec<Arc<Batch>>,
     /// So many first batches wait for a flush.
     pub(crate) sealed: usize,
-    pub(crate) stored: Option<Arc<stored::Stored>>,
+    pub(crate) stored: Option<Arc<Stored>>,
     pub(crate) last_write: Timestamp,
     /// Number of rows at the latest time, duplicates included.
     pub(crate) rows: u64,
@@ -69,10 +75,17 @@ pub struct Shard {
     pub(crate) content: u64,
     /// Only in a private copy to which its transaction has written.
     pub(crate) base: Option<overlay::CommittedBase>,
+    pub(crate) thresholds: &'static Thresholds,
 }
 
 impl Shard {
-    pub fn new(id: ShardId, arity: usize, spaces: Arc<[KeySpace]>, created: Timestamp) -> Shard {
+    pub fn new(
+        id: ShardId,
+        arity: usize,
+        spaces: Arc<[KeySpace]>,
+        created: Timestamp,
+        thresholds: &'static Thresholds,
+    ) -> Shard {
         Shard {
             id,
             arity,
@@ -87,6 +100,7 @@ impl Shard {
             bytes: 0,
             content: 0,
             base: None,
+            thresholds,
         }
     }
 
@@ -114,9 +128,28 @@ impl Shard {
         self.bytes
     }
 
-    /// What the rows count towards the limit on stored bytes.
+    /// Number of columns of the table.
+    pub fn arity(&self) -> usize {
+        self.arity
+    }
+
+    /// Sum of the [hashes](row_hash) of the rows at the latest time.
+    pub fn content(&self) -> u64 {
+        self.content
+    }
+
+    /// Sets the totals, which the writer computes: adding updates does not change them.
+    pub fn set_totals(&mut self, rows: u64, bytes: u64, content: u64) {
+        (self.rows, self.bytes, self.content) = (rows, bytes, content);
+    }
+
+    pub fn set_last_write(&mut self, ts: Timestamp) {
+        self.last_write = ts;
+    }
+
+    /// The size that the rows count towards the limit on stored bytes.
     pub(crate) fn stored_bytes(&self) -> u64 {
-        self.bytes + self.rows * crate::state::ROW_OVERHEAD_BYTES
+        self.bytes + self.rows * ROW_OVERHEAD_BYTES
     }
 
     /// Memory used by the batches, including history and indexes. Differs between nodes.
@@ -340,6 +373,11 @@ impl Shard {
         }
     }
 
+    /// Adds batches without merging them.
+    pub fn append(&mut self, batches: impl IntoIterator<Item = Arc<Batch>>) {
+        self.batches.extend(batches);
+    }
+
     /// The batches that have rows at the latest time.
     pub(crate) fn live(&self) -> &[Arc<Batch>] {
         &self.batches[self.ended()..]
@@ -355,7 +393,13 @@ impl Shard {
     pub(crate) fn without_rows(&self) -> Shard {
         Shard {
             layout: self.layout.clone(),
-            ..Shard::new(self.id, self.arity, self.spaces.clone(), self.created)
+            ..Shard::new(
+                self.id,
+                self.arity,
+                self.spaces.clone(),
+                self.created,
+                self.thresholds,
+            )
         }
     }
 

@@ -42,7 +42,7 @@ use thiserror::Error;
 use crate::audit::Audit;
 use crate::command::Outcome;
 use crate::lock::Notification;
-use crate::shard::{Batch, Layout, MergeDone, MergeJob, Shard};
+use crate::shard::{Batch, Layout, MergeDone, MergeJob, ROW_OVERHEAD_BYTES, Shard, Thresholds};
 use catalog::Catalog;
 use catalog::session::{Gateway, Session};
 
@@ -65,12 +65,18 @@ use stage::Stages;
 pub const READ_WINDOW_US: u64 = 5_000_000;
 /// Below [`PARTS_LEVEL`], the maximum size of all rows, with [`ROW_OVERHEAD_BYTES`] added for each.
 pub const STORED_BYTES_MAX: u64 = 4 << 30;
-/// Counted for each row in addition to its packed bytes.
-pub const ROW_OVERHEAD_BYTES: u64 = 32;
+
 /// Maximum number of bytes that one transaction may stage.
 pub const STAGED_BYTES_MAX: u64 = 1 << 30;
 /// Maximum number of bytes that all transactions together may have staged.
 pub const STAGED_BYTES_TOTAL_MAX: u64 = 2 << 30;
+
+/// The thresholds of all shards.
+const THRESHOLDS: &Thresholds = if cfg!(test) {
+    &Thresholds::SMALL
+} else {
+    &Thresholds::PRODUCTION
+};
 
 /// The state of ENV after a log entry.
 ///
@@ -215,7 +221,7 @@ impl State {
 
     /// The earliest time at which a shard can be read: `since <= t < upper`.
     pub fn since(&self, id: ShardId) -> Option<Timestamp> {
-        let created = self.shards.get(&id)?.created;
+        let created = self.shards.get(&id)?.created();
         let kept = [self.least_hold(id), self.shard_retained_from(id)];
         let kept = kept.into_iter().flatten();
         Some(kept.fold(self.read_floor, Timestamp::min).max(created))

@@ -22,7 +22,7 @@ pub use load::LoadWriter;
 pub use rows::{Pieces, RowCursor};
 pub use segment::{Segment, SegmentCursor};
 pub(crate) use tail::SortedTails;
-pub(crate) use validate::Validation;
+pub use validate::{Validation, Violation};
 
 use crate::shard::{Projection, Shard, TreeKey, encode_values};
 

@@ -11,9 +11,9 @@ use host::BoxFuture;
 use mesh::{Message, Refusal, Request};
 use protocol::cluster::{CALL_BYTES_MAX, decode, encode};
 use protocol::{Kind, Lane};
+use state::NewKeys;
 use state::NodeStatus;
 use state::lock::TABLE_LOCKS_LEVEL;
-use state::shard::NewKeys;
 use std::sync::Arc;
 use std::time::Duration;
 

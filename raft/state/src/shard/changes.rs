@@ -7,10 +7,6 @@ use repr::{RowRef, Timestamp};
 
 use super::{Batch, Cursor, Entry, Shard, consolidate};
 
-/// If the changed rows times the comparisons are more than this, the rows count as changed: nothing
-/// else is applied while a check runs.
-const COMPARISONS_MAX: usize = if cfg!(test) { 64 } else { 1 << 22 };
-
 impl Shard {
     /// Whether a row that satisfies one of the predicates was inserted or deleted after `since`.
     /// Changes that cancel out at one timestamp do not count: another node has merged them away.
@@ -19,7 +15,7 @@ impl Shard {
         if comparisons().any(|comparison| comparison.column >= self.arity) {
             return true;
         }
-        let rows_max = COMPARISONS_MAX / comparisons().count().max(1);
+        let rows_max = self.thresholds.comparisons_max / comparisons().count().max(1);
         let matches = |row: RowRef<'_>| {
             let column = |column| self.layout.column(row, column);
             predicates.iter().any(|p| p.matches(column))

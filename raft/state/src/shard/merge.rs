@@ -10,7 +10,7 @@
 //!
 //! The number of batches matters to lookups, which search each, and hardly to scans. Nothing
 //! is looked up in a table that has no keys, no deletions and no index that queries use. Its
-//! batches settle sooner and wait for [`WIDE_TIER_BATCHES`], which halves the copies of a row. The
+//! batches settle sooner and wait for [`Thresholds::wide_tier_batches`], which halves the copies of a row. The
 //! first deletion or use of an index brings the narrow tiers back.
 //!
 //! Batches that have ended, because the table was truncated, are not merged with others. They are
@@ -22,27 +22,18 @@ use repr::{ShardId, Timestamp};
 
 use super::batch::{Batch, BatchBuilder};
 use super::keys::KeySpace;
-use super::{Cursor, Layout, Shard};
+use super::{Cursor, Layout, Shard, Thresholds};
 use catalog::session::Session;
 
-/// Batches with at least this many updates are settled, so that a merge within apply takes only
-/// about a millisecond.
-const SETTLED_UPDATES: usize = if cfg!(test) { 16 } else { 4096 };
-/// Batches with at least this many bytes of rows are settled, too.
+/// Batches with at least this many bytes of rows are settled, however few updates they have.
 const SETTLED_BYTES: usize = 4 << 20;
 /// The same for a shard without keys and deletions. This is half a chunk of a staged transaction,
 /// so that apply does not copy chunks again.
 const SETTLED_APPENDED_BYTES: usize = 128 << 10;
 /// Maximum number of bytes of rows in one batch; offsets have 32 bits.
 pub(crate) const BATCH_BYTES_MAX: usize = 3 << 30;
-/// Batches with more bytes of rows in total are merged only if much of their content cancels out.
-const MERGE_BYTES_MAX: usize = if cfg!(test) { 600 } else { BATCH_BYTES_MAX };
-/// The result of such a merge is divided into batches of this size.
-const MERGED_BYTES: usize = MERGE_BYTES_MAX / 3;
 /// So many batches that only add rows are merged together.
 const TIER_BATCHES: usize = 4;
-/// The same for a shard in which nothing is looked up.
-const WIDE_TIER_BATCHES: usize = if cfg!(test) { 6 } else { 16 };
 /// A single batch is rewritten if at least one in this many of its updates can be removed.
 const REMOVABLE_FRACTION: usize = 4;
 
@@ -56,6 +47,7 @@ pub struct MergeJob {
     since: Timestamp,
     layout: Layout,
     spaces: Arc<[KeySpace]>,
+    thresholds: &'static Thresholds,
 }
 
 /// A completed merge.
@@ -93,8 +85,8 @@ impl MergeJob {
         let inputs = self.inputs.iter();
         let left = inputs.filter(|batch| !batch.has_ended(self.since));
         let bytes: usize = left.clone().map(|batch| batch.row_bytes()).sum();
-        let mut output = if bytes > MERGE_BYTES_MAX {
-            self.merge_row_by_row(BatchBuilder::default(), MERGED_BYTES)
+        let mut output = if bytes > self.thresholds.merge_bytes_max {
+            self.merge_row_by_row(BatchBuilder::default(), self.thresholds.merge_bytes_max / 3)
         } else if left.clone().all(|batch| batch.only_adds()) {
             // Nothing cancels out, so the size of the result is known.
             let builder = BatchBuilder::with_capacity(self.updates(), bytes);
@@ -154,7 +146,8 @@ impl Shard {
         } else {
             SETTLED_BYTES
         };
-        move |batch: &Batch| batch.updates() >= SETTLED_UPDATES || batch.row_bytes() >= bytes
+        let updates = self.thresholds.settled_updates;
+        move |batch: &Batch| batch.updates() >= updates || batch.row_bytes() >= bytes
     }
 
     /// Merges the newest batches with the one before them, as long as that has at most twice as
@@ -174,7 +167,7 @@ impl Shard {
         let (mut total, mut bytes) = (last.updates(), last.row_bytes());
         let mut first = self.batches.len() - 1;
         let floor = ended.max(self.base.as_ref().map_or(0, |base| base.batches));
-        while first > floor && total < SETTLED_UPDATES && bytes < SETTLED_BYTES {
+        while first > floor && total < self.thresholds.settled_updates && bytes < SETTLED_BYTES {
             let before = &self.batches[first - 1];
             if is_settled(before) || before.updates() > 2 * total {
                 break;
@@ -211,6 +204,7 @@ impl Shard {
             since,
             layout: self.layout.clone(),
             spaces: self.spaces.clone(),
+            thresholds: self.thresholds,
         })
     }
 
@@ -237,13 +231,13 @@ impl Shard {
         let settled = self.settled()?;
         let is_unordered = |batch: &Arc<Batch>| batch.orders().is_empty();
         let width = if self.is_appended_to() && self.mergeable().iter().all(is_unordered) {
-            WIDE_TIER_BATCHES
+            self.thresholds.wide_tier_batches
         } else {
             TIER_BATCHES
         };
         let can_merge = |tier: &[Arc<Batch>]| {
             let bytes: usize = tier.iter().map(|batch| batch.row_bytes()).sum();
-            tier.iter().all(|batch| batch.only_adds()) && bytes <= MERGE_BYTES_MAX
+            tier.iter().all(|batch| batch.only_adds()) && bytes <= self.thresholds.merge_bytes_max
         };
         let is_full = |tier: &[Arc<Batch>]| {
             tier[0].updates() <= 2 * tier[width - 1].updates() && can_merge(tier)
@@ -269,7 +263,8 @@ impl Shard {
         let only_add = |from: usize| self.batches[from..settled].iter().all(|b| b.only_adds());
         let size = |at: usize| self.batches[at].updates();
         let fits = |at: usize, total: usize, bytes: usize| {
-            size(at) <= 2 * total && self.batches[at].row_bytes() + bytes <= MERGE_BYTES_MAX
+            size(at) <= 2 * total
+                && self.batches[at].row_bytes() + bytes <= self.thresholds.merge_bytes_max
         };
         let bytes = |at: usize| self.batches[at].row_bytes();
         let last = (ended + 1..settled)
@@ -309,7 +304,8 @@ impl Shard {
         let old = self.mergeable().iter().take_while(is_old);
         let updates: usize = old.clone().map(|batch| batch.updates()).sum();
         let left: i64 = old.clone().map(|batch| batch.rows_left()).sum();
-        let half_is_left = updates < 2 * usize::try_from(left).unwrap_or(0) + SETTLED_UPDATES;
+        let half_is_left =
+            updates < 2 * usize::try_from(left).unwrap_or(0) + self.thresholds.settled_updates;
         let count = old.count();
         (count > 1 && !half_is_left).then(|| self.frozen()..self.frozen() + count)
     }
@@ -341,9 +337,11 @@ mod tests {
 
     use super::*;
 
+    const WIDE_TIER_BATCHES: usize = Thresholds::SMALL.wide_tier_batches;
+
     /// A shard without keys.
     fn shard() -> Shard {
-        Shard::new(ShardId(1), 1, [].into(), 0)
+        Shard::new(ShardId(1), 1, [].into(), 0, &Thresholds::SMALL)
     }
 
     fn push(shard: &mut Shard, mut updates: Vec<(Row, Diff)>) {

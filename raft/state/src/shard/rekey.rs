@@ -3,21 +3,15 @@
 //! A batch has an index for each key. Making one takes about 100 ns per row, which is too long for
 //! apply, and does not change the state. So apply only says which keys there are. An index is made
 //! before the commit: by the session that checks whether the rows have distinct keys, and on other nodes for
-//! [`NewKeys`]. Failing that, the thread that merges batches makes it, or the next write to the table.
+//! `state::NewKeys`. Failing that, the thread that merges batches makes it, or the next write to the table.
 
 use std::sync::Arc;
 
-use catalog::{ItemKind, KeyConstraint};
-use repr::{Diff, GlobalId, Row, Timestamp};
-use serde::{Deserialize, Serialize};
+use repr::{Diff, Row, Timestamp};
 
 use super::batch::{Batch, hash_row_key};
 use super::order::KeepRunning;
 use super::{KeySpace, Layout, Shard};
-use crate::State;
-
-/// Indexing this many rows takes about a millisecond.
-const FEW_ROWS: usize = 10_000;
 
 /// Number of rows processed between two calls of a [`KeepRunning`].
 const CHECK_ROWS: usize = 1 << 12;
@@ -25,54 +19,10 @@ const CHECK_ROWS: usize = 1 << 12;
 /// The rows have distinct keys, or a key that more than one row has.
 pub type Uniqueness = Result<(), Row>;
 
-/// Keys that a table is about to get.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct NewKeys {
-    pub table: GlobalId,
-    pub keys: Vec<KeyConstraint>,
-}
-
-impl NewKeys {
-    /// Whether making the indexes would hold up the apply of a write.
-    pub fn are_slow_to_index(&self, state: &State) -> bool {
-        self.indexes(state)
-            .iter()
-            .map(|(batch, _)| batch.rows())
-            .sum::<usize>()
-            > FEW_ROWS
-    }
-
-    /// Makes the indexes. The batches keep them until the table gets the keys, or until they are merged.
-    pub fn index(&self, state: &State) {
-        for (batch, space) in self.indexes(state) {
-            batch.prepared(&space).get_or_init(|| batch.index(&space));
-        }
-    }
-
-    /// Keys on columns that the committed table lacks are left out.
-    fn indexes<'a>(&self, state: &'a State) -> Vec<(&'a Batch, KeySpace)> {
-        let Some(ItemKind::Table(table)) = state.catalog().item(self.table).map(|item| &item.kind)
-        else {
-            return vec![];
-        };
-        let Some(shard) = state.shard(table.shard) else {
-            return vec![];
-        };
-        let spaces = self
-            .keys
-            .iter()
-            .filter_map(|key| KeySpace::of_key(table, key));
-        let spaces = spaces
-            .map(|space| space.stored_as(&shard.layout))
-            .filter(|space| !shard.spaces.contains(space));
-        spaces
-            .flat_map(|space| {
-                shard
-                    .live()
-                    .iter()
-                    .map(move |batch| (&**batch, space.clone()))
-            })
-            .collect()
+impl Batch {
+    /// Builds and keeps the index for a key that the shard is about to get.
+    pub fn prepare_index(&self, space: &KeySpace) {
+        self.prepared(space).get_or_init(|| self.index(space));
     }
 }
 

@@ -14,7 +14,7 @@ use parts::{Part, Store, Sums};
 use repr::{SqlError, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Forest, Shard};
+use super::{Batch, Forest, Shard};
 use crate::table::DerivedRuns;
 
 #[derive(Clone, Debug, Default)]
@@ -189,5 +189,46 @@ impl Shard {
         (header.horizon, header.fence) = (ts, None);
         header.content = header.content.wrapping_add(load.sums().hash);
         forest.add(&load.at(ts))
+    }
+
+    /// `None` if the shard has never had a seal, a load or a fence.
+    pub fn stored(&self) -> Option<&Stored> {
+        self.stored.as_deref()
+    }
+
+    /// Freezes the current batches for a flush. `index` is the index of the log entry.
+    pub fn seal(&mut self, index: u64, store: &StoreHandle) {
+        let seal = Seal {
+            index,
+            last_write: self.last_write,
+            sums: self.tail_sums(),
+        };
+        self.mark_batches_sealed();
+        self.stored_mut(store).header.seal = Some(seal);
+    }
+
+    /// Marks the current batches as sealed. The caller puts the [`Seal`] into the header.
+    pub fn mark_batches_sealed(&mut self) {
+        self.sealed = self.batches.len();
+    }
+
+    /// The sealed batches and the later batches.
+    pub fn split_at_seal(&self) -> (&[Arc<Batch>], &[Arc<Batch>]) {
+        self.batches.split_at(self.sealed)
+    }
+
+    /// Replaces the sealed batches by parts with the same content. Returns the added parts.
+    pub fn replace_sealed(
+        &mut self,
+        seal: Seal,
+        forest: &Forest,
+        store: &StoreHandle,
+    ) -> Vec<Arc<Part>> {
+        self.batches.drain(..std::mem::take(&mut self.sealed));
+        let stored = self.stored_mut(store);
+        stored.header.seal = None;
+        stored.header.horizon = stored.header.horizon.max(seal.last_write);
+        stored.header.content = stored.header.content.wrapping_add(seal.sums.hash);
+        stored.forest.add(forest)
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use repr::{ClusterId, GlobalId, Level, NodeId, RoleId, Row, ShardId, SqlType, Timestamp};
 
 use super::stage::Stages;
-use super::{ROW_OVERHEAD_BYTES, State};
+use super::{ROW_OVERHEAD_BYTES, State, THRESHOLDS};
 use crate::command::{CatalogOp, Outcome};
 use crate::lock::TABLE_LOCKS_LEVEL;
 use crate::shard::{KeySpace, Shard};
@@ -590,8 +590,10 @@ impl State {
         if self.shards.contains_key(&id) {
             return Err(Outcome::CatalogMoved);
         }
-        self.shards
-            .insert(id, Arc::new(Shard::new(id, arity, spaces.into(), ts)));
+        self.shards.insert(
+            id,
+            Arc::new(Shard::new(id, arity, spaces.into(), ts, THRESHOLDS)),
+        );
         Ok(())
     }
 
@@ -679,7 +681,7 @@ impl State {
             .ok_or_else(|| invalid("a key names a column that is not there"))?;
         let shard = self.shards.get_mut(&after.shard);
         let shard = Arc::make_mut(shard.ok_or(Outcome::CatalogMoved)?);
-        let layout = shard.layout.with(shard.arity, added, filled);
+        let layout = shard.layout().with(shard.arity(), added, filled);
         shard.change(arity, layout, spaces.clone());
         Stages::adapt(&mut self.stages, shard, &spaces);
         if !added.is_empty() {

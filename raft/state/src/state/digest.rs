@@ -79,7 +79,7 @@ impl State {
         }
         for id in touched {
             let content = self.shards.get(id).map_or([0; 3], |shard| {
-                [shard.content, shard.rows, shard.last_write]
+                [shard.content(), shard.rows(), shard.last_write()]
             });
             content
                 .iter()

@@ -10,12 +10,15 @@ use repr::{Level, ShardId};
 
 use super::State;
 use crate::Outcome;
-use crate::command::{Holders, PartOp};
-use crate::shard::{Forest, Seal, Shard, StoreHandle, TreeKey};
+use crate::command::{COMMAND_BYTES_MAX, Holders, PartOp};
+use crate::shard::{Forest, Shard, StoreHandle, TreeKey};
 use crate::table::LoadWriter;
 
 /// From this feature level on, tables can have parts.
 pub const PARTS_LEVEL: Level = Level(2);
+
+/// A log entry must be able to delete a loaded row.
+const ROW_BYTES_MAX: usize = COMMAND_BYTES_MAX - 1024;
 
 /// The parts that an entry has named.
 type AddedParts = Result<Vec<Arc<Part>>, Outcome>;
@@ -32,7 +35,7 @@ impl State {
         self.store = StoreHandle(Some(store));
         let stored: Vec<_> = self
             .shards()
-            .filter(|shard| shard.stored.is_some())
+            .filter(|shard| shard.stored().is_some())
             .map(|shard| shard.id)
             .collect();
         for id in stored {
@@ -93,7 +96,7 @@ impl State {
         }
         orders.sort_unstable_by(|a, b| b.cmp(a));
         for columns in orders.iter().filter(|columns| !columns.is_empty()) {
-            let order = TreeKey::ordered_by(columns, &shard.layout);
+            let order = TreeKey::ordered_by(columns, shard.layout());
             if !keys.iter().any(|key| key.starts_with(&order)) {
                 keys.push(order);
             }
@@ -129,7 +132,13 @@ impl State {
         } else {
             self.written_trees(shard)
         };
-        Ok(LoadWriter::new(self.store.get()?, shard, &keys, truncates))
+        Ok(LoadWriter::new(
+            self.store.get()?,
+            shard,
+            &keys,
+            truncates,
+            ROW_BYTES_MAX,
+        ))
     }
 
     pub(super) fn part_op(&mut self, op: &PartOp) -> AddedParts {
@@ -224,13 +233,7 @@ impl State {
             shard.sealed_at().is_none() && self.may_have_parts(id)
         })?;
         let shard = Arc::make_mut(&mut self.shards[&id]);
-        let seal = Seal {
-            index: self.applied,
-            last_write: shard.last_write,
-            sums: shard.tail_sums(),
-        };
-        shard.sealed = shard.batches.len();
-        shard.stored_mut(&self.store).header.seal = Some(seal);
+        shard.seal(self.applied, &self.store);
         Ok(())
     }
 
@@ -259,12 +262,7 @@ impl State {
         }
         self.check_new_parts(forest.parts(), holders)?;
         let shard = Arc::make_mut(&mut self.shards[&id]);
-        shard.batches.drain(..std::mem::take(&mut shard.sealed));
-        let stored = shard.stored_mut(&self.store);
-        stored.header.seal = None;
-        stored.header.horizon = stored.header.horizon.max(seal.last_write);
-        stored.header.content = stored.header.content.wrapping_add(seal.sums.hash);
-        let named = stored.forest.add(forest);
+        let named = shard.replace_sealed(seal, forest, &self.store);
         self.manifest.add(id, &named, holders);
         Ok(named)
     }

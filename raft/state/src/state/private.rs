@@ -22,7 +22,7 @@ pub(super) struct PrivateChanges {
 
 impl PrivateChanges {
     pub(super) fn checked_spaces(&self, shard: &crate::Shard) -> Vec<usize> {
-        (0..shard.spaces.len())
+        (0..shard.key_spaces().len())
             .filter(|space| !self.deferred.contains(&(shard.id, *space as u32)))
             .collect()
     }

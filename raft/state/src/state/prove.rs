@@ -107,8 +107,8 @@ impl State {
         let refusal = match earlier.filter(|proof| load.is_some() && proof.refusal.is_none()) {
             Some(proof)
                 if emptied.is_some()
-                    || shard.last_write <= proof.at
-                    || shard.created > self.last_ts =>
+                    || shard.last_write() <= proof.at
+                    || shard.created() > self.last_ts =>
             {
                 None
             }
@@ -119,7 +119,7 @@ impl State {
             Proof {
                 shard: shard.id,
                 at: self.last_ts,
-                refusal,
+                refusal: refusal.map(Outcome::from),
             },
             load,
         )))
@@ -205,7 +205,7 @@ impl State {
                             Ok(seen > CHANGED_ROWS_MAX
                                 || predicates
                                     .iter()
-                                    .any(|p| p.matches(|column| read.layout.column(row, column))))
+                                    .any(|p| p.matches(|column| read.layout().column(row, column))))
                         })?;
                 (*shard, !changed)
             }
@@ -280,5 +280,5 @@ fn has_same_rows(shard: &Shard, space: u32, key: RowRef<'_>, since: Timestamp) -
             })
             .map(|()| rows)
     };
-    Ok((space as usize) < shard.spaces.len() && rows(since)? == rows(Timestamp::MAX)?)
+    Ok((space as usize) < shard.key_spaces().len() && rows(since)? == rows(Timestamp::MAX)?)
 }

@@ -79,7 +79,7 @@ impl State {
 
     /// When the object's shard or its current dataflow was created. `None` if it has neither.
     fn begin_of(&self, item: &Item) -> Option<Timestamp> {
-        let created = || Some(self.shards.get(&item.shard()?)?.created);
+        let created = || Some(self.shards.get(&item.shard()?)?.created());
         item.plan().map(|plan| plan.as_of).or_else(created)
     }
 

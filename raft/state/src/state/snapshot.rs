@@ -340,7 +340,7 @@ impl State {
         for part in requests.chunks(FRAME_OWNERS) {
             frames.put(&Frame::LockRequests(part.to_vec()))?;
         }
-        let layouts = self.shards.values().map(|shard| (shard.id, &shard.layout));
+        let layouts = self.shards.values().map(|shard| (shard.id, shard.layout()));
         let layouts = layouts.filter(|(_, layout)| !layout.is_plain());
         let layouts: BTreeMap<_, _> = layouts.map(|(id, layout)| (id, layout.clone())).collect();
         if !layouts.is_empty() {
@@ -373,7 +373,7 @@ impl State {
                     known: shard.stays_known(),
                     truncate: shard.truncate,
                 })?;
-                frames.rows(&shard.updates.batches, 0)?;
+                frames.rows(shard.updates.batches(), 0)?;
             }
         }
         frames.end()
@@ -527,13 +527,13 @@ impl Frames<'_> {
     ) -> Result<(), SnapshotError> {
         self.put(&Frame::Shard(ShardHeader {
             id: shard.id,
-            created: shard.created,
-            last_write: shard.last_write,
-            rows: shard.rows,
+            created: shard.created(),
+            last_write: shard.last_write(),
+            rows: shard.rows(),
             bytes: shard.bytes,
-            content: shard.content,
+            content: shard.content(),
         }))?;
-        if shard.stored.is_some() {
+        if shard.stored().is_some() {
             self.put(&Frame::Stored {
                 header: shard.header(),
                 ended,
@@ -544,7 +544,7 @@ impl Frames<'_> {
             tree.runs.iter().try_for_each(|run| self.run(state, run))?;
         }
         let since = state.since(shard.id).unwrap_or(0);
-        let (sealed, others) = shard.batches.split_at(shard.sealed);
+        let (sealed, others) = shard.split_at_seal();
         if shard.sealed_at().is_some() {
             self.rows(sealed, since)?;
             self.put(&Frame::Sealed)?;

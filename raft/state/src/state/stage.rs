@@ -231,7 +231,7 @@ impl State {
     /// Size of the rows that a write truncates, counted like that of a chunk.
     fn truncated_bytes(&self, write: &Write) -> u64 {
         let shard = self.shards.get(&write.shard).filter(|_| write.truncate);
-        shard.map_or(0, |shard| shard.bytes + shard.rows * UPDATE_BYTES)
+        shard.map_or(0, |shard| shard.bytes + shard.rows() * UPDATE_BYTES)
     }
 
     /// How much was staged before this chunk. `Err`: it is not the next chunk, and this is the

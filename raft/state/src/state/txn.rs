@@ -51,9 +51,9 @@ impl Sums {
     /// The sums for deleting all rows.
     fn clearing(shard: &Shard) -> Sums {
         Sums {
-            rows: -i128::from(shard.rows),
+            rows: -i128::from(shard.rows()),
             bytes: -i128::from(shard.bytes),
-            content: shard.content.wrapping_neg(),
+            content: shard.content().wrapping_neg(),
         }
     }
 
@@ -262,7 +262,7 @@ impl State {
                 }
             }
             Check::ShardUnchanged { shard, since } => self.check_shard(*shard, |read| {
-                read.last_write <= *since || fault_injection::is("h31") && only_grew(read, *since)
+                read.last_write() <= *since || fault_injection::is("h31") && only_grew(read, *since)
             }),
             Check::KeyUnchanged {
                 shard,
@@ -270,7 +270,7 @@ impl State {
                 key,
                 since,
             } => self.check_shard(*shard, |read| {
-                read.last_write <= *since
+                read.last_write() <= *since
                     || self.has_history(*shard, *since)
                         && !read.key_changed(*space as usize, key.as_ref(), *since)
             }),
@@ -279,7 +279,7 @@ impl State {
                 predicates,
                 since,
             } => self.check_shard(*shard, |read| {
-                read.last_write <= *since
+                read.last_write() <= *since
                     || self.has_history(*shard, *since) && !read.rows_changed(predicates, *since)
             }),
             Check::KeyExists { shard, space, key }
@@ -433,10 +433,10 @@ impl State {
                 shard.begin_overlay(txn.writes.iter().any(|w| w.shard == id && w.truncate));
             }
             let before = shard.stored_bytes();
-            let totals = (
-                add(shard.rows, sums.rows),
+            let (rows, bytes, content) = (
+                add(shard.rows(), sums.rows),
                 add(shard.bytes, sums.bytes),
-                shard.content.wrapping_add(sums.content),
+                shard.content().wrapping_add(sums.content),
             );
             let mut gone = vec![];
             if clears && (shard.has_left_memory() || load.is_some()) {
@@ -447,8 +447,8 @@ impl State {
             } else if clears {
                 gone = shard.clear(ts);
             }
-            (shard.rows, shard.bytes, shard.content) = totals;
-            shard.last_write = ts;
+            shard.set_totals(rows, bytes, content);
+            shard.set_last_write(ts);
             if let Some(load) = load {
                 let named = shard.add_load(&load.forest, ts, &self.store);
                 self.manifest.add(id, &named, &load.holders);
@@ -462,8 +462,8 @@ impl State {
             }
             self.stored_bytes = self.stored_bytes - before + shard.stored_bytes();
             Stages::follow(&mut self.stages, shard, clears, &batches);
-            if !shard.layout.is_plain() {
-                effects.layouts.insert(id, shard.layout.clone());
+            if !shard.layout().is_plain() {
+                effects.layouts.insert(id, shard.layout().clone());
             }
             effects.touched.insert(id);
             let written = gone.into_iter().chain(batches);
@@ -492,7 +492,7 @@ fn link(
     let clears = staged.truncate;
     if writes.truncate
         || !staged.follows()
-        || staged.updates.spaces != shard.spaces
+        || staged.updates.key_spaces() != shard.key_spaces()
         || clears && !may_clear(shard, staged.row_bytes() + new.sum::<u64>(), level)
     {
         return None;
@@ -576,13 +576,14 @@ fn checked_entries<'a>(
     if writes.updates.iter().any(|(row, _)| !shard.accepts(*row)) {
         return Err(invalid(format!(
             "a row of {} has not {} columns",
-            shard.id, shard.arity
+            shard.id,
+            shard.arity()
         )));
     }
     let mut entries: Vec<Entry<'_>> = writes
         .updates
         .iter()
-        .map(|(row, diff)| Entry::new(shard.layout.stored(*row), ts, *diff))
+        .map(|(row, diff)| Entry::new(shard.layout().stored(*row), ts, *diff))
         .collect();
     consolidate(&mut entries);
     Ok(entries)
@@ -611,7 +612,7 @@ fn prepare_rows(
         });
     }
     let keys: Vec<KeyList> = shard
-        .spaces
+        .key_spaces()
         .iter()
         .map(|space| KeyList::of(space, entries.iter().map(|entry| entry.row)))
         .collect();
@@ -665,13 +666,16 @@ fn split<'e, 'a>(entries: &'e [Entry<'a>]) -> Vec<&'e [Entry<'a>]> {
 
 fn batch_of(shard: &Shard, entries: &[Entry<'_>]) -> Arc<Batch> {
     let rows = || entries.iter().map(|entry| entry.row);
-    let keys = shard.spaces.iter().map(|space| KeyList::of(space, rows()));
+    let keys = shard
+        .key_spaces()
+        .iter()
+        .map(|space| KeyList::of(space, rows()));
     Arc::new(Batch::from_entries(entries, &keys.collect::<Vec<_>>()))
 }
 
 /// Adds a deletion of every existing row.
 fn delete_all<'a>(shard: &'a Shard, ts: Timestamp, entries: &mut Vec<Entry<'a>>) {
-    for batch in &shard.batches {
+    for batch in shard.batches() {
         for row in 0..batch.rows() {
             let count = batch.count_at(row, Timestamp::MAX);
             entries.push(Entry::new(batch.row(row), ts, count.wrapping_neg()));
@@ -727,7 +731,7 @@ pub(super) fn first_duplicate<'k>(
 }
 
 fn stored(shard: &Shard, space: usize, key: RowRef<'_>, hash: u64) -> i128 {
-    match shard.rows {
+    match shard.rows() {
         0 => 0,
         _ => i128::from(shard.count_key(space, key, hash)),
     }

@@ -1,4 +1,4 @@
-//! Turns the writes of a transaction into the parts of a [`crate::command::Load`].
+//! Turns the writes of a transaction into the parts of a load.
 
 use std::sync::Arc;
 
@@ -6,11 +6,7 @@ use parts::{Result, Store};
 use repr::{Diff, Row, ShardId, SqlError, SqlState};
 
 use super::ForestWriter;
-use crate::command::COMMAND_BYTES_MAX;
 use crate::shard::{Forest, Shard, TreeKey};
-
-/// A log entry must be able to delete the row.
-const ROW_BYTES_MAX: usize = COMMAND_BYTES_MAX - 1024;
 
 /// After an error it must be dropped.
 pub struct LoadWriter {
@@ -18,6 +14,7 @@ pub struct LoadWriter {
     writer: ForestWriter,
     truncates: bool,
     deletes: bool,
+    row_bytes_max: usize,
 }
 
 impl LoadWriter {
@@ -26,12 +23,14 @@ impl LoadWriter {
         shard: &Shard,
         keys: &[TreeKey],
         truncates: bool,
+        row_bytes_max: usize,
     ) -> LoadWriter {
         LoadWriter {
             definition: shard.without_rows(),
             writer: ForestWriter::new(store, keys),
             truncates,
             deletes: false,
+            row_bytes_max,
         }
     }
 
@@ -49,10 +48,11 @@ impl LoadWriter {
 
     pub fn push(&mut self, updates: &[(Row, Diff)]) -> Result<()> {
         for (row, diff) in updates.iter().filter(|(_, diff)| *diff != 0) {
-            if row.byte_len() > ROW_BYTES_MAX && *diff > 0 {
+            if row.byte_len() > self.row_bytes_max && *diff > 0 {
                 let message = format!(
-                    "row is too big: size {}, maximum size {ROW_BYTES_MAX}",
-                    row.byte_len()
+                    "row is too big: size {}, maximum size {}",
+                    row.byte_len(),
+                    self.row_bytes_max
                 );
                 return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
             }

@@ -8,8 +8,6 @@ use repr::{Diff, RowPacker, RowRef, Timestamp};
 use super::{Table, TreeReader, as_row};
 use crate::shard::{BatchPieces, Layout, SnapshotCursor};
 
-/// A piece has at least so many rows: it starts with a search in each run.
-const PIECE_ROWS: usize = if cfg!(test) { 4 } else { 1 << 15 };
 const PIECES_MAX: usize = 256;
 /// A sample is taken in so many places.
 const SAMPLE_PLACES: usize = 32;
@@ -133,7 +131,7 @@ impl Table<'_> {
         ))
     }
 
-    /// The rows by their stored bytes, as [`crate::Command::StageDeletes`] counts them. `None` if
+    /// The rows by their stored bytes, as `state::Command::StageDeletes` counts them. `None` if
     /// some are in parts.
     pub fn memory_cursor(self, ts: Timestamp) -> Option<SnapshotCursor> {
         let shard = self.at(ts);
@@ -160,7 +158,7 @@ impl Table<'_> {
         let splits = parts::split_keys(
             &*tree.store,
             tree.runs.iter(),
-            (count / PIECE_ROWS).min(PIECES_MAX),
+            (count / shard.thresholds.piece_rows).min(PIECES_MAX),
         )?;
         let scan = Scan {
             caching: tree.caching(),

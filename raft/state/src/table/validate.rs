@@ -1,16 +1,28 @@
 //! Whether writes leave a table valid: no key occurs twice, and no row is deleted that is not there.
 
 use parts::{Result, Run, Scan};
-use repr::{Diff, Row, RowRef, Timestamp};
+use repr::{Diff, Row, RowRef, ShardId, Timestamp};
 
 use super::{Table, TreeReader, as_row};
-use crate::Outcome;
 use crate::shard::{Cursor, KeepRunning, Shard, Uniqueness};
 
 const NOW: Timestamp = Timestamp::MAX;
 
-/// Its methods return the outcome that refuses the writes, if there is one.
-pub(crate) struct Validation<'a> {
+/// Why writes would leave a table invalid.
+#[derive(Debug)]
+pub enum Violation {
+    /// The writes delete a row that the table does not have.
+    MissingRow { shard: ShardId },
+    /// More than one row would have this key.
+    DuplicateKey {
+        shard: ShardId,
+        space: u32,
+        key: Row,
+    },
+}
+
+/// A check of writes against a table. The methods return the first violation, if there is one.
+pub struct Validation<'a> {
     pub table: &'a Shard,
     /// A shard that has only the writes: batches, and the parts of a load.
     pub writes: &'a Shard,
@@ -20,11 +32,11 @@ pub(crate) struct Validation<'a> {
 
 impl Validation<'_> {
     /// Without a load, it finds the same violation as apply does for a table in memory.
-    pub fn of_all(&self) -> Result<Option<Outcome>> {
+    pub fn of_all(&self) -> Result<Option<Violation>> {
         if self.writes.has_parts() {
             return self.of_load();
         }
-        let first = |check: &dyn Fn(RowRef<'_>) -> Result<Option<Outcome>>| {
+        let first = |check: &dyn Fn(RowRef<'_>) -> Result<Option<Violation>>| {
             let mut rows = Cursor::new(self.writes.batches.iter().cloned());
             std::iter::from_fn(|| rows.next_at(NOW).map(|(row, _)| check(row)))
                 .find_map(Result::transpose)
@@ -44,7 +56,7 @@ impl Validation<'_> {
 
     /// For writes that were valid at `ts`. Only a row or a key that both sides have written can be
     /// wrong, so it goes through the smaller side.
-    pub fn since(&self, ts: Timestamp) -> Result<Option<Outcome>> {
+    pub fn since(&self, ts: Timestamp) -> Result<Option<Violation>> {
         let others: usize = self
             .table
             .table()
@@ -68,16 +80,18 @@ impl Validation<'_> {
         Ok(refusal)
     }
 
-    fn of_copies(&self, row: RowRef<'_>) -> Result<Option<Outcome>> {
+    fn of_copies(&self, row: RowRef<'_>) -> Result<Option<Violation>> {
         self.of_diff(row, self.writes.table().copies_of(row)?)
     }
 
-    fn of_diff(&self, row: RowRef<'_>, diff: Diff) -> Result<Option<Outcome>> {
+    fn of_diff(&self, row: RowRef<'_>, diff: Diff) -> Result<Option<Violation>> {
         let is_missing = diff < 0 && self.table.table().copies_of(row)?.saturating_add(diff) < 0;
-        Ok(is_missing.then(|| Outcome::missing_row(self.table.id)))
+        Ok(is_missing.then_some(Violation::MissingRow {
+            shard: self.table.id,
+        }))
     }
 
-    fn of_key(&self, space: usize, row: RowRef<'_>) -> Result<Option<Outcome>> {
+    fn of_key(&self, space: usize, row: RowRef<'_>) -> Result<Option<Violation>> {
         let Some(key) = self.table.spaces[space].key(row) else {
             return Ok(None);
         };
@@ -86,8 +100,8 @@ impl Validation<'_> {
         Ok((added > 1 || added > 0 && count(self.table)? > 0).then(|| self.duplicate(space, key)))
     }
 
-    fn duplicate(&self, space: usize, key: Row) -> Outcome {
-        Outcome::UniqueViolation {
+    fn duplicate(&self, space: usize, key: Row) -> Violation {
+        Violation::DuplicateKey {
             shard: self.table.id,
             space: space as u32,
             key,
@@ -95,7 +109,7 @@ impl Validation<'_> {
     }
 
     /// Goes through the load in the order of each tree, so the table's blocks are read in turn.
-    fn of_load(&self) -> Result<Option<Outcome>> {
+    fn of_load(&self) -> Result<Option<Violation>> {
         let mut deleting = self.writes.clone();
         if !deleting.forest().has_deletions() {
             deleting.stored = None;

@@ -23,7 +23,7 @@ use crate::state::manifest::{ListedPart, Manifest};
 use crate::state::members::Members;
 use crate::state::sessions::{Ended, Sessions};
 use crate::state::stage::{Staged, StagedShard, Stages};
-use crate::state::{InputHold, Locks, ROW_OVERHEAD_BYTES, SequenceValue, State};
+use crate::state::{InputHold, Locks, ROW_OVERHEAD_BYTES, SequenceValue, State, THRESHOLDS};
 
 /// A batch is closed when its rows reach this many bytes.
 const BATCH_BYTES: usize = 1 << 30;
@@ -135,7 +135,7 @@ impl State {
                 Frame::Sealed => {
                     let loading = loader.loading_shard()?;
                     loading.close_batch();
-                    loading.shard.sealed = loading.shard.batches.len();
+                    loading.shard.mark_batches_sealed();
                 }
                 Frame::Shard(header) => loader.shard(header)?,
                 Frame::EarlyUpdates(updates) => early.extend(updates),
@@ -285,9 +285,9 @@ impl Loader {
         if !layout.is_of(arity) {
             return Err(SnapshotError::Damaged("a shard has other columns"));
         }
-        let mut shard = Shard::new(header.id, arity, [].into(), header.created);
+        let mut shard = Shard::new(header.id, arity, [].into(), header.created, THRESHOLDS);
         shard.change(arity, layout, spaces);
-        shard.last_write = header.last_write;
+        shard.set_last_write(header.last_write);
         self.current = Some(Loading::Shard(Box::new(LoadingShard {
             shard,
             builder: BatchBuilder::default(),
@@ -397,8 +397,9 @@ impl Loader {
                     self.earlier.push((ended, Arc::new(shard)));
                     return Ok(());
                 }
-                if let Some(stored) = &mut shard.stored {
-                    Arc::make_mut(stored).earlier = std::mem::take(&mut self.earlier);
+                if shard.stored().is_some() {
+                    shard.stored_mut(&StoreHandle::default()).earlier =
+                        std::mem::take(&mut self.earlier);
                 }
                 self.shards.insert(shard.id, Arc::new(shard));
             }
@@ -422,7 +423,7 @@ impl Loader {
         let stored = self
             .shards
             .values()
-            .map(|shard| shard.bytes + shard.rows * ROW_OVERHEAD_BYTES)
+            .map(|shard| shard.bytes + shard.rows() * ROW_OVERHEAD_BYTES)
             .sum::<u64>();
         if header.last_ts > TIMESTAMP_MAX {
             return Err(SnapshotError::Damaged("the time is out of range"));
@@ -488,18 +489,18 @@ impl LoadingShard {
             .iter()
             .fold(0i64, |sum, (_, diff)| sum.wrapping_add(*diff));
         // A tail may delete rows that are in parts.
-        if count < 0 && self.shard.stored.is_none() {
+        if count < 0 && self.shard.stored().is_none() {
             return Err(SnapshotError::Damaged("a row has a negative count"));
         }
         let count = count as u64;
         let shard = &mut self.shard;
-        shard.rows = shard.rows.wrapping_add(count);
-        shard.bytes = shard
-            .bytes
-            .wrapping_add(count.wrapping_mul(row.byte_len() as u64));
-        shard.content = shard
-            .content
-            .wrapping_add(row_hash(shard.id, row.as_ref()).wrapping_mul(count));
+        let bytes = count.wrapping_mul(row.byte_len() as u64);
+        let content = row_hash(shard.id, row.as_ref()).wrapping_mul(count);
+        shard.set_totals(
+            shard.rows().wrapping_add(count),
+            shard.bytes.wrapping_add(bytes),
+            shard.content().wrapping_add(content),
+        );
         if self.builder.row_bytes() >= BATCH_BYTES {
             self.close_batch();
         }
@@ -507,23 +508,25 @@ impl LoadingShard {
     }
 
     fn close_batch(&mut self) {
-        let batch = std::mem::take(&mut self.builder).finish(&self.shard.spaces);
+        let batch = std::mem::take(&mut self.builder).finish(self.shard.key_spaces());
         self.shard
-            .batches
-            .extend((batch.updates() > 0).then(|| Arc::new(batch)));
+            .append((batch.updates() > 0).then(|| Arc::new(batch)));
     }
 
     fn finish(mut self) -> Result<Shard, SnapshotError> {
         self.close_batch();
         let (mut shard, expected) = (self.shard, self.expected);
-        if let Some(stored) = shard.stored.as_mut().map(Arc::make_mut) {
+        if shard.stored().is_some() {
+            let stored = shard.stored_mut(&StoreHandle::default());
             stored.forest.trees = self.trees;
-            let sums = stored.forest.sums();
-            shard.rows = shard.rows.wrapping_add_signed(sums.count);
-            shard.bytes = shard.bytes.wrapping_add_signed(sums.bytes);
-            shard.content = shard.content.wrapping_add(stored.header.content);
+            let (sums, content) = (stored.forest.sums(), stored.header.content);
+            shard.set_totals(
+                shard.rows().wrapping_add_signed(sums.count),
+                shard.bytes.wrapping_add_signed(sums.bytes),
+                shard.content().wrapping_add(content),
+            );
         }
-        if (shard.rows, shard.bytes, shard.content)
+        if (shard.rows(), shard.bytes, shard.content())
             != (expected.rows, expected.bytes, expected.content)
         {
             return Err(SnapshotError::Damaged(
@@ -550,7 +553,7 @@ impl LoadingStaged {
     }
 
     fn close_batch(&mut self) {
-        let spaces = &self.staged.updates.spaces;
+        let spaces = self.staged.updates.key_spaces();
         let batch = std::mem::take(&mut self.builder).finish(spaces);
         self.staged.put(batch);
     }

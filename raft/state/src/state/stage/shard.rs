@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use repr::{Diff, RowRef, ShardId, Timestamp};
 
-use crate::shard::{Batch, Entry, KeyList, KeySpace, Layout, Shard, consolidate};
+use crate::shard::{Batch, Entry, KeyList, KeySpace, Shard, consolidate};
+use crate::state::THRESHOLDS;
 use crate::state::txn::{Sums, first_duplicate};
 
 /// Number of rows of other commits that are checked during each of these commits.
@@ -39,17 +40,12 @@ pub(in crate::state) struct StagedShard {
 
 impl StagedShard {
     pub(in crate::state) fn new(id: ShardId, stored: Option<&Shard>) -> StagedShard {
-        let spaces = stored.map_or_else(|| [].into(), |shard| shard.spaces.clone());
-        let arity = stored.map_or(0, |shard| shard.arity);
-        let layout = stored.map_or_else(Layout::default, |shard| shard.layout.clone());
+        let unknown = || Shard::new(id, 0, [].into(), 0, THRESHOLDS);
         StagedShard {
             known: stored.is_some(),
             truncate: false,
             grown: false,
-            updates: Shard {
-                layout,
-                ..Shard::new(id, arity, spaces, 0)
-            },
+            updates: stored.map_or_else(unknown, Shard::for_staging),
             sums: Sums::default(),
             sound: stored.is_some(),
             behind: VecDeque::new(),
@@ -89,7 +85,7 @@ impl StagedShard {
         if let Some((first, _)) = updates.peek() {
             self.grow(first.arity());
         }
-        let layout = self.updates.layout.clone();
+        let layout = self.updates.layout().clone();
         let mut entries: Vec<Entry<'_>> = updates
             .map(|(row, diff)| Entry::new(layout.stored(row), 0, diff))
             .collect();
@@ -99,7 +95,7 @@ impl StagedShard {
         }
         let keys: Vec<KeyList> = self
             .updates
-            .spaces
+            .key_spaces()
             .iter()
             .map(|space| KeyList::of(space, entries.iter().map(|entry| entry.row)))
             .collect();
@@ -121,11 +117,10 @@ impl StagedShard {
     /// Handles the first rows after a truncation. If they have more columns than the shard, all
     /// others will, too.
     fn grow(&mut self, arity: usize) {
-        let is_first = self.truncate && self.updates.batches.is_empty();
-        if self.known && is_first && arity > self.updates.arity {
+        let is_first = self.truncate && self.updates.batches().is_empty();
+        if self.known && is_first && arity > self.updates.arity() {
             self.grown = true;
-            self.updates.arity = arity;
-            self.updates.layout = Layout::default();
+            self.updates.widen_staged(arity);
         }
     }
 
@@ -139,11 +134,11 @@ impl StagedShard {
     /// checked when they are committed, which the change does not let happen unless it belongs to
     /// them.
     pub(in crate::state) fn adapt(&mut self, stored: &Shard, spaces: &[KeySpace]) {
-        let arity = stored.arity;
-        let same_columns =
-            self.updates.arity == arity && self.updates.layout.stores_like(&stored.layout, arity);
+        let arity = stored.arity();
+        let same_columns = self.updates.arity() == arity
+            && self.updates.layout().stores_like(stored.layout(), arity);
         if self.truncate && self.known && same_columns {
-            let layout = stored.layout.clone();
+            let layout = stored.layout().clone();
             self.updates.change(arity, layout, spaces.to_vec());
             return;
         }
@@ -156,15 +151,14 @@ impl StagedShard {
     /// the same.
     fn lose_keys(&mut self) {
         self.known = false;
-        self.updates.spaces = [].into();
-        self.updates.layout = Layout::default();
+        self.updates.forget_staged_keys();
     }
 
     /// Handles a truncation: it also deletes everything staged before it.
     fn forget(&mut self) {
         self.truncate = true;
         self.sound = self.known;
-        self.updates.batches.clear();
+        self.updates.discard_staged();
         self.sums = Sums::default();
         self.behind.clear();
     }
@@ -211,7 +205,7 @@ impl StagedShard {
         self.sound &= !stored.has_parts();
         if cleared {
             // The shard is now empty, so insertions are valid and deletions are not.
-            self.sound &= self.updates.batches.iter().all(|batch| batch.only_adds());
+            self.sound &= self.updates.batches().iter().all(|batch| batch.only_adds());
             self.behind.clear();
         }
         if self.sound {
@@ -250,7 +244,7 @@ impl StagedShard {
             let staged = self.updates.count_row(row);
             return staged >= 0 || stored.count_row(row) >= staged.saturating_neg();
         }
-        let keys = self.updates.spaces.iter().enumerate();
+        let keys = self.updates.key_spaces().iter().enumerate();
         keys.filter_map(|(space, keys)| Some((space, keys.key(row)?)))
             .all(|(space, key)| {
                 let hash = crate::shard::hash_row_key(key.as_ref());
@@ -271,7 +265,7 @@ impl StagedShard {
     }
 
     pub(in crate::state) fn batches_at(&self, ts: Timestamp) -> (Vec<Arc<Batch>>, Sums) {
-        let batches = self.updates.batches.iter();
+        let batches = self.updates.batches().iter();
         (
             batches.map(|batch| Arc::new(batch.at_time(ts))).collect(),
             self.sums,
@@ -280,20 +274,20 @@ impl StagedShard {
 
     /// Packed bytes of the rows.
     pub(in crate::state) fn row_bytes(&self) -> u64 {
-        let batches = self.updates.batches.iter();
+        let batches = self.updates.batches().iter();
         batches.map(|batch| batch.row_bytes() as u64).sum()
     }
 
     /// All updates.
     pub(in crate::state) fn iter(&self) -> impl Iterator<Item = (RowRef<'_>, Diff)> {
-        let batches = self.updates.batches.iter();
+        let batches = self.updates.batches().iter();
         batches.flat_map(|batch| batch.iter().map(|(row, _, diff)| (row, diff)))
     }
 
     /// Checks all updates from a snapshot, like chunks when they arrive.
     pub(in crate::state) fn check(&mut self, stored: Option<&Shard>) {
         let rows = |batch: &Arc<Batch>| 0..batch.rows();
-        for batch in &self.updates.batches {
+        for batch in self.updates.batches() {
             for (row, _, diff) in batch.iter() {
                 self.sums.add(self.updates.id, &[Entry::new(row, 0, diff)]);
             }
@@ -301,7 +295,7 @@ impl StagedShard {
         let empty = self.updates.without_rows();
         let stored = if self.truncate { Some(&empty) } else { stored };
         let stands = |stored: &Shard| {
-            let mut batches = self.updates.batches.iter();
+            let mut batches = self.updates.batches().iter();
             batches.all(|batch| rows(batch).all(|row| self.stands(stored, batch, row)))
         };
         self.sound = self.known
@@ -313,7 +307,6 @@ impl StagedShard {
     /// Adds a batch from a snapshot.
     pub(in crate::state) fn put(&mut self, batch: Batch) {
         self.updates
-            .batches
-            .extend((batch.updates() > 0).then(|| Arc::new(batch)));
+            .append((batch.updates() > 0).then(|| Arc::new(batch)));
     }
 }

@@ -40,14 +40,16 @@ impl ShardWrites<'_> {
         let (mut own, mut sums, mut writes) = (shard.without_rows(), Sums::default(), self.writes);
         match self.staged.filter(|_| !writes.truncate) {
             Some(staged) if staged.known && staged.updates.is_defined_like(shard) => {
-                (own.batches, sums) = staged.batches_at(ts)
+                let (batches, staged_sums) = staged.batches_at(ts);
+                own.append(batches);
+                sums = staged_sums;
             }
             Some(staged) => writes = writes.after(staged),
             None => {}
         }
         let entries = checked_entries(shard, &writes, ts)?;
         sums.add(shard.id, &entries);
-        own.batches.extend(
+        own.append(
             split(&entries)
                 .iter()
                 .filter(|some| !some.is_empty())
@@ -109,8 +111,8 @@ impl State {
         let (own, mut sums) = all.into_batches(shard, ts)?;
         let holds = |proof: &&Proof| {
             clears
-                || shard.created == ts && shard.rows == 0
-                || shard.last_write <= proof.at
+                || shard.created() == ts && shard.rows() == 0
+                || shard.last_write() <= proof.at
                 || !load.is_some_and(|load| may_conflict(shard, load))
                     && self.has_history(shard.id, proof.at)
                     && shard.horizon() <= proof.at
@@ -154,20 +156,20 @@ impl State {
         if clears {
             sums.merge(Sums::clearing(shard));
         }
-        if i128::from(shard.rows) + sums.rows < 0 || i128::from(shard.bytes) + sums.bytes < 0 {
+        if i128::from(shard.rows()) + sums.rows < 0 || i128::from(shard.bytes) + sums.bytes < 0 {
             return Err(Outcome::missing_row(shard.id));
         }
         Ok(Prepared {
             shard: shard.id,
             clears,
-            batches: own.batches,
+            batches: own.batches().to_vec(),
             sums,
             load: load.cloned().map(Box::new),
         })
     }
 
     pub(super) fn is_fenced(&self, txn: &Txn, shard: &Shard, ts: Timestamp) -> bool {
-        let fence = shard.stored.as_ref().and_then(|stored| stored.header.fence);
+        let fence = shard.stored().and_then(|stored| stored.header.fence);
         fence.is_some_and(|(until, owner)| {
             ts < until && owner != txn.token.session && !self.private.written.contains(&shard.id)
         })
@@ -193,7 +195,7 @@ impl State {
 }
 
 fn may_conflict(shard: &Shard, load: &Load) -> bool {
-    !shard.spaces.is_empty() || load.forest.has_deletions()
+    !shard.key_spaces().is_empty() || load.forest.has_deletions()
 }
 
 /// Whether a row that `own` deletes, or a key that it adds, has changed after `at`. The rows of
@@ -201,7 +203,7 @@ fn may_conflict(shard: &Shard, load: &Load) -> bool {
 fn conflicts(shard: &Shard, own: &Shard, at: Timestamp, is_large: bool) -> bool {
     let conflicts = |row: RowRef<'_>| {
         let mut keys = shard
-            .spaces
+            .key_spaces()
             .iter()
             .enumerate()
             .filter_map(|(space, keys)| Some((space, keys.key(row)?)));
@@ -214,7 +216,7 @@ fn conflicts(shard: &Shard, own: &Shard, at: Timestamp, is_large: bool) -> bool 
     if is_large {
         shard.entries_after(at).any(|entry| conflicts(entry.row))
     } else {
-        own.batches
+        own.batches()
             .iter()
             .any(|batch| (0..batch.rows()).any(|row| conflicts(batch.row(row))))
     }
