@@ -4,8 +4,8 @@ use repr::SqlError;
 use repr::{Diff, RowRef, ShardId, Timestamp};
 use std::ops::Range;
 use std::sync::Arc;
-use storage::RowSplits;
 use storage::WorkerShare;
+use table_engine::shard::RowSplits;
 
 /// The tables as a replica reads them.
 ///
@@ -64,7 +64,10 @@ pub struct TableWrite {
 pub enum Written {
     Rows(Arc<dyn TableUpdates>),
     /// Too many for memory. They are read like a snapshot.
-    Segments(Arc<[storage::Segment]>, storage::Layout),
+    Segments(
+        Arc<[table_engine::table::Segment]>,
+        table_engine::shard::Layout,
+    ),
 }
 
 /// Shared, immutable updates. All times are at or after the upper of the previous changes.

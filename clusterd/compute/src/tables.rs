@@ -8,7 +8,8 @@ use repr::{Diff, Row, RowPacker, RowRef, ShardId, Timestamp};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
-use storage::{Batch, Event, History, HistoryScan, Layout, ReadError, Storage, WorkerShare};
+use storage::{Event, History, HistoryScan, ReadError, Storage, WorkerShare};
+use table_engine::shard::{Batch, Layout};
 
 impl TableFeed for Storage {
     fn snapshot(
@@ -43,7 +44,7 @@ impl TableSnapshot for History {
         History::updates(self)
     }
 
-    fn splits(&self, peers: usize) -> storage::RowSplits {
+    fn splits(&self, peers: usize) -> table_engine::shard::RowSplits {
         History::splits(self, peers)
     }
 

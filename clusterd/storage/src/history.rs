@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use parts::KeyRange;
 use repr::{Diff, RowPacker, RowRef, ShardId, Timestamp};
-use state::shard::{Batch, Cursor, Layout, Shard};
 use state::{ReadError, State};
+use table_engine::shard::{Batch, Cursor, Layout, RowSplits, Shard};
 
+use crate::ReadAhead;
 use crate::share::{self, WorkerShare};
-use crate::{ReadAhead, RowSplits};
 
 /// If there are more than this many updates per row, most of them cancel out. Then they are
 /// consolidated before they are returned: otherwise the new arrangement would need memory for

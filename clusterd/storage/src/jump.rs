@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use repr::{Diff, Row, ShardId, Timestamp};
 use state::State;
-use state::shard::Layout;
-use state::shard::SnapshotCursor;
-use state::table::Segment;
+use table_engine::shard::Layout;
+use table_engine::shard::SnapshotCursor;
+use table_engine::table::Segment;
 
 /// The state changed in one step, because a snapshot was installed or a listener was too slow.
 #[derive(Clone)]

@@ -10,7 +10,7 @@
 //! for the index ([`Storage::wait_applied`]) continue.
 //!
 //! The life of one read: [`Storage::view`] gives a state that never changes; [`State::readable`]
-//! says whether a shard can be read at a timestamp; [`state::table`] and [`history`] read
+//! says whether a shard can be read at a timestamp; [`table_engine::table`] and [`history`] read
 //! it without locks and without copying batches.
 //!
 //! Caveats:
@@ -34,8 +34,6 @@ use arc_swap::ArcSwap;
 use repr::{ShardId, Timestamp};
 pub use state::ReadError;
 
-pub use state::shard::{Batch, Layout, RowSplits};
-pub use state::table::Segment;
 use state::{Changes, State};
 use tokio::sync::watch;
 

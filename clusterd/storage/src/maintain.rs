@@ -1,7 +1,7 @@
 //! Merges and indexes batches outside of the apply path.
 
 use state::State;
-use state::shard::MergeDone;
+use table_engine::shard::MergeDone;
 
 /// The result of one round of merging.
 #[derive(Debug, Default)]

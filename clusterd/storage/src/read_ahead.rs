@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use parts::{KeyRange, Result};
 use repr::{Diff, Row, RowPacker, RowRef, SqlError, Timestamp};
-use state::shard::Layout;
-use state::table::{Segment, SegmentCursor};
+use table_engine::shard::Layout;
+use table_engine::table::{Segment, SegmentCursor};
 
 use crate::WorkerShare;
 

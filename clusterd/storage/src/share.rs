@@ -10,10 +10,10 @@
 
 use parts::KeyRange;
 use repr::RowRef;
-use state::shard::Batch;
-use state::shard::RowSplits;
-use state::table::Segment;
 use std::sync::Arc;
+use table_engine::shard::Batch;
+use table_engine::shard::RowSplits;
+use table_engine::table::Segment;
 
 /// For fewer rows, hashing them all costs less than sampling.
 const ROWS_MIN: usize = 4096;

@@ -10,8 +10,8 @@ use catalog::{Item, ItemKind};
 use planner::builtin;
 use planner::statement::ddl::rules::predicate_of;
 use repr::{Datum, GlobalId};
-use state::shard::Tree;
 use std::collections::BTreeMap;
+use table_engine::shard::Tree;
 
 /// The number of rows of an item that stores them.
 fn stored_rows(ctx: &BuiltinCtx<'_>, item: &Item) -> Option<u64> {

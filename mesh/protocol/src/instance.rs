@@ -96,7 +96,7 @@ pub enum ProcessOrder {
 }
 
 /// For each table of a new dataflow, the bounds between the ranges of rows that its workers read.
-pub type Splits = BTreeMap<ShardId, state::shard::RowSplits>;
+pub type Splits = BTreeMap<ShardId, table_engine::shard::RowSplits>;
 
 /// Whether and when a dataflow is built.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

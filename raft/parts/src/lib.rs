@@ -3,7 +3,8 @@
 //! What this is: their format, and how to write, search, sort and merge them. An [`Entry`] is a key,
 //! a value, a time and a difference. Keys and values are bytes here.
 //!
-//! What this is not: it knows no tables (crate `state`), and reaches files only through a [`Store`].
+//! What this is not: it knows no tables (crate `table_engine`), and reaches files only through a
+//! [`Store`].
 //!
 //! The life of an entry: a [`Sorter`] buffers it and hands it to a [`RunWriter`], which packs
 //! [`Block`]s into files. The result is a [`Run`]. [`find`] and [`Merge`] read runs, and a

@@ -11,7 +11,6 @@ use crate::keys::KeyOp;
 use crate::lock::{Lock, LockRequest, NotLocked, Notification, Unlock};
 use crate::node::{Authority, NodeStatus, Placement, ProcessNodes};
 use crate::state::ReservedNumbers;
-use crate::table::Violation;
 use catalog::access::{Membership, RoleDetails};
 use catalog::external::External;
 use catalog::functions::UserFunction;
@@ -34,6 +33,7 @@ use repr::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use table_engine::table::Violation;
 
 /// One log entry of ENV.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -7,7 +7,8 @@
 //! node.
 //!
 //! What this is not: no types of the catalog (crate `catalog`), no replication (crate `raft`), no
-//! planning (plans are opaque bytes and a hash here), no waiting.
+//! planning (plans are opaque bytes and a hash here), no storage of rows (crate `table_engine`), no
+//! waiting.
 //!
 //! The life of one write: a gateway sends a [`command::Txn`]. The ENV leader packs all waiting
 //! transactions into one [`command::Command::Batch`], which becomes one log entry. `State::apply`
@@ -15,17 +16,13 @@
 //! [`command::Outcome`], and returns outcomes and changes as one `Applied`.
 //!
 //! The life of a row: it arrives packed. Apply sorts a transaction's rows into one immutable
-//! [`shard::Batch`] with the entry's timestamp. Readers and dataflows share this batch. Small
+//! [`Batch`](table_engine::shard::Batch) with the entry's timestamp. Readers and dataflows share this batch. Small
 //! batches are merged within apply; large ones outside of it, by [`State::merge_jobs`]. A merge
 //! changes nothing that can be read.
 //!
 //! Caveats:
 //! * The batches of a large table are only its newest updates. The others are in parts, which apply
-//!   never reads: readers use [`table::Table`], and writers [`State::prove`].
-//! * TRUNCATE does not read the rows, but their memory is freed only when no one can read the old
-//!   content any more.
-//! * If a key has changed thousands of times in the history that is kept, looking it up is slow
-//!   at any time except the latest, because all its versions are examined.
+//!   never reads: readers use [`Table`](table_engine::table::Table), and writers [`State::prove`].
 
 pub mod audit;
 pub mod command;
@@ -34,14 +31,11 @@ pub mod lock;
 mod new_keys;
 pub mod node;
 pub mod progress;
-pub mod shard;
 pub mod state;
-pub mod table;
 #[cfg(test)]
 mod tests;
 
 pub use command::{Batch, Command, NodeOp, Outcome, Txn};
 pub use new_keys::NewKeys;
 pub use node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement, ProcessNodes};
-pub use shard::Shard;
 pub use state::{Applied, Changes, ReadError, Signal, State};

@@ -3,9 +3,9 @@
 use catalog::{ItemKind, KeyConstraint};
 use repr::GlobalId;
 use serde::{Deserialize, Serialize};
+use table_engine::shard::{Batch, KeySpace};
 
 use crate::State;
-use crate::shard::{Batch, KeySpace};
 
 /// Indexing this many rows takes about a millisecond.
 const FEW_ROWS: usize = 10_000;

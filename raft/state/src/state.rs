@@ -37,12 +37,12 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use repr::{ClusterId, GlobalId, ShardId, Timestamp};
+use table_engine::shard::{Batch, Layout, MergeDone, MergeJob, Shard, Thresholds};
 use thiserror::Error;
 
 use crate::audit::Audit;
 use crate::command::Outcome;
 use crate::lock::Notification;
-use crate::shard::{Batch, Layout, MergeDone, MergeJob, ROW_OVERHEAD_BYTES, Shard, Thresholds};
 use catalog::Catalog;
 use catalog::session::{Gateway, Session};
 
@@ -63,7 +63,7 @@ use stage::Stages;
 
 /// How long history stays readable without a hold. This is longer than a failover and a retry take.
 pub const READ_WINDOW_US: u64 = 5_000_000;
-/// Below [`PARTS_LEVEL`], the maximum size of all rows, with [`ROW_OVERHEAD_BYTES`] added for each.
+/// Below [`PARTS_LEVEL`], the maximum size of all rows, with `ROW_OVERHEAD_BYTES` added for each.
 pub const STORED_BYTES_MAX: u64 = 4 << 30;
 
 /// Maximum number of bytes that one transaction may stage.
@@ -110,7 +110,7 @@ pub struct State {
     chain: u64,
     private: private::PrivateChanges,
     manifest: manifest::Manifest,
-    store: crate::shard::StoreHandle,
+    store: table_engine::shard::StoreHandle,
 }
 
 /// The result of applying an entry.
@@ -135,7 +135,7 @@ pub struct Changes {
     /// occur in more than one of them.
     pub writes: Vec<(ShardId, Arc<Batch>)>,
     /// Further updates at `ts`: loads, and truncations of tables with parts.
-    pub segments: Vec<(ShardId, crate::table::Segment)>,
+    pub segments: Vec<(ShardId, table_engine::table::Segment)>,
     /// The parts that the state has got.
     pub parts: Vec<Arc<parts::Part>>,
     /// How the rows of these shards are stored, if some do not have all columns.
@@ -268,7 +268,7 @@ impl State {
         &self.leases
     }
 
-    /// Size of the rows of all shards: packed bytes, and [`ROW_OVERHEAD_BYTES`] for each row.
+    /// Size of the rows of all shards: packed bytes, and `ROW_OVERHEAD_BYTES` for each row.
     pub fn stored_bytes(&self) -> u64 {
         self.stored_bytes
     }

@@ -92,7 +92,7 @@ impl TableSnapshot for MemSnapshot {
     }
 
     /// Also of small tables, so that a row and its deletion often go to different workers.
-    fn splits(&self, peers: usize) -> storage::RowSplits {
+    fn splits(&self, peers: usize) -> table_engine::shard::RowSplits {
         let sample = self
             .updates
             .iter()
@@ -100,7 +100,7 @@ impl TableSnapshot for MemSnapshot {
             .filter(|_| peers > 1);
         let mut splits = Vec::from_iter(sample.map(|(row, ..)| row.as_bytes().to_vec()));
         splits.sort();
-        storage::RowSplits {
+        table_engine::shard::RowSplits {
             key: None,
             bounds: splits.into(),
         }

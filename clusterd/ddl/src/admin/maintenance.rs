@@ -17,8 +17,8 @@ use session::adapter::read_point::ReadPoint;
 use session::statement::output::Output;
 use session::transaction::failure::Failure;
 use session::transaction::row_access::{CoveredBy, RowAccess};
-use state::Shard;
 use state::lock::LockMode;
+use table_engine::shard::Shard;
 
 pub(super) async fn reindex(attempt: &mut Attempt<'_>, shards: &[ShardId]) -> Result<Output> {
     let env = &attempt.adapter.env;

@@ -16,8 +16,8 @@ use session::statement::new_rows::new_rows_by;
 use session::transaction::reads::Read;
 use session::transaction::references::violated;
 use session::transaction::row_access::{CoveredBy, RowAccess};
-use state::shard::Shard;
 use std::sync::Arc;
+use table_engine::shard::Shard;
 
 /// Rows read between two checks for cancellation.
 const CHECK_ROWS: usize = 1 << 12;

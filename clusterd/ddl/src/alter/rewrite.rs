@@ -27,10 +27,10 @@ use session::transaction::row_access::{CoveredBy, RowAccess};
 use session::transaction::ROW_BYTES;
 use state::State;
 
-use state::shard::{KeySpace, Shard};
-use state::table::RowCursor;
 use std::collections::HashSet;
 use std::sync::Arc;
+use table_engine::shard::{KeySpace, Shard};
+use table_engine::table::RowCursor;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Rows processed before other tasks may use the thread and cancellation is checked.

@@ -15,7 +15,7 @@ use session::statement::compiled::{Compiled, CompiledDml, DmlKind};
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
 use state::State;
-use state::shard::Shard;
+use table_engine::shard::Shard;
 
 /// A scan of a table of this size takes long enough to hold up other statements.
 const LARGE_BYTES: u64 = 32 << 20;

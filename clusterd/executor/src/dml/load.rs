@@ -1,8 +1,8 @@
 //! INSERT, UPDATE, DELETE and MERGE of more rows than fit into memory: chunk by chunk into a load.
 
 use session::Attempt;
-use state::Shard;
 use std::sync::Arc;
+use table_engine::shard::Shard;
 
 use catalog::Item;
 use optimizer::optimize::{SelectPath, TableAccess};

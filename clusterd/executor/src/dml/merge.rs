@@ -8,9 +8,9 @@ use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::compiled::CompiledDml;
 use session::transaction::row_access::{CoveredBy, RowAccess};
-use state::shard::Shard;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use table_engine::shard::Shard;
 
 /// Adds the changes that the rows of a MERGE stand for: see [`planner::plans::MergePlan`].
 pub(super) fn merge_rows(

@@ -28,8 +28,8 @@ use session::transaction::Transaction;
 use session::transaction::failure::Failure;
 use session::transaction::reads::Read;
 use session::transaction::row_access::{CoveredBy, RowAccess};
-use state::shard::Shard;
 use std::sync::Arc;
+use table_engine::shard::Shard;
 use touched::{ArbiterKey, KeyState, TouchedKeys};
 
 /// With more rows, the lookups take about a millisecond and block their thread.

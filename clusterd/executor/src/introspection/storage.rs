@@ -10,10 +10,10 @@ use node::maintenance::status;
 use parts::PartId;
 use repr::{Datum, RowArena};
 use session::monitoring::reports::Reports;
-use state::shard::TreeKey;
 use state::{NodeStatus, State};
 use std::collections::BTreeMap;
 use system_catalog::table::Table;
+use table_engine::shard::TreeKey;
 
 pub(super) fn tables(env: &Env, table: &mut Table) {
     let state = env.storage().view();

@@ -17,12 +17,12 @@ use session::adapter::system_relations;
 use session::adapter::system_relations::{SystemIndex, SystemRelation};
 use session::registry::CancelHandle;
 use session::transaction::row_access::{CoveredBy, RowAccess};
-use state::Shard;
-use state::table::{IndexReader, Pieces};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use std::sync::{Arc, OnceLock};
+use table_engine::shard::Shard;
+use table_engine::table::{IndexReader, Pieces};
 
 type Rows = Vec<(Row, Diff)>;
 

@@ -15,7 +15,7 @@ pub struct TableView {
 }
 
 impl TableView {
-    pub fn check(&self, shard: ShardId) -> Result<&Arc<state::shard::Shard>> {
+    pub fn check(&self, shard: ShardId) -> Result<&Arc<table_engine::shard::Shard>> {
         let found = self
             .state
             .shard(shard)

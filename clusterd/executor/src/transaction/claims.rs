@@ -18,9 +18,9 @@ use session::transaction::Transaction;
 use session::transaction::claims::{Claim, ClaimTarget, Writer};
 use session::transaction::failure::{Failure, LockRetry, WaitManner, WantedLocks};
 use session::transaction::reads::Read;
-use state::Shard;
 use state::command::CatalogOp;
 use state::lock::{Lock, LockMode, LockObject, TABLE_LOCKS_LEVEL};
+use table_engine::shard::Shard;
 
 /// A transaction that would have more locks on rows locks their table instead.
 pub(super) const LOCKS_MAX: usize = 100_000;
@@ -271,8 +271,11 @@ pub(super) fn locked_by_others(attempt: &Attempt<'_>) -> Vec<LockObject> {
         return vec![];
     }
     let locked = attempt.txn.writes().iter().flat_map(|(shard, writes)| {
-        let changes_many =
-            writes.truncate || writes.loads.iter().any(state::shard::Forest::has_deletions);
+        let changes_many = writes.truncate
+            || writes
+                .loads
+                .iter()
+                .any(table_engine::shard::Forest::has_deletions);
         view.locks_in_the_way(
             attempt.context.session(),
             *shard,

@@ -25,9 +25,9 @@ use session::transaction::failure::{Failure, LockRetry, ReadConflict, WantedLock
 use session::transaction::{Transaction, TransactionBlock};
 use state::command::{CatalogOp, Check};
 use state::lock::{Lock, LockMode, NotLocked, Unlock};
-use state::shard::TreeKey;
 use state::{Outcome, Txn};
 use std::collections::BTreeMap;
+use table_engine::shard::TreeKey;
 
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use crate::transaction::commit::CHUNK_BYTES;
 use repr::{Diff, Row, RowRef, Timestamp};
 use session::transaction::ROW_BYTES;
 use session::transaction::row_access::{CoveredBy, RowAccess};
-use state::Shard;
+use table_engine::shard::Shard;
 
 /// A chunk of deletions ends when this many consecutive rows are kept. The next chunk starts after
 /// them.

@@ -21,7 +21,7 @@ use session::transaction::ROW_BYTES;
 use state::Txn;
 use state::command::{Check, Holders, Load, Write};
 use state::state::PARTS_LEVEL;
-use state::table::LoadWriter;
+use table_engine::table::LoadWriter;
 
 use super::catalog_ops::show_own_ops;
 use super::claims::claim_table;

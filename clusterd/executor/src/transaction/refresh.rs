@@ -15,9 +15,9 @@ use session::adapter::read_point::ReadPoint;
 use session::rights::rights_check;
 use session::transaction::Transaction;
 use state::command::Check;
-use state::shard::RebaseError;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use table_engine::shard::RebaseError;
 
 /// Why a block keeps its read point.
 pub enum RefreshError {

@@ -14,8 +14,9 @@ use session::transaction::row_access::{CoveredBy, RowAccess};
 use session::transaction::{Transaction, consolidate, sort_by_row};
 use state::Txn;
 use state::command::{Token, Write};
-use state::state::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX};
+use state::state::STORED_BYTES_MAX;
 use std::sync::Arc;
+use table_engine::shard::ROW_OVERHEAD_BYTES;
 
 /// Maximum number of rows in a table, with multiplicity. Sums of such numbers do not overflow.
 const ROWS_MAX: u64 = STORED_BYTES_MAX / ROW_OVERHEAD_BYTES;

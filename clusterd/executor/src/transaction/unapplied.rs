@@ -22,7 +22,8 @@ use session::statement::prepared::Prepared;
 use session::transaction::{ROW_BYTES, Transaction};
 use state::Txn;
 use state::command::Write;
-use state::state::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX};
+use state::state::STORED_BYTES_MAX;
+use table_engine::shard::ROW_OVERHEAD_BYTES;
 
 /// Applying more rows than this would block other sessions on the thread.
 const INLINE_ROWS_MAX: usize = 1_000;

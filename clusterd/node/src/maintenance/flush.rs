@@ -39,7 +39,7 @@ pub(super) async fn run(env: Arc<Env>, mut pacer: Pacer) {
 async fn round(env: &Env) -> Result<bool> {
     let state = env.storage().view();
     // This comes first, because it frees the space that a flush may lack.
-    let is_unreadable = |shard: &&Arc<state::Shard>| {
+    let is_unreadable = |shard: &&Arc<table_engine::shard::Shard>| {
         shard
             .first_truncation()
             .is_some_and(|ended| Some(ended) <= state.since(shard.id))

@@ -8,9 +8,10 @@ use host::Instant;
 use parking_lot::Mutex;
 use parts::{Compaction, Result, Run, Store};
 use repr::{ShardId, Timestamp};
+use state::State;
 use state::command::{Holders, PartOp};
-use state::shard::TreeKey;
-use state::{Shard, State};
+use table_engine::shard::Shard;
+use table_engine::shard::TreeKey;
 
 use super::{FAILURE_PAUSE_MAX, Pacer, propose};
 use crate::env::Env;

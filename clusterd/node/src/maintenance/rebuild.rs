@@ -8,7 +8,7 @@ use std::sync::Arc;
 use parts::{PartId, Result, Run};
 use repr::ShardId;
 use state::command::{Holders, PartOp};
-use state::shard::TreeKey;
+use table_engine::shard::TreeKey;
 
 use super::propose;
 use crate::env::Env;

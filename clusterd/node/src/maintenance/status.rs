@@ -6,8 +6,9 @@ use host::metrics::gauge;
 use parts::Run;
 use protocol::monitoring::StorageReport;
 use repr::ShardId;
+use state::State;
 use state::state::{COPIES, ListedPart};
-use state::{Shard, State};
+use table_engine::shard::Shard;
 
 use crate::env::Env;
 

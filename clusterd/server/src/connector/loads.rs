@@ -11,9 +11,9 @@ use repr::error::Result;
 use session::transaction::ROW_BYTES;
 use state::State;
 use state::command::{Check, Holders, Load, Write};
-use state::shard::Forest;
-use state::table::LoadWriter;
 use storage::{PartFiles, StorageConfig};
+use table_engine::shard::Forest;
+use table_engine::table::LoadWriter;
 
 /// As many as tables are copied at a time. Each has its own buffers for sorting.
 const WRITERS_MAX: usize = 4;

@@ -28,7 +28,7 @@ pub struct CopyIn {
     /// Size of the decoded rows at which they are moved into the load.
     pub held_bytes_max: usize,
     /// With the number of rows that it has.
-    pub load: Option<(Box<state::table::LoadWriter>, u64)>,
+    pub load: Option<(Box<table_engine::table::LoadWriter>, u64)>,
     pub progress: Arc<CopyProgress>,
     /// `None`: the data comes from the client.
     pub remote: Option<Remote>,

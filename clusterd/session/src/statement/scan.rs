@@ -11,9 +11,9 @@ use plan::scalar::EvalCtx;
 use repr::error::Result as SqlResult;
 use repr::{Diff, Row, ShardId, SqlError, Timestamp};
 use state::State;
-use state::table::RowCursor;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use table_engine::table::RowCursor;
 
 /// Number of rows read from the table at a time.
 const ROWS_AT_A_TIME: usize = 256;

@@ -5,9 +5,10 @@ use crate::transaction::references::Side;
 use crate::transaction::row_access::{CoveredBy, RowAccess};
 use catalog::lock_mode::RowLockMode;
 use repr::{Diff, GlobalId, Row, ShardId, Timestamp};
+use state::State;
 use state::command::Check;
 use state::lock::{Lock, LockMode, LockObject};
-use state::{Shard, State};
+use table_engine::shard::Shard;
 
 /// The key space in the locks of rows that have no key.
 const WHOLE_ROWS: u32 = u32::MAX;

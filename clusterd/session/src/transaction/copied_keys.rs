@@ -6,8 +6,8 @@ use catalog::Table;
 use copy_format::decode::DecodedRow;
 use copy_format::origins::Origins;
 use repr::Row;
-use state::Shard;
-use state::shard::KeySpace;
+use table_engine::shard::KeySpace;
+use table_engine::shard::Shard;
 
 /// Hashes of the keys in one COPY FROM. The rows themselves have been moved into the transaction.
 pub struct CopiedKeys {

@@ -10,9 +10,9 @@ use node::env::transfer::replicate;
 use repr::error::Result;
 use repr::{ShardId, Timestamp};
 use state::command::{Check, Holders, Load, Proof};
-use state::shard::Forest;
-use state::table::LoadWriter;
 use std::sync::Arc;
+use table_engine::shard::Forest;
+use table_engine::table::LoadWriter;
 
 /// The state that all loads of a transaction share.
 #[derive(Clone)]

@@ -3,8 +3,8 @@
 //! Every row or absence behind a result, a count or an error has to be in the [read set](super::reads). So clippy bans
 //! [`Shard::table`] in the crates that run statements, and each access says how the commit covers it.
 
-use state::Shard;
-use state::table::Table;
+use table_engine::shard::Shard;
+use table_engine::table::Table;
 
 /// How the commit covers the rows that a statement looks at.
 #[derive(Clone, Copy)]

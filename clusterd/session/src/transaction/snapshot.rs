@@ -4,11 +4,12 @@ use super::{Queued, Transaction};
 use crate::adapter::read_point::ReadPoint;
 use repr::error::Result;
 use repr::{ShardId, SqlError, Timestamp};
-use state::shard::RebaseError;
-use state::{Outcome, Shard, State, Txn};
+use state::{Outcome, State, Txn};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::ast::SnapshotId;
+use table_engine::shard::RebaseError;
+use table_engine::shard::Shard;
 
 impl Transaction {
     pub fn read_point(&self) -> Option<&ReadPoint> {

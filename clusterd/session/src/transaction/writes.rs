@@ -26,7 +26,7 @@ pub fn gap() -> (Row, Diff) {
 pub struct ShardWrites {
     pub truncate: bool,
     /// Updates that are in parts.
-    pub loads: Vec<state::shard::Forest>,
+    pub loads: Vec<table_engine::shard::Forest>,
     pub updates: Vec<(Row, Diff)>,
     /// The number of `updates`, at their end, that the scratch state lacks: see
     /// `executor::transaction::unapplied`.
@@ -153,7 +153,7 @@ impl Transaction {
     }
 
     /// Claims the keys that these updates of a table change.
-    pub fn claim_updates(&mut self, table: &state::Shard, updates: &[(Row, Diff)]) {
+    pub fn claim_updates(&mut self, table: &table_engine::shard::Shard, updates: &[(Row, Diff)]) {
         Claim::of_updates(table, updates, &mut self.claims);
     }
 

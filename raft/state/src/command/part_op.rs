@@ -6,9 +6,9 @@ use catalog::session::Gateway;
 use parts::{PartId, Run};
 use repr::{NodeId, ShardId, Timestamp};
 use serde::{Deserialize, Serialize};
+use table_engine::shard::{Forest, TreeKey};
 
 use crate::Outcome;
-use crate::shard::{Forest, TreeKey};
 
 /// For each new part, the nodes on whose disks it is durable.
 pub type Holders = BTreeMap<PartId, BTreeSet<NodeId>>;

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use repr::{ShardId, Timestamp};
+use table_engine::shard::{Batch as Updates, Layout};
 
 use super::stage::Deleted;
 use super::{Applied, Changes, Signal, State};
 use crate::command::{Batch, Command, Outcome};
 use crate::node::ProcessNodes;
-use crate::shard::{Batch as Updates, Layout};
 use catalog::session::{Gateway, Session};
 
 /// Timestamps stay below this, so that sums of them cannot overflow. Later clock values are
@@ -21,7 +21,7 @@ pub(super) const TIMESTAMP_MAX: Timestamp = i64::MAX as Timestamp;
 pub(super) struct Effects {
     pub(super) writes: Vec<(ShardId, Arc<Updates>)>,
     pub(super) layouts: BTreeMap<ShardId, Layout>,
-    pub(super) segments: Vec<(ShardId, crate::table::Segment)>,
+    pub(super) segments: Vec<(ShardId, table_engine::table::Segment)>,
     pub(super) parts: Vec<Arc<parts::Part>>,
     pub(super) touched: BTreeSet<ShardId>,
     pub(super) catalog_changed: bool,

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use repr::{ClusterId, GlobalId, Level, NodeId, RoleId, Row, ShardId, SqlType, Timestamp};
+use table_engine::shard::ROW_OVERHEAD_BYTES;
+use table_engine::shard::{KeySpace, Shard};
 
 use super::stage::Stages;
-use super::{ROW_OVERHEAD_BYTES, State, THRESHOLDS};
+use super::{State, THRESHOLDS};
 use crate::command::{CatalogOp, Outcome};
 use crate::lock::TABLE_LOCKS_LEVEL;
-use crate::shard::{KeySpace, Shard};
 use catalog::access::{Membership, RoleDetails};
 use catalog::grants::{DefaultsOf, Grant, Grants};
 use catalog::{
@@ -771,7 +772,7 @@ impl State {
         for shard in dropped.iter().filter_map(|item| item.shard()) {
             if let Some(gone) = self.shards.remove(&shard) {
                 self.manifest.remove(gone.parts());
-                self.stored_bytes -= gone.bytes + gone.rows * ROW_OVERHEAD_BYTES;
+                self.stored_bytes -= gone.bytes + gone.rows() * ROW_OVERHEAD_BYTES;
             }
         }
         self.forget_sequences(list);

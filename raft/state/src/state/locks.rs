@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use repr::{Diff, NodeId, Row, RowRef, ShardId};
 use serde::{Deserialize, Serialize};
+use table_engine::shard::Shard;
 
 use super::{Signal, State};
 use crate::audit::Audit;
@@ -20,7 +21,6 @@ use crate::command::{CatalogOp, Outcome, Txn};
 use crate::lock::{
     AdvisoryKey, IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Unlock,
 };
-use crate::shard::Shard;
 use catalog::lock_mode::RowLockMode;
 use catalog::session::{Gateway, Session};
 

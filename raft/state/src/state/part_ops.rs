@@ -7,12 +7,12 @@ use catalog::ItemKind;
 use catalog::session::Gateway;
 use parts::{Part, Run, Store, Sums};
 use repr::{Level, ShardId};
+use table_engine::shard::{Forest, Shard, StoreHandle, TreeKey};
+use table_engine::table::LoadWriter;
 
 use super::State;
 use crate::Outcome;
 use crate::command::{COMMAND_BYTES_MAX, Holders, PartOp};
-use crate::shard::{Forest, Shard, StoreHandle, TreeKey};
-use crate::table::LoadWriter;
 
 /// From this feature level on, tables can have parts.
 pub const PARTS_LEVEL: Level = Level(2);

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use repr::ShardId;
+use table_engine::shard::RebaseError;
 
 use super::State;
 use super::apply::Effects;
 use crate::command::{Outcome, Txn};
-use crate::shard::RebaseError;
 
 /// What distinguishes a private copy from the committed state. Empty in that.
 #[derive(Clone, Debug, Default)]
@@ -21,7 +21,7 @@ pub(super) struct PrivateChanges {
 }
 
 impl PrivateChanges {
-    pub(super) fn checked_spaces(&self, shard: &crate::Shard) -> Vec<usize> {
+    pub(super) fn checked_spaces(&self, shard: &table_engine::shard::Shard) -> Vec<usize> {
         (0..shard.key_spaces().len())
             .filter(|space| !self.deferred.contains(&(shard.id, *space as u32)))
             .collect()

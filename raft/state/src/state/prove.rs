@@ -7,13 +7,13 @@ use std::borrow::Cow;
 
 use parts::Result;
 use repr::{Row, RowRef, ShardId, Timestamp};
+use table_engine::shard::Shard;
+use table_engine::table::{DerivedRuns, Validation, conform};
 
 use super::State;
 use super::txn::ShardWrites;
 use crate::command::{CatalogOp, Check, Load, Outcome, Proof, Txn};
 use crate::lock::{LockObject, LockTarget};
-use crate::shard::Shard;
-use crate::table::{DerivedRuns, Validation, conform};
 
 /// If more rows have changed, those of a predicate count as changed, too.
 const CHANGED_ROWS_MAX: usize = 1 << 22;

@@ -19,8 +19,6 @@ use crate::audit::AuditEvent;
 use crate::command::{Outcome, Write as RowWrite};
 use crate::keys::Keys;
 use crate::node::{Authority, ProcessNodes};
-use crate::shard::{Cursor, StoredHeader, TreeKey};
-use crate::shard::{Layout, Shard};
 use catalog::access::RoleGraph;
 use catalog::external::External;
 use catalog::functions::UserFunction;
@@ -42,6 +40,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::sync::Arc;
+use table_engine::shard::{Cursor, StoredHeader, TreeKey};
+use table_engine::shard::{Layout, Shard};
 use thiserror::Error;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -576,7 +576,7 @@ impl Frames<'_> {
 
     fn rows(
         &mut self,
-        batches: &[Arc<crate::shard::Batch>],
+        batches: &[Arc<table_engine::shard::Batch>],
         since: Timestamp,
     ) -> Result<(), SnapshotError> {
         let batches = batches.iter().filter(|batch| !batch.has_ended(since));

@@ -16,10 +16,10 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use repr::{Diff, Level, ShardId};
+use table_engine::shard::{Batch, KeySpace, MergeDone, MergeJob, Shard};
 
 use super::{STAGED_BYTES_MAX, STAGED_BYTES_TOTAL_MAX, State};
 use crate::command::{Outcome, Token, Write};
-use crate::shard::{Batch, KeySpace, MergeDone, MergeJob, Shard};
 use catalog::session::{Gateway, Session};
 
 pub(super) use deletes::Deleted;

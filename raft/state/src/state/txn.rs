@@ -7,15 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use repr::{Diff, Level, RowRef, ShardId, Timestamp};
+use table_engine::shard::ROW_OVERHEAD_BYTES;
+use table_engine::shard::{BATCH_BYTES_MAX, Batch, Entry, KeyList, Shard, consolidate, row_hash};
 
 use super::PARTS_LEVEL;
 use super::apply::Effects;
 use super::sessions::Admission;
 use super::stage::{StagedShard, Stages};
-use super::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX, Signal, State};
+use super::{STORED_BYTES_MAX, Signal, State};
 use crate::command::{CatalogOp, Check, Load, Outcome, Txn};
 use crate::lock::NotLocked;
-use crate::shard::{BATCH_BYTES_MAX, Batch, Entry, KeyList, Shard, consolidate, row_hash};
 use catalog::session::Session;
 pub(super) use proven::ShardWrites;
 

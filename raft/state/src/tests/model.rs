@@ -494,7 +494,7 @@ impl Run {
     }
 }
 
-fn compare_keys(shard: &crate::Shard, ts: Timestamp, expected: &Content) {
+fn compare_keys(shard: &table_engine::shard::Shard, ts: Timestamp, expected: &Content) {
     for space in 0..2u32 {
         for k in (0..60).step_by(7) {
             let mut found = Content::new();

@@ -9,12 +9,13 @@ use std::sync::Arc;
 use catalog::predicate::{Comparison, Operator, Predicate};
 use parts::{Compaction, MemoryStore, Part, Run, Store};
 use repr::{Datum, Diff, NodeId, Row, ShardId, Timestamp};
+use table_engine::shard::Shard;
+use table_engine::shard::TreeKey;
 
 use super::build::*;
 use crate::command::{Check, Holders, Load, PartOp, Write};
-use crate::shard::TreeKey;
 use crate::state::PARTS_LEVEL;
-use crate::{Command, NodeOp, Outcome, Shard, State, Txn};
+use crate::{Command, NodeOp, Outcome, State, Txn};
 
 const TABLES: [ShardId; 2] = [ShardId(16384), ShardId(16400)];
 

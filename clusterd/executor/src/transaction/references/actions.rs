@@ -21,10 +21,10 @@ use session::transaction::reads::Read;
 use session::transaction::references::link::Link;
 use session::transaction::references::noted::RemovedKey;
 use session::transaction::references::{KEYS_LISTED_MAX, Name, Side};
-use state::shard::KeySpace;
-use state::table::LoadWriter;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use table_engine::shard::KeySpace;
+use table_engine::table::LoadWriter;
 
 /// Carries out the action of a foreign key for keys that are gone. Returns the keys that rows
 /// may still refer to, and must not.

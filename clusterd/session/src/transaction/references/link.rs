@@ -14,9 +14,9 @@ use repr::{
     Timestamp,
 };
 use state::State;
-use state::shard::KeySpace;
 use std::ops::Bound;
 use std::sync::Arc;
+use table_engine::shard::KeySpace;
 
 pub struct Link<'c> {
     pub key: &'c ForeignKey,

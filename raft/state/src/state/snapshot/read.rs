@@ -8,6 +8,9 @@ use catalog::session::Session;
 use catalog::{Catalog, Item};
 use imbl::OrdMap;
 use repr::{GlobalId, ShardId, Timestamp};
+use table_engine::shard::ROW_OVERHEAD_BYTES;
+use table_engine::shard::{BatchBuilder, KeySpace, Layout, Shard, row_hash};
+use table_engine::shard::{StoreHandle, Tree};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
@@ -15,15 +18,13 @@ use super::{
 };
 use crate::audit::Audit;
 use crate::command::{Outcome, Write};
-use crate::shard::{BatchBuilder, KeySpace, Layout, Shard, row_hash};
-use crate::shard::{StoreHandle, Tree};
 use crate::state::apply::TIMESTAMP_MAX;
 use crate::state::key_uses::KeyUses;
 use crate::state::manifest::{ListedPart, Manifest};
 use crate::state::members::Members;
 use crate::state::sessions::{Ended, Sessions};
 use crate::state::stage::{Staged, StagedShard, Stages};
-use crate::state::{InputHold, Locks, ROW_OVERHEAD_BYTES, SequenceValue, State, THRESHOLDS};
+use crate::state::{InputHold, Locks, SequenceValue, State, THRESHOLDS};
 
 /// A batch is closed when its rows reach this many bytes.
 const BATCH_BYTES: usize = 1 << 30;

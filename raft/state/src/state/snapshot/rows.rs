@@ -4,8 +4,7 @@ use std::ops::Range;
 
 use repr::{Diff, RowRef, Timestamp};
 use serde::{Serialize, Serializer};
-
-use crate::shard::{Cursor, Place};
+use table_engine::shard::{Cursor, Place};
 
 /// The position of [`super::Frame::Rows`] among the variants.
 const ROWS_VARIANT: u32 = 5;

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use repr::{Diff, RowRef, ShardId, Timestamp};
+use table_engine::shard::{Batch, Entry, KeyList, KeySpace, Shard, consolidate};
 
-use crate::shard::{Batch, Entry, KeyList, KeySpace, Shard, consolidate};
 use crate::state::THRESHOLDS;
 use crate::state::txn::{Sums, first_duplicate};
 
@@ -247,7 +247,7 @@ impl StagedShard {
         let keys = self.updates.key_spaces().iter().enumerate();
         keys.filter_map(|(space, keys)| Some((space, keys.key(row)?)))
             .all(|(space, key)| {
-                let hash = crate::shard::hash_row_key(key.as_ref());
+                let hash = table_engine::shard::hash_row_key(key.as_ref());
                 let staged = self.updates.count_key(space, key.as_ref(), hash);
                 staged <= 0 || staged + stored.count_key(space, key.as_ref(), hash) <= 1
             })

@@ -10,10 +10,10 @@
 use std::sync::Arc;
 
 use repr::{RowRef, ShardId, Timestamp};
+use table_engine::shard::Shard;
 
 use super::{Prepared, Sums, Writes, batch_of, checked_entries, invalid, split};
 use crate::command::{Check, Load, Outcome, Proof, Txn};
-use crate::shard::Shard;
 use crate::state::State;
 use crate::state::stage::StagedShard;
 

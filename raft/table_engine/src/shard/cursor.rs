@@ -20,7 +20,7 @@ pub struct Cursor {
 
 /// A row of one of a cursor's batches.
 #[derive(Clone, Copy)]
-pub(crate) struct Place {
+pub struct Place {
     batch: u32,
     row: u32,
 }
@@ -125,13 +125,13 @@ impl Cursor {
 
     /// Where the row that was returned last is.
     #[inline]
-    pub(crate) fn place(&self) -> Place {
+    pub fn place(&self) -> Place {
         self.current[0]
     }
 
     /// A row that this cursor has returned, however far it has moved since.
     #[inline]
-    pub(crate) fn row_at(&self, place: Place) -> RowRef<'_> {
+    pub fn row_at(&self, place: Place) -> RowRef<'_> {
         self.batch(place).row(place.row as usize)
     }
 
@@ -155,7 +155,7 @@ impl Cursor {
 
     /// The next row that has updates, and these updates, consolidated and sorted by time. Times
     /// before `since` are replaced by `since`.
-    pub(crate) fn next_updates(
+    pub fn next_updates(
         &mut self,
         since: Timestamp,
         out: &mut Vec<(Timestamp, Diff)>,

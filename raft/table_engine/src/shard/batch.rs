@@ -200,7 +200,7 @@ impl Batch {
     }
 
     /// Whether the batch contains no deletions.
-    pub(crate) fn only_adds(&self) -> bool {
+    pub fn only_adds(&self) -> bool {
         !self.negated && !self.contents.deletes
     }
 
@@ -306,7 +306,7 @@ impl Batch {
 
     /// How often row `index` occurs at `ts`, counting only this batch.
     #[inline]
-    pub(crate) fn count_at(&self, index: usize, ts: Timestamp) -> Diff {
+    pub fn count_at(&self, index: usize, ts: Timestamp) -> Diff {
         if self.has_ended(ts) {
             return 0;
         }
@@ -392,13 +392,13 @@ impl Batch {
 
 /// An update that is to be added to a batch. Entries are ordered by row and then time.
 #[derive(Clone, Copy)]
-pub(crate) struct Entry<'a> {
+pub struct Entry<'a> {
     /// The row's first bytes as a big-endian number. Most comparisons need only this and not the
     /// row.
     prefix: u64,
-    pub(crate) row: RowRef<'a>,
-    pub(crate) time: Timestamp,
-    pub(crate) diff: Diff,
+    pub row: RowRef<'a>,
+    pub time: Timestamp,
+    pub diff: Diff,
 }
 
 impl<'a> Entry<'a> {
@@ -444,7 +444,7 @@ pub(crate) fn prefix(row: RowRef<'_>) -> u64 {
 ///
 /// The sort is stable and adaptive: for concatenated sorted runs it costs about as much as merging
 /// them.
-pub(crate) fn consolidate(entries: &mut Vec<Entry<'_>>) {
+pub fn consolidate(entries: &mut Vec<Entry<'_>>) {
     entries.sort_by(Entry::order);
     let mut kept = 0;
     for at in 0..entries.len() {
@@ -467,7 +467,7 @@ pub(crate) fn consolidate(entries: &mut Vec<Entry<'_>>) {
 
 /// Builds a batch from consolidated updates in order.
 #[derive(Default)]
-pub(crate) struct BatchBuilder {
+pub struct BatchBuilder {
     bytes: Vec<u8>,
     row_ends: Vec<u32>,
     update_ends: Vec<u32>,
@@ -486,12 +486,12 @@ impl BatchBuilder {
         }
     }
 
-    pub(crate) fn row_bytes(&self) -> usize {
+    pub fn row_bytes(&self) -> usize {
         self.bytes.len()
     }
 
     /// The row pushed last.
-    pub(crate) fn last_row(&self) -> Option<&[u8]> {
+    pub fn last_row(&self) -> Option<&[u8]> {
         let end = *self.row_ends.last()? as usize;
         let start = self
             .row_ends
@@ -515,7 +515,7 @@ impl BatchBuilder {
         self.diffs.push(diff);
     }
 
-    pub(crate) fn finish(self, spaces: &[KeySpace]) -> Batch {
+    pub fn finish(self, spaces: &[KeySpace]) -> Batch {
         let batch = self.finish_plain();
         let indexes = spaces.iter().map(|space| batch.index(space)).collect();
         batch.with_indexes(indexes)
@@ -562,7 +562,7 @@ impl BatchBuilder {
 impl Batch {
     /// Builds a batch from consolidated entries with the same time, and their keys in each key
     /// space.
-    pub(crate) fn from_entries(entries: &[Entry<'_>], keys: &[KeyList]) -> Batch {
+    pub fn from_entries(entries: &[Entry<'_>], keys: &[KeyList]) -> Batch {
         let batch = BatchBuilder::of_entries(entries).finish_plain();
         batch.with_indexes(keys.iter().map(KeyIndex::new).collect())
     }
@@ -612,7 +612,7 @@ impl Batch {
     }
 
     /// The same updates at `time`; everything else is shared. All updates must have the same time.
-    pub(crate) fn at_time(&self, time: Timestamp) -> Batch {
+    pub fn at_time(&self, time: Timestamp) -> Batch {
         assert!(
             self.time_min == self.time_max,
             "all staged updates have the same time"
@@ -680,6 +680,6 @@ impl Batch {
 }
 
 /// The hash of a key given as a row.
-pub(crate) fn hash_row_key(key: RowRef<'_>) -> u64 {
+pub fn hash_row_key(key: RowRef<'_>) -> u64 {
     hash_key(key.as_bytes())
 }

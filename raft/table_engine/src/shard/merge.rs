@@ -31,7 +31,7 @@ const SETTLED_BYTES: usize = 4 << 20;
 /// so that apply does not copy chunks again.
 const SETTLED_APPENDED_BYTES: usize = 128 << 10;
 /// Maximum number of bytes of rows in one batch; offsets have 32 bits.
-pub(crate) const BATCH_BYTES_MAX: usize = 3 << 30;
+pub const BATCH_BYTES_MAX: usize = 3 << 30;
 /// So many batches that only add rows are merged together.
 const TIER_BATCHES: usize = 4;
 /// A single batch is rewritten if at least one in this many of its updates can be removed.
@@ -53,7 +53,7 @@ pub struct MergeJob {
 /// A completed merge.
 #[derive(Debug)]
 pub struct MergeDone {
-    pub(crate) staged_by: Option<Session>,
+    pub staged_by: Option<Session>,
     pub shard: ShardId,
     pub(crate) inputs: Vec<Arc<Batch>>,
     pub(crate) output: Vec<Arc<Batch>>,
@@ -66,7 +66,7 @@ impl MergeJob {
     }
 
     /// The same merge, for updates that a session has staged for the shard.
-    pub(crate) fn of_stage(self, session: Session) -> MergeJob {
+    pub fn of_stage(self, session: Session) -> MergeJob {
         MergeJob {
             staged_by: Some(session),
             ..self
@@ -189,7 +189,7 @@ impl Shard {
     }
 
     /// The next merge to run outside of apply.
-    pub(crate) fn merge_job(&self, since: Timestamp) -> Option<MergeJob> {
+    pub fn merge_job(&self, since: Timestamp) -> Option<MergeJob> {
         let range = self
             .forgotten(since)
             .or_else(|| self.full_tier())
@@ -313,7 +313,7 @@ impl Shard {
     /// Replaces the inputs of a merge with its result. Returns false if the inputs no longer exist.
     /// If the result is small, it is merged with the newest batches: without another write, nothing
     /// else would notice that they cancel out.
-    pub(crate) fn install(&mut self, done: &MergeDone) -> bool {
+    pub fn install(&mut self, done: &MergeDone) -> bool {
         let is_input = |at: usize| {
             (0..done.inputs.len()).all(|i| {
                 self.batches

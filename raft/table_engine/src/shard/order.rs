@@ -297,7 +297,7 @@ impl Shard {
 
     /// The rows at `ts`, sorted by these columns, of which there must be at least one. The first
     /// use sorts the rows. Returns `None` if the query no longer waits.
-    pub(crate) fn ordered(
+    pub fn ordered(
         &self,
         columns: &[usize],
         ts: Timestamp,

@@ -32,7 +32,7 @@ impl Shard {
     ///
     /// It is for a state that a session has to itself: in the one of the environment, rows always
     /// have distinct keys.
-    pub(crate) fn check_unique(
+    pub fn check_unique(
         &self,
         space: usize,
         ts: Timestamp,
@@ -90,7 +90,7 @@ impl Shard {
 
     /// Replaces the keys, and adds columns at the end. The caller vouches that no two rows have the
     /// same key.
-    pub(crate) fn change(&mut self, arity: usize, layout: Layout, spaces: Vec<KeySpace>) {
+    pub fn change(&mut self, arity: usize, layout: Layout, spaces: Vec<KeySpace>) {
         for (_, earlier) in self
             .stored
             .iter_mut()

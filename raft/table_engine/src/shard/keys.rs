@@ -76,7 +76,7 @@ impl KeySpace {
     }
 
     /// The same key for rows that are stored like this.
-    pub(crate) fn stored_as(mut self, layout: &Layout) -> KeySpace {
+    pub fn stored_as(mut self, layout: &Layout) -> KeySpace {
         self.tree_key = tree_key(&self.columns, &self.types, layout);
         let columns = self.columns.iter();
         self.added = columns.map(|c| layout.value(*c).cloned()).collect();
@@ -93,7 +93,7 @@ impl KeySpace {
     }
 
     /// Apart from labels, rows that have keys here have equal ones exactly if they have in the tree.
-    pub(crate) fn tree_key(&self) -> &TreeKey {
+    pub fn tree_key(&self) -> &TreeKey {
         &self.tree_key
     }
 
@@ -160,7 +160,7 @@ fn tree_key(columns: &[usize], types: &[SqlType], layout: &Layout) -> TreeKey {
 
 /// The keys of many rows in one key space, in one allocation.
 #[derive(Default)]
-pub(crate) struct KeyList {
+pub struct KeyList {
     packer: RowPacker,
     /// For each row, the end of its key and the key's hash; `None` if it has no key.
     keys: Vec<Option<(usize, u64)>>,
@@ -187,15 +187,19 @@ impl KeyList {
         self.keys[index].map(|(end, _)| &self.packer.as_bytes()[self.starts[index]..end])
     }
 
-    pub(crate) fn hash(&self, index: usize) -> Option<u64> {
+    pub fn hash(&self, index: usize) -> Option<u64> {
         self.keys[index].map(|(_, hash)| hash)
     }
 
     /// The key as a row.
-    pub(crate) fn row(&self, index: usize) -> Option<RowRef<'_>> {
+    pub fn row(&self, index: usize) -> Option<RowRef<'_>> {
         // SAFETY: the bytes are complete datums written by a packer.
         self.bytes(index)
             .map(|bytes| unsafe { RowRef::from_bytes_unchecked(bytes) })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.keys.is_empty()
     }
 
     pub fn len(&self) -> usize {

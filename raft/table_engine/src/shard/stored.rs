@@ -18,7 +18,7 @@ use super::{Batch, Forest, Shard};
 use crate::table::DerivedRuns;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Stored {
+pub struct Stored {
     pub header: StoredHeader,
     pub forest: Forest,
     /// Earlier generations, each with the time at which it was truncated. The oldest is first.
@@ -28,7 +28,7 @@ pub(crate) struct Stored {
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct StoredHeader {
+pub struct StoredHeader {
     /// The tail has all updates after this time.
     pub horizon: Timestamp,
     /// What the parts contribute to [`Shard::content`].
@@ -39,7 +39,7 @@ pub(crate) struct StoredHeader {
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Seal {
+pub struct Seal {
     /// Of the log entry.
     pub index: u64,
     pub last_write: Timestamp,
@@ -48,7 +48,7 @@ pub(crate) struct Seal {
 
 /// This node's access to parts. Readers use it, and apply never does.
 #[derive(Clone, Default)]
-pub(crate) struct StoreHandle(pub Option<Arc<dyn Store>>);
+pub struct StoreHandle(pub Option<Arc<dyn Store>>);
 
 impl StoreHandle {
     pub fn get(&self) -> parts::Result<&Arc<dyn Store>> {
@@ -101,26 +101,26 @@ impl Shard {
         self.earlier().first().map(|(ended, _)| *ended)
     }
 
-    pub(crate) fn header(&self) -> StoredHeader {
+    pub fn header(&self) -> StoredHeader {
         self.stored
             .as_ref()
             .map(|stored| stored.header)
             .unwrap_or_default()
     }
 
-    pub(crate) fn horizon(&self) -> Timestamp {
+    pub fn horizon(&self) -> Timestamp {
         self.stored
             .as_ref()
             .filter(|_| !fault_injection::is("h61"))
             .map_or(0, |stored| stored.header.horizon)
     }
 
-    pub(crate) fn earlier(&self) -> &[(Timestamp, Arc<Shard>)] {
+    pub fn earlier(&self) -> &[(Timestamp, Arc<Shard>)] {
         self.stored.as_ref().map_or(&[], |stored| &stored.earlier)
     }
 
     /// Those of all generations.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = &Arc<Part>> {
+    pub fn parts(&self) -> impl Iterator<Item = &Arc<Part>> {
         let earlier = self
             .earlier()
             .iter()
@@ -136,7 +136,7 @@ impl Shard {
             .get()
     }
 
-    pub(crate) fn stored_mut(&mut self, store: &StoreHandle) -> &mut Stored {
+    pub fn stored_mut(&mut self, store: &StoreHandle) -> &mut Stored {
         let stored = Arc::make_mut(self.stored.get_or_insert_default());
         stored.store.clone_from(store);
         stored
@@ -157,12 +157,12 @@ impl Shard {
     }
 
     /// Whether a truncation has to [start a generation](Shard::end_generation).
-    pub(crate) fn has_left_memory(&self) -> bool {
+    pub fn has_left_memory(&self) -> bool {
         self.has_parts() || self.sealed_at().is_some()
     }
 
     /// Empties the shard, and returns what it was.
-    pub(crate) fn end_generation(&mut self, ts: Timestamp, store: &StoreHandle) -> Arc<Shard> {
+    pub fn end_generation(&mut self, ts: Timestamp, store: &StoreHandle) -> Arc<Shard> {
         let mut old = std::mem::replace(self, self.without_rows());
         self.base = old.base.take().map(|base| base.without_batches());
         old.sealed = 0;
@@ -176,7 +176,7 @@ impl Shard {
     }
 
     /// Adds the runs of a load, but not its totals. Returns the parts that it has taken.
-    pub(crate) fn add_load(
+    pub fn add_load(
         &mut self,
         load: &Forest,
         ts: Timestamp,

@@ -52,7 +52,7 @@ impl CommittedBase {
 
 impl Shard {
     /// Called before each write to a private copy.
-    pub(crate) fn begin_overlay(&mut self, truncates: bool) {
+    pub fn begin_overlay(&mut self, truncates: bool) {
         let base = self.base.get_or_insert(CommittedBase {
             batches: self.batches.len(),
             last_write: self.last_write,
@@ -81,7 +81,7 @@ impl Shard {
     ///
     /// They conflict if a row that they delete is gone, or a key that they insert is taken in one of
     /// `spaces`.
-    pub(crate) fn rebased(
+    pub fn rebased(
         &self,
         newer: &Shard,
         ts: Timestamp,
@@ -152,7 +152,7 @@ impl Shard {
     }
 
     /// Moves the transaction's own batches into parts.
-    pub(crate) fn flush_overlay(
+    pub fn flush_overlay(
         &mut self,
         keys: &[TreeKey],
         ts: Timestamp,

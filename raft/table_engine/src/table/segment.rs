@@ -51,7 +51,7 @@ impl Table<'_> {
     }
 
     /// Whether `test` holds for a stored row that has changed after a time.
-    pub(crate) fn any_change(
+    pub fn any_change(
         self,
         after: Timestamp,
         mut test: impl FnMut(RowRef<'_>) -> Result<bool>,

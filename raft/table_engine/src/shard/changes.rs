@@ -10,7 +10,7 @@ use super::{Batch, Cursor, Entry, Shard, consolidate};
 impl Shard {
     /// Whether a row that satisfies one of the predicates was inserted or deleted after `since`.
     /// Changes that cancel out at one timestamp do not count: another node has merged them away.
-    pub(crate) fn rows_changed(&self, predicates: &[Predicate], since: Timestamp) -> bool {
+    pub fn rows_changed(&self, predicates: &[Predicate], since: Timestamp) -> bool {
         let comparisons = || predicates.iter().flat_map(Predicate::comparisons);
         if comparisons().any(|comparison| comparison.column >= self.arity) {
             return true;
@@ -55,7 +55,7 @@ impl Shard {
     }
 
     /// Whether copies of a stored row were inserted or deleted after `since`.
-    pub(crate) fn row_changed(&self, row: RowRef<'_>, since: Timestamp) -> bool {
+    pub fn row_changed(&self, row: RowRef<'_>, since: Timestamp) -> bool {
         let updates = self
             .batches_after(since)
             .filter_map(|batch| Some(batch.updates_of(batch.find_row(row)?)));
@@ -68,7 +68,7 @@ impl Shard {
     }
 
     /// Whether fewer rows have the key now than at `since`.
-    pub(crate) fn key_removed(&self, space: usize, key: RowRef<'_>, since: Timestamp) -> bool {
+    pub fn key_removed(&self, space: usize, key: RowRef<'_>, since: Timestamp) -> bool {
         let mut more = 0i128;
         self.lookup_stored(space, key, Timestamp::MAX, |_, diff| {
             more += i128::from(diff)
@@ -83,7 +83,7 @@ impl Shard {
     }
 
     /// The updates after `since`, not consolidated.
-    pub(crate) fn entries_after(&self, since: Timestamp) -> impl Iterator<Item = Entry<'_>> {
+    pub fn entries_after(&self, since: Timestamp) -> impl Iterator<Item = Entry<'_>> {
         self.batches_after(since).flat_map(move |batch| {
             let rows = (0..batch.rows()).filter(move |row| batch.last_time_of(*row) > since);
             rows.flat_map(move |row| {

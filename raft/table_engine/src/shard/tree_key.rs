@@ -41,7 +41,7 @@ pub(super) fn has_padding(ty: &SqlType) -> bool {
 
 impl TreeKey {
     /// SQL's order of these columns.
-    pub(crate) fn ordered_by(columns: &[usize], layout: &Layout) -> TreeKey {
+    pub fn ordered_by(columns: &[usize], layout: &Layout) -> TreeKey {
         let of = |&column: &usize| KeyColumn {
             column,
             missing: layout.value(column).cloned(),
@@ -58,7 +58,7 @@ impl TreeKey {
         }
     }
 
-    pub(crate) fn starts_with(&self, other: &TreeKey) -> bool {
+    pub fn starts_with(&self, other: &TreeKey) -> bool {
         matches!((self, other), (TreeKey::Columns(all), TreeKey::Columns(first)) if all.starts_with(first))
     }
 
@@ -97,7 +97,7 @@ impl TreeKey {
         }
     }
 
-    pub(crate) fn of_row(&self, row: RowRef<'_>) -> Vec<u8> {
+    pub fn of_row(&self, row: RowRef<'_>) -> Vec<u8> {
         let mut key = Vec::with_capacity(2 * LEADING_BYTES);
         self.encode(row, &mut key);
         key

@@ -59,7 +59,7 @@ impl ForestWriter {
 
 /// Runs that only this node has.
 #[derive(Debug, Default)]
-pub(crate) struct DerivedRuns(Mutex<Vec<DerivedRun>>);
+pub struct DerivedRuns(Mutex<Vec<DerivedRun>>);
 
 #[derive(Debug)]
 struct DerivedRun {
@@ -138,7 +138,7 @@ pub(super) fn runs_of<'a>(shard: &'a Shard, key: &TreeKey) -> Result<Cow<'a, [Ru
 }
 
 /// The same updates in trees with exactly these keys.
-pub(crate) fn conform(
+pub fn conform(
     store: &Arc<dyn Store>,
     forest: &Forest,
     keys: &[TreeKey],

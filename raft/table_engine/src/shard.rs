@@ -28,21 +28,21 @@ use std::sync::Arc;
 use repr::{Diff, Row, RowPacker, RowRef, ShardId, Timestamp};
 
 pub use batch::Batch;
-pub(crate) use batch::{BatchBuilder, Entry, consolidate, hash_row_key};
+pub use batch::{BatchBuilder, Entry, consolidate, hash_row_key};
 pub use cursor::Cursor;
-pub(crate) use cursor::Place;
+pub use cursor::Place;
 pub use forest::{Forest, Tree};
-pub(crate) use keys::KeyList;
+pub use keys::KeyList;
 pub use keys::KeySpace;
 pub use layout::Layout;
-pub(crate) use merge::BATCH_BYTES_MAX;
+pub use merge::BATCH_BYTES_MAX;
 pub use merge::{MergeDone, MergeJob};
 pub(crate) use order::Ordered;
 pub use order::{KeepRunning, Range};
 pub use overlay::RebaseError;
 pub(crate) use pieces::BatchPieces;
 pub use rekey::Uniqueness;
-pub(crate) use stored::{Seal, StoreHandle, Stored, StoredHeader};
+pub use stored::{Seal, StoreHandle, Stored, StoredHeader};
 pub use thresholds::Thresholds;
 pub(crate) use tree_key::{Projection, encode_values};
 pub use tree_key::{RowSplits, TreeKey};
@@ -148,7 +148,7 @@ impl Shard {
     }
 
     /// The size that the rows count towards the limit on stored bytes.
-    pub(crate) fn stored_bytes(&self) -> u64 {
+    pub fn stored_bytes(&self) -> u64 {
         self.bytes + self.rows * ROW_OVERHEAD_BYTES
     }
 
@@ -163,7 +163,7 @@ impl Shard {
     }
 
     /// The approximate size of all updates in a snapshot. Differs between nodes.
-    pub(crate) fn snapshot_bytes(&self) -> u64 {
+    pub fn snapshot_bytes(&self) -> u64 {
         let batches = self.batches.iter();
         let earlier = self
             .earlier()
@@ -204,7 +204,7 @@ impl Shard {
 
     /// Like [`Shard::cursor`], starting with the first row whose stored bytes are not less than
     /// `first`.
-    pub(crate) fn cursor_from(&self, ts: Timestamp, first: RowRef<'_>) -> SnapshotCursor {
+    pub fn cursor_from(&self, ts: Timestamp, first: RowRef<'_>) -> SnapshotCursor {
         let mut from = self.cursor(ts);
         from.cursor.seek(first.as_bytes());
         from
@@ -216,17 +216,17 @@ impl Shard {
     }
 
     /// Whether this can be written to the shard, stored or whole.
-    pub(crate) fn accepts(&self, row: RowRef<'_>) -> bool {
+    pub fn accepts(&self, row: RowRef<'_>) -> bool {
         self.layout.accepts(row.arity(), self.arity)
     }
 
     /// Whether this can be a stored row of the shard.
-    pub(crate) fn fits(&self, row: RowRef<'_>) -> bool {
+    pub fn fits(&self, row: RowRef<'_>) -> bool {
         self.layout.fits(row.arity(), self.arity)
     }
 
     /// Calls `f` with each row at `ts` and its multiplicity, sorted by the rows' stored bytes.
-    pub(crate) fn for_each(&self, ts: Timestamp, mut f: impl FnMut(RowRef<'_>, Diff)) {
+    pub fn for_each(&self, ts: Timestamp, mut f: impl FnMut(RowRef<'_>, Diff)) {
         let mut cursor = self.cursor(ts);
         while let Some((row, diff)) = cursor.next() {
             f(row, diff);
@@ -270,7 +270,7 @@ impl Shard {
 
     /// Calls `f` with each row that has this key at `ts`. `key` is canonical, with columns in the
     /// order of the constraint.
-    pub(crate) fn lookup(
+    pub fn lookup(
         &self,
         space: usize,
         key: RowRef<'_>,
@@ -309,7 +309,7 @@ impl Shard {
     }
 
     /// How often a stored row occurs at the latest time.
-    pub(crate) fn count_row(&self, row: RowRef<'_>) -> Diff {
+    pub fn count_row(&self, row: RowRef<'_>) -> Diff {
         let key = self
             .spaces
             .iter()
@@ -332,13 +332,13 @@ impl Shard {
     }
 
     /// Whether a row has this key at the latest time.
-    pub(crate) fn has_key(&self, space: u32, key: &Row) -> bool {
+    pub fn has_key(&self, space: u32, key: &Row) -> bool {
         let space = space as usize;
         space < self.spaces.len() && self.count_key(space, key.as_ref(), key.hash64()) > 0
     }
 
     /// How many rows have a key at the latest time.
-    pub(crate) fn count_key(&self, space: usize, key: RowRef<'_>, hash: u64) -> Diff {
+    pub fn count_key(&self, space: usize, key: RowRef<'_>, hash: u64) -> Diff {
         let keys = &self.spaces[space];
         let counts = self
             .live()
@@ -349,7 +349,7 @@ impl Shard {
 
     /// Whether rows with this key were inserted or deleted after `since`. Changes that cancel out
     /// at one timestamp do not count, even if they are in different batches.
-    pub(crate) fn key_changed(&self, space: usize, key: RowRef<'_>, since: Timestamp) -> bool {
+    pub fn key_changed(&self, space: usize, key: RowRef<'_>, since: Timestamp) -> bool {
         let Some(keys) = self.spaces.get(space) else {
             return true;
         };
@@ -379,7 +379,7 @@ impl Shard {
     }
 
     /// The batches that have rows at the latest time.
-    pub(crate) fn live(&self) -> &[Arc<Batch>] {
+    pub fn live(&self) -> &[Arc<Batch>] {
         &self.batches[self.ended()..]
     }
 
@@ -390,7 +390,7 @@ impl Shard {
     }
 
     /// An empty shard with the same definition.
-    pub(crate) fn without_rows(&self) -> Shard {
+    pub fn without_rows(&self) -> Shard {
         Shard {
             layout: self.layout.clone(),
             ..Shard::new(
@@ -405,7 +405,7 @@ impl Shard {
 
     /// Truncates the shard at `ts` without reading its rows. Returns the deletions for listeners:
     /// one batch for each batch that ended.
-    pub(crate) fn clear(&mut self, ts: Timestamp) -> Vec<Arc<Batch>> {
+    pub fn clear(&mut self, ts: Timestamp) -> Vec<Arc<Batch>> {
         let first = self.ended();
         let live = &mut self.batches[first..];
         let gone = live
@@ -443,6 +443,6 @@ impl SnapshotCursor {
 }
 
 /// What one row contributes to a shard's content hash.
-pub(crate) fn row_hash(shard: ShardId, row: RowRef<'_>) -> u64 {
+pub fn row_hash(shard: ShardId, row: RowRef<'_>) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(row.as_bytes(), shard.0)
 }

@@ -64,7 +64,7 @@ impl Forest {
         self.trees.iter().map(|tree| tree.key.clone()).collect()
     }
 
-    pub(crate) fn tree(&self, key: &TreeKey) -> Option<&Tree> {
+    pub fn tree(&self, key: &TreeKey) -> Option<&Tree> {
         self.trees.iter().find(|tree| tree.key == *key)
     }
 
@@ -82,18 +82,18 @@ impl Forest {
             .any(|part| part.stats.deletions > 0)
     }
 
-    pub(crate) fn sums(&self) -> Sums {
+    pub fn sums(&self) -> Sums {
         self.trees.first().map(Tree::sums).unwrap_or_default()
     }
 
     /// Whether all trees count the same number of rows.
-    pub(crate) fn is_consistent(&self) -> bool {
+    pub fn is_consistent(&self) -> bool {
         let rows = self.sums().count;
         self.trees.iter().all(|tree| tree.sums().count == rows)
     }
 
     /// Whether `more` has all trees of this one.
-    pub(crate) fn accepts(&self, more: &Forest) -> bool {
+    pub fn accepts(&self, more: &Forest) -> bool {
         self.is_empty()
             || more.is_empty()
             || self.row_key() == more.row_key()

@@ -33,7 +33,7 @@ struct Added {
 impl Layout {
     /// The layout after `added` columns were appended to a table with `arity` columns. `filled`:
     /// the same transaction writes all rows anew.
-    pub(crate) fn with(&self, arity: usize, added: &Row, filled: Option<Timestamp>) -> Layout {
+    pub fn with(&self, arity: usize, added: &Row, filled: Option<Timestamp>) -> Layout {
         let mut all = match &self.0 {
             Some(all) => Added::clone(all),
             None if added.is_empty() && filled.is_none() => return self.clone(),
@@ -56,7 +56,7 @@ impl Layout {
     }
 
     /// Whether rows with `arity` columns are stored in the same way in both.
-    pub(crate) fn stores_like(&self, other: &Layout, arity: usize) -> bool {
+    pub fn stores_like(&self, other: &Layout, arity: usize) -> bool {
         let leaves_out = |layout: &Layout| {
             let added = layout.0.as_ref().filter(|added| added.kept < arity);
             added.map(|added| {
@@ -70,7 +70,7 @@ impl Layout {
     }
 
     /// Whether the layout is one of a table with so many columns.
-    pub(crate) fn is_of(&self, arity: usize) -> bool {
+    pub fn is_of(&self, arity: usize) -> bool {
         let added = self.0.as_ref();
         added.is_none_or(|added| {
             let all = added.first.checked_add(added.values.len());
@@ -123,7 +123,7 @@ impl Layout {
 
     /// One column of a stored row.
     #[inline]
-    pub(crate) fn column<'a>(&'a self, row: RowRef<'a>, column: usize) -> Datum<'a> {
+    pub fn column<'a>(&'a self, row: RowRef<'a>, column: usize) -> Datum<'a> {
         let Some(value) = self.value(column) else {
             return row.column(column);
         };

@@ -18,7 +18,7 @@ pub struct LoadWriter {
 }
 
 impl LoadWriter {
-    pub(crate) fn new(
+    pub fn new(
         store: &Arc<dyn Store>,
         shard: &Shard,
         keys: &[TreeKey],

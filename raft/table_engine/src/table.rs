@@ -16,7 +16,7 @@ use parts::{Block, Entry, Merge, Result, Run, Scan};
 use repr::{Diff, Row, RowPacker, RowRef, SqlError, SqlState, Timestamp};
 
 pub(crate) use build::ForestWriter;
-pub(crate) use build::{DerivedRuns, conform};
+pub use build::{DerivedRuns, conform};
 pub use index::IndexReader;
 pub use load::LoadWriter;
 pub use rows::{Pieces, RowCursor};
