@@ -1,7 +1,13 @@
 //! Nodes, join tokens and placements: the members of the environment, and what runs where.
 
+mod keys;
+mod pool;
+mod processes;
+
+pub(super) use pool::Pool;
+pub use pool::PoolService;
+
 use super::State;
-use super::pool::Pool;
 use crate::command::{NodeOp, Outcome};
 use crate::keys::Keys;
 use crate::node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement, ProcessNodes};

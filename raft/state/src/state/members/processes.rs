@@ -1,8 +1,8 @@
 //! Replicas of several processes. Such a replica gets all its nodes at once, and keeps them until
 //! it ends: its processes find each other by its id, so they must never disagree about its nodes.
 
-use super::State;
-use super::members::Members;
+use super::Members;
+use crate::State;
 use crate::command::Outcome;
 use crate::node::{Placement, ProcessNodes};
 use catalog::PROCESSES_MAX;
@@ -30,7 +30,11 @@ impl State {
         &self.members.processes
     }
 
-    pub(super) fn set_processes(&mut self, id: ClusterId, processes: u32) -> Result<(), Outcome> {
+    pub(in crate::state) fn set_processes(
+        &mut self,
+        id: ClusterId,
+        processes: u32,
+    ) -> Result<(), Outcome> {
         if !self.catalog.clusters.contains_key(&id) {
             return Err(Outcome::CatalogMoved);
         }
@@ -50,7 +54,7 @@ impl State {
 
     /// Whether placed replicas of several processes stay where they are, and `added` has a free
     /// node for each process of the others.
-    pub(super) fn processes_fit(
+    pub(in crate::state) fn processes_fit(
         &self,
         id: ClusterId,
         new: &Placement,
@@ -78,7 +82,7 @@ impl State {
 
 impl Members {
     /// Forgets the nodes of replicas that are neither placed nor leaving.
-    pub(super) fn forget_ended_processes(&mut self) {
+    pub(in crate::state) fn forget_ended_processes(&mut self) {
         self.processes.retain(|replica, _| {
             self.placements
                 .values()

@@ -12,13 +12,13 @@ use catalog::size::{ClusterSize, ReplicaSize, ServiceId};
 use repr::{ClusterId, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 
-use super::State;
-use super::members::Refusal;
+use super::Refusal;
+use crate::State;
 use crate::command::Outcome;
 use crate::node::{Node, NodeStatus};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Pool {
+pub(in crate::state) struct Pool {
     /// Includes removed ones.
     nodes: BTreeSet<NodeId>,
     services: BTreeMap<ServiceId, PoolService>,
@@ -78,7 +78,7 @@ impl State {
                 .any(|of| of.contains_key(&replica))
     }
 
-    pub(super) fn set_size(
+    pub(in crate::state) fn set_size(
         &mut self,
         id: ClusterId,
         size: Option<&ClusterSize>,
@@ -94,7 +94,7 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn set_service_token(
+    pub(in crate::state) fn set_service_token(
         &mut self,
         id: ServiceId,
         hash: TokenHash,
@@ -113,7 +113,7 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn set_service_problem(
+    pub(in crate::state) fn set_service_problem(
         &mut self,
         id: ServiceId,
         problem: Option<String>,
@@ -147,14 +147,14 @@ impl State {
             .ok_or_else(|| format!("there is no service {id}"))
     }
 
-    pub(super) fn is_service_token(&self, hash: &TokenHash) -> bool {
+    pub(in crate::state) fn is_service_token(&self, hash: &TokenHash) -> bool {
         self.services()
             .values()
             .any(|of| of.token.as_ref() == Some(hash))
     }
 
     /// Called whenever replicas may have ended.
-    pub(super) fn forget_ended_services(&mut self) {
+    pub(in crate::state) fn forget_ended_services(&mut self) {
         let ended = self
             .services()
             .keys()

@@ -1,7 +1,7 @@
 //! Changes of the environment's keys: see [`crate::keys`].
 
-use super::State;
-use super::members::Refusal;
+use super::Refusal;
+use crate::State;
 use crate::command::Outcome;
 use crate::keys::{KeyHash, KeyOp, Keys, NodeKeys, SealedAuthority};
 use crate::node::JoinToken;
@@ -102,7 +102,7 @@ impl State {
         }
     }
 
-    pub(super) fn key_op(&mut self, op: &KeyOp) -> Outcome {
+    pub(in crate::state) fn key_op(&mut self, op: &KeyOp) -> Outcome {
         match self.try_key_op(op) {
             Ok(()) => {
                 self.settle_keys();
@@ -181,7 +181,7 @@ impl State {
 
     /// A removed node may keep its copies of all keys. The volume of a pool node is deleted, and new
     /// keys after each resize would make saved copies useless.
-    pub(super) fn forget_keys_of(&mut self, node: NodeId) {
+    pub(in crate::state) fn forget_keys_of(&mut self, node: NodeId) {
         if self.keys().secrets.is_empty() {
             return;
         }
