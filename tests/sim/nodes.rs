@@ -507,7 +507,7 @@ impl Sim {
     pub fn first_replica(&self) -> Option<u64> {
         let (_, life) = self.running().into_iter().next()?;
         let view = life.env.storage().view();
-        let placement = view.placements().get(&DEFAULT_CLUSTER)?;
+        let placement = view.members().placements().get(&DEFAULT_CLUSTER)?;
         let (_, node) = placement.replicas.first_key_value()?;
         Some(node.0)
     }
@@ -596,7 +596,12 @@ async fn introduce(env: Arc<Env>, host: Host, gateway: Gateway, raises_level: bo
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
     for command in [Command::GatewayStarted { gateway }, Command::Node(started)] {
-        while !env.storage().view().nodes().contains_key(&gateway.node)
+        while !env
+            .storage()
+            .view()
+            .members()
+            .nodes()
+            .contains_key(&gateway.node)
             || env.propose(&command).await.is_err()
         {
             host.clock.sleep(Duration::from_millis(20)).await;

@@ -434,7 +434,7 @@ impl Script {
             }
             "leases" => {
                 let life = self.sim.life(self.id(Some("leader"))?)?;
-                let count = life.env.storage().view().leases().len();
+                let count = life.env.storage().view().holds().leases().len();
                 return Ok(count.to_string());
             }
             // mark, then moved: by how many seconds timestamps have moved, beyond the time that has
@@ -517,7 +517,7 @@ impl Script {
         let running = self.sim.running();
         running.iter().all(|(id, life)| {
             let view = life.env.storage().view();
-            let node = view.nodes().get(&NodeId(*id));
+            let node = view.members().nodes().get(&NodeId(*id));
             node.is_some_and(|node| node.incarnation == life.gateway.incarnation)
         })
     }

@@ -80,6 +80,7 @@ fn report_missing_parts(opened: &Opened) -> Result<bool> {
     raft::replay(host, wal, ENV_GROUP, &snapshots, &mut machine).context("replaying the log")?;
     if storage
         .view()
+        .members()
         .is_pool_node(member.data_dir.identity().node_id())
     {
         bail!("this is a pool node, which cannot vote: recover a core node, or restore a backup");

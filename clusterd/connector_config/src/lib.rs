@@ -194,7 +194,7 @@ fn own_addresses(outside: UpstreamContext<'_>) -> Vec<(String, u16)> {
         Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
     };
     let mut own = vec![];
-    let nodes = outside.state.nodes().values();
+    let nodes = outside.state.members().nodes().values();
     for node in nodes.filter(|node| node.status != NodeStatus::Removed) {
         let mesh: Option<(String, u16)> = split(&node.mesh_addr);
         let for_clients = [&node.sql_addr, &node.http_addr];

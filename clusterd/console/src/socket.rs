@@ -155,6 +155,7 @@ fn hello(client: &Client) -> Reply {
         client.adapter.env.storage().view(),
     );
     let sql_port = state
+        .members()
         .nodes()
         .get(&node)
         .and_then(|node| node.sql_addr.rsplit(':').next()?.parse().ok());

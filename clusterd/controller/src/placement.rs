@@ -91,7 +91,7 @@ pub fn voters_among(nodes: usize) -> usize {
 /// Decides one step: assign nodes to new replicas, move one replica, change the voters, or replace
 /// a group that has lost its majority.
 fn place(state: &State, cluster: &Cluster, headless: bool, nodes: &mut Nodes) -> Option<Command> {
-    let old = match state.placements().get(&cluster.id) {
+    let old = match state.members().placements().get(&cluster.id) {
         Some(placement) => Placement::clone(placement),
         None => Placement {
             incarnation: cluster.incarnation,

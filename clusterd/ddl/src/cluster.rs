@@ -76,7 +76,7 @@ pub(super) fn alter_cluster(
     // Recorded even if the number stays the same: from now on it is the user's choice, and does
     // not follow the number of nodes.
     let keeps_replicas = alter.replication_factor.is_some() || new.pool_size().is_some();
-    let is_sized_by_nodes = !keeps_replicas && state.is_sized_by_nodes(alter.id);
+    let is_sized_by_nodes = !keeps_replicas && state.members().is_sized_by_nodes(alter.id);
     if (new.replicas, new.processes, new.pool_size())
         != (old.replicas, old.processes, old.pool_size())
         || alter.placement.is_some() && (!is_sized_by_nodes || new.processes > 1)
@@ -168,7 +168,10 @@ fn note_waiting_replicas(
 }
 
 fn check_nodes(state: &State, placement: &BTreeSet<NodeId>) -> Result<()> {
-    if let Some(node) = placement.iter().find(|node| state.is_pool_node(**node)) {
+    if let Some(node) = placement
+        .iter()
+        .find(|node| state.members().is_pool_node(**node))
+    {
         let message = format!(
             "node {} is a pool node, which runs only its own replica",
             node.0
@@ -197,7 +200,7 @@ fn keep_best(
     let state = adapter.env.storage().view();
     let stays = |node: &NodeId| allows(placement, *node) && !adapter.env.is_silent(*node);
     let goes = |replica: &ReplicaId| {
-        let hosts = state.replica_nodes(id, *replica);
+        let hosts = state.members().replica_nodes(id, *replica);
         hosts.is_empty() || !hosts.iter().all(stays)
     };
     replicas.sort_by_key(|replica| (goes(replica), *replica));
@@ -209,9 +212,12 @@ fn keep_best(
 /// created by an older version does not list its only node until that has restarted.
 fn active_nodes(state: &State, placement: &BTreeSet<NodeId>) -> usize {
     let active = state
+        .members()
         .active_core_nodes()
         .filter(|node| allows(placement, *node));
-    active.count().max(usize::from(state.nodes().is_empty()))
+    active
+        .count()
+        .max(usize::from(state.members().nodes().is_empty()))
 }
 
 /// Renames the CLUSTER, and updates its items, whose SQL texts contain the name.

@@ -74,8 +74,9 @@ fn secret_value(
 async fn has_key(adapter: &Adapter) -> Result<()> {
     let storage = adapter.env.storage();
     let mut applied = storage.watch_applied();
-    let has_one =
-        async { while storage.view().keys().current == 0 && applied.changed().await.is_ok() {} };
+    let has_one = async {
+        while storage.view().members().keys().current == 0 && applied.changed().await.is_ok() {}
+    };
     tokio::select! {
         biased;
         () = has_one => Ok(()),

@@ -698,12 +698,15 @@ async fn a_group_that_cannot_elect_a_leader_is_replaced_and_keeps_the_dataflows(
         panic!("three nodes");
     };
     let created = first.clusters.dataflows_created();
-    let before = env.adapter.env.storage().view().placements()[&DEFAULT_CLUSTER].incarnation;
+    let before =
+        env.adapter.env.storage().view().members().placements()[&DEFAULT_CLUSTER].incarnation;
     nodes.net.crash(lost.id);
     let placement = Placement {
         incarnation: before + 1,
         voters: [lost.id].into(),
-        ..Placement::clone(&env.adapter.env.storage().view().placements()[&DEFAULT_CLUSTER])
+        ..Placement::clone(
+            &env.adapter.env.storage().view().members().placements()[&DEFAULT_CLUSTER],
+        )
     };
     let cluster = DEFAULT_CLUSTER;
     let place = Command::Place { cluster, placement };

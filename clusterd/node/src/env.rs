@@ -485,7 +485,7 @@ impl Env {
             let lacks = progress.committed.unwrap_or(0);
             let lacks = lacks.saturating_sub(progress.applied.unwrap_or(0));
             set(&behind, lacks as f64);
-            set(&leases, view.leases().len() as f64);
+            set(&leases, view.holds().leases().len() as f64);
             set(&listener_queue, self.storage.listener_queue_length() as f64);
             let errors = self.clock_errors();
             set(&lag, errors.time_lag_us as f64 / 1e6);

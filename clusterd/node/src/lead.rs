@@ -411,7 +411,7 @@ impl Clusters {
         let Some(began) = *forming else { return true };
         let sites = self.all_sites();
         let state = self.shared.env.storage().view();
-        let active = state.active_core_nodes().count();
+        let active = state.members().active_core_nodes().count();
         // Nodes that have been admitted but have not started yet will vote, too.
         let voters_min = controller::placement::voters_among(active);
         let formed = !sites.is_empty() && sites.iter().all(|site| site.is_formed(voters_min));

@@ -84,8 +84,8 @@ pub(crate) fn usable_hash(state: &State, token: &TokenText) -> Option<TokenHash>
     let Ok(Token::Join { authority, secret }) = token.0.parse() else {
         return None;
     };
-    let known = state.tokens().get(&secret.hash())?;
-    let is_current = mesh::join::sha256(state.authority_certificate()?) == authority;
+    let known = state.members().tokens().get(&secret.hash())?;
+    let is_current = mesh::join::sha256(state.members().authority_certificate()?) == authority;
     (is_current && known.used_by.is_none() && known.expires_us > state.last_ts())
         .then(|| secret.hash())
 }

@@ -165,6 +165,7 @@ impl Provisioner {
             return Ok(token.clone());
         }
         let authority = state
+            .members()
             .authority_certificate()
             .ok_or_else(|| SqlError::internal("the environment has no authority yet"))?;
         let (token, hash) = Token::join(&self.host, authority);

@@ -27,8 +27,11 @@ const PROBLEM_CHARS_MAX: usize = 500;
 
 pub(crate) fn steps(observed: &Observation<'_>) -> Vec<Step> {
     let state = observed.state;
-    let in_use = BTreeSet::from_iter(state.services().values().filter_map(|of| of.node));
-    let unused = state.pool_nodes().filter(|node| !in_use.contains(&node.id));
+    let in_use = BTreeSet::from_iter(state.members().services().values().filter_map(|of| of.node));
+    let unused = state
+        .members()
+        .pool_nodes()
+        .filter(|node| !in_use.contains(&node.id));
     let mut steps =
         Vec::from_iter(unused.map(|node| Step::set_status(node.id, NodeStatus::Removed)));
     let may_delete = steps.is_empty();
@@ -40,7 +43,7 @@ pub(crate) fn steps(observed: &Observation<'_>) -> Vec<Step> {
     let ended = listing
         .services
         .keys()
-        .filter(|id| may_delete && state.has_ended(id.replica));
+        .filter(|id| may_delete && state.members().has_ended(state.catalog(), id.replica));
     steps.extend(ended.copied().map(Step::Delete));
     // One, because it needs an unchanged catalog.
     steps.extend(state.catalog().clusters.values().find_map(|cluster| {
@@ -65,6 +68,7 @@ pub(crate) fn wanted_services(state: &State) -> BTreeMap<ServiceId, (ClusterId, 
     current
         .chain(
             state
+                .members()
                 .services()
                 .iter()
                 .map(|(id, of)| (*id, (of.cluster, &of.size))),
@@ -73,7 +77,7 @@ pub(crate) fn wanted_services(state: &State) -> BTreeMap<ServiceId, (ClusterId, 
 }
 
 pub(crate) fn node_of(state: &State, id: ServiceId) -> Option<NodeId> {
-    state.services().get(&id)?.node
+    state.members().services().get(&id)?.node
 }
 
 fn service(state: &State, id: ServiceId, cluster: ClusterId, size: &ReplicaSize) -> Service {
@@ -88,6 +92,7 @@ fn service(state: &State, id: ServiceId, cluster: ClusterId, size: &ReplicaSize)
             "--on-removal=wait".to_owned(),
         ],
         peers: state
+            .members()
             .core_nodes()
             .map(|node| node.mesh_addr.clone())
             .collect(),
@@ -102,7 +107,7 @@ fn start(state: &State, listing: &Listing, service: Service) -> Option<Step> {
         .is_some();
     match node_of(state, service.id) {
         None if !has_token => Some(Step::InviteService(service)),
-        Some(node) if state.nodes()[&node].status == NodeStatus::Removed => None,
+        Some(node) if state.members().nodes()[&node].status == NodeStatus::Removed => None,
         None | Some(_) => listed
             .is_none_or(|of| !of.is_complete)
             .then_some(Step::Apply(service)),
@@ -123,6 +128,7 @@ fn report_problem(observed: &Observation<'_>, service: ServiceId) -> Option<Step
     let problem = problem.map(|text| text.chars().take(PROBLEM_CHARS_MAX).collect());
     let known = observed
         .state
+        .members()
         .services()
         .get(&service)
         .and_then(|of| of.problem.as_ref());
@@ -134,7 +140,7 @@ fn report_problem(observed: &Observation<'_>, service: ServiceId) -> Option<Step
 
 fn failed_replica(observed: &Observation<'_>, cluster: &Cluster) -> Option<ReplicaId> {
     let has_failed = |id: NodeId| {
-        let node = &observed.state.nodes()[&id];
+        let node = &observed.state.members().nodes()[&id];
         // A new node is silent until it has received the state.
         let grace = if node.incarnation == 0 {
             PATIENCE
@@ -153,12 +159,17 @@ fn failed_replica(observed: &Observation<'_>, cluster: &Cluster) -> Option<Repli
 /// be what it has lacked.
 fn outdated_replica(state: &State, listing: &Listing, cluster: &Cluster) -> Option<ReplicaId> {
     // Otherwise each change of the leader could change what counts as outdated.
-    if BTreeSet::from_iter(state.core_nodes().map(|node| &node.version)).len() > 1 {
+    if BTreeSet::from_iter(state.members().core_nodes().map(|node| &node.version)).len() > 1 {
         return None;
     }
-    let waits = |replica: &ReplicaId| state.replica_nodes(cluster.id, *replica).is_empty();
+    let waits = |replica: &ReplicaId| {
+        state
+            .members()
+            .replica_nodes(cluster.id, *replica)
+            .is_empty()
+    };
     let is_settled =
-        state.leaving(cluster.id).next().is_none() && !cluster.replicas.iter().any(waits);
+        state.members().leaving(cluster.id).next().is_none() && !cluster.replicas.iter().any(waits);
     let services = state.catalog().services_of(cluster.id);
     let outdated = services.filter(|id| listing.services.get(id).is_some_and(|of| of.is_outdated));
     outdated

@@ -29,7 +29,7 @@ const DECOMMISSIONING: &str = ".decommissioning";
 pub(crate) fn steps(core: &Core, state: &State, health: &Health) -> Vec<Step> {
     let (mut steps, mut surplus, mut members) = (vec![], vec![], vec![]);
     let is_up = |slot: &Slot| {
-        state.core_nodes().any(|node| {
+        state.members().core_nodes().any(|node| {
             slot.addresses.contains(&node.mesh_addr) && health.answering.contains(&node.id)
         })
     };
@@ -46,6 +46,7 @@ pub(crate) fn steps(core: &Core, state: &State, health: &Health) -> Vec<Step> {
         .map(|(name, _)| format!("{name} is to stay, but does not answer"));
     for (name, slot) in &core.slots {
         let nodes = state
+            .members()
             .nodes()
             .values()
             .filter(|node| slot.addresses.contains(&node.mesh_addr));
@@ -65,7 +66,7 @@ pub(crate) fn steps(core: &Core, state: &State, health: &Health) -> Vec<Step> {
         surplus.extend(view.surplus_nodes());
         members.extend(view.has_member().then(|| name.clone()));
     }
-    let authority = state.keys().server.as_ref();
+    let authority = state.members().keys().server.as_ref();
     let status = CoreStatus {
         members,
         problem: obstacle.or(health.drop_error.clone().filter(|_| !surplus.is_empty())),
@@ -124,9 +125,8 @@ impl SlotView<'_> {
         match &self.slot.token {
             Some(token) if wants_token && usable_hash(self.state, token).is_some() => None,
             // An open token would hold up the new authority.
-            _ if wants_token => {
-                (!self.state.authority_is_due()).then(|| Step::InviteSlot(self.name.clone()))
-            }
+            _ if wants_token => (!self.state.members().authority_is_due(self.state.last_ts()))
+                .then(|| Step::InviteSlot(self.name.clone())),
             // The token is revoked first, because only the slot tells which one it is.
             Some(token) => Some(match usable_hash(self.state, token) {
                 Some(hash) if self.state.catalog().level >= Level(3) => {
@@ -221,7 +221,7 @@ impl SlotView<'_> {
 
     /// A silent node is removed if its parts have one other copy, which may be damaged.
     fn are_parts_replicated(&self) -> bool {
-        let copies = self.state.active_core_nodes().count().min(COPIES);
+        let copies = self.state.members().active_core_nodes().count().min(COPIES);
         let parts = self.state.parts().values();
         let mut own = parts.filter(|part| {
             self.nodes

@@ -143,7 +143,7 @@ async fn nothing_is_drained_while_a_slot_that_stays_is_down() {
     run.world.lock().cause(Event::Scale(2, Decommission));
     (0..100).for_each(|_| run.tick());
     let world = run.world.lock();
-    assert_eq!(world.state.active_core_nodes().count(), 3);
+    assert_eq!(world.state.members().active_core_nodes().count(), 3);
     let problem = world.platform.core.published.clone().unwrap().problem;
     assert_eq!(problem.unwrap(), "core-1 is to stay, but does not answer");
 }

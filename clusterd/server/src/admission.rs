@@ -45,7 +45,7 @@ fn later(error: impl std::fmt::Display) -> Refused {
 async fn admit(env: &Env, applicant: &Applicant) -> Result<NodeId, Refused> {
     let hash = {
         let state = env.storage().view();
-        let mut hashes = state.tokens().keys();
+        let mut hashes = state.members().tokens().keys();
         hashes.find(|hash| applicant.knows(hash)).copied()
     };
     let unknown = || Refused::Never("the environment does not know the token".to_owned());
@@ -53,8 +53,11 @@ async fn admit(env: &Env, applicant: &Applicant) -> Result<NodeId, Refused> {
     let mut reason = String::new();
     for _ in 0..TRIES {
         let state = env.storage().view();
-        let known = state.node_by_key(&applicant.public_key).map(|n| n.id);
-        let node = known.unwrap_or_else(|| state.next_node_id());
+        let known = state
+            .members()
+            .node_by_key(&applicant.public_key)
+            .map(|n| n.id);
+        let node = known.unwrap_or_else(|| state.members().next_node_id());
         drop(state);
         let admit = Command::Node(NodeOp::Admit {
             node,
@@ -72,7 +75,7 @@ async fn admit(env: &Env, applicant: &Applicant) -> Result<NodeId, Refused> {
             None => return Ok(node),
             Some(why) => reason = why,
         }
-        let next = env.storage().view().next_node_id();
+        let next = env.storage().view().members().next_node_id();
         if known.is_some() || next == node {
             return Err(Refused::Never(reason));
         }
@@ -93,10 +96,14 @@ fn answer(
     let name = NodeName { environment, node };
     let certificate = signer.issue(name, &applicant.public_key);
     let certificate = certificate.map_err(|error| Refused::Never(error.to_string()))?;
-    let present = state.nodes().values().filter(|node| match node.status {
-        NodeStatus::Active | NodeStatus::Draining => true,
-        NodeStatus::Removed => false,
-    });
+    let present = state
+        .members()
+        .nodes()
+        .values()
+        .filter(|node| match node.status {
+            NodeStatus::Active | NodeStatus::Draining => true,
+            NodeStatus::Removed => false,
+        });
     let peers = present.map(|node| {
         let peer = Peer {
             address: node.mesh_addr.clone(),
@@ -110,7 +117,7 @@ fn answer(
         generation: generation.number,
         recovery: generation.nonce,
         node,
-        authority: state.trusted_authorities(),
+        authority: state.members().trusted_authorities(),
         certificate,
         founders: false,
         peers: peers.collect(),

@@ -54,7 +54,9 @@ pub(super) fn renew(tls: &Tls, env: &Env, keys: &KeyManager, host: &Host) {
             .issue(state.environment(), &authority, seconds(host))
             .map_err(Into::into),
         // The node asks the others for it.
-        Err(KeysError::Missing(number)) if state.keys().of(own).secrets < number => return,
+        Err(KeysError::Missing(number)) if state.members().keys().of(own).secrets < number => {
+            return;
+        }
         Err(error) => Err(error),
     };
     if let Err(error) = issued {

@@ -275,7 +275,14 @@ impl NodeAnnouncer<'_> {
     /// environment has a key for secrets ([`KeyManager`]).
     async fn admit_founders(&self, member: &Member) -> Result<()> {
         for (node, peer) in &member.peers.nodes {
-            if self.env.storage().view().nodes().contains_key(node) {
+            if self
+                .env
+                .storage()
+                .view()
+                .members()
+                .nodes()
+                .contains_key(node)
+            {
                 continue;
             }
             let admit = NodeOp::Admit {
@@ -301,7 +308,11 @@ impl NodeAnnouncer<'_> {
         };
         accepted(self.propose(&Command::Node(stay)).await?)?;
         let state = self.env.storage().view();
-        let others = state.nodes().values().filter(|node| node.id != own);
+        let others = state
+            .members()
+            .nodes()
+            .values()
+            .filter(|node| node.id != own);
         let lost: Vec<_> = others
             .filter(|node| node.status != NodeStatus::Removed)
             .collect();
@@ -358,7 +369,7 @@ async fn unreachable_members(env: &Env, host: &Host) -> BTreeMap<NodeId, String>
 /// The nodes that this one knows, for users who connect while it waits for a majority.
 fn known_nodes(env: &Env, silent: &BTreeMap<NodeId, String>) -> String {
     let state = env.storage().view();
-    let nodes = state.nodes().values();
+    let nodes = state.members().nodes().values();
     let present = nodes.filter(|node| node.status != NodeStatus::Removed);
     let mut rows = vec![
         ["id", "mesh_addr", "sql_addr", "reachable"]
@@ -419,9 +430,9 @@ async fn ping_lost_nodes(env: &Env, host: &Host, lost: &[&Arc<Node>]) {
 /// a token.
 async fn await_admission(env: &Env, node: NodeId) -> Result<()> {
     let admitted = |state: &State| {
-        let founder = state.nodes().get(&FIRST_NODE);
+        let founder = state.members().nodes().get(&FIRST_NODE);
         let formed = node == FIRST_NODE || founder.is_some_and(|node| node.incarnation > 0);
-        formed && state.nodes().contains_key(&node)
+        formed && state.members().nodes().contains_key(&node)
     };
     let mut applied = env.storage().watch_applied();
     while !admitted(&env.storage().view()) {

@@ -325,7 +325,7 @@ impl Server {
             http: front.http,
             socket_dir,
             user: Some(env.storage().view())
-                .filter(|state| !state.is_pool_node(env.node()))
+                .filter(|state| !state.members().is_pool_node(env.node()))
                 .map(|state| passwords::first_superuser(state.catalog()).to_owned()),
         };
         certificate::renew(&tls, &env, &keys, &host);

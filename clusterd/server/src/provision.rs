@@ -89,6 +89,7 @@ pub(super) async fn run(adapter: Arc<Adapter>, orchestrator: Option<Arc<dyn Orch
         let state = env.storage().view();
         problems.set(
             state
+                .members()
                 .services()
                 .values()
                 .filter(|of| of.problem.is_some())
@@ -96,7 +97,7 @@ pub(super) async fn run(adapter: Arc<Adapter>, orchestrator: Option<Arc<dyn Orch
         );
         let has_pool = || {
             state.catalog().sizes.values().any(|of| of.is_pooled)
-                || state.pool_nodes().next().is_some()
+                || state.members().pool_nodes().next().is_some()
         };
         if !env.group().is_leader() || !(config.has_orchestrator() || has_pool()) {
             last = None;
@@ -104,8 +105,8 @@ pub(super) async fn run(adapter: Arc<Adapter>, orchestrator: Option<Arc<dyn Orch
         }
         let inputs = (
             state.catalog().clusters.clone(),
-            Vec::from_iter(state.services().keys().copied()),
-            Vec::from_iter(state.nodes().values().map(|node| node.status)),
+            Vec::from_iter(state.members().services().keys().copied()),
+            Vec::from_iter(state.members().nodes().values().map(|node| node.status)),
         );
         drop(state);
         let pause = if is_pending || !leader.health().silent.is_empty() {

@@ -72,7 +72,7 @@ pub struct Removed {
 /// group, it may be needed to commit the entry that ends its membership.
 fn is_gone(env: &Env) -> bool {
     let state = env.storage().view();
-    let own = state.nodes().get(&env.node());
+    let own = state.members().nodes().get(&env.node());
     let removed = own.is_some_and(|node| node.status == NodeStatus::Removed);
     let members = env.group().status();
     removed && !members.borrow().members.contains_key(&env.node().0)

@@ -323,7 +323,7 @@ impl Leader {
     ) -> Option<Vec<BTreeMap<GlobalId, bool>>> {
         let clusters = &self.adapter.clusters;
         let me = self.adapter.env.node();
-        let nodes = state.nodes().iter();
+        let nodes = state.members().nodes().iter();
         let others = nodes.filter(|(id, node)| **id != me && node.status != NodeStatus::Removed);
         let others: Vec<NodeId> = others.map(|(id, _)| *id).collect();
         let led = clusters.progress(others).await;

@@ -290,7 +290,7 @@ impl Adapter {
         // After ALTER NODE ... DRAIN, load balancers should send clients elsewhere, too.
         let leaves = {
             let state = self.env.storage().view();
-            let own = state.nodes().get(&self.env.node());
+            let own = state.members().nodes().get(&self.env.node());
             own.is_some_and(|node| node.status != NodeStatus::Active)
         };
         if leaves || self.draining.load(Ordering::Relaxed) {
@@ -318,6 +318,7 @@ impl Adapter {
         }
         let state = self.env.storage().view();
         let Some(node) = state
+            .members()
             .core_nodes()
             .map(|node| &node.id)
             .find(|node| registry::slot_of_node(**node) == slot)

@@ -131,6 +131,7 @@ impl Session {
                 .env
                 .storage()
                 .view()
+                .members()
                 .is_pool_node(adapter.env.node())
         {
             let error =

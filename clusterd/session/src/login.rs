@@ -58,7 +58,7 @@ pub struct Login {
     pub catalog: Arc<Catalog>,
     /// The credentials that the client has shown so far.
     pub proof: Proof,
-    /// See [`State::shared_secret`].
+    /// See [`state::state::Members::shared_secret`].
     shared_secret: Vec<u8>,
     /// Why the catalog may be old. A client that should be refused by it gets this error instead.
     doubt: Option<SqlError>,
@@ -81,7 +81,7 @@ impl Login {
         Login {
             catalog: Arc::clone(state.catalog()),
             proof: Proof::None,
-            shared_secret: state.shared_secret().to_vec(),
+            shared_secret: state.members().shared_secret().to_vec(),
             doubt,
         }
     }

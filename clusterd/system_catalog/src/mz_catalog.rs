@@ -79,7 +79,9 @@ fn clusters(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 
 fn cluster_replicas(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for cluster in ctx.catalog.clusters.values() {
-        let placement = ctx.state.and_then(|s| s.placements().get(&cluster.id));
+        let placement = ctx
+            .state
+            .and_then(|s| s.members().placements().get(&cluster.id));
         for (replica, position) in cluster.replicas.iter().zip(1..) {
             let name = format!("r{position}");
             let node = placement.and_then(|placement| placement.replicas.get(replica));
@@ -130,8 +132,8 @@ fn optional_text(text: &str) -> Datum<'_> {
 
 fn nodes(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     let Some(state) = ctx.state else { return };
-    for node in state.nodes().values() {
-        let is_pool = state.is_pool_node(node.id);
+    for node in state.members().nodes().values() {
+        let is_pool = state.members().is_pool_node(node.id);
         // Each resize leaves some behind.
         if is_pool && node.status == NodeStatus::Removed {
             continue;

@@ -46,7 +46,7 @@ fn object_dependencies(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 }
 
 fn voters(state: &State, table: &mut Table) {
-    for (cluster, placement) in state.placements() {
+    for (cluster, placement) in state.members().placements() {
         for node in &placement.voters {
             table.add(&[
                 ("cluster_id", number(cluster.0)),
@@ -59,7 +59,7 @@ fn voters(state: &State, table: &mut Table) {
 
 /// How far back each CLUSTER keeps the tables that it reads.
 fn input_holds(state: &State, table: &mut Table) {
-    for (cluster, hold) in state.holds() {
+    for (cluster, hold) in state.holds().inputs() {
         for (shard, frontier) in &hold.frontiers {
             let Some(id) = state.catalog().items.owner_of(*shard) else {
                 continue;
@@ -92,7 +92,7 @@ fn retentions(state: &State, table: &mut Table) {
 
 /// How far back the gateways' open transactions may still read.
 fn leases(state: &State, table: &mut Table) {
-    for (gateway, oldest) in state.leases() {
+    for (gateway, oldest) in state.holds().leases() {
         table.add(&[
             ("node_id", number(gateway.node.0)),
             ("incarnation", number(gateway.incarnation)),
@@ -104,7 +104,7 @@ fn leases(state: &State, table: &mut Table) {
 /// Which keys and authorities each node has. All numbers are the same, unless one is being
 /// replaced.
 fn node_keys(state: &State, table: &mut Table) {
-    for (node, keys) in &state.keys().nodes {
+    for (node, keys) in &state.members().keys().nodes {
         table.add(&[
             ("node_id", number(node.0)),
             ("secrets_key", number(keys.secrets.into())),
@@ -117,7 +117,7 @@ fn node_keys(state: &State, table: &mut Table) {
 /// Tokens are named by the start of their hash: neither they nor anything to make one from is
 /// known.
 fn join_tokens(state: &State, table: &mut Table) {
-    for (hash, token) in state.tokens() {
+    for (hash, token) in state.members().tokens() {
         let id: String = hash[..4].iter().map(|byte| format!("{byte:02x}")).collect();
         let expires = i64::try_from(token.expires_us).ok();
         let expires = expires.and_then(|us| PgTimestamp::from_unix_micros(us).ok());

@@ -111,7 +111,7 @@ pub enum Command {
     },
     /// Raises the feature level that is in use. Changes nothing unless the level is higher than the
     /// current one and every member has started a release that supports it
-    /// ([`crate::State::level_of_members`]). Proposed only if this is the case, because older
+    /// ([`crate::state::Members::level_of_members`]). Proposed only if this is the case, because older
     /// releases cannot read this entry.
     Level(Level),
     /// Like [`Command::Stage`], for deletions of rows that the shard contains at time `at`. The
@@ -170,9 +170,9 @@ pub enum NodeOp {
     /// ([`crate::State::time_by`]), and is then used up. Without one, nodes are admitted only while
     /// the environment is being formed. An attempt with an unknown outcome can be repeated: the
     /// same key with the same token gets the same answer, whatever `node` says.
-    /// [`crate::State::node_by_key`] then returns the node's id.
+    /// [`crate::state::Members::node_by_key`] then returns the node's id.
     Admit {
-        /// Must be [`crate::State::next_node_id`].
+        /// Must be [`crate::state::Members::next_node_id`].
         node: NodeId,
         public_key: Vec<u8>,
         mesh_addr: String,

@@ -81,7 +81,7 @@ pub enum KeyOp {
     /// The value of a secret, encrypted anew. Changes nothing unless `old` is still its
     /// [`Sealed::fingerprint`].
     ResealSecret { id: GlobalId, old: u64, new: Sealed },
-    /// As [`KeyOp::Authority`], but only while [`crate::State::authority_is_due`].
+    /// As [`KeyOp::Authority`], but only while [`crate::state::Members::authority_is_due`].
     DueAuthority {
         number: u32,
         authority: SealedAuthority,

@@ -2,6 +2,7 @@
 
 mod apply;
 mod backup;
+mod clusters;
 mod ddl;
 mod digest;
 mod externals;
@@ -13,6 +14,7 @@ mod locks;
 mod logins;
 mod manifest;
 mod members;
+mod node_ops;
 mod part_ops;
 mod part_placement;
 mod private;
@@ -21,6 +23,7 @@ mod replacement;
 mod replan;
 mod retention;
 mod rules;
+mod secrets;
 mod sequences;
 mod sessions;
 mod snapshot;
@@ -33,7 +36,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use repr::{ClusterId, GlobalId, ShardId, Timestamp};
+use repr::{GlobalId, ShardId, Timestamp};
 use table_engine::shard::{Batch, Layout, MergeDone, MergeJob, Shard, Thresholds};
 use thiserror::Error;
 
@@ -41,15 +44,14 @@ use crate::audit::Audit;
 use crate::command::Outcome;
 use crate::lock::Notification;
 use catalog::Catalog;
-use catalog::session::{Gateway, Session};
+use catalog::session::Session;
 
-pub use holds::InputHold;
+pub use holds::{Holds, InputHold};
 pub use init::{DEFAULT_DATABASE, DEFAULT_REPLICA, DEFAULT_SCHEMA};
 use key_uses::KeyUses;
 pub use locks::{LOCKS_MAX, LockEntry, Locks};
 pub use manifest::{COPIES, ListedPart};
-use members::Members;
-pub use members::{FIRST_NODE, NODES_MAX, PoolService, SYSTEM_NODE, TOKENS_MAX};
+pub use members::{FIRST_NODE, Members, NODES_MAX, PoolService, SYSTEM_NODE, TOKENS_MAX};
 pub use part_ops::PARTS_LEVEL;
 pub use part_placement::{BalanceInputs, PartPlacement};
 pub use sequences::{ReservedNumbers, SequenceValue};
@@ -90,8 +92,7 @@ pub struct State {
     read_floor: Timestamp,
     catalog: Arc<Catalog>,
     shards: OrdMap<ShardId, Arc<Shard>>,
-    holds: Arc<BTreeMap<ClusterId, InputHold>>,
-    leases: Arc<BTreeMap<Gateway, Timestamp>>,
+    holds: Holds,
     sessions: Sessions,
     stages: Arc<Stages>,
     members: Arc<Members>,
@@ -207,6 +208,22 @@ impl State {
         &self.catalog
     }
 
+    pub fn members(&self) -> &Members {
+        &self.members
+    }
+
+    pub fn holds(&self) -> &Holds {
+        &self.holds
+    }
+
+    pub fn audit(&self) -> &Audit {
+        &self.audit
+    }
+
+    pub fn locks(&self) -> &Arc<Locks> {
+        &self.locks
+    }
+
     pub fn shard(&self, id: ShardId) -> Option<&Arc<Shard>> {
         self.shards.get(&id)
     }
@@ -218,7 +235,7 @@ impl State {
     /// The earliest time at which a shard can be read: `since <= t < upper`.
     pub fn since(&self, id: ShardId) -> Option<Timestamp> {
         let created = self.shards.get(&id)?.created();
-        let kept = [self.least_hold(id), self.shard_retained_from(id)];
+        let kept = [self.holds.least(id), self.shard_retained_from(id)];
         let kept = kept.into_iter().flatten();
         Some(kept.fold(self.read_floor, Timestamp::min).max(created))
     }
@@ -254,14 +271,6 @@ impl State {
     /// The earliest time that transactions and statements without their own lease may read.
     pub fn read_floor(&self) -> Timestamp {
         self.read_floor
-    }
-
-    pub fn holds(&self) -> &BTreeMap<ClusterId, InputHold> {
-        &self.holds
-    }
-
-    pub fn leases(&self) -> &BTreeMap<Gateway, Timestamp> {
-        &self.leases
     }
 
     /// Size of the rows of all shards: packed bytes, and `ROW_OVERHEAD_BYTES` for each row.

@@ -71,7 +71,7 @@ impl Handovers {
         self.last = Some(now);
         let leaving = state.catalog().clusters.keys();
         let leaving: BTreeSet<ReplicaId> = leaving
-            .flat_map(|cluster| state.leaving(*cluster))
+            .flat_map(|cluster| state.members().leaving(*cluster))
             .map(|(replica, _)| replica)
             .collect();
         self.waited.retain(|replica, _| leaving.contains(replica));
@@ -81,12 +81,13 @@ impl Handovers {
         }
         self.furthest.retain(|(replica, _), _| {
             state
+                .members()
                 .placements()
                 .values()
                 .any(|of| of.replicas.contains_key(replica))
         });
         self.level.clear();
-        for (cluster, placement) in state.placements() {
+        for (cluster, placement) in state.members().placements() {
             let said = said.get(cluster).filter(|said| {
                 said.epoch.incarnation == placement.incarnation && said.catalog_version >= seen
             });
@@ -101,13 +102,14 @@ impl Handovers {
             if catalog.processes_of(*cluster) > 1 && !has_successor || lacks_nodes {
                 self.waited.extend(
                     state
+                        .members()
                         .leaving(*cluster)
                         .map(|(replica, _)| (replica, Duration::ZERO)),
                 );
             }
             let level = said.into_iter().flat_map(|said| &said.level);
             let there = level.filter(|(replica, node)| {
-                state.replica_nodes(*cluster, **replica).first() == Some(node)
+                state.members().replica_nodes(*cluster, **replica).first() == Some(node)
             });
             self.level.extend(there.map(|(replica, _)| *replica));
         }
@@ -117,7 +119,7 @@ impl Handovers {
     /// than ever before. A build that fails and starts again and again is thus no progress.
     pub fn note_builds(&mut self, state: &State, builds: &[BuildProgress]) {
         for build in builds.iter().filter(|build| !build.hydrated) {
-            let placement = state.placements().get(&build.cluster);
+            let placement = state.members().placements().get(&build.cluster);
             if !placement.is_some_and(|of| of.replicas.contains_key(&build.replica)) {
                 continue;
             }
@@ -128,7 +130,7 @@ impl Handovers {
             if build.read_percent > *percent || build.bytes > *bytes {
                 *percent = build.read_percent.max(*percent);
                 *bytes = build.bytes.max(*bytes);
-                let leaving = state.leaving(build.cluster);
+                let leaving = state.members().leaving(build.cluster);
                 self.waited
                     .extend(leaving.map(|(replica, _)| (replica, Duration::ZERO)));
             }
@@ -156,7 +158,7 @@ pub(super) fn replace(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option
     if nodes.is_pooled(cluster.id) {
         return None;
     }
-    let placement = state.placements().get(&cluster.id)?;
+    let placement = state.members().placements().get(&cluster.id)?;
     let is_spread = nodes.is_spread(cluster.id);
     let some_wait = placement.replicas.len() < cluster.replicas.len();
     if is_spread && some_wait && nodes.for_replica(cluster.id, placement).is_some() {
@@ -169,7 +171,7 @@ pub(super) fn replace(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option
         nodes.for_replica(cluster.id, &others).is_some()
     };
     let goes = |replica: &ReplicaId| {
-        let mut hosts = state.replica_nodes(cluster.id, *replica).iter();
+        let mut hosts = state.members().replica_nodes(cluster.id, *replica).iter();
         hosts.any(|node| match nodes.availability(*node) {
             _ if !nodes.allows(cluster.id, *node) => true,
             Availability::Ready | Availability::Silent => false,
@@ -215,22 +217,24 @@ pub(super) fn dismiss(
         // A lost pool node may hold the resources that its successor needs.
         let patience = if there.is_empty() { PATIENCE } else { GRACE };
         let is_lost = |node: &NodeId| {
-            state.is_pool_node(*node) && liveness.unreachable.get(node) >= Some(&patience)
+            state.members().is_pool_node(*node) && liveness.unreachable.get(node) >= Some(&patience)
         };
         let served = !there.is_empty() && (all_level || waited >= PATIENCE);
         served
             || state
+                .members()
                 .replica_nodes(cluster.id, *replica)
                 .iter()
                 .any(is_lost)
             || superseded.contains(replica)
             || cluster.replicas.is_empty()
             || state
+                .members()
                 .replica_nodes(cluster.id, *replica)
                 .iter()
                 .any(is_gone)
     };
-    let over = state.leaving(cluster.id).filter(is_over);
+    let over = state.members().leaving(cluster.id).filter(is_over);
     let replicas: Vec<ReplicaId> = over.map(|(replica, _)| replica).collect();
     (!replicas.is_empty()).then_some(Command::Dismiss {
         cluster: cluster.id,
@@ -242,9 +246,13 @@ pub(super) fn dismiss(
 /// as many as the CLUSTER is to have: after a restart they are not level either, but they are its
 /// redundancy.
 fn superseded(state: &State, cluster: &Cluster, liveness: &Liveness) -> Vec<ReplicaId> {
-    let by_age: BTreeSet<ReplicaId> = state.leaving(cluster.id).map(|(id, _)| id).collect();
+    let by_age: BTreeSet<ReplicaId> = state
+        .members()
+        .leaving(cluster.id)
+        .map(|(id, _)| id)
+        .collect();
     let serves = |replica: &ReplicaId| {
-        let mut hosts = state.replica_nodes(cluster.id, *replica).iter();
+        let mut hosts = state.members().replica_nodes(cluster.id, *replica).iter();
         liveness.level.contains(replica)
             && !hosts.any(|node| liveness.unreachable.contains_key(node))
     };
@@ -264,7 +272,7 @@ fn successors(state: &State, cluster: &Cluster, nodes: &Nodes) -> Vec<ReplicaId>
         Availability::Lost | Availability::Gone => false,
     };
     let there = cluster.replicas.iter().filter(|replica| {
-        let hosts = state.replica_nodes(cluster.id, **replica);
+        let hosts = state.members().replica_nodes(cluster.id, **replica);
         !hosts.is_empty() && hosts.iter().all(is_there)
     });
     there.copied().collect()

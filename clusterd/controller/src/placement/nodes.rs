@@ -39,7 +39,7 @@ pub(super) struct Nodes {
 
 impl Nodes {
     pub(super) fn new(state: &State, liveness: &Liveness) -> Nodes {
-        let availability = state.nodes().values().map(|node| {
+        let availability = state.members().nodes().values().map(|node| {
             let availability = match (node.status, liveness.unreachable.get(&node.id)) {
                 (NodeStatus::Removed, _) => Availability::Gone,
                 (_, Some(silent)) if *silent >= GRACE => Availability::Lost,
@@ -53,20 +53,25 @@ impl Nodes {
         let mut nodes = Nodes {
             catalog: Arc::clone(state.catalog()),
             availability: availability.collect(),
-            core: state.core_nodes().map(|node| node.id).collect(),
+            core: state.members().core_nodes().map(|node| node.id).collect(),
             services: state
+                .members()
                 .services()
                 .iter()
                 .filter_map(|(id, of)| Some((*id, of.node?)))
                 .collect(),
-            processes: state.process_nodes().clone(),
+            processes: state.members().process_nodes().clone(),
             replicas: BTreeMap::new(),
             votes: BTreeMap::new(),
         };
-        for (cluster, placement) in state.placements() {
-            let leaving = state.leaving(*cluster).map(|(replica, _)| replica);
+        for (cluster, placement) in state.members().placements() {
+            let leaving = state
+                .members()
+                .leaving(*cluster)
+                .map(|(replica, _)| replica);
             let replicas = placement.replicas.keys().copied().chain(leaving);
-            let hosts = replicas.flat_map(|replica| state.replica_nodes(*cluster, replica));
+            let hosts =
+                replicas.flat_map(|replica| state.members().replica_nodes(*cluster, replica));
             hosts.for_each(|node| nodes.count_replica(*node));
             nodes.count_voters(&Placement::default(), placement);
         }

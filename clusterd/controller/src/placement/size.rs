@@ -14,10 +14,10 @@ const REPLICAS_MAX: usize = 3;
 
 /// The change of the catalog, if the number of nodes requires one.
 pub(super) fn adjust(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option<Command> {
-    if !state.is_sized_by_nodes(cluster.id) {
+    if !state.members().is_sized_by_nodes(cluster.id) {
         return None;
     }
-    let members = state.core_nodes();
+    let members = state.members().core_nodes();
     let active = members.filter(|node| {
         node.status == NodeStatus::Active
             && node.incarnation > 0
@@ -49,7 +49,7 @@ pub(super) fn adjust(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option<
 }
 
 fn how_dispensable(state: &State, cluster: &Cluster, nodes: &Nodes, replica: ReplicaId) -> u8 {
-    let hosts = state.replica_nodes(cluster.id, replica).iter();
+    let hosts = state.members().replica_nodes(cluster.id, replica).iter();
     let ranks = hosts.map(|node| match nodes.availability(*node) {
         _ if !nodes.allows(cluster.id, *node) => 2,
         Availability::Ready => 0,

@@ -46,7 +46,7 @@ impl World {
     }
 
     fn admit(&mut self) -> NodeId {
-        let node = self.state.next_node_id();
+        let node = self.state.members().next_node_id();
         let hash = [node.0 as u8; 32];
         let public_key = vec![node.0 as u8];
         for op in [
@@ -173,9 +173,9 @@ impl World {
         let commands = decide(&self.state, &self.liveness);
         let placed = |command: &Command| {
             let shown = self.show(command);
-            let before = self.state.process_nodes().clone();
+            let before = self.state.members().process_nodes().clone();
             self.apply(command);
-            for (replica, nodes) in self.state.process_nodes() {
+            for (replica, nodes) in self.state.members().process_nodes() {
                 assert!(
                     before.get(replica).is_none_or(|old| old == nodes),
                     "{replica} has moved"
@@ -189,9 +189,13 @@ impl World {
     /// All replicas on reachable nodes have built their dataflows.
     fn hydrate(&mut self) {
         self.liveness.level.clear();
-        for (cluster, placement) in self.state.placements() {
+        for (cluster, placement) in self.state.members().placements() {
             let there = placement.replicas.keys().filter(|replica| {
-                let mut hosts = self.state.replica_nodes(*cluster, **replica).iter();
+                let mut hosts = self
+                    .state
+                    .members()
+                    .replica_nodes(*cluster, **replica)
+                    .iter();
                 !hosts.any(|node| self.liveness.unreachable.contains_key(node))
             });
             self.liveness.level.extend(there);
@@ -205,7 +209,7 @@ impl World {
                 cluster, placement, ..
             } => {
                 let name = &self.state.catalog().clusters[cluster].name;
-                let mut spread = self.state.process_nodes().clone();
+                let mut spread = self.state.members().process_nodes().clone();
                 if let Command::PlaceProcesses { processes, .. } = command {
                     spread.extend(processes.clone());
                 }
@@ -264,6 +268,7 @@ impl World {
         let (state, catalog) = (&self.state, self.state.catalog());
         let silent = |node: NodeId| self.liveness.unreachable.contains_key(&node);
         let active: Vec<NodeId> = state
+            .members()
             .nodes()
             .values()
             .filter(|node| node.status == NodeStatus::Active && node.incarnation > 0)
@@ -272,14 +277,14 @@ impl World {
         let ready = active.iter().copied().filter(|node| !silent(*node));
         let ready: Vec<NodeId> = ready.collect();
         for cluster in catalog.clusters.values() {
-            let Some(placement) = state.placements().get(&cluster.id) else {
+            let Some(placement) = state.members().placements().get(&cluster.id) else {
                 assert!(ready.is_empty(), "{} is not placed", cluster.name);
                 continue;
             };
             let processes = catalog.processes_of(cluster.id) as usize;
             let replicas = placement.replicas.keys();
             let replicas: Vec<&[NodeId]> = replicas
-                .map(|id| state.replica_nodes(cluster.id, *id))
+                .map(|id| state.members().replica_nodes(cluster.id, *id))
                 .collect();
             let hosts = replicas.concat();
             let allowed = |node: &NodeId| catalog.allows(cluster.id, *node);
@@ -291,16 +296,16 @@ impl World {
             assert_eq!(distinct.len(), hosts.len(), "two replicas on one node");
             assert!(replicas.len() == cluster.replicas.len() || free < processes);
             for host in hosts {
-                let removed = state.nodes()[&host].status == NodeStatus::Removed;
+                let removed = state.members().nodes()[&host].status == NodeStatus::Removed;
                 assert!(allowed(&host), "{host} is not named");
                 assert!(!removed);
             }
             let lost = |node: &NodeId| {
                 let silent = self.liveness.unreachable.get(node);
                 silent.is_some_and(|silent| *silent >= GRACE)
-                    || state.nodes()[node].status == NodeStatus::Removed
+                    || state.members().nodes()[node].status == NodeStatus::Removed
             };
-            let leaving: Vec<_> = state.leaving(cluster.id).collect();
+            let leaving: Vec<_> = state.members().leaving(cluster.id).collect();
             let any_there = replicas.iter().any(|nodes| !nodes.iter().any(lost));
             for nodes in &replicas {
                 assert_eq!(nodes.len(), processes);
@@ -394,7 +399,7 @@ impl goldenscript::Runner for World {
             "waited" => {
                 let seconds = args.next_pos().ok_or("seconds")?.parse()?;
                 let clusters = self.state.catalog().clusters.keys();
-                let leaving = clusters.flat_map(|cluster| self.state.leaving(*cluster));
+                let leaving = clusters.flat_map(|cluster| self.state.members().leaving(*cluster));
                 let waited = leaving.map(|(replica, _)| (replica, Duration::from_secs(seconds)));
                 self.liveness.waited = waited.collect();
             }
@@ -481,7 +486,7 @@ fn only_time_without_progress_counts() {
     world.rebuild("quickstart", 2).unwrap();
     world.step();
     let state = &world.state;
-    let (old, _) = state.leaving(DEFAULT_CLUSTER).next().unwrap();
+    let (old, _) = state.members().leaving(DEFAULT_CLUSTER).next().unwrap();
     let new = state.catalog().clusters[&DEFAULT_CLUSTER].replicas[0];
     let mut handovers = Handovers::default();
     let reports = [

@@ -45,7 +45,7 @@ impl LeaderlessGroups {
         answers: &BTreeMap<NodeId, BTreeSet<(ClusterId, u64)>>,
         now: Duration,
     ) {
-        let placements = state.placements();
+        let placements = state.members().placements();
         self.groups.retain(|id, group| {
             let placement = placements.get(id);
             placement.is_some_and(|placement| placement.incarnation == group.incarnation)
@@ -127,7 +127,7 @@ mod tests {
                 voters: nodes.into(),
             },
         });
-        let incarnation = state.placements()[&DEFAULT_CLUSTER].incarnation;
+        let incarnation = state.members().placements()[&DEFAULT_CLUSTER].incarnation;
         (state, incarnation)
     }
 
@@ -178,7 +178,7 @@ mod tests {
         assert_eq!(unled.times()[&DEFAULT_CLUSTER], SECOND * 2);
         let placement = Placement {
             incarnation: incarnation + 1,
-            ..Placement::clone(&state.placements()[&DEFAULT_CLUSTER])
+            ..Placement::clone(&state.members().placements()[&DEFAULT_CLUSTER])
         };
         let cluster = DEFAULT_CLUSTER;
         let index = state.applied() + 1;

@@ -47,7 +47,7 @@ pub(crate) async fn change_node(
         (Err(missing), NodeChange::Drop { if_exists: true }) => {
             // The statement that removed the node may have ended before all groups had removed
             // it.
-            if point.state.nodes().contains_key(&id) {
+            if point.state.members().nodes().contains_key(&id) {
                 let _waiting = attempt.cancel.commit();
                 departure(attempt).await_departure(id).await?;
             }
@@ -181,6 +181,7 @@ pub(crate) async fn create_join_token(
             .env
             .storage()
             .view()
+            .members()
             .keys()
             .newest_authority()
             == before
@@ -208,11 +209,12 @@ async fn authority(adapter: &Adapter) -> Option<(u32, Vec<u8>)> {
     let (storage, clock) = (adapter.env.storage(), &adapter.host.clock);
     let mut applied = storage.watch_applied();
     let is_settled = |state: &State| {
-        let keys = state.keys();
-        let is_replaced = keys.authorities.len() > 1 || state.authority_is_due();
+        let keys = state.members().keys();
+        let is_replaced =
+            keys.authorities.len() > 1 || state.members().authority_is_due(state.last_ts());
         // After DROP NODE the key for secrets comes first.
         let is_next = keys.renew_authority && (keys.renew_secrets || keys.current != keys.newest());
-        state.authority_certificate().is_some() && !is_replaced && !is_next
+        state.members().authority_certificate().is_some() && !is_replaced && !is_next
     };
     let settled =
         async { while !is_settled(&storage.view()) && applied.changed().await.is_ok() {} };
@@ -222,8 +224,8 @@ async fn authority(adapter: &Adapter) -> Option<(u32, Vec<u8>)> {
         () = clock.sleep(AUTHORITY_WITHIN) => {}
     }
     let state = storage.view();
-    let certificate = state.authority_certificate()?.to_vec();
-    Some((state.keys().newest_authority(), certificate))
+    let certificate = state.members().authority_certificate()?.to_vec();
+    Some((state.members().keys().newest_authority(), certificate))
 }
 
 /// Begins to replace a key. `mz_node_keys` shows how far the nodes are.
@@ -232,7 +234,7 @@ pub(crate) async fn rotate_keys(
     renew: RotateKeys,
     point: &ReadPoint,
 ) -> Result<Output> {
-    if point.state.keys().current == 0 {
+    if point.state.members().keys().current == 0 {
         let message = "the environment has no keys that could be replaced yet";
         return Err(
             SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
@@ -292,7 +294,7 @@ async fn propose_command(
 
 /// Returns the node, unless it was removed or never existed.
 pub(crate) fn find_node(state: &State, id: NodeId) -> Result<&Arc<Node>> {
-    let text = match state.nodes().get(&id) {
+    let text = match state.members().nodes().get(&id) {
         Some(node) if node.status != NodeStatus::Removed => return Ok(node),
         Some(_) => format!("node {} was removed from the environment", id.0),
         None => format!("node {} does not exist", id.0),
@@ -318,11 +320,19 @@ fn check_enough_remain(state: &State, id: NodeId) -> Result<()> {
     let catalog = state.catalog();
     for cluster in catalog.clusters.values() {
         let processes = catalog.processes_of(cluster.id) as usize;
-        let leaving = state.leaving(cluster.id).map(|(replica, _)| replica);
+        let leaving = state
+            .members()
+            .leaving(cluster.id)
+            .map(|(replica, _)| replica);
         let mut replicas = cluster.replicas.iter().copied().chain(leaving);
-        let is_host =
-            replicas.any(|replica| state.replica_nodes(cluster.id, replica).contains(&id));
+        let is_host = replicas.any(|replica| {
+            state
+                .members()
+                .replica_nodes(cluster.id, replica)
+                .contains(&id)
+        });
         let others = state
+            .members()
             .core_nodes()
             .filter(|node| node.id != id && catalog.allows(cluster.id, node.id));
         if processes > 1

@@ -58,7 +58,7 @@ pub(crate) async fn alter_and_wait(
         if wait.rolls_back {
             let (new, was_sized_by_nodes) = (
                 old.altered(alter, &adapter)?,
-                point.state.is_sized_by_nodes(alter.id),
+                point.state.members().is_sized_by_nodes(alter.id),
             );
             let detail = match roll_back(attempt, alter.id, (&old, &new), was_sized_by_nodes)
                 .await?
@@ -108,6 +108,7 @@ async fn is_ready(adapter: &Adapter, id: ClusterId) -> Result<bool> {
     let dropped = || SqlError::new(SqlState::UNDEFINED_OBJECT, "the cluster was dropped");
     let cluster = state.catalog().clusters.get(&id).ok_or_else(dropped)?;
     let others = state
+        .members()
         .core_nodes()
         .map(|node| node.id)
         .filter(|node| *node != adapter.env.node());
@@ -123,7 +124,7 @@ async fn is_ready(adapter: &Adapter, id: ClusterId) -> Result<bool> {
             .filter(|of| of.ready && of.hydrated == of.dataflows)
             .map(|of| of.replica),
     );
-    Ok(state.leaving(id).next().is_none()
+    Ok(state.members().leaving(id).next().is_none()
         && cluster
             .replicas
             .iter()

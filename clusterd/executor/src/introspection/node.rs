@@ -17,7 +17,7 @@ use system_catalog::table::Table;
 pub(super) fn liveness(adapter: &Adapter, state: &State, table: &mut Table) {
     let status = adapter.env.group().status().borrow().clone();
     let known = adapter.neighbours.known();
-    let nodes = state.nodes().values();
+    let nodes = state.members().nodes().values();
     for node in nodes.filter(|node| node.status != NodeStatus::Removed) {
         let role = ("role", Datum::String(role(&status, node.id)));
         let id = ("node_id", number(node.id.0));
@@ -111,6 +111,7 @@ pub(super) fn cluster_leaders(adapter: &Adapter, table: &mut Table) {
 /// A replica keeps the size of its pool nodes when its CLUSTER gets another.
 pub(super) fn pooled_replicas(state: &State, table: &mut Table) {
     let sizes = state
+        .members()
         .services()
         .iter()
         .map(|(id, of)| (id.replica, &of.size.name));
@@ -129,7 +130,7 @@ pub(super) fn replica_statuses(adapter: &Adapter, state: &State, table: &mut Tab
     let progress: BTreeMap<ReplicaId, &ReplicaProgress> =
         progress.map(|of| (of.replica, of)).collect();
     for (cluster, info) in adapter.clusters.leader_reports() {
-        let leaving: BTreeMap<ReplicaId, Leaving> = state.leaving(cluster).collect();
+        let leaving: BTreeMap<ReplicaId, Leaving> = state.members().leaving(cluster).collect();
         let workers = state.catalog().clusters.get(&cluster).map(|c| c.workers);
         for replica in info.replicas {
             let of = progress.get(&replica.replica);
@@ -224,7 +225,7 @@ pub(super) fn served_objects(catalog: &Catalog) -> BTreeMap<GlobalId, GlobalId> 
 /// The authority of the certificates that nodes show to clients, and whether this node has one of
 /// it.
 pub(super) fn server_authority(adapter: &Adapter, state: &State, table: &mut Table) {
-    if let Some(authority) = &state.keys().server {
+    if let Some(authority) = &state.members().keys().server {
         let certificate = mesh::ca::certificate_to_pem(&authority.certificate);
         table.add(&[
             ("certificate", Datum::String(&certificate)),

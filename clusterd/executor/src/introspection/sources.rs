@@ -229,7 +229,7 @@ fn connector_state(adapter: &Adapter, state: &State, item: &Item) -> ConnectorSt
     let gateway = runner
         .map(|runner| runner.session.gateway)
         .filter(|gateway| {
-            let node = state.nodes().get(&gateway.node);
+            let node = state.members().nodes().get(&gateway.node);
             node.is_some_and(|node| node.incarnation == gateway.incarnation)
         });
     let is_paused = is_paused(adapter, item);

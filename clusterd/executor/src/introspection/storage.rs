@@ -69,7 +69,10 @@ pub(super) fn parts(env: &Env, reports: &Reports, table: &mut Table) {
             .owner_of(listed.shard)
             .map(|id| id.to_string());
         let sorted_by = position.and_then(|at| at.sorted_by.as_deref());
-        let holders = listed.holders.iter().filter_map(|id| state.nodes().get(id));
+        let holders = listed
+            .holders
+            .iter()
+            .filter_map(|id| state.members().nodes().get(id));
         let holders = holders.filter(|node| node.status != NodeStatus::Removed);
         table.add(&[
             ("id", Datum::String(&id.to_string())),

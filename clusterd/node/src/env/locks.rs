@@ -221,7 +221,7 @@ pub fn release(env: &Env, session: Session, command: LockCommand) {
 pub async fn report(env: &Env, with_delegated: bool) -> LockReport {
     let nodes: Vec<NodeId> = {
         let state = env.storage.view();
-        let nodes = state.core_nodes().filter(|node| {
+        let nodes = state.members().core_nodes().filter(|node| {
             state.catalog().level >= SINCE
                 && (Some(node.id) == env.leader()
                     || with_delegated && node.status != NodeStatus::Removed)
@@ -272,7 +272,7 @@ fn new_manager(env: &Env, term: u64) -> LockManager {
     let restores = |version: &str| {
         Level::of_version(version.split('+').next().unwrap_or(version)) >= TABLE_LOCKS_LEVEL
     };
-    let gateways = state.core_nodes().filter(|node| {
+    let gateways = state.members().core_nodes().filter(|node| {
         last_leader.is_some_and(|last| last != node.id)
             && node.status != NodeStatus::Removed
             && restores(&node.version)
@@ -303,7 +303,7 @@ fn keep_link(env: &Arc<Env>) {
     if let Some(leader) = env.leader().filter(|leader| *leader != env.node())
         && let Some(&gateway) = env.locks.gateway.get()
         && state.catalog().level >= SINCE
-        && !state.is_pool_node(env.node())
+        && !state.members().is_pool_node(env.node())
     {
         with_link(env, gateway, leader, |_| {});
     }

@@ -28,6 +28,7 @@ pub async fn index_everywhere(env: &Env, keys: &NewKeys) {
     }
     let message = || Message::new(Lane::Control, Kind::NEW_KEYS, encode(keys));
     let nodes = state
+        .members()
         .nodes()
         .values()
         .filter(|node| node.status != NodeStatus::Removed);

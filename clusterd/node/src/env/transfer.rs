@@ -114,6 +114,7 @@ pub fn sources(env: &Env, id: PartId) -> Vec<NodeId> {
             .map_or(node == id.node, |listed| listed.holders.contains(&node))
     };
     let members = state
+        .members()
         .nodes()
         .values()
         .filter(|node| node.status != NodeStatus::Removed);
@@ -227,13 +228,17 @@ async fn replicate_once(
 ) -> Result<()> {
     let (copies, mut others) = {
         let state = env.storage.view();
-        holders.retain(|node| state.counts_as_holder(*node));
+        holders.retain(|node| state.members().counts_as_holder(*node));
         let mut others = sources(env, part.id);
         others.retain(|node| {
-            !holders.contains(node) && state.active_core_nodes().any(|active| active == *node)
+            !holders.contains(node)
+                && state
+                    .members()
+                    .active_core_nodes()
+                    .any(|active| active == *node)
         });
         others.sort_by_key(|node| (env.is_silent(*node), state.full_nodes().contains_key(node)));
-        (state.durable_copies(), others)
+        (state.members().durable_copies(), others)
     };
     let store = PartCall::Store(Arc::clone(part));
     // The environment survives the loss of every node but its only voter.
@@ -249,6 +254,7 @@ async fn replicate_once(
     let is_draining = |node: &NodeId| {
         let state = env.storage.view();
         state
+            .members()
             .nodes()
             .get(node)
             .is_some_and(|node| node.status == NodeStatus::Draining)

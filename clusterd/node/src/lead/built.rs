@@ -185,7 +185,7 @@ impl Clusters {
 
 fn have_one_release(state: &State, nodes: &[NodeId]) -> bool {
     // A version may end with `+` and the level at which the node is held.
-    let release = |node| state.nodes().get(node)?.version.split('+').next();
+    let release = |node| state.members().nodes().get(node)?.version.split('+').next();
     nodes.iter().map(release).collect::<BTreeSet<_>>().len() == 1
 }
 

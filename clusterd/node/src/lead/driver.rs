@@ -321,7 +321,7 @@ impl Driver {
     /// this group.
     fn oldest_lease(&self) -> Option<Timestamp> {
         let state = self.shared.env.storage().view();
-        let env = state.leases().values().copied().min();
+        let env = state.holds().leases().values().copied().min();
         env.into_iter().chain(self.group.oldest_lease()).min()
     }
 
@@ -388,6 +388,7 @@ impl Driver {
         let state = self.shared.env.storage().view();
         let holds_moved = state
             .holds()
+            .inputs()
             .get(&self.site.cluster)
             .is_some_and(|hold| hold.frontiers != self.holds);
         if changed || holds_moved {
@@ -422,7 +423,7 @@ impl Driver {
     }
 
     fn follow_holds(&mut self, state: &State) {
-        if let Some(hold) = state.holds().get(&self.site.cluster)
+        if let Some(hold) = state.holds().inputs().get(&self.site.cluster)
             && hold.frontiers != self.holds
         {
             self.holds.clone_from(&hold.frontiers);

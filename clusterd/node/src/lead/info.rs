@@ -73,7 +73,7 @@ impl Clusters {
         let mut all = self.builds_here().builds;
         all.extend(answers.into_iter().flatten().flat_map(|said| said.builds));
         let state = self.shared.env.storage().view();
-        *self.builds.lock() = combine_builds(all, state.process_nodes());
+        *self.builds.lock() = combine_builds(all, state.members().process_nodes());
     }
 
     /// The progress of dataflows on each replica, according to the nodes' latest reports.

@@ -275,7 +275,7 @@ impl Lead {
         let there = placed.iter().map(|(replica, node)| {
             let of = hydration.get(replica).copied().unwrap_or_default();
             // The controller learns of a dead node only when a connection times out.
-            let nodes = state.replica_nodes(self.cluster, *replica);
+            let nodes = state.members().replica_nodes(self.cluster, *replica);
             let is_down = nodes.iter().any(|node| env.is_silent(*node));
             ReplicaProgress {
                 replica: *replica,

@@ -80,15 +80,19 @@ impl DesiredPlacement {
             cluster: cluster.id,
             number,
         };
-        if let Some(placement) = state.placements().get(&cluster.id) {
+        if let Some(placement) = state.members().placements().get(&cluster.id) {
             let in_catalog = |id: &ReplicaId| cluster.replicas.contains(id);
             let replicas = placement.replicas.iter();
             let group = DesiredGroup {
                 incarnation: in_incarnation(placement.incarnation),
-                founders: state.founders(cluster.id).cloned().unwrap_or_default(),
+                founders: state
+                    .members()
+                    .founders(cluster.id)
+                    .cloned()
+                    .unwrap_or_default(),
                 voters: placement.voters.clone(),
             };
-            let leaving = || state.leaving(cluster.id);
+            let leaving = || state.members().leaving(cluster.id);
             let all = cluster.replicas.iter().copied();
             return DesiredPlacement {
                 size,
@@ -99,7 +103,7 @@ impl DesiredPlacement {
                     .collect(),
                 processes: all
                     .chain(leaving().map(|(id, _)| id))
-                    .filter_map(|id| Some((id, state.process_nodes().get(&id)?.clone())))
+                    .filter_map(|id| Some((id, state.members().process_nodes().get(&id)?.clone())))
                     .collect(),
                 leaving: leaving()
                     .map(|(id, leaving)| (id, leaving.workers))
@@ -107,7 +111,8 @@ impl DesiredPlacement {
                 group: Some(group),
             };
         }
-        let alone = state.nodes().keys().all(|node| *node == me) && me == state::state::FIRST_NODE;
+        let alone = state.members().nodes().keys().all(|node| *node == me)
+            && me == state::state::FIRST_NODE;
         let here = |id: &ReplicaId| (*id, me);
         let only_me = BTreeSet::from([me]);
         DesiredPlacement {

@@ -158,12 +158,15 @@ async fn renew_when_lost(
 
 /// The command that replaces this group, if it is still the current one.
 fn next_incarnation(state: &State, lost: Incarnation) -> Option<Command> {
-    let placement = state.placements().get(&lost.cluster)?;
+    let placement = state.members().placements().get(&lost.cluster)?;
     let placement = Placement {
         incarnation: lost.number.max(1) + 1,
         ..Placement::clone(placement)
     };
-    let in_force = state.cluster_incarnation(lost.cluster) == Some(lost.number);
+    let in_force = state
+        .members()
+        .cluster_incarnation(state.catalog(), lost.cluster)
+        == Some(lost.number);
     in_force.then_some(Command::Place {
         cluster: lost.cluster,
         placement,

@@ -185,7 +185,7 @@ fn replicas_of(site: &LocalCluster) -> Vec<(NodeId, bool)> {
 }
 
 fn members_of(state: &State, site: &LocalCluster) -> impl Iterator<Item = NodeId> + use<> {
-    let nodes = state.nodes().iter();
+    let nodes = state.members().nodes().iter();
     let members = nodes.filter(|(_, node)| node.status != NodeStatus::Removed);
     let members: BTreeSet<NodeId> = members
         .map(|(id, _)| *id)

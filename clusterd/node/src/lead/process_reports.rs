@@ -156,7 +156,7 @@ impl Shared {
         let replicas = replicas_of(state, clusters);
         let mut others: BTreeSet<NodeId> = BTreeSet::new();
         for (cluster, replica) in &replicas {
-            others.extend(state.replica_nodes(*cluster, *replica));
+            others.extend(state.members().replica_nodes(*cluster, *replica));
         }
         others.retain(|node| *node != self.node && state.catalog().level >= Level(2));
         let ask = |node| async move { (node, self.request(node, Kind::PROCESSES, vec![]).await) };
@@ -166,12 +166,13 @@ impl Shared {
         for (cluster, replica) in replicas {
             let problem = |process| {
                 state
+                    .members()
                     .services()
                     .get(&ServiceId { replica, process })?
                     .problem
                     .clone()
             };
-            let states = match state.replica_nodes(cluster, replica) {
+            let states = match state.members().replica_nodes(cluster, replica) {
                 [] if state.catalog().pool_size(cluster).is_some() => {
                     (0..state.catalog().processes_of(cluster))
                         .map(|process| (None, ProcessState::Provisioning(problem(process))))
@@ -215,7 +216,12 @@ fn replicas_of(state: &State, clusters: &[ClusterId]) -> Vec<(ClusterId, Replica
         .filter_map(|id| state.catalog().clusters.get(id))
     {
         all.extend(cluster.replicas.iter().map(|id| (cluster.id, *id)));
-        all.extend(state.leaving(cluster.id).map(|(id, _)| (cluster.id, id)));
+        all.extend(
+            state
+                .members()
+                .leaving(cluster.id)
+                .map(|(id, _)| (cluster.id, id)),
+        );
     }
     all
 }
@@ -223,14 +229,16 @@ fn replicas_of(state: &State, clusters: &[ClusterId]) -> Vec<(ClusterId, Replica
 /// How many nodes would accept another replica of the CLUSTER, if they answer.
 fn free_nodes(state: &State, cluster: ClusterId) -> usize {
     let placed = state
+        .members()
         .placements()
         .get(&cluster)
         .into_iter()
         .flat_map(|of| of.replicas.keys());
     let taken: BTreeSet<&NodeId> = placed
-        .flat_map(|replica| state.replica_nodes(cluster, *replica))
+        .flat_map(|replica| state.members().replica_nodes(cluster, *replica))
         .collect();
     state
+        .members()
         .active_core_nodes()
         .filter(|node| state.catalog().allows(cluster, *node) && !taken.contains(node))
         .count()

@@ -127,7 +127,7 @@ async fn delete(env: &Env, present: &BTreeSet<PartId>) -> Result<()> {
     let (spare, mut unused) = garbage(env, &state, present);
     // At once, because the placement may want them again.
     remove(env, spare).await?;
-    for node in state.nodes().values() {
+    for node in state.members().nodes().values() {
         if unused.is_empty()
             || node.status == NodeStatus::Removed
             || node.id == env.node()

@@ -81,7 +81,7 @@ fn lacking(env: &Env) -> Vec<Arc<Part>> {
         if listed.holders.contains(&env.node()) {
             damaged.contains(&listed.part.id)
         } else {
-            (has_room || state.live_holders(listed).count() < state.durable_copies())
+            (has_room || state.live_holders(listed).count() < state.members().durable_copies())
                 && placement.nodes_for(listed).contains(&env.node())
         }
     });

@@ -190,6 +190,7 @@ impl Merger {
 /// By rendezvous hashing over the nodes that answer, full ones last. Nodes may disagree for a moment.
 fn is_own(env: &Env, state: &State, shard: ShardId) -> bool {
     let nodes = state
+        .members()
         .active_core_nodes()
         .filter(|node| !env.is_silent(*node));
     let rank = |node: &repr::NodeId| {

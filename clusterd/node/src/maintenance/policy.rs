@@ -94,7 +94,10 @@ fn voter_with_room(env: &Env) -> Option<NodeId> {
         env.storage().view(),
         env.group().status().borrow().voters.clone(),
     );
-    let mut others = state.active_core_nodes().filter(|node| *node != env.node());
+    let mut others = state
+        .members()
+        .active_core_nodes()
+        .filter(|node| *node != env.node());
     others.find(|node| {
         voters.contains(&node.0) && !env.is_silent(*node) && !state.full_nodes().contains_key(node)
     })

@@ -34,7 +34,7 @@ pub fn of_tables(env: &Env, state: &State) -> BTreeMap<ShardId, TableStatus> {
         .map(|shard| (shard.id, of_trees(state, shard)))
         .collect();
     // Placement skips absent nodes, so it would be content with fewer copies.
-    let wanted = state.active_core_nodes().count().clamp(1, COPIES) as u64;
+    let wanted = state.members().active_core_nodes().count().clamp(1, COPIES) as u64;
     for listed in state.parts().values() {
         let (table, copies) = (
             tables.entry(listed.shard).or_default(),

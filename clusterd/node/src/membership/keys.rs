@@ -170,7 +170,7 @@ impl KeyManager {
 
     /// Whether there is nothing to do, for any node.
     fn is_settled(&self, state: &State) -> bool {
-        let keys = state.keys();
+        let keys = state.members().keys();
         let newest = keys.newest();
         let own = NodeKeys {
             secrets: newest,
@@ -185,9 +185,9 @@ impl KeyManager {
             && keys.authorities.len() == 1
             && keys.authorities.values().all(is_sealed)
             && keys.server.as_ref().is_some_and(is_sealed)
-            && !state.authority_is_due()
+            && !state.members().authority_is_due(state.last_ts())
             && state.secrets_to_reseal().next().is_none()
-            && *self.trusted.lock() == [state.trusted_authorities()]
+            && *self.trusted.lock() == [state.members().trusted_authorities()]
             && keys.of(self.env.node()) == own
             && keys.secrets.iter().all(|(n, hash)| self.ring.has(*n, hash))
     }
@@ -212,7 +212,7 @@ impl KeyManager {
 
     /// Asks other nodes for keys that this one lacks.
     async fn fetch(&self, state: &State) -> Result<bool, KeysError> {
-        let known = &state.keys().secrets;
+        let known = &state.members().keys().secrets;
         let missing = known.iter().filter(|(n, hash)| !self.ring.has(**n, hash));
         let numbers: Vec<u32> = missing.map(|(n, _)| *n).take(KEYS_AT_ONCE).collect();
         if numbers.is_empty() {
@@ -245,10 +245,10 @@ impl KeyManager {
 
     /// Trusts the authorities in the state, and gets a certificate of the one that signs.
     fn follow_authorities(&self, state: &State) -> Result<bool, KeysError> {
-        let Some((signs, authority)) = state.signing_authority() else {
+        let Some((signs, authority)) = state.members().signing_authority() else {
             return Ok(false);
         };
-        let authorities = &state.keys().authorities;
+        let authorities = &state.members().keys().authorities;
         let known = || authorities.values().map(|a| a.certificate.clone());
         let trusted = self.trusted.lock().clone();
         let has = self.has(state)?;
@@ -282,7 +282,7 @@ impl KeyManager {
 
     /// Which of the keys in the state this node has.
     fn has(&self, state: &State) -> Result<NodeKeys, KeysError> {
-        let keys = state.keys();
+        let keys = state.members().keys();
         let mut secrets = keys.secrets.iter().rev();
         let secrets = secrets.find(|(number, hash)| self.ring.has(**number, hash));
         let trusted = self.trusted.lock().clone();
@@ -303,7 +303,7 @@ impl KeyManager {
 
     async fn report(&self, state: &State) -> Result<bool, KeysError> {
         let (node, keys) = (self.env.node(), self.has(state)?);
-        if state.nodes().contains_key(&node) && state.keys().of(node) != keys {
+        if state.members().nodes().contains_key(&node) && state.members().keys().of(node) != keys {
             self.propose(KeyOp::Has { node, keys }).await
         } else {
             Ok(false)
@@ -314,14 +314,18 @@ impl KeyManager {
     /// release has stored with its private key.
     async fn transfer(&self, state: &State) -> Result<bool, KeysError> {
         let founding = self.certificates.founding_authority()?;
-        if state.authority_certificate().is_some() && founding.is_some() {
+        if state.members().authority_certificate().is_some() && founding.is_some() {
             self.forget_founding()?;
             return Ok(true);
         }
         let founding = founding.map(|key| (key.certificate, key.key_pem));
-        let stored = state.authority().filter(|_| self.env.group().is_leader());
+        let stored = state
+            .members()
+            .authority()
+            .filter(|_| self.env.group().is_leader());
         let stored = stored.map(|open| (open.certificate.clone(), open.key_pem.clone()));
-        let is_due = state.keys().authorities.is_empty() && state.keys().current > 0;
+        let is_due =
+            state.members().keys().authorities.is_empty() && state.members().keys().current > 0;
         match founding.or(stored).filter(|_| is_due) {
             Some((certificate, key)) => {
                 let (number, authority) = self.sealed_authority(state, certificate, &key)?;
@@ -337,12 +341,12 @@ impl KeyManager {
         let Some(founding) = self.certificates.founding_authority()? else {
             return Ok(false);
         };
-        if state.authority().is_some() {
+        if state.members().authority().is_some() {
             self.forget_founding()?;
             return Ok(false);
         }
         let have_started = present(state).all(|node| node.incarnation > 0);
-        if !have_started || state.level_of_members() >= Level(1) {
+        if !have_started || state.members().level_of_members() >= Level(1) {
             return Ok(false);
         }
         let authority = Authority {
@@ -367,13 +371,13 @@ impl KeyManager {
         key_pem: &str,
     ) -> Result<(u32, SealedAuthority), KeysError> {
         let key = self.seal(state, FOR_AUTHORITY, key_pem.as_bytes())?;
-        let number = state.keys().newest_authority() + 1;
+        let number = state.members().keys().newest_authority() + 1;
         Ok((number, SealedAuthority { certificate, key }))
     }
 
     /// Makes new keys if they are due. Only ENV's leader does.
     async fn renew(&self, state: &State) -> Result<bool, KeysError> {
-        let keys = state.keys();
+        let keys = state.members().keys();
         let newest = keys.newest();
         let is_held = present(state).any(|node| keys.of(node.id).secrets >= newest);
         if newest == 0 || keys.renew_secrets || !is_held {
@@ -403,7 +407,7 @@ impl KeyManager {
             self.replace_authority().await?;
             return Ok(true);
         }
-        if state.authority_is_due() {
+        if state.members().authority_is_due(state.last_ts()) {
             let (number, authority) = self.next_authority(state)?;
             return self
                 .propose(KeyOp::DueAuthority { number, authority })
@@ -415,13 +419,13 @@ impl KeyManager {
     /// Gives the environment its first server authority, or encrypts that with the key that is in
     /// use.
     async fn seal_server_authority(&self, state: &State) -> Result<bool, KeysError> {
-        let keys = state.keys();
+        let keys = state.members().keys();
         let authority = match &keys.server {
             Some(sealed) if sealed.key.key == keys.current => None,
             // An unreadable certificate authority stays until a user replaces it: clients would
             // have to be told.
             Some(_) => self.server_authority(state).ok().flatten(),
-            None => match state.server_authority() {
+            None => match state.members().server_authority() {
                 Some(unencrypted) => Some(unencrypted.clone()),
                 None => Some(issue::authority(state.environment())?),
             },
@@ -442,6 +446,7 @@ impl KeyManager {
         loop {
             let state = self.env.storage().view();
             if state
+                .members()
                 .keys()
                 .server
                 .as_ref()
@@ -459,6 +464,7 @@ impl KeyManager {
             certificate: new.certificate,
         };
         let old = state
+            .members()
             .keys()
             .server
             .as_ref()
@@ -472,7 +478,7 @@ impl KeyManager {
     /// # Errors
     /// If this node cannot decrypt its key.
     pub fn server_authority(&self, state: &State) -> Result<Option<Authority>, KeysError> {
-        let Some(sealed) = &state.keys().server else {
+        let Some(sealed) = &state.members().keys().server else {
             return Ok(None);
         };
         let key = self.open(FOR_SERVER_AUTHORITY, &sealed.key)?;
@@ -501,7 +507,7 @@ impl KeyManager {
     /// If it is being replaced already, or ENV cannot be reached.
     pub async fn replace_authority(&self) -> Result<(), KeysError> {
         let state = self.env.storage().view();
-        if state.keys().authorities.len() != 1 {
+        if state.members().keys().authorities.len() != 1 {
             return Err(KeysError::Replacing);
         }
         let (number, authority) = self.next_authority(&state)?;
@@ -529,7 +535,7 @@ impl KeyManager {
     /// # Errors
     /// If this node has no such key yet.
     pub fn seal(&self, state: &State, purpose: &str, plain: &[u8]) -> Result<Sealed, KeysError> {
-        let number = state.keys().current;
+        let number = state.members().keys().current;
         let key = self.ring.get(number).ok_or(KeysError::Missing(number))?;
         let bytes = key.seal(&*self.host.rng, purpose, plain)?;
         Ok(Sealed { key: number, bytes })
@@ -552,7 +558,10 @@ impl KeyManager {
     /// If there is none yet, or this node cannot decrypt its key.
     pub fn signer(&self, state: &State) -> Result<ca::Authority, KeysError> {
         let environment = self.certificates.name().environment;
-        let (key_pem, certificate) = match (state.signing_authority(), state.authority()) {
+        let (key_pem, certificate) = match (
+            state.members().signing_authority(),
+            state.members().authority(),
+        ) {
             (Some((_, sealed)), _) => {
                 let plain = self.open(FOR_AUTHORITY, &sealed.key)?;
                 let key_pem = String::from_utf8(plain).map_err(|_| Unreadable)?;
@@ -566,7 +575,7 @@ impl KeyManager {
 }
 
 fn present(state: &State) -> impl Iterator<Item = &Arc<Node>> {
-    let nodes = state.nodes().values();
+    let nodes = state.members().nodes().values();
     nodes.filter(|node| match node.status {
         NodeStatus::Active | NodeStatus::Draining => true,
         NodeStatus::Removed => false,
@@ -587,7 +596,7 @@ pub async fn follow_admitted(storage: Storage, before: AdmittedKeys, quic: Arc<Q
 
 fn admitted(state: &State, before: &AdmittedKeys) -> AdmittedKeys {
     let mut keys = before.clone();
-    let nodes = state.nodes().values();
+    let nodes = state.members().nodes().values();
     keys.extend(nodes.map(|node| (node.id, node.public_key.clone())));
     keys
 }

@@ -77,7 +77,7 @@ pub async fn run(env: Arc<Env>, host: Host, neighbours: Arc<Neighbours>) {
             let replacing = state.catalog().replacements.pending.keys().copied();
             let with_objects: Vec<Session> = sessions.chain(replacing).collect();
             (
-                state.leases().clone(),
+                state.holds().leases().clone(),
                 state.locks().gateways(),
                 with_objects,
             )

@@ -18,7 +18,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The command that raises the level, if all members support a higher one.
 pub fn due(state: &State) -> Option<Command> {
-    let level = state.level_of_members().min(Level::NEWEST);
+    let level = state.members().level_of_members().min(Level::NEWEST);
     (level > state.catalog().level).then_some(Command::Level(level))
 }
 

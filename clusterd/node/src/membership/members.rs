@@ -171,14 +171,14 @@ fn wanted(
         Some(_) => VoterEligibility::Unfit,
     };
     let member = |(id, node): (&NodeId, &Arc<Node>)| match node.status {
-        NodeStatus::Active | NodeStatus::Draining if state.is_pool_node(*id) => {
+        NodeStatus::Active | NodeStatus::Draining if state.members().is_pool_node(*id) => {
             Some((*id, VoterEligibility::Pool))
         }
         NodeStatus::Active => Some((*id, fitness(*id))),
         NodeStatus::Draining => Some((*id, VoterEligibility::Unfit)),
         NodeStatus::Removed => None,
     };
-    state.nodes().iter().filter_map(member).collect()
+    state.members().nodes().iter().filter_map(member).collect()
 }
 
 /// Keeps the addresses of all nodes and the common feature level up to date, also on a node that is
@@ -197,7 +197,7 @@ pub async fn run(env: Arc<Env>, host: Host, neighbours: Arc<Neighbours>) {
     loop {
         let state = env.storage().view();
         let status = env.group().status().borrow().clone();
-        if status.is_leader && !state.nodes().is_empty() {
+        if status.is_leader && !state.members().nodes().is_empty() {
             let now = host.clock.now();
             let known = neighbours.known();
             let mut nodes = wanted(&state, |node| {
@@ -240,7 +240,7 @@ fn learn_addresses(
         .iter()
         .map(|(id, member)| (NodeId(*id), Some(member.addr.clone())));
     let mut current: BTreeMap<NodeId, Option<String>> = from_raft.collect();
-    for node in state.nodes().values() {
+    for node in state.members().nodes().values() {
         let is_member = members.contains_key(&node.id.0);
         // A removed node that is still a member may be needed to commit the entry that ends its
         // membership.
@@ -273,7 +273,11 @@ async fn carry_out(env: &Env, host: &Host, state: &State, change: Change) {
     let done = async {
         match &change {
             Change::Learner(node) => {
-                let addr = state.nodes().get(node).map(|n| n.mesh_addr.clone());
+                let addr = state
+                    .members()
+                    .nodes()
+                    .get(node)
+                    .map(|n| n.mesh_addr.clone());
                 let member = Member {
                     addr: addr.unwrap_or_default(),
                 };

@@ -108,7 +108,7 @@ impl Observations {
     async fn follow_handovers(&mut self, unreachable: &BTreeMap<NodeId, Duration>) {
         let state = self.env.storage().view();
         let clusters = state.catalog().clusters.keys();
-        let leaving = clusters.flat_map(|cluster| state.leaving(*cluster));
+        let leaving = clusters.flat_map(|cluster| state.members().leaving(*cluster));
         let leaving: Vec<ReplicaId> = leaving.map(|(replica, _)| replica).collect();
         if leaving.is_empty() {
             self.handovers = Handovers::default();
@@ -227,7 +227,7 @@ fn log_command(command: &Command, state: &State, liveness: &Liveness) {
         Command::Dismiss { cluster, replicas } => {
             let waited = |replica| liveness.waited.get(replica).copied().unwrap_or_default();
             let longest = replicas.iter().map(waited).max().unwrap_or_default();
-            let placement = state.placements().get(cluster);
+            let placement = state.members().placements().get(cluster);
             let hosts = placement
                 .into_iter()
                 .flat_map(|placement| &placement.replicas);

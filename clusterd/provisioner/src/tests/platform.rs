@@ -44,7 +44,10 @@ impl Platform {
                 for cluster in state.catalog().clusters.values() {
                     assert!(!cluster.replicas.contains(&id.replica), "{id} is wanted");
                     assert!(
-                        state.replica_nodes(cluster.id, id.replica).is_empty(),
+                        state
+                            .members()
+                            .replica_nodes(cluster.id, id.replica)
+                            .is_empty(),
                         "{id} serves"
                     );
                 }
@@ -90,7 +93,7 @@ impl Platform {
     fn delete_data(&mut self, name: &str, state: &State) {
         if let Some(node) = self.data.remove(name) {
             assert_eq!(
-                state.nodes()[&node].status,
+                state.members().nodes()[&node].status,
                 NodeStatus::Removed,
                 "{name} is deleted"
             );

@@ -173,6 +173,7 @@ impl World {
         self.observe(TICK);
         let placed = self
             .state
+            .members()
             .placements()
             .values()
             .flat_map(|of| of.replicas.keys());
@@ -184,19 +185,19 @@ impl World {
         for command in placement::decide(&self.state, &liveness) {
             self.commit(&command);
         }
-        for (cluster, placement) in self.state.placements() {
+        for (cluster, placement) in self.state.members().placements() {
             let is_pooled = self.state.catalog().pool_size(*cluster).is_some();
             assert!(
                 !placement
                     .voters
                     .iter()
-                    .any(|node| self.state.is_pool_node(*node))
+                    .any(|node| self.state.members().is_pool_node(*node))
             );
             assert!(
                 placement
                     .replicas
                     .values()
-                    .all(|node| self.state.is_pool_node(*node) == is_pooled)
+                    .all(|node| self.state.members().is_pool_node(*node) == is_pooled)
             );
         }
     }
@@ -216,9 +217,9 @@ impl World {
     pub fn delete_unmarked_volumes_of_removed_nodes(&mut self) {
         let Platform { core, data, .. } = &mut self.platform;
         for (name, slot) in &mut core.slots {
-            let is_removed = data
-                .get(name)
-                .is_some_and(|node| self.state.nodes()[node].status == NodeStatus::Removed);
+            let is_removed = data.get(name).is_some_and(|node| {
+                self.state.members().nodes()[node].status == NodeStatus::Removed
+            });
             if is_removed && slot.volume.take_if(|of| of.owner.is_none()).is_some() {
                 data.remove(name);
             }
@@ -241,11 +242,11 @@ impl World {
             state
                 .catalog()
                 .services_of(id)
-                .all(|of| !state.replica_nodes(id, of.replica).is_empty())
+                .all(|of| !state.members().replica_nodes(id, of.replica).is_empty())
         };
         let is_active = |name: &String| {
             data.get(name)
-                .is_some_and(|node| state.nodes()[node].status == NodeStatus::Active)
+                .is_some_and(|node| state.members().nodes()[node].status == NodeStatus::Active)
         };
         let is_in_order = |(name, slot): (_, &Slot)| {
             slot.token.is_none()
@@ -259,7 +260,7 @@ impl World {
                 }
         };
         services.keys().eq(&wanted)
-            && state.services().keys().eq(&wanted)
+            && state.members().services().keys().eq(&wanted)
             && services
                 .iter()
                 .all(|(id, of)| !of.is_outdated && is_active(&id.to_string()))
@@ -319,7 +320,11 @@ impl World {
                 .iter()
                 .filter_map(|(name, _)| self.platform.data.get(name)),
         );
-        let members = self.state.core_nodes().chain(self.state.pool_nodes());
+        let members = self
+            .state
+            .members()
+            .core_nodes()
+            .chain(self.state.members().pool_nodes());
         let (answering, silent): (BTreeSet<_>, _) = members
             .map(|node| node.id)
             .partition(|node| running.contains(&node));
@@ -334,7 +339,7 @@ impl World {
     }
 
     fn join(&mut self, name: &str, token_hash: Option<[u8; 32]>) {
-        let node = self.state.next_node_id();
+        let node = self.state.members().next_node_id();
         let admit = NodeOp::Admit {
             node,
             public_key: node.0.to_le_bytes().into(),

@@ -110,7 +110,10 @@ pub async fn keep(
         clock.sleep(RENEW_EVERY).await;
         let (last_ts, held) = {
             let state = env.storage().view();
-            (state.last_ts(), state.leases().get(&gateway).copied())
+            (
+                state.last_ts(),
+                state.holds().leases().get(&gateway).copied(),
+            )
         };
         let oldest = leases(last_ts).filter(|ts| is_old(*ts, last_ts, env.time_us()));
         if is_renewed(held, oldest)

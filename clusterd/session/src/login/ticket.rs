@@ -126,7 +126,8 @@ impl Ticket {
             return false;
         };
         // A removed node may have the older keys.
-        proof.key >= adapter.env.storage().view().keys().current && keys.open(&claim, proof).is_ok()
+        proof.key >= adapter.env.storage().view().members().keys().current
+            && keys.open(&claim, proof).is_ok()
     }
 }
 

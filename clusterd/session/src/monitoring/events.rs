@@ -45,6 +45,7 @@ impl EventDetector {
         EventDetector {
             terms: BTreeMap::new(),
             nodes: state
+                .members()
                 .nodes()
                 .values()
                 .map(|node| (node.id, (node.incarnation, node.status)))
@@ -59,7 +60,7 @@ impl EventDetector {
     }
 
     fn observe_nodes(&mut self, adapter: &Adapter) {
-        for node in adapter.env.storage().view().nodes().values() {
+        for node in adapter.env.storage().view().members().nodes().values() {
             let (incarnation, status) = (node.incarnation, node.status);
             let before = self.nodes.insert(node.id, (incarnation, status));
             let (old_incarnation, old_status) = before.unwrap_or((0, NodeStatus::Active));

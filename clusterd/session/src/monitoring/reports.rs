@@ -106,6 +106,7 @@ pub async fn signal(
 fn nodes(adapter: &Adapter) -> Vec<NodeId> {
     let (state, own) = (adapter.env.storage().view(), adapter.gateway.node);
     let present = state
+        .members()
         .nodes()
         .values()
         .filter(|node| node.status != NodeStatus::Removed);

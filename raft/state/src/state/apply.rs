@@ -46,8 +46,8 @@ impl State {
         } else {
             refused(command, "the environment is not initialized")
         };
-        self.grant_locks(&mut effects.signals);
-        self.raise_floor();
+        self.locks.grant(index, &mut effects.signals);
+        self.read_floor = self.read_floor.max(self.holds.read_floor_max(self.last_ts));
         assert_eq!(
             self.applied, index,
             "a command does not change the applied index"
@@ -111,14 +111,28 @@ impl State {
                 cluster,
                 incarnation,
                 frontiers,
-            } => self.raise_holds(*cluster, *incarnation, frontiers),
-            Command::Lease { gateway, oldest } => self.set_lease(*gateway, *oldest),
-            Command::ExpireLease { gateway } => self.set_lease(*gateway, None),
+            } => self.holds.raise(*cluster, *incarnation, frontiers),
+            Command::Lease { gateway, oldest } => {
+                self.holds.set_lease(&self.sessions, *gateway, *oldest)
+            }
+            Command::ExpireLease { gateway } => {
+                self.holds.set_lease(&self.sessions, *gateway, None)
+            }
             Command::Stage {
                 token,
                 number,
                 writes,
-            } => return self.stage(token, *number, writes).into_iter().collect(),
+            } => {
+                let outcome = self.stages.stage(
+                    token,
+                    *number,
+                    writes,
+                    &self.sessions,
+                    &self.shards,
+                    self.catalog.level,
+                );
+                return outcome.into_iter().collect();
+            }
             Command::StageDeletes {
                 token,
                 number,
@@ -145,7 +159,7 @@ impl State {
                 position,
             } => self.return_numbers(*sequence, *reserved_at, *position),
             Command::EndLocks { gateway } => {
-                let lost = self.end_locks_of(|owner| owner == gateway);
+                let lost = self.locks.end_gateways(|owner| owner == gateway);
                 effects
                     .signals
                     .extend(lost.into_iter().map(Signal::LocksLost));
@@ -153,8 +167,8 @@ impl State {
             Command::EndSession { session } => self.end_sessions(&[*session]),
             Command::EndSessions { sessions } => self.end_sessions(sessions),
             Command::GatewayStarted { gateway } => self.end_gateways_before(*gateway),
-            Command::Authority(authority) => self.set_authority(authority),
-            Command::ServerAuthority(authority) => self.set_server_authority(authority),
+            Command::Authority(authority) => self.members.set_authority(authority),
+            Command::ServerAuthority(authority) => self.members.set_server_authority(authority),
             Command::Parts(op) => {
                 let applied = self.part_op(op).map(|named| effects.parts = named);
                 return vec![
@@ -173,8 +187,10 @@ impl State {
                 placement,
                 processes,
             } => self.place(*cluster, placement, processes),
-            Command::Dismiss { cluster, replicas } => self.dismiss(*cluster, replicas),
-            Command::Level(level) if *level > self.level_of_members() => {
+            Command::Dismiss { cluster, replicas } => {
+                self.members.dismiss(&self.catalog, *cluster, replicas)
+            }
+            Command::Level(level) if *level > self.members.level_of_members() => {
                 return refused(command, "a node runs an older release");
             }
             Command::Level(level) => {
@@ -189,8 +205,8 @@ impl State {
 
     fn end_sessions(&mut self, sessions: &[Session]) {
         for session in sessions {
-            Arc::make_mut(&mut self.stages).drop_session(session);
-            self.end_locks(session);
+            self.stages.drop_session(session);
+            self.locks.end_session(session);
             self.sessions.end(*session, self.applied);
         }
         self.drop_temporary(|session| sessions.contains(session));
@@ -201,11 +217,11 @@ impl State {
     /// attempts, locks, temporary objects, staged chunks and leases.
     pub(super) fn end_gateways_before(&mut self, gateway: Gateway) {
         self.sessions.gateway_started(gateway);
-        self.end_older_leases(gateway);
-        self.end_locks_of(|owner| {
+        self.holds.end_older_leases(gateway);
+        self.locks.end_gateways(|owner| {
             owner.node == gateway.node && owner.incarnation < gateway.incarnation
         });
-        Arc::make_mut(&mut self.stages).drop_older(gateway);
+        self.stages.drop_older(gateway);
         let is_older = |session: &Session| {
             let Gateway { node, incarnation } = session.gateway;
             node == gateway.node && incarnation < gateway.incarnation

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use super::State;
+use super::holds::Holds;
 use super::key_uses::KeyUses;
-use super::members::Members;
 use super::sessions::Sessions;
 use catalog::Catalog;
 
@@ -16,10 +16,6 @@ impl State {
     /// placements.
     #[must_use]
     pub fn for_backup(&self) -> State {
-        let members = Members {
-            sized_by_user: self.members.sized_by_user.clone(),
-            ..Members::default()
-        };
         let mut state = State {
             environment: self.environment,
             generation: self.generation,
@@ -28,11 +24,10 @@ impl State {
             read_floor: self.last_ts,
             catalog: Arc::clone(&self.catalog),
             shards: self.shards.clone(),
-            holds: Arc::default(),
-            leases: Arc::default(),
+            holds: Holds::default(),
             sessions: Sessions::default(),
             stages: Arc::default(),
-            members: Arc::new(members),
+            members: Arc::new(self.members.for_backup()),
             sequences: Arc::clone(&self.sequences),
             key_uses: KeyUses::default(),
             locks: Arc::default(),
@@ -78,8 +73,8 @@ impl State {
         state.catalog = Arc::clone(&catalog);
         // Dataflows are built again from the current contents of the tables.
         for (_, plan) in catalog.dataflows() {
-            if let Some(incarnation) = state.cluster_incarnation(plan.cluster) {
-                state.take_holds(plan, incarnation, state.last_ts);
+            if let Some(incarnation) = state.members.cluster_incarnation(&catalog, plan.cluster) {
+                state.holds.take(plan, incarnation, state.last_ts);
             }
         }
         state

@@ -7,7 +7,6 @@ use repr::{ClusterId, GlobalId, Level, NodeId, RoleId, Row, ShardId, SqlType, Ti
 use table_engine::shard::ROW_OVERHEAD_BYTES;
 use table_engine::shard::{KeySpace, Shard};
 
-use super::stage::Stages;
 use super::{State, THRESHOLDS};
 use crate::command::{CatalogOp, Outcome};
 use crate::lock::TABLE_LOCKS_LEVEL;
@@ -150,12 +149,12 @@ impl State {
                 catalog.allowed_nodes.remove(id);
                 catalog.processes.remove(id);
                 catalog.sizes.remove(id);
-                self.forget_cluster(*id);
+                self.members.forget_cluster(&self.catalog, *id);
                 Ok(())
             }
             CatalogOp::KeepReplicas(id) => self.keep_replicas(*id),
             CatalogOp::SizeByNodes(id) => {
-                self.members_mut().sized_by_user.remove(id);
+                self.members.size_by_nodes(*id);
                 Ok(())
             }
             CatalogOp::WantReplans { items, examined } => self.want_replans(items, *examined),
@@ -492,17 +491,19 @@ impl State {
         catalog
             .clusters
             .insert(cluster.id, Arc::new(cluster.clone()));
-        if let Some(hold) = Arc::make_mut(&mut self.holds).get_mut(&cluster.id) {
-            hold.incarnation = hold.incarnation.max(cluster.incarnation);
-        }
-        self.release_replicas(cluster.id, workers);
-        self.forget_ended_services();
+        self.holds
+            .raise_incarnation(cluster.id, cluster.incarnation);
+        self.members
+            .release_replicas(&self.catalog, cluster.id, workers);
+        self.members.forget_ended_services(&self.catalog);
         Ok(())
     }
 
     /// Refused if one of the nodes was removed since planning.
     fn allow_nodes(&mut self, id: ClusterId, nodes: &BTreeSet<NodeId>) -> Result<(), Outcome> {
-        let there = nodes.iter().all(|node| self.present_node(*node).is_ok());
+        let there = nodes
+            .iter()
+            .all(|node| self.members.present_node(*node).is_ok());
         if !there || !self.catalog.clusters.contains_key(&id) {
             return Err(Outcome::CatalogMoved);
         }
@@ -604,11 +605,12 @@ impl State {
             return Ok(item);
         };
         let incarnation = self
-            .cluster_incarnation(plan.cluster)
+            .members
+            .cluster_incarnation(&self.catalog, plan.cluster)
             .ok_or(Outcome::CatalogMoved)?;
         plan.as_of = ts;
         if !fault_injection::is("h8") {
-            self.take_holds(plan, incarnation, ts);
+            self.holds.take(plan, incarnation, ts);
         }
         Ok(item)
     }
@@ -684,7 +686,7 @@ impl State {
         let shard = Arc::make_mut(shard.ok_or(Outcome::CatalogMoved)?);
         let layout = shard.layout().with(shard.arity(), added, filled);
         shard.change(arity, layout, spaces.clone());
-        Stages::adapt(&mut self.stages, shard, &spaces);
+        self.stages.adapt(shard, &spaces);
         if !added.is_empty() {
             let indexes = self.catalog.indexes_on(item.id).map(|(index, _)| index.id);
             let indexes: Vec<GlobalId> = indexes.collect();
@@ -738,7 +740,7 @@ impl State {
             .names
             .insert((item.schema, item.name.clone()), item.id);
         catalog.items.put(Arc::new(item));
-        self.release_holds_of(&[old]);
+        self.holds.release_unneeded_of(&self.catalog, &[old]);
         Ok(())
     }
 
@@ -777,7 +779,7 @@ impl State {
         }
         self.forget_sequences(list);
         self.forget_replans_of(&dropped);
-        self.release_holds_of(&dropped);
+        self.holds.release_unneeded_of(&self.catalog, &dropped);
         if !self.catalog.temporary.is_empty() {
             self.temporary_mut().forget_tables(list);
         }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use repr::{ClusterId, ShardId, Timestamp};
 
-use super::{READ_WINDOW_US, State};
+use super::READ_WINDOW_US;
+use super::sessions::Sessions;
 use catalog::session::Gateway;
-use catalog::{Item, Plan};
+use catalog::{Catalog, Item, Plan};
 
 /// A CLUSTER reads each shard only from its frontier on. The hold keeps the shard readable from
 /// there.
@@ -19,30 +20,50 @@ pub struct InputHold {
     pub frontiers: BTreeMap<ShardId, Timestamp>,
 }
 
-impl State {
+/// The input holds of all CLUSTERs and the leases of all gateways. Clones share both maps.
+#[derive(Clone, Debug, Default)]
+pub struct Holds {
+    inputs: Arc<BTreeMap<ClusterId, InputHold>>,
+    leases: Arc<BTreeMap<Gateway, Timestamp>>,
+}
+
+impl Holds {
+    pub fn inputs(&self) -> &BTreeMap<ClusterId, InputHold> {
+        &self.inputs
+    }
+
+    /// The oldest time that each gateway with a lease may still read.
+    pub fn leases(&self) -> &BTreeMap<Gateway, Timestamp> {
+        &self.leases
+    }
+
+    pub(super) fn restored(
+        inputs: BTreeMap<ClusterId, InputHold>,
+        leases: BTreeMap<Gateway, Timestamp>,
+    ) -> Holds {
+        Holds {
+            inputs: Arc::new(inputs),
+            leases: Arc::new(leases),
+        }
+    }
+
+    /// How far the read floor may advance: to the start of the read window, but not past a lease.
+    pub(super) fn read_floor_max(&self, now: Timestamp) -> Timestamp {
+        let window = now.saturating_sub(READ_WINDOW_US);
+        self.leases.values().copied().fold(window, Timestamp::min)
+    }
+
     /// The lowest hold of any CLUSTER on a shard.
-    pub(super) fn least_hold(&self, shard: ShardId) -> Option<Timestamp> {
-        self.holds
+    pub(super) fn least(&self, shard: ShardId) -> Option<Timestamp> {
+        self.inputs
             .values()
             .filter_map(|hold| hold.frontiers.get(&shard).copied())
             .min()
     }
 
-    /// Advances the read floor with time, but not past the oldest lease.
-    pub(super) fn raise_floor(&mut self) {
-        let window = self.last_ts.saturating_sub(READ_WINDOW_US);
-        let floor = self
-            .leases
-            .values()
-            .copied()
-            .min()
-            .map_or(window, |lease| lease.min(window));
-        self.read_floor = self.read_floor.max(floor);
-    }
-
     /// Takes holds on the inputs of a new dataflow at `ts`. Existing lower holds stay.
-    pub(super) fn take_holds(&mut self, plan: &Plan, incarnation: u64, ts: Timestamp) {
-        let hold = Arc::make_mut(&mut self.holds)
+    pub(super) fn take(&mut self, plan: &Plan, incarnation: u64, ts: Timestamp) {
+        let hold = Arc::make_mut(&mut self.inputs)
             .entry(plan.cluster)
             .or_default();
         hold.incarnation = incarnation;
@@ -52,13 +73,13 @@ impl State {
     }
 
     /// Drops the holds that no dataflow of the CLUSTER needs any more.
-    pub(super) fn release_holds(&mut self, cluster: ClusterId) {
-        let plans = self.catalog.dataflows().map(|(_, plan)| plan);
+    fn release(&mut self, catalog: &Catalog, cluster: ClusterId) {
+        let plans = catalog.dataflows().map(|(_, plan)| plan);
         let needed: BTreeSet<ShardId> = plans
             .filter(|p| p.cluster == cluster)
             .flat_map(|p| p.shards.iter().copied())
             .collect();
-        let holds = Arc::make_mut(&mut self.holds);
+        let holds = Arc::make_mut(&mut self.inputs);
         let Some(hold) = holds.get_mut(&cluster) else {
             return;
         };
@@ -68,31 +89,53 @@ impl State {
         }
     }
 
-    pub(super) fn release_holds_of(&mut self, items: &[Arc<Item>]) {
+    /// Drops the unneeded holds of the CLUSTERs on which these items ran.
+    pub(super) fn release_unneeded_of(&mut self, catalog: &Catalog, items: &[Arc<Item>]) {
         let clusters: BTreeSet<ClusterId> = items
             .iter()
             .filter_map(|item| Some(item.plan()?.cluster))
             .collect();
         clusters
             .into_iter()
-            .for_each(|cluster| self.release_holds(cluster));
+            .for_each(|cluster| self.release(catalog, cluster));
+    }
+
+    /// Drops the unneeded holds of all CLUSTERs.
+    pub(super) fn release_unneeded(&mut self, catalog: &Catalog) {
+        for cluster in catalog.clusters.keys() {
+            self.release(catalog, *cluster);
+        }
+    }
+
+    /// Passes a CLUSTER's hold, if there is one, to this incarnation of its group.
+    pub(super) fn set_incarnation(&mut self, cluster: ClusterId, incarnation: u64) {
+        if let Some(hold) = Arc::make_mut(&mut self.inputs).get_mut(&cluster) {
+            hold.incarnation = incarnation;
+        }
+    }
+
+    /// Like [`Holds::set_incarnation`], but never lowers the incarnation.
+    pub(super) fn raise_incarnation(&mut self, cluster: ClusterId, incarnation: u64) {
+        if let Some(hold) = self.inputs.get(&cluster) {
+            self.set_incarnation(cluster, hold.incarnation.max(incarnation));
+        }
     }
 
     /// Applies a request of a CLUSTER's leader. Only existing frontiers change, and they only rise.
-    pub(super) fn raise_holds(
+    pub(super) fn raise(
         &mut self,
         cluster: ClusterId,
         incarnation: u64,
         frontiers: &BTreeMap<ShardId, Timestamp>,
     ) {
         if self
-            .holds
+            .inputs
             .get(&cluster)
             .is_none_or(|hold| hold.incarnation != incarnation)
         {
             return;
         }
-        let holds = Arc::make_mut(&mut self.holds);
+        let holds = Arc::make_mut(&mut self.inputs);
         let Some(hold) = holds.get_mut(&cluster) else {
             return;
         };
@@ -105,11 +148,16 @@ impl State {
 
     /// Sets, raises or ends a gateway's lease. A gateway whose incarnation has ended does not get
     /// one.
-    pub(super) fn set_lease(&mut self, gateway: Gateway, oldest: Option<Timestamp>) {
+    pub(super) fn set_lease(
+        &mut self,
+        sessions: &Sessions,
+        gateway: Gateway,
+        oldest: Option<Timestamp>,
+    ) {
         let leases = Arc::make_mut(&mut self.leases);
         match oldest {
             None => drop(leases.remove(&gateway)),
-            Some(_) if self.sessions.is_over(gateway) => {}
+            Some(_) if sessions.is_over(gateway) => {}
             Some(oldest) => {
                 let held = leases.entry(gateway).or_insert(oldest);
                 *held = (*held).max(oldest);

@@ -7,17 +7,15 @@
 //! wait behind others who want the same object: they wait for this session. What becomes free is
 //! given away at the end of the log entry that has released it.
 
-use crate::lock::TABLE_LOCKS_LEVEL;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use repr::{Diff, NodeId, Row, RowRef, ShardId};
+use repr::{Diff, NodeId, RowRef, ShardId};
 use serde::{Deserialize, Serialize};
 use table_engine::shard::Shard;
 
-use super::{Signal, State};
-use crate::audit::Audit;
-use crate::command::{CatalogOp, Outcome, Txn};
+use super::Signal;
+use crate::command::Outcome;
 use crate::lock::{
     AdvisoryKey, IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Unlock,
 };
@@ -111,6 +109,12 @@ pub struct LockEntry {
     pub object: LockObject,
     pub mode: RowLockMode,
     pub granted: bool,
+}
+
+/// The locks that a request gets, and whether the session has to wait for them.
+pub(super) struct ChosenLocks {
+    targets: Vec<(LockObject, RowLockMode)>,
+    waits: bool,
 }
 
 /// A transaction's changes of one table.
@@ -355,7 +359,7 @@ impl Locks {
 
     /// The locks of other sessions that forbid these changes of a table's rows. With `passes_key_share`, a
     /// row that is locked only FOR KEY SHARE may change if its key remains.
-    fn in_the_way<'r>(
+    pub(super) fn in_the_way<'r>(
         &self,
         session: &Session,
         shard: &Shard,
@@ -593,100 +597,21 @@ fn add(wanted: &mut Wanted, waiting: &Waiting) {
     }
 }
 
-impl State {
-    pub fn audit(&self) -> &Audit {
-        &self.audit
-    }
-
-    pub fn locks(&self) -> &Arc<Locks> {
-        &self.locks
-    }
-
-    /// The locks of other sessions that forbid these changes of a table.
-    pub fn locks_in_the_way(
-        &self,
-        session: &Session,
-        shard: ShardId,
-        truncates: bool,
-        updates: &[(Row, Diff)],
-    ) -> BTreeSet<LockObject> {
-        let Some(shard) = self.shards.get(&shard) else {
-            return BTreeSet::new();
-        };
-        if self.locks.rows_of(shard.id()) == 0 {
-            return BTreeSet::new();
-        }
-        let changes = TableChanges {
-            deletes_many: truncates,
-            count: updates.len(),
-            updates: updates.iter().map(|(row, diff)| (row.as_ref(), *diff)),
-        };
-        self.locks.in_the_way(
-            session,
-            shard,
-            changes,
-            self.catalog.level >= TABLE_LOCKS_LEVEL,
-        )
-    }
-
-    /// The same for a transaction that is about to commit.
-    pub(super) fn check_row_locks<'r>(
-        &self,
-        session: &Session,
-        shard: ShardId,
-        changes: TableChanges<impl Iterator<Item = (RowRef<'r>, Diff)>>,
-    ) -> Result<(), Outcome> {
-        let Some(table) = self.shards.get(&shard) else {
-            return Ok(());
-        };
-        let found = self.locks.in_the_way(
-            session,
-            table,
-            changes,
-            self.catalog.level >= TABLE_LOCKS_LEVEL,
-        );
-        if found.is_empty() {
-            Ok(())
-        } else {
-            Err(Outcome::Conflict { shard: Some(shard) })
-        }
-    }
-
-    /// Takes and gives back the locks that a transaction asks for.
-    pub(super) fn change_locks(&mut self, txn: &Txn) -> Result<(), Outcome> {
-        let session = txn.token.session;
-        for op in &txn.catalog_ops {
-            if let CatalogOp::Lock(request) = op {
-                self.lock(session, request)?;
-            } else if let CatalogOp::Unlock(what) = op {
-                self.unlock(&session, what);
-            }
-        }
-        Ok(())
-    }
-
+/// Commands. The lock manager detects changes by comparing pointers, so these methods take the `Arc`
+/// and call `Arc::make_mut` only when they are about to write.
+impl Locks {
     /// What a session gets for a request, and whether it has to wait for that.
-    fn choose(
+    pub(super) fn choose(
         &self,
         session: &Session,
         request: &LockRequest,
-    ) -> Result<(Vec<(LockObject, RowLockMode)>, bool), Outcome> {
+        is_unchanged: impl Fn(&LockTarget) -> bool,
+    ) -> Result<ChosenLocks, Outcome> {
         let refused = |why| Err(Outcome::NotLocked(why));
-        let is_free = self.locks.free_for(session);
+        let is_free = self.free_for(session);
         let is_free = |choice: &Vec<LockTarget>| choice.iter().all(&is_free);
-        let check = |target: &LockTarget| {
-            super::prove::read_check(target).map_or(Ok(()), |check| self.check_in_memory(&check))
-        };
-        if request
-            .choices
-            .iter()
-            .flatten()
-            .any(|target| matches!(check(target), Err(Outcome::Stale { .. })))
-        {
-            return Err(self.stale());
-        }
-        let is_as_read =
-            |choice: &Vec<LockTarget>| choice.iter().all(|target| check(target).is_ok());
+
+        let is_as_read = |choice: &Vec<LockTarget>| choice.iter().all(&is_unchanged);
         let choices = request.choices.iter();
         let (chosen, waits): (Vec<_>, bool) = match request.otherwise {
             IfLocked::Skip { wanted, enough } => {
@@ -711,20 +636,26 @@ impl State {
         };
         let targets = chosen.into_iter().flatten();
         let targets: Vec<_> = targets.map(|target| (target.object, target.mode)).collect();
-        let held = self.locks.owners.get(session).map_or(0, |o| o.held.len());
+        let held = self.owners.get(session).map_or(0, |o| o.held.len());
         if held + targets.len() > LOCKS_MAX {
             refused(NotLocked::TooMany)
         } else {
-            Ok((targets, waits))
+            Ok(ChosenLocks { targets, waits })
         }
     }
 
-    fn lock(&mut self, session: Session, request: &LockRequest) -> Result<(), Outcome> {
-        let (targets, waits) = self.choose(&session, request)?;
+    /// Takes the chosen locks, or queues the request. `index` is the index of the log entry.
+    pub(super) fn lock(
+        self: &mut Arc<Self>,
+        session: Session,
+        request: &LockRequest,
+        chosen: ChosenLocks,
+        index: u64,
+    ) -> Result<(), Outcome> {
+        let ChosenLocks { targets, waits } = chosen;
         let LockRequest { pid, scope, .. } = *request;
         if !waits {
-            let index = self.applied;
-            Arc::make_mut(&mut self.locks).take(session, pid, scope, &targets, index);
+            Arc::make_mut(self).take(session, pid, scope, &targets, index);
             return Ok(());
         }
         let waiting = Waiting {
@@ -733,18 +664,18 @@ impl State {
             scope,
             targets,
         };
-        if self.locks.closes_circle(&waiting) {
+        if self.closes_circle(&waiting) {
             return Err(Outcome::NotLocked(NotLocked::Deadlock));
         }
-        Arc::make_mut(&mut self.locks).wait(waiting);
+        Arc::make_mut(self).wait(waiting);
         Ok(())
     }
 
-    fn unlock(&mut self, session: &Session, what: &Unlock) {
-        if !self.locks.knows(session) {
+    pub(super) fn unlock(self: &mut Arc<Self>, session: &Session, what: &Unlock) {
+        if !self.knows(session) {
             return;
         }
-        let locks = Arc::make_mut(&mut self.locks);
+        let locks = Arc::make_mut(self);
         match what {
             Unlock::Transaction => {
                 locks.withdraw(session, |request| request.scope == LockScope::Transaction);
@@ -772,31 +703,35 @@ impl State {
     }
 
     /// A session has ended.
-    pub(super) fn end_locks(&mut self, session: &Session) {
-        if self.locks.knows(session) {
-            Arc::make_mut(&mut self.locks).end(session);
+    pub(super) fn end_session(self: &mut Arc<Self>, session: &Session) {
+        if self.knows(session) {
+            Arc::make_mut(self).end(session);
         }
     }
 
     /// Ends the locks of all sessions with such a gateway, and returns these sessions.
-    pub(super) fn end_locks_of(&mut self, which: impl Fn(&Gateway) -> bool) -> Vec<Session> {
-        let locks = &self.locks;
-        let sessions = locks.owners.keys().chain(locks.places.keys());
+    pub(super) fn end_gateways(
+        self: &mut Arc<Self>,
+        which: impl Fn(&Gateway) -> bool,
+    ) -> Vec<Session> {
+        let sessions = self.owners.keys().chain(self.places.keys());
         let sessions: BTreeSet<Session> = sessions
             .filter(|session| which(&session.gateway))
             .copied()
             .collect();
-        sessions.iter().for_each(|session| self.end_locks(session));
+        sessions
+            .iter()
+            .for_each(|session| self.end_session(session));
         sessions.into_iter().collect()
     }
 
     /// Gives what was released to those who wait for it, in the order of their arrival.
-    pub(super) fn grant_locks(&mut self, signals: &mut Vec<Signal>) {
-        if !self.locks.released {
+    pub(super) fn grant(self: &mut Arc<Self>, index: u64, signals: &mut Vec<Signal>) {
+        if !self.released {
             return;
         }
-        let index = self.applied;
-        let locks = Arc::make_mut(&mut self.locks);
+
+        let locks = Arc::make_mut(self);
         locks.released = false;
         let mut wanted = Wanted::new();
         for (place, waiting) in locks.waiting.clone() {

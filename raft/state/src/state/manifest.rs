@@ -10,8 +10,8 @@ use repr::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::State;
+use crate::Outcome;
 use crate::command::{CopyPolicy, Holders};
-use crate::{NodeStatus, Outcome};
 
 /// Of a part, if there are so many nodes.
 pub const COPIES: usize = 3;
@@ -120,14 +120,6 @@ impl State {
         &self.manifest.rules.policy
     }
 
-    /// A new part must survive the loss of as many nodes as a log entry does.
-    pub fn durable_copies(&self) -> usize {
-        self.active_core_nodes()
-            .count()
-            .div_ceil(2)
-            .clamp(1, COPIES)
-    }
-
     /// The nodes that are short of disk space, each with the first part that it has written since.
     pub fn full_nodes(&self) -> &BTreeMap<NodeId, PartId> {
         &self.manifest.rules.full
@@ -135,26 +127,17 @@ impl State {
 
     /// Whether a table would lose rows with this node. Truncated rows do not count.
     pub(super) fn has_only_copy(&self, node: NodeId) -> bool {
-        let is_other = |holder: &NodeId| *holder != node && self.counts_as_holder(*holder);
+        let is_other = |holder: &NodeId| *holder != node && self.members.counts_as_holder(*holder);
         let current = self.shards().flat_map(|shard| shard.forest().parts());
         current
             .filter_map(|part| self.parts().get(&part.id))
             .any(|listed| listed.holders.contains(&node) && !listed.holders.iter().any(is_other))
     }
 
-    /// Whether a copy on this node makes a part more durable.
-    pub fn counts_as_holder(&self, node: NodeId) -> bool {
-        !self.is_pool_node(node)
-            && self
-                .nodes()
-                .get(&node)
-                .is_none_or(|node| node.status != NodeStatus::Removed)
-    }
-
     /// The holders that count and are not absent.
     pub fn live_holders(&self, listed: &ListedPart) -> impl Iterator<Item = NodeId> {
         listed.holders.iter().copied().filter(|node| {
-            self.counts_as_holder(*node) && !self.copy_policy().absent.contains(node)
+            self.members.counts_as_holder(*node) && !self.copy_policy().absent.contains(node)
         })
     }
 
@@ -193,9 +176,9 @@ impl State {
                 .get(&part.id)
                 .into_iter()
                 .flatten()
-                .filter(|node| self.counts_as_holder(**node))
+                .filter(|node| self.members.counts_as_holder(**node))
                 .count();
-            if copies < self.durable_copies() {
+            if copies < self.members.durable_copies() {
                 Err(self.stale())
             } else {
                 Ok(())

@@ -3,18 +3,16 @@
 mod keys;
 mod pool;
 mod processes;
+mod snapshot;
 
 pub(super) use pool::Pool;
 pub use pool::PoolService;
 
-use super::State;
-use crate::command::{NodeOp, Outcome};
 use crate::keys::Keys;
 use crate::node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement, ProcessNodes};
 use catalog::logins::TokenHash;
-use catalog::session::Gateway;
-use catalog::{Cluster, DEFAULT_CLUSTER};
-use repr::{ClusterId, Level, NodeId, ReplicaId};
+use catalog::{Catalog, Cluster, DEFAULT_CLUSTER};
+use repr::{ClusterId, Level, NodeId, ReplicaId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,9 +23,7 @@ pub const NODES_MAX: usize = 256;
 pub const TOKENS_MAX: usize = 4096;
 /// How long an expired token is stored, so that a late joiner is told why it is refused.
 const TOKEN_MEMORY_US: u64 = 24 * 3600 * 1_000_000;
-/// How far a clock may be ahead of the last timestamp; anything beyond is ignored. While there are
-/// no writes, time advances about once a second.
-const CLOCK_LEAD_MAX_US: u64 = 2_000_000;
+
 /// Maximum length of an address, version or public key.
 const TEXT_BYTES_MAX: usize = 1024;
 
@@ -36,31 +32,35 @@ pub const FIRST_NODE: NodeId = NodeId(1);
 /// ENV's leader uses sessions of this node for catalog changes of its own. Real ids start at 1.
 pub const SYSTEM_NODE: NodeId = NodeId(0);
 
+/// The nodes of an environment, their tokens and keys, and the placement of CLUSTERs on them.
+///
+/// `State::apply` detects changes by comparing pointers. So methods that apply commands take the
+/// `Arc`, and call `Arc::make_mut` only when they are about to write.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Members {
-    pub(super) nodes: BTreeMap<NodeId, Arc<Node>>,
-    pub(super) tokens: BTreeMap<TokenHash, JoinToken>,
-    pub(super) placements: BTreeMap<ClusterId, Arc<Placement>>,
+pub struct Members {
+    nodes: BTreeMap<NodeId, Arc<Node>>,
+    tokens: BTreeMap<TokenHash, JoinToken>,
+    placements: BTreeMap<ClusterId, Arc<Placement>>,
     /// The first voters of each placed CLUSTER's group, in its current incarnation.
-    pub(super) founders: BTreeMap<ClusterId, BTreeSet<NodeId>>,
-    pub(super) authority: Option<Authority>,
+    founders: BTreeMap<ClusterId, BTreeSet<NodeId>>,
+    authority: Option<Authority>,
     /// CLUSTERs whose number of replicas was set by a user. The placement loop sizes the others.
-    pub(super) sized_by_user: BTreeSet<ClusterId>,
+    sized_by_user: BTreeSet<ClusterId>,
     /// Replicas that are no longer in the catalog and still run. A separate part of snapshots.
     #[serde(skip)]
-    pub(super) leaving: LeavingReplicas,
+    leaving: LeavingReplicas,
     /// Of placed and of leaving replicas. A separate part of snapshots.
     #[serde(skip)]
-    pub(super) processes: ProcessNodes,
+    processes: ProcessNodes,
     /// A separate part of snapshots.
     #[serde(skip)]
-    pub(super) server_authority: Option<Authority>,
+    server_authority: Option<Authority>,
     /// A separate part of snapshots.
     #[serde(skip)]
-    pub(super) keys: Keys,
+    keys: Keys,
     /// A separate part of snapshots.
     #[serde(skip)]
-    pub(super) pool: Pool,
+    pool: Pool,
 }
 
 /// By CLUSTER. A CLUSTER without leaving replicas has no entry.
@@ -71,25 +71,26 @@ pub(super) type Refusal = String;
 
 /// A request to admit a node.
 #[derive(Clone, Copy)]
-struct Candidate<'a> {
-    node: NodeId,
-    public_key: &'a [u8],
-    mesh_addr: &'a str,
-    token_hash: Option<&'a TokenHash>,
-    wall_us: u64,
+pub(super) struct Candidate<'a> {
+    pub node: NodeId,
+    pub public_key: &'a [u8],
+    pub mesh_addr: &'a str,
+    pub token_hash: Option<&'a TokenHash>,
+    /// The time against which the expiry of the token is checked.
+    pub now_us: u64,
 }
 
-impl State {
+impl Members {
     /// All nodes that were ever admitted. Empty in an environment of an older release until its
     /// node has restarted.
     pub fn nodes(&self) -> &BTreeMap<NodeId, Arc<Node>> {
-        &self.members.nodes
+        &self.nodes
     }
 
     /// The highest feature level that every member supports, according to the release that each has
     /// started last. 0 while one of them has not started yet.
     pub fn level_of_members(&self) -> Level {
-        let members = self.members.nodes.values();
+        let members = self.nodes.values();
         let members = members.filter(|node| node.status != NodeStatus::Removed);
         let levels = members.map(|node| Level::of_version(&node.version));
         levels.min().unwrap_or_default()
@@ -97,25 +98,25 @@ impl State {
 
     /// The id of the next node to be admitted.
     pub fn next_node_id(&self) -> NodeId {
-        let last = self.members.nodes.last_key_value();
+        let last = self.nodes.last_key_value();
         NodeId(last.map_or(1, |(id, _)| id.0 + 1))
     }
 
     /// The node with this key, even if it was removed.
     pub fn node_by_key(&self, public_key: &[u8]) -> Option<&Arc<Node>> {
-        let mut nodes = self.members.nodes.values();
+        let mut nodes = self.nodes.values();
         nodes.find(|node| node.public_key == public_key)
     }
 
     /// Where CLUSTERs run. A CLUSTER without an entry has not been placed yet.
     pub fn placements(&self) -> &BTreeMap<ClusterId, Arc<Placement>> {
-        &self.members.placements
+        &self.placements
     }
 
     /// Replicas of a CLUSTER that are no longer in the catalog, and serve until they are dismissed
     /// ([`crate::Command::Dismiss`]).
     pub fn leaving(&self, cluster: ClusterId) -> impl Iterator<Item = (ReplicaId, Leaving)> + '_ {
-        let leaving = self.members.leaving.get(&cluster);
+        let leaving = self.leaving.get(&cluster);
         let leaving = leaving.into_iter().flatten();
         leaving.map(|(replica, leaving)| (*replica, *leaving))
     }
@@ -124,24 +125,24 @@ impl State {
     /// Otherwise nodes that learn of the placement at different times could create two groups with
     /// the same name.
     pub fn founders(&self, cluster: ClusterId) -> Option<&BTreeSet<NodeId>> {
-        self.members.founders.get(&cluster)
+        self.founders.get(&cluster)
     }
 
     /// The authority of the certificates by which nodes know each other, with its private key, as
-    /// releases before feature level 1 set it. See [`State::authority_certificate`].
+    /// releases before feature level 1 set it. See [`Members::authority_certificate`].
     pub fn authority(&self) -> Option<&Authority> {
-        self.members.authority.as_ref()
+        self.authority.as_ref()
     }
 
     /// The authority of the certificates that nodes show to clients, once it has been set. Set from
     /// feature level 1 on.
     pub fn server_authority(&self) -> Option<&Authority> {
-        self.members.server_authority.as_ref()
+        self.server_authority.as_ref()
     }
 
     /// Join tokens by the hash of their secret, including used and recently expired ones.
     pub fn tokens(&self) -> &BTreeMap<TokenHash, JoinToken> {
-        &self.members.tokens
+        &self.tokens
     }
 
     /// Whether the CLUSTER's number of replicas follows the number of nodes.
@@ -151,105 +152,38 @@ impl State {
 
     /// Whether a user has set the CLUSTER's number of replicas, so that it must not be adjusted.
     pub fn is_sized_by_user(&self, cluster: ClusterId) -> bool {
-        self.members.sized_by_user.contains(&cluster)
+        self.sized_by_user.contains(&cluster)
     }
 
     /// The incarnation of the CLUSTER's Raft group: that of its placement, or the one with which
     /// the CLUSTER was created.
-    pub fn cluster_incarnation(&self, cluster: ClusterId) -> Option<u64> {
-        let created = self.catalog.clusters.get(&cluster)?.incarnation;
-        let placement = self.members.placements.get(&cluster);
+    pub fn cluster_incarnation(&self, catalog: &Catalog, cluster: ClusterId) -> Option<u64> {
+        let created = catalog.clusters.get(&cluster)?.incarnation;
+        let placement = self.placements.get(&cluster);
         Some(placement.map_or(created, |placement| placement.incarnation.max(created)))
     }
 
-    /// The time for checking tokens, on a node whose clock says `wall_us`. It is at least the last
-    /// timestamp and at most slightly later, whatever the clock says. The expiry of a token is both
-    /// set and checked by this time.
-    pub fn time_by(&self, wall_us: u64) -> u64 {
-        wall_us.clamp(self.last_ts, self.last_ts.saturating_add(CLOCK_LEAD_MAX_US))
-    }
-
     /// Sets the authority, unless there is one: it cannot be replaced.
-    pub(super) fn set_authority(&mut self, authority: &Authority) {
-        if self.members.authority.is_none() && self.keys().authorities.is_empty() {
-            self.members_mut().authority = Some(authority.clone());
+    pub(super) fn set_authority(self: &mut Arc<Self>, authority: &Authority) {
+        if self.authority.is_none() && self.keys().authorities.is_empty() {
+            Arc::make_mut(self).authority = Some(authority.clone());
         }
     }
 
-    /// As [`State::set_authority`], for the authority of the certificates that clients see.
-    pub(super) fn set_server_authority(&mut self, authority: &Authority) {
-        if self.members.server_authority.is_none() {
-            self.members_mut().server_authority = Some(authority.clone());
+    /// As [`Members::set_authority`], for the authority of the certificates that clients see.
+    pub(super) fn set_server_authority(self: &mut Arc<Self>, authority: &Authority) {
+        if self.server_authority.is_none() {
+            Arc::make_mut(self).server_authority = Some(authority.clone());
         }
     }
 
-    pub(super) fn node_op(&mut self, op: &NodeOp) -> Outcome {
-        let done = match op {
-            NodeOp::Admit {
-                node,
-                public_key,
-                mesh_addr,
-                token_hash,
-                wall_us,
-            } => self.admit(Candidate {
-                node: *node,
-                public_key,
-                mesh_addr,
-                token_hash: token_hash.as_ref(),
-                wall_us: *wall_us,
-            }),
-            NodeOp::Started {
-                node,
-                incarnation,
-                mesh_addr,
-                sql_addr,
-                http_addr,
-                version,
-            } => self.node_started(*node, |node| {
-                node.incarnation = *incarnation;
-                node.mesh_addr.clone_from(mesh_addr);
-                node.sql_addr.clone_from(sql_addr);
-                node.http_addr.clone_from(http_addr);
-                node.version.clone_from(version);
-            }),
-            NodeOp::SetStatus { node, status } => self.set_status(*node, *status),
-            NodeOp::Token { hash, expires_us } => self.add_token(*hash, *expires_us),
-            NodeOp::RevokeToken { hash } => {
-                self.revoke_token(hash);
-                Ok(())
-            }
-            NodeOp::RemoveIfCopied { node } if self.has_only_copy(*node) => Err(format!(
-                "node {} has the only copy of rows that were just written; try again",
-                node.0
-            )),
-            NodeOp::RemoveIfCopied { node } => self.set_status(*node, NodeStatus::Removed),
-            NodeOp::ServiceToken {
-                service,
-                hash,
-                expires_us,
-            } => self.set_service_token(*service, *hash, *expires_us),
-            NodeOp::ServiceProblem { service, problem } => {
-                self.set_service_problem(*service, problem.clone())
-            }
-        };
-        match done {
-            Ok(()) => Outcome::Committed { ts: self.last_ts },
-            Err(reason) => Outcome::Invalid { reason },
-        }
-    }
-
-    /// Call this only to change something: callers detect changes by comparing pointers.
-    pub(super) fn members_mut(&mut self) -> &mut Members {
-        Arc::make_mut(&mut self.members)
-    }
-
-    fn admit(&mut self, candidate: Candidate<'_>) -> Result<(), Refusal> {
+    pub(super) fn admit(self: &mut Arc<Self>, candidate: Candidate<'_>) -> Result<(), Refusal> {
         let Candidate {
             node: id,
             public_key,
             mesh_addr,
             token_hash,
-            wall_us,
+            now_us,
         } = candidate;
         if let Some(known) = self.node_by_key(public_key) {
             return self.admitted_before(known, candidate);
@@ -259,7 +193,7 @@ impl State {
             return Err(format!("{id} is not the next node: that is {next}"));
         }
         match token_hash {
-            Some(hash) => self.usable(hash, wall_us)?,
+            Some(hash) => self.usable(hash, now_us)?,
             None if self.forming() => {}
             None => return Err("a join token is needed: the environment is formed".into()),
         }
@@ -277,7 +211,7 @@ impl State {
         if self.present().count() >= NODES_MAX {
             return Err(format!("an environment has at most {NODES_MAX} nodes"));
         }
-        let members = self.members_mut();
+        let members = Arc::make_mut(self);
         members.nodes.insert(id, Arc::new(node));
         if let Some(hash) = token_hash
             && let Some(token) = members.tokens.get_mut(hash)
@@ -293,7 +227,7 @@ impl State {
     fn admitted_before(&self, known: &Node, candidate: Candidate<'_>) -> Result<(), Refusal> {
         let repeated = match candidate.token_hash {
             Some(hash) => {
-                let token = self.members.tokens.get(hash);
+                let token = self.tokens.get(hash);
                 token.is_some_and(|token| token.used_by == Some(known.id))
             }
             None => known.id == candidate.node && self.forming(),
@@ -307,16 +241,14 @@ impl State {
         }
     }
 
-    fn usable(&self, hash: &TokenHash, wall_us: u64) -> Result<(), Refusal> {
-        match self.members.tokens.get(hash) {
+    fn usable(&self, hash: &TokenHash, now_us: u64) -> Result<(), Refusal> {
+        match self.tokens.get(hash) {
             None => Err("the join token is not known".into()),
             Some(JoinToken {
                 used_by: Some(node),
                 ..
             }) => Err(format!("the join token was used by {node}")),
-            Some(token) if token.expires_us <= self.time_by(wall_us) => {
-                Err("the join token has expired".into())
-            }
+            Some(token) if token.expires_us <= now_us => Err("the join token has expired".into()),
             Some(_) => Ok(()),
         }
     }
@@ -325,16 +257,20 @@ impl State {
     /// there has been no token.
     fn forming(&self) -> bool {
         let started = |node: &Arc<Node>| node.id != NodeId(1) && node.incarnation > 0;
-        self.members.tokens.is_empty() && !self.members.nodes.values().any(started)
+        self.tokens.is_empty() && !self.nodes.values().any(started)
     }
 
     /// Nodes that have not been removed.
-    pub(super) fn present(&self) -> impl Iterator<Item = &Arc<Node>> {
-        let nodes = self.members.nodes.values();
+    fn present(&self) -> impl Iterator<Item = &Arc<Node>> {
+        let nodes = self.nodes.values();
         nodes.filter(|node| node.status != NodeStatus::Removed)
     }
 
-    fn node_started(&mut self, id: NodeId, update: impl FnOnce(&mut Node)) -> Result<(), Refusal> {
+    pub(super) fn node_started(
+        self: &mut Arc<Self>,
+        id: NodeId,
+        update: impl FnOnce(&mut Node),
+    ) -> Result<(), Refusal> {
         let known = self.present_node(id)?;
         let mut node = Node::clone(known);
         update(&mut node);
@@ -343,13 +279,13 @@ impl State {
             return Err(format!("{id} has been started again since"));
         }
         if node != **known {
-            self.members_mut().nodes.insert(id, Arc::new(node));
+            Arc::make_mut(self).nodes.insert(id, Arc::new(node));
         }
         Ok(())
     }
 
     pub(super) fn present_node(&self, id: NodeId) -> Result<&Arc<Node>, Refusal> {
-        match self.members.nodes.get(&id) {
+        match self.nodes.get(&id) {
             None => Err(format!("there is no node {id}")),
             Some(node) if node.status == NodeStatus::Removed => {
                 Err(format!("{id} was removed from the environment"))
@@ -358,47 +294,48 @@ impl State {
         }
     }
 
-    fn set_status(&mut self, id: NodeId, status: NodeStatus) -> Result<(), Refusal> {
+    /// Returns whether the status has changed.
+    pub(super) fn set_status(
+        self: &mut Arc<Self>,
+        id: NodeId,
+        status: NodeStatus,
+    ) -> Result<bool, Refusal> {
         let repeated = self
-            .members
             .nodes
             .get(&id)
             .is_some_and(|node| node.status == status);
         if repeated {
-            return Ok(());
+            return Ok(false);
         }
         let mut node = Node::clone(self.present_node(id)?);
         if status != NodeStatus::Active && self.active_core_nodes().all(|active| active == id) {
             return Err(format!("no other node than {id} is active"));
         }
         node.status = status;
-        self.members_mut().nodes.insert(id, Arc::new(node));
-        if status == NodeStatus::Removed {
-            self.end_gateways_before(Gateway {
-                node: id,
-                incarnation: u64::MAX,
-            });
-            self.forget_keys_of(id);
-            Arc::make_mut(&mut self.manifest.rules).full.remove(&id);
-        }
-        Ok(())
+        Arc::make_mut(self).nodes.insert(id, Arc::new(node));
+        Ok(true)
     }
 
-    fn revoke_token(&mut self, hash: &TokenHash) {
-        let past = self.last_ts.saturating_sub(1);
-        if let Some(token) = self.members_mut().tokens.get_mut(hash)
+    pub(super) fn revoke_token(self: &mut Arc<Self>, hash: &TokenHash, now: Timestamp) {
+        let past = now.saturating_sub(1);
+        if let Some(token) = Arc::make_mut(self).tokens.get_mut(hash)
             && token.used_by.is_none()
         {
             token.expires_us = token.expires_us.min(past);
         }
     }
 
-    pub(super) fn add_token(&mut self, hash: TokenHash, expires_us: u64) -> Result<(), Refusal> {
-        if self.members.tokens.contains_key(&hash) {
+    pub(super) fn add_token(
+        self: &mut Arc<Self>,
+        hash: TokenHash,
+        expires_us: u64,
+        now: Timestamp,
+    ) -> Result<(), Refusal> {
+        if self.tokens.contains_key(&hash) {
             return Ok(());
         }
-        let now = self.last_ts;
-        let members = self.members_mut();
+
+        let members = Arc::make_mut(self);
         members
             .tokens
             .retain(|_, token| token.expires_us.saturating_add(TOKEN_MEMORY_US) > now);
@@ -414,20 +351,24 @@ impl State {
     }
 
     /// Applies a placement. Ignores it if it does not match the catalog, has an older incarnation,
-    /// or names nodes that do not exist.
-    pub(super) fn place(&mut self, id: ClusterId, placement: &Placement, processes: &ProcessNodes) {
-        let Some(cluster) = self.catalog.clusters.get(&id) else {
-            return;
-        };
-        let old = self.members.placements.get(&id).map(|old| &**old);
-        let newest = self.cluster_incarnation(id);
+    /// or names nodes that do not exist. Returns the incarnation of an accepted placement.
+    pub(super) fn place(
+        self: &mut Arc<Self>,
+        catalog: &Catalog,
+        id: ClusterId,
+        placement: &Placement,
+        processes: &ProcessNodes,
+    ) -> Option<u64> {
+        let cluster = catalog.clusters.get(&id)?;
+        let old = self.placements.get(&id).map(|old| &**old);
+        let newest = self.cluster_incarnation(catalog, id);
         if newest.is_some_and(|newest| placement.incarnation < newest)
             || old == Some(placement)
             || placement.voters.is_empty()
             || !self.fits(cluster, old, placement)
-            || !self.processes_fit(id, placement, processes)
+            || !self.processes_fit(catalog, id, placement, processes)
         {
-            return;
+            return None;
         }
         let mut placement = placement.clone();
         let alone = BTreeSet::from([FIRST_NODE]);
@@ -440,21 +381,19 @@ impl State {
         }
         let is_new = old.is_none_or(|old| old.incarnation != placement.incarnation);
         let incarnation = placement.incarnation;
-        let members = self.members_mut();
+        let members = Arc::make_mut(self);
         if is_new {
             members.founders.insert(id, placement.voters.clone());
         }
         members.placements.insert(id, Arc::new(placement));
         members.processes.extend(processes.clone());
-        if let Some(hold) = Arc::make_mut(&mut self.holds).get_mut(&id) {
-            hold.incarnation = incarnation;
-        }
+        Some(incarnation)
     }
 
     /// Whether all replicas are in the catalog, and nothing new is assigned to a node that does not
     /// exist.
     fn fits(&self, cluster: &Cluster, old: Option<&Placement>, new: &Placement) -> bool {
-        let known = |node: &NodeId| self.members.nodes.contains_key(node);
+        let known = |node: &NodeId| self.nodes.contains_key(node);
         let there = |node: &NodeId| self.present_node(*node).is_ok();
         new.replicas.iter().all(|(replica, node)| {
             let stays = old.is_some_and(|old| old.replicas.get(replica) == Some(node));
@@ -466,30 +405,34 @@ impl State {
     }
 
     /// Removes what is stored about a dropped CLUSTER.
-    pub(super) fn forget_cluster(&mut self, id: ClusterId) {
-        let members = &self.members;
-        if members.placements.contains_key(&id)
-            || members.sized_by_user.contains(&id)
-            || members.leaving.contains_key(&id)
+    pub(super) fn forget_cluster(self: &mut Arc<Self>, catalog: &Catalog, id: ClusterId) {
+        if self.placements.contains_key(&id)
+            || self.sized_by_user.contains(&id)
+            || self.leaving.contains_key(&id)
         {
-            let members = self.members_mut();
+            let members = Arc::make_mut(self);
             members.placements.remove(&id);
             members.founders.remove(&id);
             members.sized_by_user.remove(&id);
             members.leaving.remove(&id);
             members.forget_ended_processes();
         }
-        self.forget_ended_services();
+        self.forget_ended_services(catalog);
     }
 
     /// Handles a change of a CLUSTER's replicas in the catalog. Placed replicas that are no longer
     /// in the catalog are now leaving: they serve until the new ones can. `workers` is the number
     /// of workers that they were built with.
-    pub(super) fn release_replicas(&mut self, id: ClusterId, workers: u32) {
-        let Some(placement) = self.members.placements.get(&id) else {
+    pub(super) fn release_replicas(
+        self: &mut Arc<Self>,
+        catalog: &Catalog,
+        id: ClusterId,
+        workers: u32,
+    ) {
+        let Some(placement) = self.placements.get(&id) else {
             return;
         };
-        let Some(cluster) = self.catalog.clusters.get(&id) else {
+        let Some(cluster) = catalog.clusters.get(&id) else {
             return;
         };
         let wanted: BTreeSet<ReplicaId> = cluster.replicas.iter().copied().collect();
@@ -499,7 +442,7 @@ impl State {
         if gone.is_empty() {
             return;
         }
-        let members = self.members_mut();
+        let members = Arc::make_mut(self);
         if let Some(placement) = members.placements.get_mut(&id) {
             let replicas = &mut Arc::make_mut(placement).replicas;
             replicas.retain(|replica, _| wanted.contains(replica));
@@ -512,30 +455,35 @@ impl State {
 
     /// Removes leaving replicas. Replicas in the list that are not leaving, or were already
     /// removed, are ignored.
-    pub(super) fn dismiss(&mut self, id: ClusterId, replicas: &[ReplicaId]) {
-        let Some(leaving) = self.members.leaving.get(&id) else {
+    pub(super) fn dismiss(
+        self: &mut Arc<Self>,
+        catalog: &Catalog,
+        id: ClusterId,
+        replicas: &[ReplicaId],
+    ) {
+        let Some(leaving) = self.leaving.get(&id) else {
             return;
         };
         if !replicas.iter().any(|replica| leaving.contains_key(replica)) {
             return;
         }
-        let all = &mut self.members_mut().leaving;
+        let all = &mut Arc::make_mut(self).leaving;
         if let Some(leaving) = all.get_mut(&id) {
             leaving.retain(|replica, _| !replicas.contains(replica));
         }
         all.retain(|_, leaving| !leaving.is_empty());
-        self.members_mut().forget_ended_processes();
-        self.forget_ended_services();
+        Arc::make_mut(self).forget_ended_processes();
+        self.forget_ended_services(catalog);
     }
 
-    pub(super) fn keep_replicas(&mut self, id: ClusterId) -> Result<(), Outcome> {
-        if !self.catalog.clusters.contains_key(&id) {
-            return Err(Outcome::CatalogMoved);
+    pub(super) fn size_by_user(self: &mut Arc<Self>, id: ClusterId) {
+        if !self.is_sized_by_user(id) {
+            Arc::make_mut(self).sized_by_user.insert(id);
         }
-        if !self.members.sized_by_user.contains(&id) {
-            self.members_mut().sized_by_user.insert(id);
-        }
-        Ok(())
+    }
+
+    pub(super) fn size_by_nodes(self: &mut Arc<Self>, id: ClusterId) {
+        Arc::make_mut(self).sized_by_user.remove(&id);
     }
 }
 

@@ -44,7 +44,7 @@ impl State {
         BalanceInputs {
             parts_hash: hashes.fold(0, u64::wrapping_add),
             rules: Arc::clone(&self.manifest.rules),
-            nodes: self.active_core_nodes().collect(),
+            nodes: self.members.active_core_nodes().collect(),
         }
     }
 
@@ -68,6 +68,7 @@ impl State {
             });
         PartPlacement {
             candidates: self
+                .members
                 .active_core_nodes()
                 .filter(|node| !policy.absent.contains(node))
                 .collect(),
@@ -109,7 +110,7 @@ impl PartPlacement<'_> {
     /// Whether the part has all its copies without that of this node.
     pub fn is_spare_copy(&self, listed: &ListedPart, node: NodeId) -> bool {
         let wanted = self.nodes_for(listed);
-        wanted.len() >= self.state.durable_copies()
+        wanted.len() >= self.state.members.durable_copies()
             && wanted
                 .iter()
                 .all(|wanted| *wanted != node && listed.holders.contains(wanted))

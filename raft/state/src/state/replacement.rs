@@ -33,7 +33,7 @@ impl State {
             return Err(Outcome::CatalogMoved);
         }
         self.replacements_mut().pending.insert(session, replacement);
-        self.release_all_holds();
+        self.holds.release_unneeded(&self.catalog);
         Ok(())
     }
 
@@ -64,7 +64,7 @@ impl State {
                 self.end_replan(item, true, ts)?;
             }
         }
-        self.release_all_holds();
+        self.holds.release_unneeded(&self.catalog);
         Ok(())
     }
 
@@ -99,7 +99,7 @@ impl State {
         }
         let pending = &mut self.replacements_mut().pending;
         pending.retain(|session, _| !over.contains(session));
-        self.release_all_holds();
+        self.holds.release_unneeded(&self.catalog);
         let version = self.applied;
         self.catalog_mut().version = version;
     }

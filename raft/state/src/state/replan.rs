@@ -36,7 +36,7 @@ impl State {
             replans.next.remove(id);
             replans.wanted.insert(*id, why.clone());
         }
-        self.release_all_holds();
+        self.holds.release_unneeded(&self.catalog);
         Ok(())
     }
 
@@ -68,9 +68,12 @@ impl State {
         if there.is_none_or(|there| there.cluster != plan.cluster) || !shards {
             return Err(Outcome::CatalogMoved);
         }
-        let incarnation = self.cluster_incarnation(plan.cluster);
+        let incarnation = self
+            .members
+            .cluster_incarnation(&self.catalog, plan.cluster);
         plan.as_of = ts;
-        self.take_holds(plan, incarnation.ok_or(Outcome::CatalogMoved)?, ts);
+        self.holds
+            .take(plan, incarnation.ok_or(Outcome::CatalogMoved)?, ts);
         Ok(())
     }
 
@@ -106,7 +109,7 @@ impl State {
             catalog.narrow_indexes.remove(&id);
             catalog.items.put(Arc::new(item));
         }
-        self.release_all_holds();
+        self.holds.release_unneeded(&self.catalog);
         Ok(())
     }
 
@@ -122,7 +125,7 @@ impl State {
     pub(super) fn forget_dataflow(&mut self, dataflow: GlobalId) -> Result<(), Outcome> {
         let gone = self.replans_mut().earlier.remove(&dataflow);
         gone.ok_or(Outcome::CatalogMoved)?;
-        self.release_all_holds();
+        self.holds.release_unneeded(&self.catalog);
         Ok(())
     }
 
@@ -144,14 +147,7 @@ impl State {
         replans
             .next
             .retain(|_, next| !clusters.contains(&next.plan.cluster));
-        self.release_all_holds();
-    }
-
-    pub(super) fn release_all_holds(&mut self) {
-        let clusters: Vec<_> = self.catalog.clusters.keys().copied().collect();
-        clusters
-            .into_iter()
-            .for_each(|cluster| self.release_holds(cluster));
+        self.holds.release_unneeded(&self.catalog);
     }
 }
 

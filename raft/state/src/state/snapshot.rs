@@ -146,13 +146,13 @@ enum Frame {
     Temporary(Arc<Temporary>),
     /// [`Catalog::access`], if not empty.
     Access(Arc<RoleGraph>),
-    /// [`State::server_authority`], if there is one. Comes after [`Frame::Members`].
+    /// [`Members::server_authority`], if there is one. Comes after [`Frame::Members`].
     ServerAuthority(Authority),
     /// [`Catalog::grants`], if not empty.
     Grants(Arc<Grants>),
     /// Some of [`State::audit`], with their numbers and times.
     Audit(Vec<(u64, Timestamp, AuditEvent)>),
-    /// [`State::keys`], if there are any. Comes after [`Frame::Members`].
+    /// [`Members::keys`], if there are any. Comes after [`Frame::Members`].
     Keys(Box<Keys>),
     /// [`Catalog::settings`], if there are any.
     Settings(Arc<SessionSettings>),
@@ -171,7 +171,7 @@ enum Frame {
     Function(Arc<UserFunction>),
     /// [`Catalog::processes`], if there are any. From feature level 2 on.
     Processes(BTreeMap<ClusterId, u32>),
-    /// [`State::process_nodes`], if there are any. Comes after [`Frame::Members`].
+    /// [`Members::process_nodes`], if there are any. Comes after [`Frame::Members`].
     ProcessNodes(ProcessNodes),
     /// If not the default. This frame and those below are written from feature level 2 on.
     Manifest(Arc<ManifestRules>),
@@ -301,26 +301,26 @@ impl State {
         if *self.members != Members::default() {
             frames.put(&Frame::Members(Box::new(Members::clone(&self.members))))?;
         }
-        if !self.members.leaving.is_empty() {
-            frames.put(&Frame::Leaving(self.members.leaving.clone()))?;
+        if !self.members.all_leaving().is_empty() {
+            frames.put(&Frame::Leaving(self.members.all_leaving().clone()))?;
         }
         if !self.catalog.processes.is_empty() {
             frames.put(&Frame::Processes(self.catalog.processes.clone()))?;
         }
-        if !self.members.processes.is_empty() {
-            frames.put(&Frame::ProcessNodes(self.members.processes.clone()))?;
+        if !self.members.process_nodes().is_empty() {
+            frames.put(&Frame::ProcessNodes(self.members.process_nodes().clone()))?;
         }
         if !self.catalog.sizes.is_empty() {
             frames.put(&Frame::Sizes(self.catalog.sizes.clone()))?;
         }
-        if self.members.pool != Pool::default() {
-            frames.put(&Frame::Pool(self.members.pool.clone()))?;
+        if *self.members.pool() != Pool::default() {
+            frames.put(&Frame::Pool(self.members.pool().clone()))?;
         }
-        if let Some(authority) = self.server_authority() {
+        if let Some(authority) = self.members.server_authority() {
             frames.put(&Frame::ServerAuthority(authority.clone()))?;
         }
-        if *self.keys() != Keys::default() {
-            frames.put(&Frame::Keys(Box::new(self.keys().clone())))?;
+        if *self.members.keys() != Keys::default() {
+            frames.put(&Frame::Keys(Box::new(self.members.keys().clone())))?;
         }
         let sessions: Vec<_> = self
             .sessions
@@ -354,7 +354,7 @@ impl State {
             }
             frames.shard(self, shard, None)?;
         }
-        for (session, staged) in &self.stages.sessions {
+        for (session, staged) in self.stages.sessions() {
             frames.put(&Frame::StagedAttempt {
                 session: *session,
                 seq: staged.seq,
@@ -406,10 +406,11 @@ impl State {
             catalog: empty,
             holds: self
                 .holds
+                .inputs()
                 .iter()
                 .map(|(cluster, hold)| (*cluster, (hold.incarnation, hold.frontiers.clone())))
                 .collect(),
-            leases: BTreeMap::clone(&self.leases),
+            leases: self.holds.leases().clone(),
             gateways: BTreeMap::clone(&self.sessions.gateways),
             ended: self.sessions.ended.order.iter().copied().collect(),
             dedup_horizon: self.sessions.horizon,

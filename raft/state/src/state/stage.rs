@@ -18,7 +18,8 @@ use imbl::OrdMap;
 use repr::{Diff, Level, ShardId};
 use table_engine::shard::{Batch, KeySpace, MergeDone, MergeJob, Shard};
 
-use super::{STAGED_BYTES_MAX, STAGED_BYTES_TOTAL_MAX, State};
+use super::sessions::{Admission, Sessions};
+use super::{STAGED_BYTES_MAX, STAGED_BYTES_TOTAL_MAX};
 use crate::command::{Outcome, Token, Write};
 use catalog::session::{Gateway, Session};
 
@@ -33,7 +34,7 @@ const UPDATE_BYTES: u64 = 16;
 /// What all sessions have staged.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Stages {
-    pub(super) sessions: BTreeMap<Session, Arc<Staged>>,
+    sessions: BTreeMap<Session, Arc<Staged>>,
     bytes: u64,
     /// The sum of all attempts.
     allowance: u64,
@@ -67,17 +68,31 @@ fn chunk_bytes(writes: &[Write]) -> u64 {
     writes.iter().map(write).sum()
 }
 
+/// Size of the rows that a write truncates, counted like that of a chunk.
+fn truncated_bytes(write: &Write, shards: &OrdMap<ShardId, Arc<Shard>>) -> u64 {
+    let shard = shards.get(&write.shard).filter(|_| write.truncate);
+    shard.map_or(0, |shard| shard.bytes + shard.rows() * UPDATE_BYTES)
+}
+
 impl Stages {
+    pub(super) fn sessions(&self) -> &BTreeMap<Session, Arc<Staged>> {
+        &self.sessions
+    }
+
     /// Drops what a session has staged.
-    pub(super) fn drop_session(&mut self, session: &Session) {
-        if let Some(staged) = self.sessions.remove(session) {
-            self.bytes -= staged.bytes;
-            self.allowance -= staged.allowance;
+    pub(super) fn drop_session(self: &mut Arc<Self>, session: &Session) {
+        if !self.sessions.contains_key(session) {
+            return;
+        }
+        let stages = Arc::make_mut(self);
+        if let Some(staged) = stages.sessions.remove(session) {
+            stages.bytes -= staged.bytes;
+            stages.allowance -= staged.allowance;
         }
     }
 
     /// Drops what older incarnations of a gateway have staged.
-    pub(super) fn drop_older(&mut self, started: Gateway) {
+    pub(super) fn drop_older(self: &mut Arc<Self>, started: Gateway) {
         let over = |s: &Session| {
             s.gateway.node == started.node && s.gateway.incarnation < started.incarnation
         };
@@ -135,7 +150,7 @@ impl Stages {
     /// Tells all sessions that stage updates for a shard about a commit to it. `cleared`: the
     /// commit has truncated the shard first.
     pub(super) fn follow(
-        this: &mut Arc<Stages>,
+        self: &mut Arc<Self>,
         stored: &Shard,
         cleared: bool,
         batches: &[Arc<Batch>],
@@ -144,10 +159,10 @@ impl Stages {
             let shard = staged.shards.get(&stored.id);
             shard.is_some_and(StagedShard::follows)
         };
-        if !this.sessions.values().any(follows) {
+        if !self.sessions.values().any(follows) {
             return;
         }
-        for staged in Arc::make_mut(this).sessions.values_mut() {
+        for staged in Arc::make_mut(self).sessions.values_mut() {
             if follows(staged)
                 && let Some(shard) = Arc::make_mut(staged).shards.get_mut(&stored.id)
             {
@@ -157,12 +172,12 @@ impl Stages {
     }
 
     /// Tells all sessions that stage updates for a shard that it has other columns or keys now.
-    pub(super) fn adapt(this: &mut Arc<Stages>, stored: &Shard, spaces: &[KeySpace]) {
+    pub(super) fn adapt(self: &mut Arc<Self>, stored: &Shard, spaces: &[KeySpace]) {
         let staging = |staged: &Arc<Staged>| staged.shards.contains_key(&stored.id);
-        if !this.sessions.values().any(staging) {
+        if !self.sessions.values().any(staging) {
             return;
         }
-        for staged in Arc::make_mut(this).sessions.values_mut() {
+        for staged in Arc::make_mut(self).sessions.values_mut() {
             if staging(staged)
                 && let Some(shard) = Arc::make_mut(staged).shards.get_mut(&stored.id)
             {
@@ -192,29 +207,33 @@ impl Stages {
         let shard = staged.and_then(|staged| staged.shards.get_mut(&done.shard));
         shard.is_some_and(|shard| shard.updates.install(done))
     }
-}
 
-impl State {
     /// Stores a chunk. A repeated chunk is ignored. A gap in the numbers, an old token and too many
     /// bytes are refused. A unique violation is only a warning: the chunk is stored, because a
     /// later one may resolve it.
     pub(super) fn stage(
-        &mut self,
+        self: &mut Arc<Self>,
         token: &Token,
         number: u32,
         writes: &[Write],
+        sessions: &Sessions,
+        shards: &OrdMap<ShardId, Arc<Shard>>,
+        level: Level,
     ) -> Option<Outcome> {
-        let progress = match self.next_chunk(token, number) {
+        let progress = match self.next_chunk(token, number, sessions) {
             Ok(progress) => progress,
             Err(outcome) => return outcome,
         };
-        let allowance = if self.catalog.level >= Level(1) {
-            writes.iter().map(|write| self.truncated_bytes(write)).sum()
+        let allowance = if level >= Level(1) {
+            writes
+                .iter()
+                .map(|write| truncated_bytes(write, shards))
+                .sum()
         } else {
             0
         };
         let more = chunk_bytes(writes);
-        let total = (self.stages.bytes, self.stages.allowance);
+        let total = (self.bytes, self.allowance);
         for (bytes, allowed_before, limit_bytes) in [
             (progress.bytes, progress.allowance, STAGED_BYTES_MAX),
             (total.0, total.1, STAGED_BYTES_TOTAL_MAX),
@@ -223,26 +242,25 @@ impl State {
                 return Some(Outcome::TooLarge { limit_bytes });
             }
         }
-        let stages = Arc::make_mut(&mut self.stages);
-        let warning = stages.add(token.session, token.seq, writes, &self.shards, allowance);
+        let stages = Arc::make_mut(self);
+        let warning = stages.add(token.session, token.seq, writes, shards, allowance);
         warning.map(|(shard, space, key)| Outcome::UniqueViolation { shard, space, key })
-    }
-
-    /// Size of the rows that a write truncates, counted like that of a chunk.
-    fn truncated_bytes(&self, write: &Write) -> u64 {
-        let shard = self.shards.get(&write.shard).filter(|_| write.truncate);
-        shard.map_or(0, |shard| shard.bytes + shard.rows() * UPDATE_BYTES)
     }
 
     /// How much was staged before this chunk. `Err`: it is not the next chunk, and this is the
     /// answer to it.
-    fn next_chunk(&mut self, token: &Token, number: u32) -> Result<Progress, Option<Outcome>> {
-        match self.sessions.admit(token) {
-            super::sessions::Admission::New => {}
-            super::sessions::Admission::Known(_) => return Err(None),
-            super::sessions::Admission::Expired => return Err(Some(Outcome::TokenExpired)),
+    fn next_chunk(
+        self: &mut Arc<Self>,
+        token: &Token,
+        number: u32,
+        sessions: &Sessions,
+    ) -> Result<Progress, Option<Outcome>> {
+        match sessions.admit(token) {
+            Admission::New => {}
+            Admission::Known(_) => return Err(None),
+            Admission::Expired => return Err(Some(Outcome::TokenExpired)),
         }
-        let staged = self.stages.sessions.get(&token.session);
+        let staged = self.sessions.get(&token.session);
         let (next, progress) = match staged {
             Some(staged) if staged.seq > token.seq => return Err(Some(Outcome::TokenExpired)),
             Some(staged) if staged.seq == token.seq => {
@@ -254,7 +272,7 @@ impl State {
             Some(_) | None => (0, Progress::default()),
         };
         if staged.is_some_and(|staged| staged.seq < token.seq) {
-            Arc::make_mut(&mut self.stages).drop_session(&token.session);
+            self.drop_session(&token.session);
         }
         match number.cmp(&next) {
             Ordering::Less => Err(None),
@@ -271,7 +289,6 @@ impl State {
             return Ok(None);
         }
         let staged = self
-            .stages
             .sessions
             .get(&token.session)
             .filter(|staged| staged.seq == token.seq && staged.chunks == count);

@@ -1,5 +1,6 @@
 //! Applies one transaction of a batch, completely or not at all.
 
+mod locking;
 mod proven;
 
 use super::locks::TableChanges;
@@ -13,7 +14,7 @@ use table_engine::shard::{BATCH_BYTES_MAX, Batch, Entry, KeyList, Shard, consoli
 use super::PARTS_LEVEL;
 use super::apply::Effects;
 use super::sessions::Admission;
-use super::stage::{StagedShard, Stages};
+use super::stage::StagedShard;
 use super::{STORED_BYTES_MAX, Signal, State};
 use crate::command::{CatalogOp, Check, Load, Outcome, Txn};
 use crate::lock::NotLocked;
@@ -128,7 +129,7 @@ impl State {
             }
             Err(outcome) => outcome,
         };
-        self.drop_staged(txn);
+        self.stages.drop_session(&txn.token.session);
         self.sessions
             .record(txn.token.session, txn.token.seq, outcome.clone());
         outcome
@@ -340,7 +341,7 @@ impl State {
         &'a self,
         txn: &'a Txn,
     ) -> Result<Vec<(ShardId, ShardWrites<'a>)>, Outcome> {
-        let staged = self.staged(&txn.token, txn.staged)?;
+        let staged = self.stages.staged(&txn.token, txn.staged)?;
         let mut by_shard: BTreeMap<ShardId, Writes<'_>> = BTreeMap::new();
         for id in staged.iter().flat_map(|staged| staged.shards.keys()) {
             by_shard.insert(*id, Writes::default());
@@ -418,7 +419,7 @@ impl State {
     fn commit(&mut self, txn: &Txn, prepared: Vec<Prepared>, ts: Timestamp, effects: &mut Effects) {
         // Other sessions that stage updates for these shards are told about this commit. The
         // transaction's own staged chunks are now part of the commit, so they are dropped first.
-        self.drop_staged(txn);
+        self.stages.drop_session(&txn.token.session);
         self.note_key_uses(&txn.checks, ts);
         for part in prepared {
             let Prepared {
@@ -462,7 +463,7 @@ impl State {
                 shard.push(batch.clone(), since);
             }
             self.stored_bytes = self.stored_bytes - before + shard.stored_bytes();
-            Stages::follow(&mut self.stages, shard, clears, &batches);
+            self.stages.follow(shard, clears, &batches);
             if !shard.layout().is_plain() {
                 effects.layouts.insert(id, shard.layout().clone());
             }
@@ -470,12 +471,6 @@ impl State {
             let written = gone.into_iter().chain(batches);
             let written = written.filter(|batch| batch.updates() > 0);
             effects.writes.extend(written.map(|batch| (id, batch)));
-        }
-    }
-
-    fn drop_staged(&mut self, txn: &Txn) {
-        if self.stages.sessions.contains_key(&txn.token.session) {
-            Arc::make_mut(&mut self.stages).drop_session(&txn.token.session);
         }
     }
 }

@@ -74,7 +74,7 @@ fn in_use() -> State {
             assert!(matches!(outcome, Outcome::Committed { .. }), "{outcome:?}");
         }
     }
-    assert_eq!(state.placements().len(), 1);
+    assert_eq!(state.members().placements().len(), 1);
     state
 }
 
@@ -137,17 +137,23 @@ fn another_environment_goes_on_with_the_data() {
     );
     // None of the old nodes is a member. The founder of the new environment is admitted as the
     // first node.
-    assert!(new.nodes().is_empty() && new.tokens().is_empty() && new.placements().is_empty());
-    assert!(new.authority().is_none() && new.server_authority().is_none());
-    assert!(new.leases().is_empty());
+    assert!(
+        new.members().nodes().is_empty()
+            && new.members().tokens().is_empty()
+            && new.members().placements().is_empty()
+    );
+    assert!(new.members().authority().is_none() && new.members().server_authority().is_none());
+    assert!(new.holds().leases().is_empty());
     let catalog = new.catalog();
     assert!(catalog.allows(DEFAULT_CLUSTER, FIRST_NODE));
-    assert!(new.is_sized_by_user(DEFAULT_CLUSTER));
+    assert!(new.members().is_sized_by_user(DEFAULT_CLUSTER));
     // The index can be built from what is readable, and by the group that its CLUSTER gets.
-    let hold = &new.holds()[&DEFAULT_CLUSTER];
+    let hold = &new.holds().inputs()[&DEFAULT_CLUSTER];
     assert_eq!(
         hold.incarnation,
-        new.cluster_incarnation(DEFAULT_CLUSTER).unwrap()
+        new.members()
+            .cluster_incarnation(new.catalog(), DEFAULT_CLUSTER)
+            .unwrap()
     );
     assert_eq!(hold.frontiers[&KEYED], new.last_ts());
     assert_eq!(new.since(KEYED), Some(new.last_ts()));

@@ -268,13 +268,16 @@ fn snapshots_of_nodes_keep_their_bytes() {
     assert_eq!((bytes.len(), xxh3_64(&bytes)), (228, 10953499525919438637));
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
     assert_eq!(restored.hash(), state.hash());
-    assert_eq!(restored.nodes(), state.nodes());
-    assert_eq!(restored.tokens(), state.tokens());
-    assert_eq!(restored.placements(), state.placements());
-    let founders = |state: &State| state.founders(DEFAULT_CLUSTER).cloned();
+    assert_eq!(restored.members().nodes(), state.members().nodes());
+    assert_eq!(restored.members().tokens(), state.members().tokens());
+    assert_eq!(
+        restored.members().placements(),
+        state.members().placements()
+    );
+    let founders = |state: &State| state.members().founders(DEFAULT_CLUSTER).cloned();
     assert_eq!(founders(&restored), Some(BTreeSet::from([NodeId(1)])));
-    assert_eq!(restored.authority(), state.authority());
-    assert!(restored.is_sized_by_user(DEFAULT_CLUSTER));
+    assert_eq!(restored.members().authority(), state.members().authority());
+    assert!(restored.members().is_sized_by_user(DEFAULT_CLUSTER));
 }
 
 #[test]
@@ -298,8 +301,8 @@ fn the_server_authority_keeps_its_bytes() {
     state.write_snapshot(&mut bytes).unwrap();
     assert_eq!((bytes.len(), xxh3_64(&bytes)), (139, 11415311220783079493));
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
-    assert_eq!(restored.server_authority().unwrap().key_pem, "k");
-    assert!(restored.authority().is_none());
+    assert_eq!(restored.members().server_authority().unwrap().key_pem, "k");
+    assert!(restored.members().authority().is_none());
 }
 
 #[test]
@@ -387,8 +390,8 @@ fn keys_of_the_environment_keep_their_bytes() {
     state.write_snapshot(&mut bytes).unwrap();
     assert_eq!((bytes.len(), xxh3_64(&bytes)), (207, 5272819454742342810));
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
-    assert_eq!(restored.keys(), state.keys());
-    assert_eq!(restored.keys().authorities[&1].key, sealed(5, 6));
+    assert_eq!(restored.members().keys(), state.members().keys());
+    assert_eq!(restored.members().keys().authorities[&1].key, sealed(5, 6));
 }
 
 #[test]
@@ -472,11 +475,16 @@ fn the_pool_keeps_its_bytes() {
     let mut bytes = vec![];
     state.write_snapshot(&mut bytes).unwrap();
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
-    assert_eq!(restored.services(), state.services());
-    assert!(restored.is_pool_node(NodeId(2)) && !restored.counts_as_holder(NodeId(2)));
+    assert_eq!(restored.members().services(), state.members().services());
+    assert!(
+        restored.members().is_pool_node(NodeId(2))
+            && !restored.members().counts_as_holder(NodeId(2))
+    );
     let elsewhere = restored.for_new_environment(2, 1, 3000);
     assert_eq!(elsewhere.catalog().pool_size(cluster), Some(&size));
-    assert!(elsewhere.services().is_empty() && !elsewhere.is_pool_node(NodeId(2)));
+    assert!(
+        elsewhere.members().services().is_empty() && !elsewhere.members().is_pool_node(NodeId(2))
+    );
     let log = Vec::from_iter(commands[2..].iter().flat_map(Command::encode));
     assert_eq!(
         (xxh3_64(&log), xxh3_64(&bytes)),
@@ -516,10 +524,10 @@ fn processes_keep_their_bytes() {
     let mut bytes = vec![];
     state.write_snapshot(&mut bytes).unwrap();
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
-    assert_eq!(restored.process_nodes(), &processes);
+    assert_eq!(restored.members().process_nodes(), &processes);
     let elsewhere = restored.for_new_environment(2, 1, 3000);
     assert_eq!(elsewhere.catalog().processes_of(cluster), 2);
-    assert!(elsewhere.process_nodes().is_empty());
+    assert!(elsewhere.members().process_nodes().is_empty());
     let log = commands[3..].iter().flat_map(Command::encode);
     let log: String = log.map(|b| format!("{b:02x}")).collect();
     assert_eq!(

@@ -56,7 +56,7 @@ impl Twins {
     fn new(seed: u64) -> Twins {
         let mut state = with_tables();
         let (node, [mesh_addr, sql_addr, http_addr]) =
-            (state.next_node_id(), ["a:1"; 3].map(String::from));
+            (state.members().next_node_id(), ["a:1"; 3].map(String::from));
         let started = NodeOp::Started {
             node,
             incarnation: 1,

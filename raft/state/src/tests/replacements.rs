@@ -72,7 +72,7 @@ fn building() -> State {
 }
 
 fn held(state: &State) -> Vec<(ShardId, u64)> {
-    let holds = state.holds()[&DEFAULT_CLUSTER].frontiers.clone();
+    let holds = state.holds().inputs()[&DEFAULT_CLUSTER].frontiers.clone();
     holds.into_iter().collect()
 }
 

@@ -86,7 +86,7 @@ fn a_second_dataflow_takes_over_and_the_first_goes_on_for_its_readers() {
     assert_eq!(state.catalog().dataflow_of(INDEX), INDEX);
     assert_eq!(state.catalog().object_of(SECOND), INDEX);
     // The inputs of both dataflows are held from the time at which each starts.
-    let held = |state: &State| state.holds()[&DEFAULT_CLUSTER].frontiers.clone();
+    let held = |state: &State| state.holds().inputs()[&DEFAULT_CLUSTER].frontiers.clone();
     let holds = BTreeMap::from([(ShardId(TABLE.0), 3000), (other, 5000)]);
     assert_eq!(held(&state), holds);
 
@@ -125,7 +125,7 @@ fn a_second_dataflow_takes_over_and_the_first_goes_on_for_its_readers() {
         ..Replans::default()
     };
     assert_eq!(*state.catalog().replans, examined);
-    assert!(state.holds().is_empty());
+    assert!(state.holds().inputs().is_empty());
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn a_plan_on_trial_is_given_up_for_a_drop_or_another_request() {
         committed(apply(&mut state, 5000, vec![op]));
         let replans = &state.catalog().replans;
         assert!(replans.next.is_empty() && replans.wanted.contains_key(&INDEX));
-        assert_eq!(state.holds()[&DEFAULT_CLUSTER].frontiers.len(), 1);
+        assert_eq!(state.holds().inputs()[&DEFAULT_CLUSTER].frontiers.len(), 1);
         assert_eq!(
             apply(&mut state, 6000, vec![end(INDEX, true)]),
             Outcome::CatalogMoved

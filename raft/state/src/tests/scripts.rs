@@ -496,7 +496,7 @@ impl Runner {
             )
             .expect("a string takes all");
         }
-        for (cluster, hold) in self.state.holds() {
+        for (cluster, hold) in self.state.holds().inputs() {
             writeln!(
                 output,
                 "hold {cluster} incarnation={} {:?}",
@@ -510,7 +510,7 @@ impl Runner {
     fn nodes(&self) -> String {
         let state = &self.state;
         let mut lines = vec![];
-        for node in state.nodes().values() {
+        for node in state.members().nodes().values() {
             let Node {
                 id,
                 mesh_addr,
@@ -528,39 +528,42 @@ impl Runner {
             );
             lines.push(line.trim_end().to_owned());
         }
-        for (hash, token) in state.tokens() {
+        for (hash, token) in state.members().tokens() {
             lines.push(format!("token {}.. {token:?}", hash[0]));
         }
-        for (cluster, placement) in state.placements() {
-            let sized = state.is_sized_by_user(*cluster);
-            let founders = state.founders(*cluster);
+        for (cluster, placement) in state.members().placements() {
+            let sized = state.members().is_sized_by_user(*cluster);
+            let founders = state.members().founders(*cluster);
             lines.push(format!(
                 "{cluster} sized_by_user={sized} {placement:?} founders {founders:?}"
             ));
-            for (replica, Leaving { node, workers }) in state.leaving(*cluster) {
+            for (replica, Leaving { node, workers }) in state.members().leaving(*cluster) {
                 lines.push(format!("{replica} leaves {node} workers={workers}"));
             }
         }
         for (cluster, processes) in &state.catalog().processes {
             lines.push(format!("{cluster} has {processes} processes"));
         }
-        for (replica, nodes) in state.process_nodes() {
+        for (replica, nodes) in state.members().process_nodes() {
             lines.push(format!("{replica} runs on {nodes:?}"));
         }
         for (cluster, nodes) in &state.catalog().allowed_nodes {
             lines.push(format!("{cluster} allows {nodes:?}"));
         }
-        if let Some(authority) = state.authority() {
+        if let Some(authority) = state.members().authority() {
             lines.push(format!("{authority:?}"));
         }
-        if let Some(authority) = state.server_authority() {
+        if let Some(authority) = state.members().server_authority() {
             lines.push(format!("servers: {authority:?}"));
         }
-        if *state.keys() != Keys::default() {
-            let signs = state.signing_authority().map(|(number, _)| number);
-            lines.push(format!("{:?} signs={signs:?}", state.keys()));
+        if *state.members().keys() != Keys::default() {
+            let signs = state
+                .members()
+                .signing_authority()
+                .map(|(number, _)| number);
+            lines.push(format!("{:?} signs={signs:?}", state.members().keys()));
         }
-        lines.push(format!("next {}", state.next_node_id()));
+        lines.push(format!("next {}", state.members().next_node_id()));
         lines.iter().map(|line| format!("{line}\n")).collect()
     }
 

@@ -138,8 +138,8 @@ fn a_restored_state_goes_on_as_the_original() {
     let mut restored = State::read_snapshot(&mut &bytes(&original)[..]).unwrap();
     assert_eq!(restored.hash(), original.hash());
     assert_eq!(restored.catalog(), original.catalog());
-    assert_eq!(restored.holds(), original.holds());
-    assert_eq!(restored.leases(), original.leases());
+    assert_eq!(restored.holds().inputs(), original.holds().inputs());
+    assert_eq!(restored.holds().leases(), original.holds().leases());
     assert_eq!(restored.since(KEYED), original.since(KEYED));
     let mut linked = txn(token(3, 1, 5));
     linked.staged = 1;

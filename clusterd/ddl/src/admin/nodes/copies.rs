@@ -161,13 +161,14 @@ pub(super) fn pending(
     id: NodeId,
 ) -> Option<UnderReplicatedParts> {
     let mut takers = answering(departure, state, id);
-    takers.retain(|node| state.nodes()[node].status == NodeStatus::Active);
+    takers.retain(|node| state.members().nodes()[node].status == NodeStatus::Active);
     shortfall(state, id, &takers, takers.len().clamp(1, COPIES))
 }
 
 /// The other core nodes that answer.
 fn answering(departure: &NodeRemovalWaiter<'_>, state: &State, id: NodeId) -> BTreeSet<NodeId> {
     state
+        .members()
         .core_nodes()
         .map(|node| node.id)
         .filter(|node| *node != id && departure.answers(*node))

@@ -64,7 +64,7 @@ impl NodeRemovalWaiter<'_> {
 
     /// UNDRAIN ends the waits, and must not let the removal go ahead.
     pub(super) fn check_not_undrained(&self, id: NodeId) -> Result<()> {
-        if self.adapter.env.storage().view().nodes()[&id].status != NodeStatus::Active {
+        if self.adapter.env.storage().view().members().nodes()[&id].status != NodeStatus::Active {
             return Ok(());
         }
         let message = format!("node {} was undrained, and is not removed", id.0);
@@ -79,6 +79,7 @@ impl NodeRemovalWaiter<'_> {
         let state = self.adapter.env.storage().view();
         let others = || {
             state
+                .members()
                 .core_nodes()
                 .map(|node| node.id)
                 .filter(|node| *node != id)
@@ -90,6 +91,7 @@ impl NodeRemovalWaiter<'_> {
                 .map(|node| node.0.to_string()),
         );
         let fit = state
+            .members()
             .active_core_nodes()
             .filter(|node| *node != id && self.answers(*node));
         if silent.len() < majority || fit.count() >= majority {
@@ -126,7 +128,8 @@ impl NodeRemovalWaiter<'_> {
         // minimum of one. So the replica can go without a successor.
         let fits = |cluster: &Cluster| {
             let others = takers(state, cluster).filter(|node| *node != id);
-            state.is_sized_by_nodes(cluster.id) && others.count() >= processes(state, cluster)
+            state.members().is_sized_by_nodes(cluster.id)
+                && others.count() >= processes(state, cluster)
         };
         let clusters = state.catalog().clusters.values();
         let stay = clusters.filter(|cluster| {
@@ -146,7 +149,7 @@ impl NodeRemovalWaiter<'_> {
             let is_free = replica_on(state, cluster, *node).is_none_or(|other| other == replica);
             *node != id && is_free && self.answers(*node)
         });
-        state.is_pool_node(id) || free.count() >= processes(state, cluster)
+        state.members().is_pool_node(id) || free.count() >= processes(state, cluster)
     }
 
     pub(super) fn answers(&self, id: NodeId) -> bool {
@@ -158,16 +161,20 @@ impl NodeRemovalWaiter<'_> {
 
     /// The CLUSTERs whose replicas on this node are yet to be taken over, if the node is draining.
     fn clusters_to_take_over(&self, state: &State, id: NodeId) -> Vec<String> {
-        let drains = state.nodes().get(&id);
+        let drains = state.members().nodes().get(&id);
         let drains = drains.is_some_and(|node| node.status == NodeStatus::Draining);
         if !drains || !self.answers(id) {
             return vec![];
         }
         let clusters = state.catalog().clusters.values();
         let waits = clusters.filter(|cluster| {
-            let mut leaving = state.leaving(cluster.id);
-            leaving.any(|(replica, _)| state.replica_nodes(cluster.id, replica).contains(&id))
-                || self.has_successor(state, cluster, id)
+            let mut leaving = state.members().leaving(cluster.id);
+            leaving.any(|(replica, _)| {
+                state
+                    .members()
+                    .replica_nodes(cluster.id, replica)
+                    .contains(&id)
+            }) || self.has_successor(state, cluster, id)
         });
         waits.map(|cluster| quoted(cluster)).collect()
     }
@@ -229,7 +236,7 @@ impl NodeRemovalWaiter<'_> {
         let adapter = self.adapter;
         let state = adapter.env.storage().view();
         let me = adapter.env.node();
-        let others = state.nodes().values();
+        let others = state.members().nodes().values();
         let others = others.filter(|node| node.status != NodeStatus::Removed && node.id != me);
         let others = others.map(|node| node.id).collect();
         let led = adapter.clusters.progress(others).await;
@@ -246,7 +253,7 @@ impl NodeRemovalWaiter<'_> {
 
 /// The nodes that accept replicas of the CLUSTER, whether or not they answer.
 fn takers<'a>(state: &'a State, cluster: &'a Cluster) -> impl Iterator<Item = NodeId> + 'a {
-    let nodes = state.core_nodes().filter(|node| {
+    let nodes = state.members().core_nodes().filter(|node| {
         let active = node.status == NodeStatus::Active && node.incarnation > 0;
         active && state.catalog().allows(cluster.id, node.id)
     });
@@ -256,7 +263,12 @@ fn takers<'a>(state: &'a State, cluster: &'a Cluster) -> impl Iterator<Item = No
 /// The replica that has a process on the node, and is not leaving.
 fn replica_on(state: &State, cluster: &Cluster, id: NodeId) -> Option<ReplicaId> {
     let mut replicas = cluster.replicas.iter().copied();
-    replicas.find(|replica| state.replica_nodes(cluster.id, *replica).contains(&id))
+    replicas.find(|replica| {
+        state
+            .members()
+            .replica_nodes(cluster.id, *replica)
+            .contains(&id)
+    })
 }
 
 fn processes(state: &State, cluster: &Cluster) -> usize {
@@ -271,7 +283,7 @@ fn held_by(
     id: NodeId,
 ) -> Option<String> {
     let name = quoted(cluster);
-    let placement = state.placements().get(&cluster.id)?;
+    let placement = state.members().placements().get(&cluster.id)?;
     let led = led
         .get(&cluster.id)
         .filter(|led| led.epoch.incarnation == placement.incarnation);

@@ -110,8 +110,10 @@ impl Lead {
         self.placed
             .lock()
             .keys()
-            .map(|replica| state.replica_nodes(self.cluster, *replica))
-            .any(|nodes| nodes.len() > 1 || nodes.iter().any(|node| state.is_pool_node(*node)))
+            .map(|replica| state.members().replica_nodes(self.cluster, *replica))
+            .any(|nodes| {
+                nodes.len() > 1 || nodes.iter().any(|node| state.members().is_pool_node(*node))
+            })
     }
 
     /// Sends the peek to one replica, and to the others if it is slow or refuses. The first rows or

@@ -45,7 +45,7 @@ impl Sequences {
             let view = self.env.storage().view();
             let now = view.sequence(id)?.set_at;
             // Removed nodes stay in the list, and may have restarted the sequence.
-            if now == set_at || view.nodes().len() > 1 {
+            if now == set_at || view.members().nodes().len() > 1 {
                 return None;
             }
             let restarts = self.restarts.lock();

@@ -1,18 +1,16 @@
 //! Changes of the environment's keys: see [`crate::keys`].
 
-use super::Refusal;
-use crate::State;
-use crate::command::Outcome;
+use super::{Members, Refusal};
 use crate::keys::{KeyHash, KeyOp, Keys, NodeKeys, SealedAuthority};
 use crate::node::JoinToken;
-use catalog::external::{External, ExternalKind, Sealed};
-use repr::{GlobalId, NodeId};
+use catalog::external::Sealed;
+use repr::{NodeId, Timestamp};
 use std::sync::Arc;
 
-impl State {
+impl Members {
     /// The environment's keys. Empty before feature level 1.
     pub fn keys(&self) -> &Keys {
-        &self.members.keys
+        &self.keys
     }
 
     /// The authority that signs the certificates of nodes, by the number and the certificate: the
@@ -46,13 +44,11 @@ impl State {
     /// Whether the authority should be replaced now. A new one makes join tokens void, so it waits
     /// until those that there are have been used or have expired. It also waits until all nodes
     /// have the newest key for secrets, which shows that none is off and would hold it up half-way.
-    pub fn authority_is_due(&self) -> bool {
+    pub fn authority_is_due(&self, now: Timestamp) -> bool {
         let keys = self.keys();
         // A service gets a new token by itself.
         let is_open = |(hash, token): (_, &JoinToken)| {
-            token.used_by.is_none()
-                && token.expires_us > self.last_ts
-                && !self.is_service_token(hash)
+            token.used_by.is_none() && token.expires_us > now && !self.is_service_token(hash)
         };
         let has_newest = |node: NodeId| keys.of(node).secrets == keys.newest();
         keys.renew_authority
@@ -60,37 +56,6 @@ impl State {
             && keys.authorities.len() == 1
             && !self.tokens().iter().any(is_open)
             && self.present().all(|node| has_newest(node.id))
-    }
-
-    /// The secrets that are encrypted with an earlier key than the one in use.
-    pub fn secrets_to_reseal(&self) -> impl Iterator<Item = (&External, &Sealed)> {
-        let current = self.keys().current;
-        let secrets = self.catalog.externals.iter();
-        let secrets = secrets.filter_map(|external| Some((&**external, external.as_secret()?)));
-        secrets.filter(move |(_, value)| value.key != Sealed::LOST && value.key < current)
-    }
-
-    /// Gives a restored environment its first key for secrets, and the values that are encrypted
-    /// with it.
-    pub fn restore_secrets(&mut self, key: KeyHash, values: Vec<(GlobalId, Sealed)>) {
-        let keys = self.keys_mut();
-        keys.secrets.insert(1, key);
-        keys.current = 1;
-        for (id, value) in values {
-            self.replace_secret(id, value);
-        }
-    }
-
-    /// The catalog keeps its version, because no statement can tell the difference.
-    fn replace_secret(&mut self, id: GlobalId, value: Sealed) {
-        let Some(old) = self.catalog.externals.get(id) else {
-            return;
-        };
-        let new = External {
-            kind: ExternalKind::Secret(value),
-            ..External::clone(old)
-        };
-        Arc::make_mut(&mut Arc::make_mut(&mut self.catalog).externals).put(Arc::new(new));
     }
 
     /// Bytes that all nodes have and nobody else.
@@ -102,17 +67,18 @@ impl State {
         }
     }
 
-    pub(in crate::state) fn key_op(&mut self, op: &KeyOp) -> Outcome {
-        match self.try_key_op(op) {
-            Ok(()) => {
-                self.settle_keys();
-                Outcome::Committed { ts: self.last_ts }
-            }
-            Err(reason) => Outcome::Invalid { reason },
-        }
+    /// Sets the first key for secrets of a restored environment.
+    pub(in crate::state) fn set_first_key(self: &mut Arc<Self>, key: KeyHash) {
+        let keys = self.keys_mut();
+        keys.secrets.insert(1, key);
+        keys.current = 1;
     }
 
-    fn try_key_op(&mut self, op: &KeyOp) -> Result<(), Refusal> {
+    pub(in crate::state) fn key_op(
+        self: &mut Arc<Self>,
+        op: &KeyOp,
+        now: Timestamp,
+    ) -> Result<(), Refusal> {
         match op {
             KeyOp::Add { number, hash, node } => {
                 self.present_node(*node)?;
@@ -130,23 +96,19 @@ impl State {
             }
             KeyOp::Authority { number, authority } => self.add_authority(*number, authority)?,
             KeyOp::DueAuthority { number, authority } => {
-                if !self.authority_is_due() {
+                if !self.authority_is_due(now) {
                     return Err("no new authority is due".into());
                 }
                 self.add_authority(*number, authority)?;
             }
             KeyOp::ServerAuthority { old, authority } => {
                 if self.keys().server.as_ref().map(|a| a.key.fingerprint()) == *old {
-                    self.members_mut().server_authority = None;
+                    Arc::make_mut(self).server_authority = None;
                     self.keys_mut().server = Some(authority.clone());
                 }
             }
-            KeyOp::ResealSecret { id, old, new } => {
-                let value = self.catalog.externals.get(*id).and_then(|e| e.as_secret());
-                if value.is_some_and(|value| value.fingerprint() == *old) {
-                    self.replace_secret(*id, new.clone());
-                }
-            }
+            // Secrets are in the catalog, which the caller changes.
+            KeyOp::ResealSecret { .. } => {}
             KeyOp::Renew { secrets, authority } => {
                 let keys = self.keys_mut();
                 keys.renew_secrets |= secrets;
@@ -162,17 +124,22 @@ impl State {
                 }
             }
         }
+        self.settle_keys();
         Ok(())
     }
 
-    fn add_authority(&mut self, number: u32, authority: &SealedAuthority) -> Result<(), Refusal> {
+    fn add_authority(
+        self: &mut Arc<Self>,
+        number: u32,
+        authority: &SealedAuthority,
+    ) -> Result<(), Refusal> {
         is_next(number, self.keys().newest_authority())?;
         if self.keys().authorities.len() > 1 {
             return Err("the authority is being replaced".into());
         }
         // A log that was written before has the private key of the earlier one.
-        let was_open = self.members.authority.is_some();
-        let members = self.members_mut();
+        let was_open = self.authority.is_some();
+        let members = Arc::make_mut(self);
         members.authority = None;
         members.keys.authorities.insert(number, authority.clone());
         members.keys.renew_authority = was_open;
@@ -181,7 +148,7 @@ impl State {
 
     /// A removed node may keep its copies of all keys. The volume of a pool node is deleted, and new
     /// keys after each resize would make saved copies useless.
-    pub(in crate::state) fn forget_keys_of(&mut self, node: NodeId) {
+    pub(in crate::state) fn forget_keys_of(self: &mut Arc<Self>, node: NodeId) {
         if self.keys().secrets.is_empty() {
             return;
         }
@@ -195,7 +162,7 @@ impl State {
 
     /// Takes a new key into use when enough nodes have it, and forgets the earlier authority when
     /// no node needs it any more.
-    fn settle_keys(&mut self) {
+    fn settle_keys(self: &mut Arc<Self>) {
         let keys = self.keys();
         let (newest, authority) = (keys.newest(), keys.newest_authority());
         let nodes: Vec<NodeKeys> = self.present().map(|node| keys.of(node.id)).collect();
@@ -214,8 +181,8 @@ impl State {
         }
     }
 
-    fn keys_mut(&mut self) -> &mut Keys {
-        &mut self.members_mut().keys
+    fn keys_mut(self: &mut Arc<Self>) -> &mut Keys {
+        &mut Arc::make_mut(self).keys
     }
 }
 

@@ -7,15 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use catalog::Catalog;
 use catalog::logins::TokenHash;
-use catalog::size::{ClusterSize, ReplicaSize, ServiceId};
-use repr::{ClusterId, NodeId, ReplicaId};
+use catalog::size::{ReplicaSize, ServiceId};
+use repr::{ClusterId, NodeId, ReplicaId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::Refusal;
-use crate::State;
-use crate::command::Outcome;
+use super::{Members, Refusal};
 use crate::node::{Node, NodeStatus};
+use crate::state::COPIES;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::state) struct Pool {
@@ -36,9 +36,9 @@ pub struct PoolService {
     pub problem: Option<String>,
 }
 
-impl State {
+impl Members {
     pub fn is_pool_node(&self, node: NodeId) -> bool {
-        self.members.pool.nodes.contains(&node)
+        self.pool.nodes.contains(&node)
     }
 
     /// Without removed ones.
@@ -59,53 +59,34 @@ impl State {
     }
 
     pub fn services(&self) -> &BTreeMap<ServiceId, PoolService> {
-        &self.members.pool.services
+        &self.pool.services
     }
 
     /// Whether the replica is neither in the catalog nor leaving, and never will be. One that this
     /// state does not know yet has not ended.
-    pub fn has_ended(&self, replica: ReplicaId) -> bool {
-        replica.0 < self.catalog.next_id
-            && !self
-                .catalog
+    pub fn has_ended(&self, catalog: &Catalog, replica: ReplicaId) -> bool {
+        replica.0 < catalog.next_id
+            && !catalog
                 .clusters
                 .values()
                 .any(|of| of.replicas.contains(&replica))
-            && !self
-                .members
-                .leaving
-                .values()
-                .any(|of| of.contains_key(&replica))
-    }
-
-    pub(in crate::state) fn set_size(
-        &mut self,
-        id: ClusterId,
-        size: Option<&ClusterSize>,
-    ) -> Result<(), Outcome> {
-        if !self.catalog.clusters.contains_key(&id) {
-            return Err(Outcome::CatalogMoved);
-        }
-        let sizes = &mut self.catalog_mut().sizes;
-        match size {
-            Some(size) => sizes.insert(id, size.clone()),
-            None => sizes.remove(&id),
-        };
-        Ok(())
+            && !self.leaving.values().any(|of| of.contains_key(&replica))
     }
 
     pub(in crate::state) fn set_service_token(
-        &mut self,
+        self: &mut Arc<Self>,
+        catalog: &Catalog,
         id: ServiceId,
         hash: TokenHash,
         expires_us: u64,
+        now: Timestamp,
     ) -> Result<(), Refusal> {
-        let mut service = self.service(id)?;
+        let mut service = self.service(catalog, id)?;
         if let Some(node) = service.node {
             return Err(format!("{node} has joined for {id}"));
         }
-        self.add_token(hash, expires_us)?;
-        let members = self.members_mut();
+        self.add_token(hash, expires_us, now)?;
+        let members = Arc::make_mut(self);
         if let Some(old) = service.token.replace(hash).filter(|old| *old != hash) {
             members.tokens.remove(&old);
         }
@@ -114,27 +95,27 @@ impl State {
     }
 
     pub(in crate::state) fn set_service_problem(
-        &mut self,
+        self: &mut Arc<Self>,
+        catalog: &Catalog,
         id: ServiceId,
         problem: Option<String>,
     ) -> Result<(), Refusal> {
         let service = PoolService {
             problem,
-            ..self.service(id)?
+            ..self.service(catalog, id)?
         };
-        self.members_mut().pool.services.insert(id, service);
+        Arc::make_mut(self).pool.services.insert(id, service);
         Ok(())
     }
 
     /// The record of a service, or a new one.
-    fn service(&self, id: ServiceId) -> Result<PoolService, Refusal> {
+    fn service(&self, catalog: &Catalog, id: ServiceId) -> Result<PoolService, Refusal> {
         let new = || {
-            let mut clusters = self.catalog.sizes.keys().copied();
-            let cluster =
-                clusters.find(|of| self.catalog.services_of(*of).any(|other| other == id))?;
+            let mut clusters = catalog.sizes.keys().copied();
+            let cluster = clusters.find(|of| catalog.services_of(*of).any(|other| other == id))?;
             Some(PoolService {
                 cluster,
-                size: self.catalog.pool_size(cluster)?.clone(),
+                size: catalog.pool_size(cluster)?.clone(),
                 token: None,
                 node: None,
                 problem: None,
@@ -147,24 +128,41 @@ impl State {
             .ok_or_else(|| format!("there is no service {id}"))
     }
 
-    pub(in crate::state) fn is_service_token(&self, hash: &TokenHash) -> bool {
+    pub(super) fn is_service_token(&self, hash: &TokenHash) -> bool {
         self.services()
             .values()
             .any(|of| of.token.as_ref() == Some(hash))
     }
 
     /// Called whenever replicas may have ended.
-    pub(in crate::state) fn forget_ended_services(&mut self) {
+    pub(in crate::state) fn forget_ended_services(self: &mut Arc<Self>, catalog: &Catalog) {
         let ended = self
             .services()
             .keys()
-            .filter(|id| self.has_ended(id.replica));
+            .filter(|id| self.has_ended(catalog, id.replica));
         for id in Vec::from_iter(ended.copied()) {
-            let members = self.members_mut();
+            let members = Arc::make_mut(self);
             if let Some(token) = members.pool.services.remove(&id).and_then(|of| of.token) {
                 members.tokens.remove(&token);
             }
         }
+    }
+
+    /// A new part must survive the loss of as many nodes as a log entry does.
+    pub fn durable_copies(&self) -> usize {
+        self.active_core_nodes()
+            .count()
+            .div_ceil(2)
+            .clamp(1, COPIES)
+    }
+
+    /// Whether a copy on this node makes a part more durable.
+    pub fn counts_as_holder(&self, node: NodeId) -> bool {
+        !self.is_pool_node(node)
+            && self
+                .nodes()
+                .get(&node)
+                .is_none_or(|node| node.status != NodeStatus::Removed)
     }
 }
 

@@ -24,7 +24,7 @@ use crate::state::manifest::{ListedPart, Manifest};
 use crate::state::members::Members;
 use crate::state::sessions::{Ended, Sessions};
 use crate::state::stage::{Staged, StagedShard, Stages};
-use crate::state::{InputHold, Locks, SequenceValue, State, THRESHOLDS};
+use crate::state::{Holds, InputHold, Locks, SequenceValue, State, THRESHOLDS};
 
 /// A batch is closed when its rows reach this many bytes.
 const BATCH_BYTES: usize = 1 << 30;
@@ -76,16 +76,16 @@ impl State {
                     truncate,
                 } => loader.staged_shard(shard, known, truncate)?,
                 Frame::Members(members) => loader.members = *members,
-                Frame::Leaving(leaving) => loader.members.leaving = leaving,
+                Frame::Leaving(leaving) => loader.members.restore_leaving(leaving),
                 Frame::ServerAuthority(authority) => {
-                    loader.members.server_authority = Some(authority);
+                    loader.members.restore_server_authority(authority);
                 }
-                Frame::Keys(keys) => loader.members.keys = *keys,
+                Frame::Keys(keys) => loader.members.restore_keys(*keys),
                 Frame::AllowedNodes(allowed) => loader.catalog.allowed_nodes = allowed,
                 Frame::Processes(processes) => loader.catalog.processes = processes,
                 Frame::Sizes(sizes) => loader.catalog.sizes = sizes,
-                Frame::Pool(pool) => loader.members.pool = pool,
-                Frame::ProcessNodes(nodes) => loader.members.processes = nodes,
+                Frame::Pool(pool) => loader.members.restore_pool(pool),
+                Frame::ProcessNodes(nodes) => loader.members.restore_processes(nodes),
                 Frame::Level(level) => loader.catalog.level = level,
                 Frame::Replans(replans) => loader.catalog.replans = replans,
                 Frame::Replacements(replacements) => loader.catalog.replacements = replacements,
@@ -452,8 +452,7 @@ impl Loader {
             read_floor: header.read_floor,
             catalog: Arc::new(self.catalog),
             shards: self.shards,
-            holds: Arc::new(holds.collect()),
-            leases: Arc::new(header.leases),
+            holds: Holds::restored(holds.collect(), header.leases),
             sessions: self.sessions,
             stages: Arc::new(self.stages),
             members: Arc::new(self.members),

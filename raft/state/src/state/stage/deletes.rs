@@ -6,11 +6,13 @@
 
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use repr::{Diff, Row, RowRef, ShardId, Timestamp};
+use table_engine::shard::Shard;
 
-use super::{STAGED_BYTES_TOTAL_MAX, State, UPDATE_BYTES};
+use super::{STAGED_BYTES_TOTAL_MAX, Stages, UPDATE_BYTES};
 use crate::command::{Outcome, Token, Write};
-use crate::state::ReadError;
+use crate::state::{ReadError, State};
 
 /// Maximum number of rows that one chunk may cover. Limits the time that applying it takes.
 pub const DELETES_ROWS_MAX: u32 = 1 << 16;
@@ -24,7 +26,7 @@ pub(in crate::state) struct Deleted<'a> {
 }
 
 impl State {
-    /// Like [`State::stage`]. If the time can no longer be read, the outcome is a conflict, because
+    /// Like [`Stages::stage`]. If the time can no longer be read, the outcome is a conflict, because
     /// another attempt will read at a later time.
     pub(in crate::state) fn stage_deletes(
         &mut self,
@@ -32,41 +34,57 @@ impl State {
         number: u32,
         deleted: &Deleted<'_>,
     ) -> Option<Outcome> {
-        if let Err(outcome) = self.next_chunk(token, number) {
+        if let Err(outcome) = self.stages.next_chunk(token, number, &self.sessions) {
             return outcome;
         }
-        let updates = match self.deleted_rows(deleted) {
+        let updates = match deleted.rows(self) {
             Ok(updates) => updates,
             Err(outcome) => return Some(outcome),
         };
+        let write = Write {
+            shard: deleted.shard,
+            updates,
+            truncate: false,
+        };
+        self.stages
+            .add_deletes(token, write, &self.shards, self.stored_bytes)
+    }
+}
+
+impl Stages {
+    fn add_deletes(
+        self: &mut Arc<Self>,
+        token: &Token,
+        write: Write,
+        shards: &OrdMap<ShardId, Arc<Shard>>,
+        stored_bytes: u64,
+    ) -> Option<Outcome> {
         let bytes = |(row, diff): &(Row, Diff)| {
             diff.unsigned_abs() * (row.byte_len() as u64 + UPDATE_BYTES)
         };
-        let more = updates.iter().map(bytes).sum::<u64>();
-        if self.stages.bytes + more > STAGED_BYTES_TOTAL_MAX + 2 * self.stored_bytes {
+        let more = write.updates.iter().map(bytes).sum::<u64>();
+        if self.bytes + more > STAGED_BYTES_TOTAL_MAX + 2 * stored_bytes {
             return Some(Outcome::TooLarge {
                 limit_bytes: STAGED_BYTES_TOTAL_MAX,
             });
         }
         // Room for these deletions, and the same again for the rows that replace them.
         let allowance = 2 * more;
-        let write = Write {
-            shard: deleted.shard,
-            updates,
-            truncate: false,
-        };
-        let stages = Arc::make_mut(&mut self.stages);
-        stages.add(token.session, token.seq, &[write], &self.shards, allowance);
+
+        let stages = Arc::make_mut(self);
+        stages.add(token.session, token.seq, &[write], shards, allowance);
         None
     }
+}
 
-    fn deleted_rows(&self, deleted: &Deleted<'_>) -> Result<Vec<(Row, Diff)>, Outcome> {
+impl Deleted<'_> {
+    fn rows(&self, state: &State) -> Result<Vec<(Row, Diff)>, Outcome> {
         let Deleted {
             shard,
             at,
             first,
             runs,
-        } = *deleted;
+        } = *self;
         let invalid = |reason: &str| Outcome::Invalid {
             reason: reason.to_owned(),
         };
@@ -74,13 +92,13 @@ impl State {
         if looked_at > u64::from(DELETES_ROWS_MAX) {
             return Err(invalid("a chunk of deletions spans too many rows"));
         }
-        let shard = self.readable(shard, at).map_err(|error| match error {
+        let shard = state.readable(shard, at).map_err(|error| match error {
             ReadError::UnknownShard { .. } => Outcome::CatalogMoved,
             ReadError::SinceBeyondTs { shard, .. } => Outcome::Conflict { shard: Some(shard) },
             ReadError::NotYet { .. } => invalid("rows are deleted that are yet to come"),
         })?;
         if !shard.is_in_memory(at) {
-            return Err(self.stale());
+            return Err(state.stale());
         }
         let mut cursor = shard.cursor_from(at, first);
         let mut updates = vec![];

@@ -1,0 +1,52 @@
+//! Catalog operations that set the size of a CLUSTER.
+
+use catalog::PROCESSES_MAX;
+use catalog::size::ClusterSize;
+use repr::ClusterId;
+
+use super::State;
+use crate::command::Outcome;
+
+impl State {
+    pub(super) fn set_size(
+        &mut self,
+        id: ClusterId,
+        size: Option<&ClusterSize>,
+    ) -> Result<(), Outcome> {
+        if !self.catalog.clusters.contains_key(&id) {
+            return Err(Outcome::CatalogMoved);
+        }
+        let sizes = &mut self.catalog_mut().sizes;
+        match size {
+            Some(size) => sizes.insert(id, size.clone()),
+            None => sizes.remove(&id),
+        };
+        Ok(())
+    }
+
+    pub(super) fn set_processes(&mut self, id: ClusterId, processes: u32) -> Result<(), Outcome> {
+        if !self.catalog.clusters.contains_key(&id) {
+            return Err(Outcome::CatalogMoved);
+        }
+        let placement = self.members.placements().get(&id);
+        let is_placed = placement.is_some_and(|placement| !placement.replicas.is_empty());
+        if is_placed || !(1..=PROCESSES_MAX).contains(&processes) {
+            let reason = format!("the replicas of {id} cannot have {processes} processes");
+            return Err(Outcome::Invalid { reason });
+        }
+        let all = &mut self.catalog_mut().processes;
+        match processes {
+            1 => all.remove(&id),
+            _ => all.insert(id, processes),
+        };
+        Ok(())
+    }
+
+    pub(super) fn keep_replicas(&mut self, id: ClusterId) -> Result<(), Outcome> {
+        if !self.catalog.clusters.contains_key(&id) {
+            return Err(Outcome::CatalogMoved);
+        }
+        self.members.size_by_user(id);
+        Ok(())
+    }
+}
