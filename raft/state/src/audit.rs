@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 /// Older events are forgotten when a new one comes.
 pub const AUDIT_KEPT_US: u64 = 90 * 24 * 3_600 * 1_000_000;
-/// More events are not kept, however new they are. Whoever has caused most of them loses the
-/// oldest, so that nobody can push out what others did.
+/// Maximum number of stored events, however new they are. The role with the most events loses its
+/// oldest, so that no role can evict the events of other roles.
 pub const AUDIT_EVENTS_MAX: usize = 10_000;
-/// As many of them may be refused logins, which strangers cause under any name.
+/// Maximum number of events for refused logins, which unauthenticated clients can cause under any
+/// name.
 pub const REFUSED_LOGINS_MAX: usize = 1_000;
 /// The action of a refused login.
 pub const REFUSE: &str = "refuse";
@@ -25,14 +26,14 @@ pub struct AuditEvent {
     pub client: String,
     /// `create`, `alter`, `drop`, `grant`, `revoke`, `comment` or [`REFUSE`].
     pub action: String,
-    /// What kind of object it is about.
+    /// The kind of object that the event concerns.
     pub kind: String,
     pub object: String,
     pub details: String,
 }
 
 impl AuditEvent {
-    /// Who has caused it. `None`: strangers.
+    /// The role that caused the event. `None` for a refused login.
     fn by(&self) -> Option<&str> {
         (self.action != REFUSE).then_some(&self.role)
     }

@@ -127,8 +127,8 @@ pub enum Command {
         runs: Vec<u32>,
     },
     /// Reserves numbers of a sequence: `wanted`, or fewer if it ends before. The outcome is
-    /// [`Outcome::Reserved`]. Repeating it reserves others. This command and those below are
-    /// proposed from feature level 1 on.
+    /// [`Outcome::Reserved`]. Repeating the command reserves other numbers. This command and those
+    /// below are proposed from feature level 1 on.
     ReserveNumbers {
         sequence: GlobalId,
         wanted: u64,
@@ -285,7 +285,7 @@ pub enum Check {
     /// The session has had locks without interruption since this log index
     /// ([`crate::state::Locks::since`]).
     LocksHeld { session: Session, since: u64 },
-    /// What roles may do was last changed in this version of the catalog
+    /// Privileges were last changed in this version of the catalog
     /// ([`catalog::grants::Grants::changed_at`]).
     RightsUnchanged { version: u64 },
     /// No commit after `since` has inserted or deleted a row that satisfies one of the predicates.
@@ -306,7 +306,8 @@ pub enum Check {
     /// refusal goes through the log because an earlier attempt with the same token may have
     /// committed.
     Locks(Vec<Lock>),
-    /// What [`crate::State::prove`] makes of [`Check::KeyExists`]: a row had the key at `since`.
+    /// [`crate::State::prove`] turns [`Check::KeyExists`] into this check: a row had the key at
+    /// `since`.
     KeyKept {
         shard: ShardId,
         space: u32,
@@ -425,7 +426,7 @@ pub enum CatalogOp {
     /// The session of the transaction takes locks. This operation and those below do not change the
     /// catalog.
     Lock(Box<LockRequest>),
-    /// It gives back locks.
+    /// The session releases locks.
     Unlock(Unlock),
     /// NOTIFY.
     Notify(Arc<Notification>),
@@ -444,7 +445,7 @@ pub enum CatalogOp {
         schema: Schema,
         session: Session,
     },
-    /// What each COMMIT of its session does with a temporary table. The gateway does it.
+    /// Sets the ON COMMIT action of a temporary table. The gateway runs the action.
     OnCommit {
         table: GlobalId,
         action: OnCommit,
@@ -470,12 +471,12 @@ pub enum CatalogOp {
         on: Subject,
         owner: RoleId,
     },
-    /// What new objects have; `None`: the usual.
+    /// Sets the default privileges of new objects. `None` restores the built-in defaults.
     SetDefaultGrants {
         of: DefaultsOf,
         grants: Option<Vec<Grant>>,
     },
-    /// Notes who has done what.
+    /// Records audit events.
     Audit(Vec<AuditEvent>),
     /// Replaces the settings that new sessions get.
     SetSettings {
@@ -554,7 +555,7 @@ impl CatalogOp {
         )
     }
 
-    /// Whether it changes what roles may do with objects that exist. The version of an item tells
+    /// Whether the operation changes privileges on existing objects. The version of an item tells
     /// when its owner changes.
     pub(crate) fn changes_rights(&self) -> bool {
         matches!(

@@ -1,5 +1,5 @@
-//! What an environment's state knows of its keys: which there are, which node has them, and what is
-//! encrypted with them.
+//! The state's record of the environment's keys: which keys exist, which nodes have them, and which
+//! values they encrypt.
 //!
 //! The keys for secrets are not in the state. Each node has them in a file, and nodes hand them to
 //! each other. So the log, snapshots and backups can contain secrets.
@@ -22,12 +22,12 @@ pub struct SealedAuthority {
     pub key: Sealed,
 }
 
-/// What a node has on its disk.
+/// The keys and authorities that a node has on its disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeKeys {
     /// The newest key for secrets.
     pub secrets: u32,
-    /// The newest authority that it trusts.
+    /// The newest authority that the node trusts.
     pub trusts: u32,
     /// The authority that has signed its certificate.
     pub certificate: u32,
@@ -63,7 +63,7 @@ pub enum KeyOp {
         hash: KeyHash,
         node: NodeId,
     },
-    /// What a node has now.
+    /// Reports the keys that a node has now.
     Has { node: NodeId, keys: NodeKeys },
     /// The next authority. The first one takes the place of [`crate::Command::Authority`].
     Authority {

@@ -166,20 +166,21 @@ pub struct LockRequest {
 /// What happens if some of the choices are not free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IfLocked {
-    /// The session waits until it can have all of them. It holds none of them before.
+    /// The session waits until all choices are free, and takes no lock before then.
     Wait,
-    /// It gets none.
+    /// The session gets no locks.
     Refuse,
-    /// It gets the first `wanted` that are free, and none if there are fewer than `enough`.
+    /// The session gets the first `wanted` choices that are free, and none if there are fewer than
+    /// `enough`.
     Skip { wanted: u64, enough: u64 },
 }
 
-/// What a session gives back.
+/// The locks that a session releases.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Unlock {
-    /// All locks of its transaction, and the request that waits for some.
+    /// All locks of the session's transaction, and a waiting request for such locks.
     Transaction,
-    /// Some locks of its transaction.
+    /// Some locks of the session's transaction.
     Some(Vec<LockObject>),
     /// A lock that does not end with the transaction, or the request that waits for it.
     One(LockObject, RowLockMode),
@@ -192,7 +193,7 @@ pub enum Unlock {
 /// Why a session did not get locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NotLocked {
-    /// Other sessions have them.
+    /// Other sessions hold the locks.
     Taken,
     /// A row has changed since it was read.
     Changed,

@@ -12,17 +12,17 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     pub id: NodeId,
-    /// `host:port` where other nodes reach it.
+    /// `host:port` where other nodes reach this node.
     pub mesh_addr: String,
-    /// `host:port` where clients reach it; empty until the first start.
+    /// `host:port` where clients reach this node; empty until the first start.
     pub sql_addr: String,
     pub http_addr: String,
     /// The public key of its certificate, as SubjectPublicKeyInfo.
     pub public_key: Vec<u8>,
     pub status: NodeStatus,
-    /// Number of times that it has started; 0 until the first start.
+    /// Number of times that the node has started; 0 until the first start.
     pub incarnation: u64,
-    /// Version of the release that it runs.
+    /// Version of the release that the node runs.
     pub version: String,
 }
 
@@ -42,8 +42,8 @@ impl Node {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeStatus {
     Active,
-    /// It serves, but its replicas and votes are being moved to other nodes, and it gets no new
-    /// ones.
+    /// The node serves, but its replicas and votes are being moved to other nodes, and it gets no
+    /// new ones.
     Draining,
     /// Permanently removed: all connections are refused.
     Removed,

@@ -21,9 +21,9 @@ pub struct SourceProgress {
     pub status: String,
     pub error: Option<String>,
     pub hint: Option<String>,
-    /// In a form that its connector chooses; `None` before the first copy is complete.
+    /// The position in the connector's own format; `None` before the first copy is complete.
     pub position: Option<String>,
-    /// Who runs it.
+    /// Identifies the runner.
     pub runner: String,
     /// Since the runner has started.
     pub rows: u64,
@@ -64,7 +64,7 @@ pub(crate) fn position_as_time(state: &State, shard: ShardId) -> Option<Timestam
 }
 
 impl Progress {
-    /// What the shard of a source says.
+    /// Reads the progress that is stored in the shard of a source.
     pub fn read(state: &State, shard: ShardId) -> Progress {
         let mut progress = Progress::default();
         if let Some(shard) = state.shard(shard) {

@@ -133,7 +133,7 @@ pub struct Changes {
     pub writes: Vec<(ShardId, Arc<Batch>)>,
     /// Further updates at `ts`: loads, and truncations of tables with parts.
     pub segments: Vec<(ShardId, table_engine::table::Segment)>,
-    /// The parts that the state has got.
+    /// The parts that the entry has added.
     pub parts: Vec<Arc<parts::Part>>,
     /// How the rows of these shards are stored, if some do not have all columns.
     pub layouts: BTreeMap<ShardId, Layout>,
@@ -144,14 +144,14 @@ pub struct Changes {
     pub signals: Vec<Signal>,
 }
 
-/// What an entry has for single sessions.
+/// An event that an entry delivers to individual sessions.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Signal {
-    /// For those who listen to its channel.
+    /// A notification for the sessions that listen on its channel.
     Notified(Arc<Notification>),
     /// The session has got the locks that it has waited for.
     Locked(Session),
-    /// The session has lost all its locks, or the request that waited for some.
+    /// The session has lost all its locks, or its waiting lock request.
     LocksLost(Session),
 }
 

@@ -56,14 +56,14 @@ pub struct Shard {
     pub id: ShardId,
     /// Number of columns of the table.
     pub(crate) arity: usize,
-    /// Which of them a stored row may lack.
+    /// Which columns a stored row may lack.
     pub(crate) layout: Layout,
     pub(crate) spaces: Arc<[KeySpace]>,
-    /// The timestamp at which it was created. It cannot be read at earlier times.
+    /// The timestamp at which the shard was created. It cannot be read at earlier times.
     pub(crate) created: Timestamp,
     /// In order of arrival. Batches that have ended come first.
     pub(crate) batches: Vec<Arc<Batch>>,
-    /// So many first batches wait for a flush.
+    /// Number of leading batches that wait for a flush.
     pub(crate) sealed: usize,
     pub(crate) stored: Option<Arc<Stored>>,
     pub(crate) last_write: Timestamp,
@@ -73,7 +73,7 @@ pub struct Shard {
     pub bytes: u64,
     /// Sum of the hashes of those rows.
     pub(crate) content: u64,
-    /// Only in a private copy to which its transaction has written.
+    /// Set only in a private copy to which its transaction has written.
     pub(crate) base: Option<overlay::CommittedBase>,
     pub(crate) thresholds: &'static Thresholds,
 }
@@ -180,8 +180,9 @@ impl Shard {
         &self.spaces
     }
 
-    /// They contain all updates if the shard [is in memory](Shard::is_in_memory). Their division differs
-    /// between nodes. Times before the shard's since may have been replaced by since.
+    /// The batches contain all updates if the shard [is in memory](Shard::is_in_memory). Their
+    /// division differs between nodes. Times before the shard's since may have been replaced by
+    /// since.
     pub fn batches(&self) -> &[Arc<Batch>] {
         &self.batches
     }
@@ -202,7 +203,7 @@ impl Shard {
         }
     }
 
-    /// Like [`Shard::cursor`], starting with the first row whose stored bytes are not less than
+    /// The rows at `ts`, starting with the first row whose stored bytes are not less than
     /// `first`.
     pub fn cursor_from(&self, ts: Timestamp, first: RowRef<'_>) -> SnapshotCursor {
         let mut from = self.cursor(ts);
@@ -215,12 +216,12 @@ impl Shard {
         &self.layout
     }
 
-    /// Whether this can be written to the shard, stored or whole.
+    /// Whether the row can be written to the shard, stored or whole.
     pub fn accepts(&self, row: RowRef<'_>) -> bool {
         self.layout.accepts(row.arity(), self.arity)
     }
 
-    /// Whether this can be a stored row of the shard.
+    /// Whether `row` can be a stored row of the shard.
     pub fn fits(&self, row: RowRef<'_>) -> bool {
         self.layout.fits(row.arity(), self.arity)
     }

@@ -1,6 +1,6 @@
 //! The reader of tables. It adds up a shard's tail and its parts, so it can wait and fail.
 //!
-//! `State::apply` never uses it. A shard without parts is read straight from its batches.
+//! `State::apply` never uses this reader. A shard without parts is read straight from its batches.
 
 mod build;
 mod index;
@@ -26,7 +26,7 @@ pub use validate::{Validation, Violation};
 
 use crate::shard::{Projection, Shard, TreeKey, encode_values};
 
-/// The caller has checked that the times which it asks for are readable.
+/// A reader of one shard. The caller has checked that the requested times are readable.
 #[derive(Clone, Copy)]
 pub struct Table<'a>(&'a Shard);
 
@@ -138,7 +138,7 @@ fn find(shard: &Shard, runs: &[Run], key: &[u8], visit: &mut dyn FnMut(Entry<'_>
         .try_for_each(|run| parts::find(&**shard.store()?, run, key, visit))
 }
 
-/// A checksum does not vouch for what another node or a backup has written.
+/// Validates the row: a checksum does not prove that another node or a backup wrote valid rows.
 #[inline]
 fn as_row(bytes: &[u8]) -> Result<RowRef<'_>> {
     RowRef::from_bytes(bytes)
@@ -199,7 +199,7 @@ impl TreeReader {
         Merge::new(&self.store, &self.runs, &self.tail, scan)
     }
 
-    /// For a scan of everything.
+    /// The caching policy for a scan of the whole tree.
     fn caching(&self) -> parts::Caching {
         let is_small =
             self.runs.iter().map(Run::bytes).sum::<u64>() <= self.store.sizes().cached_scan_bytes;

@@ -1,4 +1,4 @@
-//! What the log says about parts. All of it is proposed from feature level 2 on.
+//! Log commands about parts. All of them are proposed from feature level 2 on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,12 +82,13 @@ pub struct CopyPolicy {
     pub overrides: BTreeMap<PartId, Vec<NodeId>>,
 }
 
-/// What a gateway has found when it checked a transaction's writes against all rows of a table.
+/// The result of a gateway's check of a transaction's writes against all rows of a table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Proof {
     pub shard: ShardId,
     pub at: Timestamp,
-    /// It goes through the log, because the gateway may lag, and an earlier attempt may have committed.
+    /// A refusal goes through the log, because the gateway may lag, and an earlier attempt may have
+    /// committed.
     pub refusal: Option<Outcome>,
 }
 

@@ -77,7 +77,7 @@ impl State {
         Ok(())
     }
 
-    /// Removes the comments and privileges on what is no longer there.
+    /// Removes the comments and privileges on objects that no longer exist.
     pub(super) fn forget_comments(&mut self) {
         let catalog = &self.catalog;
         if !catalog.grants.are_all(|subject| catalog.has(subject)) {

@@ -37,7 +37,7 @@ pub(super) struct KeyUse {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct TableUse {
     any: Times,
-    /// By transactions that did not list their keys.
+    /// Uses by transactions that did not list their keys.
     all: Times,
 }
 

@@ -1,11 +1,12 @@
 //! The durable locks of sessions: advisory locks, and those of locking clauses.
 //!
-//! From feature level 3 on, sessions wait in the lock manager, and ask here for what it has granted. The
-//! queue here serves lower levels, and a request that a new leader has granted too early.
+//! From feature level 3 on, sessions wait in the lock manager, and ask here for the locks that the
+//! manager has granted. The queue here serves lower levels, and a request that a new leader has
+//! granted too early.
 //!
-//! Requests wait in the order of their arrival. A lock that a session already has does not let it
-//! wait behind others who want the same object: they wait for this session. What becomes free is
-//! given away at the end of the log entry that has released it.
+//! Requests wait in the order of their arrival. A session that already holds a lock on an object
+//! does not queue behind other requests for that object, because those wait for this session.
+//! Released locks are granted at the end of the log entry that released them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +44,7 @@ const FIRST: Session = Session {
 #[derive(Clone, Debug, Default)]
 pub struct Locks {
     owners: BTreeMap<Session, Arc<Owner>>,
-    /// Who has a lock on an object. Empty, or [`BUCKETS`] sets.
+    /// The sessions that hold a lock on each object. Empty, or [`BUCKETS`] sets.
     holders: Vec<Arc<BTreeSet<(LockObject, Session)>>>,
     /// In the order of arrival.
     waiting: BTreeMap<u64, Arc<Waiting>>,
@@ -52,7 +53,7 @@ pub struct Locks {
     next_place: u64,
     /// How many locks on rows there are, by table and key space.
     rows: BTreeMap<(ShardId, Option<u32>), usize>,
-    /// Whether anything was released that may be given to those who wait.
+    /// Whether a lock or request has ended, so that waiting requests may be granted.
     released: bool,
 }
 
@@ -60,7 +61,7 @@ pub struct Locks {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Owner {
     pid: i32,
-    /// Log index of the entry since which it has had locks without interruption.
+    /// Log index of the entry since which the session has had locks without interruption.
     since: u64,
     held: BTreeMap<LockObject, HeldModes>,
 }
@@ -101,7 +102,7 @@ pub(super) struct Waiting {
     targets: Vec<(LockObject, RowLockMode)>,
 }
 
-/// A lock, or a wish for one, for `pg_locks`.
+/// A held or requested lock, for `pg_locks`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LockEntry {
     pub session: Session,
@@ -245,7 +246,7 @@ impl Locks {
         sessions.map(|session| session.gateway).collect()
     }
 
-    /// All locks, and what sessions wait for.
+    /// All held and requested locks.
     pub fn entries(&self) -> impl Iterator<Item = LockEntry> + '_ {
         let held = self
             .owners
@@ -263,8 +264,8 @@ impl Locks {
         held.chain(wanted)
     }
 
-    /// Which session waits for which others, as pairs of their pids: for those that hold what it
-    /// wants in a mode that excludes its own, and for those that asked for it before.
+    /// The pids of each waiting session and its blockers. A blocker holds a requested object in a
+    /// conflicting mode, or made a conflicting request earlier.
     pub fn waits(&self) -> BTreeSet<(i32, i32)> {
         let mut waits = BTreeSet::new();
         for (place, waiting) in &self.waiting {
@@ -289,7 +290,7 @@ impl Locks {
         waits
     }
 
-    /// For each session that waits, those that hold what it wants.
+    /// For each waiting session, the sessions that hold the requested objects.
     pub fn awaited_holders(&self) -> BTreeMap<Session, BTreeSet<Session>> {
         let holders = |waiting: &Arc<Waiting>| {
             let holders = waiting
@@ -307,7 +308,7 @@ impl Locks {
         move |target| !self.is_taken(session, &target.object, target.mode, &wanted)
     }
 
-    /// What requests want that came before this place, except those of the session.
+    /// The locks that other sessions have requested before this place in the queue.
     fn wanted_before(&self, place: u64, session: &Session) -> Wanted {
         let mut wanted = Wanted::new();
         for waiting in self.waiting.range(..place).map(|(_, waiting)| waiting) {
@@ -347,7 +348,7 @@ impl Locks {
             || wanted & mode.excludes() != 0 && self.modes(session, object) == 0
     }
 
-    /// Whether others hold the object, in any mode.
+    /// Whether other sessions hold the object, in any mode.
     fn is_held_by_others(&self, session: &Session, object: &LockObject) -> bool {
         self.holders_of(object).any(|holder| holder != session)
     }
@@ -464,7 +465,7 @@ impl Locks {
         }
     }
 
-    /// Changes what the session holds.
+    /// Applies `change` to each lock of the session, and removes the locks that have no mode left.
     fn release(&mut self, session: &Session, change: impl Fn(&LockObject, &mut HeldModes)) {
         let Some(owner) = self.owners.get_mut(session) else {
             return;
@@ -495,7 +496,7 @@ impl Locks {
         self.next_place += 1;
     }
 
-    /// Removes the session's request if it is one of these.
+    /// Removes the session's request if `which` accepts it.
     fn withdraw(&mut self, session: &Session, which: impl Fn(&Waiting) -> bool) {
         let place = self.places.get(session).copied();
         let waiting = place.and_then(|place| self.waiting.get(&place));
@@ -508,7 +509,7 @@ impl Locks {
         }
     }
 
-    /// Ends everything that the session has or wants.
+    /// Ends all locks of the session, and its waiting request.
     fn end(&mut self, session: &Session) {
         self.withdraw(session, |_| true);
         self.release(session, |_, held| *held = HeldModes::default());
@@ -518,7 +519,7 @@ impl Locks {
         self.owners.contains_key(session) || self.places.contains_key(session)
     }
 
-    /// The sessions for which a request has to wait that has this place.
+    /// The sessions that block a request at this place in the queue.
     fn obstacles(&self, request: &Waiting, place: u64) -> BTreeSet<Session> {
         let mut found = BTreeSet::new();
         let session = &request.session;
@@ -543,7 +544,7 @@ impl Locks {
         found
     }
 
-    /// Whether the session would wait for itself, through others.
+    /// Whether the session would wait for itself, through other sessions.
     fn closes_circle(&self, request: &Waiting) -> bool {
         // Nobody waits for a session without locks.
         if !self.owners.contains_key(&request.session) {
@@ -577,7 +578,7 @@ impl Locks {
         self.waiting.values().cloned()
     }
 
-    /// Puts back what a snapshot contains.
+    /// Restores a session's locks from a snapshot.
     pub(super) fn restore_owner(&mut self, session: Session, owner: Arc<Owner>) {
         for object in owner.held.keys() {
             self.add_holder(*object, session);
@@ -600,7 +601,8 @@ fn add(wanted: &mut Wanted, waiting: &Waiting) {
 /// Commands. The lock manager detects changes by comparing pointers, so these methods take the `Arc`
 /// and call `Arc::make_mut` only when they are about to write.
 impl Locks {
-    /// What a session gets for a request, and whether it has to wait for that.
+    /// Chooses the locks that a request gets. `is_unchanged` tells whether a row is still as the
+    /// session read it.
     pub(super) fn choose(
         &self,
         session: &Session,
@@ -702,7 +704,7 @@ impl Locks {
         }
     }
 
-    /// A session has ended.
+    /// Releases the locks and the request of a session that has ended.
     pub(super) fn end_session(self: &mut Arc<Self>, session: &Session) {
         if self.knows(session) {
             Arc::make_mut(self).end(session);
@@ -725,7 +727,7 @@ impl Locks {
         sessions.into_iter().collect()
     }
 
-    /// Gives what was released to those who wait for it, in the order of their arrival.
+    /// Grants released locks to waiting requests, in the order of their arrival.
     pub(super) fn grant(self: &mut Arc<Self>, index: u64, signals: &mut Vec<Signal>) {
         if !self.released {
             return;

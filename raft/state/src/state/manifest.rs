@@ -13,7 +13,7 @@ use super::State;
 use crate::Outcome;
 use crate::command::{CopyPolicy, Holders};
 
-/// Of a part, if there are so many nodes.
+/// Number of copies of a part, if there are enough nodes.
 pub const COPIES: usize = 3;
 
 #[derive(Clone, Debug, Default)]
@@ -25,7 +25,7 @@ pub(super) struct Manifest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct ManifestRules {
     pub policy: CopyPolicy,
-    /// What the newest process of each node has abandoned.
+    /// The parts that the newest process of each node has abandoned.
     writers: BTreeMap<NodeId, Abandoned>,
     pub full: BTreeMap<NodeId, PartId>,
 }
@@ -77,7 +77,7 @@ impl Manifest {
             .for_each(|part| drop(self.parts.remove(&part.id)));
     }
 
-    /// What is abandoned stays so, in whatever order the entries come.
+    /// An abandoned part stays abandoned, in whatever order the entries come.
     pub fn abandon(
         &mut self,
         Gateway { node, incarnation }: Gateway,

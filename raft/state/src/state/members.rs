@@ -49,7 +49,7 @@ pub struct Members {
     /// Replicas that are no longer in the catalog and still run. A separate part of snapshots.
     #[serde(skip)]
     leaving: LeavingReplicas,
-    /// Of placed and of leaving replicas. A separate part of snapshots.
+    /// The nodes of placed and of leaving replicas. A separate part of snapshots.
     #[serde(skip)]
     processes: ProcessNodes,
     /// A separate part of snapshots.

@@ -1,9 +1,10 @@
 //! Which nodes should have a part.
 //!
 //! Rendezvous hashing ranks the nodes for each part, so a node that joins or leaves moves only its
-//! own share. That is even only for many parts of a similar size. So ENV's leader overrides it for
-//! a few: it moves a part from the node with the most bytes of a table to the one with the fewest,
-//! until none is far above the mean. An override lasts as long as its part, so nothing moves back.
+//! own share. That is even only for many parts of a similar size. So ENV's leader overrides the
+//! ranking for a few parts: it moves a part from the node with the most bytes of a table to the one
+//! with the fewest, until none is far above the mean. An override lasts as long as its part, so
+//! nothing moves back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use super::{COPIES, ListedPart, State};
 
 /// A node may have this much more of a table than the mean.
 const TOLERANCE_PERCENT: u64 = 5;
-/// For one call of [`PartPlacement::balanced_overrides`].
+/// Maximum number of moves in one call of [`PartPlacement::balanced_overrides`].
 const MOVES_MAX: usize = 64;
 /// All overrides are in one log entry.
 const OVERRIDES_MAX: usize = 10_000;
@@ -84,7 +85,7 @@ impl PartPlacement<'_> {
         let preferred = self.state.copy_policy().overrides.get(&listed.part.id);
         let lacks_room = |node: &NodeId| {
             self.state.full_nodes().get(node).is_some_and(|since| {
-                // It has what it writes itself only until others do.
+                // A full node keeps the parts that it writes only until other nodes have them.
                 let id = listed.part.id;
                 !listed.holders.contains(node)
                     || (id.era, id.node) == (since.era, *node) && id >= *since

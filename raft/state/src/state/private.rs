@@ -10,7 +10,7 @@ use super::State;
 use super::apply::Effects;
 use crate::command::{Outcome, Txn};
 
-/// What distinguishes a private copy from the committed state. Empty in that.
+/// The changes that distinguish a private copy. Empty in the committed state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PrivateChanges {
     /// Key spaces in which there may be duplicates until COMMIT.
@@ -33,14 +33,14 @@ impl State {
     /// may have duplicates: the transaction checks them later.
     ///
     /// # Errors
-    /// Outside, that a part cannot be read. Inside, the outcome that a commit of the step would have.
-    /// In both cases the rows are unchanged.
+    /// The outer error means that a part cannot be read. The inner error is the outcome that a
+    /// commit of the step would have. In both cases the rows are unchanged.
     pub fn apply_private(
         &mut self,
         mut step: Txn,
         deferred: Arc<BTreeSet<(ShardId, u32)>>,
     ) -> parts::Result<Result<(), Outcome>> {
-        // Others may lock these rows until the commit.
+        // Other sessions may lock these rows until the commit.
         if !self.locks.is_empty() {
             self.locks = Arc::default();
         }
@@ -60,7 +60,7 @@ impl State {
         Ok(self.execute(&step, ts, &mut Effects::default()))
     }
 
-    /// Frees the memory of what this private copy has written to a table.
+    /// Frees the memory of the rows that this private copy has written to a table.
     pub fn flush_private(&mut self, id: ShardId) -> parts::Result<()> {
         let Some(keys) = self.shard(id).map(|shard| self.written_trees(shard)) else {
             return Ok(());

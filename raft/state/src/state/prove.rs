@@ -15,7 +15,7 @@ use super::txn::ShardWrites;
 use crate::command::{CatalogOp, Check, Load, Outcome, Proof, Txn};
 use crate::lock::{LockObject, LockTarget};
 
-/// If more rows have changed, those of a predicate count as changed, too.
+/// If more rows have changed, the rows of a predicate count as changed, too.
 const CHANGED_ROWS_MAX: usize = 1 << 22;
 
 impl State {
@@ -44,7 +44,7 @@ impl State {
         {
             return Ok(());
         }
-        // What fails here fails in apply, too, or is stale there for lack of a proof.
+        // A transaction that fails here fails in apply, too, or is stale there for lack of a proof.
         let mut state = Cow::Borrowed(self);
         if self.check_schema(txn).is_err()
             || txn.catalog_ops.iter().any(CatalogOp::changes_catalog)

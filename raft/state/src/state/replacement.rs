@@ -88,7 +88,7 @@ impl State {
     }
 
     /// Drops the replacements of sessions that have ended, and those whose objects have changed:
-    /// their dataflows may read what no longer exists, or has other rows now.
+    /// their dataflows may read objects that no longer exist, or have other rows now.
     pub(super) fn drop_replacements(&mut self, has_ended: impl Fn(&Session) -> bool) {
         let pending = self.catalog.replacements.pending.iter();
         let over =

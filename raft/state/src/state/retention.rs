@@ -89,7 +89,7 @@ impl State {
             let reason = format!("{id} has no history");
             return Err(Outcome::Invalid { reason });
         }
-        // A longer setting does not bring back what the shorter one has given up.
+        // A longer setting does not restore history that the shorter setting has released.
         let kept = self.retained_by_setting(id).unwrap_or(Timestamp::MAX);
         let from = kept.min(self.read_floor);
         let retentions = &mut self.catalog_mut().retentions;

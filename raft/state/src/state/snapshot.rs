@@ -60,7 +60,7 @@ const FRAME_OWNERS: usize = 64;
 const FRAME_UPDATES: usize = if cfg!(test) { 64 } else { 1 << 16 };
 /// Parts per frame.
 const FRAME_PARTS: usize = 4096;
-/// About what a part takes in a snapshot.
+/// The approximate size of a part's record in a snapshot.
 const PART_BYTES: u64 = 160;
 /// Tables per frame of rules.
 const FRAME_TABLES: usize = 64;

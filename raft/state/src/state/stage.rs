@@ -31,16 +31,16 @@ const WRITE_BYTES: u64 = 48;
 /// Counted for each update in addition to its row.
 const UPDATE_BYTES: u64 = 16;
 
-/// What all sessions have staged.
+/// The staged chunks of all sessions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Stages {
     sessions: BTreeMap<Session, Arc<Staged>>,
     bytes: u64,
-    /// The sum of all attempts.
+    /// The sum of the allowances of all attempts.
     allowance: u64,
 }
 
-/// What one attempt has staged.
+/// The staged chunks of one attempt.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Staged {
     pub(super) seq: u64,
@@ -48,8 +48,8 @@ pub(super) struct Staged {
     pub(super) chunks: u32,
     /// Size of the received chunks, as counted against the limits.
     pub(super) bytes: u64,
-    /// How much it may stage beyond the limit: its deletions of stored rows, and the same again for
-    /// rows that replace them. Always 0 below feature level 1.
+    /// How much the attempt may stage beyond the limit: its deletions of stored rows, and the same
+    /// again for rows that replace them. Always 0 below feature level 1.
     pub(super) allowance: u64,
     pub(super) shards: BTreeMap<ShardId, StagedShard>,
 }
@@ -247,8 +247,8 @@ impl Stages {
         warning.map(|(shard, space, key)| Outcome::UniqueViolation { shard, space, key })
     }
 
-    /// How much was staged before this chunk. `Err`: it is not the next chunk, and this is the
-    /// answer to it.
+    /// How much was staged before this chunk. If the chunk is not the next one, the error is its
+    /// outcome.
     fn next_chunk(
         self: &mut Arc<Self>,
         token: &Token,

@@ -244,7 +244,7 @@ impl State {
                     !read.key_removed(*space as usize, key.as_ref(), *since)
                 })
             }
-            // They are checked with the writes.
+            // Proofs and loads are checked with the writes.
             Check::Proven(_) | Check::Loaded(_) => Ok(()),
             Check::CatalogUnchanged { version } if self.catalog.version == *version => Ok(()),
             Check::RightsUnchanged { version } if self.catalog.grants.changed_at() == *version => {

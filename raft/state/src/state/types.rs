@@ -57,7 +57,7 @@ impl State {
         Ok(())
     }
 
-    /// Whoever writes to a table has to know the conditions of its domains.
+    /// A statement that writes to a table has to know the conditions of its domains.
     fn raise_tables_of(&mut self, domain: GlobalId) {
         let catalog = Arc::clone(&self.catalog);
         let is_of = |rule: &Rule| {
@@ -81,7 +81,7 @@ impl State {
             .for_each(|item| self.raise_item_version(item.id));
     }
 
-    /// What the type refers to must exist, and its name must be free.
+    /// The objects that the type refers to must exist, and the type's name must be free.
     fn check_type(&self, ty: &UserType) -> Result<(), Outcome> {
         let catalog = &self.catalog;
         let over = ty.as_domain().and_then(|domain| domain.over);

@@ -33,8 +33,8 @@ impl Shard {
         !found.is_empty()
     }
 
-    /// The same, and also true if more than `rows_max` rows have changed. It is slower, but counts
-    /// them independently of this node's batches.
+    /// Like [`Shard::rows_changed`], and also true if more than `rows_max` rows have changed. This
+    /// method is slower, but counts the rows independently of this node's batches.
     fn any_changed_row(
         &self,
         since: Timestamp,

@@ -100,7 +100,8 @@ impl Forest {
                 && self.trees.iter().all(|tree| more.tree(&tree.key).is_some())
     }
 
-    /// Adds what it [accepts](Forest::accepts). Returns the parts that it has taken.
+    /// Adds the runs of a forest that this forest [accepts](Forest::accepts). Returns the added
+    /// parts.
     pub(crate) fn add(&mut self, more: &Forest) -> Vec<Arc<Part>> {
         if more.is_empty() {
             return vec![];

@@ -21,7 +21,7 @@ pub struct Layout(Option<Arc<Added>>);
 struct Added {
     /// The number of columns that every stored row has.
     first: usize,
-    /// The values of the others in rows that do not have them, one row each.
+    /// The values of the other columns in rows that do not have them, one row each.
     values: Vec<Row>,
     /// The number of columns that every row has that was written since the last such change.
     kept: usize,
@@ -176,7 +176,7 @@ impl Added {
         if datums.is_done() {
             row.iter().take_packed(kept)
         } else {
-            // It has more columns than the table: whoever checks it says so.
+            // The row has more columns than the table, which a later check reports.
             row
         }
     }

@@ -1,9 +1,9 @@
 //! When batches are merged, and how merges run outside of apply.
 //!
 //! Batches are stored in order of arrival. The newest ones are small and are merged within apply,
-//! which takes a bounded time. The others are *settled*: only a [`MergeJob`] replaces them. It runs
-//! on another thread on shared, immutable batches, and its result is installed later. A merge
-//! replaces times before the shard's since by since, and changes nothing that can be read.
+//! which takes a bounded time. The other batches are *settled*: only a [`MergeJob`] replaces them.
+//! The job runs on another thread on shared, immutable batches, and its result is installed later.
+//! A merge replaces times before the shard's since by since, and changes nothing that can be read.
 //!
 //! Merging batches that only add rows removes nothing, and just makes them fewer. So those wait
 //! until there are [`TIER_BATCHES`] of a similar size, and a growing table is copied less often.
@@ -27,12 +27,12 @@ use catalog::session::Session;
 
 /// Batches with at least this many bytes of rows are settled, however few updates they have.
 const SETTLED_BYTES: usize = 4 << 20;
-/// The same for a shard without keys and deletions. This is half a chunk of a staged transaction,
-/// so that apply does not copy chunks again.
+/// Replaces [`SETTLED_BYTES`] for a shard without keys and deletions. This is half a chunk of a
+/// staged transaction, so that apply does not copy chunks again.
 const SETTLED_APPENDED_BYTES: usize = 128 << 10;
 /// Maximum number of bytes of rows in one batch; offsets have 32 bits.
 pub const BATCH_BYTES_MAX: usize = 3 << 30;
-/// So many batches that only add rows are merged together.
+/// Number of insert-only batches that are merged together.
 const TIER_BATCHES: usize = 4;
 /// A single batch is rewritten if at least one in this many of its updates can be removed.
 const REMOVABLE_FRACTION: usize = 4;

@@ -1,7 +1,7 @@
 //! A transaction's own writes on top of a committed shard.
 //!
-//! The writes are batches after those of the committed shard, and are never merged with them. To
-//! move them onto a later version of the shard takes copies of pointers, however many they are.
+//! The writes are batches after those of the committed shard, and are never merged with them.
+//! Moving the writes onto a later version of the shard copies only pointers, whatever their size.
 
 use repr::{RowRef, SqlError, Timestamp};
 
@@ -13,7 +13,7 @@ use crate::table::{DerivedRuns, ForestWriter, Validation, conform};
 /// Why a transaction's writes cannot be moved onto a later state.
 #[derive(Debug)]
 pub enum RebaseError {
-    /// They conflict with the commits in between.
+    /// The writes conflict with the commits in between.
     Conflict,
     /// A part cannot be read or written.
     Storage(SqlError),
@@ -28,7 +28,7 @@ impl From<SqlError> for RebaseError {
 /// The committed shard below a transaction's writes.
 #[derive(Clone, Debug)]
 pub(crate) struct CommittedBase {
-    /// So many batches are its own.
+    /// Number of leading batches that belong to the committed shard.
     pub(super) batches: usize,
     last_write: Timestamp,
     rows: u64,
@@ -79,8 +79,8 @@ impl Shard {
 
     /// This private copy with the commits of `newer`. Its own writes count as made at `ts`.
     ///
-    /// They conflict if a row that they delete is gone, or a key that they insert is taken in one of
-    /// `spaces`.
+    /// The writes conflict if a row that they delete is gone, or a key that they insert is taken in
+    /// one of `spaces`.
     pub fn rebased(
         &self,
         newer: &Shard,

@@ -21,7 +21,7 @@ pub struct BatchPieces {
     rows: usize,
     /// Rows that are deleted by some batch, sorted by their bytes.
     changed: Vec<Row>,
-    /// Those of them that still exist, with their counts.
+    /// The rows of `changed` that still exist, with their counts.
     left: Vec<(Row, Diff)>,
 }
 

@@ -2,8 +2,9 @@
 //!
 //! A batch has an index for each key. Making one takes about 100 ns per row, which is too long for
 //! apply, and does not change the state. So apply only says which keys there are. An index is made
-//! before the commit: by the session that checks whether the rows have distinct keys, and on other nodes for
-//! `state::NewKeys`. Failing that, the thread that merges batches makes it, or the next write to the table.
+//! before the commit: by the session that checks whether the rows have distinct keys, and on other
+//! nodes for `state::NewKeys`. Otherwise the thread that merges batches or the next write to the
+//! table makes the index.
 
 use std::sync::Arc;
 
@@ -30,8 +31,8 @@ impl Shard {
     /// Whether the rows at `ts` have distinct keys in a key space. Makes the indexes for it.
     /// Returns `None` if the caller no longer waits.
     ///
-    /// It is for a state that a session has to itself: in the one of the environment, rows always
-    /// have distinct keys.
+    /// This check is for a session's private state: in the committed state, rows always have
+    /// distinct keys.
     pub fn check_unique(
         &self,
         space: usize,

@@ -1,10 +1,10 @@
-//! What a shard has beside its batches, once it has outgrown memory.
+//! The parts and generations of a shard that has outgrown memory.
 //!
-//! Its batches are then only its *tail*. A [`Seal`] freezes them, and a flush replaces the sealed ones
-//! by parts. Unlike the division into batches, all this is the same on every node.
+//! The batches of such a shard are only its *tail*. A [`Seal`] freezes them, and a flush replaces
+//! the sealed ones by parts. Unlike the division into batches, all this is the same on every node.
 //!
 //! A truncation reads nothing. It sets the whole content aside as a *generation*, which answers for
-//! earlier times. The next one starts in memory, and may get other keys.
+//! earlier times. The next generation starts in memory, and may get other keys.
 
 use std::fmt;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub struct Stored {
 pub struct StoredHeader {
     /// The tail has all updates after this time.
     pub horizon: Timestamp,
-    /// What the parts contribute to [`Shard::content`].
+    /// The contribution of the parts to [`Shard::content`].
     pub content: u64,
     pub seal: Option<Seal>,
     /// Until this time, only this session may write.
@@ -40,7 +40,7 @@ pub struct StoredHeader {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Seal {
-    /// Of the log entry.
+    /// Index of the log entry that sealed the batches.
     pub index: u64,
     pub last_write: Timestamp,
     pub sums: Sums,
@@ -119,7 +119,7 @@ impl Shard {
         self.stored.as_ref().map_or(&[], |stored| &stored.earlier)
     }
 
-    /// Those of all generations.
+    /// The parts of all generations.
     pub fn parts(&self) -> impl Iterator<Item = &Arc<Part>> {
         let earlier = self
             .earlier()
@@ -161,7 +161,7 @@ impl Shard {
         self.has_parts() || self.sealed_at().is_some()
     }
 
-    /// Empties the shard, and returns what it was.
+    /// Empties the shard, and returns the ended generation.
     pub fn end_generation(&mut self, ts: Timestamp, store: &StoreHandle) -> Arc<Shard> {
         let mut old = std::mem::replace(self, self.without_rows());
         self.base = old.base.take().map(|base| base.without_batches());
@@ -175,7 +175,7 @@ impl Shard {
         old
     }
 
-    /// Adds the runs of a load, but not its totals. Returns the parts that it has taken.
+    /// Adds the runs of a load, but not its totals. Returns the added parts.
     pub fn add_load(
         &mut self,
         load: &Forest,

@@ -1,4 +1,4 @@
-//! What the trees of a table are sorted by. These encodings are part of the format of parts.
+//! The sort keys of the trees of a table. These encodings are part of the format of parts.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Layout;
 
-/// So many bytes of leading columns come before the hash. They keep ascending values together.
+/// Number of bytes of leading columns before the hash. This prefix keeps ascending values together.
 const LEADING_BYTES: usize = 24;
 /// A larger value is not encoded just for its first bytes.
 const LEADING_VALUE_BYTES_MAX: usize = 256;
@@ -123,7 +123,7 @@ impl RowSplits {
     }
 }
 
-/// What the keys with these leading values start with.
+/// The common prefix of the keys with these leading values.
 pub(crate) fn encode_values<'a>(values: impl IntoIterator<Item = Datum<'a>>) -> Vec<u8> {
     let mut key = Vec::with_capacity(2 * LEADING_BYTES);
     values

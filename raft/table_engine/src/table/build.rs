@@ -1,8 +1,8 @@
 //! Writes trees: from updates, or from the rows that are in parts already.
 //!
-//! DDL changes no tree. One that a table lacks is *derived*, run by run, by whoever needs it first:
-//! the statement that checks a new constraint, or the job that then enters it into the state. So
-//! each key can always be looked up, and a build that is repeated after a flush only adds a run.
+//! DDL changes no tree. A tree that a table lacks is *derived*, run by run, by its first user: the
+//! statement that checks a new constraint, or the job that then enters it into the state. So each
+//! key can always be looked up, and a build that is repeated after a flush only adds a run.
 
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -188,7 +188,7 @@ impl Table<'_> {
         writer.finish()
     }
 
-    /// Its parts in trees with exactly these keys.
+    /// The table's parts in trees with exactly these keys.
     pub fn write_trees(self, keys: &[TreeKey]) -> Result<Forest> {
         let stored = self.0.stored.as_ref();
         stored.map_or(Ok(Forest::default()), |stored| {

@@ -11,7 +11,7 @@ use crate::shard::{KeepRunning, Layout, Ordered, Range, Shard, TreeKey, encode_v
 /// No value's encoding starts with it.
 const AFTER_ALL_VALUES: u8 = 0xff;
 
-/// The rows at one time, with NULLs last. It owns what it reads.
+/// The rows at one time, with NULLs last. The reader owns the data that it reads.
 pub struct IndexReader(Source);
 
 enum Source {

@@ -8,7 +8,7 @@ use repr::{Diff, Row, ShardId, SqlError, SqlState};
 use super::ForestWriter;
 use crate::shard::{Forest, Shard, TreeKey};
 
-/// After an error it must be dropped.
+/// Writes the parts of one load. After an error the writer must be dropped.
 pub struct LoadWriter {
     definition: Shard,
     writer: ForestWriter,

@@ -9,10 +9,10 @@ use super::{Table, TreeReader, as_row};
 use crate::shard::{BatchPieces, Layout, SnapshotCursor};
 
 const PIECES_MAX: usize = 256;
-/// A sample is taken in so many places.
+/// Number of places from which a sample is taken.
 const SAMPLE_PLACES: usize = 32;
 
-/// It owns what it reads.
+/// A cursor over the rows at one time. The cursor owns the data that it reads.
 pub struct RowCursor(Source);
 
 enum Source {

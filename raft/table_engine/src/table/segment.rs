@@ -9,7 +9,7 @@ use repr::{Diff, RowRef, Timestamp};
 use super::{Table, TreeReader, as_row};
 use crate::shard::{Cursor, Shard, TreeKey};
 
-/// Some updates of one generation. It keeps them readable.
+/// Some updates of one generation. The segment keeps these updates readable.
 #[derive(Clone, Debug)]
 pub struct Segment {
     shard: Arc<Shard>,
@@ -69,7 +69,7 @@ impl Table<'_> {
 }
 
 impl Segment {
-    /// What takes a [content](Table::content) back, at the same or a later time.
+    /// The updates that retract a [content](Table::content), at the same or a later time.
     #[must_use]
     pub fn retracted_at(self, ts: Timestamp) -> Segment {
         Segment {

@@ -31,7 +31,8 @@ pub struct Validation<'a> {
 }
 
 impl Validation<'_> {
-    /// Without a load, it finds the same violation as apply does for a table in memory.
+    /// Checks all writes. Without a load, this finds the same violation as apply does for a table
+    /// in memory.
     pub fn of_all(&self) -> Result<Option<Violation>> {
         if self.writes.has_parts() {
             return self.of_load();
@@ -54,8 +55,8 @@ impl Validation<'_> {
             .transpose()
     }
 
-    /// For writes that were valid at `ts`. Only a row or a key that both sides have written can be
-    /// wrong, so it goes through the smaller side.
+    /// Checks writes that were valid at `ts`. Only a row or a key that both sides have written can
+    /// be wrong, so only the smaller side is read.
     pub fn since(&self, ts: Timestamp) -> Result<Option<Violation>> {
         let others: usize = self
             .table
@@ -141,7 +142,7 @@ impl Validation<'_> {
     }
 }
 
-/// A key that `shard` has twice, or that it adds although `beside` has it.
+/// A key that `shard` has twice, or that both `shard` and `beside` have.
 fn first_duplicate(
     shard: &Shard,
     beside: Option<&Shard>,

@@ -41,9 +41,10 @@ impl Members {
         }
     }
 
-    /// Whether the authority should be replaced now. A new one makes join tokens void, so it waits
-    /// until those that there are have been used or have expired. It also waits until all nodes
-    /// have the newest key for secrets, which shows that none is off and would hold it up half-way.
+    /// Whether the authority should be replaced now. A new authority invalidates join tokens, so
+    /// the replacement waits until all tokens are used or expired. It also waits until all nodes
+    /// have the newest key for secrets, which shows that no node is down and would stall the
+    /// replacement.
     pub fn authority_is_due(&self, now: Timestamp) -> bool {
         let keys = self.keys();
         // A service gets a new token by itself.
@@ -137,7 +138,7 @@ impl Members {
         if self.keys().authorities.len() > 1 {
             return Err("the authority is being replaced".into());
         }
-        // A log that was written before has the private key of the earlier one.
+        // Older log entries contain the private key of an unencrypted authority.
         let was_open = self.authority.is_some();
         let members = Arc::make_mut(self);
         members.authority = None;
@@ -187,7 +188,7 @@ impl Members {
 }
 
 impl Keys {
-    /// What a node has, as far as it has told.
+    /// The keys that a node has last reported.
     pub fn of(&self, node: NodeId) -> NodeKeys {
         self.nodes.get(&node).copied().unwrap_or_default()
     }

@@ -19,7 +19,7 @@ use crate::state::COPIES;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::state) struct Pool {
-    /// Includes removed ones.
+    /// Includes removed nodes.
     nodes: BTreeSet<NodeId>,
     services: BTreeMap<ServiceId, PoolService>,
 }
@@ -41,12 +41,12 @@ impl Members {
         self.pool.nodes.contains(&node)
     }
 
-    /// Without removed ones.
+    /// The pool nodes that have not been removed.
     pub fn pool_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.present().filter(|node| self.is_pool_node(node.id))
     }
 
-    /// Without removed ones.
+    /// The core nodes that have not been removed.
     pub fn core_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.present().filter(|node| !self.is_pool_node(node.id))
     }
@@ -62,8 +62,8 @@ impl Members {
         &self.pool.services
     }
 
-    /// Whether the replica is neither in the catalog nor leaving, and never will be. One that this
-    /// state does not know yet has not ended.
+    /// Whether the replica is neither in the catalog nor leaving, and never will be. A replica that
+    /// this state does not know yet has not ended.
     pub fn has_ended(&self, catalog: &Catalog, replica: ReplicaId) -> bool {
         replica.0 < catalog.next_id
             && !catalog

@@ -16,8 +16,8 @@ const CHUNK_ROWS: usize = 8192;
 
 /// Staged updates for a shard, checked as they arrive.
 ///
-/// They are stored as a separate shard in which all updates have time 0. It is *sound* while all
-/// its keys and rows were valid against the stored rows when they arrived, and against every commit
+/// The updates are stored as a separate shard, all at time 0. That shard is *sound* while all its
+/// keys and rows were valid against the stored rows when they arrived, and against every commit
 /// since. Then nothing is left to check when the transaction commits. After a truncation, updates
 /// only have to be valid among themselves. Soundness only affects speed: if the updates are not
 /// sound, all of them are checked at commit, with the same result.
@@ -130,9 +130,8 @@ impl StagedShard {
     }
 
     /// The table has other columns or keys now. Rows that replace all others stay valid: they are
-    /// part of the change, and whoever proposed that has checked them. All other updates are
-    /// checked when they are committed, which the change does not let happen unless it belongs to
-    /// them.
+    /// part of the change, and its proposer has checked them. All other updates are checked at
+    /// commit, and can commit only if their own transaction made the change.
     pub(in crate::state) fn adapt(&mut self, stored: &Shard, spaces: &[KeySpace]) {
         let arity = stored.arity();
         let same_columns = self.updates.arity() == arity
@@ -199,7 +198,7 @@ impl StagedShard {
         batches: &[Arc<Batch>],
     ) {
         if self.truncate {
-            // The truncation also deletes what others write.
+            // The truncation also deletes the rows that other sessions write.
             return;
         }
         self.sound &= !stored.has_parts();

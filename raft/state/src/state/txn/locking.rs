@@ -39,7 +39,7 @@ impl State {
         )
     }
 
-    /// The same for a transaction that is about to commit.
+    /// Refuses a commit if locks of other sessions forbid its changes of a table.
     pub(super) fn check_row_locks<'r>(
         &self,
         session: &Session,

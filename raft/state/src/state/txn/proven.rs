@@ -1,11 +1,12 @@
 //! Writes that apply cannot check by itself, because the table or the writes are in parts.
 //!
-//! A [`Proof`] says what the check gave at a time. It still holds if no later update concerns a row
-//! that the transaction deletes or a key that it adds. The tail shows that for any time from the
-//! horizon on. Otherwise the outcome is `Stale`, and the gateway proves again.
+//! A [`Proof`] records the result of the check at a time. The proof still holds if no later update
+//! concerns a row that the transaction deletes or a key that it adds. The tail shows that for any
+//! time from the horizon on. Otherwise the outcome is `Stale`, and the gateway proves again.
 //!
-//! Apply cannot look into a load, so its proof holds only while the table is unchanged. Lest it
-//! starve, a stale load sets a *fence*, which makes the writes of others stale for a moment.
+//! Apply cannot look into a load, so its proof holds only while the table is unchanged. To avoid
+//! starvation, a stale load sets a *fence*, which makes the writes of other sessions stale for a
+//! moment.
 
 use std::sync::Arc;
 
@@ -175,7 +176,8 @@ impl State {
         })
     }
 
-    /// For a transaction that was stale. It gets all its fences or none, so two cannot block each other.
+    /// Sets all fences of a stale transaction or none, so that two transactions cannot block each
+    /// other.
     pub(super) fn set_fences(&mut self, txn: &Txn, ts: Timestamp) {
         let shards: Vec<_> = txn
             .loads()
@@ -198,8 +200,8 @@ fn may_conflict(shard: &Shard, load: &Load) -> bool {
     !shard.key_spaces().is_empty() || load.forest.has_deletions()
 }
 
-/// Whether a row that `own` deletes, or a key that it adds, has changed after `at`. The rows of
-/// either side find the same, whatever their batches are.
+/// Whether a row that `own` deletes, or a key that it adds, has changed after `at`. Scanning either
+/// side gives the same answer, however the rows are divided into batches.
 fn conflicts(shard: &Shard, own: &Shard, at: Timestamp, is_large: bool) -> bool {
     let conflicts = |row: RowRef<'_>| {
         let mut keys = shard
