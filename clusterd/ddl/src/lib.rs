@@ -6,7 +6,7 @@
 //!
 //! What this is not: no parsing or name resolution (crates `syntax` and `planner`), and no commit
 //! or retry (crate `frontend`). Nothing here is on the path of a query or a write, so this crate is
-//! not optimized in the `release` profile.
+//! not optimized in the `quick` profile.
 
 #![forbid(unsafe_code)]
 
