@@ -52,7 +52,7 @@ pub enum Read {
     Catalog,
 }
 
-/// The reasons for which reads are left out. `docs/concepts/consistency.md` tells users of each.
+/// The reasons for which reads are left out. `docs/reference/transactions.md` lists them.
 #[derive(Clone, Copy, Debug)]
 pub enum UncheckedRead {
     /// A locking query that takes some matching rows depends only on the rows that it has got.
