@@ -767,8 +767,9 @@ fn a_single_rewrite_does_not_start_again_after_unrelated_ddl() {
             column(&a, "select min(n), count(distinct n) from t").await,
             "1|20000"
         );
-        let metrics = node.server.metrics().expect("metrics");
-        assert_eq!(metrics["clusterd_statement_retries_total"], 0.0);
+        // The node's count of retries would not tell: the other session's DDL is retried if the
+        // rewrite commits first.
+        assert_eq!(column(&a, "select nextval('s')").await, "20002");
     });
 }
 
