@@ -527,8 +527,7 @@ fn query_body(
             None => {
                 let (hir, scope) = set_expr(qcx, body, env)?;
                 let order_by = order::order_outputs(qcx, order_by, &scope)?;
-                let arity = scope.columns.len();
-                PlannedQuery::sorted(hir, scope, arity, order_by)
+                order::sorted_by_outputs(hir, scope, order_by)
             }
         },
     };

@@ -84,9 +84,10 @@ pub(super) fn with_opaque_calls<T>(
     let opaque = &qcx.inlining.are_calls_opaque;
     let outside = opaque.replace(has_sets && !qcx.session.catalog.functions.is_empty());
     let planned = match plan() {
-        // Views of release 0.3.0 may group by a call and select its body, or the reverse.
+        // Views and functions of release 0.3.0 may group by a call and select its body, or the
+        // reverse.
         Err(error)
-            if qcx.stored
+            if (qcx.stored || !qcx.inlining.stack.is_empty())
                 && [SqlState::GROUPING_ERROR, SqlState::INVALID_COLUMN_REFERENCE]
                     .contains(&error.sqlstate)
                 && opaque.replace(false) =>

@@ -9,7 +9,7 @@ use super::expr::unnested;
 use super::{Ctx, Env, QueryContext};
 use crate::hir::{Hir, HirScalar};
 use crate::query::expr::plan_expr;
-use crate::scope::Scope;
+use crate::scope::{Scope, ScopeColumn};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use crate::types::equality::check_order;
@@ -62,6 +62,27 @@ pub(super) fn merged(query: &Query) -> Option<Query> {
         });
     }
     Some(merged)
+}
+
+/// Sorts a relation by its own columns. Those with uneven padding get a hidden key without it.
+pub(super) fn sorted_by_outputs(
+    mut hir: Hir,
+    mut scope: Scope,
+    mut order_by: Vec<ColumnOrder>,
+) -> super::PlannedQuery {
+    let arity = scope.columns.len();
+    for order in &mut order_by {
+        let ty = scope.columns[order.column].ty.clone();
+        if ty.ty.has_uneven_padding() {
+            let key = crate::func::sort_key(Typed::new(HirScalar::column(order.column), ty.ty));
+            order.column = scope.columns.len();
+            scope
+                .columns
+                .push(ScopeColumn::nameless(key.ty.nullable(true)));
+            hir = hir.map(vec![key.expr]);
+        }
+    }
+    super::PlannedQuery::sorted(hir, scope, arity, order_by)
 }
 
 /// LIMIT and OFFSET as they are written; `None` for forms that PostgreSQL does not have.

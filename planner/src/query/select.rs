@@ -406,7 +406,7 @@ fn finish_select(
         check_equality(&exprs[column].ty, exprs[column].position)?;
     }
     for key in &mut order {
-        if !is_distinct && !on.contains(&key.column) && exprs[key.column].ty.has_uneven_padding() {
+        if !on.contains(&key.column) && exprs[key.column].ty.has_uneven_padding() {
             exprs.push(crate::func::sort_key(exprs[key.column].clone()));
             key.column = exprs.len() - 1;
         }
