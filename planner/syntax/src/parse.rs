@@ -182,6 +182,8 @@ pub(crate) struct StatementParser<'s> {
     clauses: Clauses,
     /// The character after the last token as it was written.
     end: u64,
+    /// The first character of an option of the statement that was removed from the tokens.
+    removed_option: Option<u64>,
     /// Statements inside statements: EXPLAIN, PREPARE, COPY.
     depth: usize,
 }
@@ -191,8 +193,8 @@ pub(crate) type Parse<T> = Result<T, SqlError>;
 impl<'s> StatementParser<'s> {
     /// A parser for tokens that come from the lexer.
     fn of_written(source: &'s Source<'s>, written: &[TokenWithSpan]) -> Parse<StatementParser<'s>> {
+        lex::depth::check(written)?;
         let (tokens, clauses) = clauses::extract(source, written)?;
-        lex::depth::check(&tokens)?;
         Ok(StatementParser {
             clauses,
             end: end_of(written),
@@ -207,6 +209,7 @@ impl<'s> StatementParser<'s> {
             sqlparser: new_parser(&tokens),
             clauses: Clauses::default(),
             end: end_of(&tokens),
+            removed_option: None,
             tokens,
             depth: 0,
         }
@@ -340,8 +343,10 @@ impl<'s> StatementParser<'s> {
     /// The byte after the text that has been read, including clauses that were taken out of it.
     fn consumed_end(&self) -> usize {
         let next = self.sqlparser.peek_token_ref().span.start.column;
-        self.source
-            .token_end_before(if self.at_end() { self.end } else { next })
+        let next = if self.at_end() { self.end } else { next };
+        let gap = self.last_token().span.end.column..next;
+        let option = self.removed_option.filter(|start| gap.contains(start));
+        self.source.token_end_before(option.unwrap_or(next))
     }
 
     /// A syntax error at the next token.

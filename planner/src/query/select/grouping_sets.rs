@@ -98,7 +98,7 @@ fn set_of(
             Ok(sets.collect::<Result<Sets, _>>()?.concat())
         }
         _ => match elements_of(expr)? {
-            Some((Kind::Sets, elements)) if elements.is_empty() => Ok(vec![]),
+            Some((Kind::Sets, elements)) if elements == [&Expr::Tuple(vec![])] => Ok(vec![]),
             Some(_) | None => Ok(vec![key(expr)?]),
         },
     }

@@ -29,7 +29,7 @@ mod tokens;
 mod window;
 mod with;
 
-use super::lex::{Source, depth, keyword};
+use super::lex::{Source, keyword};
 use super::{Parse, StatementParser};
 use crate::ast::clauses::{Clause, Clauses};
 use scope::Scope;
@@ -46,7 +46,7 @@ pub(super) fn extract(
     let mut pass = ClausePass {
         source,
         input: Input::new(source, tokens),
-        output: Output::default(),
+        output: Output::with_capacity(tokens.len()),
         scope: Scope::default(),
         outer_scopes: vec![],
         clauses: BTreeMap::new(),
@@ -73,6 +73,7 @@ fn apply_rule(pass: &mut ClausePass<'_>) -> Parse<()> {
     use Keyword as K;
     let token = pass.input.peek(0);
     match (&token.token, keyword(token)) {
+        (Token::LParen, _) if *pass.input.token(1) == Token::RParen => select::empty_set(pass),
         (Token::LParen, _) => dml::begin_source(pass),
         (Token::RParen, _) => {
             locking::end_query(pass);
@@ -150,7 +151,6 @@ impl ClausePass<'_> {
         parse: impl FnOnce(&mut StatementParser<'_>) -> Parse<T>,
     ) -> Parse<T> {
         let tokens = self.output.take_from(start);
-        depth::check(&tokens)?;
         let mut parser = StatementParser::new(self.source, tokens);
         let parsed = parse(&mut parser)?;
         parser.expect_end()?;

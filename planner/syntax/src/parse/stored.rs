@@ -9,7 +9,7 @@ use sqlparser::tokenizer::{Span, Token};
 /// Whether an expression has a subquery in it. Planning may have replaced it by its value.
 pub fn has_subquery(sql: &str) -> Result<bool, SqlError> {
     let (source, tokens) = lex::tokenize(sql)?;
-    let (tokens, _) = super::clauses::extract(&source, &tokens)?;
+    let tokens = super::StatementParser::of_written(&source, &tokens)?.tokens;
     Ok(tokens.iter().any(|t| super::is_keyword(t, Keyword::SELECT)))
 }
 

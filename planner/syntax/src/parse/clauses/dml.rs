@@ -137,12 +137,10 @@ pub(super) fn subscripts(pass: &mut ClausePass<'_>) -> Parse<()> {
     let SetClause::Assignment(start) = pass.scope.write.set else {
         return Ok(());
     };
-    let [column, first, .., last] = pass.output.since(start) else {
+    let [column, first, ..] = pass.output.since(start) else {
         return Ok(());
     };
-    let (Token::Word(name), Token::LBracket, Token::RBracket) =
-        (&column.token, &first.token, &last.token)
-    else {
+    let (Token::Word(name), Token::LBracket) = (&column.token, &first.token) else {
         return Ok(());
     };
     let span = column.span;

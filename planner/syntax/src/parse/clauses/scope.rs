@@ -4,6 +4,7 @@ use super::dml::WriteScope;
 use super::locking::PendingLocks;
 use super::{ClausePass, window};
 use crate::ast::clauses::Clause;
+use crate::parse::is_word;
 use crate::parse::lex::keyword;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
@@ -40,6 +41,7 @@ pub(super) enum Brackets {
     Other,
     WithQuery,
     RowsFrom,
+    RollupOrCube,
     Window {
         /// The name of the function, or that of the window.
         owner: Span,
@@ -79,6 +81,9 @@ fn open(pass: &mut ClausePass<'_>, bracket: &TokenWithSpan) {
         ) =>
         {
             Brackets::RowsFrom
+        }
+        _ if is_word(output.back(0), "rollup") || is_word(output.back(0), "cube") => {
+            Brackets::RollupOrCube
         }
         _ => Brackets::Other,
     });

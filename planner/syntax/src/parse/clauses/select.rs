@@ -1,6 +1,7 @@
 //! TABLE, select lists, GROUP BY and FETCH FIRST.
 
 use super::ClausePass;
+use super::scope::Brackets;
 use crate::ast::clauses::Clause;
 use crate::parse::Parse;
 use crate::parse::dialect::ALL_FIELDS;
@@ -104,6 +105,20 @@ pub(super) fn group_by_quantifier(pass: &mut ClausePass<'_>) {
         && keyword(pass.input.advance()) == Some(Keyword::DISTINCT)
     {
         pass.record(select, Clause::GroupByDistinct);
+    }
+}
+
+/// `()` in ROLLUP or CUBE becomes `GROUPING SETS (())`: sqlparser reads their elements as arguments.
+pub(super) fn empty_set(pass: &mut ClausePass<'_>) {
+    use Token::{Comma, LParen, RParen};
+    if pass.scope.brackets == Brackets::RollupOrCube
+        && matches!(pass.output.back(0).token, LParen | Comma)
+    {
+        let span = pass.input.peek(0).span;
+        pass.output.keywords("GROUPING SETS", span);
+        pass.output
+            .generated([LParen, LParen, RParen, RParen], span);
+        pass.input.skip(2);
     }
 }
 

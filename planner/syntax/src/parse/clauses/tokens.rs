@@ -144,10 +144,13 @@ impl<'t> Input<'t> {
 }
 
 /// The tokens for sqlparser.
-#[derive(Default)]
 pub(super) struct Output(Vec<TokenWithSpan>);
 
 impl Output {
+    pub fn with_capacity(tokens: usize) -> Output {
+        Output(Vec::with_capacity(tokens))
+    }
+
     pub fn len(&self) -> usize {
         self.0.len()
     }

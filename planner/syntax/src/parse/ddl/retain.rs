@@ -19,7 +19,11 @@ pub(crate) fn create_retaining(parser: &mut StatementParser<'_>) -> Parse<Statem
     let mut front = StatementParser::new(parser.source, parser.tokens[option].to_vec());
     let interval = retain_history(&mut front)?;
     front.expect_end()?;
-    parser.tokens.drain(cut);
+    parser.removed_option = parser
+        .tokens
+        .drain(cut)
+        .next()
+        .map(|first| first.span.start.column);
     if find_option(&parser.tokens, start).is_some() {
         return Err(SqlError::new(
             SqlState::SYNTAX_ERROR,
