@@ -40,6 +40,8 @@ pub struct Mentions {
     /// An alias gives names to columns of these relations by their places.
     pub counted: BTreeSet<usize>,
     joined: Vec<JoinedColumn>,
+    /// The names of the columns that `(t).*` stands for.
+    pub(super) expanded_names: Vec<String>,
 }
 
 /// A column of a relation in a join that has an alias.
@@ -125,7 +127,9 @@ impl Mentions {
             let columns = m.columns.iter();
             columns.map(|c| (c.of, c.number)).collect::<Vec<_>>()
         };
-        relations(self) == relations(other) && columns(self) == columns(other)
+        relations(self) == relations(other)
+            && columns(self) == columns(other)
+            && self.expanded_names == other.expanded_names
     }
 
     /// Adds what the body of a called function names. That has no places in this text.

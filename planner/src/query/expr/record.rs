@@ -148,6 +148,12 @@ pub(crate) fn all_fields(
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
     }
     let fields = value.names.fields().iter().take(types.len()).enumerate();
+    if let Some(mentions) = &qcx.mentions
+        && !matches!(value.ty, SqlType::Composite(_))
+    {
+        let names = fields.clone().map(|(_, field)| field.name.clone());
+        mentions.borrow_mut().expanded_names.extend(names);
+    }
     let fields = fields.map(|(i, field)| Ok((field.name.clone(), numbered(&value, i)?)));
     fields.collect::<Result<_, _>>().map(Some)
 }

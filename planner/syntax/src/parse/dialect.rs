@@ -67,7 +67,13 @@ impl Dialect for Postgres {
             precedence = OTHER;
         }
         parser.advance_token();
-        let operand = parser.parse_subexpr(precedence);
+        // Stored expressions are printed, and `- -x` would become a comment.
+        let operand = parser
+            .parse_subexpr(precedence)
+            .map(|operand| match operand {
+                Expr::UnaryOp { .. } if precedence == SIGN => Expr::Nested(Box::new(operand)),
+                operand => operand,
+            });
         Some(operand.map(|expr| Expr::UnaryOp {
             op,
             expr: Box::new(expr),

@@ -436,8 +436,24 @@ fn kept_name(
         |place: &Range<usize>| output.place.start <= place.start && place.end <= output.place.end;
     let mut changes = changes.iter();
     let renamed = changes.any(|(place, _)| within(place) && name_at(sql, place) == output.name);
-    let end = output.place.end;
-    renamed.then(|| (end..end, format!(" AS {}", quote(&output.name))))
+    let end = renamed.then(|| closed_end(sql, &output.place))??;
+    Some((end..end, format!(" AS {}", quote(&output.name))))
+}
+
+/// The end of a place, extended until its brackets are closed: sqlparser's spans leave some out.
+pub(crate) fn closed_end(sql: &str, place: &Range<usize>) -> Option<usize> {
+    let (chars, mut depth) = (sql.chars().collect::<Vec<_>>(), 0);
+    for (start, end) in token_places(sql).ok()?.split_off(&place.start) {
+        match chars.get(start - 1)? {
+            '(' | '[' => depth += 1,
+            ')' | ']' => depth -= 1,
+            _ => {}
+        }
+        if end >= place.end && depth <= 0 {
+            return Some(end);
+        }
+    }
+    None
 }
 
 /// The identifier at a place of the text.

@@ -4,6 +4,7 @@ use super::Affected;
 use super::callers::function_mentions;
 use crate::query::mentions::CallMention;
 use crate::signature::full_name;
+use crate::statement::ddl::alter::names::closed_end;
 use crate::statement::ddl::alter::names::{Changes, with_new_names};
 use catalog::Catalog;
 use catalog::functions::UserFunction;
@@ -70,24 +71,23 @@ pub(crate) fn renamed_call(
     let mut changes = vec![(call.place.start..name, schema)];
     if old.name != new.name {
         changes.push((name..call.place.end, quote(&new.name)));
+        // A FROM item keeps the name that it has from the function.
+        let end = closed_end(sql, &(call.place.end..call.place.end))?;
         if call.names_item {
-            let end = end_of_arguments(sql, call.place.end)?;
             changes.push((end..end, format!(" AS {}", quote(&old.name))));
+        } else if let Some(open) = column_definitions_at(sql, end) {
+            changes.push((open..open, format!(" {} ", quote(&old.name))));
         }
     }
     Some(changes)
 }
 
-/// The place after the parenthesis that closes the next one.
-fn end_of_arguments(sql: &str, from: usize) -> Option<usize> {
-    let (chars, mut depth) = (sql.chars().collect::<Vec<_>>(), 0);
-    for (start, end) in token_places(sql).ok()?.split_off(&from) {
-        match chars.get(start - 1)? {
-            '(' => depth += 1,
-            ')' if depth == 1 => return Some(end),
-            ')' => depth -= 1,
-            _ => {}
-        }
-    }
-    None
+/// The place of the parenthesis, if `AS (` follows.
+fn column_definitions_at(sql: &str, from: usize) -> Option<usize> {
+    let mut tokens = token_places(sql).ok()?.split_off(&from).into_iter();
+    let (word, open) = (tokens.next()?, tokens.next()?);
+    let text = |(start, end): (usize, usize)| -> String {
+        sql.chars().take(end - 1).skip(start - 1).collect()
+    };
+    (text(word).eq_ignore_ascii_case("as") && text(open) == "(").then_some(open.0)
 }
