@@ -1,7 +1,7 @@
 //! Statements as parsed.
 //!
 //! Queries, expressions, table definitions and DML are sqlparser's types; the statements around
-//! them are our own, because that library's statement type is closed. Every token's span has been
+//! them are our own, because sqlparser's statement type is closed. Every token's span has been
 //! rewritten so that `span.start.column` is the character position in the whole SQL text (the first
 //! character being 1); see [`position`].
 
@@ -152,7 +152,7 @@ pub enum Statement {
     },
     Begin {
         modes: Vec<TransactionMode>,
-        /// What it was written as: BEGIN or START TRANSACTION.
+        /// The keywords as written: BEGIN or START TRANSACTION.
         tag: &'static str,
     },
     Commit {
@@ -227,7 +227,7 @@ impl Statement {
 }
 
 /// A statement with RETAIN HISTORY.
-// It is boxed as a whole.
+// `Statement` boxes the whole enum.
 #[allow(clippy::large_enum_variant)]
 #[derive(Clone, Debug, PartialEq)]
 pub enum Retain {
@@ -307,7 +307,7 @@ pub struct CreateTableAs {
     pub source: TableSource,
     /// False for `WITH NO DATA`.
     pub with_data: bool,
-    /// What the statement is called in messages.
+    /// The statement's name in messages.
     pub tag: &'static str,
 }
 
@@ -418,7 +418,7 @@ pub enum NodeChange {
     Drop { if_exists: bool },
 }
 
-/// What `ALTER SYSTEM ROTATE` replaces.
+/// The keys that `ALTER SYSTEM ROTATE` replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RotateKeys {
     /// `SECRETS KEY`
@@ -496,8 +496,8 @@ pub struct Drop {
     pub kind: ObjectKind,
     pub if_exists: bool,
     pub names: Vec<ObjectName>,
-    /// What depends on it goes, too. DROP DATABASE means that unless it says RESTRICT: PostgreSQL
-    /// has neither word there.
+    /// Also drop dependent objects. This is the default for DROP DATABASE, where PostgreSQL has
+    /// neither CASCADE nor RESTRICT.
     pub cascade: bool,
     /// DROP DATABASE ... WITH (FORCE)
     pub force: bool,
@@ -610,7 +610,7 @@ pub enum AlterAction {
         name: Option<Ident>,
         disables: bool,
     },
-    /// What PostgreSQL can change and this system cannot.
+    /// An action that PostgreSQL supports and this server does not.
     Unsupported(String),
 }
 
@@ -673,7 +673,7 @@ pub struct Like {
     pub options: Vec<(bool, String)>,
 }
 
-/// What the library's syntax of constraints lacks. Positions tell to which constraint it belongs.
+/// Constraint clauses that sqlparser lacks. Each is matched to its constraint by position.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConstraintNotes {
     /// `ON DELETE SET NULL (a, b)`: where the list begins, and the columns.
@@ -936,7 +936,7 @@ pub enum TransactionMode {
     Snapshot(SnapshotId),
 }
 
-/// What `pg_export_snapshot()` calls the snapshot of a transaction: `0020000A-1700000000000000`.
+/// A snapshot's name, as `pg_export_snapshot()` returns it: `0020000A-1700000000000000`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotId {
     /// The session that has exported it.

@@ -24,11 +24,11 @@ pub fn hoisted_name(cte: &Cte) -> Option<&str> {
 /// Which subqueries are taken out of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HoistScope {
-    /// Those with FOR UPDATE and its like.
+    /// Subqueries with a locking clause such as FOR UPDATE.
     Locking,
-    /// Those that call functions of locks, too. One in FROM stays where it is.
+    /// Also subqueries that call lock functions, except in FROM.
     Calling,
-    /// Also those in FROM.
+    /// Also such subqueries in FROM.
     All,
 }
 
@@ -292,7 +292,7 @@ impl Hoister {
     }
 
     fn query(&mut self, query: &mut Box<Query>) -> Parse<()> {
-        // What it reads comes before it.
+        // Hoist nested subqueries first: a WITH query must follow the queries that it reads.
         self.inside(query)?;
         let is_wanted = match self.which {
             HoistScope::Locking => !query.locks.is_empty(),

@@ -43,7 +43,8 @@ pub fn fingerprint(sql: &str) -> Vec<u8> {
     bytes
 }
 
-/// The tokens of a statement, and for each whether it is a constant. The position of a column is none.
+/// The tokens of a statement, and for each whether it is a constant. The position of a column is
+/// none.
 fn tokens(sql: &str) -> impl Iterator<Item = (Token<'_>, bool)> {
     // Positions follow ORDER BY and GROUP BY, up to the next bracket or SELECT.
     let (mut previous, mut has_positions) = (Token::NONE, false);

@@ -166,7 +166,7 @@ pub fn fold(ident: &Ident) -> String {
 /// PostgreSQL's NAMEDATALEN - 1.
 const IDENTIFIER_BYTES_MAX: usize = 63;
 
-/// How deep the library's recursive descent may go; its frames are large in builds without
+/// How deep sqlparser's recursive descent may go; its frames are large in builds without
 /// optimization.
 const NESTING_MAX: usize = 64;
 
@@ -354,8 +354,8 @@ impl<'s> StatementParser<'s> {
         self.error_at(self.sqlparser.peek_token_ref())
     }
 
-    /// PostgreSQL's syntax has more than the library knows: what follows from it is no mistake of
-    /// the text.
+    /// The error at `token`. Some valid PostgreSQL syntax that sqlparser lacks is reported as
+    /// unsupported, not as a syntax error.
     fn error_at(&self, token: &TokenWithSpan) -> SqlError {
         let before: Vec<_> = self
             .tokens
@@ -569,8 +569,8 @@ fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     }))
 }
 
-/// Migrations and dumps drop things IF EXISTS before they make them. Of some kinds there never are
-/// any.
+/// Migrations and dumps run DROP ... IF EXISTS before CREATE, also for kinds of objects that never
+/// exist here.
 fn drop_other(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     const TAGS: [&str; 11] = [
         "DROP AGGREGATE",

@@ -65,7 +65,7 @@ pub struct TableFromSource {
     pub messages: Option<Box<MessageClauses>>,
 }
 
-/// What happens to some columns of upstream tables.
+/// Options for individual columns of upstream tables.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct UpstreamColumnOptions {
     /// TEXT COLUMNS

@@ -16,7 +16,6 @@ pub enum ExternalStatement {
         /// The word after TO, in lower case.
         to: String,
         options: Vec<WithOption>,
-        /// What comes after WITH.
         with: Vec<WithOption>,
     },
     Alter {

@@ -29,7 +29,7 @@ pub enum GrantStatement {
     },
 }
 
-/// What is given to whom, or taken from them.
+/// The privileges that are granted or revoked, and the grantees.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GrantTerms {
     pub revokes: bool,

@@ -22,7 +22,7 @@ pub struct Declaration {
     pub ty: VariableType,
     pub is_constant: bool,
     pub not_null: bool,
-    /// Its first value.
+    /// The initial value.
     pub value: Option<Parsed>,
 }
 
@@ -49,7 +49,7 @@ pub enum VariableType {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     pub name: String,
-    /// Of a record.
+    /// The field to assign, if the variable is a record.
     pub field: Option<String>,
 }
 
@@ -69,7 +69,7 @@ pub struct Handler {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// One that ends with `000` stands for its whole class.
+    /// A code that ends with `000` stands for its whole class.
     Sqlstate(SqlState),
     /// Every error but a cancelled statement.
     Others,

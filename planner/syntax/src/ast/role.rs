@@ -8,7 +8,7 @@ use std::fmt;
 pub enum RoleStatement {
     Create {
         name: Ident,
-        /// What it was written as: ROLE, USER or GROUP.
+        /// The keyword as written: ROLE, USER or GROUP.
         tag: &'static str,
         options: Vec<RoleOption>,
     },

@@ -48,8 +48,8 @@ pub enum SequenceOption {
 /// Which values the rows of an INSERT may have in identity columns: `OVERRIDING ... VALUE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overriding {
-    /// Those that the INSERT gives.
+    /// Use the values that the INSERT gives.
     System,
-    /// Those of the sequence; what the INSERT gives is ignored.
+    /// Use the sequence, and ignore the values that the INSERT gives.
     User,
 }

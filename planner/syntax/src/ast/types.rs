@@ -30,7 +30,7 @@ pub enum TypeStatement {
     },
 }
 
-/// What a statement calls the type. A domain may be called either.
+/// The keyword before a type's name. Either one can name a domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TypeKeyword {
     Type,

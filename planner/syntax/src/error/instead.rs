@@ -1,4 +1,4 @@
-//! What to do in place of a feature that PostgreSQL has, but not this server.
+//! Hints that suggest alternatives to unsupported PostgreSQL features.
 //!
 //! These are the hints of features that are refused in several places, or by the parser. Others are
 //! given where the feature is refused.
@@ -372,7 +372,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ("ALIAS in DECLARE", "Use the variable's own name."),
 ];
 
-/// What remains is syntax that the parser knows from other systems.
+/// The fallback hint, for syntax that sqlparser accepts from other databases.
 const SYNTAX: &str = "Write it with the syntax of PostgreSQL 15.";
 
 pub(super) fn instead_of(feature: &str) -> &'static str {

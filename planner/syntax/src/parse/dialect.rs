@@ -1,8 +1,8 @@
 //! PostgreSQL's operators: how strongly they bind.
 //!
-//! The library's dialect of PostgreSQL is right about nearly everything else, so all other
-//! questions are passed on to it. It is asked method by method: a new version of the library may
-//! have more of them, and each has a default that suits no database in particular.
+//! sqlparser's dialect of PostgreSQL is right about nearly everything else, so all other questions
+//! are passed on to it. It is asked method by method: a new version of sqlparser may have more of
+//! them, and each has a default that suits no database in particular.
 
 mod operand;
 mod qualify;
@@ -32,7 +32,7 @@ const SIGN: u8 = 125;
 const OTHER: u8 = 70;
 /// Above all operators: an operand alone.
 const OPERAND: u8 = u8::MAX;
-/// No operator: what stands here ends the expression.
+/// Not an operator: the token ends the expression.
 const NONE: u8 = 0;
 
 macro_rules! as_the_library_says {
@@ -44,7 +44,7 @@ macro_rules! as_the_library_says {
 }
 
 impl Dialect for Postgres {
-    /// Much of the library asks which dialect this is.
+    /// sqlparser often branches on the dialect's type, so report its own PostgreSQL dialect.
     fn dialect(&self) -> TypeId {
         LIBRARY.dialect()
     }
@@ -97,7 +97,7 @@ impl Dialect for Postgres {
         if let Some(word @ (Keyword::AND | Keyword::OR)) = keyword(token) {
             return Some(chain(parser, left, word, precedence));
         }
-        // The library reads it behind a constant or a name only.
+        // sqlparser accepts COLLATE only after a constant or a name.
         if keyword(token) == Some(Keyword::COLLATE) {
             parser.advance_token();
             let collation = parser.parse_object_name(false);
@@ -157,7 +157,7 @@ impl Dialect for Postgres {
             | Token::DoubleEq
             | Token::Spaceship => OTHER,
             Token::CustomBinaryOperator(name) if name == ALL_FIELDS => OPERAND - 1,
-            // It names an argument.
+            // `:=` names an argument.
             Token::Assignment => NONE,
             Token::Word(word) => match word.keyword {
                 // Operators of other databases; here they may be names.
@@ -213,7 +213,8 @@ impl Dialect for Postgres {
     }
 
     fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
-        // The library would take these for names where what follows fails, and lose that error.
+        // If the expression after NOT or CASE fails to parse, sqlparser would take the keyword for
+        // a name and lose the error.
         matches!(keyword, Keyword::NOT | Keyword::CASE)
             || LIBRARY.is_reserved_for_identifier(keyword)
     }
@@ -240,7 +241,7 @@ impl Dialect for Postgres {
         true
     }
 
-    /// The library asks before it recurses for a nested join.
+    /// sqlparser calls this before it recurses for a nested join.
     fn supports_left_associative_joins_without_parens(&self) -> bool {
         plan::budget::checkpoint();
         LIBRARY.supports_left_associative_joins_without_parens()
@@ -332,7 +333,7 @@ fn chain(
 }
 
 /// `LIKE ALL (`, or a variant of it, as the number of its words and the operator that it stands
-/// for. The library knows LIKE ANY.
+/// for. sqlparser knows LIKE ANY.
 fn like_all(parser: &Parser) -> Option<(usize, BinaryOperator)> {
     let word = |n| keyword(parser.peek_nth_token_ref(n));
     let negated = word(0) == Some(Keyword::NOT);
@@ -350,7 +351,7 @@ fn like_all(parser: &Parser) -> Option<(usize, BinaryOperator)> {
 }
 
 /// Whether `IN ((` comes next: a query in more parentheses than needed, or a list of which the
-/// first item begins with one. The library expects the query.
+/// first item begins with one. sqlparser expects the query.
 fn begins_list(parser: &Parser) -> bool {
     let word = |n| keyword(parser.peek_nth_token_ref(n));
     let at = usize::from(word(0) == Some(Keyword::NOT));
@@ -383,7 +384,7 @@ fn in_list(parser: &mut Parser, left: &Expr) -> Result<Expr, ParserError> {
     })
 }
 
-/// What stands in the parentheses after ALL.
+/// Parses the parenthesized operand of ALL.
 fn all_of(parser: &mut Parser, left: &Expr, op: BinaryOperator) -> Result<Expr, ParserError> {
     let right = if opens_query(parser) {
         parser.parse_subexpr(OPERAND)?
@@ -400,7 +401,7 @@ fn all_of(parser: &mut Parser, left: &Expr, op: BinaryOperator) -> Result<Expr, 
     })
 }
 
-/// An operator, ANY, SOME or ALL, and what follows them. The library knows them only after
+/// An operator, ANY, SOME or ALL, and what follows them. sqlparser knows them only after
 /// comparisons, and only some queries in them.
 fn any_or_all(parser: &mut Parser, left: &Expr) -> Result<Expr, ParserError> {
     let op = match parser.next_token().token {
@@ -481,7 +482,7 @@ mod tests {
     const OTHERS: usize = 4;
     const TESTS: usize = 7;
 
-    /// Which operands belong together.
+    /// Prints an expression so that the grouping of its operands shows.
     fn shape(expr: &Expr) -> String {
         match expr {
             Expr::Identifier(name) => name.value.clone(),
@@ -525,7 +526,7 @@ mod tests {
             for (second_level, _, second) in operators() {
                 let text = format!("a {first} b {second} c");
                 if first_level == second_level && !associates {
-                    // The library lets those of words pass.
+                    // sqlparser accepts such a chain if the first operator is a keyword.
                     let is_symbol = |op: &str| !op.contains(char::is_alphabetic);
                     if is_symbol(first) {
                         assert!(parse_expr(&text).is_err(), "{text}");

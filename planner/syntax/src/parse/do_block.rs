@@ -227,7 +227,7 @@ impl Body<'_> {
         Ok(BlockStatement::Sql { statement, into })
     }
 
-    /// What follows INTO.
+    /// Parses the targets after INTO.
     fn into(&mut self) -> Parse<Destination> {
         let strict = self.accept("STRICT");
         let targets = self.targets()?;
@@ -272,7 +272,7 @@ impl Body<'_> {
         Ok(None)
     }
 
-    /// What follows EXECUTE, up to one of these words or a semicolon, which are not read.
+    /// Parses the rest of EXECUTE. Stops before a semicolon or a word in `ends`.
     fn command(&mut self, ends: &[&str]) -> Parse<(Command, Option<Destination>)> {
         let ends: Vec<&str> = ends.iter().copied().chain(["INTO", "USING"]).collect();
         let text = self.expression(&ends, false)?;
@@ -291,7 +291,7 @@ impl Body<'_> {
         }
     }
 
-    /// What follows GET.
+    /// Parses the rest of GET DIAGNOSTICS, after GET.
     fn diagnostics(&mut self) -> Parse<BlockStatement> {
         self.accept("CURRENT");
         if self.accept("STACKED") {

@@ -225,7 +225,7 @@ impl<'s> Source<'s> {
         SqlError::syntax(Some(text)).at(token.span.start.column as usize)
     }
 
-    /// A number with letters directly behind it, which the library reads as two tokens, or as bits.
+    /// A number with letters directly behind it, which sqlparser reads as two tokens, or as bits.
     fn junk_after_number(&self, tokens: &[TokenWithSpan]) -> Option<SqlError> {
         let junk = |start: &TokenWithSpan, end: &TokenWithSpan| {
             let text = &self.text[self.byte_range(start).start..self.byte_range(end).end];
@@ -244,8 +244,8 @@ impl<'s> Source<'s> {
             })
     }
 
-    /// Refuses names and parameters that the library takes. Stored definitions are not checked:
-    /// they may have such a name.
+    /// Refuses names and parameters that sqlparser accepts but PostgreSQL does not. Stored
+    /// definitions are not checked: they may have such a name.
     pub(super) fn check_names(&self, tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
         for token in tokens {
             let what = match &token.token {
@@ -321,7 +321,8 @@ impl<'s> Source<'s> {
         joined
     }
 
-    /// What a string adds to an earlier one: it is read as if it had that one's prefix, such as E.
+    /// The value of a string that continues `first`. It is read with the prefix of `first`, such as
+    /// E.
     fn continuation(&self, first: &TokenWithSpan, next: &TokenWithSpan) -> Option<String> {
         string_value(&first.token)?;
         let text = &self.text[self.byte_range(first)];

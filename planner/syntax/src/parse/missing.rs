@@ -78,7 +78,7 @@ fn word(token: &Token) -> String {
     }
 }
 
-/// `*=`, `*<` and the like, which are two tokens for the library.
+/// `*=`, `*<` and the like, which are two tokens for sqlparser.
 fn is_image_operator(pair: &[TokenWithSpan]) -> bool {
     use Token::{Eq, Gt, GtEq, Lt, LtEq, Neq};
     pair[0].token == Token::Mul

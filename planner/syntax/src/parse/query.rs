@@ -17,7 +17,7 @@ pub(super) fn query_statement(parser: &mut StatementParser<'_>) -> Parse<Stateme
     select_into(query)
 }
 
-/// A query and its AS OF. The library would take `AS` for an alias, so the tokens are cut there
+/// A query and its AS OF. sqlparser would take `AS` for an alias, so the tokens are cut there
 /// first.
 pub(super) fn query(parser: &mut StatementParser<'_>) -> Parse<QueryStatement> {
     let start = parser.sqlparser.index();

@@ -78,7 +78,7 @@ fn grant_roles(parser: &mut StatementParser<'_>, revokes: bool, end: &str) -> Pa
     Ok(Statement::Role(Box::new(statement)))
 }
 
-/// What comes before ON.
+/// Parses the privileges before ON.
 fn granted_privileges(parser: &mut StatementParser<'_>, revokes: bool) -> Parse<GrantTerms> {
     let option_only = revokes && parser.accept(&["GRANT", "OPTION", "FOR"]);
     let mut privileges = vec![];
@@ -106,7 +106,7 @@ fn granted_privileges(parser: &mut StatementParser<'_>, revokes: bool) -> Parse<
     })
 }
 
-/// What comes after the objects.
+/// Parses the grantees and options after the objects.
 fn granted_to(parser: &mut StatementParser<'_>, terms: &mut GrantTerms, end: &str) -> Parse<()> {
     parser.expect(end)?;
     let is_public =
@@ -180,7 +180,7 @@ fn granted_by(parser: &mut StatementParser<'_>) -> Parse<()> {
     Ok(())
 }
 
-/// What comes after ALTER DEFAULT PRIVILEGES.
+/// Parses the rest of ALTER DEFAULT PRIVILEGES.
 pub(crate) fn default_privileges(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     let (mut creators, mut schemas) = (vec![], vec![]);
     loop {
@@ -239,7 +239,7 @@ pub(crate) fn reassign_owned(parser: &mut StatementParser<'_>) -> Parse<Statemen
     Ok(statement(GrantStatement::Reassign { from, to }))
 }
 
-/// What comes after DROP OWNED.
+/// Parses the rest of DROP OWNED.
 pub(crate) fn drop_owned(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("BY")?;
     let by = role_names(parser)?;

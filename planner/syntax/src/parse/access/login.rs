@@ -60,7 +60,7 @@ pub(crate) fn create_login_rule(parser: &mut StatementParser<'_>) -> Parse<State
     })
 }
 
-/// What comes after DROP AUTHENTICATION RULE.
+/// Parses the rest of DROP AUTHENTICATION RULE.
 pub(crate) fn drop_login_rule(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     let if_exists = parser.accept(&["IF", "EXISTS"]);
     let number = rule_number(parser)?;
@@ -78,7 +78,7 @@ pub(crate) fn create_access_token(parser: &mut StatementParser<'_>) -> Parse<Sta
     })
 }
 
-/// What comes after DROP ACCESS TOKEN.
+/// Parses the rest of DROP ACCESS TOKEN.
 pub(crate) fn drop_access_token(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     statement(LoginStatement::DropToken {
         if_exists: parser.accept(&["IF", "EXISTS"]),
@@ -87,7 +87,7 @@ pub(crate) fn drop_access_token(parser: &mut StatementParser<'_>) -> Parse<State
     })
 }
 
-/// What comes after ALTER DATABASE ... ALLOW_CONNECTIONS.
+/// Parses the rest of ALTER DATABASE ... ALLOW_CONNECTIONS.
 pub(crate) fn allow_connections(
     parser: &mut StatementParser<'_>,
     database: Ident,

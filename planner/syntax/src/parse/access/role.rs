@@ -20,7 +20,7 @@ pub(crate) fn create_role(parser: &mut StatementParser<'_>, tag: &'static str) -
     Ok(statement(RoleStatement::Create { name, tag, options }))
 }
 
-/// What comes after ALTER ROLE or ALTER USER.
+/// Parses the rest of ALTER ROLE or ALTER USER.
 pub(crate) fn alter_role(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     if parser.accept(&["ALL"]) {
         return role_setting(parser, None);

@@ -58,8 +58,8 @@ impl WriteScope {
     }
 }
 
-/// Drops the parentheses of `INTO t (VALUES (1))` and `INTO t (WITH ...)`, which sqlparser takes for
-/// those of columns.
+/// Drops the parentheses of `INTO t (VALUES (1))` and `INTO t (WITH ...)`, which sqlparser takes
+/// for those of columns.
 pub(super) fn begin_source(pass: &mut ClausePass<'_>) {
     let (input, output) = (&pass.input, &pass.output);
     let is_query =

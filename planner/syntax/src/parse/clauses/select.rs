@@ -43,7 +43,8 @@ fn query_may_begin(pass: &ClausePass<'_>) -> bool {
     }
 }
 
-/// `SELECT` alone becomes `SELECT FROM (VALUES (0))`: sqlparser reads an empty list only before FROM.
+/// `SELECT` alone becomes `SELECT FROM (VALUES (0))`: sqlparser reads an empty list only before
+/// FROM.
 pub(super) fn empty_list(pass: &mut ClausePass<'_>) {
     use Keyword::{EXCEPT, FETCH, GROUP, HAVING, INTERSECT, LIMIT, OFFSET, ORDER, UNION, WHERE};
     use Token::{EOF, LParen, RParen, SemiColon};
@@ -108,7 +109,8 @@ pub(super) fn group_by_quantifier(pass: &mut ClausePass<'_>) {
     }
 }
 
-/// `()` in ROLLUP or CUBE becomes `GROUPING SETS (())`: sqlparser reads their elements as arguments.
+/// `()` in ROLLUP or CUBE becomes `GROUPING SETS (())`: sqlparser reads their elements as
+/// arguments.
 pub(super) fn empty_set(pass: &mut ClausePass<'_>) {
     use Token::{Comma, LParen, RParen};
     if pass.scope.brackets == Brackets::RollupOrCube

@@ -46,7 +46,7 @@ pub(crate) fn create_connection(parser: &mut StatementParser<'_>) -> Parse<State
     }))
 }
 
-/// What comes after ALTER SECRET or ALTER CONNECTION.
+/// Parses the rest of ALTER SECRET or ALTER CONNECTION.
 pub(crate) fn alter_external(
     parser: &mut StatementParser<'_>,
     kind: ObjectKind,

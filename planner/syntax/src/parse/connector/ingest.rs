@@ -77,7 +77,7 @@ pub(crate) fn not_supported(statement: &[TokenWithSpan], error: SqlError) -> Sql
     }
 }
 
-/// What comes after CREATE SOURCE or CREATE SINK, up to FROM.
+/// Parses the words after CREATE SOURCE or CREATE SINK, up to and including FROM.
 pub(super) fn new_connector(parser: &mut StatementParser<'_>) -> Parse<NewConnector> {
     let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
     let name = parser.object_name()?;
@@ -177,7 +177,7 @@ pub(super) fn connection_name(parser: &mut StatementParser<'_>) -> Parse<ObjectN
     parser.object_name()
 }
 
-/// What comes after ALTER SOURCE name REFRESH.
+/// Parses the rest of ALTER SOURCE name REFRESH.
 pub(crate) fn refresh_source(
     parser: &mut StatementParser<'_>,
     source: ObjectName,

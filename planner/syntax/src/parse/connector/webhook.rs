@@ -1,4 +1,4 @@
-//! What comes after CREATE SOURCE ... FROM WEBHOOK.
+//! The clauses of CREATE SOURCE ... FROM WEBHOOK.
 
 use crate::ast::{CheckValue, CheckVariable, WebhookClauses};
 use crate::error::unsupported_feature;

@@ -139,7 +139,7 @@ pub(crate) fn close(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     Ok(Statement::Close { name })
 }
 
-/// So many rows forward; a negative number goes back.
+/// Forward by `count` rows, or backward if `count` is negative.
 fn onward(count: i64) -> FetchDirection {
     if count < 0 {
         FetchDirection::Backward(count.unsigned_abs())

@@ -1,10 +1,10 @@
 //! The parts of CREATE TABLE and ALTER TABLE that sqlparser does not know.
 //!
-//! Its grammar lacks the columns of ON DELETE SET NULL and NULLS NOT DISTINCT for one column. These
-//! words are taken out of the tokens first, and planning gets them beside the library's syntax,
-//! with their positions. It also lacks NOT VALID, which says nothing in CREATE TABLE: there are no
-//! rows that could violate the constraint. Clauses on where and how rows are stored are taken out,
-//! too.
+//! sqlparser's grammar lacks the columns of ON DELETE SET NULL and NULLS NOT DISTINCT for one
+//! column. These words are taken out of the tokens first, and planning gets them beside sqlparser's
+//! syntax, with their positions. It also lacks NOT VALID, which says nothing in CREATE TABLE: there
+//! are no rows that could violate the constraint. Clauses on where and how rows are stored are
+//! taken out, too.
 
 use crate::ast::{ConstraintNotes, position};
 use crate::parse::StatementParser;

@@ -28,7 +28,7 @@ use sqlparser::ast::{Expr, Ident, OrderBySort};
 use sqlparser::tokenizer::Token;
 
 pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
-    // What follows CREATE [OR REPLACE] [TEMPORARY] decides.
+    // Dispatch on the word after CREATE [OR REPLACE] [TEMPORARY].
     let mut n = 1;
     let or_replace = parser.word(1).as_deref() == Some("OR");
     if or_replace {
@@ -107,8 +107,8 @@ pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     }
 }
 
-/// What these bring is built in. Dumps ask for the language of PostgreSQL's functions even if they
-/// have none.
+/// Accepts only extensions whose features are built in. Dumps create `plpgsql` even if they have no
+/// functions.
 fn create_extension(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("CREATE")?;
     parser.expect("EXTENSION")?;
@@ -425,7 +425,8 @@ pub(crate) fn idents(parser: &mut StatementParser<'_>) -> Parse<Vec<Ident>> {
     Ok(idents)
 }
 
-/// What a view refuses of `WITH (...)`. Options that say what is so anyway are passed over.
+/// Refuses unsupported options in a view's `WITH (...)`. Options that state the default are
+/// ignored.
 fn refused_option(options: &[WithOption], materialized: bool) -> Parse<Option<Statement>> {
     for option in options {
         let name = option.name.as_str();

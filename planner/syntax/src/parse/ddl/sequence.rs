@@ -1,6 +1,6 @@
 //! Sequences and identity columns.
 //!
-//! The library wants the options of a sequence in one order, and knows no OVERRIDING. So both are
+//! sqlparser wants the options of a sequence in one order, and knows no OVERRIDING. So both are
 //! read here.
 
 use crate::ast::{
@@ -18,7 +18,7 @@ pub(super) fn create_sequence(
 ) -> Parse<Statement> {
     parser.expect("CREATE")?;
     if !parser.peek_words(&["SEQUENCE"]) {
-        // TEMPORARY or UNLOGGED. What is written to the log is the same.
+        // TEMPORARY or UNLOGGED. Neither changes how the sequence is logged.
         parser.sqlparser.advance_token();
     }
     parser.expect("SEQUENCE")?;
@@ -229,7 +229,7 @@ pub(crate) fn identity_option(parser: &mut Parser) -> Result<Option<ColumnOption
     }))
 }
 
-/// The library's column definitions can only hold its own options.
+/// sqlparser's column definitions can only hold its own options.
 fn as_library_option(
     parser: &Parser,
     option: SequenceOption,
@@ -251,7 +251,7 @@ fn as_library_option(
     })
 }
 
-/// The options of an identity column as the library holds them.
+/// The options of an identity column as sqlparser holds them.
 pub fn identity_options(options: &[SequenceOptions]) -> Vec<SequenceOption> {
     let number = |expr: &sql::Expr| expr.to_string();
     let options = options.iter().map(|option| match option {

@@ -136,7 +136,7 @@ pub(super) fn alter_type(parser: &mut StatementParser<'_>, kind: TypeKeyword) ->
     Ok(statement(TypeStatement::Alter { kind, name, change }))
 }
 
-/// What every type knows.
+/// Parses the ALTER actions that all kinds of types share.
 fn type_change(parser: &mut StatementParser<'_>) -> Parse<Option<TypeChange>> {
     Ok(Some(if parser.accept(&["RENAME", "TO"]) {
         TypeChange::Rename(parser.ident()?)
@@ -180,7 +180,7 @@ fn composite_change(parser: &mut StatementParser<'_>) -> Parse<Option<TypeChange
         let from = parser.ident()?;
         parser.expect("TO")?;
         let to = parser.ident()?;
-        // It would concern tables that are made of the type.
+        // CASCADE is ignored: it only affects typed tables.
         parse::cascade(parser);
         return Ok(Some(TypeChange::RenameAttribute { from, to }));
     }

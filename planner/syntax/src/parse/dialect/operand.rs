@@ -1,4 +1,4 @@
-//! Operands of expressions that the library does not read.
+//! Operands of expressions that sqlparser does not read.
 
 use crate::parse::is_word;
 use crate::parse::lex::keyword;
@@ -178,7 +178,7 @@ pub(super) fn opens_query(parser: &Parser) -> bool {
     if !begins_query || depth <= 1 {
         return begins_query && depth == 1;
     }
-    // What follows the first part in parentheses tells.
+    // The token after the first parenthesized part decides.
     while depth > 1 {
         match tokens.next().map(|t| &t.token) {
             Some(Token::LParen) => depth += 1,
@@ -209,8 +209,8 @@ fn subquery(parser: &mut Parser) -> Result<Expr, ParserError> {
     Ok(Expr::Subquery(query))
 }
 
-/// `inet '10.0.0.1'`, `interval(2) '1.234'`: the library reads such constants only of the types
-/// that it knows, and not of all of those.
+/// `inet '10.0.0.1'`, `interval(2) '1.234'`: sqlparser reads such constants only of the types that
+/// it knows, and not of all of those.
 fn typed_constant(parser: &mut Parser) -> Result<Option<Expr>, ParserError> {
     if !begins_constant(parser) {
         return Ok(None);

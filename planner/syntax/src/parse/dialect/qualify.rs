@@ -60,7 +60,7 @@ fn follows_alias(first: &TokenWithSpan, second: &TokenWithSpan) -> bool {
         (Token::EOF | Token::SemiColon | Token::Comma | Token::RParen, _) => true,
         // A column may be called `set`, `partition` or `cluster`.
         _ if continues_operand(second) => false,
-        // These are functions, too.
+        // LEFT and RIGHT are functions, too.
         (_, Some(LEFT | RIGHT)) => second.token != Token::LParen,
         // Other databases reserve them.
         (_, Some(ARRAY | SAMPLE | START | VIEW)) => false,

@@ -9,11 +9,11 @@ use repr::{SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
 impl Body<'_> {
-    /// What follows DECLARE, up to BEGIN.
+    /// Parses the declarations between DECLARE and BEGIN.
     pub(super) fn declarations(&mut self) -> Parse<Vec<Declaration>> {
         let mut declared: Vec<Declaration> = vec![];
         while !self.is(self.at, "BEGIN") {
-            // It may be repeated.
+            // DECLARE may be repeated.
             if self.accept("DECLARE") {
                 continue;
             }

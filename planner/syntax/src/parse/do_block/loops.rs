@@ -35,7 +35,7 @@ impl Body<'_> {
         Ok(None)
     }
 
-    /// What follows FOR.
+    /// Parses the loop header after FOR.
     fn for_loop(&mut self) -> Parse<LoopKind> {
         let targets = self.targets()?;
         self.expect("IN")?;
@@ -90,7 +90,7 @@ impl Body<'_> {
         }))
     }
 
-    /// What follows EXIT or CONTINUE.
+    /// Parses the rest of EXIT or CONTINUE.
     pub(super) fn leave(&mut self, goes_on: bool) -> Parse<BlockStatement> {
         let is_label = self.peek().is_some_and(|_| !self.is(self.at, "WHEN"))
             && !self.ends(&sqlparser::tokenizer::Token::SemiColon);
@@ -109,8 +109,8 @@ impl Body<'_> {
     }
 }
 
-/// What stands before and after the first `what` outside of quotes and parentheses. Any white space
-/// is a blank.
+/// Splits `text` at the first `what` outside quotes and parentheses. Any white space matches a
+/// blank.
 fn split<'t>(text: &'t str, what: &str) -> Option<(&'t str, &'t str)> {
     let (mut depth, mut quote) = (0usize, None);
     for (at, byte) in text.bytes().enumerate() {

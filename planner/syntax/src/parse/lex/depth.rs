@@ -1,6 +1,6 @@
 //! Bounds the depth of a syntax tree before it is built.
 //!
-//! The library limits its own recursion, but builds chains in loops: `a + b + c`, `int[][][]` and
+//! sqlparser limits its own recursion, but builds chains in loops: `a + b + c`, `int[][][]` and
 //! `q UNION r UNION s` become trees as deep as they are long. `Clone`, `Drop` and `Display` of such
 //! a tree recurse and cannot fail. So the tokens are counted first. The count is an upper bound:
 //! the depth at one level of brackets is that of its chains plus that of the deepest level inside.
@@ -20,11 +20,11 @@ pub const CASE_CHAIN_MAX: usize = 100;
 /// The depth of a whole statement. Set operations and WITH queries have no other limit.
 const DEPTH_MAX: usize = 3000;
 
-/// So many set operations count as one level: generated scripts have thousands, and most passes
-/// take them in a loop.
+/// The number of set operations that count as one level: generated scripts have thousands, and most
+/// passes take them in a loop.
 const SET_OPERATIONS_PER_LEVEL: usize = 4;
 
-/// A join that comes before the condition of another one is nested in it. The library recurses for
+/// A join that comes before the condition of another one is nested in it. sqlparser recurses for
 /// that without a limit, and with large frames. Names can hide such joins from the count, so the
 /// dialect also measures the stack at each one.
 const LEVELS_PER_NESTED_JOIN: usize = 30;
@@ -39,15 +39,15 @@ struct BracketDepth {
     /// The depth of the deepest item so far, and of the deepest level inside.
     deepest_item: usize,
     deepest_inside: usize,
-    /// These chains go on after a comma.
+    /// Chains of WITH queries and of set operations continue after a comma.
     with_queries: usize,
     set_operations: usize,
-    /// Of the token before.
+    /// The keyword of the previous token.
     last_keyword: Option<Keyword>,
     expects_name: bool,
 }
 
-/// What is in a row within one item of a list.
+/// The lengths of the chains within one list item.
 #[derive(Default)]
 struct ListItem {
     /// Since the last WHEN, or AND or OR, whose terms make a balanced tree.
@@ -122,7 +122,7 @@ impl ListItem {
 
 impl BracketDepth {
     fn add(&mut self, token: &TokenWithSpan, next: Option<&TokenWithSpan>) {
-        // The library takes any word for a name where it expects one.
+        // sqlparser takes any word for a name where it expects one.
         let is_name = self.expects_name;
         let word_before = self.last_keyword;
         self.last_keyword =
@@ -201,8 +201,8 @@ fn begins_branch(token: &TokenWithSpan) -> bool {
         )
 }
 
-/// Called before each operand. The library would take AND, OR, WHEN and the set operators for
-/// names there, and [`check`] relies on their ending a chain.
+/// Called before each operand. sqlparser would take AND, OR, WHEN and the set operators for names
+/// there, and [`check`] relies on their ending a chain.
 pub(crate) fn begin_operand(parser: &Parser) -> Result<(), ParserError> {
     plan::budget::checkpoint();
     let token = parser.peek_token_ref();

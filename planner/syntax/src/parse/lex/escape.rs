@@ -1,5 +1,5 @@
-//! Strings behind E as PostgreSQL reads them (15, 4.1.2.2). The library's tokenizer knows no bytes
-//! (`E'\xc3\xa4'`) and no surrogate pairs: where it gives a string up, it is read here.
+//! Escape strings (`E'...'`) as PostgreSQL reads them (15, 4.1.2.2). This module reads the strings
+//! that sqlparser's tokenizer rejects: it knows neither bytes (`E'\xc3\xa4'`) nor surrogate pairs.
 
 use repr::format::text_of;
 use repr::{SqlError, SqlState};
@@ -82,7 +82,8 @@ pub(super) fn escaped_string(text: &str, at: usize) -> Result<Option<StringLiter
     }))
 }
 
-/// What follows a backslash and begins with the character `c`; the bytes that it takes in the text.
+/// Decodes the escape after a backslash, which begins with `c`, into `value`. Returns its length in
+/// bytes of `text`.
 fn read_escaped(text: &str, c: char, value: &mut Vec<u8>) -> usize {
     let digits = |start: usize, most: usize, radix| {
         let digits = text[start..].chars().take(most);

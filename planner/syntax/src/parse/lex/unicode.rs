@@ -1,8 +1,8 @@
 //! Strings and identifiers with Unicode escapes: `U&'d\0061ta'`, `U&"d!0061ta" UESCAPE '!'`
 //! (PostgreSQL 15, 4.1.1 and 4.1.2.3).
 //!
-//! The library's tokenizer gives three tokens for each: `U`, `&` and what is quoted. They become
-//! one here.
+//! sqlparser's tokenizer gives three tokens for each: `U`, `&` and the quoted text. They become one
+//! here.
 
 use super::is_significant;
 use crate::parse::is_word;
@@ -36,7 +36,7 @@ pub(super) fn decoded(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, 
     Ok(plain)
 }
 
-/// What is in the quotes, if the tokens begin with such a string or identifier.
+/// The quoted text, if the tokens begin with a `U&` string or identifier.
 fn quoted(tokens: &[TokenWithSpan]) -> Option<&str> {
     let [prefix, ampersand, quoted, ..] = tokens else {
         return None;

@@ -51,7 +51,7 @@ fn with_clause(parser: &mut StatementParser<'_>) -> Parse<sql::With> {
         | SetExpr::Update(statement)
         | SetExpr::Delete(statement) = &mut *cte.query.body
         {
-            // Their names differ from those of the statement itself.
+            // The offset keeps these names apart from those hoisted out of the main statement.
             ctes.extend(hoist::take_locking(statement, 100 + ctes.len())?);
         }
         ctes.push(cte);
