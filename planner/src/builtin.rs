@@ -31,7 +31,7 @@ pub struct BuiltinRelation {
 }
 
 impl BuiltinRelation {
-    /// What roles that are no superusers may do with it.
+    /// The privileges of roles other than superusers on this relation.
     pub fn public_privileges(&self) -> Privileges {
         const RESTRICTED: [&str; 5] = [
             "pg_authid",

@@ -139,7 +139,7 @@ pub fn call(
     }
 }
 
-/// What the arguments of a call are converted to, if one function is meant.
+/// The types that a call's arguments are converted to, if the call resolves to one overload.
 pub fn argument_types(name: &str, types: &[SqlType]) -> Option<Vec<SqlType>> {
     match select(overloads(name), types) {
         Choice::One(candidate) => Some(candidate.args),
@@ -322,7 +322,7 @@ mod tests {
 
     #[test]
     fn every_signature_has_an_implementation() {
-        // One that is corrected by another is only for stored plans.
+        // A function that has a corrected version is kept only for stored plans.
         let current = |name: &str| {
             plan::Func::by_name(name).is_some_and(|func| func.corrected_by().is_none())
         };

@@ -665,7 +665,8 @@ impl Hir {
         }
     }
 
-    /// As [`Hir::visit_mut`], but with the subqueries of scalars, and each relation after its parts.
+    /// As [`Hir::visit_mut`], but with the subqueries of scalars, and each relation after its
+    /// parts.
     pub fn visit_all_mut(&mut self, depth: usize, f: &mut dyn FnMut(&mut Hir, usize)) {
         let (children, mut scalars) = self.parts_mut();
         for (child, deeper) in children {

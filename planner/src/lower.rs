@@ -133,8 +133,8 @@ struct Lower {
     next_id: u64,
     /// WITH queries in scope: the binding of the HIR to the binding of the plan.
     ctes: BTreeMap<u64, (u64, Vec<ColumnType>)>,
-    /// What is lowered is more than a scalar over a row that the session has: it may be evaluated
-    /// in any order.
+    /// Whether a relation is being lowered, rather than a scalar over one row in the session. A
+    /// relation may be evaluated in any order.
     of_relation: bool,
     /// Recursive ones whose step is being lowered.
     working: BTreeMap<u64, recursive::WorkingTable>,
@@ -159,7 +159,7 @@ impl Lower {
 
     fn relation(&mut self, hir: Hir, outer: &Outer) -> Result<Lowered, SqlError> {
         plan::budget::checkpoint();
-        // What needs neither the keys nor the guard is computed once.
+        // A relation that needs neither the keys nor the guard is computed once.
         if outer.guard.is_some() && !hir.is_correlated() && !guard::can_fail(&hir) {
             let Lowered { mir, types } = self.relation(hir, &Outer::unit())?;
             return Ok(for_each_key(outer, mir, types));

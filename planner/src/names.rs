@@ -13,7 +13,7 @@ use syntax::error::unsupported_feature;
 use syntax::name::{Name, quote};
 use syntax::similar::closest_of_many;
 
-/// What a relation's name means.
+/// The relation that a name resolves to.
 #[derive(Clone, Debug)]
 pub enum Relation<'a> {
     Item(&'a Arc<Item>),
@@ -338,7 +338,7 @@ fn system_schema_is_closed(schema: &str, name: &str) -> SqlError {
 pub enum PathEntry<'a> {
     System(&'static str),
     User(&'a Arc<Schema>),
-    /// That of the session's temporary objects, which is searched first unless it is listed.
+    /// The schema of the session's temporary objects, which is searched first unless it is listed.
     Temporary(&'a Arc<Schema>),
 }
 
@@ -372,7 +372,7 @@ pub fn search_entries<'a>(
         } else if name == PG_TEMP {
             path.extend(temporary.map(PathEntry::User));
         } else if let Some(schema) = database.and_then(|d| catalog.schema_by_name(d.id, name)) {
-            // Those of other sessions are passed over.
+            // Skip the temporary schemas of other sessions.
             let is_own = || temporary.is_some_and(|own| own.id == schema.id);
             if (!schema.is_temporary() || is_own()) && check_lookup(catalog, user, schema).is_ok() {
                 path.push(PathEntry::User(schema));

@@ -3,7 +3,7 @@
 use repr::{SqlError, SqlState, SqlType};
 use std::sync::Arc;
 
-/// What is known about the types of `$1`, `$2`, ...
+/// The types of `$1`, `$2`, ..., as far as they are known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ParamTypes {
     pub(crate) types: Vec<Option<SqlType>>,

@@ -60,7 +60,7 @@ pub struct QueryContext<'a> {
     stored: bool,
     /// The query may be read at any time: see `from::any_time`.
     any_time: Cell<bool>,
-    /// What is named, if somebody wants to know.
+    /// Collects the objects that the text names, if the caller asks for them.
     mentions: Option<RefCell<Mentions>>,
     /// The privileges that the names need.
     noted: RefCell<needs::NeedsCollector>,
@@ -77,13 +77,13 @@ pub struct QueryContext<'a> {
     pub(crate) inlining: inline::Inlining,
 }
 
-/// What a VALUES list is for.
+/// The context of a VALUES list.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ValuesIn {
     Query,
-    /// Its rows are collected in their order: the number of each row is the last column.
+    /// The order of the rows matters, so the last column is the row number.
     Order,
-    /// It is the whole source of an INSERT, where one row is a select list.
+    /// The list is the whole source of an INSERT, where one row is a select list.
     Insert,
 }
 
@@ -123,7 +123,7 @@ pub struct PlannedQuery {
     pub offset: Option<HirScalar>,
 }
 
-/// The environment of an expression or a query: what names mean.
+/// The environment in which the names of an expression or a query are resolved.
 #[derive(Clone, Copy)]
 pub(crate) struct Env<'e> {
     /// Scopes outside of this one, the innermost first.
@@ -132,7 +132,7 @@ pub(crate) struct Env<'e> {
     ctes: Option<&'e Cte<'e>>,
 }
 
-/// What the nearest of the outer scopes is.
+/// The kind of the nearest outer scope.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OuterScopeKind {
     /// The rows that a subquery or a LATERAL item is evaluated for.
@@ -155,7 +155,7 @@ impl<'e> Env<'e> {
         }
     }
 
-    /// What an expression in the context's scope, or a subquery in it, is planned in.
+    /// The environment for planning an expression or a subquery in the scope of `ctx`.
     fn inside(ctx: &'e Ctx<'e>) -> Env<'e> {
         Env {
             outer: Some(ctx),

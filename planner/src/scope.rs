@@ -78,8 +78,8 @@ pub struct Scope {
     pub columns: Vec<ScopeColumn>,
     /// (primary key columns, all columns of the table), by position.
     pub determined: Vec<(Vec<usize>, Vec<usize>)>,
-    /// Of FROM items whose rows an outer join may leave out: a column that is NULL only where it
-    /// did.
+    /// For each FROM item on the nullable side of an outer join, a column that is NULL only where
+    /// the item had no match.
     pub witnesses: Vec<(Rc<RelationName>, usize)>,
     /// FROM items that are tables, which have system columns.
     pub tables: Vec<(Rc<RelationName>, GlobalId)>,
@@ -87,7 +87,7 @@ pub struct Scope {
     pub written: Option<(Rc<RelationName>, Written)>,
     /// A FROM item has the rows that a recursive query found last.
     pub is_working: bool,
-    /// Of columns that are records whose fields have names, by position.
+    /// The field names of record columns, by column position.
     pub field_names: Vec<(usize, FieldNames)>,
     /// The order of the rows; none if it does not matter or is not known.
     pub order: Vec<ColumnOrder>,
@@ -111,7 +111,7 @@ pub fn ascending(column: usize) -> ColumnOrder {
     }
 }
 
-/// What the name of a FROM item means as a value.
+/// A whole-row reference: the name of a FROM item used as a value.
 pub enum WholeRow {
     /// The one column of a function in FROM.
     Value(usize),
@@ -260,7 +260,7 @@ impl Scope {
         }
     }
 
-    /// What the name of a FROM item means where a value is expected.
+    /// Resolves the name of a FROM item where a value is expected.
     pub fn whole_row(&self, name: &str) -> Option<WholeRow> {
         let columns = self.of_relation(None, name);
         let value = columns

@@ -1,4 +1,4 @@
-//! What planning knows about the session a statement runs in.
+//! The planner's view of the session that a statement runs in.
 
 use catalog::{Catalog, Cluster, Database, Role, Schema};
 use plan::scalar::EvalCtx;
@@ -11,7 +11,7 @@ pub const INFORMATION_SCHEMA: &str = "information_schema";
 /// The schema of this system's own relations.
 pub const MZ_CATALOG: &str = "mz_catalog";
 pub const MZ_INTERNAL: &str = "mz_internal";
-/// What each session calls the schema of its temporary objects.
+/// The alias of a session's own temporary schema.
 pub const PG_TEMP: &str = "pg_temp";
 
 /// The catalog and the session's names and settings at one read point.

@@ -1,4 +1,4 @@
-//! The signatures of users' functions: what their names and types mean.
+//! Resolves the names and types in the signatures of user-defined functions.
 
 use crate::names::{PathEntry, Relation, is_system_schema};
 use crate::session::{PG_CATALOG, SessionView};
@@ -145,7 +145,7 @@ fn reference_to(declared: &DeclaredType) -> TypeRef {
     }
 }
 
-/// What a type of a signature is in this catalog.
+/// Resolves a type of a signature in this catalog.
 pub fn current_type(catalog: &Catalog, ty: &TypeRef) -> DeclaredType {
     match ty {
         TypeRef::Builtin(ty) => ty.clone().into(),

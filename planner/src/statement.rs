@@ -315,7 +315,7 @@ fn plan_whole(
             Ok(Plan::Control(ControlPlan::RollbackTo { name: fold(name) }))
         }
         Statement::PrepareTransaction => Ok(Plan::Control(ControlPlan::PrepareTransaction)),
-        // Its statements are planned when they run, each after the ones before it.
+        // The block's statements are planned when they run, each after the ones before it.
         Statement::Do(_) => Ok(Plan::NoOp {
             tag: "DO".to_owned(),
             notices: vec![],

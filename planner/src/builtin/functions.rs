@@ -114,7 +114,7 @@ impl Function {
         names.join(", ")
     }
 
-    /// Its name in information_schema, which no other one has.
+    /// The function's unique name in information_schema.
     pub fn specific_name(&self) -> String {
         format!("{}_{}", self.name, self.oid)
     }

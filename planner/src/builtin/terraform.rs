@@ -39,10 +39,11 @@ pub(super) const DEFINITIONS: &str = "
     privileges text
 ";
 
-/// What the provider reads for the resources that it cannot manage here.
+/// Relations that the provider reads for the resources that it cannot manage here.
 const UNSUPPORTED: [&str; 9] = [
     "mz_cluster_replicas",
-    // The provider drops a table with its rows if a type or a default is not spelled as in Materialize.
+    // The provider drops a table with its rows if a type or a default is not spelled as in
+    // Materialize.
     "mz_columns",
     "mz_connections",
     "mz_egress_ips",

@@ -1,4 +1,4 @@
-//! What PostgreSQL keeps about built-in types: storage, I/O functions and operator classes.
+//! PostgreSQL's catalog data for built-in types: storage, I/O functions and operator classes.
 
 use repr::SqlType;
 use std::collections::BTreeMap;

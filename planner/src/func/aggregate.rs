@@ -197,7 +197,7 @@ pub fn plan_aggregate(
         }
         _ => {
             let arg = match (arg.is_unknown(), spread(&name)) {
-                // Of the types that there are the preferred one.
+                // An untyped argument gets the preferred numeric type.
                 (true, Some(_)) => {
                     let expr = coercer.coerce(arg, &SqlType::Float64, CastContext::Implicit)?;
                     Typed::new(expr, SqlType::Float64)

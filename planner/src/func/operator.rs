@@ -222,7 +222,7 @@ pub fn binary(
         "<=" => comparison(coercer, "le", op, left, right, position),
         ">" => comparison(coercer, "gt", op, left, right, position),
         ">=" => comparison(coercer, "ge", op, left, right, position),
-        // They compare texts by bytes, as the plain ones do here.
+        // The pattern operators compare bytes, as the plain operators do here.
         "~<~" | "~<=~" | "~>~" | "~>=~" if [&left.ty, &right.ty].into_iter().all(is_textual) => {
             binary(coercer, op.trim_matches('~'), left, right, position)
         }
@@ -356,7 +356,7 @@ fn comparison(
         _ => ty,
     };
     let (left, right, ty) = match &ty {
-        // Their padding does not count, nor that of a constant without a type.
+        // Ignore the padding of `char` elements, also in an untyped constant.
         SqlType::Array(element) if matches!(**element, SqlType::Char(_)) => (
             as_padded_array(coercer, left)?,
             as_padded_array(coercer, right)?,

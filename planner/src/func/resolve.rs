@@ -158,7 +158,7 @@ fn expand(signature: &Signature, n: usize) -> Option<Vec<SqlType>> {
     (args.len() == n).then_some(args)
 }
 
-/// What `anyelement` stands for; the outer `None`: the arguments disagree.
+/// The type that `anyelement` resolves to. The outer `None` means that the arguments disagree.
 fn polymorphic_element(declared: &[SqlType], types: &[SqlType]) -> Option<Option<SqlType>> {
     let is_polymorphic = |t: &SqlType| matches!(t, SqlType::AnyElement | SqlType::AnyArray);
     if !declared.iter().any(is_polymorphic) {

@@ -246,7 +246,7 @@ const TYPES: [fn() -> SqlType; 35] = [
     || SqlType::Float64.array_of(),
 ];
 
-/// What stands for a declared argument type.
+/// The concrete types to try for a declared argument type.
 fn concrete(declared: &SqlType) -> Vec<SqlType> {
     let elements = || TYPES.iter().map(|t| t()).filter(|t| t.element().is_none());
     match declared {

@@ -1097,7 +1097,7 @@ nth_value(anyelement,int4) anyelement window_nth_value
 : The value of the first, last or nth row of the frame.
 ";
 
-/// What looks like a function, but is part of PostgreSQL's grammar: `pg_proc` does not list it.
+/// Constructs of PostgreSQL's grammar that look like functions. `pg_proc` does not list them.
 pub(crate) const GRAMMAR: &str = "
 # Conditions
 coalesce(variadic anyelement) anyelement coalesce

@@ -19,7 +19,7 @@ use plan::{Mir, ScalarExpr};
 use repr::SqlType;
 use std::collections::BTreeMap;
 
-/// What a subquery reads of the rows it is evaluated for.
+/// The outer columns that a subquery reads.
 pub(super) struct Correlation {
     /// Each key, over the input.
     pub(super) columns: Vec<ScalarExpr>,
@@ -95,7 +95,7 @@ impl Lower {
         }
         let input_id = self.fresh();
         let value = std::mem::replace(&mut input.mir, get_local(input_id, &input.types));
-        // Of a key that came from further outside there is nothing but its identity already.
+        // A key from an enclosing query has already been replaced by its identity.
         let known = |c: usize| outer.values.get(c).cloned();
         let own = |c: usize| Some(input.types[c].ty.clone()).filter(SqlType::needs_key_canonical);
         let values: Vec<Option<SqlType>> = columns

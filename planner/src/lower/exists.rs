@@ -222,7 +222,7 @@ impl Lower {
 #[allow(clippy::result_large_err)]
 fn equated(relation: Hir) -> Result<EquiCorrelation, Hir> {
     let mut base = &relation;
-    // What is selected, and how often, does not matter for existence.
+    // The select list and duplicates do not affect EXISTS.
     loop {
         base = match base {
             Hir::Project { input, .. } | Hir::Distinct { input } => input,

@@ -49,8 +49,8 @@ impl SubqueryGuard {
     }
 }
 
-/// What an operand of the function has to pass for the later ones to be evaluated; `None` if they
-/// always are.
+/// The test that an operand of the function has to pass for the later ones to be evaluated; `None`
+/// if they always are.
 pub(super) fn short_circuit_test(func: Func) -> Option<&'static str> {
     if expr::is_and(func) {
         Some("is_not_false")
@@ -78,8 +78,8 @@ pub(super) fn is_quantified(cond: &HirScalar, then: &HirScalar, els: &HirScalar)
         && otherwise.as_literal().is_some()
 }
 
-/// Whether computing the relation may raise an error, or never end. What it reads is computed by
-/// itself, and does not count.
+/// Whether computing the relation may raise an error, or never end. The named relations that it
+/// reads are computed separately, and do not count.
 pub(super) fn can_fail(relation: &Hir) -> bool {
     let by_itself = match relation {
         Hir::FlatMap { .. } | Hir::Recursive { .. } | Hir::Working { .. } | Hir::Window { .. } => {

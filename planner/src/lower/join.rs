@@ -428,8 +428,8 @@ fn cross(left: Lowered, right: Lowered, shared: usize) -> Lowered {
     Lowered { mir, types }
 }
 
-/// Takes out the predicates over one side alone, as expressions over that side's own columns. Those
-/// of the side that is filled with NULLs can be applied to it before the join.
+/// Takes out the predicates over one side alone, as expressions over that side's own columns.
+/// Predicates on the side that is filled with NULLs can be applied to it before the join.
 fn split_one_sided(
     on: Vec<HirScalar>,
     left_own: usize,

@@ -1,8 +1,8 @@
 //! Recursive WITH queries.
 //!
-//! One that reads enclosing rows is computed for all of them at once, like any relation. Each row
-//! carries its outer key through every step, and the step joins the working table by that key, so
-//! the recursions of different keys never mix.
+//! A recursive query that reads enclosing rows is computed for all of them at once, like any
+//! relation. Each row carries its outer key through every step, and the step joins the working
+//! table by that key, so the recursions of different keys never mix.
 //!
 //! ```text
 //! base (n), step (n) -> (n + 1) while n < t.max

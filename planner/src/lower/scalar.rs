@@ -233,7 +233,7 @@ pub(super) fn column(c: ColumnRef, outer: &Outer) -> usize {
     }
 }
 
-/// What a column reads from such rows.
+/// The value of a column. An outer key that is held as its identity is converted back.
 fn value(c: ColumnRef, outer: &Outer) -> ScalarExpr {
     let position = column(c, outer);
     let read = ScalarExpr::Column(position);

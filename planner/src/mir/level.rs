@@ -87,7 +87,7 @@ pub fn check_type(ty: &SqlType, level: Level) -> Result<(), SqlError> {
     }
 }
 
-/// What has the same answers while there are only built-in functions.
+/// A substitute for `func` that gives the same answers while there are no user-defined functions.
 fn of_builtins(func: Func) -> Option<Func> {
     Func::by_name(match func.name() {
         "function_identity" => "pg_get_function_arguments",
@@ -164,9 +164,9 @@ pub fn not_yet(what: &str) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(VERSIONS)
 }
 
-/// What the first release had in place of a function that is no correction of another one: it took
-/// the code of a `"char"` for its text, there were no types of users, and names of relations were
-/// not looked up.
+/// The first release's substitute for a function that is not a corrected version of another. That
+/// release used the code of a `"char"` as its text, had no user-defined types, and did not look up
+/// relation names.
 fn by_text(func: Func) -> Option<Func> {
     match func.name() {
         "cast_char_to_int4" => Func::by_name("cast_from_text"),
@@ -274,7 +274,8 @@ mod tests {
         "uuid_of_random",
     ];
 
-    /// Whatever the first release could plan can be planned while nodes of it are there.
+    /// Every statement that the first release could plan can still be planned while its nodes
+    /// remain.
     #[test]
     fn every_function_has_one_that_the_first_release_knows() {
         let unexpected: Vec<&str> = plan::scalar::func::all()

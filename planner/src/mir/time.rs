@@ -1,4 +1,4 @@
-//! What `now()` stands for: the start of the transaction in a statement, and the logical time in a
+//! The meaning of `now()`: the start of the transaction in a statement, and the logical time in a
 //! maintained view.
 
 use crate::mir::visit_scalars_mut;

@@ -65,7 +65,7 @@ pub enum ControlPlan {
     RollbackTo {
         name: String,
     },
-    /// It is not supported, but ends the transaction.
+    /// Unsupported, but still ends the transaction.
     PrepareTransaction,
     Listen {
         channel: String,

@@ -40,7 +40,7 @@ pub enum CopyFormat {
 }
 
 impl CopyOptions {
-    /// What people separate fields with.
+    /// Commonly used field delimiters.
     pub const DELIMITERS: [u8; 4] = *b",;\t|";
 }
 
@@ -75,7 +75,7 @@ pub struct CopyFromPlan {
     pub row: Vec<ScalarExpr>,
     /// Columns whose default runs a query. The session puts its result into `row`.
     pub queries: Vec<(usize, plan::Mir)>,
-    /// What the session fills in when all rows are there.
+    /// Sequence calls that the session evaluates once it has all rows.
     pub sequences: Option<SequenceCalls>,
     /// As in [`InsertPlan`](crate::plans::InsertPlan).
     pub rules: RowRules,

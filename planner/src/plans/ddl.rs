@@ -75,7 +75,7 @@ pub enum DdlPlan {
         kind: ObjectKind,
         for_us: Option<u64>,
     },
-    /// What `create` makes retains history.
+    /// Runs `create`, with RETAIN HISTORY on the new object.
     CreateRetaining {
         create: Arc<DdlPlan>,
         for_us: u64,
@@ -119,9 +119,9 @@ pub enum DdlPlan {
 /// CREATE OR REPLACE of a materialized view that exists.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReplacementPlan {
-    /// Its item has the id, the owner and the CLUSTER of the view.
+    /// The new item keeps the id, the owner and the CLUSTER of the view.
     pub create: CreateDataflowPlan,
-    /// It is planned again when its dataflows are built.
+    /// Kept so that the view can be planned again when its dataflows are built.
     pub statement: CreateView,
     pub clauses: Clauses,
     /// RETAIN HISTORY. Without it the view keeps its setting.
@@ -133,12 +133,12 @@ pub struct ReplacementPlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateItemPlan {
     pub item: Item,
-    /// Of a table.
+    /// The item's rules, if it is a table.
     pub rules: Vec<Rule>,
     /// `OR REPLACE`: the item of this id is replaced.
     pub replaces: Option<GlobalId>,
     pub notices: Vec<Notice>,
-    /// What is made together with it, after it: the sequences of its columns.
+    /// Items that are created right after this one: the sequences of its columns.
     pub with: Vec<Item>,
     pub temporary: TemporaryPlan,
 }
@@ -152,7 +152,7 @@ pub struct CreateTableAsPlan {
     pub desc: RelationDesc,
     /// False: the table stays empty.
     pub with_data: bool,
-    /// What the statement is called in messages.
+    /// The statement's name in messages.
     pub tag: &'static str,
 }
 
@@ -187,7 +187,7 @@ pub struct CreateIndexPlan {
     pub on: GlobalId,
     /// Over the columns of `on`.
     pub keys: Vec<ScalarExpr>,
-    /// It has IN CLUSTER.
+    /// Whether the statement has IN CLUSTER.
     pub names_cluster: bool,
     /// With a WHERE clause: all rules of the relation from now on.
     pub rules: Option<Vec<Rule>>,
@@ -207,7 +207,7 @@ pub struct CreateClusterPlan {
     pub placement: BTreeSet<NodeId>,
 }
 
-/// What is `Some` is to be changed.
+/// Only the options that are `Some` change.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlterClusterPlan {
     pub id: ClusterId,
@@ -236,27 +236,27 @@ pub struct DropPlan {
     /// Closed under dependents, dependents first.
     pub ids: Vec<GlobalId>,
     pub schemas: Vec<SchemaId>,
-    /// Their schemas are among `schemas`.
+    /// The schemas of these databases are in `schemas`.
     pub databases: Vec<DatabaseId>,
     /// Sessions that use one of the databases are ended.
     pub force: bool,
-    /// What runs on them is among `ids`.
+    /// The items that run on these CLUSTERs are in `ids`.
     pub clusters: Vec<ClusterId>,
     /// Tables that stay and lose a key or a foreign key.
     pub losses: Vec<TableLoss>,
     pub notices: Vec<Notice>,
     /// Tables that lose defaults: these call dropped sequences.
     pub updates: Vec<Item>,
-    /// Those of the schemas. What uses them is among `ids`.
+    /// The types in the dropped schemas. Items that use them are in `ids`.
     pub types: Vec<GlobalId>,
-    /// With those of the schemas, and those that depend on what is dropped.
+    /// Includes the functions in dropped schemas, and those that depend on dropped objects.
     pub functions: BTreeSet<GlobalId>,
-    /// With those of the schemas.
+    /// Includes the secrets and connections in dropped schemas.
     pub externals: Vec<GlobalId>,
     pub roles: Vec<RoleId>,
 }
 
-/// What is left of a table when something is dropped.
+/// The remaining definition of a table that loses a key or a foreign key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TableLoss {
     pub table: GlobalId,
@@ -281,16 +281,16 @@ pub struct AlterPlan {
     pub rules: Option<Vec<Rule>>,
     /// The last columns of the table, which it does not have yet.
     pub added: Vec<AddedColumn>,
-    /// Their defaults that call sequences, as a row that is computed once for each existing one.
+    /// The defaults of `added` that call sequences, evaluated once for each existing row.
     pub called: Option<SequenceCalls>,
     /// Columns with new values in all rows, each over the columns that the table has.
     pub retyped: Vec<(usize, ScalarExpr)>,
-    /// What existing rows pass: new generated columns, and new CHECK constraints that are not NOT
-    /// VALID.
+    /// Rules applied to existing rows: new generated columns, and new CHECK constraints that are
+    /// not NOT VALID.
     pub passes: RowRules,
     /// New foreign keys that existing rows are checked for.
     pub references: Vec<ForeignKey>,
-    /// What cannot exist any more.
+    /// Objects that the change drops.
     pub drop: Option<DropPlan>,
     pub sequences: SequenceChanges,
     pub notices: Vec<Notice>,
@@ -302,8 +302,8 @@ pub struct AlterPlan {
 pub enum AlterLocking {
     /// The statement takes this lock before it reads the rows.
     First(LockMode),
-    /// CREATE UNIQUE INDEX CONCURRENTLY checks the rows, then those that have changed since, and locks
-    /// the table for the last of these passes.
+    /// CREATE UNIQUE INDEX CONCURRENTLY checks the rows, then those that have changed since, and
+    /// locks the table for the last of these passes.
     ForLastPass,
     /// VALIDATE CONSTRAINT excludes only other DDL, because writers already keep the constraint.
     BesideWriters,
@@ -313,7 +313,7 @@ pub enum AlterLocking {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SequenceChanges {
     pub created: Vec<Item>,
-    /// Those of `created` whose first numbers existing rows have.
+    /// The sequences in `created` whose first numbers go to existing rows.
     pub used: Vec<GlobalId>,
     pub changed: Vec<AlterSequencePlan>,
     pub dropped: Vec<GlobalId>,

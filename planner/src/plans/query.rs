@@ -34,7 +34,7 @@ pub struct SelectPlan {
     /// The columns of the answer.
     pub desc: RelationDesc,
     pub as_of: Option<AsOfPlan>,
-    /// What the statement asks of the session beside its rows, in order.
+    /// The statement's side effects on the session, in order.
     pub effects: Vec<Effect>,
 }
 
@@ -116,7 +116,7 @@ pub struct AsOfPlan {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct SubscribePlan {
-    /// What is subscribed to; a plain `Get` if a relation was named.
+    /// The subscribed query; a plain `Get` if a relation was named.
     pub mir: Mir,
     /// The columns of the relation. Those of the answer come from [`SubscribePlan::output_desc`].
     pub desc: RelationDesc,
@@ -130,7 +130,7 @@ pub struct SubscribePlan {
     /// Takes the place of `as_of`.
     pub resume: Option<ResumeToken>,
     pub as_of: Option<AsOfPlan>,
-    /// Of type mz_timestamp, without columns.
+    /// The UP TO bound: an expression of type mz_timestamp that reads no columns.
     pub up_to: Option<ScalarExpr>,
     /// If it is resumable or reads a materialized view: `mir`, planned without relying on keys and
     /// NOT NULL. The view may lose them when it is replaced.

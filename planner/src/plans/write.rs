@@ -42,18 +42,18 @@ pub struct InsertPlan {
     /// The order in which the rows are written, where that can be seen. Its columns follow those of
     /// the table.
     pub order_by: Vec<plan::mir::ColumnOrder>,
-    /// What [`with_random_defaults`](crate::statement::with_random_defaults) fills in.
+    /// Defaults that [`with_random_defaults`](crate::statement::with_random_defaults) fills in.
     pub drawn: Vec<RandomDefault>,
-    /// What the session fills in after that.
+    /// Sequence calls that the session evaluates after `drawn`.
     pub sequences: Option<SequenceCalls>,
-    /// What the rows pass before they are stored. It computes generated columns, which `rows`
+    /// Rules applied before the rows are stored. They compute generated columns, which `rows`
     /// leaves NULL.
     pub rules: RowRules,
     pub on_conflict: Option<ConflictPlan>,
     pub returning: Option<Returning>,
 }
 
-/// What an INSERT does with rows whose key is taken.
+/// ON CONFLICT: how an INSERT handles rows whose key already exists.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConflictPlan {
     /// The constraints that decide whether a key is taken, by their positions in the table.
@@ -68,7 +68,7 @@ pub struct ConflictUpdate {
     /// Reads [`PAIRS`](crate::statement::PAIRS). Returns the new version of the stored row and the
     /// number of the pair; nothing for pairs that WHERE refuses.
     pub rows: Mir,
-    /// What the session fills in.
+    /// Sequence calls that the session evaluates.
     pub sequences: Option<SequenceCalls>,
 }
 
@@ -79,13 +79,13 @@ pub struct UpdatePlan {
     pub views: Vec<GlobalId>,
     /// Each row is the old row, the new one, and what RETURNING sees of other tables.
     pub rows: Mir,
-    /// What the session fills in.
+    /// Sequence calls that the session evaluates.
     pub sequences: Option<SequenceCalls>,
     /// As in [`InsertPlan`], for the new rows.
     pub rules: RowRules,
     /// Columns (of the table) that are assigned.
     pub assigned: Vec<usize>,
-    /// It finds the rows by keys of rows that a WITH query has locked.
+    /// Whether the UPDATE finds its rows by the keys of rows that a WITH query has locked.
     pub finds_locked: bool,
     /// Over the new row and what follows it.
     pub returning: Option<Returning>,
@@ -136,10 +136,10 @@ pub enum MergeKind {
 /// A statement with data-modifying WITH queries. All of its queries see the state before it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WithPlan {
-    /// Those whose rows the main query reads, in an order in which each can be run.
+    /// The WITH queries whose rows the main query reads, in dependency order.
     pub before: Vec<WrittenPlan>,
     pub main: Box<Plan>,
-    /// The others.
+    /// The remaining WITH queries, which run after the main query.
     pub after: Vec<WrittenPlan>,
 }
 

@@ -243,7 +243,7 @@ pub(super) fn row_of(
     whole_row(place.ctx, place.level, &columns, at)
 }
 
-/// What `name.*` stands for in `ROW(...)`.
+/// Expands `name.*` in `ROW(...)`.
 pub(super) fn fields_of(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,

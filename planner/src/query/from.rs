@@ -300,7 +300,8 @@ fn merge_columns(
         scope.columns[r].hidden = plain != Some(r);
         merged.push(plain.unwrap_or(arity + scalars.len()));
         if plain.is_none() {
-            // It is a cast of one side's column, so GROUP BY of that column allows it.
+            // The merged column is a cast of one side's column, so GROUP BY of that column allows
+            // it.
             let source = match kind {
                 JoinKind::Inner | JoinKind::Left => Some(l),
                 JoinKind::Right => Some(r),

@@ -174,7 +174,7 @@ pub(super) fn function(
         _ => function.filter.as_ref().map(|_| "FILTER".to_owned()),
     };
     if let Some(what) = of_aggregates {
-        // That there is no such function comes first.
+        // Report an unknown function first.
         if !table_function::is_table_function(&name) {
             let args = call_args(qcx, ctx, &name, if star { &[] } else { args }, at)?;
             catalog_fn::call_function(qcx, ctx, &name, args, at)?;
@@ -256,7 +256,7 @@ pub(super) fn call_args(
     }
 }
 
-/// Arguments by place or by name. Those that are left out have their defaults.
+/// Positional and named arguments. Omitted arguments get their defaults.
 fn args_with_defaults(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,
@@ -424,7 +424,7 @@ fn aggregate(
     if func::is_min_by(&name) {
         return min_by::min_by(qcx, &name, args, filter, min_by::Over::Group, at);
     }
-    // Those of records in the array.
+    // The field names, if the array's elements are records.
     let names = match (name.as_str(), args.first()) {
         ("array_agg", Some(arg)) => arg.names.clone(),
         _ => Default::default(),
@@ -597,8 +597,8 @@ pub(super) fn array_of(ty: &SqlType) -> SqlType {
 
 type Finish = Box<dyn FnOnce(HirScalar) -> Result<HirScalar, SqlError>>;
 
-/// What to collect so that an array of values can be put in order afterwards: the expression, its
-/// type, and the last step.
+/// The input to collect so that an array of values can be put in order afterwards: the expression,
+/// its type, and the last step.
 pub(super) fn ordered_array(
     value: Typed,
     keys: Vec<Typed>,

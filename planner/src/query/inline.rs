@@ -41,7 +41,7 @@ use syntax::ast::sql::{
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
 
-/// What a planner knows about functions.
+/// The planner's state for inlining functions.
 #[derive(Default)]
 pub(crate) struct Inlining {
     pub mode: InlineMode,
@@ -54,15 +54,15 @@ pub(crate) struct Inlining {
     frame: Option<(Arc<UserFunction>, Vec<Typed>)>,
 }
 
-/// What a text is planned for.
+/// The purpose for which a text is planned.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum InlineMode {
-    /// It has to mean the same in every session.
+    /// A stored definition, which must mean the same in every session.
     #[default]
     Definition,
-    /// It runs now: bodies in strings go by the session's search path.
+    /// A statement that runs now. String bodies use the session's search path.
     Statement,
-    /// It is only checked. The functions that it calls need not work yet.
+    /// The text is only checked. The functions that it calls need not work yet.
     Validation,
 }
 
@@ -287,7 +287,8 @@ pub(super) fn from_item(
             if with_ordinality {
                 numbered(qcx, rows)?
             } else {
-                // It is no subquery of `ctx`, which has no columns, but takes its place.
+                // The body replaces `ctx`, which has no columns, so outer columns are one level
+                // nearer.
                 rows.hir.map_outer_columns(&mut |c| ColumnRef {
                     level: c.level - 1,
                     ..c

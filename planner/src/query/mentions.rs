@@ -1,5 +1,5 @@
-//! Which tables and columns a definition names, and where in its text: to find what uses a column,
-//! and to write the text anew when names change.
+//! The tables and columns that a definition names, with their positions in its text. Used to find a
+//! column's dependents, and to rewrite the text after a rename.
 
 pub(super) mod keep;
 
@@ -17,7 +17,8 @@ use syntax::ast::sql::{Expr, Ident, Spanned, TableAlias};
 use syntax::name::Name;
 use syntax::parse::fold;
 
-/// What a definition names, in the order of planning. Places are characters of the text, from 1.
+/// The objects that a definition names, in the order of planning. Places are characters of the
+/// text, from 1.
 #[derive(Clone, Debug, Default)]
 pub struct Mentions {
     pub relations: Vec<RelationMention>,
@@ -49,7 +50,7 @@ pub struct Mentions {
 struct JoinedColumn {
     alias: Rc<RelationName>,
     name: String,
-    /// Which of the relations.
+    /// An index into `Mentions::relations`.
     of: usize,
 }
 
@@ -59,7 +60,7 @@ pub struct CallMention {
     pub id: GlobalId,
     /// Empty for a call in the body of another function.
     pub place: Range<usize>,
-    /// It is also the name of a FROM item.
+    /// Whether the function's name also serves as the name of a FROM item.
     pub names_item: bool,
 }
 
@@ -92,7 +93,7 @@ pub struct EnumMention {
 pub struct RelationMention {
     pub id: GlobalId,
     pub place: Range<usize>,
-    /// Its columns can be qualified with an alias only.
+    /// If set, only the alias can qualify the relation's columns.
     pub has_alias: bool,
     name: Option<Rc<RelationName>>,
 }
@@ -100,7 +101,7 @@ pub struct RelationMention {
 /// A column of such a relation, or all of its columns as a row.
 #[derive(Clone, Debug)]
 pub struct ColumnMention {
-    /// Which of the relations.
+    /// An index into `Mentions::relations`.
     pub of: usize,
     /// From 1, as in `ColumnOrigin`.
     pub number: i16,
@@ -194,7 +195,7 @@ impl Mentions {
         columns.any(|c| c.number == number && self.relations[c.of].id == relation)
     }
 
-    /// Which of the relations a column belongs to, and whether that is what qualifies it.
+    /// The index of a column's relation, and whether that relation's name qualifies the column.
     fn relation_of(&self, column: &ScopeColumn) -> Option<(usize, bool)> {
         let relation = column.relation.as_ref()?;
         let is_of = |r: &RelationMention| r.name.as_ref().is_some_and(|n| Rc::ptr_eq(n, relation));

@@ -17,7 +17,7 @@ pub(super) struct NeedsCollector {
 }
 
 struct WrittenTable {
-    /// Its columns have this very name, and those of the same table in FROM another one.
+    /// Compared by pointer, to tell the target's columns from those of the same table in FROM.
     name: Rc<RelationName>,
     table: GlobalId,
     views: Vec<GlobalId>,

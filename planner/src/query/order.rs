@@ -64,7 +64,7 @@ pub(super) fn merged(query: &Query) -> Option<Query> {
     Some(merged)
 }
 
-/// Sorts a relation by its own columns. Those with uneven padding get a hidden key without it.
+/// Sorts a relation by its own columns. Columns with uneven padding get a hidden key without it.
 pub(super) fn sorted_by_outputs(
     mut hir: Hir,
     mut scope: Scope,

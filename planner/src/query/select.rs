@@ -701,7 +701,7 @@ fn column_name(expr: &Expr) -> Option<ColumnName> {
     }
 }
 
-/// That of a set operation has none: stored views may refer to it as `?column?`.
+/// A set operation's first column gets no name: stored views may refer to it as `?column?`.
 fn first_column_name(body: &SetExpr) -> Option<ColumnName> {
     match body {
         SetExpr::Query(query) => first_column_name(&query.body),

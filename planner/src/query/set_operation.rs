@@ -329,8 +329,7 @@ fn combine(op: SetOperator, all: bool, left: Hir, right: Hir, types: &[SqlType])
     };
     match (op, all) {
         (SetOperator::Union, all) => {
-            // A chain of one kind is one operator: what was distinct already need not be so on its
-            // own.
+            // Flatten a chain of unions. An outer DISTINCT makes an inner one redundant.
             let mut inputs = match left {
                 Hir::Union { inputs } => inputs,
                 Hir::Distinct { input } if !all => match *input {

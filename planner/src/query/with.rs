@@ -1,8 +1,8 @@
 //! WITH queries that a whole statement sees: those before INSERT, UPDATE, DELETE and MERGE, and
 //! those that change rows themselves.
 //!
-//! A statement has several queries, each with a planner of its own. What a query reads of the WITH
-//! queries becomes a part of its plan; the rows of those that change rows come from the session.
+//! A statement has several queries, each with a planner of its own. The WITH queries that a query
+//! reads become part of its plan; the rows of those that change rows come from the session.
 
 pub(super) mod mutual;
 pub(crate) mod recursive;
@@ -60,7 +60,7 @@ enum Source {
         rows: GlobalId,
         locks: bool,
     },
-    /// It has no RETURNING clause.
+    /// A data-modifying query without RETURNING.
     Silent,
 }
 

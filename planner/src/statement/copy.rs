@@ -232,7 +232,7 @@ fn copy_relation(
         outputs.push(found);
     }
     let generated = match &relation {
-        // Their places in the table, which may also have dropped columns.
+        // Generated columns are numbered as in the stored table, which may have dropped columns.
         Relation::Item(item) => {
             let stored = item.columns().unwrap_or_default();
             let generated = generated_columns(session.catalog, item);

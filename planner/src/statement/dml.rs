@@ -130,7 +130,7 @@ impl Target<'_> {
             .with_detail(format!("Column \"{name}\" is a generated column.")))
     }
 
-    /// What an UPDATE writes to a column that it does not assign.
+    /// The value that an UPDATE writes to a column that it does not assign.
     fn kept(&self, column: usize) -> HirScalar {
         if is_dropped(&self.desc.names[column]) {
             HirScalar::null(self.desc.types[column].ty.clone())
@@ -140,7 +140,7 @@ impl Target<'_> {
     }
 }
 
-/// What SET names of a column.
+/// The part of a column that SET assigns.
 enum Part<'s> {
     Element(&'s [AccessExpr]),
     /// The name of a field, and those of the fields in it.
@@ -311,7 +311,7 @@ pub(super) fn insert(
     })
 }
 
-/// What new rows pass, of which these columns are given.
+/// The rules for new rows. `is_given` tells which columns the statement supplies.
 pub(super) fn row_rules(
     session: &SessionView<'_>,
     target: &Target<'_>,
@@ -777,8 +777,8 @@ pub(super) fn delete(
     })
 }
 
-/// Of rows that begin with one of the table, one for each that the table has: a row that joins
-/// several times is changed once.
+/// Keeps one joined row per target row, so that a row with several matches is changed once. The
+/// target's columns come first in `rows`.
 fn once_per_row(
     scx: &StatementContext<'_>,
     target: &Target<'_>,

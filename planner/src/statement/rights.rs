@@ -1,13 +1,13 @@
-//! What the session's role may do: the check of every planned statement.
+//! The privilege check of every planned statement.
 //!
-//! It has three parts. Looking a name up needs USAGE on its schema ([`check_lookup`]). What a
-//! statement reads, writes and locks is listed in [`Needs`]. What it creates, changes or drops
-//! follows from its plan (`Authorizer::check_plan`).
+//! The check has three parts. Looking a name up needs USAGE on its schema ([`check_lookup`]). The
+//! relations that a statement reads, writes and locks are listed in [`Needs`]. The objects that it
+//! creates, changes or drops follow from its plan (`Authorizer::check_plan`).
 //!
-//! It runs when a statement is planned. A plan is used again only while neither the catalog nor the
-//! session's role has changed, so that a privilege which is revoked counts from the next statement
-//! on. What nobody can know before a statement runs is checked then: the sequences that it names in
-//! its rows, and the CLUSTER that computes its answer.
+//! The check runs during planning. A plan is reused only while the catalog and the session's role
+//! are unchanged, so a REVOKE takes effect with the next statement. Two things are known, and
+//! checked, only at run time: the sequences that a statement names in its rows, and the CLUSTER
+//! that computes its answer.
 
 mod needs;
 mod new_plans;
@@ -196,7 +196,7 @@ impl<'a> Authorizer<'a> {
                 self.check_schema_of(need.relation)?;
                 self.check_any(need.relation, need.enough)
             }
-            // Its rows are there, as those of a table are.
+            // A maintained view's rows already exist, like a table's.
             Holder::View { is_maintained, .. } if is_maintained && self.rights.is_superuser => {
                 Ok(())
             }
@@ -327,15 +327,16 @@ impl<'a> Authorizer<'a> {
         }
     }
 
-    /// What a plan needs beside its [`Needs`].
+    /// Checks the privileges that a plan needs beside its [`Needs`].
     fn check_plan(&self, plan: &Plan) -> Result<(), SqlError> {
         match plan {
             Plan::Query(query) => match query {
-                // They only use relations.
+                // `Needs` covers these plans: they only use relations.
                 QueryPlan::Select(_) | QueryPlan::Subscribe(_) | QueryPlan::Declare(_) => Ok(()),
                 QueryPlan::CopyTo(copy) => self.check_place(copy.place.as_deref()),
                 QueryPlan::Explain(explain) => match &*explain.target {
-                    // The plan of an existing view creates nothing. Its inputs are among the statement's needs.
+                    // The plan of an existing view creates nothing. Its inputs are among the
+                    // statement's needs.
                     Plan::Ddl(DdlPlan::CreateMaterializedView(view))
                         if self.catalog.item(view.item.id).is_some() =>
                     {
@@ -345,7 +346,7 @@ impl<'a> Authorizer<'a> {
                 },
             },
             Plan::Write(write) => match write {
-                // They only use relations.
+                // `Needs` covers these plans: they only use relations.
                 WritePlan::Insert(_)
                 | WritePlan::Update(_)
                 | WritePlan::Delete(_)
@@ -398,7 +399,7 @@ impl<'a> Authorizer<'a> {
 
     fn check_ddl(&self, plan: &DdlPlan) -> Result<(), SqlError> {
         match plan {
-            // It only uses relations.
+            // `Needs` covers LOCK: it only uses relations.
             DdlPlan::Lock { .. } => Ok(()),
             DdlPlan::CreateTable(create)
             | DdlPlan::CreateView(create)
@@ -494,12 +495,12 @@ impl<'a> Authorizer<'a> {
                 restart.try_for_each(|id| self.check_owner(Subject::Item(*id)))
             }
             DdlPlan::Comment { on, .. } => self.check_described(on),
-            // What it copies was checked when that was looked up.
+            // The tables that LIKE copies were checked when they were looked up.
             DdlPlan::CreateTableLike { table, .. } => self.check_creates(table),
             DdlPlan::Type(plan) => self.check_type(&plan.step),
             DdlPlan::External(plan) => self.check_external(plan),
             DdlPlan::Ingest(plan) => self.check_ingest(plan),
-            // These look for themselves: what they need depends on what is said.
+            // These statements check their own privileges, which depend on their clauses.
             DdlPlan::Role(_) | DdlPlan::Drop(_) | DdlPlan::Function(_) => Ok(()),
             // Planned again when the query is known.
             DdlPlan::CreateTableFromPrepared { .. } => Ok(()),
@@ -527,7 +528,8 @@ impl<'a> Authorizer<'a> {
         clusters.try_for_each(|id| self.check(Subject::Cluster(id), Privileges::CREATE))
     }
 
-    /// What a comment is about. Constraints and their indexes belong to a table or a domain.
+    /// Checks the right to comment on an object. Constraints and their indexes belong to a table or
+    /// a domain.
     fn check_described(&self, on: &Subject) -> Result<(), SqlError> {
         let catalog = self.catalog;
         match on {
@@ -754,7 +756,7 @@ fn denied(what: &str) -> SqlError {
     )
 }
 
-/// What messages call an object: `table t`.
+/// An object's name in messages: `table t`.
 pub(super) fn name_of(catalog: &Catalog, on: &Subject) -> String {
     let named = |kind: &str, name: Option<&str>| format!("{kind} {}", name.unwrap_or("?"));
     match on {

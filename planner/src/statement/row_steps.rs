@@ -16,17 +16,17 @@ use plan::mir::ColumnOrder;
 use plan::{Finishing, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, SqlError, SqlType};
 
-/// What the session does with the rows of a query.
+/// The steps that the session applies to the rows of a query.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RowSteps {
-    /// The steps begin with so many columns. Those after them are there for the order alone.
+    /// The number of input columns of the steps. Any further columns are only for sorting.
     pub width: usize,
     pub steps: Vec<RowStep>,
     /// How many columns the answer has. They come first.
     pub arity: usize,
     /// The order of the answer, if it is not the one in which the rows come.
     pub order_by: Vec<ColumnOrder>,
-    /// What the client gets of the answer.
+    /// The range of result rows that the client gets.
     pub range: RowRange,
 }
 
@@ -34,8 +34,8 @@ pub struct RowSteps {
 pub enum RowStep {
     /// Appends values, which do not depend on one another.
     Map(Vec<ScalarExpr>),
-    /// Keeps rows for which all conditions hold. Those after the first that does not are not
-    /// evaluated.
+    /// Keeps rows for which all conditions hold. Evaluation stops at the first condition that does
+    /// not hold.
     Filter(Vec<ScalarExpr>),
     Project(Vec<usize>),
     /// Keeps some of the rows that come so far.
@@ -65,7 +65,7 @@ impl RowSteps {
         steps.chain(self.range.exprs_mut())
     }
 
-    /// Those that are evaluated for each row.
+    /// The expressions that are evaluated for each row.
     pub fn exprs(&self) -> impl Iterator<Item = &ScalarExpr> {
         self.steps.iter().flat_map(|step| match step {
             RowStep::Map(exprs) | RowStep::Filter(exprs) => exprs.as_slice(),

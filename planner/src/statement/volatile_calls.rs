@@ -5,8 +5,8 @@
 //! columns that call such functions, and passes on what the calls read. The session computes the
 //! values when it has the rows, for one after another.
 //!
-//! That is only the same as in PostgreSQL for columns of the statement's own rows. Whatever else
-//! calls such a function is refused: each planned call has to be found here.
+//! This matches PostgreSQL only for columns of the statement's own rows. Calls anywhere else are
+//! refused: each planned call has to be found here.
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::lower::lower_scalar;
@@ -23,7 +23,7 @@ use syntax::error::unsupported_feature;
 /// Values of rows that call sequence functions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SequenceCalls {
-    /// How many columns the completed rows have. Those after them are there for the values alone.
+    /// How many columns the completed rows have. Any further columns are only inputs of the calls.
     pub arity: usize,
     /// In the order of evaluation.
     pub columns: Vec<CalledColumn>,
@@ -385,7 +385,7 @@ fn map(
     let mut called = inner.clone();
     for (i, mut scalar) in scalars.into_iter().enumerate() {
         substitute(&mut scalar, &inner);
-        // What is left of them is read by subqueries.
+        // After substitution, only subqueries can still read the columns that have calls.
         let mut reads_called = false;
         scalar.visit_columns(&mut |c| reads_called |= c.level == 0 && inner.contains_key(&c.index));
         if reads_called {

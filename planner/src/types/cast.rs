@@ -126,7 +126,7 @@ pub fn cast_context(from: &SqlType, to: &SqlType) -> Option<CastContext> {
             T::Jsonb,
             T::Bool | T::Int16 | T::Int32 | T::Int64 | T::Float32 | T::Float64 | T::Numeric(_),
         ) => Explicit,
-        // It is no text for PostgreSQL.
+        // PostgreSQL does not count `"char"` as a string type.
         (_, T::PgChar) | (T::PgChar, _) if !is_string(from) || !is_string(to) => return None,
         // Every value has a text form, and every type can be read from one.
         (_, to) if is_string(to) => {
@@ -278,7 +278,7 @@ fn cast_of_elements(from: &SqlType, to: &SqlType) -> Result<Option<&'static str>
     })
 }
 
-/// What the elements of an array name, if they name something.
+/// The kind of object that an array's elements name, for types such as `regclass[]`.
 pub(crate) fn element_kind(ty: &SqlType) -> Option<RegKind> {
     match ty {
         SqlType::Array(element) => RegKind::of(element),

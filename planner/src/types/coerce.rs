@@ -16,14 +16,14 @@ use syntax::error::unsupported_feature;
 
 /// An expression with its type and its place in the text (0: none).
 ///
-/// Of type `unknown` are string literals and NULL that have not found their type, and parameters
-/// without one.
+/// An expression with its type. String literals, NULL and parameters are `unknown` until their type
+/// is inferred.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Typed {
     pub expr: HirScalar,
     pub ty: SqlType,
     pub position: usize,
-    /// Of a record.
+    /// The field names, if the value is a record.
     pub names: FieldNames,
 }
 
@@ -66,7 +66,7 @@ impl Typed {
     }
 }
 
-/// What coercion needs: where parameters get their types, and how constants are evaluated.
+/// The context of coercion: where parameters get their types, and how constants are evaluated.
 pub struct Coercer<'a> {
     pub params: &'a RefCell<ParamTypes>,
     pub eval: &'a EvalCtx,
@@ -340,7 +340,8 @@ impl Coercer<'_> {
     }
 
     /// Evaluates an expression without columns, parameters and session values; an error is the
-    /// statement's. What depends on settings stays: they are those of whoever runs the plan.
+    /// statement's. An expression that depends on settings is not folded: it must use those of the
+    /// session that runs the plan.
     pub fn fold(&self, expr: HirScalar) -> Result<HirScalar, SqlError> {
         if depends_on_settings(&expr) {
             Ok(expr)

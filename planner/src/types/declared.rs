@@ -16,7 +16,7 @@ use syntax::name::{Name, quote};
 use syntax::parse::fold;
 use syntax::similar::closest_of_many;
 
-/// What a type's name means.
+/// A resolved type name.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DeclaredType {
     pub ty: SqlType,
@@ -103,7 +103,7 @@ impl<'a> SessionView<'a> {
         }
     }
 
-    /// What a type's name means.
+    /// Resolves a type name.
     ///
     /// # Errors
     /// If there is no such type.
@@ -197,8 +197,8 @@ impl<'a> SessionView<'a> {
                 let Ok(name) = Name::new(name) else {
                     return builtin.map(DeclaredType::from);
                 };
-                // What every database has is searched first, but for the types of extensions: a
-                // user's type may stand in for one.
+                // Built-in types are searched first, except those of extensions, which a user's
+                // type may replace.
                 if builtin.is_ok() && !syntax::extension::has_type(&name.name) {
                     return builtin.map(DeclaredType::from);
                 }
@@ -229,7 +229,7 @@ impl<'a> SessionView<'a> {
     }
 }
 
-/// What a type's name means, remembered where the text is to be stored.
+/// Resolves a type name, and records the result if the text is to be stored.
 ///
 /// # Errors
 /// If there is no such type.

@@ -12,7 +12,7 @@ pub struct FieldNames(Option<Rc<[Field]>>);
 #[derive(Clone, Debug, PartialEq)]
 pub struct Field {
     pub name: String,
-    /// Of a field that is itself a record.
+    /// The nested field names, if this field is a record.
     pub names: FieldNames,
 }
 
@@ -24,7 +24,7 @@ impl FieldNames {
         ))
     }
 
-    /// Those of a composite type, or of an array of such; none for other types.
+    /// The field names of a composite type or of an array of one; empty for other types.
     pub fn of_type(ty: &SqlType) -> FieldNames {
         match ty {
             SqlType::Array(element) => FieldNames::of_type(element),
@@ -36,7 +36,7 @@ impl FieldNames {
         }
     }
 
-    /// Those that a ROW constructor gives: `f1`, `f2`.
+    /// The field names that a ROW constructor gives: `f1`, `f2`.
     pub fn of_row(fields: impl IntoIterator<Item = FieldNames>) -> FieldNames {
         let fields = (1..).zip(fields);
         FieldNames::new(fields.map(|(number, names)| (format!("f{number}"), names)))

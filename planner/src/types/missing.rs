@@ -53,7 +53,7 @@ const MISSING: &[(&str, &str, &str)] = &[
         "Use the base type of this domain of information_schema.",
     ),
     ("refcursor", "", "Use text for the name of a cursor."),
-    // Of extensions.
+    // From extensions.
     (
         "hstore",
         "hstore akeys avals skeys svals hstore_to_json hstore_to_jsonb",
@@ -69,7 +69,7 @@ const MISSING: &[(&str, &str, &str)] = &[
         "",
         "Use an array of real, or columns of type double precision.",
     ),
-    // Of Materialize.
+    // From Materialize.
     (
         "uint2 uint4 uint8",
         "",

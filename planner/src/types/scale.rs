@@ -1,4 +1,4 @@
-//! Which numerics have one display scale in all rows, so that they can be summed as integers.
+//! Finds numerics that have one display scale in all rows, so that they can be summed as integers.
 
 use crate::hir::HirScalar;
 use repr::{Datum, SqlType};

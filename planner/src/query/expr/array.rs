@@ -9,10 +9,10 @@ use repr::{Datum, SqlError, SqlState, SqlType};
 use syntax::ast::position;
 use syntax::ast::sql::{AccessExpr, Expr, Spanned, Subscript};
 
-/// What stands in one pair of brackets.
+/// One subscript: an index or a slice.
 pub(super) enum Part {
     At(HirScalar),
-    /// `[from:to]`; what is left out is the smallest or largest integer.
+    /// `[from:to]`; an omitted bound is the smallest or largest integer.
     Slice(HirScalar, HirScalar),
 }
 
@@ -62,7 +62,7 @@ fn integer_subscript(
     })
 }
 
-/// What a column that is an array has after `SET column[steps] = new`.
+/// The value of an array column after `SET column[steps] = new`.
 pub(super) fn assign_array_part(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,

@@ -70,7 +70,7 @@ pub(crate) fn parameters(function: &str) -> Option<&'static [&'static str]> {
     })
 }
 
-/// What an argument is that is left out; none if it has to be there.
+/// The default of an omitted argument; `None` if the argument is required.
 pub(crate) fn default_of(parameter: &str) -> Option<Typed> {
     let bool = |value| Some(Typed::bool(HirScalar::bool(value)));
     match parameter {
@@ -385,7 +385,7 @@ fn row_as(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, expr: &Expr) -> Result<Option<T
     let Ok(relation) = needs::names(qcx).resolve(&name) else {
         return Ok(None);
     };
-    // Its text could come to mean another relation, or one with other columns.
+    // The stored text could come to mean another relation, or one with other columns.
     if qcx.rewritten.is_some() {
         return Err(unsupported_feature("a relation's row type in a definition")
             .at(name.position)
@@ -423,8 +423,8 @@ fn row_as(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, expr: &Expr) -> Result<Option<T
     }))
 }
 
-/// What the rest of a chain of subscripts and fields finds in a `json` or `jsonb` value; none for
-/// other values.
+/// Applies the remaining subscripts and fields to a `json` or `jsonb` value; `None` for other
+/// types.
 pub(super) fn json_part(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,
@@ -471,7 +471,7 @@ pub(super) fn jsonb_subscripts(
     Ok(Typed::new(part, SqlType::Jsonb).at(value.position))
 }
 
-/// What a column has after `SET column[steps] = new`.
+/// The value of a column after `SET column[steps] = new`.
 pub fn assign_part(
     qcx: &QueryContext<'_>,
     column: Typed,

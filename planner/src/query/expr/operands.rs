@@ -14,7 +14,7 @@ use repr::{Datum, SqlType};
 /// Operands of up to so many nodes are copied.
 const COPIED_NODES_MAX: usize = 64;
 
-/// The operands of one expression. What [`Operands::add`] returns must only be used in the body
+/// The operands of one expression. The result of [`Operands::add`] must only be used in the body
 /// that is given to [`Operands::around`], and not inside the body of other operands.
 #[derive(Default)]
 pub(crate) struct Operands(Vec<HirScalar>);

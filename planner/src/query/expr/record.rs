@@ -63,7 +63,7 @@ pub fn numbered(value: &Typed, i: usize) -> Result<Typed, SqlError> {
     Ok(Typed::new(expr, ty).named(names).at(value.position))
 }
 
-/// What stands before `.*` if the expression ends in it.
+/// The expression before a trailing `.*`, if there is one.
 pub(crate) fn before_star(expr: &Expr) -> Option<Expr> {
     let expr = super::unnested(expr);
     if let Expr::QualifiedWildcard(..) = expr {

@@ -382,7 +382,7 @@ fn between(
     low: &Expr,
     high: &Expr,
 ) -> Result<Typed, SqlError> {
-    // What the front parser makes of SYMMETRIC; a NOT cannot stand there otherwise.
+    // The parser encodes SYMMETRIC as a NOT on the lower bound, where NOT is otherwise invalid.
     let (low, symmetric) = match low {
         Expr::UnaryOp {
             op: UnaryOperator::Not,
@@ -787,7 +787,7 @@ pub fn row_fields(expr: &Expr) -> Option<Vec<&Expr>> {
     }
 }
 
-/// What PostgreSQL calls a function that has a syntax of its own.
+/// Makes an ambiguity error use PostgreSQL's name for a function with special syntax.
 fn of_catalog(name: &str) -> impl FnOnce(SqlError) -> SqlError {
     move |mut error| {
         if matches!(&error.cause, Some(Cause::NoUniqueFunction(called)) if called == name) {

@@ -8,7 +8,7 @@ use repr::{Datum, SqlError, SqlType};
 use std::rc::Rc;
 use syntax::error::unsupported_feature;
 
-/// Those that say where PostgreSQL keeps a row, and which transactions wrote it.
+/// System columns that say where PostgreSQL keeps a row, and which transactions wrote it.
 const OF_STORAGE: [&str; 5] = ["ctid", "xmin", "cmin", "xmax", "cmax"];
 
 const XMAX: &str = "xmax";

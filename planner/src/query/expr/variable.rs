@@ -7,7 +7,7 @@ use crate::types::coerce::Typed;
 use crate::types::fields::FieldNames;
 use repr::{SqlError, SqlState, SqlType};
 
-/// What `name`, or `name.field`, means as a variable. Those of inner blocks come first.
+/// Resolves `name` or `name.field` as a variable. Inner blocks are searched first.
 pub(super) fn variable(
     qcx: &QueryContext<'_>,
     name: &str,

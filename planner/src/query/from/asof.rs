@@ -1,6 +1,6 @@
 //! ASOF JOIN: each left row is joined to the nearest of the right rows that pass the condition.
 //!
-//! It is planned as the lateral join that says the same:
+//! The join is planned as the equivalent lateral join:
 //!
 //! ```text
 //! a ASOF LEFT JOIN b ON a.k = b.k AND a.ts >= b.ts

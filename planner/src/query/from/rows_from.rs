@@ -42,7 +42,7 @@ enum Args<'s> {
     Exprs(&'s [Expr]),
 }
 
-/// What a function returns as a relation.
+/// The result of a function in FROM.
 enum Rows {
     Set(TableCall),
     /// One value: a row of its own.
@@ -492,8 +492,8 @@ const VIEWS: [(&str, &str); 5] = [
     ),
 ];
 
-/// What PostgreSQL tells of partitioned tables and their parts, with its columns: no other table
-/// has rows here, and there are no such ones.
+/// PostgreSQL's functions on partitioned tables, with their columns. They return no rows, since no
+/// table here is partitioned.
 const PARTITIONS: [(&str, &[(&str, SqlType)]); 2] = [
     (
         "pg_partition_tree",

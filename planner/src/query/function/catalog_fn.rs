@@ -471,7 +471,7 @@ fn session_function(
         ("pg_is_other_temp_schema", 1) => is_other_temporary(qcx, args[0].clone(), at).map(Some),
         ("set_config", 3) => set_config(qcx, ctx, args, at).map(Some),
         ("pg_sleep", 1) => pg_sleep(qcx, ctx, args, at).map(Some),
-        // Its value is a definition in SQL.
+        // Only the effect is recorded here. The value comes from the function's SQL definition.
         ("pg_export_snapshot", 0) => {
             check_effect(ctx, name, at)?;
             qcx.effects.borrow_mut().push(Effect::ExportSnapshot);
@@ -509,7 +509,7 @@ fn current_setting(
             None => error,
         });
     }
-    // It may be another one when the plan is used again, or the view is read.
+    // The setting may have changed by the time the plan is reused or the view is read.
     let value = HirScalar::Unmaterializable(Unmaterializable::Setting(lower));
     Ok(Some(Typed::new(value, SqlType::Text)))
 }

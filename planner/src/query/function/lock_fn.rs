@@ -82,7 +82,7 @@ pub(super) fn lock_function(
             .try_coerce(arg.clone(), ty, CastContext::Implicit);
         planned.push(arg.map_err(|_| func::no_function(name, &given, at))?);
     }
-    // These two write nothing to the log.
+    // The two `_backend` functions write nothing to the log.
     if !name.ends_with("_backend") {
         check_session_has_locks(qcx.session, name)?;
     }
@@ -106,7 +106,7 @@ pub(super) fn listening_channels(qcx: &QueryContext<'_>) -> Result<Typed, SqlErr
     Ok(Typed::new(channels, ty))
 }
 
-/// What the session tells under a name, like a setting.
+/// A named text that the session supplies in the same way as a setting.
 fn session_text(name: &str) -> Typed {
     let value = Unmaterializable::Setting(name.to_owned());
     Typed::new(HirScalar::Unmaterializable(value), SqlType::Text)

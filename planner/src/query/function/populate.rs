@@ -15,7 +15,7 @@ use crate::types::coerce::Typed;
 use repr::{CompositeType, SqlError, SqlType};
 use std::sync::Arc;
 
-/// What the rows of a call have to satisfy.
+/// The domain constraints that the rows of a call must satisfy.
 pub(crate) struct DomainChecks {
     row: SqlType,
     conditions: Vec<Condition>,

@@ -50,8 +50,8 @@ pub fn count_sequence_call(qcx: &QueryContext<'_>, by_row: bool) {
     });
 }
 
-/// Notes calls in a subquery that takes the place of its only expression. What does not read the
-/// rows around it is evaluated once.
+/// Notes calls in a subquery that takes the place of its only expression. An uncorrelated
+/// expression is evaluated once.
 pub(crate) fn note_subquery(qcx: &QueryContext<'_>, expr: &HirScalar) {
     let mut reads_rows = false;
     expr.visit_columns(&mut |_| reads_rows = true);

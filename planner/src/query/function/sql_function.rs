@@ -275,7 +275,8 @@ pub(super) fn function_in_sql(
         });
     }
     let body = syntax::parse::parse_expr(definition.body)?;
-    // A planner of its own: what it notes about its text is not about the statement's.
+    // Use a separate planner, so that notes about the definition's text stay out of the
+    // statement's.
     let planner = QueryContext::new(qcx.session, ParamTypes::forbidden());
     planner.next_cte.set(qcx.next_cte.get());
     let value = plan_expr(&planner, &Ctx::new(&scope, Env::root(), "SELECT"), &body);
@@ -285,7 +286,8 @@ pub(super) fn function_in_sql(
     let ty = SqlType::from_typname(definition.returns).unwrap_or(SqlType::Text);
     let mut expr = qcx.coercer().coerce(value, &ty, CastContext::Explicit)?;
     if expr.has_subquery() {
-        // Its subqueries read the arguments as columns of the row that they are evaluated for.
+        // The definition's subqueries read the arguments as columns of the row that they are
+        // evaluated for.
         let width = values.len();
         let values = values.into_iter().map(|value| value.shifted(1)).collect();
         let row = Hir::unit().map(values).map(vec![expr]);

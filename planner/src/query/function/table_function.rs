@@ -21,7 +21,7 @@ pub(crate) struct TableCall {
     pub returns: Returns,
 }
 
-/// What each row of a function is.
+/// The shape of each row that a table function returns.
 pub(crate) enum Returns {
     Value(SqlType),
     /// A value whose column in FROM has a name of its own.

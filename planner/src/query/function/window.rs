@@ -33,14 +33,14 @@ use syntax::parse::fold;
 /// Whether window functions may stand in an expression.
 #[derive(Clone, Copy)]
 pub(crate) enum Windows<'e> {
-    /// These windows have names.
+    /// Window functions are allowed, and may use these named windows.
     Allowed(&'e [Window]),
-    /// They are arguments of another one.
+    /// Inside the arguments of another window function.
     Nested,
     Refused,
 }
 
-/// What a window function looks through.
+/// The window of a window function.
 #[derive(Clone)]
 pub(crate) struct Window {
     /// Empty if it is one function's own.
@@ -90,8 +90,8 @@ fn allowed<'e>(ctx: &Ctx<'e>, at: usize) -> Result<&'e [Window], SqlError> {
     Err(refused.at(at))
 }
 
-/// Plans a part of a call as if it stood by itself; what it does to its context, it does to that of
-/// the call.
+/// Plans a part of a call in a context of its own, then carries the effects over to the call's
+/// context.
 fn within<T>(
     ctx: &Ctx<'_>,
     change: impl FnOnce(&mut Ctx<'_>),
@@ -459,7 +459,7 @@ fn frame_offset(
     qcx.coercer().fold(expr)
 }
 
-/// What PostgreSQL says of a set-returning function in a window function.
+/// PostgreSQL's error for a set-returning function in a window function.
 fn in_window_function(error: SqlError) -> SqlError {
     let is_set = error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED
         && (error.message).starts_with("set-returning functions are not allowed");
@@ -545,8 +545,8 @@ impl Window {
         }))
     }
 
-    /// Looks through the window for the aggregates that a call was planned as. Those in its
-    /// arguments are the query's.
+    /// Turns the aggregates that a call was planned as into window functions. Aggregates in its
+    /// arguments belong to the query.
     fn take_aggregates(&self, expr: &mut HirScalar) {
         if let HirScalar::Aggregate(aggregate) = expr {
             let func = WindowFunc::Aggregate(aggregate.func.clone());

@@ -56,7 +56,7 @@ pub(super) fn within_group(
         let message = format!("aggregate functions are not allowed in {}", ctx.clause);
         return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
     }
-    // What is said of the group as a whole: only its keys have one value in it.
+    // Direct arguments are evaluated once per group, so they may read only its keys.
     let direct = function_args(qcx, ctx, args)?;
     let inner = Ctx {
         aggregates: false,

@@ -19,7 +19,7 @@ use crate::types::coerce::Typed;
 use repr::Datum;
 use repr::{SqlError, SqlType};
 
-/// What stands for each argument while the body is planned.
+/// A placeholder for each argument, used while the body is planned.
 pub(super) fn placeholders(call: &Call) -> Vec<Typed> {
     let each = call.args.iter().enumerate().map(|(index, arg)| {
         let expr = if is_constant(&arg.expr) {
@@ -46,13 +46,13 @@ fn is_constant(arg: &HirScalar) -> bool {
     !arg.any(&mut varies) && !arg.is_drawn() && !asks(arg)
 }
 
-/// What `$n` means in a body.
+/// Resolves `$n` in a function body.
 pub(crate) fn by_number(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, placeholder: &str) -> Option<Typed> {
     let number: usize = placeholder.strip_prefix('$')?.parse().ok()?;
     argument(qcx, ctx, number.checked_sub(1)?)
 }
 
-/// What `parameter`, `function.parameter` or `parameter.field` means in a body.
+/// Resolves `parameter`, `function.parameter` or `parameter.field` in a function body.
 pub(crate) fn by_name(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,

@@ -1,4 +1,4 @@
-//! Which function a call means, and the value of each of its parameters.
+//! Overload resolution: the function that a call names, and the value of each parameter.
 
 use super::{body, result};
 use crate::builtin::functions::by_name;
@@ -21,7 +21,7 @@ pub(super) struct Call {
     pub function: Arc<UserFunction>,
     /// One for each input parameter, of its type.
     pub args: Vec<Typed>,
-    /// What `anyelement` stands for.
+    /// The type that `anyelement` resolves to.
     pub element: SqlType,
     /// How many calls of `random()` were planned before the arguments.
     pub draws_before: u32,
@@ -172,8 +172,8 @@ fn written_args(
     Ok(Some(all))
 }
 
-/// What the call can choose from; built-in functions have no [`Match`]. Each signature returns
-/// `anyelement`, so that the choice tells what that stands for.
+/// The candidates for a call; built-in functions have no [`Match`]. Each signature returns
+/// `anyelement`, so the chosen one shows how that type was resolved.
 fn overloads<'a>(
     qcx: &QueryContext<'_>,
     name: &Name,

@@ -21,13 +21,13 @@ use plan::mir::RecursionKind;
 use repr::{Datum, Row, SqlType};
 use syntax::ast::sql::Query;
 
-/// Who looks at the order of the queries of a WITH RECURSIVE.
+/// How a reader depends on the row order of a WITH RECURSIVE query.
 #[derive(Clone, Copy)]
 pub(crate) enum OrderDemand {
     None,
-    /// It may want only the first rows.
+    /// The reader may want only the first rows.
     Partial,
-    /// It reads all rows.
+    /// The reader takes all rows.
     Complete,
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) 
     };
     let is_wanted = match demand {
         OrderDemand::None => is_correlated && has_placeholder,
-        // It is computed for all enclosing rows at once, and never ends early.
+        // A correlated recursion is computed for all enclosing rows at once, and never ends early.
         OrderDemand::Partial => is_correlated,
         OrderDemand::Complete => true,
     };

@@ -41,7 +41,7 @@ pub(crate) fn in_order(
     item: &Item,
     (mut hir, mut scope): (Hir, Scope),
 ) -> (Hir, Scope) {
-    // Whoever collects mentions runs nothing.
+    // A plan that is made to collect mentions never runs, so it needs no order.
     let (Hir::Get { types, .. }, None) = (&mut hir, &planner.mentions) else {
         return (hir, scope);
     };

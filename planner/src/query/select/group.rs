@@ -34,7 +34,7 @@ pub(super) struct Grouping<'s> {
     is_level_2: bool,
 }
 
-/// What GROUP BY says.
+/// The planned GROUP BY clause.
 pub(super) struct GroupKeys {
     /// Each is over the query's FROM.
     pub exprs: Vec<HirScalar>,
@@ -146,7 +146,7 @@ fn group_alias(
     };
     match ctx.scope.column(&fold(ident)) {
         Ok(None) => named_output(qcx, ident, select_list, typed, "GROUP BY"),
-        // It is planned as an input column, which says what is wrong with it.
+        // Plan the name as an input column, which also reports any error.
         Ok(Some(_)) | Err(_) => Ok(None),
     }
 }
@@ -227,7 +227,7 @@ impl<'s> Grouping<'s> {
         usize::from(self.sets.is_some())
     }
 
-    /// The number of a key. Of equal ones, the first output column counts.
+    /// The number of a key. Among equal keys, the one with the first output column wins.
     fn key(&self, expr: &HirScalar) -> Option<usize> {
         let equal = (0..self.keys.len()).filter(|key| self.keys[*key] == *expr);
         equal.min_by_key(|key| self.outputs.get(*key).copied().flatten())

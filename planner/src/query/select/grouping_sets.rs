@@ -30,7 +30,7 @@ pub(super) fn has_sets(group_by: &GroupByExpr) -> bool {
     matches!(group_by, GroupByExpr::Expressions(items, _) if items.iter().any(is_sets))
 }
 
-/// What one item of GROUP BY groups by. `key` gives the number of an expression's key.
+/// The grouping sets of one GROUP BY item. `key` gives the number of an expression's key.
 pub(super) fn sets_of(
     item: &Expr,
     key: &mut dyn FnMut(&Expr) -> Result<usize, SqlError>,
@@ -197,7 +197,7 @@ pub(super) fn mask(args: &[usize], sets: &Sets) -> Result<HirScalar, SqlError> {
     )
 }
 
-/// What is grouped: rows with columns of these types.
+/// The input of a grouping and its keys, with their types.
 pub(super) struct GroupInput {
     pub input: Hir,
     pub types: Vec<ColumnType>,

@@ -21,7 +21,7 @@ use syntax::ast::sql::{Distinct, Ident, ObjectNamePart, Query, Select, SetExpr, 
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
 
-/// What a planner knows of the locks of its query.
+/// The planner's state for the locking clauses of its query.
 #[derive(Default)]
 pub(crate) enum Locking {
     /// Nobody would take them.
@@ -33,7 +33,7 @@ pub(crate) enum Locking {
     Planned(LockedRows),
 }
 
-/// One clause.
+/// One locking clause.
 pub(crate) struct Clause {
     kind: &'static str,
     mode: RowLockMode,
@@ -258,7 +258,7 @@ fn lockable<'s>(
         return Err(clause.cannot_be_applied_to("the nullable side of an outer join"));
     }
     let what = match &item.kind {
-        // Its source would have to wait, with all its tables.
+        // A lock would stall the table's source, and so all tables of that source.
         ItemKind::Table(_) if session.catalog.rules.upstream_of(item.id).is_some() => {
             "a source's table"
         }

@@ -47,10 +47,10 @@ const QUERIES_MAX: usize = 100;
 /// One query of the clause.
 struct Member<'q> {
     cte: &'q sql::Cte,
-    /// Its binding. In the step it is bound twice: to its old rows, then to its new ones.
+    /// The query's binding. In the step it is bound twice: to its old rows, then to its new ones.
     id: u64,
     scope: Scope,
-    /// Its columns among those of the fixpoint.
+    /// The query's columns among those of the fixpoint.
     columns: Range<usize>,
 }
 

@@ -32,8 +32,8 @@ pub(crate) struct Planned {
 #[derive(Clone)]
 enum Rows {
     Bound(u64),
-    /// It reads enclosing rows, so each use of it is a copy. `depth`: how many scopes were outside
-    /// of it.
+    /// The query reads enclosing rows, so each use of it is a copy. `depth`: how many scopes were
+    /// outside of it.
     Copied {
         hir: Hir,
         depth: usize,
@@ -46,9 +46,9 @@ pub(crate) struct Group<'e> {
     env: Env<'e>,
     items: Vec<(String, &'e sql::Cte)>,
     states: RefCell<Vec<State>>,
-    /// Those that are being planned, each because the one before names it.
+    /// The stack of queries being planned; each is named by the one before.
     planning: RefCell<Vec<usize>>,
-    /// Those that are bound, in the order in which they can be.
+    /// The queries bound so far, in dependency order.
     bound: RefCell<Vec<(u64, Hir)>>,
     demand: OrderDemand,
 }
@@ -268,7 +268,7 @@ pub(crate) fn with_recursive(
     Ok(with_bindings(planned, group.bound.take()))
 }
 
-/// What the name of a query of the group means.
+/// Resolves a reference to query `i` of the group.
 fn member<'e>(
     qcx: &QueryContext<'_>,
     cte: &'e Cte<'e>,
@@ -281,7 +281,7 @@ fn member<'e>(
         plan_member(qcx, cte, group, i)?;
     }
     let name = &group.items[i].0;
-    // One that it names names it: the two need each other.
+    // A query that is further down the stack is named again: the recursion is mutual.
     let planning = group.planning.borrow();
     if planning.contains(&i) && planning.last() != Some(&i) {
         let message = "mutual recursion between WITH items is not implemented";

@@ -68,7 +68,7 @@ pub(super) fn with_columns(qcx: &QueryContext<'_>, cte: &Cte) -> Result<Cte, Sql
         let message = format!("column name \"{taken}\" already used in WITH query column list");
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
-    // What the last step has found is read under names that no text has.
+    // Carry the previous step's columns under internal names that the query does not use.
     for name in &names {
         step.projection.push(SelectItem::ExprWithAlias {
             expr: parse_expr(&format!("{read}.{}", quote(name)))?,
@@ -225,7 +225,7 @@ fn columns(cte: &Cte) -> Result<Vec<String>, SqlError> {
     select.projection.iter().map(name).collect()
 }
 
-/// What a query calls the WITH query in its FROM clause.
+/// The name or alias of the WITH query `table` in the FROM clause.
 fn name_in_from(select: &Select, table: &str) -> Option<String> {
     let relations = select.from.iter().flat_map(|tree| {
         let joined = tree.joins.iter().map(|join| &join.relation);

@@ -18,7 +18,7 @@ use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
 
-/// What messages call an object.
+/// An object's names for use in messages.
 struct Object {
     full: String,
     kind: String,
@@ -36,7 +36,6 @@ impl Object {
     }
 }
 
-/// Who has a privilege from whom.
 type GranteeAndGrantor = (Option<RoleId>, RoleId);
 
 pub(super) fn grant_statement(
@@ -131,7 +130,7 @@ fn grant_on_objects(
     Ok(plan)
 }
 
-/// Who gives the privileges, and which of them it can give. The owner's roles act for the owner.
+/// The grantor, and the privileges that it can grant. Members of the owning role act as the owner.
 fn grantor(
     session: &SessionView<'_>,
     on: Subject,
@@ -252,7 +251,7 @@ fn granted<'s>(session: &'s SessionView<'_>, name: &ObjectName) -> Result<&'s It
     }
 }
 
-/// What the objects have that the roles make from now on.
+/// Plans ALTER DEFAULT PRIVILEGES, which applies to objects that `creators` create later.
 fn default_privileges(
     session: &SessionView<'_>,
     terms: &GrantTerms,
@@ -297,7 +296,7 @@ fn default_privileges(
                 schema: *schema,
                 kind,
             };
-            // Those of a schema are added to the others.
+            // A schema's default privileges add to the global ones, so they start empty.
             let before = match schema {
                 None => usual.clone(),
                 Some(_) => vec![],
@@ -333,7 +332,7 @@ fn wanted(terms: &GrantTerms, all: Privileges, kind: &str) -> Result<Privileges,
     Ok(wanted)
 }
 
-/// What a role may pass on that is not the owner.
+/// The privileges that a role other than the owner may grant.
 fn can_give(grants: &[Grant], role: RoleId) -> Privileges {
     let own = grants.iter().filter(|grant| grant.to == Some(role));
     own.fold(Privileges::NONE, |all, grant| all.and(grant.grantable))

@@ -195,7 +195,7 @@ fn check_rules_stay(
     }
 }
 
-/// Who may change a role's password may change its tokens.
+/// A user who may change a role's password may change its tokens.
 fn token_holder(session: &SessionView<'_>, named: Option<&Ident>) -> Result<RoleId, SqlError> {
     let own = Ident::with_quote('"', session.current_user);
     Ok(altered_role(session, named.unwrap_or(&own), true)?.role.id)

@@ -1,4 +1,4 @@
-//! REASSIGN OWNED and DROP OWNED: what all objects of a role are to become.
+//! REASSIGN OWNED and DROP OWNED, which act on all objects of a role.
 
 use super::role::RolePlan;
 use crate::plans::DropPlan;

@@ -34,7 +34,7 @@ pub struct RolePlan {
     pub grants: Vec<(Subject, Vec<Grant>)>,
     /// Objects that get other owners.
     pub owners: Vec<(Subject, RoleId)>,
-    /// What new objects have; `None`: the usual.
+    /// Default privileges of new objects; `None` restores the built-in defaults.
     pub defaults: Vec<(DefaultsOf, Option<Vec<Grant>>)>,
     pub dropped: Option<DropPlan>,
     /// A setting of new sessions that depends on their database.
@@ -374,7 +374,7 @@ fn valid_until(session: &SessionView<'_>, text: &str) -> Result<Option<i64>, Sql
     })
 }
 
-/// What IN ROLE, ROLE and ADMIN say.
+/// The memberships that IN ROLE, ROLE and ADMIN ask for.
 fn memberships_of(
     session: &SessionView<'_>,
     role: RoleId,
@@ -499,7 +499,7 @@ impl RolePlan {
         matches!(self.login, Some(LoginChange::NewToken { .. }))
     }
 
-    /// What is stored of that token if it is made at this time.
+    /// The record to store for the new token, if it is created at `now_us`.
     pub fn new_token(&self, now_us: u64) -> Option<AccessToken> {
         match self.login.as_ref()? {
             LoginChange::NewToken {

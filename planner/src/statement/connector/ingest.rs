@@ -44,7 +44,7 @@ pub struct IngestPlan {
 pub enum WantedTables {
     /// All that the source can have, in this schema.
     All(SchemaId),
-    /// Those of these schemas upstream, in this one.
+    /// The tables of these upstream schemas, created in this local schema.
     Schemas(Vec<String>, SchemaId),
     Named(Vec<WantedTable>),
     /// One for the messages of the source's topic.
@@ -419,7 +419,7 @@ fn wrong_name(kind: &str) -> SqlError {
         .with_hint("Write table, schema.table or schema.table.column.")
 }
 
-/// What CREATE SOURCE says if a table here has the name of an upstream one.
+/// The error of CREATE SOURCE when a local table already has an upstream table's name.
 pub fn name_taken(name: &str) -> SqlError {
     SqlError::new(
         SqlState::DUPLICATE_TABLE,

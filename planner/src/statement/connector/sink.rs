@@ -182,7 +182,7 @@ fn has_snapshot(with: &[WithOption]) -> Result<bool, SqlError> {
     })
 }
 
-/// What comes after FROM in SHOW CREATE SINK.
+/// The text after FROM in SHOW CREATE SINK.
 pub(crate) fn sink_sql(catalog: &Catalog, sink: &Sink) -> String {
     let from = catalog.item(sink.from);
     let from = from.map_or_else(String::new, |from| {

@@ -6,7 +6,7 @@ use repr::{Encoding, RelationDesc, SqlError, SqlState};
 use syntax::ast::{OptionValue, WithOption};
 use syntax::similar::did_you_mean;
 
-/// What is copied.
+/// The relation or query result that is copied.
 #[derive(Clone, Copy)]
 pub(super) struct CopySubject<'a> {
     pub desc: &'a RelationDesc,

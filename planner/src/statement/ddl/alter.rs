@@ -1,9 +1,9 @@
 //! ALTER of relations, schemas and databases.
 //!
-//! ALTER TABLE makes several changes at once: each is a function over a `Draft`, in a file of
-//! this folder. They run in PostgreSQL's order, not in that of the text, so that a constraint can
-//! name a column that the same statement adds. What existing rows have to satisfy is noted in the
-//! plan, and whoever runs it looks at them.
+//! ALTER TABLE makes several changes at once: each is a function over a `Draft`, in a file of this
+//! folder. They run in PostgreSQL's order, not in that of the text, so that a constraint can name a
+//! column that the same statement adds. The plan lists the constraints to check on existing rows
+//! when it runs.
 
 mod column;
 pub mod constraint;
@@ -51,7 +51,7 @@ struct Draft {
     /// As in [`AlterPlan`].
     not_null: BTreeSet<usize>,
     rules: Vec<Rule>,
-    /// Those of them that existing rows have to satisfy, because the table gets them now.
+    /// The new entries of `rules`, which existing rows must satisfy.
     checked: Vec<Rule>,
     /// The same for foreign keys.
     references: Vec<ForeignKey>,
@@ -428,7 +428,7 @@ fn finish_draft(
         after.items = after.items.only(referenced.chain([item.id]));
     }
     let mut updates = with_new_texts(before, &after, &BTreeSet::from([item.id]))?;
-    // What belongs to the table gets its owner.
+    // Objects that belong to the table get its new owner.
     if before
         .item(item.id)
         .is_some_and(|old| old.owner != item.owner)
@@ -445,7 +445,7 @@ fn finish_draft(
             }
         }
     }
-    // Its rows may change even if its definition does not.
+    // The table's rows may change even if its definition does not.
     if !retyped.is_empty() && updates.iter().all(|update| update.id != item.id) {
         updates.extend(before.item(item.id).map(|item| Item::clone(item)));
     }

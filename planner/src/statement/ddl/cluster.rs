@@ -25,7 +25,7 @@ const WORKERS_MAX: u32 = 64;
 /// Less than what an empty replica's buffers and a small view take: it could hold nothing.
 const MEMORY_LIMIT_BYTES_MIN: u64 = 1 << 20;
 
-/// What was said about a CLUSTER.
+/// The options that a statement gives for a CLUSTER.
 #[derive(Default)]
 struct Options {
     size: Option<String>,
@@ -313,7 +313,7 @@ fn nodes(option: &WithOption) -> Result<BTreeSet<NodeId>, SqlError> {
     })
 }
 
-/// What a size such as `1GB` means.
+/// Parses a size such as `1GB` into bytes.
 pub fn bytes_of(size: &str) -> Option<u64> {
     let size = size.trim();
     let split = size.find(|c: char| !c.is_ascii_digit());

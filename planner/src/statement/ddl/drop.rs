@@ -513,7 +513,7 @@ fn close_under_dependents(
         }
     }
     drop_defaults(session, &found, &mut blocked, &mut cascaded, plan);
-    // Of other tables only the foreign keys go.
+    // Referencing tables lose only their foreign keys.
     let referring = dependents::referring(session, &found, keys);
     for (table, key) in &referring {
         let constraint = format!("constraint {} on table {}", key.name, table.name);
@@ -741,7 +741,7 @@ fn goes_along(item: &Item) -> bool {
     matches!(item.kind, ItemKind::Index(_) | ItemKind::Sequence(_))
 }
 
-/// What a name in DROP stands for; `None` if it stands for nothing and IF EXISTS was said.
+/// The object that DROP names; `None` if it is missing and the statement has IF EXISTS.
 fn found_or_skipped<'a, T>(
     found: Option<&'a Arc<T>>,
     drop: &Drop,

@@ -37,7 +37,7 @@ pub struct FunctionPlan {
     pub tag: &'static str,
     /// The function as it will be.
     pub function: Option<Arc<UserFunction>>,
-    /// Its callers, with their new texts or inputs.
+    /// The function's callers, with their new texts or inputs.
     pub updates: Vec<Item>,
     pub rules: Vec<(GlobalId, Vec<Rule>)>,
     /// The views and indexes among `updates` that compute something else now.
@@ -189,7 +189,7 @@ fn plan_drop(
     if_exists: bool,
     cascade: bool,
 ) -> Result<DropPlan, SqlError> {
-    // What goes with the functions is dropped as for a view.
+    // The dependents of functions are dropped like those of a view.
     let kind = ObjectKind::View;
     let (mut plan, guard) = (DropPlan::new(kind), session.guard()?);
     for name in names {

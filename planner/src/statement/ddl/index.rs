@@ -272,8 +272,8 @@ fn check_enforceable(session: &SessionView<'_>, create: &CreateIndex) -> Result<
     Ok(())
 }
 
-/// What the columns of an index are called: a column as in its table, an expression (`Err`) by its
-/// function, if it is a call. Names that would repeat get numbers.
+/// The column names of an index. A column keeps its name; an expression (`Err`) that is a call is
+/// named after its function. Duplicate names are numbered.
 pub fn index_column_names<'k>(keys: impl Iterator<Item = Result<&'k str, &'k str>>) -> Vec<String> {
     let mut names: Vec<String> = vec![];
     for key in keys {

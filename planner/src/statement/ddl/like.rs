@@ -25,7 +25,7 @@ use syntax::ast::{CreateTableLike, Like, Statement};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 
-/// What LIKE copies beside names, types and NOT NULL.
+/// The properties that LIKE copies beside names, types and NOT NULL.
 #[derive(Default)]
 struct LikeOptions {
     defaults: bool,
@@ -145,7 +145,7 @@ fn copied_comments<'a>(
     found
 }
 
-/// They become keys of the new table.
+/// The UNIQUE indexes of `sources` become keys of the new table.
 fn copy_unique_indexes<'a>(
     session: &'a SessionView<'_>,
     create: &mut CreateItemPlan,

@@ -29,7 +29,7 @@ pub(crate) fn lock(scx: &StatementContext<'_>, lock: &Lock) -> Result<Plan, SqlE
                 let message = format!("\"{}\" is not a table or view", item.name);
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position));
             }
-            // What a view reads cannot be changed through it.
+            // Lock only the named relation, not the inputs of a view.
             Relation::Item(item) => tables.extend(item.shard().map(|_| item.id)),
             Relation::Builtin(_) => {}
         }

@@ -374,8 +374,8 @@ pub fn check_definition(check: &CheckRule, pretty: bool) -> String {
     text
 }
 
-/// An expression without the parentheses around it: whoever shows it writes some, and each dump and
-/// load would add others.
+/// Strips an expression's outer parentheses. Printing adds a pair, so they would pile up with each
+/// dump and load.
 pub(super) fn without_parentheses(mut expr: &Expr) -> &Expr {
     while let Expr::Nested(inner) = expr {
         expr = inner;

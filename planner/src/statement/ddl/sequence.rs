@@ -285,7 +285,7 @@ pub(super) fn check_level(catalog: &Catalog) -> Result<(), SqlError> {
     }
 }
 
-/// What a sequence is dropped with.
+/// The table that owns the sequence, if any. Dropping it drops the sequence.
 fn owner_of(sequence: &Sequence) -> BTreeSet<GlobalId> {
     sequence.owner.iter().map(|owner| owner.table).collect()
 }

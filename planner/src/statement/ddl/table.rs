@@ -274,7 +274,7 @@ pub(crate) fn check_free(
     if catalog.item_by_name(schema, &name.name).is_none() {
         match catalog.types.by_name(schema, &name.name) {
                 None => return Ok(None),
-                // It is also in pg_class.
+                // A composite type is also in pg_class.
                 Some(ty) if ty.as_composite().is_some() => {}
                 Some(_) => return Err(type_exists(&name.name).with_hint(
                     "A relation has an associated type of the same name, so you must use a name that doesn't conflict with any existing type.",

@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 pub(crate) struct TakenNames<'a> {
     catalog: &'a Catalog,
     schema: SchemaId,
-    /// Those of objects that are about to be made.
+    /// Names of objects that are about to be made.
     further: BTreeSet<String>,
-    /// Those that the statement gives up.
+    /// Names that the statement gives up.
     free: BTreeSet<String>,
 }
 

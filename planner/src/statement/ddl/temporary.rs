@@ -1,7 +1,7 @@
 //! Temporary tables, views and sequences.
 //!
-//! They are made in the schema of their session. A session has none before its first temporary
-//! object, so that the statement which makes this object also makes the schema.
+//! Temporary objects live in their session's own schema. The statement that creates a session's
+//! first temporary object also creates that schema.
 
 use crate::params::ParamTypes;
 use crate::plans::{DdlPlan, Plan};
@@ -16,12 +16,11 @@ use syntax::ast::sql::{ObjectName, OnCommit as Clause};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 
-/// What is made for a temporary object, beside the object.
+/// The extra steps of creating a temporary object.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TemporaryPlan {
     /// The schema of the session, if it has none yet. It is made before the object.
     pub schema: Option<Schema>,
-    /// What COMMIT does with the table.
     pub on_commit: Option<OnCommit>,
 }
 

@@ -55,10 +55,10 @@ pub struct AlterTypePlan {
     pub rules: Vec<(GlobalId, Vec<Rule>)>,
     /// The same for domains.
     pub domains: Vec<UserType>,
-    /// What dataflows that are to be planned again have in their plans: the value that RENAME VALUE
+    /// Dataflows whose plans contain these bytes are planned again: the value that RENAME VALUE
     /// changes, or the old name of an attribute.
     pub renamed: Option<Vec<u8>>,
-    /// What existing values have to satisfy.
+    /// The constraints that existing values have to satisfy.
     pub scan: Option<DomainScan>,
 }
 
@@ -282,7 +282,7 @@ fn with_texts(
     let before = session.catalog;
     let mut after = Catalog::clone(before);
     after.change_type(&Arc::new(new.clone()));
-    // These come first: planning a cast to a domain reads its conditions.
+    // Domains come first: planning a cast to a domain reads its conditions.
     let domains = domains_with_new_texts(before, &after, word)?;
     for domain in &domains {
         after.change_type(&Arc::new(domain.clone()));

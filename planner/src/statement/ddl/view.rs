@@ -68,7 +68,8 @@ pub(crate) fn create_view(
     }
     let query_sql = independent_text(&create.query_text, create.query_start, &planner)?;
     let mir = if create.materialized {
-        // What is maintained is what the stored text means: a query may compute the view from that.
+        // Plan the dataflow from the stored text, since a query may compute the view from that
+        // text.
         plan_query(scx.session.catalog, scx.session.database, &query_sql)?
     } else {
         lower(hir)?

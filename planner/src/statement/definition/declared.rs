@@ -1,6 +1,6 @@
-//! What objects are declared with that changes no answer: storage parameters, collations, access
-//! methods, operator classes and the columns that an index includes. The catalog keeps it for
-//! dumps, and for those who ask.
+//! Declarations that change no answer: storage parameters, collations, access methods, operator
+//! classes and the columns that an index includes. The catalog keeps them for dumps and
+//! introspection.
 
 use super::method::{self, BTREE};
 use crate::session::SessionView;
@@ -49,7 +49,7 @@ const OF_TABLES: &[(&str, Values)] = &[
     ("log_autovacuum_min_duration", Values::Number),
 ];
 
-/// Those of its indexes.
+/// PostgreSQL's storage parameters for indexes.
 const OF_INDEXES: &[(&str, Values)] = &[
     ("fillfactor", Values::Integer(10, 100)),
     ("deduplicate_items", Values::Bool),
@@ -130,7 +130,7 @@ pub(crate) fn table_parameters(options: &[SqlOption]) -> Result<Option<Rule>, Sq
             SqlOption::KeyValue { key, value } => (fold(key), text_of(value)),
             _ => return Err(unsupported_feature("these options of CREATE TABLE")),
         };
-        // What every table is anyway.
+        // No table has OIDs, so this option changes nothing.
         if name == "oids" && value == "false" {
             continue;
         }
@@ -247,7 +247,8 @@ pub(crate) fn known_collation(name: &ObjectName) -> Result<&'static str, SqlErro
     })
 }
 
-/// What an index is declared with. `keys` are those of the index over the columns `desc`.
+/// The attributes that an index is declared with. `keys` are those of the index over the columns
+/// `desc`.
 pub(crate) fn index_attributes(
     session: &SessionView<'_>,
     create: &CreateIndex,
@@ -352,7 +353,7 @@ pub fn collation_of(rules: &[Rule], column: usize) -> Option<&str> {
     })
 }
 
-/// What an index was declared with.
+/// The attributes that an index was declared with.
 #[derive(Clone, Debug)]
 pub struct IndexForm<'a> {
     pub method: &'a str,
@@ -384,7 +385,7 @@ pub fn index_form(rules: &[Rule], index: GlobalId) -> IndexForm<'_> {
     form
 }
 
-/// What a UNIQUE index of a view has.
+/// The rule that marks an index of a view as UNIQUE.
 pub(crate) fn unique_rule(index: GlobalId) -> Rule {
     rule(Part::Index(index), Attribute::Unique)
 }

@@ -1,8 +1,8 @@
 //! The access methods of PostgreSQL's indexes, and their operator classes.
 //!
-//! Every index is an arrangement by its keys, whatever its method: a method changes no answer. What
-//! PostgreSQL would refuse when the index is created is refused here, too, so that dumps load
-//! there. The types of keys that are expressions are not checked.
+//! Every index is an arrangement by its keys, whatever its method: a method changes no answer. An
+//! index that PostgreSQL would refuse to create is refused here, too, so that dumps load there. The
+//! types of keys that are expressions are not checked.
 
 use crate::types::cast::{is_collatable, is_string};
 use repr::{SqlError, SqlState, SqlType};

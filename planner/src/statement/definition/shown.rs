@@ -1,7 +1,7 @@
 //! Expressions of definitions as PostgreSQL shows them: operators in parentheses, constants with
 //! their types, conversions written out.
 //!
-//! Whatever this does not know is shown as it is stored, which means the same.
+//! Syntax that this module does not handle is shown as stored, which has the same meaning.
 
 use super::stored::stored_session;
 use crate::func;
@@ -63,7 +63,7 @@ struct DefinitionPrinter<'p> {
     catalog: &'p Catalog,
     planner: &'p QueryContext<'p>,
     scope: &'p Scope,
-    /// Its only column is VALUE.
+    /// Whether the expression belongs to a domain, whose only column is VALUE.
     of_domain: bool,
 }
 

@@ -139,7 +139,7 @@ pub fn origins_of_query(
     })
 }
 
-/// What the text of a stored query names.
+/// The objects that a stored query names.
 pub fn mentions_of_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Mentions, SqlError> {
     let (query, clauses) = syntax::parse::parse_query(sql)?;
     stored_session(catalog, database_of(catalog, id), |session| {
@@ -151,7 +151,7 @@ pub fn mentions_of_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<M
     })
 }
 
-/// What an expression over the columns of a relation names.
+/// The objects named by an expression over a relation's columns.
 pub fn mentions_of_expr(catalog: &Catalog, on: GlobalId, sql: &str) -> Result<Mentions, SqlError> {
     let expr = syntax::parse::parse_expr(sql)?;
     let Some(item) = catalog.item(on) else {
@@ -262,7 +262,7 @@ pub(crate) fn schema_planner<T>(
     })
 }
 
-/// What the default of a column of this type names.
+/// The objects named by the default of a column of type `ty`.
 pub(crate) fn mentions_of_default(
     catalog: &Catalog,
     table: GlobalId,
@@ -286,7 +286,7 @@ pub(crate) fn mentions_of_default(
     })
 }
 
-/// What an expression of type `ty` names that belongs to an object in a schema.
+/// The objects named by an expression of type `ty` that belongs to an object in `schema`.
 pub(crate) fn mentions_in_schema(
     catalog: &Catalog,
     schema: SchemaId,

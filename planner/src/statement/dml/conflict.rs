@@ -1,7 +1,7 @@
 //! INSERT ... ON CONFLICT.
 //!
-//! The plan does not look for existing rows: whoever runs it finds them by their keys, and gives
-//! each with the proposed row to the query of DO UPDATE.
+//! The plan does not look for existing rows: the executor finds them by their keys, and gives each
+//! with the proposed row to the query of DO UPDATE.
 
 use super::Target;
 use super::session_relations::PAIRS;
@@ -95,7 +95,8 @@ fn conflict_update(
         .as_ref()
         .filter(|view| !view.conditions.is_empty())
     {
-        // The row is found by its key in the table. One that the view hides must be neither read nor changed.
+        // The row is found by its key in the table. One that the view hides must be neither read
+        // nor changed.
         planner.add_needs(&view.needs);
         predicate = Some(view.refusing_hidden_rows(predicate.unwrap_or(HirScalar::bool(true))));
     }
@@ -185,8 +186,8 @@ fn no_arbiter() -> SqlError {
     SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
 }
 
-/// The constraints that ON CONFLICT names. Of several over the same columns one is enough: they are
-/// violated together.
+/// The constraints that ON CONFLICT names. If several cover the same columns, one is enough: they
+/// are violated together.
 fn arbiters(target: &Target<'_>, on: Option<&ConflictTarget>) -> Result<Vec<usize>, SqlError> {
     let keys = &target.table.keys;
     match on {

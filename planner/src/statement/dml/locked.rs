@@ -11,7 +11,7 @@ use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
 use repr::{ColumnOrigin, GlobalId, SqlType};
 
-/// What the session does with the rows of a query before it answers.
+/// The row locks that the session takes before it returns a query's rows.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LockedRows {
     /// As it was written, for messages: `FOR UPDATE`.
@@ -30,7 +30,7 @@ pub struct LockedRows {
 #[derive(Clone, Debug, PartialEq)]
 pub struct LockedTable {
     pub table: GlobalId,
-    /// What the query calls it.
+    /// The table's name or alias in the query.
     pub name: String,
     pub mode: RowLockMode,
     /// `None`: its rows have none, so they are locked together.

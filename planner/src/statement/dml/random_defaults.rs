@@ -12,7 +12,7 @@ use repr::{Datum, Diff, Row, RowArena, SqlError, SqlType};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct RandomDefault {
-    /// Of the table.
+    /// The column's position in the table.
     pub column: usize,
     /// Over one column, the number of the row (int8).
     pub value: ScalarExpr,

@@ -18,7 +18,7 @@ use plan::{Finishing, ScalarExpr};
 use repr::{RelationDesc, SqlError, SqlType};
 use syntax::ast::sql::SelectItem;
 
-/// What the write returns, and the query over that if the clause has subqueries.
+/// The RETURNING list, and a query over its rows if the clause has subqueries.
 pub(super) fn returning(
     planner: &QueryContext<'_>,
     target: &Target<'_>,

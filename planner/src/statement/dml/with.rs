@@ -39,7 +39,7 @@ pub(crate) fn in_parts(
         match plan_with(&planner, &with, params) {
             Ok(plan) => return Ok(plan),
             Err(error) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => refused = error,
-            // It reads rows of what is around it.
+            // A correlated subquery cannot be planned once it is hoisted.
             Err(_) => {}
         }
     }
@@ -127,8 +127,8 @@ pub(crate) fn plan_with(
         let message = "AS OF is not allowed in a statement that changes rows";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    // What the main query reads runs before it, the rest after it, as in PostgreSQL. That decides
-    // who changes a row that several want to change.
+    // WITH queries that the main query reads run before it, the rest after it, as in PostgreSQL.
+    // This order decides which one wins when several change the same row.
     let mut read = given_to(&main);
     for query in written.iter().rev() {
         if read.contains(&query.returned) {

@@ -1,8 +1,8 @@
 //! Views that can be written: INSERT, UPDATE and DELETE change the table that they show.
 //!
-//! Such a view has columns of one table, or of another such view, and may have a WHERE clause. The
-//! statement is planned for the table; the view only says which names its columns have, and which
-//! rows there are.
+//! A writable view selects columns of one table, or of another writable view, and may have a WHERE
+//! clause. The statement is planned for the table; the view only says which names its columns have,
+//! and which rows there are.
 
 use super::Target;
 use crate::func::is_aggregate;
@@ -24,7 +24,7 @@ use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::{fold, parse_query};
 
-/// What a view shows of a table.
+/// The columns and rows of a table that a view exposes.
 pub(crate) struct ViewMapping {
     pub name: String,
     schema: String,
@@ -32,7 +32,7 @@ pub(crate) struct ViewMapping {
     pub columns: Vec<(String, usize)>,
     /// Over the columns of the table: which rows the view has.
     pub conditions: Vec<HirScalar>,
-    /// What the owners of the views need for the subqueries of the conditions.
+    /// The privileges that the owners of the views need for the subqueries of the conditions.
     pub needs: Needs,
     /// The view and those that it is made of.
     pub views: Vec<GlobalId>,
@@ -44,7 +44,8 @@ impl ViewMapping {
         found.map(|(_, column)| *column)
     }
 
-    /// A condition over a row of the table that is `condition` for the rows of the view, and fails for all others.
+    /// A condition over a row of the table that is `condition` for the rows of the view, and fails
+    /// for all others.
     pub fn refusing_hidden_rows(&self, condition: HirScalar) -> HirScalar {
         let message = format!(
             "conflicting row is not visible through view \"{}\"",

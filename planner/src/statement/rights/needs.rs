@@ -28,11 +28,11 @@ use plan::Mir;
 use repr::{GlobalId, RoleId, SqlError};
 use std::collections::BTreeSet;
 
-/// What a statement needs.
+/// The privileges on relations that a statement needs.
 #[derive(Clone, Debug, Default)]
 pub struct Needs(BTreeSet<Need>);
 
-/// A privilege on a relation. Those of the session's role sort first, so that it learns nothing
+/// A privilege on a relation. The needs of the session's role sort first, so that it learns nothing
 /// about the inputs of a view that it may not use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Need {
@@ -44,7 +44,7 @@ pub(super) struct Need {
     usage: AccessKind,
 }
 
-/// Who needs a privilege.
+/// The role that must hold a privilege.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Holder {
     Session,
@@ -57,7 +57,7 @@ pub(super) enum Holder {
     },
 }
 
-/// What a statement does with a relation. That decides what it does with the inputs of a view.
+/// How a statement accesses a relation. For a view, this decides how its inputs are accessed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum AccessKind {
     LookUp,
@@ -78,7 +78,7 @@ impl Holder {
 }
 
 impl Needs {
-    /// What a query of these relations needs.
+    /// The privileges that a query of these relations needs.
     ///
     /// # Errors
     /// If the definition of a view cannot be planned.
@@ -300,7 +300,8 @@ impl Needs {
                     self.write(catalog, (*table, &[]), Privileges::TRUNCATE);
                 }
             }
-            // Its dataflow computes the view, and the errors of its key quote the view's rows.
+            // The index's dataflow computes the view, and the errors of its key quote the view's
+            // rows.
             DdlPlan::CreateIndex(create) => {
                 let on = catalog.item(create.on);
                 if on.is_some_and(|on| {
@@ -310,7 +311,7 @@ impl Needs {
                 }
             }
             DdlPlan::CreateRetaining { create, .. } => self.add_ddl(create, catalog),
-            // They read no rows.
+            // These statements read no rows.
             DdlPlan::CreateTable(_)
             | DdlPlan::CreateTableFromPrepared { .. }
             | DdlPlan::CreateView(_)

@@ -13,7 +13,7 @@ use syntax::parse::parse_generated_query;
 /// The query behind a list. Rows are ordered by its first two columns.
 pub(super) struct Listing {
     query: &'static str,
-    /// What LIKE looks at.
+    /// The column that LIKE filters on.
     like: &'static str,
 }
 

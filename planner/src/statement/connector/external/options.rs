@@ -4,7 +4,7 @@ use catalog::external::{Connection, ConnectionValue, System};
 use repr::{SqlError, SqlState};
 use syntax::error::unsupported_feature;
 
-/// What an option of a connection may be.
+/// The kind of value that a connection option takes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OptionKind {
     /// Text, or a secret that has it.

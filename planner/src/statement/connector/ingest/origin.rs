@@ -1,4 +1,4 @@
-//! What comes after FROM in CREATE SOURCE: planned, and as text again.
+//! Plans the FROM clause of CREATE SOURCE, and prints it back as SQL.
 
 use super::webhook::webhook_sql;
 use crate::session::SessionView;

@@ -73,7 +73,7 @@ impl NewTable {
     }
 }
 
-/// What SHOW CREATE TABLE says after the columns of a table that a source writes.
+/// The clause that SHOW CREATE TABLE prints after the columns of a table that a source writes.
 pub(crate) fn from_source_sql(catalog: &Catalog, table: &Item) -> Option<String> {
     let upstream = catalog.rules.upstream_of(table.id)?;
     let source = catalog.item(upstream.source)?;

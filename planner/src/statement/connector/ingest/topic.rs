@@ -11,7 +11,7 @@ use syntax::ast::sql::ObjectName;
 use syntax::ast::{FormatClause, MessageClauses};
 use syntax::name::Name;
 
-/// Its columns are known when the session has the schemas.
+/// A table for a topic. Its columns are known once the session has fetched the schemas.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WantedTopic {
     pub into: (SchemaId, String),
@@ -19,7 +19,7 @@ pub struct WantedTopic {
     pub value: FormatClause<GlobalId>,
     pub included: Vec<(Included, Option<String>)>,
     pub envelope: Envelope,
-    /// One more new table.
+    /// A second new table, which receives the errors.
     pub errors_into: Option<(SchemaId, String)>,
 }
 

@@ -237,7 +237,7 @@ fn drop_column_at(
     let on = format!("{part} of table {}", draft.item.name);
     let mut needed = computed;
     needed.extend(remove_keys(session, draft, &keys, Some(&on)));
-    // Its own rule and the constraints that name it go with it.
+    // Drop the column's generation rule and the constraints that name the column.
     draft.rules.retain(|rule| match rule {
         Rule::Check(check) => !check.columns.contains(&at),
         Rule::Generated(generated) => generated.column != at,
@@ -285,7 +285,8 @@ fn refuses_null(session: &SessionView<'_>, domain: GlobalId) -> bool {
         .any(|ty| ty.as_domain().is_some_and(|domain| domain.not_null))
 }
 
-/// The generated columns whose expressions name a column. Those of UNIQUE indexes go with it.
+/// The generated columns whose expressions name a column. Hidden columns of UNIQUE indexes are
+/// dropped with that column.
 pub(super) fn computed_from(session: &SessionView<'_>, draft: &Draft, column: usize) -> Vec<usize> {
     let generated = draft.rules.iter().filter_map(|rule| match rule {
         Rule::Generated(generated) => Some(generated),
@@ -335,7 +336,7 @@ pub(super) fn uses_column(
     column: usize,
 ) -> bool {
     let number = i16::try_from(column + 1).unwrap_or(i16::MAX);
-    // Whatever cannot be planned is not known to do without the column.
+    // Assume that a definition which cannot be planned uses the column.
     let uses = |mentions: Result<Mentions, SqlError>| {
         mentions.map_or(true, |mentions| mentions.use_column(relation, number))
     };

@@ -123,7 +123,7 @@ pub(super) fn add_key(
         check_index(&draft.table.columns[*column].ty)?;
     }
     let mut taken = taken_names(session, draft.item.schema);
-    // Those that the same statement has dropped.
+    // The names of keys that this statement has dropped are free again.
     let before = session.catalog.item(draft.item.id);
     let before = before.map(|item| keys_of(item)).unwrap_or_default();
     before.iter().for_each(|key| taken.release(&key.name));

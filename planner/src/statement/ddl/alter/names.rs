@@ -84,8 +84,8 @@ pub(crate) fn with_new_names(
 /// Items, and the rules of tables.
 type RewrittenDefinitions = (Vec<Item>, Vec<(GlobalId, Vec<Rule>)>);
 
-/// Items and rules of tables whose texts are others after a type has another name, or one of its
-/// labels or fields. Those that do not have the old word in their texts are not looked at.
+/// The items and table rules whose texts change when a type, a label or a field is renamed. Texts
+/// that do not contain the old `word` are skipped.
 pub(crate) fn after_type_change(
     before: &Catalog,
     after: &Catalog,
@@ -194,7 +194,7 @@ impl<'a> Renaming<'a> {
                 }
             }
             ItemKind::Source(_) | ItemKind::Sink(_) => {}
-            // It has no stored text.
+            // A sequence has no stored text.
             ItemKind::Sequence(_) => return Ok(item),
         }
         item.create_sql = create_sql(self.after, &item);

@@ -1,4 +1,4 @@
-//! What uses columns whose types have changed: constraints, generated columns and indexes.
+//! The dependents of columns whose types have changed: constraints, generated columns and indexes.
 //!
 //! Each must have a meaning for the new types. That is decided after all actions of the statement,
 //! because an expression or a foreign key may fit only when all of its columns have changed.
@@ -110,7 +110,8 @@ fn recompute(
     }
 }
 
-/// The types of the foreign keys from and to the table. Whoever writes the rows checks the values.
+/// Checks the types of the foreign keys from and to the table. The values are checked when the rows
+/// are written.
 fn check_foreign_keys(after: &Catalog, draft: &Draft) -> Result<(), SqlError> {
     let id = draft.item.id;
     let own = draft.rules.iter().filter_map(Rule::as_foreign_key);

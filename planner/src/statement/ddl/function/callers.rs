@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use syntax::name::quote;
 
-/// What has a text that can call functions.
+/// An object whose stored text can call functions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Caller {
     /// Also a materialized one.
@@ -51,11 +51,11 @@ pub enum Caller {
         column: usize,
     },
     Domain(GlobalId),
-    /// Its signature, its defaults, and a body that is not a string.
+    /// A function's signature, its defaults, and a body that is not a string.
     Function(GlobalId),
 }
 
-/// What the names of a caller mean.
+/// The objects that the names in a caller's text resolve to.
 #[derive(Debug, Default)]
 pub struct Bindings {
     /// Functions, also indirect ones, and the relations and types that they name.
@@ -91,7 +91,7 @@ pub fn may_call(catalog: &Catalog, sql: &str) -> bool {
             || sql.contains(".\"") && quoted.any(|name| sql.contains(&name)))
 }
 
-/// What a view names, if it may call functions.
+/// The objects that a view names, if it may call functions.
 pub(crate) fn view_mentions(catalog: &Catalog, view: &Item) -> Result<Mentions, SqlError> {
     match view.query_sql().filter(|sql| may_call(catalog, sql)) {
         Some(sql) => mentions_of_query(catalog, view.id, sql),
@@ -234,7 +234,7 @@ pub(super) fn texts<'a>(catalog: &'a Catalog, item: &'a Item) -> Vec<(Caller, &'
                 },
                 &rule.sql,
             )),
-            // That of a UNIQUE index is also a hidden column.
+            // The predicate of a UNIQUE index is also a hidden column.
             Rule::IndexPredicate { index, sql } => {
                 catalog.item(*index).map(|_| (Caller::Index(*index), sql))
             }
@@ -249,7 +249,7 @@ pub(super) fn texts<'a>(catalog: &'a Catalog, item: &'a Item) -> Vec<(Caller, &'
         .collect()
 }
 
-/// What each default of a function names, and then its body, unless that is a string.
+/// The objects named by each default of a function, then by its body unless that is a string.
 pub(super) fn function_mentions(
     catalog: &Catalog,
     function: &Arc<UserFunction>,
@@ -372,7 +372,7 @@ impl Caller {
         }
     }
 
-    /// What messages call it.
+    /// The caller's name in messages.
     pub(crate) fn name(self, catalog: &Catalog) -> String {
         let (whole, item) = (
             object_name(catalog, self.object()),
@@ -404,7 +404,7 @@ impl Caller {
     }
 }
 
-/// What messages call a function, a type or an item.
+/// The name of a function, a type or an item in messages.
 pub(crate) fn object_name(catalog: &Catalog, id: GlobalId) -> String {
     match catalog.functions.get(id) {
         Some(function) => format!("function {}", described(catalog, function)),

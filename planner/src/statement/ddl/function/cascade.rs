@@ -1,5 +1,5 @@
-//! What a DROP takes along because of functions: their callers, and functions that depend on what
-//! is dropped.
+//! DROP cascades through functions: to the callers of dropped functions, and to functions that
+//! depend on dropped objects.
 
 use super::Affected;
 use super::callers::{Caller, callers, object_name};

@@ -16,7 +16,7 @@ pub(crate) struct Names<'a> {
     table: String,
     /// Constraints of this table: their names must differ.
     own: BTreeSet<String>,
-    /// Those of them that this statement has named.
+    /// The names in `own` that this statement has assigned.
     made: BTreeSet<String>,
 }
 

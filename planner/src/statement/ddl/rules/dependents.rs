@@ -1,5 +1,4 @@
-//! What other statements have to know of foreign keys and UNIQUE indexes: DROP, TRUNCATE, SET
-//! CONSTRAINTS.
+//! Foreign keys and UNIQUE indexes as they affect DROP, TRUNCATE and SET CONSTRAINTS.
 
 use super::key::remove_key;
 use crate::names::PathEntry;
@@ -98,7 +97,7 @@ pub(crate) fn referring<'a>(
     found
 }
 
-/// What is left of the tables that lose these keys and foreign keys.
+/// The remaining definitions of the tables that lose these keys and foreign keys.
 pub(crate) fn losses(
     session: &SessionView<'_>,
     keys: &[GlobalId],

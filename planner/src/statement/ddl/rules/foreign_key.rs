@@ -39,7 +39,7 @@ impl ForeignKeyDraft<'_> {
     }
 }
 
-/// What a key of a table is called, with its columns.
+/// The table that a foreign key references.
 struct ReferencedKey<'t> {
     id: GlobalId,
     name: &'t str,

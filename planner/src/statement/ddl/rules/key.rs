@@ -17,7 +17,7 @@ use syntax::name::quote;
 /// A column of a key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyPart {
-    /// Its place in the table.
+    /// The column's position in the table.
     pub column: usize,
     /// Whether clients see the column; otherwise it has the values of an expression.
     pub is_plain: bool,
@@ -45,7 +45,8 @@ pub fn key_parts(rules: &[Rule], table: &Item, key: &KeyConstraint) -> Vec<KeyPa
     key.columns[..shown].iter().map(part).collect()
 }
 
-/// An expression of a partial index that cannot fail for rows outside of the index: it is NULL there.
+/// An expression of a partial index that cannot fail for rows outside of the index: it is NULL
+/// there.
 pub fn for_indexed_rows(
     value: ScalarExpr,
     predicate: ScalarExpr,

@@ -1,4 +1,4 @@
-//! What every new row of a table passes, whatever writes it.
+//! The rules applied to every new row of a table, whichever statement writes it.
 
 use super::key::for_indexed_rows;
 use super::predicate_of;
@@ -31,7 +31,7 @@ pub struct RowRules {
     not_null: Vec<usize>,
     /// Names and conditions of CHECK constraints. The first one that is violated is reported.
     checks: Vec<(String, ScalarExpr)>,
-    /// What new values of columns that have a domain satisfy.
+    /// The domain constraints that new column values must satisfy.
     domains: Vec<(DomainRule, ScalarExpr)>,
 }
 
@@ -67,7 +67,7 @@ impl RuleViolation<'_> {
                 );
                 (SqlState::CHECK_VIOLATION, message)
             }
-            // It says nothing about the row.
+            // A domain violation does not show the failing row.
             RuleViolation::Domain(rule) => return rule.error(),
         };
         let values: Vec<String> = row.iter().map(|value| shown(value.as_deref())).collect();
@@ -224,7 +224,7 @@ impl RowRules {
         })
     }
 
-    /// Only that columns are not NULL, except some.
+    /// Only the NOT NULL rules, without those of exempt columns.
     pub fn not_null_except(&self, is_exempt: impl Fn(usize) -> bool) -> RowRules {
         let is_generated = |column| self.generated.iter().any(|(c, _)| *c == column);
         let not_null = self.not_null.iter().copied();

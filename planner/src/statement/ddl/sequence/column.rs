@@ -45,7 +45,7 @@ impl ColumnSequence {
 }
 
 impl ColumnSequence {
-    /// Its first number, and the distance to the next one.
+    /// The sequence's start value and increment.
     pub fn beginning(&self) -> (i64, i64) {
         (self.sequence.start, self.sequence.increment)
     }

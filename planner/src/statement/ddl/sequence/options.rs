@@ -6,7 +6,7 @@ use repr::{SqlError, SqlState, SqlType};
 use syntax::ast::SequenceOption;
 use syntax::ast::sql::ObjectName;
 
-/// What is given, each at most once. `Some(None)` stands for NO MINVALUE and the like.
+/// The given options, each at most once. `Some(None)` stands for NO MINVALUE and the like.
 #[derive(Default)]
 pub(crate) struct Options {
     ty: Option<SqlType>,

@@ -16,12 +16,12 @@ use syntax::ast::{AlterAction, ConstraintNotes, ObjectKind};
 use syntax::error::unsupported_feature;
 use syntax::name::quote;
 
-/// What is dropped before the types.
+/// The changes to make before the types are dropped.
 #[derive(Default)]
 pub(super) struct Cascade {
     /// Tables that lose columns or defaults.
     pub tables: Vec<AlterPlan>,
-    /// What does not use the types any more.
+    /// Objects that no longer use the types after these changes.
     pub freed: Vec<GlobalId>,
 }
 

@@ -1,7 +1,7 @@
 //! Composite types: records whose fields have names.
 //!
-//! Their values are stored as records, field by field. So a field cannot be added or removed while
-//! a column has the type.
+//! Composite values are stored as records, field by field. So a field cannot be added or removed
+//! while a column has the type.
 
 use super::usage::users;
 use super::{AlterTypePlan, TypePlan};
@@ -123,7 +123,7 @@ fn attribute_type(
         let message = format!("column \"{name}\" has pseudo-type {ty}");
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
     }
-    // They are read and written with the names in the catalog.
+    // Values of types such as `regclass` need the catalog for input and output.
     if has_names(ty) {
         let what = format!("an attribute of type {ty}");
         return Err(unsupported_feature(what)

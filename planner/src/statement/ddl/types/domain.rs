@@ -113,8 +113,8 @@ fn put(expr: &mut HirScalar, value: &HirScalar) {
     }
 }
 
-/// What a value of the domain has to satisfy, in PostgreSQL's order: first NOT NULL, then what the
-/// domains below demand.
+/// The constraints on a value of the domain, in PostgreSQL's order: NOT NULL first, then those of
+/// the base domains.
 pub(crate) fn conditions(catalog: &Catalog, id: GlobalId) -> Result<Vec<Condition>, SqlError> {
     let (mut required, mut checks) = (vec![], vec![]);
     let base = catalog.types.get(id).and_then(|ty| ty.as_domain());
@@ -138,8 +138,7 @@ pub(crate) fn conditions(catalog: &Catalog, id: GlobalId) -> Result<Vec<Conditio
     Ok(required)
 }
 
-/// What a value of a composite type has to satisfy because of the domains of its fields. NULL has
-/// no fields.
+/// The constraints that a composite value gets from the domains of its fields. NULL has no fields.
 pub(crate) fn field_conditions(
     catalog: &Catalog,
     ty: &SqlType,
@@ -279,7 +278,7 @@ pub(super) fn create_domain(
             other => return Err(not_for_domains(other)),
         }
     }
-    // It keeps the default that the domain below has now.
+    // Without a default of its own, the domain copies the current default of its base domain.
     let below = over.and_then(|over| inherited_default(session.catalog, over));
     domain.default = domain.default.or(below.map(str::to_owned));
     let ty = UserType {

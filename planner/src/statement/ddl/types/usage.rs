@@ -1,4 +1,4 @@
-//! What uses a type, so that it cannot be dropped.
+//! The objects that use a type and so prevent dropping it.
 
 use crate::session::SessionView;
 use crate::statement::ddl::function::Affected;
@@ -75,7 +75,7 @@ pub(super) fn is_of_type(ty: &UserType, at: usize, column: &Column, rules: &[Rul
     !column.is_dropped() && (column.ty.mentions(ty.id.oid()) || rules.iter().any(has_domain))
 }
 
-/// What uses a type, as PostgreSQL describes it.
+/// The objects that use a type, described in PostgreSQL's words.
 pub(super) fn users(catalog: &Catalog, ty: &UserType) -> Vec<(GlobalId, String)> {
     let name = full_name(catalog, ty);
     // Another database may have a type with the same full name.
