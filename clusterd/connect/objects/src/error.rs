@@ -1,4 +1,4 @@
-//! What can go wrong, with SQLSTATEs and hints.
+//! The crate's errors, with SQLSTATEs and hints.
 
 use repr::SqlError;
 use repr::SqlState;
@@ -102,7 +102,7 @@ impl Error {
         }
     }
 
-    /// What a person can do.
+    /// Advice for the user on fixing the error.
     pub fn hint(&self) -> Option<String> {
         let hint = match self {
             Error::Address(error) if matches!(**error, connect::Error::ForbiddenAddress { .. }) => {

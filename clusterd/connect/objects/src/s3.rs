@@ -30,8 +30,8 @@ pub use select::{KEYS_MAX, Selection};
 pub const REQUEST_BYTES_MAX: usize = 8 << 20;
 /// As in S3.
 const KEY_BYTES_MAX: usize = 1024;
-/// Of an endpoint, a credential, an ETag or the token of a listing. Longer ones do not fit a
-/// request.
+/// The maximum length of an endpoint, a credential, an ETag or the token of a listing. Longer ones
+/// do not fit a request.
 const WORD_BYTES_MAX: usize = 8192;
 /// For a request with its retries.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -108,7 +108,8 @@ impl Login {
         self.timeout.unwrap_or(DEFAULT_TIMEOUT)
     }
 
-    /// Keys or a web identity are always set, if only empty keys: else the client would ask a metadata service.
+    /// Keys or a web identity are always set, if only empty keys: else the client would ask a
+    /// metadata service.
     fn builder(&self) -> Result<AmazonS3Builder, Error> {
         let builder = AmazonS3Builder::new();
         Ok(match (self.credential()?, &self.web_identity) {

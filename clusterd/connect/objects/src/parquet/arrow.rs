@@ -1,5 +1,5 @@
-//! What integers mean for which Parquet has no type, by the Arrow schema that writers add to a
-//! file: durations, and times in units that Parquet lacks.
+//! Reads the Arrow schema that writers add to a file, to interpret integers for which Parquet has
+//! no type: durations, and times in units that Parquet lacks.
 //!
 //! The schema is a FlatBuffer (`Message.fbs` and `Schema.fbs` of Arrow) in base64. Its fields
 //! without children are the leaf columns of the file, in their order. Arrow's own reader would
@@ -19,7 +19,7 @@ const TIMESTAMP: u8 = 10;
 const DURATION: u8 = 18;
 const MILLISECOND: u16 = 1;
 
-/// What the integers of a leaf column count.
+/// The meaning of the integers in a leaf column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IntegerMeaning {
     /// Arrow has written the file, and its schema is missing or damaged.

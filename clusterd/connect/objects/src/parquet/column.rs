@@ -24,7 +24,7 @@ pub(super) struct Column {
     value: usize,
 }
 
-/// Those of the column's type are used.
+/// Value buffers. Only the one for the column's type is used.
 #[derive(Default)]
 struct Values {
     bools: Vec<bool>,

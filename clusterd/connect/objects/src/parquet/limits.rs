@@ -10,7 +10,7 @@ use super::thrift::{I32, LIST, STRUCT, Thrift};
 use crate::Error;
 use crate::error::damaged;
 
-/// Of groups in the schema.
+/// The maximum nesting of groups in the schema.
 pub(super) const DEPTH_MAX: usize = 64;
 /// Writers make pages of about 1 MB, or of one value.
 const PAGE_BYTES_MAX: usize = 256 << 20;
@@ -42,7 +42,7 @@ pub(super) fn check_footer(footer: &[u8]) -> Result<(), Error> {
     })
 }
 
-/// What the headers of a column chunk's pages say.
+/// The sizes that the page headers of a column chunk declare.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Sizes {
     /// NULLs included.

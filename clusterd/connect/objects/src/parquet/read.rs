@@ -19,13 +19,13 @@ use crate::error::damaged;
 /// The end of a file: the length of the footer, and `PAR1`.
 pub const TAIL_BYTES: u64 = 8;
 const FOOTER_BYTES_MAX: usize = 64 << 20;
-/// Of the wanted columns of a row group, as they are stored. They are in memory together.
+/// The maximum stored size of a row group's selected columns, which are in memory together.
 const GROUP_BYTES_MAX: usize = 1 << 30;
 /// About so many values of a column are decoded at a time.
 const BATCH_VALUES: usize = 1024;
 /// Fewer, if they would be larger than this.
 const BATCH_BYTES: usize = 16 << 20;
-/// Of the file's columns that an error names.
+/// The maximum number of the file's columns that an error lists.
 const NAMES_SHOWN: usize = 20;
 
 /// A value for a column of the table.

@@ -1,4 +1,4 @@
-//! What the values of a column mean, and their text.
+//! The logical types of columns, and the text form of their values.
 
 use std::fmt::Write;
 
@@ -10,7 +10,7 @@ use repr::{Date, Datum, Interval, PgTimestamp, SqlType, Time, Uuid};
 
 use super::arrow::IntegerMeaning;
 
-/// Of a decimal. The widest that writers make has 32.
+/// The maximum width of a decimal. Writers use at most 32 bytes.
 const DECIMAL_BYTES_MAX: usize = 64;
 const SCALE_MAX: usize = 1000;
 const JULIAN_DAY_OF_1970: i64 = 2_440_588;
@@ -30,7 +30,7 @@ pub(super) enum Raw<'a> {
 /// The meaning of a column's values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scalar {
-    /// What the stored type says.
+    /// The physical type alone gives the meaning.
     Plain,
     Unsigned,
     Decimal {
@@ -120,7 +120,8 @@ impl Scalar {
                 decimal(&number.to_be_bytes(), scale, out)
             }
             (Scalar::Decimal { scale }, Raw::Bytes(bytes), _) => decimal(bytes, scale, out),
-            // Parquet has no infinities. Writers use the ends of the range; DuckDB negates the upper one.
+            // Parquet has no infinities. Writers use the ends of the range; DuckDB negates the
+            // upper one.
             (Scalar::Date, Raw::Int32(i32::MAX), _)
             | (Scalar::Timestamp { .. }, Raw::Int64(i64::MAX), _) => {
                 quoted(Datum::Date(Date::INFINITY), out)

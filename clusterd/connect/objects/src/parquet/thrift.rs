@@ -3,14 +3,14 @@
 use crate::Error;
 use crate::error::damaged;
 
-/// Of structures and lists. Parquet's have less than ten.
+/// The maximum nesting of structures and lists. Parquet needs fewer than ten levels.
 const DEPTH_MAX: usize = 64;
 
 pub(super) const I32: u8 = 5;
 pub(super) const LIST: u8 = 9;
 pub(super) const STRUCT: u8 = 12;
 
-/// What is left of a text in Thrift's compact protocol.
+/// The unread rest of a message in Thrift's compact protocol.
 pub(super) struct Thrift<'a>(pub &'a [u8]);
 
 impl<'a> Thrift<'a> {

@@ -26,15 +26,15 @@ pub type TextOf<'a> = &'a dyn Fn(&SqlType, Datum<'_>) -> String;
 pub struct Writer {
     file: SerializedFileWriter<Vec<u8>>,
     columns: Vec<Column>,
-    /// Of the rows that wait for their row group: about their size in the file before compression,
-    /// and in memory.
+    /// The approximate size of the rows buffered for the next row group: uncompressed in the file
+    /// (`pending`), and in memory (`held`).
     pending: usize,
     held: usize,
 }
 
 struct Column {
     name: String,
-    /// Of the elements, if it is a list.
+    /// The column's type, or the element type of a list.
     ty: SqlType,
     is_list: bool,
     stored: Stored,
@@ -51,7 +51,7 @@ enum Stored {
     Text,
 }
 
-/// Those of the column's type are used.
+/// A column's levels and values. Only the value buffer for the column's type is used.
 #[derive(Default)]
 struct Values {
     definition: Vec<i16>,

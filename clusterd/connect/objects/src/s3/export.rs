@@ -21,13 +21,13 @@ pub struct Export {
     id: u128,
     layout: Layout,
     files: Vec<File>,
-    /// Of the file that is being written: what has not been sent, and its size so far.
+    /// The unsent bytes of the current file. `bytes` is that file's size so far.
     buffer: Vec<u8>,
     bytes: u64,
     written: Written,
 }
 
-/// What may be in the bucket.
+/// The objects and the upload that this export may have left in the bucket.
 #[derive(Default)]
 struct Written {
     keys: Vec<Path>,
@@ -71,7 +71,7 @@ impl Export {
         Ok(())
     }
 
-    /// Completes the current file. What is written next begins another.
+    /// Completes the current file. The next write begins another.
     pub async fn end_file(&mut self) -> Result<(), Error> {
         let (name, key) = self.current()?;
         let rest = std::mem::take(&mut self.buffer);
@@ -182,7 +182,7 @@ impl Written {
         while let Some(key) = self.keys.last() {
             match bucket.store.delete(key).await {
                 Ok(()) | Err(object_store::Error::NotFound { .. }) => drop(self.keys.pop()),
-                // The others would fail in the same way, each after its retries.
+                // The remaining deletes would fail in the same way, each after its retries.
                 Err(_) => self.keys.clear(),
             }
         }

@@ -140,7 +140,7 @@ impl HttpService for Pinned {
     }
 }
 
-/// Of an answer only the status and the code are kept: its text may repeat the session token.
+/// Keeps only the status and the code of a response: its text may repeat the session token.
 pub(super) fn failure(error: &object_store::Error, url: String) -> Error {
     let cause = root_cause(error);
     let status = cause.strip_prefix("Server returned non-2xx status code: ");

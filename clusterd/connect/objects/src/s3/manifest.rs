@@ -7,7 +7,7 @@ pub(super) const NAME: &str = "_clusterd_manifest.json";
 pub(super) const VERSION: u32 = 1;
 const FILE_PREFIX: &str = "clusterd-";
 
-/// What a reader must know to read the files.
+/// The format details that a reader of the files needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
     /// As in the option FORMAT.

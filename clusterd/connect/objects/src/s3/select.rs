@@ -1,4 +1,4 @@
-//! Which objects a COPY FROM reads.
+//! Selects the objects that a COPY FROM reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ pub const KEYS_MAX: usize = 100_000;
 /// versions of its rows.
 const TABLE_LOGS: [&str; 2] = ["_delta_log", ".hoodie"];
 
-/// What a statement says besides the address.
+/// The statement's options that select objects, apart from the address.
 pub struct Selection<'a> {
     /// Keys below the prefix. If there are any, nothing is listed.
     pub files: &'a [String],
@@ -177,7 +177,7 @@ impl Bucket {
                     let url = object.url.clone();
                     return Err(Error::Unfinished { url });
                 }
-                // The others are left from exports that have failed.
+                // Files that no manifest lists are left over from failed exports.
                 true => exported.contains(name),
                 // Empty objects mark folders, or the end of other programs' exports.
                 false => object.size > 0,
