@@ -131,7 +131,7 @@ fn cancel_through(mesh: &Mesh, asked: usize, key: &[u8], running: Running) -> Re
     })
 }
 
-/// Whoever does not know the secret cancels nothing.
+/// A cancel request with the wrong secret cancels nothing.
 fn wrong_secret(mesh: &Mesh, home: usize, other: usize) -> Result<()> {
     let session = Session::open(mesh.node(home).sql_addr())?;
     let mut key = session.key.clone();
@@ -250,7 +250,7 @@ fn cancel_forwarded(mesh: &Mesh, home: usize, third: usize, statement: &'static 
     within(&ended, CANCELLED_WITHIN, &["57014"], &what)
 }
 
-/// The others stand still: no statement of the one that is left waits for ever.
+/// While all other nodes are paused, no statement on the remaining node waits for ever.
 fn alone(mesh: &Mesh, home: usize) -> Result<()> {
     let mut session = Session::open(mesh.node(home).sql_addr())?;
     let begin_stale = begin_stale(session.state(FALLBACK_PROBE)? != UNKNOWN_SETTING);
@@ -274,7 +274,7 @@ fn alone(mesh: &Mesh, home: usize) -> Result<()> {
             let ended = session.timed(read)?;
             within(&ended, ENDS_WITHIN, &["00000"], "a stale read")?;
         }
-        // It needs a dataflow, and that the CLUSTER's leader.
+        // This query needs a dataflow, and so the CLUSTER's leader.
         session.state("set clusterd.execution = 'dataflow'")?;
         let ended = session.timed("select v % 7, count(*) from t group by 1")?;
         let states = ["00000", "57P03"];

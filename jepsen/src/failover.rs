@@ -2,8 +2,9 @@
 //!
 //! Per round one node is killed under load: ENV's leader, the CLUSTER's leader, or a node that is
 //! both. Probes on the surviving gateways ask every few milliseconds; a round's figure is that of
-//! the probe that waited longest. Reads must only be late. A write may end with an honest
-//! "unknown"; what was acknowledged is there, once. No survivor builds a dataflow.
+//! the probe that waited longest. Reads may be delayed but must not fail. A write may end with an
+//! unknown outcome; an acknowledged write must be there exactly once. No survivor builds a
+//! dataflow.
 
 pub mod probe;
 pub mod report;
@@ -176,7 +177,7 @@ async fn one_round(
     if !options.graceful {
         node.signal(libc::SIGKILL);
     }
-    // What began after this cannot have been answered by the dead.
+    // A killed node cannot have answered a request that began after this instant.
     let fault = Instant::now();
     let ended = tokio::task::block_in_place(|| {
         if options.graceful {
@@ -238,8 +239,9 @@ async fn find(mesh: &mut Mesh, victim: Victim) -> Result<usize> {
             Victim::Both if env == cluster => return Ok(env),
             Victim::Env | Victim::Cluster | Victim::Both => {}
         }
-        // Whoever takes over: in time it is, or is not, the other leader. By turns: not all nodes
-        // vote in a CLUSTER's group, and the most patient one never leads ENV.
+        // Kill leaders until the two are on the same node, or on different nodes, as required.
+        // Alternate between them: not all nodes vote in a CLUSTER's group, and the node with the
+        // longest election timeout never leads ENV.
         let leader = if step % 2 == 0 { env } else { cluster };
         tokio::task::block_in_place(|| mesh.node_mut(leader).kill9());
         settled_without(mesh, leader).await?;

@@ -33,7 +33,7 @@ const SETUP: &str = "
     create materialized view v_join as select l.a, s.v from loose l join small s on s.k = l.a;
     create index v_join_a on v_join (a)";
 
-/// What a start over a damaged copy must still answer.
+/// Queries that a server started on a damaged copy must still answer.
 const QUESTIONS: [&str; 7] = [
     "select * from small",
     "select * from loose",

@@ -1,4 +1,4 @@
-//! What the clients of a run asked and were answered, and what was broken meanwhile.
+//! The history of a run: the clients' requests and responses, and the injected faults.
 //!
 //! A [`Recorder`] collects it. The verdict, the exports and the report are functions of the
 //! [`History`] alone, so a saved one is judged exactly like a fresh one.
@@ -32,7 +32,7 @@ pub const INITIAL: i64 = 0;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History {
     pub run: Run,
-    /// Those of the workloads `append` and `register`.
+    /// The transactions of the workloads `append` and `register`.
     pub transactions: Vec<Transaction>,
     pub faults: Vec<Fault>,
     /// The requests of all workloads.
@@ -49,7 +49,7 @@ pub struct Run {
     pub seed: u64,
     pub nodes: Vec<String>,
     pub workloads: Vec<String>,
-    /// What `jepsen plant` has changed.
+    /// The changes that `jepsen plant` has made.
     pub planted: Vec<String>,
 }
 
@@ -71,9 +71,9 @@ pub struct Transaction {
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     Ok,
-    /// It certainly did not happen.
+    /// The transaction certainly did not commit.
     Fail,
-    /// It may have happened, or may happen yet.
+    /// The transaction may have committed, or may still commit.
     Unknown,
 }
 
@@ -182,7 +182,7 @@ pub fn create_dir(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// What is no number becomes a value that nobody writes, and so an anomaly.
+/// Text that is not a number becomes a value that nobody writes, and so an anomaly.
 pub fn parse_value(text: &str) -> i64 {
     text.parse().unwrap_or(i64::MAX)
 }

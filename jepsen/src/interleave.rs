@@ -1,11 +1,11 @@
 //! The interleaving checker: a few small transactions, run in every order of their steps.
 //!
-//! A case is drawn from the seed ([`themes`]) or written down with its expected outcome ([`fixed`]).
-//! The [`runner`] sends its steps in the order of one schedule, and records a [`history`]. That
-//! history must equal a serial run of the same statements on the same server ([`serial`]), and must
-//! have no needless failures or waits ([`progress`]). A case that fails is run again with ever
-//! fewer steps, and printed with the command that repeats it. With three nodes, [`outages`] adds
-//! cases in which nodes stop.
+//! A case is drawn from the seed ([`themes`]) or written down with its expected outcome
+//! ([`fixed`]). The [`runner`] sends its steps in the order of one schedule, and records a
+//! [`history`]. That history must equal a serial run of the same statements on the same server
+//! ([`serial`]), and must have no needless failures or waits ([`progress`]). A case that fails is
+//! run again with ever fewer steps, and printed with the command that repeats it. With three nodes,
+//! [`outages`] adds cases in which nodes stop.
 //!
 //! Caveat: the server is its own reference, so a statement that is wrong without any concurrency is
 //! noticed only by a fixed case.

@@ -2,8 +2,8 @@
 //!
 //! Several sessions write through every path: single rows, rows of several megabytes, multi-row
 //! statements, COPY, read-modify-write transactions, transfers, DDL. The server is killed, every
-//! third time in the middle of a write to its log, and started again over its directory. What it
-//! shows is compared with what it had answered:
+//! third time in the middle of a write to its log, and started again over its directory. Its data
+//! is then compared with its earlier responses:
 //! - acknowledged: there, exactly once, complete;
 //! - refused, or never committed: not there;
 //! - unknown (the connection broke at the commit): there completely, or not at all;
@@ -25,7 +25,7 @@ use rand::{RngExt, SeedableRng};
 use crate::parts::Parts;
 use load::{Client, Record};
 
-/// What exists before the first round.
+/// Creates the objects that the first round needs.
 const SETUP: &str = "
     create table entry (client int, seq bigint, note text);
     create table batch (client int, seq bigint, n int, primary key (client, seq, n));
@@ -48,7 +48,7 @@ const SETUP: &str = "
 const CLIENTS: usize = 8;
 /// Every so many rounds the process dies in the middle of a write.
 const CUT_EVERY: usize = 3;
-/// So far behind the end of the log it is when the order to die is given.
+/// How many bytes past the current end of the log the fatal write is cut.
 const CUT_BEHIND: std::ops::RangeInclusive<u64> = 2 << 20..=8 << 20;
 /// The same with `--parts`, where large rows bypass the log.
 const CUT_BEHIND_PARTS: std::ops::RangeInclusive<u64> = 1..=64 << 10;
@@ -211,7 +211,7 @@ async fn one_round(
     verify::empty(&sql, known, round.is_multiple_of(EMPTY_EVERY)).await
 }
 
-/// Lets all clients write for a random time, then kills the server; what they recorded.
+/// Lets all clients write for a random time, then kills the server. Returns the clients' records.
 async fn load_until_killed(
     server: &mut Server,
     clients: &mut Vec<Client>,

@@ -99,7 +99,7 @@ async fn main() -> ExitCode {
     let command = match Arguments::try_parse() {
         Ok(arguments) => arguments.command,
         Err(error) if error.use_stderr() => {
-            // It quotes the argument that it did not expect.
+            // clap quotes the unexpected argument, which may be a URL with a password.
             eprint!("{}", endpoint::redact_urls(&error.to_string()));
             return Verdict::Unknown.into();
         }

@@ -34,7 +34,7 @@ const TURNS_PER_UPGRADE: usize = 5;
 const QUIET_WITHIN: Duration = Duration::from_secs(20);
 /// How long the workloads may take to succeed again after the last fault.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
-/// What must be zero on every node when no statement runs.
+/// Metrics that must be zero on every node when no statement runs.
 const LEFT_BEHIND: [&str; 2] = ["clusterd_read_holds", "clusterd_pending_peeks"];
 /// With `--parts`. The tables of the workloads are small.
 const TAIL_BYTES: usize = 4 << 10;
@@ -256,7 +256,7 @@ async fn clients_and_faults(
     Ok(())
 }
 
-/// What must hold when all is over.
+/// Checks the invariants that must hold at the end of a run.
 async fn final_checks(
     options: &Options,
     mesh: &mut Mesh,

@@ -40,7 +40,7 @@ const TRANSACTIONAL: [(&str, &str); 3] = [
     ),
 ];
 
-/// These are meant to stop writers only briefly, or not at all.
+/// Migrations that should block writers only briefly, or not at all.
 const ONLINE: [&str; 4] = [
     "alter table big add constraint counts check (n >= 0) not valid",
     "alter table big validate constraint counts",

@@ -4,9 +4,10 @@
 //! with the one-shot answer of the interpreter (`SET clusterd.execution = 'interpreter'`), now and
 //! then with the one-shot answers of the server's own choice and of a dataflow, and with PostgreSQL
 //! if there is one. Changes include ALTER TABLE, new indexes and replaced functions. Subscribers
-//! come back after some of them, and must then have their query's rows. In the end each query is asked AS OF an earlier
-//! time, and must give the answer of that time. A difference is replayed with ever fewer
-//! statements, and the shortest script that still shows it is printed with the seed.
+//! come back after some of them, and must then have their query's rows. In the end each query is
+//! asked AS OF an earlier time, and must give the answer of that time. A difference is replayed
+//! with ever fewer statements, and the shortest script that still shows it is printed with the
+//! seed.
 //!
 //! Errors: the view and the interpreter must both fail or both answer. PostgreSQL may evaluate in
 //! another order, so a query that can fail at all counts as agreeing with it when either side
@@ -139,7 +140,7 @@ async fn must(sql: &Sql, text: &str) -> Result<()> {
         .map_err(|e| anyhow::anyhow!("{text}: {}", error_text(&e)))
 }
 
-/// What was compared.
+/// Counts of the comparisons made.
 #[derive(Default)]
 struct Tally {
     queries: usize,
@@ -216,7 +217,7 @@ struct Sides {
     tally: Tally,
 }
 
-/// One history: what is replayed to show a difference.
+/// One history, which can be replayed to show a difference.
 struct History {
     tables: Vec<String>,
     views: Vec<View>,
@@ -292,7 +293,8 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
         if change > 0 {
             let text = world.change(dice);
             sides.apply(&text).await?;
-            // A read of the past has today's functions, and these unique indexes rewrite their table.
+            // A read of the past has today's functions, and these unique indexes rewrite their
+            // table.
             past = past.filter(|_| {
                 !text.starts_with("create or replace") && !text.starts_with("create unique")
             });

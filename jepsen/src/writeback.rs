@@ -36,11 +36,12 @@ use rows::Rows;
 const END_WITH_THIS: [&str; 3] = ["setpriv", "--pdeathsig", "KILL"];
 /// Rows of each session while the disk works.
 const ROWS: std::ops::Range<usize> = 0..20;
-/// So many of each session the disk does not take: the server writes at most 256 KiB ahead.
+/// Enough rows per session to make the disk refuse a write: the server writes at most 256 KiB
+/// ahead.
 const ROWS_REFUSED: usize = 2000;
 /// The server must end within this time after the sessions' connections broke.
 const END_WITHIN: Duration = Duration::from_secs(10);
-/// What it says then.
+/// The server's message after a failed sync.
 const SYNC_FAILED: &str = "cannot sync log file";
 /// Longest load before the machine loses power, in milliseconds.
 const LOAD_MS: std::ops::Range<u64> = 1..300;
@@ -169,7 +170,8 @@ impl Check {
     /// Lets the disk refuse writes until the server has ended; the pages of its log that are in
     /// memory only then.
     async fn fail_a_sync(&mut self) -> Result<Vec<u8>> {
-        // What is written meanwhile could be taken for something that never was.
+        // Pause the server: a block that it writes meanwhile could be mistaken for an unwritten
+        // one.
         ensure!(self.server.pause(), "the server does not stand still");
         let (segment, _) = files::log_end(self.server.data_dir())?;
         let refused = self.disk.refuse(&segment)?;
@@ -187,8 +189,8 @@ impl Check {
         Ok(pages)
     }
 
-    /// Kills the server after some time of load, or of silence: what the start has read is the end
-    /// of the log then. Returns how long sessions wrote.
+    /// Kills the server after a period of load or of idleness. After idleness, the log still ends
+    /// where start-up read it to. Returns how long sessions wrote.
     async fn write_until_killed(&mut self) -> Result<Duration> {
         let Check {
             server, rows, rng, ..

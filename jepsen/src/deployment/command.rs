@@ -1,7 +1,7 @@
 //! A shell command of the user, with a time limit.
 //!
-//! It has a process group of its own: so its children can be killed with it, and Ctrl-C in the
-//! terminal does not reach a command that is healing.
+//! The command has a process group of its own: so its children can be killed with it, and Ctrl-C in
+//! the terminal does not reach a command that is healing.
 
 use std::fs::File;
 use std::os::unix::process::CommandExt;
@@ -12,8 +12,8 @@ use anyhow::{Context, Result, ensure};
 
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
-/// Kills the command and its children if it fails, takes too long, or the future is dropped. What a
-/// successful command leaves running stays: it may have started a node.
+/// Kills the command and its children if it fails, takes too long, or the future is dropped. The
+/// children of a successful command keep running: it may have started a node.
 ///
 /// `output` is a file because such a process would keep a pipe open.
 pub async fn run(

@@ -12,7 +12,8 @@ use crate::workloads::client::Failure;
 pub struct Scratch {
     nodes: Vec<Endpoint>,
     request_timeout: Duration,
-    /// Of both. It is random and does not follow the seed, so that nobody else has it.
+    /// The name of the database and the role. Random and independent of the seed, so no other run
+    /// has it.
     name: String,
     /// Statements that drop what may have been created.
     drops: Vec<String>,
@@ -83,7 +84,7 @@ impl Scratch {
         Ok(())
     }
 
-    /// What to run by hand if [`Scratch::remove`] has failed.
+    /// The statements to run by hand if [`Scratch::remove`] has failed.
     pub fn drop_statements(&self) -> String {
         self.drops.join("; ") + ";"
     }

@@ -26,7 +26,7 @@ struct Span {
     end: Instant,
 }
 
-/// What one session did.
+/// The requests and errors of one session.
 #[derive(Default)]
 struct Log {
     spans: Vec<Span>,
@@ -34,11 +34,11 @@ struct Log {
     unknown: usize,
 }
 
-/// What the probes saw of one fault.
+/// The probes' measurements of one fault.
 #[derive(Debug, Default)]
 pub struct Seen {
     /// From the fault to the end of the first strict SELECT begun after it, for the probe that
-    /// waited longest. Of the table, and of the view.
+    /// waited longest. Measured for the table and for the view.
     pub table_read: Duration,
     pub view_read: Duration,
     /// The same for a write.
@@ -47,7 +47,7 @@ pub struct Seen {
     pub write_gap: Duration,
     /// When that gap began, after the fault.
     pub write_gap_at: Duration,
-    /// The longest such time before the fault: what the machine does to writers by itself.
+    /// The longest write gap before the fault, as a baseline.
     pub write_gap_before: Duration,
     pub reads: usize,
     pub writes: usize,
@@ -106,7 +106,7 @@ impl Probes {
         })
     }
 
-    /// Ends all of them; what they saw of a fault at this moment.
+    /// Stops all probes and returns their measurements of the fault at the instant `fault`.
     ///
     /// # Errors
     /// If a session did nothing after the fault.
@@ -124,7 +124,7 @@ impl Probes {
                 Kind::ViewRead => seen.view_read = seen.view_read.max(wait),
                 Kind::Write => {
                     seen.write = seen.write.max(wait);
-                    // Who wrote no two rows waited for ever.
+                    // A session that wrote fewer than two rows counts as an endless gap.
                     let after = log.longest_gap(|pair| pair[1].end > fault);
                     let (gap, at) = after.unwrap_or((Duration::MAX, fault));
                     if gap > seen.write_gap {

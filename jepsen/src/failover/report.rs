@@ -17,7 +17,7 @@ pub struct Report {
     view_read: Vec<Duration>,
     write: Vec<Duration>,
     write_gap: Vec<Duration>,
-    /// The same just before the fault: what the machine makes writers wait by itself.
+    /// The write gaps just before the fault, as a baseline.
     write_gap_before: Vec<Duration>,
     operations: usize,
     unknown: usize,

@@ -90,7 +90,7 @@ pub fn decode(text: &str) -> Result<History> {
     Ok(history)
 }
 
-/// What the checker assumes. Without it, anomalies would go unnoticed.
+/// Verifies the checker's assumptions. If one is false, anomalies could go unnoticed.
 fn validate(history: &History) -> Result<()> {
     let mut written = HashSet::new();
     let mut last_of_process = HashMap::new();

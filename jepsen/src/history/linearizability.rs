@@ -235,7 +235,7 @@ fn expected(txn: Numbered) -> Option<i64> {
     Some(*expected)
 }
 
-/// What a transaction that has happened has found in the register.
+/// The value that a transaction found in the register, given that it took effect.
 fn found(txn: Numbered) -> Option<i64> {
     operation(txn)
         .observed()

@@ -25,7 +25,7 @@ struct State {
 #[derive(Default)]
 struct Requests {
     errors: BTreeMap<String, u32>,
-    /// Of those that succeeded, in microseconds.
+    /// The latencies of successful requests, in microseconds.
     latencies: Vec<u64>,
 }
 
@@ -160,7 +160,7 @@ impl Recorder {
 }
 
 impl Invocation<'_> {
-    /// It has committed; `operations` have their results.
+    /// The transaction has committed; `operations` have their results.
     pub fn ok(self, operations: Vec<Operation>) {
         self.complete(Outcome::Ok, |txn| txn.operations = operations);
     }

@@ -55,7 +55,8 @@ impl Case {
         }
     }
 
-    /// The case with only this schedule. Expectations hold only for the schedule that they came with.
+    /// The case with only this schedule. Expectations hold only for the schedule that they came
+    /// with.
     pub fn with_schedule(mut self, schedule: Schedule) -> Result<Case> {
         let turns = |session| schedule.0.iter().filter(|turn| **turn == session).count();
         let steps = |session| self.sessions.get(session).map_or(0, Vec::len);

@@ -246,7 +246,8 @@ fn migrations() -> Vec<Case> {
             .commit(&[B, A])
             .expecting(AllCommit)
     };
-    // After its first writes, a gateway grants the table's lock itself. One of two nodes is not the leader.
+    // After its first writes, a gateway grants the table's lock itself. One of two nodes is not the
+    // leader.
     let behind_gateway = |name, writer| {
         Script::new(name, &MIGRATIONS)
             .single(writer, "delete from item where id = 98")

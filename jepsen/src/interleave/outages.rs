@@ -19,7 +19,7 @@ const LOCK: &str = "select n from counter where id = 1 for update";
 pub enum Outage {
     /// The lock of a locking clause outlasts the leader that has granted it.
     Failover,
-    /// It does so even if its holder is on that leader, so that only the log knows it.
+    /// The lock survives even if its holder is on that leader, so that only the log records it.
     SilentHolder,
     /// Without a majority, a locking clause gets 57P03. 08007 would claim that a commit was sent.
     LostMajority,

@@ -47,7 +47,8 @@ impl Query {
         self
     }
 
-    /// It also reads a view, a subquery or another table, whose rows it does not lock.
+    /// Marks a query that also reads a view, a subquery or another table, whose rows it does not
+    /// lock.
     pub fn with_other_inputs(mut self) -> Query {
         self.has_other_inputs = true;
         self

@@ -1,8 +1,8 @@
 //! Runs a case in the order of one schedule, or its transactions one after another.
 //!
 //! After each step the runner waits until every running statement has been answered or waits for a
-//! lock, as `pg_blocking_pids` tells. A session that waits yields its turns to the others, and takes
-//! them as soon as it has its answer.
+//! lock, as `pg_blocking_pids` tells. A session that waits yields its turns to the others, and
+//! takes them as soon as it has its answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -190,7 +190,7 @@ struct RunningStep {
     sent: usize,
     sent_at: Instant,
     waited: bool,
-    /// It waited when the server was last asked, and no lock has been released since.
+    /// The step was waiting when the server was last asked, and no lock has been released since.
     is_blocked: bool,
 }
 

@@ -23,13 +23,13 @@ pub enum Dialect {
 /// How a statement relates to its transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
-    /// It is a transaction of its own.
+    /// The statement is a transaction of its own.
     Single,
-    /// It is in a transaction block, which is rolled back if the statement fails.
+    /// The statement is in a transaction block, which is rolled back if it fails.
     Block,
-    /// It follows a savepoint, to which the block returns if the statement fails.
+    /// The statement follows a savepoint, to which the block returns if it fails.
     Savepoint,
-    /// It follows a savepoint, to which the block returns in any case.
+    /// The statement follows a savepoint, to which the block returns in any case.
     Undone,
     /// COMMIT or ROLLBACK.
     End,

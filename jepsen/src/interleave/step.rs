@@ -31,7 +31,7 @@ impl When {
 pub enum Kind {
     /// A query without a locking clause, which never waits.
     PlainRead,
-    /// It writes a foreign key, which accepts a parent that is newer than the snapshot.
+    /// The step writes a foreign key, which accepts a parent that is newer than the snapshot.
     RefersToParent,
     CreatesParent,
     Ddl,
@@ -115,14 +115,14 @@ impl Step {
         self.locking_table(table, TableMode::RowShare)
     }
 
-    /// It changes columns of these rows, but no key.
+    /// Declares that the step changes columns of these rows, but no key.
     pub fn updating(mut self, table: &'static str, rows: Rows) -> Step {
         let lock = Lock::Row(table, rows, RowMode::NoKeyUpdate);
         self.locks.push(lock);
         self.locking_table(table, TableMode::RowExclusive)
     }
 
-    /// It inserts or deletes these rows, or changes their keys.
+    /// Declares that the step inserts or deletes these rows, or changes their keys.
     pub fn writing(mut self, table: &'static str, rows: Rows) -> Step {
         self.locks.push(Lock::Row(table, rows, RowMode::Update));
         self.locking_table(table, TableMode::RowExclusive)

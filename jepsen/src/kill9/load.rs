@@ -15,7 +15,7 @@ pub const COPY_ROWS: usize = 3000;
 /// Bytes of the one row of a large write, which is one write to the log.
 const LARGE_BYTES: std::ops::RangeInclusive<usize> = 1 << 20..=8 << 20;
 
-/// What one operation was, which tells what it leaves behind.
+/// The kind of an operation, which determines the data that it leaves behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// One row of `entry`.
@@ -34,7 +34,7 @@ pub enum Kind {
     Ddl,
 }
 
-/// What the server let its client know.
+/// The outcome of an operation as its client saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Acknowledged,
@@ -179,7 +179,8 @@ impl Client {
         }
     }
 
-    /// BEGIN, these statements, COMMIT. What breaks before the COMMIT is sent never happened.
+    /// BEGIN, these statements, COMMIT. A transaction that fails before COMMIT is sent has no
+    /// effect.
     async fn transaction(
         &self,
         sql: &Sql,

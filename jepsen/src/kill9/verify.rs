@@ -1,4 +1,4 @@
-//! What a restarted server must still show.
+//! Checks the data that a restarted server must still have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,7 @@ const VIEWS: [(&str, &str); 6] = [
     ),
 ];
 
-/// What earlier rounds have settled.
+/// The outcomes that earlier rounds have settled.
 #[derive(Default)]
 pub struct Known {
     /// Highest verified sequence number per client.
@@ -226,7 +226,7 @@ pub async fn empty(sql: &Sql, known: &mut Known, all: bool) -> Result<()> {
     Ok(())
 }
 
-/// What no transaction may break.
+/// Checks the invariants that every transaction must preserve.
 async fn balanced(sql: &Sql) -> Result<()> {
     let large = "select seq from large where length(body) <> bytes or left(body, length(seq::text)) <> seq::text";
     ensure!(

@@ -1,5 +1,5 @@
-//! What is done to the nodes while clients work. Each fault is ended again, and judged while it
-//! holds: the nodes that can go on must, soon; those that cannot must say so.
+//! The faults injected while clients work. Each fault is checked while it lasts and then healed:
+//! nodes that can make progress must do so soon, and the others must return errors.
 
 mod clocks;
 pub mod processes;
@@ -26,7 +26,7 @@ use crate::workloads::client::Shared;
 const VIEW: &str = "account_view";
 /// How long a node may take to start and catch up.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// What cannot be answered must be refused within this, whatever a node hopes for.
+/// A node must refuse a request that it cannot answer within this time.
 const REFUSED_WITHIN: Duration = Duration::from_secs(10);
 /// A node that hears from nobody may take so much longer to refuse than the others to go on.
 const ALONE_FOR: Duration = Duration::from_secs(1);
@@ -122,7 +122,7 @@ pub fn check_alive(mesh: &mut Mesh) -> Result<()> {
     Ok(())
 }
 
-/// What a fault needs to know.
+/// The context in which a fault runs.
 pub struct Field<'a> {
     pub mesh: &'a mut Mesh,
     pub shared: Arc<Shared>,
@@ -132,7 +132,7 @@ pub struct Field<'a> {
     pub pulses: u64,
     /// Shortens pauses and partitions.
     pub time_divisor: u32,
-    /// Of each replica, if the run sets them.
+    /// The number of processes per replica, if the run sets it.
     pub processes: Option<usize>,
     /// The build that the nodes do not run at present.
     pub other_build: Option<PathBuf>,
@@ -506,7 +506,7 @@ impl Field<'_> {
     }
 
     async fn heal(&mut self) -> Result<String> {
-        // What cuts nothing shows nothing.
+        // A partition that dropped no packets has tested nothing.
         if let Some(namespaces) = self.mesh.namespaces() {
             let dropped = namespaces.dropped()?;
             ensure!(dropped > 0, "the kernel has dropped nothing");
@@ -637,7 +637,7 @@ async fn stale_read(target: &Target) -> Result<(), (String, String)> {
     let sql = target.connect().await.map_err(state)?;
     let begin = begin_stale(has_strict_serializable(&sql).await.map_err(state)?);
     sql.run(begin).await.map_err(state)?;
-    // What a gateway has itself, and what its replica has. A query that is neither needs the
+    // Read data that the gateway holds, then data that its replica holds. Any other query needs the
     // CLUSTER's leader.
     sql.rows("select balance from account where id = 3")
         .await

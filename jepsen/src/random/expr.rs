@@ -12,7 +12,7 @@ pub struct Source {
     pub kind: Type,
 }
 
-/// What an expression can see.
+/// The inputs that an expression may refer to.
 pub struct Scope<'a> {
     pub columns: Vec<Source>,
     /// Tables and views for subqueries.
@@ -129,7 +129,7 @@ fn real(scope: &Scope, d: u32, dice: &mut Dice) -> String {
     }
 }
 
-/// Without what makes a negative zero, which is equal to zero and not the same.
+/// Avoids operations that give negative zero, which equals zero but prints differently.
 fn double(scope: &Scope, d: u32, dice: &mut Dice) -> String {
     let x = of(Type::Double, scope, d, dice);
     let other = *dice.pick(&NUMBERS);

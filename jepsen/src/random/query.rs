@@ -15,7 +15,7 @@ const EXPRESSION_DEPTH: u32 = 3;
 #[derive(Clone, Debug)]
 pub struct Query {
     pub sql: String,
-    /// Its rows have one right order.
+    /// Whether only one order of the rows is correct.
     pub ordered: bool,
     /// The query may fail on some rows.
     pub risky: bool,
@@ -430,7 +430,8 @@ fn aggregate(kind: Type, scope: &Scope, dice: &mut Dice) -> String {
         Type::Numeric if dice.chance(10) => {
             format!("sum(count({})) over ()", argument(Type::Int, dice))
         }
-        // Of types whose equal values look the same, so that it does not matter which is chosen.
+        // Only for types whose equal values look the same, so that it does not matter which is
+        // chosen.
         Type::Int | Type::Big | Type::Date | Type::Timestamp if dice.chance(25) => {
             let (x, key) = (argument(kind, dice), argument(Type::Int, dice));
             let direction = dice.pick(&["", " desc"]);

@@ -1,4 +1,5 @@
-//! A subscriber that leaves after each visit, and resumes with its token after changes of rows and definitions.
+//! A subscriber that leaves after each visit, and resumes with its token after changes of rows and
+//! definitions.
 
 use std::collections::BTreeMap;
 

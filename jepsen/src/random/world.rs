@@ -326,7 +326,7 @@ impl World {
         let key = format!("{first_key} + abs(s.a) % 3");
         let some = target.some_rows(dice);
         match dice.range(0, 4) {
-            // Of rows with one key, the first is inserted.
+            // If several rows have the same key, the first is inserted.
             0 => format!(
                 "insert into {name} select {key}, s.a{rest} from {other} s where s.a is not null order by s.a desc limit 5 on conflict do nothing returning k, a"
             ),

@@ -26,7 +26,7 @@ const KEYS_HOT: u32 = 6;
 const TRANSACTIONS_PER_KEYS: u32 = 150;
 const OPERATIONS_MAX: usize = 4;
 
-/// What the clients share.
+/// The counters that the clients share.
 #[derive(Default)]
 pub struct Lists {
     transactions: AtomicU32,
@@ -118,7 +118,7 @@ impl Lists {
     }
 }
 
-/// What every step read; `None` for an append.
+/// The value that every step read; `None` for an append.
 type Read = Vec<Option<String>>;
 
 async fn transaction(

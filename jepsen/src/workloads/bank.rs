@@ -22,7 +22,7 @@ pub const SETUP: &str = "
 
 const ACCOUNTS: usize = 10;
 const TOTAL: i64 = 10_000;
-/// What `account_view` stands for.
+/// The query of `account_view`.
 const DEFINITION: &str = "select a.id, a.balance, coalesce(sum(l.amount), 0) as moved from account a left join leg l on l.account = a.id group by a.id, a.balance";
 /// Reads between two comparisons of a view with its definition, which is computed from scratch.
 const READS_PER_COMPARISON: u64 = 20;

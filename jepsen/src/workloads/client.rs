@@ -20,14 +20,15 @@ use crate::release::{FeatureLevel, has_strict_serializable};
 /// A single address may be a load balancer. Each client has so many sessions there, to reach
 /// several nodes.
 const BALANCER_SESSIONS: usize = 3;
-/// Such sessions are replaced, or a node that has restarted would get no clients again.
+/// Sessions through a load balancer are replaced at this age, or a node that has restarted would
+/// get no clients again.
 const BALANCER_SESSION_AGE_MAX: Duration = Duration::from_secs(10);
 /// The upper bits of a session's number are those of its node. Unlike the system relations, this
 /// needs no other node.
 const NODE_NUMBER: &str = "select pg_backend_pid() >> 21";
 /// Pause of a client that no node has accepted.
 const RECONNECT_AFTER: Duration = Duration::from_millis(50);
-/// What faults may do to a statement. Everything else is a finding.
+/// The errors that faults may cause. Any other error is a finding.
 const STATES_ALLOWED: [&str; 7] = [
     "connection",
     "40001",
@@ -92,7 +93,7 @@ impl Policy {
     }
 }
 
-/// What all clients of a run have in common.
+/// The state that all clients of a run share.
 pub struct Shared {
     pub history: Recorder,
     pub endpoints: Vec<Endpoint>,
@@ -221,7 +222,7 @@ impl From<&Error> for Failure {
 }
 
 impl Failure {
-    /// That of a commit that ended so.
+    /// The outcome of a commit that ended with this failure.
     pub fn outcome(&self) -> Outcome {
         if self.is_unknown() {
             Outcome::Unknown
@@ -281,7 +282,7 @@ impl MultiNodeClient {
         }
     }
 
-    /// The same as another role.
+    /// A client that connects as another role.
     pub fn of_role(shared: &Arc<Shared>, first: usize, role: &str) -> MultiNodeClient {
         MultiNodeClient {
             role: Some(role.to_owned()),
@@ -408,8 +409,8 @@ impl MultiNodeClient {
         }
     }
 
-    /// Waits for the answer to a statement of the session that [`MultiNodeClient::hop`] gave. What no fault
-    /// explains is a finding.
+    /// Waits for the answer to a statement of the session that [`MultiNodeClient::hop`] gave. An
+    /// error that no fault explains is a finding.
     pub async fn attempt<T>(
         &mut self,
         what: &str,

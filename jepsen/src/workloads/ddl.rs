@@ -1,5 +1,4 @@
-//! What one node acknowledged to have created is there for the next statement on the next node;
-//! what was dropped is not.
+//! Once a node acknowledges a CREATE or a DROP, the next statement sees its effect on any node.
 
 use std::sync::Arc;
 

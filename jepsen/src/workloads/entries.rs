@@ -14,7 +14,7 @@ pub const SETUP: &str = "
     create table entry (client int, seq bigint);
     create materialized view entry_view as select client, count(*) as n, max(seq) as last from entry group by client";
 
-/// What a client was told of one row.
+/// The outcome of writing one row, as the client saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteOutcome {
     Acknowledged,
@@ -32,7 +32,7 @@ impl WriteOutcome {
     }
 }
 
-/// What all clients were told, by client and number.
+/// The outcomes of all writes, by client and number.
 #[derive(Default)]
 pub struct Entries(Mutex<BTreeMap<(u64, u64), WriteOutcome>>);
 

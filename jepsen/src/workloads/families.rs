@@ -70,7 +70,7 @@ async fn unless_refused(sql: &Sql, statement: &str) -> Result<bool, Error> {
     }
 }
 
-/// What the node of this session holds in the end.
+/// Checks the final rows on this session's node.
 ///
 /// # Errors
 /// If a child has no parent.

@@ -18,7 +18,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// Time between two comparisons with a SELECT at the same time.
 const COMPARE_EVERY: Duration = Duration::from_millis(300);
 
-/// What a subscription has said.
+/// The state received from a subscription so far.
 #[derive(Default)]
 struct Followed {
     /// Rows with their count, as of just before `frontier`.

@@ -26,7 +26,7 @@ pub const SETUP: &str = "
 const COUNTERS: i64 = 4;
 /// Writers run for so long under a migration before it is checked and undone.
 const KEPT_FOR: Duration = Duration::from_millis(100);
-/// Of so many writes, one violates each constraint.
+/// Each constraint is violated by one in this many writes.
 const WRITES_PER_VIOLATION: u32 = 16;
 
 const CHECK_VIOLATION: &str = "23514";
@@ -34,7 +34,7 @@ const UNIQUE_VIOLATION: &str = "23505";
 
 const REPAIR: &str =
     "update migrated set amount = 1, code = seq where seq >= 0 and (amount < 0 or code < 0)";
-/// It scans all rows, so that no index or key of the table can hide one.
+/// This query scans all rows, so that no index or key of the table can hide one.
 const SUMMARY: &str = "select count(*) filter (where amount < 0),
     count(*) filter (where seq >= 0 and code < 0),
     sum(amount) filter (where seq < 0) - count(*) filter (where counted) from migrated";

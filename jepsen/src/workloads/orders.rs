@@ -1,8 +1,8 @@
-//! What applications do all day: rows with generated ids in a transaction with a savepoint, numbers
+//! Typical application writes: rows with generated ids in a transaction with a savepoint, numbers
 //! from a sequence, and upserts that count.
 //!
-//! No id and no number is given out twice, whichever nodes are asked. What a savepoint undid is
-//! nowhere. A counter has every acknowledged upsert.
+//! No id and no number is given out twice, whichever nodes are asked. Rows rolled back to a
+//! savepoint never appear. A counter has every acknowledged upsert.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -26,7 +26,7 @@ const COUNTERS: u64 = 5;
 /// The parts of an order. Part 2 is written too, and undone.
 const PARTS: &str = "{1,3}";
 
-/// What all clients were told.
+/// The results that all clients have received.
 #[derive(Default)]
 pub struct Orders(Mutex<Known>);
 

@@ -26,7 +26,7 @@ const OPERATIONS_PER_KEY: u32 = 80;
 pub struct Registers {
     operations: AtomicU32,
     values: AtomicI64,
-    /// What a client has last written or found. A compare with it often matches.
+    /// The value that a client last wrote or read, so a compare with it often matches.
     latest: AtomicI64,
 }
 

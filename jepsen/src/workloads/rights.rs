@@ -16,7 +16,8 @@ pub struct Rights {
     guest: String,
     /// The number of the table in use.
     table: AtomicU64,
-    /// What the guest may do now. The remainder by 3 tells it, and it grows with every change.
+    /// A counter that grows with every change. Its value modulo 3 encodes the guest's current
+    /// rights.
     state: AtomicU64,
 }
 
@@ -77,7 +78,8 @@ pub async fn change(shared: Arc<Shared>, rights: Arc<Rights>) {
                 grants = !grants;
                 tokio::time::sleep(HOLD).await;
             }
-            // It may take effect at any later time, so nothing is known about this table any more.
+            // The change may take effect at any later time, so nothing is known about this table
+            // any more.
             Err(failure) if failure.is_unknown() => table += 1,
             Err(_) => {}
         }

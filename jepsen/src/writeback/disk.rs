@@ -16,14 +16,15 @@ use tempfile::TempDir;
 
 /// The server wants 128 MiB to be free beside four segments of its log, of 64 MiB each.
 const IMAGE_BYTES: u64 = 512 << 20;
-/// What the memory file system may take while the disk works.
+/// The size limit of the memory file system while the disk works.
 const ROOM_BYTES: u64 = IMAGE_BYTES + (16 << 20);
 /// A page of memory, and a block of the file system.
 const PAGE_BYTES: usize = 4096;
 /// Where administrators' programs are, also for those whose PATH does not say so.
 const PATH: &str = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/bin";
 
-/// See the module. Dropping it takes everything away; whoever uses its files must have ended.
+/// See the module. Dropping the disk removes everything; processes that use its files must have
+/// ended.
 pub struct Disk {
     /// The memory file system: the image, and where it is mounted.
     memory: TempDir,

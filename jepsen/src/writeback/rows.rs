@@ -16,10 +16,10 @@ const SESSIONS: usize = 4;
 /// A body has between 2^9 and 2^15 bytes: less than a page of the log, and many.
 const BODY_BITS: std::ops::Range<u32> = 9..16;
 
-/// What must be true of a row.
+/// The expected state of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Known {
-    /// It was acknowledged, or somebody has read it: it is there.
+    /// The row was acknowledged or has been read, so it must exist.
     Kept,
     /// The connection broke before the answer: it is there or not.
     Unknown,

@@ -50,7 +50,7 @@ fn is_linearizable(content: i64, rest: &[&Transaction]) -> bool {
     })
 }
 
-/// Of a register that sometimes jumps to another value, at times that only roughly fit.
+/// A history of a register that sometimes jumps to another value, at times that only roughly fit.
 fn random_history(rng: &mut StdRng) -> Vec<Transaction> {
     let (key, mut content) = (0, INITIAL);
     (1..=rng.random_range(2..9))

@@ -16,7 +16,7 @@ use super::{Field, READY_WITHIN, shown};
 const APART: Duration = Duration::from_secs(1);
 /// All nodes are compared for so long after they were set back.
 const COMPARE_FOR: Duration = Duration::from_secs(5);
-/// What a node says that has more than the others and keeps it.
+/// The message of a node that keeps committed entries which the other nodes lack.
 const KEEPS: &str = "is committed on this node";
 /// A strict read that needs no part, because its table is empty: every node that serves answers it.
 const CATALOG: &str =
@@ -57,9 +57,9 @@ impl Field<'_> {
     }
 }
 
-/// Sets all disks back, to copies made one after another while somebody writes. What was
-/// acknowledged since is lost, so this comes after everything else was judged: whoever serves must
-/// answer the same as the others, or keep what it has and say so.
+/// Restores all disks from copies made one after another during writes. Later acknowledged writes
+/// are lost, so this runs after all other checks. Each node that serves must answer like the
+/// others, or keep its own data and report that.
 pub async fn all(mesh: &mut Mesh) -> Result<String> {
     mesh.sql(0)
         .await?
@@ -166,7 +166,7 @@ struct NodeContent {
     rows: Option<String>,
 }
 
-/// What a node holds, if it serves.
+/// A node's catalog and rows, if it answers queries.
 async fn read(mesh: &Mesh, place: usize) -> Option<NodeContent> {
     let asked = async {
         let sql = mesh.sql(place).await.ok()?;
@@ -174,7 +174,7 @@ async fn read(mesh: &Mesh, place: usize) -> Option<NodeContent> {
         let rows = match sql.rows(ROWS).await {
             Ok(answer) => Some(answer.line()),
             Err(error) if MISSING_PART.contains(&sqlstate(&error).as_str()) => {
-                // It is the part and not the node only if strict reads succeed before and after.
+                // Blame the part, not the node, only if strict reads succeed before and after.
                 sql.run(CATALOG).await.ok()?;
                 None
             }

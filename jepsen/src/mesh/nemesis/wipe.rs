@@ -13,14 +13,14 @@ use super::{Field, READY_WITHIN, shown};
 /// A node that may not come back must say so within this.
 const SAID_WITHIN: Duration = Duration::from_secs(20);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// What a node is told whose token has been used: by a founder, by another node when it is that of
-/// a later one, and when no founder is left.
+/// The refusals of a used token: from a founder, from another node for a later node's token, and
+/// when no founder is left.
 const VOID: [&str; 3] = [
     "the token is void",
     "the join token was used by",
     "it refuses: this node is in an environment",
 ];
-/// What a node is told that was removed.
+/// The refusal that a removed node gets.
 const REMOVED: [&str; 1] = ["was removed from the environment"];
 
 impl Field<'_> {
@@ -94,7 +94,7 @@ fn says_one_of(node: &Server, reasons: &[&str]) -> bool {
         if started.elapsed() > SAID_WITHIN {
             return false;
         }
-        // It returns at once when that is there, and looks at the others a moment later otherwise.
+        // Returns as soon as the first reason appears. The other reasons are polled.
         node.wait_output(reasons[0], LOOK_EVERY);
     }
 }
