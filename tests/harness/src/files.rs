@@ -1,4 +1,4 @@
-//! What tests do to data directories: copy them, find what was written, damage one byte.
+//! Operations on data directories: copy them, find what was written, damage one byte.
 
 use std::io;
 use std::os::unix::fs::FileExt;

@@ -1,11 +1,11 @@
 //! A private broker that speaks Kafka's protocol: tansu, with its topics in memory.
 //!
-//! It fences producers and gives topics ids. Unlike Kafka it shows aborted messages, is silent
-//! about offsets that do not exist, finds no offsets by time, reports the end of a partition as if
-//! its last batch had one message, and can neither add partitions nor delete messages.
+//! The broker fences producers and gives topics ids. Unlike Kafka it shows aborted messages, is
+//! silent about offsets that do not exist, finds no offsets by time, reports the end of a partition
+//! as if its last batch had one message, and can neither add partitions nor delete messages.
 //!
-//! Its answer to a fetch from a deleted topic crashes a consumer of librdkafka 2.16, unless it
-//! reads through the relay of crate `kafka`.
+//! The broker's answer to a fetch from a deleted topic crashes a consumer of librdkafka 2.16,
+//! unless it reads through the relay of crate `kafka`.
 
 use std::fs::File;
 use std::net::{SocketAddr, TcpStream};
@@ -42,7 +42,7 @@ impl Broker {
             .args(["--listener-url", &format!("tcp://{address}")])
             .args(["--advertised-listener-url", &format!("tcp://{advertised}")])
             .args(arguments)
-            // It takes settings from variables with common names.
+            // The broker reads settings from environment variables with common names.
             .env_clear()
             .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
             .current_dir(folder.path())
@@ -75,7 +75,7 @@ impl Broker {
         self.address.to_string()
     }
 
-    /// What it has printed.
+    /// The broker's output so far.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
     }

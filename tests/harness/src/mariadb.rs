@@ -115,7 +115,7 @@ impl MariaDb {
     /// Ends the server at once, as a crash would.
     pub fn stop(&mut self) {
         if let Some(mut process) = self.process.take() {
-            // It may have ended by itself.
+            // The process may already have exited.
             let _ = process.kill();
             let _ = process.wait();
         }

@@ -101,8 +101,8 @@ impl Mesh {
         Mesh::start(binary, (0..count).map(recipe).collect(), None).await
     }
 
-    /// Like [`Mesh::form_with`], each node in a network namespace of its own: what is cut is cut by
-    /// the kernel.
+    /// Like [`Mesh::form_with`], each node in a network namespace of its own: the kernel enforces
+    /// partitions.
     ///
     /// # Errors
     /// As those of [`Mesh::form`], and if the machine does not permit it.
@@ -256,7 +256,7 @@ impl Mesh {
         })
     }
 
-    /// Who leads, as the node at `place` sees it; the CLUSTER is the one that serves `view`.
+    /// The leaders, as the node at `place` sees them; the CLUSTER is the one that serves `view`.
     ///
     /// # Errors
     /// If it takes no session or cannot answer.
@@ -303,7 +303,8 @@ impl Mesh {
         Ok(())
     }
 
-    /// What is missing, as the node at `place` sees it.
+    /// Checks that the node at `place` sees a complete environment. The error names the missing
+    /// part.
     async fn is_whole(&self, place: usize) -> Result<(), String> {
         let sql = self.sql(place).await.map_err(|error| error.to_string())?;
         let read = async |query: &str| {

@@ -20,7 +20,7 @@ pub struct Postgres {
     folder: TempDir,
     pub port: u16,
     options: String,
-    /// Whose process it is: PostgreSQL refuses to run as root.
+    /// The uid and gid to run as: PostgreSQL refuses to run as root.
     user: Option<(u32, u32)>,
 }
 
@@ -163,7 +163,7 @@ impl Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // It may be stopped already, and a second panic would hide the first.
+        // The server may be stopped already, and a second panic would hide the first.
         let mut command = Command::new(self.binaries.join("pg_ctl"));
         command
             .args(["-D", &self.data(), "-m", "immediate", "-w", "-s", "stop"])

@@ -100,7 +100,7 @@ impl Registry {
 impl Drop for Registry {
     fn drop(&mut self) {
         lock(&self.state).is_stopped = true;
-        // It wakes the thread.
+        // A connection wakes the thread.
         if let (Ok(_stream), Some(thread)) = (TcpStream::connect(self.address), self.thread.take())
         {
             drop(thread.join());

@@ -14,7 +14,7 @@ use crate::server::free_addr;
 
 pub const ACCESS_KEY: &str = "tester";
 pub const SECRET_KEY: &str = "secret-of-the-tester";
-/// It exists when [`S3::start`] returns.
+/// This bucket exists when [`S3::start`] returns.
 pub const BUCKET: &str = "data";
 
 const INSTALL: &str = "These tests need SeaweedFS: run them with tests/servers/run, which installs it, or put weed on PATH or name it in WEED_BIN.";
@@ -27,7 +27,7 @@ pub struct S3 {
     pub address: SocketAddr,
     filer: SocketAddr,
     folder: TempDir,
-    /// It makes these, and has no flag for their place.
+    /// Socket files that the server creates. It has no flag for their location.
     sockets: [String; 4],
 }
 
@@ -200,7 +200,7 @@ impl Drop for S3 {
     }
 }
 
-/// What a [`Scripted`] server was asked.
+/// A request that a [`Scripted`] server received.
 pub struct Request {
     pub method: String,
     /// Path and query.

@@ -132,7 +132,7 @@ impl Launch {
         self
     }
 
-    /// It is the only server on the machine, and may have what a server has by default.
+    /// Uses the default memory limit, for a server that has the machine to itself.
     pub fn alone(mut self) -> Launch {
         self.env.retain(|(name, _)| name != "CLUSTERD_MEMORY_LIMIT");
         self

@@ -73,7 +73,7 @@ impl Target {
         self.connect_as(&self.user, None).await
     }
 
-    /// The same as another role.
+    /// Connects as another role.
     pub async fn connect_as(&self, user: &str, password: Option<&str>) -> Result<Sql, Error> {
         let mut config = self.config();
         config.user(user);

@@ -16,7 +16,7 @@ impl Watchdog {
         std::thread::spawn(move || {
             if ended.recv_timeout(limit) == Err(RecvTimeoutError::Timeout) {
                 let name = test.name().unwrap_or("a test");
-                // Not by a macro: what these print is kept until the test ends.
+                // Not `eprintln!`: the test harness captures its output until the test ends.
                 let _ = writeln!(
                     std::io::stderr(),
                     "test {name} hangs: no end within {limit:?}"

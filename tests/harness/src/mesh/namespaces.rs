@@ -1,7 +1,7 @@
 //! A network of its own for each node: network namespaces on one bridge, cut by the kernel's packet
 //! filter.
 //!
-//! What the nodes see is what a broken switch does: packets vanish, in one direction or both, and
+//! To the nodes, a cut looks like a broken switch: packets vanish, in one direction or both, and
 //! nobody is told. Needs root, `ip` (iproute2) and `nft` (nftables), and a kernel that lets a
 //! process make namespaces. The addresses are those of a private /24 that only this machine sees;
 //! the test itself is at the bridge and never cut off.
@@ -12,7 +12,7 @@ use std::process::{Command, Output};
 
 /// Where administrators' programs are, also for those whose PATH does not say so.
 const PATH: &str = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/bin";
-/// What the names of bridges and namespaces begin with; the process id follows.
+/// The prefix of bridge and namespace names; the process id follows.
 const PREFIX: &str = "cdb";
 /// Networks that are tried until one is free: 10.HIGH.x.0/24.
 const HIGH: u8 = 213;
@@ -38,7 +38,7 @@ pub enum NamespaceError {
 /// ended.
 #[derive(Debug)]
 pub struct Namespaces {
-    /// Of this process, as it begins every name.
+    /// The prefix of every name that this process creates.
     prefix: String,
     network: u8,
     count: usize,
@@ -102,8 +102,7 @@ impl Namespaces {
         SocketAddr::new(IpAddr::V4(self.ip(host)), port)
     }
 
-    /// What a command line begins with so that it runs in the namespace at `place`, as the same
-    /// process.
+    /// The command prefix that runs a program in the namespace at `place`, without forking.
     pub fn wrapper(&self, place: usize) -> Vec<String> {
         let words = format!("ip netns exec {}", self.name(place));
         words.split(' ').map(str::to_owned).collect()
@@ -188,7 +187,7 @@ fn sweep() -> Result<(), NamespaceError> {
     Ok(())
 }
 
-/// Deletes what has this prefix; what is not there any more is not missed.
+/// Deletes the namespaces and links with this prefix, ignoring any that are already gone.
 fn take_away(prefix: &str) {
     let Ok(listed) = run("ip", ["netns", "list"]) else {
         return;

@@ -1,15 +1,15 @@
-//! Who leads, read from what any user can read: EXPLAIN TIMESTAMP.
+//! Finds the leaders with EXPLAIN TIMESTAMP, which any user can run.
 
 use crate::sql::{Sql, error_text};
 
-/// What one node says about itself and the leaders. Ids are those of the environment.
+/// One node's view of itself and the leaders. Ids are those of the environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Roles {
     /// The node that answered.
     pub gateway: u64,
     pub env_leader: u64,
     pub env_term: u64,
-    /// Of the CLUSTER that serves the view that was asked about.
+    /// The leader of the CLUSTER that serves the given view.
     pub cluster_leader: Option<u64>,
     pub cluster_term: Option<u64>,
 }
@@ -49,7 +49,7 @@ impl Roles {
     }
 }
 
-/// What stands behind `label:`.
+/// The rest of the line that begins with `label:`.
 fn line<'a>(text: &'a str, label: &str) -> Option<&'a str> {
     let lines = text.lines().map(str::trim_start);
     let mut values = lines.filter_map(|line| line.strip_prefix(label)?.strip_prefix(':'));
