@@ -1,5 +1,5 @@
-//! Which crate may use which, and which module: `docs/internals/architecture.md` has the
-//! tables, this compares them with cargo and with the source.
+//! Checks the dependencies between crates and between modules against the tables in
+//! `docs/internals/architecture.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

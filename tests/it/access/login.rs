@@ -1,4 +1,4 @@
-//! Passwords: who gets in, through which node, and what ends a session.
+//! Passwords: logins through each node, and the changes that end a session.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;

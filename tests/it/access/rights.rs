@@ -1,4 +1,4 @@
-//! Privileges: what each statement needs, and that a REVOKE counts on every node at once.
+//! The privileges that each statement needs. A REVOKE takes effect on every node at once.
 
 mod leaks;
 mod matrix;

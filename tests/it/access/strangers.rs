@@ -1,4 +1,4 @@
-//! What clients get that have not logged in: nothing that tells roles apart, and not many attempts.
+//! Unauthenticated clients cannot tell roles apart, and get few login attempts.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

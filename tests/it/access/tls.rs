@@ -1,5 +1,4 @@
-//! TLS on the SQL and HTTP ports: who can verify a node, who is refused, and how certificates are
-//! replaced.
+//! TLS on the SQL and HTTP ports: verifying a node, refusing clients, and replacing certificates.
 
 pub(crate) mod client;
 pub(crate) mod files;

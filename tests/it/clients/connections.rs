@@ -1,4 +1,4 @@
-//! Many sessions, cancel, timeouts, and who may come in.
+//! Many sessions, cancel, timeouts, and the admission of connections.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! What dumps and migration tools write beside CREATE TABLE: comments, copies of tables, locks.
+//! Statements that dumps and migration tools write beside CREATE TABLE: comments, copies of tables,
+//! locks.
 
 use crate::concurrency::write_locks::{OK, after_wait, must};
 use crate::support::node::{Node, column, refusal, run};

@@ -1,4 +1,4 @@
-//! What scripts, pools and frameworks written for PostgreSQL say without thinking.
+//! Statements that scripts, pools and frameworks written for PostgreSQL send routinely.
 
 use harness::Target;
 use harness::server::http_post_json;

@@ -1,4 +1,5 @@
-//! What drivers, ORMs and tools ask the catalog has answers of the shape that PostgreSQL 15 gives.
+//! The catalog queries of drivers, ORMs and tools get answers of the same shape as in
+//! PostgreSQL 15.
 
 use std::fmt::Write as _;
 

@@ -1,5 +1,5 @@
-//! The wire: what no driver would send. Lengths are checked before anything is allocated; the
-//! server outlives all of it.
+//! Protocol messages that no driver would send. The server checks lengths before it allocates, and
+//! survives every message.
 
 use std::time::Duration;
 

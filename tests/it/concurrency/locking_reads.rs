@@ -9,7 +9,8 @@ async fn two_sessions(node: &Node, setup: &str) -> (Sql, Sql) {
     (node.sql_after(setup).await, node.sql().await)
 }
 
-/// Both sessions begin and run their query. Then each writes and commits. Returns the second one's SQLSTATE.
+/// Both sessions begin and run their query. Then each writes and commits. Returns the second one's
+/// SQLSTATE.
 async fn skew(a: &Sql, b: &Sql, queries: [&str; 2], writes: [&str; 2]) -> String {
     must(a, &format!("begin; {}", queries[0])).await;
     must(b, &format!("begin; {}", queries[1])).await;

@@ -1,4 +1,4 @@
-//! A commit fails if what its transaction has read has changed, and only then.
+//! A commit fails if, and only if, data that its transaction read has changed.
 
 use crate::concurrency::write_locks::{OK, must};
 use crate::support::node::{Node, run};

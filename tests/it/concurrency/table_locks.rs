@@ -616,7 +616,8 @@ fn a_migration_that_has_read_the_catalog_passes_unrelated_ddl() {
         must(&b, "insert into t values (4, 4)").await;
         must(&a, "alter table t add check (v >= 0); commit").await;
 
-        // Without a write, a block that has seen newer rows still fails if its answer from the catalog is outdated.
+        // Without a write, a block that has seen newer rows still fails if its answer from the
+        // catalog is outdated.
         must(
             &a,
             "begin; select relname from pg_class where relname = 'late'",
@@ -747,7 +748,8 @@ fn a_single_rewrite_does_not_start_again_after_unrelated_ddl() {
         let node = Node::start();
         let setup = "create table t as select generate_series(1, 20000) k; create sequence s";
         let (a, b) = (node.sql_after(setup).await, node.sql().await);
-        // The rewrite draws its numbers before it reads the rows. A second run would draw again, after the other session.
+        // The rewrite draws its numbers before it reads the rows. A second run would draw again,
+        // after the other session.
         let disturb = async {
             let has_begun = b.wait_for("select is_called from s", Duration::from_secs(60), |is| {
                 is == "t"

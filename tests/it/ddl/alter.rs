@@ -1,4 +1,4 @@
-//! Changing tables that exist, and what reads them.
+//! Altering existing tables and the objects that read them.
 
 use crate::support::node::{Node, column, refusal, run};
 

@@ -1,4 +1,4 @@
-//! Nodes whose addresses change, or are behind one name: whoever has moved is found again.
+//! Nodes whose addresses change, or are behind one name: a node that has moved is found again.
 
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};

@@ -1,4 +1,4 @@
-//! CLUSTERs and databases end: what they run, hold and keep goes with them, and does not come back.
+//! Dropping a CLUSTER or a database permanently removes everything that it runs and stores.
 
 use std::time::{Duration, Instant};
 

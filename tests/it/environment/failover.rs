@@ -1,5 +1,5 @@
-//! The leader of a CLUSTER dies by kill -9 while clients of the other nodes read what it maintains:
-//! they see no error, and nothing is built anew.
+//! The leader of a CLUSTER dies by kill -9 while clients of the other nodes read its views: they
+//! see no error, and nothing is built anew.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

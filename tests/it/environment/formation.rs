@@ -1,4 +1,4 @@
-//! How several processes become one environment, how later ones come in, and who is kept out: seen
+//! Forming an environment from several processes, and admitting or refusing later ones, as seen
 //! from outside.
 
 use std::net::SocketAddr;

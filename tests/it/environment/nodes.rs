@@ -1,5 +1,5 @@
-//! What one node shows of the environment: nodes, placements, groups, and the statements that
-//! change them.
+//! One node's view of the environment: nodes, placements, groups, and the statements that change
+//! them.
 
 use harness::Sql;
 use harness::sql::error_text;

@@ -1,5 +1,4 @@
-//! Several nodes: where CLUSTERs run, and what becomes of it when nodes are drained, removed and
-//! join.
+//! The placement of CLUSTERs, and how it changes when nodes are drained, removed and added.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Replicas of several processes: where they are placed, and what is shown about them.
+//! Replicas of several processes: their placement and their introspection.
 
 use harness::Sql;
 use harness::sql::error_text;

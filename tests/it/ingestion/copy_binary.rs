@@ -1,5 +1,5 @@
-//! COPY in binary format: what drivers send and read, and what PostgreSQL says about data that is
-//! none.
+//! COPY in binary format: the data that drivers send and read, and PostgreSQL's errors for
+//! malformed data.
 
 use crate::support::node::{Node, column, run};
 use futures::{StreamExt, pin_mut};

@@ -1,5 +1,5 @@
-//! Reads that wait for a view: whoever gives up takes the read back, at the lead and at every
-//! replica.
+//! Reads that wait for a view: when the client gives up, the read is withdrawn at the lead and at
+//! every replica.
 
 use harness::Sql;
 use harness::wire::{Raw, cstr, frame};

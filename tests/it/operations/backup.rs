@@ -1,5 +1,5 @@
-//! `clusterd backup` and `clusterd restore`: what was acknowledged comes back as of one moment, in
-//! an environment of its own.
+//! `clusterd backup` and `clusterd restore`: acknowledged writes come back as of one moment, in an
+//! environment of its own.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};

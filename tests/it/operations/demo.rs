@@ -1,4 +1,4 @@
-//! `clusterd demo`, as somebody sees it who tries the server for the first time.
+//! `clusterd demo`, as a first-time user sees it.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};

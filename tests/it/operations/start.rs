@@ -1,4 +1,4 @@
-//! Starting: what is printed, what is refused.
+//! Start-up: the server's messages, and the cases in which it refuses to start.
 
 use std::net::TcpListener;
 use std::time::Duration;

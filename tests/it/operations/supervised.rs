@@ -1,4 +1,4 @@
-//! A node under a supervisor that would restart it: it waits, and says for what.
+//! A node under a supervisor waits instead of exiting, and reports the reason.
 
 use harness::{Launch, Server};
 

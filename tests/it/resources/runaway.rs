@@ -1,5 +1,5 @@
-//! What would take for ever, or all memory, ends at its limit and leaves the others of its CLUSTER
-//! their turn.
+//! Work that would never end, or would use all memory, stops at its limit and does not starve other
+//! work on its CLUSTER.
 
 use std::time::{Duration, Instant};
 

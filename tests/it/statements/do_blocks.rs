@@ -1,5 +1,5 @@
-//! DO: what migrations write to make something unless it is there. PostgreSQL 15 gives the same
-//! answers.
+//! DO blocks, as migrations use them to create an object unless it exists. PostgreSQL 15 gives the
+//! same answers.
 
 use crate::concurrency::savepoints::play;
 use crate::support::node::{Node, run};

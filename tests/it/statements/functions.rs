@@ -1,4 +1,4 @@
-//! The table of functions is what the documentation and the server say.
+//! The table of functions agrees with the documentation and the server.
 
 use std::path::Path;
 

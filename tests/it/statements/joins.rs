@@ -1,8 +1,7 @@
 //! Outer joins whose ON has more than equalities, over keys that compare equal without being the
 //! same: numerics of another scale, integers against numerics, NULLs, duplicates; and LATERAL joins
 //! whose LIMIT or OFFSET depends on the left row. Three ways give the same rows: the dataflow, kept
-//! up over changes; the dataflow of one query; the interpreter. What they give is what PostgreSQL
-//! 15 gives.
+//! up over changes; the dataflow of one query; the interpreter. The results match PostgreSQL 15.
 
 use harness::Sql;
 

@@ -1,5 +1,5 @@
-//! INSERT ... ON CONFLICT: what is written and returned, what is refused, and that concurrent
-//! statements lose nothing.
+//! INSERT ... ON CONFLICT: the rows written and returned, and the errors. Concurrent statements
+//! lose no writes.
 
 use crate::support::node::{Node, column, refusal, run};
 

@@ -1,4 +1,4 @@
-//! Window functions in maintained views and in queries. What they give is what PostgreSQL 15 gives.
+//! Window functions in maintained views and in queries. The results match PostgreSQL 15.
 
 use harness::Sql;
 

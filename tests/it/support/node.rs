@@ -32,8 +32,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node at feature level 2, where DDL takes no locks. Only the checks of commits keep it apart from writers,
-    /// as they must when locks are lost.
+    /// A node at feature level 2, where DDL takes no locks. Only the checks of commits keep it
+    /// apart from writers, as they must when locks are lost.
     pub fn without_table_locks() -> Node {
         Node::start_with(|launch| launch.args(&["--hold-level", "2"]))
     }

@@ -1,4 +1,4 @@
-//! Waiting for what comes by itself.
+//! Waiting for a condition to become true.
 
 use std::time::{Duration, Instant};
 

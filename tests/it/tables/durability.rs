@@ -1,5 +1,4 @@
-//! What an acknowledgement promises: it survives SIGKILL, once, with everything that was
-//! acknowledged together.
+//! An acknowledged write survives SIGKILL exactly once, along with all writes acknowledged with it.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What system relations and metrics say about parts.
+//! The system relations and metrics that describe parts.
 
 use crate::support::node::{Node, all, binary, column, patient, run};
 use crate::support::wait::{soon, until};

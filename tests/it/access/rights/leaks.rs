@@ -1,5 +1,5 @@
-//! Ways to rows that the privilege matrix cannot try: dataflows, what outlives its statement, and
-//! the texts of errors.
+//! Leaks of rows that the privilege matrix cannot test: through dataflows, state that outlives its
+//! statement, and error messages.
 
 use std::pin::pin;
 
