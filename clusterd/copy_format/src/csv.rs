@@ -134,8 +134,8 @@ pub fn split_plain<'a>(
     }
 }
 
-/// As [`split`]. If somebody takes `note` of that, it is lenient: spaces around a field do not count
-/// unless they are quoted, and a quote within unquoted text is a character.
+/// As [`split`]. If somebody takes `note` of that, it is lenient: spaces around a field do not
+/// count unless they are quoted, and a quote within unquoted text is a character.
 pub(super) fn split_as(
     record: &str,
     delimiter: u8,

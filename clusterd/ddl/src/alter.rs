@@ -204,7 +204,8 @@ pub(super) fn locking(attempt: &Attempt<'_>, plan: &AlterPlan, point: &ReadPoint
     }
 }
 
-/// Checks the rows for the constraints that the transaction's own state has, and builds the indexes of new keys.
+/// Checks the rows for the constraints that the transaction's own state has, and builds the indexes
+/// of new keys.
 async fn check_rows(
     attempt: &mut Attempt<'_>,
     checks: &RowChecks,

@@ -1,10 +1,12 @@
 //! The table locks of DDL.
 //!
-//! A transaction that has written to a table fails if the table gets a new version before it commits. So DDL waits
-//! for a table's writers, and new writers wait for the DDL. Readers never wait: they have their snapshots.
+//! A transaction that has written to a table fails if the table gets a new version before it
+//! commits. So DDL waits for a table's writers, and new writers wait for the DDL. Readers never
+//! wait: they have their snapshots.
 //!
-//! A statement that reads or replaces rows takes its locks [first](lock_before), and then reads at a point after
-//! the last writer. Any other statement runs first, and then [locks](lock_changed) the tables that it has changed.
+//! A statement that reads or replaces rows takes its locks [first](lock_before), and then reads at
+//! a point after the last writer. Any other statement runs first, and then [locks](lock_changed)
+//! the tables that it has changed.
 
 use crate::alter;
 use catalog::Catalog;
@@ -23,7 +25,8 @@ use state::command::CatalogOp;
 use state::lock::{Lock, LockMode};
 use std::sync::Arc;
 
-/// Takes the locks that a statement needs before it reads, replaces or drops rows, or restarts sequences.
+/// Takes the locks that a statement needs before it reads, replaces or drops rows, or restarts
+/// sequences.
 pub(super) async fn lock_before(
     attempt: &mut Attempt<'_>,
     plan: &DdlPlan,
@@ -116,7 +119,8 @@ pub(super) fn locks_of(
         .collect()
 }
 
-/// Takes the locks, and has the statement run again if rows were committed between its read point and the grant.
+/// Takes the locks, and has the statement run again if rows were committed between its read point
+/// and the grant.
 pub(super) async fn lock_and_advance(
     attempt: &mut Attempt<'_>,
     locks: Vec<Lock>,
@@ -141,8 +145,8 @@ pub(super) async fn lock_and_advance(
     Ok(())
 }
 
-/// Locks the tables that get a new version by the transaction's operations from position `first` on. `before` is
-/// the state without these.
+/// Locks the tables that get a new version by the transaction's operations from position `first`
+/// on. `before` is the state without these.
 pub(super) async fn lock_changed(
     attempt: &mut Attempt<'_>,
     before: &State,
@@ -219,7 +223,8 @@ pub(super) async fn lock_table(
         locked => locked?,
     }
     if mode.excludes_writers() && attempt.txn.is_read_committed() {
-        // This level checks no reads. If the lock is lost, the commit must find the writes that it should have excluded.
+        // This level checks no reads. If the lock is lost, the commit must find the writes that it
+        // should have excluded.
         attempt
             .txn
             .read_tables(locks.iter().filter_map(|lock| lock.object.shard()));

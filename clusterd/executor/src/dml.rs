@@ -203,7 +203,8 @@ async fn changes_of(
             }
         }
         Some(conflict) => {
-            // PostgreSQL checks each proposed row before it looks for its conflict, but after the earlier rows.
+            // PostgreSQL checks each proposed row before it looks for its conflict, but after the
+            // earlier rows.
             let mut checked = Ok(());
             let rows = Vec::from_iter(rows.into_iter().map_while(|(row, diff)| {
                 let passed = changed.new_rows.pass(row);

@@ -95,8 +95,8 @@ pub(crate) fn system_relation(
     Ok(Arc::new(SystemRelation::new(Arc::new(counted(rows)))))
 }
 
-/// Whether a system relation shows the current activity of sessions and nodes. Its rows are part of no snapshot, so
-/// a commit does not depend on them.
+/// Whether a system relation shows the current activity of sessions and nodes. Its rows are part of
+/// no snapshot, so a commit does not depend on them.
 pub fn shows_activity(id: GlobalId) -> bool {
     builtin::by_id(id).is_some_and(|relation| {
         let name = relation.name;

@@ -396,7 +396,8 @@ fn replan(attempt: &Attempt<'_>, prepared: &Prepared, point: &ReadPoint) -> Resu
     let plan = |source| preparer(attempt).plan(point, source, Sources::Any);
     let (mut again, _) = plan(prepared.source.clone())?;
     if prepared.promised && again.param_types != prepared.param_types {
-        // As in PostgreSQL, the parameters keep their types, and are cast to those of the altered columns.
+        // As in PostgreSQL, the parameters keep their types, and are cast to those of the altered
+        // columns.
         let declared = prepared.param_types.iter().cloned().map(Some).collect();
         if let Ok((cast, _)) = plan(Source {
             declared,

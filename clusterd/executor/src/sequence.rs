@@ -366,8 +366,8 @@ async fn run_sequence_call(
     }
 }
 
-/// Makes the next attempt draw again where other sessions have drawn later numbers. PostgreSQL, too, evaluates a
-/// statement after the transaction that it has waited for.
+/// Makes the next attempt draw again where other sessions have drawn later numbers. PostgreSQL,
+/// too, evaluates a statement after the transaction that it has waited for.
 pub async fn forget_overtaken_numbers(attempt: &mut Attempt<'_>) {
     let adapter = attempt.adapter;
     if attempt.numbers().has_taken() {

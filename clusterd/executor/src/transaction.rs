@@ -5,8 +5,9 @@
 //! - Own changes: [`scratch`] collects writes and shows them to later statements, [`catalog_ops`]
 //!   does so for DDL. [`references`] checks what the writes owe to foreign keys. [`unapplied`]
 //!   keeps inserts out of the scratch state until a statement may read them.
-//! - Locks: [`locks`] asks the lock manager and waits, [`claims`] locks the rows that were written, and
-//!   [`durable_locks`] enters the client's own locks in the log. `legacy_locks` serves upgrades.
+//! - Locks: [`locks`] asks the lock manager and waits, [`claims`] locks the rows that were written,
+//!   and [`durable_locks`] enters the client's own locks in the log. `legacy_locks` serves
+//!   upgrades.
 //! - Commit: [`commit`] sends the transaction, [`stage`] and [`load`] carry a large one,
 //!   and [`rejection`] has the errors. [`temporary`] does what ON COMMIT says, `slots` drops the
 //!   replication slots of dropped sources.

@@ -19,8 +19,8 @@ use state::{Command, State};
 
 use crate::passwords::first_superuser;
 
-/// A round follows each change of nodes or replicas. These are the longest pauses without one: while
-/// something is pending or a node is silent, and otherwise.
+/// A round follows each change of nodes or replicas. These are the longest pauses without one:
+/// while something is pending or a node is silent, and otherwise.
 const PENDING_EVERY: Duration = Duration::from_secs(2);
 const IDLE_EVERY: Duration = Duration::from_secs(10);
 

@@ -1,8 +1,8 @@
 //! Replaces stored plans of materialized views and indexes.
 //!
 //! Plans are durable. ENV's leader replaces a plan that is known to be wrong
-//! ([`optimizer::optimize::known_plan_bugs`]) or that is named by ALTER ... REPLAN. In each CLUSTER it
-//! builds one object at a time, in order of creation, so that the inputs of an object come
+//! ([`optimizer::optimize::known_plan_bugs`]) or that is named by ALTER ... REPLAN. In each CLUSTER
+//! it builds one object at a time, in order of creation, so that the inputs of an object come
 //! first. The new dataflow is built while the old one still serves, and takes over when it is
 //! complete; then objects that read the old one are planned again, too. Each step is a transaction
 //! of the catalog ([`catalog::replan`]), so the next leader continues where this one stopped.

@@ -1,8 +1,8 @@
 //! One attempt at a statement or a commit, with the parts of the session that it works on.
 //!
-//! An attempt that is dropped leaves nothing in its transaction, so a statement can run again after it has waited
-//! for a lock. [`Attempt::keep`] makes its reads and writes final. An attempt cannot reach the portals of its
-//! session, and cannot end a block.
+//! An attempt that is dropped leaves nothing in its transaction, so a statement can run again after
+//! it has waited for a lock. [`Attempt::keep`] makes its reads and writes final. An attempt cannot
+//! reach the portals of its session, and cannot end a block.
 
 use crate::activity::Activity;
 use crate::adapter::Adapter;
@@ -33,7 +33,8 @@ use repr::Timestamp;
 use state::command::{Check, Token};
 use std::sync::Arc;
 
-/// The public fields are loans from the session, so that a function can pass on several of them at once.
+/// The public fields are loans from the session, so that a function can pass on several of them at
+/// once.
 pub struct Attempt<'s> {
     pub adapter: &'s Arc<Adapter>,
     pub cancel: &'s Arc<CancelHandle>,
@@ -42,7 +43,8 @@ pub struct Attempt<'s> {
     pub txn: &'s mut Transaction,
     pub messages: &'s mut Messages,
     parts: &'s mut SessionParts,
-    /// Where the attempt's additions to the transaction begin; `None` if there is nothing to take back.
+    /// Where the attempt's additions to the transaction begin; `None` if there is nothing to take
+    /// back.
     start: Option<AttemptStart>,
 }
 
@@ -70,28 +72,31 @@ impl Drop for Attempt<'_> {
 }
 
 impl Attempt<'_> {
-    /// From here on, the attempt's reads, claims and notifications are taken back unless it is kept.
+    /// From here on, the attempt's reads, claims and notifications are taken back unless it is
+    /// kept.
     pub fn begin(&mut self) {
         self.keep();
         self.start = Some(self.txn.begin_attempt());
     }
 
-    /// From here on, updates and loads are taken back, too. This costs a copy of the scratch state's pointers,
-    /// which plain inserts avoid. The attempt must be kept before it truncates a table or changes the catalog.
+    /// From here on, updates and loads are taken back, too. This costs a copy of the scratch
+    /// state's pointers, which plain inserts avoid. The attempt must be kept before it truncates a
+    /// table or changes the catalog.
     pub fn protect_writes(&mut self) {
         let start = self.start.get_or_insert_with(|| self.txn.begin_attempt());
         self.txn.protect_writes(start);
     }
 
-    /// Whether the attempt's writes can be taken back, and are therefore locked before the statement ends.
+    /// Whether the attempt's writes can be taken back, and are therefore locked before the
+    /// statement ends.
     pub fn are_writes_protected(&self) -> bool {
         self.start
             .as_ref()
             .is_some_and(AttemptStart::protects_writes)
     }
 
-    /// Makes the attempt part of the transaction. This also applies if it has failed: the error tells the client
-    /// about rows, and a rollback to a savepoint removes only the writes.
+    /// Makes the attempt part of the transaction. This also applies if it has failed: the error
+    /// tells the client about rows, and a rollback to a savepoint removes only the writes.
     pub fn keep(&mut self) {
         if let Some(start) = self.start.take() {
             self.txn.keep_attempt(start);
@@ -113,7 +118,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// The conditions under which the rows that the attempt has read are still as they were at `point`.
+    /// The conditions under which the rows that the attempt has read are still as they were at
+    /// `point`.
     pub fn checks(&self, point: &ReadPoint) -> impl Iterator<Item = Check> {
         self.start
             .iter()
@@ -196,7 +202,8 @@ impl Attempt<'_> {
         Arc::clone(self.parts.inbox.get_or_insert_with(|| hub.inbox(number)))
     }
 
-    /// Compiles an MFP. The last one is cached: executions of the same plan without parameters share it.
+    /// Compiles an MFP. The last one is cached: executions of the same plan without parameters
+    /// share it.
     pub fn prepared_block(&mut self, mfp: &Arc<Mfp>) -> Arc<MfpPlan> {
         let derived_at = self.context.derived_at;
         if let Some(last) = &self.parts.last_block
@@ -217,8 +224,8 @@ impl Attempt<'_> {
         plan
     }
 
-    /// Lets a cancel or the last statement's timeout end a wait outside of any statement, such as that of the commit
-    /// at the end of a pipeline.
+    /// Lets a cancel or the last statement's timeout end a wait outside of any statement, such as
+    /// that of the commit at the end of a pipeline.
     pub fn mark_running(&self) -> Option<RunningGuard> {
         (!self.cancel.is_running()).then(|| self.cancel.running_until(self.parts.ends_at))
     }

@@ -6,8 +6,8 @@
 //! these parts is a method of that part.
 //!
 //! What this is not: nothing here plans or runs a statement. Statements are functions in the crates
-//! `executor` and `ddl` over an [`Attempt`], which borrows the parts of a session that they need. Only `frontend` and
-//! the other entry points have the [`Session`] itself.
+//! `executor` and `ddl` over an [`Attempt`], which borrows the parts of a session that they need.
+//! Only `frontend` and the other entry points have the [`Session`] itself.
 //!
 //! The life of a session: [`Session::start`] authenticates the client and adds the session to the
 //! [`registry`]. Each statement then reads and changes its parts. Dropping the session unregisters

@@ -1,8 +1,8 @@
 //! A session's sequence state: `currval`, `lastval`, and the numbers that its running statement has
 //! taken.
 //!
-//! A statement that runs again uses the same numbers again, so that conflicts leave no gaps, unless it has to
-//! come after a transaction with later numbers.
+//! A statement that runs again uses the same numbers again, so that conflicts leave no gaps, unless
+//! it has to come after a transaction with later numbers.
 
 use crate::adapter::sequences::{Draw, Numbers};
 use catalog::Catalog;
@@ -78,8 +78,8 @@ impl SessionNumbers {
         self.expected = counts;
     }
 
-    /// The draws of a statement that needs a number of `sequence` now: that sequence first, and then
-    /// the others of which it has fewer numbers than it expects to use.
+    /// The draws of a statement that needs a number of `sequence` now: that sequence first, and
+    /// then the others of which it has fewer numbers than it expects to use.
     pub fn draws(&self, sequence: GlobalId) -> Vec<Draw> {
         let missing = |id: GlobalId| {
             let taken = self.taken.iter().filter(|taken| taken.sequence == id);
@@ -103,8 +103,8 @@ impl SessionNumbers {
         !self.taken.is_empty()
     }
 
-    /// Forgets the statement's numbers of each sequence that has given out others since. `last_drawn` tells the
-    /// last number of a sequence.
+    /// Forgets the statement's numbers of each sequence that has given out others since.
+    /// `last_drawn` tells the last number of a sequence.
     pub fn forget_overtaken(&mut self, last_drawn: impl Fn(GlobalId) -> Option<i64>) {
         self.taken.retain(|taken| {
             let own = taken.unused.back().or(taken.used.last());

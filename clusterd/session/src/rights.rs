@@ -233,7 +233,8 @@ pub fn check_cancels(
 /// Whether the role may set `role` or `session_authorization` to this value.
 pub fn check_becomes(attempt: &Attempt<'_>, name: &str, value: &str) -> Result<()> {
     let (state, context) = (attempt.adapter.env.storage().view(), &*attempt.context);
-    // The transaction's snapshot may have revoked memberships, so it counts only for a role that it has created.
+    // The transaction's snapshot may have revoked memberships, so it counts only for a role that it
+    // has created.
     let is_created =
         |op: &CatalogOp| matches!(op, CatalogOp::CreateRole(role) if role.name == value);
     let catalog = match attempt.txn.scratch() {

@@ -37,7 +37,8 @@ impl RunningStatement {
         self.knows_locks = true;
     }
 
-    /// Returns true only the first time, so that a retry does not repeat side effects such as `pg_sleep`.
+    /// Returns true only the first time, so that a retry does not repeat side effects such as
+    /// `pg_sleep`.
     pub fn begin_effects(&mut self) -> bool {
         !std::mem::replace(&mut self.has_run_effects, true)
     }

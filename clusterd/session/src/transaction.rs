@@ -1,7 +1,7 @@
 //! The state of a transaction: its snapshot, its own writes, and the conditions for its commit.
 //!
-//! Each submodule has one part of that state, with the methods that change it. The steps that involve other nodes
-//! are in `executor::transaction`.
+//! Each submodule has one part of that state, with the methods that change it. The steps that
+//! involve other nodes are in `executor::transaction`.
 
 pub(crate) mod attempt;
 mod catalog_changes;
@@ -76,7 +76,8 @@ pub struct Transaction {
     history: Steps,
     /// While a statement is planned again with the newest catalog: the operations of its first run.
     replaying: Option<Vec<CatalogOp>>,
-    /// The catalog version at which `catalog_ops` were planned, if it is not that of the read point.
+    /// The catalog version at which `catalog_ops` were planned, if it is not that of the read
+    /// point.
     planned_at: Option<u64>,
     /// Views and indexes created in this transaction. They can be read only after COMMIT, which
     /// starts their dataflows.
@@ -112,7 +113,8 @@ pub struct Transaction {
     started: Option<repr::PgTimestamp>,
     /// Number of statements run so far.
     statements: u64,
-    /// The statements are those of one query string or of DO, so others are known to follow the first.
+    /// The statements are those of one query string or of DO, so others are known to follow the
+    /// first.
     is_script: bool,
 }
 
@@ -281,8 +283,8 @@ impl Transaction {
         self.given.remove(&relation);
     }
 
-    /// Holds back all writes until [`Transaction::end_parts`], so that the parts of a WITH statement do not see
-    /// each other's changes.
+    /// Holds back all writes until [`Transaction::end_parts`], so that the parts of a WITH
+    /// statement do not see each other's changes.
     pub fn begin_parts(&mut self) {
         self.pending = Some(Pending::default());
     }

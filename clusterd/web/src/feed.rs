@@ -30,7 +30,8 @@ const EVENT_BYTES: usize = 64 * 1024;
 /// count.
 const OWN_COLUMNS: usize = 3;
 
-/// A resumed subscription reads this much ahead for an error in the time that the client has missed.
+/// A resumed subscription reads this much ahead for an error in the time that the client has
+/// missed.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 
 pub enum Event {
@@ -127,8 +128,8 @@ impl EventFeed {
         interruptible(&cancel, self.send_all(events)).await
     }
 
-    /// Waits for the first row, which shows that the subscription has begun. A resumed one reads on to
-    /// the present, or at least so far that the client's next attempt would begin later.
+    /// Waits for the first row, which shows that the subscription has begun. A resumed one reads on
+    /// to the present, or at least so far that the client's next attempt would begin later.
     async fn read_ahead(&mut self) -> Result<()> {
         let (now, mut bytes) = (self.session.adapter().env.storage().view().last_ts(), 0);
         while let Some(row) = self.subscription.next().await? {

@@ -39,7 +39,8 @@ const INLINE_BODY_BYTES: usize = 32 << 10;
 
 /// State shared by the webhooks of a node.
 pub(super) struct Webhooks {
-    /// One permit per request, which also takes one of `RouteState::statements` and has to leave some.
+    /// One permit per request, which also takes one of `RouteState::statements` and has to leave
+    /// some.
     requests: Arc<Semaphore>,
     sessions: Mutex<Sessions>,
     /// The planned conditions. That of a source never changes.

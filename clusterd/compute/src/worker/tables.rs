@@ -139,7 +139,8 @@ impl Source {
         Ok(made)
     }
 
-    /// Reads some updates of the snapshot, or else of the first commit; returns whether that was all.
+    /// Reads some updates of the snapshot, or else of the first commit; returns whether that was
+    /// all.
     fn read_piece(&mut self, floor: T) -> Result<bool, SqlError> {
         let Source {
             port,

@@ -1,6 +1,7 @@
 //! Seeded random numbers.
 
-/// A linear congruential generator, so that a seed means the same in every version of the libraries.
+/// A linear congruential generator, so that a seed means the same in every version of the
+/// libraries.
 pub struct Random(pub u64);
 
 impl Random {

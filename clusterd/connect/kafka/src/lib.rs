@@ -6,11 +6,11 @@
 //!
 //! # The life of one message of a source
 //!
-//! A thread takes it from librdkafka (`source/reader.rs`). `source/batch_collector.rs` decodes it for each
-//! table that has not seen its offset, while the batch before is being committed. `source.rs` makes
-//! sure that the topic is still the same one, looks up the old rows of the batch's keys, and
-//! commits the rows together with the next offsets (`source/position.rs`). The brokers never hear
-//! of these offsets.
+//! A thread takes it from librdkafka (`source/reader.rs`). `source/batch_collector.rs` decodes it
+//! for each table that has not seen its offset, while the batch before is being committed.
+//! `source.rs` makes sure that the topic is still the same one, looks up the old rows of the
+//! batch's keys, and commits the rows together with the next offsets (`source/position.rs`). The
+//! brokers never hear of these offsets.
 //!
 //! # The life of one change of a sink
 //!

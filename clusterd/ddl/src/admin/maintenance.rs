@@ -1,7 +1,7 @@
 //! VACUUM FULL and REINDEX.
 //!
-//! VACUUM FULL is a transaction that truncates a table and inserts its rows again. Readers of earlier times keep the
-//! old files, and views see no change.
+//! VACUUM FULL is a transaction that truncates a table and inserts its rows again. Readers of
+//! earlier times keep the old files, and views see no change.
 
 use crate::table_locks::{lock_and_advance, locks_of};
 use catalog::{Column, Item};

@@ -133,7 +133,8 @@ pub(super) fn check_rows(
     Ok(())
 }
 
-/// Checks the new keys in the rows that have changed after `since`, and returns the number of these rows.
+/// Checks the new keys in the rows that have changed after `since`, and returns the number of these
+/// rows.
 pub(super) fn check_changed_keys(
     attempt: &Attempt<'_>,
     checks: &RowChecks,

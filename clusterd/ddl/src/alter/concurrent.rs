@@ -1,9 +1,9 @@
 //! CREATE UNIQUE INDEX CONCURRENTLY: checks a new key while writers go on.
 //!
-//! The first pass checks all rows of a snapshot. A duplicate that arises later has a row that was written since, so
-//! each further pass checks only the rows that have changed since the pass before. When these are few, or do not
-//! become fewer, the statement locks the table for a last pass, and commits on condition that nothing was written
-//! after that.
+//! The first pass checks all rows of a snapshot. A duplicate that arises later has a row that was
+//! written since, so each further pass checks only the rows that have changed since the pass
+//! before. When these are few, or do not become fewer, the statement locks the table for a last
+//! pass, and commits on condition that nothing was written after that.
 
 use super::checks::{self, RowChecks};
 use executor::transaction::catalog_ops::show_ops;
@@ -28,7 +28,8 @@ const FIRST_WAIT: Duration = Duration::from_millis(100);
 /// The longest time for which a [`BriefLock`] lets writers pass between two tries.
 const YIELD_MAX: Duration = Duration::from_secs(1);
 
-/// Moves a single statement's transaction to a read point at which its table is locked and has no duplicates.
+/// Moves a single statement's transaction to a read point at which its table is locked and has no
+/// duplicates.
 pub(super) async fn check_in_passes(
     attempt: &mut Attempt<'_>,
     ops: &[CatalogOp],
@@ -86,8 +87,9 @@ pub(super) async fn check_in_passes(
     }
 }
 
-/// Locks that are needed only for a moment. New writers queue behind a request, so it lets them pass if an open
-/// transaction keeps it waiting. Each try waits twice as long as the one before, so that one of them succeeds.
+/// Locks that are needed only for a moment. New writers queue behind a request, so it lets them
+/// pass if an open transaction keeps it waiting. Each try waits twice as long as the one before, so
+/// that one of them succeeds.
 struct BriefLock {
     locks: Vec<Lock>,
     limit: Duration,
@@ -104,7 +106,8 @@ impl BriefLock {
         }
     }
 
-    /// Returns whether the session has the locks. If not, the writers that have queued have had time to run.
+    /// Returns whether the session has the locks. If not, the writers that have queued have had
+    /// time to run.
     async fn try_once(&mut self, attempt: &mut Attempt<'_>) -> Result<bool> {
         let timeout = self
             .timeout

@@ -137,7 +137,8 @@ async fn reasons(adapter: &Adapter, id: ClusterId) -> String {
         .unwrap_or_else(|| "its replicas are being built".to_owned())
 }
 
-/// Restores the `old` settings, if the CLUSTER still has the `new` ones. Otherwise returns the obstacle.
+/// Restores the `old` settings, if the CLUSTER still has the `new` ones. Otherwise returns the
+/// obstacle.
 async fn roll_back(
     attempt: &mut Attempt<'_>,
     id: ClusterId,

@@ -1,4 +1,5 @@
-//! Decides how a statement's rows are written: in memory, as a [load](super::load), or by truncating the table.
+//! Decides how a statement's rows are written: in memory, as a [load](super::load), or by
+//! truncating the table.
 
 use crate::query::bind_reads;
 use crate::query::written::{WrittenRows, read_written};
@@ -45,7 +46,8 @@ pub fn scans_large_table(adapter: &Adapter, compiled: &Compiled) -> bool {
     matches!(compiled, Compiled::Dml(dml) if large_table(dml, &adapter.env.storage().view()).is_some())
 }
 
-/// The table that the statement scans, if it is large. A DELETE of more than one log entry counts as large.
+/// The table that the statement scans, if it is large. A DELETE of more than one log entry counts
+/// as large.
 fn large_table<'s>(dml: &CompiledDml, state: &'s State) -> Option<&'s Shard> {
     let SelectPath::Table {
         shard,
@@ -66,8 +68,8 @@ fn large_table<'s>(dml: &CompiledDml, state: &'s State) -> Option<&'s Shard> {
         .filter(|table| table.bytes() > bytes_min)
 }
 
-/// Truncates a large table of which the statement deletes all rows. Returns their number; `None` if this is another
-/// statement.
+/// Truncates a large table of which the statement deletes all rows. Returns their number; `None` if
+/// this is another statement.
 pub(super) async fn delete_all(
     attempt: &mut Attempt<'_>,
     dml: &CompiledDml,

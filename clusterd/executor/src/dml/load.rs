@@ -33,7 +33,8 @@ pub(super) fn threshold(
     shard: ShardId,
 ) -> Option<usize> {
     let bytes = load::threshold(attempt, point, shard)?;
-    // The log needs less free space than parts, and takes the deletions from a table in memory by position.
+    // The log needs less free space than parts, and takes the deletions from a table in memory by
+    // position.
     let (files, table) = (
         attempt.adapter.env.files(),
         attempt.txn.view(point).0.shard(shard),

@@ -8,7 +8,8 @@ use state::lock::{AdvisoryKey, Lock, LockMode, LockObject};
 use system_catalog::environment::database_oid;
 use system_catalog::table::Table;
 
-/// As in PostgreSQL, a writer shows as a lock on its table, and its rows only while they are waited for.
+/// As in PostgreSQL, a writer shows as a lock on its table, and its rows only while they are waited
+/// for.
 pub(super) fn pg_locks(state: &State, report: &LockReport, catalog: &Catalog, table: &mut Table) {
     for entry in state.locks().entries() {
         let (kind, mode) = match entry.object {

@@ -1,8 +1,10 @@
-//! Moves a block to this node's latest state, although the checks of its locking queries fail there.
+//! Moves a block to this node's latest state, although the checks of its locking queries fail
+//! there.
 //!
-//! The predicates that a query records may cover more rows than its conditions: LIKE records none, for
-//! example. So a failed check only shows that the answer may have changed. The query is repeated at the later
-//! state, and if the answer is the same, the reads of that run replace the earlier ones.
+//! The predicates that a query records may cover more rows than its conditions: LIKE records none,
+//! for example. So a failed check only shows that the answer may have changed. The query is
+//! repeated at the later state, and if the answer is the same, the reads of that run replace the
+//! earlier ones.
 
 use super::{ANY_ANSWER, finish, rows_within};
 use crate::transaction::refresh::{RefreshError, keeps_definitions, refresh};

@@ -1,9 +1,10 @@
 //! Locks the rows of a query: FOR UPDATE and its like.
 //!
-//! The query runs first. Then the rows that it has found are locked by their keys: in the lock manager, where
-//! the session waits, and in the log. If the rows have changed since, or if the session had to wait for them, the
-//! query runs again: the transaction then has the locks, so the second answer stays true. With SKIP LOCKED, more
-//! rows are read than the client wants, and the session gets the first ones that nobody has.
+//! The query runs first. Then the rows that it has found are locked by their keys: in the lock
+//! manager, where the session waits, and in the log. If the rows have changed since, or if the
+//! session had to wait for them, the query runs again: the transaction then has the locks, so the
+//! second answer stays true. With SKIP LOCKED, more rows are read than the client wants, and the
+//! session gets the first ones that nobody has.
 //!
 //! [`reads`] decides what the commit checks.
 
@@ -188,8 +189,8 @@ fn spare_rows(adapter: &Adapter, misses: u32, tables: &[Table<'_>]) -> u64 {
     rows.unwrap_or(u64::MAX).min(i64::MAX as u64)
 }
 
-/// Locks all rows, and waits for them if others have them. `order` has the reads that show these rows to be the
-/// first ones, if the commit does not check that.
+/// Locks all rows, and waits for them if others have them. `order` has the reads that show these
+/// rows to be the first ones, if the commit does not check that.
 async fn lock_rows(
     attempt: &mut Attempt<'_>,
     tables: &[Table<'_>],
@@ -372,7 +373,8 @@ async fn without_writers(
     Ok(got)
 }
 
-/// The locks in the manager. They include every key of a row, because a foreign key may refer to any of them.
+/// The locks in the manager. They include every key of a row, because a foreign key may refer to
+/// any of them.
 fn manager_locks<'t>(
     txn: &Transaction,
     targets: impl Iterator<Item = &'t LockTarget>,
@@ -444,7 +446,8 @@ fn check_as_read<'t>(
     let table = whole
         .find(|table| !is_as_read(table.shard))
         .map(|table| table.shard);
-    // FOR KEY SHARE does not keep others from changing the other columns, so waiting for that to end is futile.
+    // FOR KEY SHARE does not keep others from changing the other columns, so waiting for that to
+    // end is futile.
     let keeps_key = |target: &LockTarget| match (target.mode, target.object, &target.read) {
         (RowLockMode::KeyShare, LockObject::Row { shard, space, .. }, Some(read)) => {
             view.shard(shard).is_some_and(|table| {

@@ -1,11 +1,11 @@
 //! Locks the rows that a transaction writes, so that the writers of a row wait for each other.
 //!
-//! A statement of a block runs first, and notes its writes as claims. Then it asks for all their locks at
-//! once ([`lock_statement`]). If they are free and the rows are still those that it has read, it is done.
-//! Otherwise its attempt is discarded.
+//! A statement of a block runs first, and notes its writes as claims. Then it asks for all their
+//! locks at once ([`lock_statement`]). If they are free and the rows are still those that it has
+//! read, it is done. Otherwise its attempt is discarded.
 //!
-//! Single statements, and plain INSERTs of a serializable block, send their row locks with the commit
-//! ([`commit_locks`]), and wait only if that is refused.
+//! Single statements, and plain INSERTs of a serializable block, send their row locks with the
+//! commit ([`commit_locks`]), and wait only if that is refused.
 
 use crate::transaction::legacy_locks;
 use crate::transaction::locks::{self, check_definitions, lock_or_retry, lock_relations};
@@ -31,7 +31,8 @@ const INSERT_LOCKS_MAX: usize = 1_000;
 /// How a table is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum WriteKind {
-    /// New rows that the statement does not read afterwards. They may reach the scratch state later.
+    /// New rows that the statement does not read afterwards. They may reach the scratch state
+    /// later.
     Insert,
     Change,
     /// The table is truncated first.
@@ -97,7 +98,8 @@ fn shared_table<'a>(txn: &Transaction, point: &'a ReadPoint, item: &Item) -> Opt
     (!is_temporary).then_some(&**table)
 }
 
-/// The lock on a table or a sequence; `None` for other objects, and for those that no other session can use.
+/// The lock on a table or a sequence; `None` for other objects, and for those that no other session
+/// can use.
 pub fn relation_lock(point: &ReadPoint, id: GlobalId, mode: LockMode) -> Option<Lock> {
     let catalog = point.state.catalog();
     let item = catalog
@@ -112,8 +114,9 @@ pub fn relation_lock(point: &ReadPoint, id: GlobalId, mode: LockMode) -> Option<
     Some(Lock { object, mode })
 }
 
-/// Locks a table into which a statement is about to insert, the tables that it refers to, and the sequences
-/// whose numbers the statement draws. DDL on them then waits for the transaction, instead of failing it.
+/// Locks a table into which a statement is about to insert, the tables that it refers to, and the
+/// sequences whose numbers the statement draws. DDL on them then waits for the transaction, instead
+/// of failing it.
 pub async fn lock_before_writing(
     attempt: &mut Attempt<'_>,
     point: &ReadPoint,
@@ -174,8 +177,8 @@ pub async fn lock_statement(attempt: &mut Attempt<'_>, point: &ReadPoint) -> Res
     Ok(())
 }
 
-/// Locks the keys that a plain INSERT of a block refers to. If it left them to its commit, it could deadlock with a
-/// transaction that locks one of them later.
+/// Locks the keys that a plain INSERT of a block refers to. If it left them to its commit, it could
+/// deadlock with a transaction that locks one of them later.
 pub async fn lock_references(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     if !locks::has_table_locks(attempt.adapter) {
         return Ok(());
@@ -195,8 +198,8 @@ pub async fn lock_references(attempt: &mut Attempt<'_>) -> Result<(), Failure> {
     Ok(locks::lock_and_wait(attempt, wanted.into()).await?)
 }
 
-/// Locks a whole table before it is truncated, which cannot be discarded. The truncation does not name the rows, so
-/// its commit depends on the whole table.
+/// Locks a whole table before it is truncated, which cannot be discarded. The truncation does not
+/// name the rows, so its commit depends on the whole table.
 pub(crate) async fn lock_table(
     attempt: &mut Attempt<'_>,
     point: &ReadPoint,
@@ -212,7 +215,8 @@ pub(crate) async fn lock_table(
     Ok(())
 }
 
-/// The locks that the commit still needs: those of its claims and sequences, and a share in the gates of its tables.
+/// The locks that the commit still needs: those of its claims and sequences, and a share in the
+/// gates of its tables.
 pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
     let (level, txn) = (locks::level(attempt.adapter), &mut *attempt.txn);
     let mut claims = txn.take_claims();
@@ -263,8 +267,9 @@ pub(super) fn commit_locks(attempt: &mut Attempt<'_>) -> WantedLocks {
     wanted
 }
 
-/// The rows that other sessions have locked in the log, and that keep the transaction from committing. A large
-/// write is not compared row by row, so these may be rows that it has not claimed.
+/// The rows that other sessions have locked in the log, and that keep the transaction from
+/// committing. A large write is not compared row by row, so these may be rows that it has not
+/// claimed.
 pub(super) fn locked_by_others(attempt: &Attempt<'_>) -> Vec<LockObject> {
     let view = attempt.adapter.env.storage().view();
     if view.locks().is_empty() {

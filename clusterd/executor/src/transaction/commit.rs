@@ -97,7 +97,8 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
     let indexes = created_indexes(&txn.catalog_ops);
     let temporary_schema = created_schema(&txn.catalog_ops);
     let slots = slots_of_dropped(attempt.adapter, &txn.catalog_ops);
-    // A transaction that is not run again keeps a copy, which it sends after it has waited for its locks.
+    // A transaction that is not run again keeps a copy, which it sends after it has waited for its
+    // locks.
     let spare = (!attempt.txn.is_retried() && !unlocked.locks.is_empty()).then(|| txn.clone());
     let (mut outcome, mut committing) = propose(attempt, txn).await?;
     if let (Outcome::NotLocked(NotLocked::Taken), Some(mut txn)) = (&outcome, spare) {
@@ -229,7 +230,8 @@ async fn lock_commit(attempt: &mut Attempt<'_>) -> Result<WantedLocks, Failure> 
             }
             failure => return Err(failure),
         }
-        // The wait has released the gates that the statement had closed, so it now needs a share in them.
+        // The wait has released the gates that the statement had closed, so it now needs a share in
+        // them.
         wanted = commit_locks(attempt);
     }
     if waits_in_log {
@@ -238,8 +240,8 @@ async fn lock_commit(attempt: &mut Attempt<'_>) -> Result<WantedLocks, Failure> 
     Ok(vec![].into())
 }
 
-/// In a table without a key, new rows wait for locking clauses on any row. A deadlock over that is a phantom, not a
-/// fault in the client's order of locks.
+/// In a table without a key, new rows wait for locking clauses on any row. A deadlock over that is
+/// a phantom, not a fault in the client's order of locks.
 async fn wait_at_commit(attempt: &mut Attempt<'_>, wanted: WantedLocks) -> Result<()> {
     let keyless = wanted.locks.iter().find_map(|lock| {
         lock.object
@@ -258,8 +260,8 @@ async fn wait_at_commit(attempt: &mut Attempt<'_>, wanted: WantedLocks) -> Resul
         })
 }
 
-/// Sends the transaction to the log. The statement cannot be cancelled while the returned guard exists, because
-/// the log decides its outcome.
+/// Sends the transaction to the log. The statement cannot be cancelled while the returned guard
+/// exists, because the log decides its outcome.
 async fn propose(
     attempt: &mut Attempt<'_>,
     mut txn: Txn,

@@ -1,9 +1,10 @@
-//! Enters the locks on which clients rely in the log, and releases them: advisory locks, and those of locking
-//! clauses. The session has waited for them in the lock manager before.
+//! Enters the locks on which clients rely in the log, and releases them: advisory locks, and those
+//! of locking clauses. The session has waited for them in the lock manager before.
 //!
-//! Each change of these locks is a log entry, and they end with the session whatever becomes of this node. A
-//! commit of a session with such locks is conditional on still having them, and a read checks that in the state
-//! that it reads. So no statement takes effect at a time when another session had the lock.
+//! Each change of these locks is a log entry, and they end with the session whatever becomes of
+//! this node. A commit of a session with such locks is conditional on still having them, and a read
+//! checks that in the state that it reads. So no statement takes effect at a time when another
+//! session had the lock.
 
 use crate::transaction::locks::{self, lock_timeout};
 use crate::transaction::rejection;
@@ -83,8 +84,8 @@ async fn change_locks(
     }
 }
 
-/// An entry about locks has no effect on the client's data, so its unknown outcome is not that of a commit.
-/// Locks that it may have taken are released before the next statement.
+/// An entry about locks has no effect on the client's data, so its unknown outcome is not that of a
+/// commit. Locks that it may have taken are released before the next statement.
 fn not_a_commit(error: SqlError) -> SqlError {
     if error.sqlstate != SqlState::TRANSACTION_RESOLUTION_UNKNOWN || fault_injection::is("h79") {
         return error;
@@ -143,8 +144,8 @@ fn refresh_own_locks(attempt: &mut Attempt<'_>) -> Result<()> {
     are_kept.then_some(()).ok_or_else(lost_locks)
 }
 
-/// Waits in the log's own queue. That happens below feature level 3, and if a new leader has granted a lock
-/// before it had applied the entry of its holder.
+/// Waits in the log's own queue. That happens below feature level 3, and if a new leader has
+/// granted a lock before it had applied the entry of its holder.
 pub async fn wait_in_log(attempt: &mut Attempt<'_>) -> Result<()> {
     let (inbox, me) = (attempt.open_inbox(), identity(attempt));
     let clock = Arc::clone(&attempt.adapter.host.clock);

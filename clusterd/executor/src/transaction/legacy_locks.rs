@@ -1,7 +1,8 @@
 //! Locks while some node runs a release below feature level 3.
 //!
-//! The lock manager of level 2 knows four modes, and only rows and tables. It does not follow the log, so
-//! writers wait for locking clauses in the log's own queue. Below level 2 there is no manager.
+//! The lock manager of level 2 knows four modes, and only rows and tables. It does not follow the
+//! log, so writers wait for locking clauses in the log's own queue. Below level 2 there is no
+//! manager.
 
 use crate::transaction::claims::locked_by_others;
 use crate::transaction::durable_locks::{LockReply, refused, request_locks, wait_in_log};
@@ -79,7 +80,8 @@ fn nearest(Lock { object, mode }: Lock) -> Option<Lock> {
     Some(Lock { object, mode })
 }
 
-/// Without a mode for FOR KEY SHARE, the keys of foreign keys have locks of their own. `None` for other claims.
+/// Without a mode for FOR KEY SHARE, the keys of foreign keys have locks of their own. `None` for
+/// other claims.
 pub(super) fn of_reference(claim: &Claim, writer: Writer) -> Option<[Lock; 2]> {
     let ClaimTarget::Reference {
         side,
@@ -124,8 +126,8 @@ pub(super) async fn wait_for_written_rows(attempt: &mut Attempt<'_>) -> Result<(
     }
 }
 
-/// Below level 2: makes a statement of a block wait for sessions that have locked rows which it is about to
-/// change.
+/// Below level 2: makes a statement of a block wait for sessions that have locked rows which it is
+/// about to change.
 ///
 /// # Errors
 /// After that, the statement runs again, to see what the other sessions have made of the rows.

@@ -1,10 +1,10 @@
 //! Requests to the lock manager, and the one place in which a session waits for it.
 //!
-//! A statement first tries to get its locks ([`lock_or_retry`]). If they are not free, its attempt is
-//! discarded, it [waits](wait), and it runs again at a later read point.
+//! A statement first tries to get its locks ([`lock_or_retry`]). If they are not free, its attempt
+//! is discarded, it [waits](wait), and it runs again at a later read point.
 //!
-//! If no leader answers, a statement goes on without its locks. Its commit then finds a leader and is
-//! checked, or reports that there is none.
+//! If no leader answers, a statement goes on without its locks. Its commit then finds a leader and
+//! is checked, or reports that there is none.
 
 use crate::transaction::conflict::table_name;
 use crate::transaction::durable_locks::refused;
@@ -38,8 +38,8 @@ pub fn has_table_locks(adapter: &Adapter) -> bool {
     level(adapter) >= TABLE_LOCKS_LEVEL
 }
 
-/// The locks as they are requested: each once, relations first and gates last. All statements use this order,
-/// so that two of them do not deadlock.
+/// The locks as they are requested: each once, relations first and gates last. All statements use
+/// this order, so that two of them do not deadlock.
 pub(crate) fn in_order(mut locks: Vec<Lock>, level: Level) -> Vec<Lock> {
     if level < TABLE_LOCKS_LEVEL {
         locks = legacy_locks::at_level(locks, level);
@@ -133,8 +133,8 @@ pub fn check_definitions(
     }
 }
 
-/// Takes the first `count` choices of which all locks are free, and returns their positions. The locks of
-/// each choice are [in order](in_order).
+/// Takes the first `count` choices of which all locks are free, and returns their positions. The
+/// locks of each choice are [in order](in_order).
 pub(crate) async fn try_choices(
     attempt: &mut Attempt<'_>,
     choices: &[Vec<Lock>],
@@ -156,7 +156,8 @@ pub(crate) async fn try_choices(
     Ok(chosen)
 }
 
-/// Waits for locks in the middle of an attempt, for a statement that does not depend on what their holders do.
+/// Waits for locks in the middle of an attempt, for a statement that does not depend on what their
+/// holders do.
 pub async fn lock_and_wait(attempt: &mut Attempt<'_>, wanted: WantedLocks) -> Result<()> {
     // The statement keeps its turn and its gates unless it really has to wait.
     match lock_or_retry(attempt, wanted).await {
@@ -165,7 +166,8 @@ pub async fn lock_and_wait(attempt: &mut Attempt<'_>, wanted: WantedLocks) -> Re
     }
 }
 
-/// As [`lock_and_wait`], but withdraws the request after `limit`. Returns whether the session has the locks.
+/// As [`lock_and_wait`], but withdraws the request after `limit`. Returns whether the session has
+/// the locks.
 pub async fn lock_within(
     attempt: &mut Attempt<'_>,
     wanted: WantedLocks,
@@ -181,8 +183,8 @@ pub async fn lock_within(
     Ok(false)
 }
 
-/// Keeps other transactions from committing to these tables for a short time, and waits for the commits that
-/// are in flight.
+/// Keeps other transactions from committing to these tables for a short time, and waits for the
+/// commits that are in flight.
 pub async fn close_gates(
     attempt: &mut Attempt<'_>,
     tables: impl IntoIterator<Item = ShardId>,
@@ -202,14 +204,16 @@ pub async fn close_gates(
     .map(drop)
 }
 
-/// Returns the statement's turn and gates. A holder of the locks that it is about to wait for may need them.
+/// Returns the statement's turn and gates. A holder of the locks that it is about to wait for may
+/// need them.
 pub fn step_aside(attempt: &mut Attempt<'_>) {
     attempt.held_locks_mut().set_turn(None);
     attempt.held_locks_mut().mark_gates_unused();
     release_unused(attempt);
 }
 
-/// Waits until the session has the [missing] locks. `lock_timeout`, `statement_timeout` and a cancel end the wait.
+/// Waits until the session has the [missing] locks. `lock_timeout`, `statement_timeout` and a
+/// cancel end the wait.
 pub async fn wait(
     attempt: &mut Attempt<'_>,
     WantedLocks { locks, manner }: WantedLocks,
@@ -328,7 +332,8 @@ pub fn lock_timeout(
     }
 }
 
-/// Releases the locks that only discarded attempts needed, and withdraws a request that has no answer.
+/// Releases the locks that only discarded attempts needed, and withdraws a request that has no
+/// answer.
 pub fn release_unused(attempt: &mut Attempt<'_>) {
     let Some(unused) = attempt.held_locks_mut().take_unused() else {
         return;
@@ -346,7 +351,8 @@ pub fn release_unused(attempt: &mut Attempt<'_>) {
     manager::release(&attempt.adapter.env, *attempt.context.session(), command);
 }
 
-/// Releases locks at once. Unlike [`release_unused`], this keeps those that the attempt may still need.
+/// Releases locks at once. Unlike [`release_unused`], this keeps those that the attempt may still
+/// need.
 pub(crate) fn release(attempt: &mut Attempt<'_>, locks: &[Lock]) {
     let held = attempt.held_locks_mut().remove(locks.iter().copied());
     if !held.is_empty() {

@@ -314,7 +314,8 @@ fn check_key(
     Err(missing_parent(attempt.context, attempt.txn, link, key))
 }
 
-/// The error for a key that rows refer to. It tells the client that the key is absent, so that is a read.
+/// The error for a key that rows refer to. It tells the client that the key is absent, so that is a
+/// read.
 fn missing_parent(
     context: &Context,
     txn: &mut Transaction,
@@ -332,7 +333,8 @@ fn missing_parent(
     dangling(context, link, key, Side::Referenced)
 }
 
-/// The error for a removed key that `row` refers to. It tells the client that the row exists, so that is a read.
+/// The error for a removed key that `row` refers to. It tells the client that the row exists, so
+/// that is a read.
 fn remaining_child(
     context: &Context,
     txn: &mut Transaction,
@@ -346,8 +348,8 @@ fn remaining_child(
     dangling(context, link, key, Side::Removed)
 }
 
-/// Refuses rows that refer to a key which their own statement removes, also by a cascade. The action of the foreign key would
-/// change or delete them right after they were reported as written.
+/// Refuses rows that refer to a key which their own statement removes, also by a cascade. The
+/// action of the foreign key would change or delete them right after they were reported as written.
 fn check_own_removals(
     attempt: &Attempt<'_>,
     written: &BTreeMap<Name, FirstUses>,
@@ -428,8 +430,8 @@ fn depend_on(
     }
 }
 
-/// Notes a key that the transaction refers to or removes, for its commit and its locks. Returns whether the key is
-/// newly listed.
+/// Notes a key that the transaction refers to or removes, for its commit and its locks. Returns
+/// whether the key is newly listed.
 fn use_key(
     txn: &mut Transaction,
     side: Side,

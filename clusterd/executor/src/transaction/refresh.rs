@@ -102,10 +102,12 @@ fn move_to(attempt: &mut Attempt<'_>, mut new: ReadPoint) -> Result<(), RefreshE
     Ok(())
 }
 
-/// The versions in `new` of the objects that the transaction has used; `None` if its answers may differ there.
+/// The versions in `new` of the objects that the transaction has used; `None` if its answers may
+/// differ there.
 ///
-/// Readers take no locks, so a table may get a constraint between a block's SELECT and its UPDATE. That changes no
-/// answer of a query. It might have changed that of a write, also of one that was undone.
+/// Readers take no locks, so a table may get a constraint between a block's SELECT and its UPDATE.
+/// That changes no answer of a query. It might have changed that of a write, also of one that was
+/// undone.
 fn later_definitions(
     txn: &Transaction,
     old: &Catalog,

@@ -1,5 +1,6 @@
-//! COMMIT. It is here because a block may have to run statements again first: all of them for a newer catalog
-//! ([`super::replay`]), or its locking queries for newer rows ([`executor::query::advance`]).
+//! COMMIT. It is here because a block may have to run statements again first: all of them for a
+//! newer catalog ([`super::replay`]), or its locking queries for newer rows
+//! ([`executor::query::advance`]).
 
 use crate::run::replay::{notice_changed_rights, plan_again};
 use crate::run::retry::{self, QUEUED_RETRIES_MAX, Retry, Retryable};
@@ -110,7 +111,8 @@ async fn commit_without_effects(attempt: &mut Attempt<'_>) -> Result<(), Failure
     Ok(())
 }
 
-/// How often a block closes the gates of its tables. Once is enough, unless a gate expires or is lost.
+/// How often a block closes the gates of its tables. Once is enough, unless a gate expires or is
+/// lost.
 const GATES_MAX: u32 = 3;
 
 /// The commit of a transaction whose answers may still hold although a check fails.
@@ -184,7 +186,8 @@ impl Retryable for &mut RevalidatingCommit {
     }
 }
 
-/// A table of a locking query whose checks already fail on this node, so that sending the commit is of no use.
+/// A table of a locking query whose checks already fail on this node, so that sending the commit is
+/// of no use.
 fn outdated_table(attempt: &Attempt<'_>) -> Option<ShardId> {
     let (point, latest) = (
         attempt.txn.read_point()?,

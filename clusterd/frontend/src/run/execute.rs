@@ -1,5 +1,5 @@
-//! One attempt at a statement that needs a read point: it is planned and authorized, and handed to the module for
-//! its kind.
+//! One attempt at a statement that needs a read point: it is planned and authorized, and handed to
+//! the module for its kind.
 
 use super::replay::remember_step;
 use super::{copy, cursor, explain, write};
@@ -144,7 +144,8 @@ pub(super) async fn execute(
     } else if matches!(current.compiled.plan(), Some(Plan::Ddl(DdlPlan::Alter(_))))
         && attempt.txn.scratch().is_some()
     {
-        // The ALTER has checked or rewritten rows. Beside frequent other DDL, it would repeat that for ever.
+        // The ALTER has checked or rewritten rows. Beside frequent other DDL, it would repeat that
+        // for ever.
         remember_step(attempt, &current, params, &point, &output, notices);
     }
     Ok(output)

@@ -10,7 +10,8 @@
 //! usual. Rows are not written or checked again, so the tables that they were checked for must be
 //! the same, with the same rules (`tables`).
 //!
-//! A single ALTER that has checked or rewritten rows commits in the same way, so that it need not repeat that work.
+//! A single ALTER that has checked or rewritten rows commits in the same way, so that it need not
+//! repeat that work.
 //!
 //! The client has also received the answers of statements that it has undone with ROLLBACK TO, and
 //! of those that have failed. So they are planned again like all others. Their changes of the
@@ -221,8 +222,8 @@ pub(super) async fn plan_again(attempt: &mut Attempt<'_>) -> Result<(), Failure>
     plan_at(attempt, &point).await
 }
 
-/// If any rights have changed since a block's read point, has the block planned again instead of rejected. That
-/// checks the rights which it needs.
+/// If any rights have changed since a block's read point, has the block planned again instead of
+/// rejected. That checks the rights which it needs.
 pub(super) fn notice_changed_rights(attempt: &mut Attempt<'_>) {
     if attempt.txn.is_block()
         && attempt.txn.history().is_complete()
@@ -233,8 +234,9 @@ pub(super) fn notice_changed_rights(attempt: &mut Attempt<'_>) {
     }
 }
 
-/// Moves a block that depends on the whole catalog to the newest one, if it cannot go on with its own: another
-/// transaction has altered a table that the block has just locked, or has rows that need the new catalog.
+/// Moves a block that depends on the whole catalog to the newest one, if it cannot go on with its
+/// own: another transaction has altered a table that the block has just locked, or has rows that
+/// need the new catalog.
 ///
 /// # Errors
 /// As [`plan_again`]. The commit would have failed, too.
@@ -569,7 +571,8 @@ fn reads_only_catalog(compiled: &Compiled) -> bool {
     select.effects.is_empty() && reads_only_system_relations(select)
 }
 
-/// Whether the statement is a query over system relations only, whose answer changes without any commit.
+/// Whether the statement is a query over system relations only, whose answer changes without any
+/// commit.
 fn monitors_activity(compiled: &Compiled) -> bool {
     let Compiled::Select(select) = compiled else {
         return false;

@@ -1,7 +1,8 @@
 //! The retry driver: the only loop that runs work again after an attempt without effect.
 //!
-//! Statements, DO and the commit of a block say which failures they retry ([`Retryable`]). The driver takes back
-//! the notices of the failed attempt, waits for what the next one needs, and moves a block to a later read point.
+//! Statements, DO and the commit of a block say which failures they retry ([`Retryable`]). The
+//! driver takes back the notices of the failed attempt, waits for what the next one needs, and
+//! moves a block to a later read point.
 
 use super::replay::{follow_altered_tables, notice_changed_rights};
 use executor::query::advance::advance;
@@ -16,10 +17,11 @@ use session::adapter::fair::{ContentionKey, QueueWaitOutcome};
 use session::transaction::failure::{Failure, LockRetry};
 use std::collections::BTreeSet;
 
-/// How often work that was rejected without any effect is retried at a new read point before the client gets
-/// the error.
+/// How often work that was rejected without any effect is retried at a new read point before the
+/// client gets the error.
 pub(super) const RETRIES_MAX: u32 = 10;
-/// The same for work that has waited for its turn. It can conflict only with work outside of its queue.
+/// The same for work that has waited for its turn. It can conflict only with work outside of its
+/// queue.
 pub(super) const QUEUED_RETRIES_MAX: u32 = 100;
 
 /// Work of which the client sees nothing until an attempt has succeeded.
@@ -33,7 +35,8 @@ pub(super) trait Retryable {
         round: Option<QueueWaitOutcome>,
     ) -> impl Future<Output = Result<Self::Output, Failure>> + Send;
 
-    /// Cleans up after a failed attempt and says what has to happen before the next one, or returns the client's error.
+    /// Cleans up after a failed attempt and says what has to happen before the next one, or returns
+    /// the client's error.
     fn discard(&mut self, session: &mut Session, failure: Failure) -> Result<Retry>;
 }
 
@@ -42,7 +45,8 @@ pub(super) enum Retry {
     /// The next attempt only needs a newer read point.
     Stale,
     Locking(LockRetry),
-    /// Wait behind the statements that change the same data, and share a commit with them if `joins_round`.
+    /// Wait behind the statements that change the same data, and share a commit with them if
+    /// `joins_round`.
     Turn {
         of: ContentionKey,
         joins_round: bool,
@@ -119,7 +123,8 @@ async fn take_turn(
     if attempt.held_locks().turn() == Some(of) {
         return Ok(None);
     }
-    // Release the current turn first: two statements that wait for each other's turns would deadlock.
+    // Release the current turn first: two statements that wait for each other's turns would
+    // deadlock.
     step_aside(attempt);
     let place = tokio::select! {
         biased;

@@ -1,7 +1,7 @@
 //! Which failures of a statement are retried.
 //!
-//! Any statement runs again after it has waited for a lock. A single statement also runs again after a conflict,
-//! because its client has seen no result of it.
+//! Any statement runs again after it has waited for a lock. A single statement also runs again
+//! after a conflict, because its client has seen no result of it.
 
 use crate::run;
 use crate::run::replay::remember_failure;
@@ -26,14 +26,15 @@ const CONFLICTS_MAX: u32 = 2;
 struct Statement<'a> {
     prepared: Arc<Prepared>,
     params: &'a Params,
-    /// A blind insert is first planned with this node's catalog, which may be outdated. After any failure it is
-    /// retried at a regular read point.
+    /// A blind insert is first planned with this node's catalog, which may be outdated. After any
+    /// failure it is retried at a regular read point.
     is_blind: bool,
     /// Whether an attempt has failed because this node's state was too old.
     is_behind: bool,
     /// Whether the next attempt has a turn or a gate, and need not queue again.
     has_priority: bool,
-    /// Whether the next attempt must not store smaller numbers than the transactions that it follows.
+    /// Whether the next attempt must not store smaller numbers than the transactions that it
+    /// follows.
     needs_later_numbers: bool,
     is_first_attempt: bool,
     rejections: u32,

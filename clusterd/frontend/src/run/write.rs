@@ -17,9 +17,9 @@ use session::transaction::failure::Failure;
 
 use session::transaction::Queued;
 
-/// Takes the locks on tables and sequences that a statement needs before it runs. A single write leaves them to its
-/// commit, because it can run again. The exceptions are COPY FROM, and an INSERT that reads rows, which keeps its
-/// numbers.
+/// Takes the locks on tables and sequences that a statement needs before it runs. A single write
+/// leaves them to its commit, because it can run again. The exceptions are COPY FROM, and an INSERT
+/// that reads rows, which keeps its numbers.
 pub(super) async fn lock_relations(
     attempt: &mut Attempt<'_>,
     compiled: &Compiled,
@@ -104,7 +104,8 @@ async fn write_and_lock(
             && !attempt.txn.has_effects()
             && !attempt.txn.is_in_round()
         {
-            // No commit asks for the table's lock, whose holder may be about to add the rows that are missing.
+            // No commit asks for the table's lock, whose holder may be about to add the rows that
+            // are missing.
             Box::pin(lock_before_writing(attempt, point, Some(dml.table), [])).await?;
         }
     }

@@ -1,14 +1,15 @@
-//! The lock manager, in which all sessions wait: for rows, tables, sequences, advisory keys, turns and
-//! commit gates.
+//! The lock manager, in which all sessions wait: for rows, tables, sequences, advisory keys, turns
+//! and commit gates.
 //!
-//! The manager is in the memory of ENV's leader (`manager`, `table`, `queue`). The leader's own sessions
-//! call it, and other gateways have a `stream` to it. Locks only order transactions, and the checks at commit
-//! decide, so a lock may be lost at any time. Gateways tell a new leader of their locks (`granted`), but those of a
-//! gateway that is slow or cut off end without notice. Locks on which clients rely are also in the log, and the
-//! manager follows the log for them.
+//! The manager is in the memory of ENV's leader (`manager`, `table`, `queue`). The leader's own
+//! sessions call it, and other gateways have a `stream` to it. Locks only order transactions, and
+//! the checks at commit decide, so a lock may be lost at any time. Gateways tell a new leader of
+//! their locks (`granted`), but those of a gateway that is slow or cut off end without notice.
+//! Locks on which clients rely are also in the log, and the manager follows the log for them.
 //!
-//! Two kinds of locks need no round trip. A commit names its locks, and the leader holds them while the
-//! commit is in flight (`CommitLocks`). A gateway grants writers' locks on relations itself (`delegated`).
+//! Two kinds of locks need no round trip. A commit names its locks, and the leader holds them while
+//! the commit is in flight (`CommitLocks`). A gateway grants writers' locks on relations itself
+//! (`delegated`).
 
 mod delegated;
 mod granted;
@@ -152,7 +153,8 @@ pub async fn acquire(
     Some(answer)
 }
 
-/// Calls `f` with a stream to the leader. A new stream begins with the locks that this node's sessions have.
+/// Calls `f` with a stream to the leader. A new stream begins with the locks that this node's
+/// sessions have.
 fn with_link(env: &Arc<Env>, gateway: Gateway, leader: NodeId, f: impl FnOnce(&LeaderLink)) {
     let mut link = env.locks.link.lock();
     link.take_if(|link| !link.reaches(leader, env.term()));
@@ -171,8 +173,8 @@ pub fn register_gateway(env: &Env, gateway: Gateway) {
     env.locks.gateway.get_or_init(|| gateway);
 }
 
-/// Grants writers' locks on relations that the manager has delegated to this gateway. Returns false if the
-/// session has to [`acquire`] them.
+/// Grants writers' locks on relations that the manager has delegated to this gateway. Returns false
+/// if the session has to [`acquire`] them.
 pub fn acquire_delegated(
     env: &Env,
     session: Session,
@@ -216,8 +218,8 @@ pub fn release(env: &Env, session: Session, command: LockCommand) {
     }
 }
 
-/// The manager's locks and waits, and if `with_delegated`, the locks that gateways have granted themselves. Nodes
-/// that do not answer are left out.
+/// The manager's locks and waits, and if `with_delegated`, the locks that gateways have granted
+/// themselves. Nodes that do not answer are left out.
 pub async fn report(env: &Env, with_delegated: bool) -> LockReport {
     let nodes: Vec<NodeId> = {
         let state = env.storage.view();
@@ -264,11 +266,12 @@ fn with_manager<T>(env: &Env, f: impl FnOnce(&mut LockManager) -> T) -> Option<T
     Some(f(manager))
 }
 
-/// A manager that knows the locks of this node's sessions. After a failover, it waits for those of the others.
+/// A manager that knows the locks of this node's sessions. After a failover, it waits for those of
+/// the others.
 fn new_manager(env: &Env, term: u64) -> LockManager {
     let (state, last_leader) = (env.storage.view(), *env.locks.last_leader.lock());
-    // The last leader has probably stopped, and older releases do not restore locks. A node that is held at a
-    // lower level says so after its release.
+    // The last leader has probably stopped, and older releases do not restore locks. A node that is
+    // held at a lower level says so after its release.
     let restores = |version: &str| {
         Level::of_version(version.split('+').next().unwrap_or(version)) >= TABLE_LOCKS_LEVEL
     };
@@ -297,7 +300,8 @@ fn new_manager(env: &Env, term: u64) -> LockManager {
     manager
 }
 
-/// Opens a stream if the leader has changed or the last one has broken, which restores this node's locks.
+/// Opens a stream if the leader has changed or the last one has broken, which restores this node's
+/// locks.
 fn keep_link(env: &Arc<Env>) {
     let state = env.storage.view();
     if let Some(leader) = env.leader().filter(|leader| *leader != env.node())
@@ -368,8 +372,8 @@ async fn tick(env: Weak<Env>) {
     }
 }
 
-/// Shows the manager each applied entry while sessions wait. Not only commits end locks in the log, but
-/// also the end of a session or of a node.
+/// Shows the manager each applied entry while sessions wait. Not only commits end locks in the log,
+/// but also the end of a session or of a node.
 async fn follow_log(env: Weak<Env>, waits_for_log: Arc<Notify>) {
     let Some(mut applied) = env.upgrade().map(|env| env.storage.watch_applied()) else {
         return;

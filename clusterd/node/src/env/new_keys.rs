@@ -1,7 +1,7 @@
 //! Has all nodes index a table's rows in memory for keys that are about to be committed.
 //!
-//! Otherwise the first write after the commit would build these indexes while it is applied, and the node would answer
-//! nobody meanwhile. A node that misses the call still does that.
+//! Otherwise the first write after the commit would build these indexes while it is applied, and
+//! the node would answer nobody meanwhile. A node that misses the call still does that.
 
 use super::Env;
 use super::transfer::blocking;

@@ -1,9 +1,10 @@
 //! Whether this node is cut off from a majority of ENV's voters.
 //!
-//! An outage begins when a read point has failed and then no majority answers pings for two election
-//! time-outs. A failover is no outage: a majority answers meanwhile. The outage ends as soon as a
-//! majority answers a ping, or a request reaches the leader. One task per node decides this, so only
-//! the first statements of an outage wait for it, and cancelling them does not restart the wait.
+//! An outage begins when a read point has failed and then no majority answers pings for two
+//! election time-outs. A failover is no outage: a majority answers meanwhile. The outage ends as
+//! soon as a majority answers a ping, or a request reaches the leader. One task per node decides
+//! this, so only the first statements of an outage wait for it, and cancelling them does not
+//! restart the wait.
 
 use super::Env;
 use repr::error::{ErrorKind, Result};

@@ -1,7 +1,8 @@
-//! Builds the tree of an index again from the rows of its table: for REINDEX, and when a part of it is lost.
+//! Builds the tree of an index again from the rows of its table: for REINDEX, and when a part of it
+//! is lost.
 //!
-//! The new runs have the content of the old ones, so they replace them like the result of a merge. The table has the
-//! tree at all times, and nobody waits.
+//! The new runs have the content of the old ones, so they replace them like the result of a merge.
+//! The table has the tree at all times, and nobody waits.
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ use super::propose;
 use crate::env::Env;
 use crate::env::transfer::{blocking, replicate};
 
-/// If a merge changes the tree meanwhile, a further round derives only the runs of rows that are new.
+/// If a merge changes the tree meanwhile, a further round derives only the runs of rows that are
+/// new.
 pub async fn rebuild_tree(env: &Env, id: ShardId, key: &TreeKey) -> Result<()> {
     let mut holders = Holders::new();
     loop {

@@ -63,7 +63,8 @@ impl Release {
                 "app.kubernetes.io/managed-by": "clusterd",
             },
             "ownerReferences": owner.map(Object::as_owner),
-            // Argo CD takes an object with the label of the instance for one that has left the chart.
+            // Argo CD takes an object with the label of the instance for one that has left the
+            // chart.
             "annotations": {
                 "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
                 "argocd.argoproj.io/compare-options": "IgnoreExtraneous",

@@ -1,9 +1,9 @@
 //! Queues for single statements that write the same data.
 //!
-//! Single statements do not exclude each other. If two statements change one row at the same time, one of them fails its
-//! check at commit and is retried. Before the retry it waits in a queue, and later statements wait
-//! behind it (`frontend::run::retry`). A statement whose turn it is begins a [`Round`] together
-//! with those that are already waiting.
+//! Single statements do not exclude each other. If two statements change one row at the same time,
+//! one of them fails its check at commit and is retried. Before the retry it waits in a queue, and
+//! later statements wait behind it (`frontend::run::retry`). A statement whose turn it is begins a
+//! [`Round`] together with those that are already waiting.
 
 use super::remote_queue::LeaderTurn;
 use crate::transaction::round::Round;
@@ -68,7 +68,8 @@ struct Shared {
     queues: Mutex<BTreeMap<ContentionKey, Queue>>,
     /// Number of queues. While it is zero, statements do not look for their queue.
     count: AtomicUsize,
-    /// The data of the last shared round, and the lookups for which it still counts as queued. Both are only hints.
+    /// The data of the last shared round, and the lookups for which it still counts as queued. Both
+    /// are only hints.
     lingering: AtomicU64,
     lingering_lookups: AtomicUsize,
     /// Number of turns that were requested from the lock manager.
@@ -171,8 +172,8 @@ impl FairQueues {
         }
     }
 
-    /// The session number under which the next turn is held in the lock manager. The statements of a round
-    /// hold it together, so the number is that of no client.
+    /// The session number under which the next turn is held in the lock manager. The statements of
+    /// a round hold it together, so the number is that of no client.
     pub(super) fn next_turn_owner(&self) -> u64 {
         1 << 62 | self.shared.leader_turns.fetch_add(1, Ordering::Relaxed)
     }
@@ -222,8 +223,9 @@ impl QueuePermit {
         self.until = queue.arrived.min(first + ROUND_STATEMENTS_MAX);
     }
 
-    /// Makes the next statements queue even if none is waiting. A round answers all its clients at once, and without
-    /// a turn their next statements would conflict with each other, and with the round of another node.
+    /// Makes the next statements queue even if none is waiting. A round answers all its clients at
+    /// once, and without a turn their next statements would conflict with each other, and with the
+    /// round of another node.
     pub fn linger(&self) {
         self.shared.lingering.store(self.of.0, Ordering::Relaxed);
         self.shared

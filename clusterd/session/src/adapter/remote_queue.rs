@@ -1,9 +1,9 @@
 //! Turns among the statements of all nodes, granted by ENV's leader.
 //!
-//! The first statement in a queue of this node asks the lock manager for the turn. Below feature level 3 it
-//! opens a stream to the leader instead, which lends the turn of its own queue until the stream closes. If
-//! there is no answer, the statement continues without a turn: turns only reduce conflicts, and the checks at
-//! commit ensure correctness.
+//! The first statement in a queue of this node asks the lock manager for the turn. Below feature
+//! level 3 it opens a stream to the leader instead, which lends the turn of its own queue until the
+//! stream closes. If there is no answer, the statement continues without a turn: turns only reduce
+//! conflicts, and the checks at commit ensure correctness.
 
 use crate::adapter::Adapter;
 use crate::adapter::fair::{ContentionKey, QueuePermit, QueueWaitOutcome};

@@ -5,8 +5,8 @@
 //! half of the last one is used, and it is larger if that did not take long. So `nextval` waits for
 //! the log only when a sequence is first used.
 //!
-//! With several nodes, only ENV's leader uses ranges of sequences with CACHE 1, so that their numbers
-//! are in order: see `ordered`.
+//! With several nodes, only ENV's leader uses ranges of sequences with CACHE 1, so that their
+//! numbers are in order: see `ordered`.
 //!
 //! A sequence that is set to another value ends all ranges reserved before. How no node gives out
 //! their numbers after that is in docs/internals/design/0014-numbers-of-sequences.md.
@@ -155,7 +155,8 @@ impl ReservedRanges {
         Some(first.unwrap_or(0))
     }
 
-    /// Forgets the ranges after which another node has reserved numbers: it may have given them out.
+    /// Forgets the ranges after which another node has reserved numbers: it may have given them
+    /// out.
     ///
     /// # Errors
     /// The last reservation may be this one, whose result this node is still waiting for.

@@ -36,7 +36,8 @@ impl DurableLocks {
         (self.used, self.are_newer) = (0, false);
     }
 
-    /// The log index since which the session has had locks without interruption; `None` if it has none.
+    /// The log index since which the session has had locks without interruption; `None` if it has
+    /// none.
     pub fn since(&self) -> Option<u64> {
         self.since
     }
@@ -83,8 +84,8 @@ impl DurableLocks {
         self.waits = true;
     }
 
-    /// Takes over the log's view of the session, whose request waits no longer. Returns false if the log has ended
-    /// locks that the client relies on.
+    /// Takes over the log's view of the session, whose request waits no longer. Returns false if
+    /// the log has ended locks that the client relies on.
     #[must_use]
     pub fn follow_log(&mut self, since: Option<u64>, in_transaction: bool) -> bool {
         self.waits = false;
@@ -116,7 +117,8 @@ impl DurableLocks {
         !std::mem::take(&mut self.counts).is_empty()
     }
 
-    /// The releases that the log still needs: of requests of failed statements, and of an ended transaction.
+    /// The releases that the log still needs: of requests of failed statements, and of an ended
+    /// transaction.
     pub fn owed_releases(&self, transaction_has_ended: bool) -> Vec<Unlock> {
         let owed = [
             self.waits.then_some(Unlock::Request),

@@ -67,7 +67,8 @@ impl HeldLocks {
         self.are_newer = false;
     }
 
-    /// Called before another attempt. The statement's locks count as unused until the attempt needs them.
+    /// Called before another attempt. The statement's locks count as unused until the attempt needs
+    /// them.
     pub fn begin_retry(&mut self) {
         let own = self.taken.iter().skip(self.statement_start);
         self.unused.extend(own.map(|(lock, _)| lock));
@@ -110,8 +111,8 @@ impl HeldLocks {
             .is_some_and(|modes| modes.contains(lock.mode))
     }
 
-    /// Called before a request for these locks, and returns its id. If the statement ends before the answer,
-    /// the session may have got some of the locks.
+    /// Called before a request for these locks, and returns its id. If the statement ends before
+    /// the answer, the session may have got some of the locks.
     pub fn begin_request<'a>(&mut self, locks: impl Iterator<Item = &'a Lock>) -> u64 {
         self.unanswered = Some(locks.filter(|lock| !self.holds(lock)).copied().collect());
         self.last_request += 1;

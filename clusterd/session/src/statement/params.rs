@@ -38,7 +38,8 @@ impl Params {
         }
     }
 
-    /// Reads the literals of a simple query again, because DDL has changed the types of their columns.
+    /// Reads the literals of a simple query again, because DDL has changed the types of their
+    /// columns.
     pub fn retyped(&self, types: &[SqlType], format: &FormatCtx) -> Result<Params> {
         let (mut params, arena) = (self.clone(), RowArena::new());
         for (index, ((value, ty), now)) in params.values.iter_mut().zip(types).enumerate() {

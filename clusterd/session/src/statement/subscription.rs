@@ -136,7 +136,8 @@ impl Subscription {
         self.start.is_none() && self.batch.is_none() && self.failed.is_none()
     }
 
-    /// The token of a progress row with this timestamp. `None` if the initial rows may not be complete.
+    /// The token of a progress row with this timestamp. `None` if the initial rows may not be
+    /// complete.
     pub fn token(&self, upper: Timestamp) -> Option<ResumeToken> {
         let upper = self.up_to.map_or(upper, |up_to| upper.min(up_to));
         (upper > self.as_of).then(|| ResumeToken {

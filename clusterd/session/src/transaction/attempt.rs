@@ -1,7 +1,7 @@
 //! The bookkeeping with which a [`crate::Attempt`] takes back its additions to a transaction.
 //!
-//! An attempt only adds to the transaction, so it remembers where its additions begin. Nothing here costs
-//! more in a long transaction.
+//! An attempt only adds to the transaction, so it remembers where its additions begin. Nothing here
+//! costs more in a long transaction.
 
 use crate::adapter::read_point::ReadPoint;
 use crate::transaction::Transaction;

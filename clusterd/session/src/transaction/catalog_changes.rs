@@ -52,8 +52,8 @@ impl Transaction {
         (self.planned_at, self.history) = (Some(version), history);
     }
 
-    /// Whether a block can go on after it has been planned again. Savepoints, loads and deferred checks would still
-    /// refer to the earlier catalog.
+    /// Whether a block can go on after it has been planned again. Savepoints, loads and deferred
+    /// checks would still refer to the earlier catalog.
     pub fn can_change_catalog(&self) -> bool {
         self.is_block()
             && self.may_write()

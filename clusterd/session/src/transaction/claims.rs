@@ -67,7 +67,8 @@ impl Writer {
 }
 
 impl Claim {
-    /// Adds the claims for changes of single rows. The new version of an updated row follows the old one.
+    /// Adds the claims for changes of single rows. The new version of an updated row follows the
+    /// old one.
     pub fn of_updates(table: &Shard, updates: &[(Row, Diff)], claims: &mut Vec<Claim>) {
         let shard = table.id();
         let mut add = |target| {

@@ -98,8 +98,8 @@ pub enum LockRetry {
     Blocked(WantedLocks),
     /// The statement waits in the log's own queue.
     WaitsInLog,
-    /// This table has changed between the read and the lock. The statement fails if its block cannot move to
-    /// a later read point.
+    /// This table has changed between the read and the lock. The statement fails if its block
+    /// cannot move to a later read point.
     Changed(ShardId),
     /// Other rows that the statement has read have changed, so its commit would fail.
     Outdated,
@@ -118,8 +118,8 @@ pub struct WantedLocks {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitManner {
     InOrder,
-    /// The exclusive table locks only stand for many rows. The statement goes on without such a lock rather than
-    /// fail with a deadlock.
+    /// The exclusive table locks only stand for many rows. The statement goes on without such a
+    /// lock rather than fail with a deadlock.
     Escalation,
     /// Later requests pass this one.
     Yielding,

@@ -20,8 +20,8 @@ pub(super) struct LoadState {
     /// The scratch state has checked all writes, at this read point or a later one.
     checked_at: Timestamp,
     holders: Holders,
-    /// Keeps the history since `checked_at`, so that the commit has to check only the writes of others. A block
-    /// has a lease of its own.
+    /// Keeps the history since `checked_at`, so that the commit has to check only the writes of
+    /// others. A block has a lease of its own.
     _lease: Option<Arc<ReadLease>>,
 }
 
@@ -78,7 +78,8 @@ impl Transaction {
         replicate(env, parts, holders).await
     }
 
-    /// Takes the loads for the commit, and the other writes to a table if they are as large as a load.
+    /// Takes the loads for the commit, and the other writes to a table if they are as large as a
+    /// load.
     pub fn take_loads(
         &mut self,
         adapter: &Adapter,

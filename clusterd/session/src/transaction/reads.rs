@@ -1,10 +1,10 @@
-//! The read set: every row or absence behind a result, a count or an error, as precisely as the commit can
-//! check it.
+//! The read set: every row or absence behind a result, a count or an error, as precisely as the
+//! commit can check it.
 //!
-//! A read that has reached the client is never removed. Work whose reads may not count, such as an attempt
-//! that may be discarded, records them in a [scope](ReadSet::open_scope) of its own. A scope that is never
-//! closed, because its statement has failed or was cancelled, counts in full. [`UncheckedRead`] lists the
-//! only reasons for which an answered statement omits reads.
+//! A read that has reached the client is never removed. Work whose reads may not count, such as an
+//! attempt that may be discarded, records them in a [scope](ReadSet::open_scope) of its own. A
+//! scope that is never closed, because its statement has failed or was cancelled, counts in full.
+//! [`UncheckedRead`] lists the only reasons for which an answered statement omits reads.
 
 use crate::adapter::fair::ContentionKey;
 use crate::adapter::read_point::ReadPoint;
@@ -97,8 +97,8 @@ struct Predicates {
     comparisons: usize,
 }
 
-/// A locking query with its answer. Its predicates may cover more rows than it has, so if their checks fail,
-/// the query is repeated: the same answer shows that nothing relevant has changed.
+/// A locking query with its answer. Its predicates may cover more rows than it has, so if their
+/// checks fail, the query is repeated: the same answer shows that nothing relevant has changed.
 #[derive(Debug)]
 pub struct RepeatableQuery {
     pub exec: SelectExec,
@@ -139,7 +139,8 @@ impl ReadSet {
         ReadScope(self.scopes.len() - 1)
     }
 
-    /// Ends a scope. The caller [adds](ReadSet::add) its reads, unless nobody has learned anything from them.
+    /// Ends a scope. The caller [adds](ReadSet::add) its reads, unless nobody has learned anything
+    /// from them.
     #[must_use]
     pub fn close_scope(&mut self, scope: ReadScope) -> Reads {
         let mut closed = self.scopes.drain(scope.0.min(self.scopes.len())..);
@@ -226,8 +227,8 @@ impl ReadSet {
         self.all().any(|reads| reads.tables.contains(&shard))
     }
 
-    /// Replaces the read of a whole table, which the running query has just recorded, by the ranges that the
-    /// query has visited.
+    /// Replaces the read of a whole table, which the running query has just recorded, by the ranges
+    /// that the query has visited.
     pub fn narrow(&mut self, shard: ShardId, visited: Vec<Predicate>) {
         let reads = self.innermost();
         reads.tables.remove(&shard);
@@ -288,8 +289,8 @@ impl ReadSet {
             .flat_map(move |reads| reads.checks(point))
     }
 
-    /// The data that a statement which has read the table queues for after a conflict: the key, if it has
-    /// looked up only one, otherwise the whole table.
+    /// The data that a statement which has read the table queues for after a conflict: the key, if
+    /// it has looked up only one, otherwise the whole table.
     pub fn contended(&self, shard: ShardId) -> ContentionKey {
         let mut keys = self
             .all()
@@ -385,7 +386,8 @@ impl Reads {
             && self.keys.iter().all(|key| (key.0, key.1) == (shard, space))
     }
 
-    /// For a query that has used nothing but keys: those that `exists` accepts only have to go on existing.
+    /// For a query that has used nothing but keys: those that `exists` accepts only have to go on
+    /// existing.
     pub fn reduce_to_existence(&mut self, exists: impl Fn(u32, &Row) -> bool) {
         self.existing_keys.extend(
             self.keys

@@ -195,8 +195,8 @@ impl References {
         }
     }
 
-    /// Returns the deferred keys of these constraints, or of all, for a check now. They also stay for COMMIT if a
-    /// rollback to a savepoint may remove the rows that satisfy them.
+    /// Returns the deferred keys of these constraints, or of all, for a check now. They also stay
+    /// for COMMIT if a rollback to a savepoint may remove the rows that satisfy them.
     pub fn take_due(
         &mut self,
         constraints: Option<&[GlobalId]>,
@@ -213,8 +213,8 @@ impl References {
         due
     }
 
-    /// The PRIMARY KEY and UNIQUE constraints that were deferred at any write, each after its table. ROLLBACK TO
-    /// may bring their duplicates back.
+    /// The PRIMARY KEY and UNIQUE constraints that were deferred at any write, each after its
+    /// table. ROLLBACK TO may bring their duplicates back.
     pub fn were_unchecked(&self) -> &BTreeSet<(GlobalId, GlobalId)> {
         &self.were_unchecked
     }
@@ -229,8 +229,8 @@ impl References {
         self.reads_own = true;
     }
 
-    /// Makes the commit depend on a key that the transaction refers to or removes. Returns whether the key is
-    /// listed now, and was not before.
+    /// Makes the commit depend on a key that the transaction refers to or removes. Returns whether
+    /// the key is listed now, and was not before.
     pub fn use_key(
         &mut self,
         side: Side,

@@ -1,7 +1,8 @@
 //! The only way in which statements reach the rows of a table.
 //!
-//! Every row or absence behind a result, a count or an error has to be in the [read set](super::reads). So clippy bans
-//! [`Shard::table`] in the crates that run statements, and each access says how the commit covers it.
+//! Every row or absence behind a result, a count or an error has to be in the [read
+//! set](super::reads). So clippy bans [`Shard::table`] in the crates that run statements, and each
+//! access says how the commit covers it.
 
 use table_engine::shard::Shard;
 use table_engine::table::Table;
@@ -13,9 +14,11 @@ pub enum CoveredBy {
     QueryPlan,
     /// A read of the whole table, which the statement records.
     TableRead,
-    /// A condition on each key: a read that the statement records, or a constraint that the commit checks.
+    /// A condition on each key: a read that the statement records, or a constraint that the commit
+    /// checks.
     KeyChecks,
-    /// The client learns nothing. The rows only decide which locks, checks or encoding the commit needs.
+    /// The client learns nothing. The rows only decide which locks, checks or encoding the commit
+    /// needs.
     Nothing,
 }
 

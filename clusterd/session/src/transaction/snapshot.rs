@@ -1,4 +1,5 @@
-//! The state that a transaction reads: its read point, and the scratch state with its own changes on top.
+//! The state that a transaction reads: its read point, and the scratch state with its own changes
+//! on top.
 
 use super::{Queued, Transaction};
 use crate::adapter::read_point::ReadPoint;
@@ -54,7 +55,8 @@ impl Transaction {
         self.scratch = None;
     }
 
-    /// Applies a step of the transaction to its scratch state. The inner error is a violated constraint.
+    /// Applies a step of the transaction to its scratch state. The inner error is a violated
+    /// constraint.
     pub fn apply_to_scratch(
         &mut self,
         point: &ReadPoint,
@@ -92,13 +94,14 @@ impl Transaction {
         Ok(())
     }
 
-    /// Whether a serializable block has read rows that are newer than its catalog. Then its answers have to be
-    /// checked even if it writes nothing.
+    /// Whether a serializable block has read rows that are newer than its catalog. Then its answers
+    /// have to be checked even if it writes nothing.
     pub fn has_older_catalog(&self) -> bool {
         self.has_older_catalog
     }
 
-    /// Called after ROLLBACK TO: the savepoint's scratch state may be that of an earlier read point.
+    /// Called after ROLLBACK TO: the savepoint's scratch state may be that of an earlier read
+    /// point.
     pub fn rebase_restored(&mut self) -> Result<()> {
         if self.has_moved
             && let (Some(scratch), Some(point)) = (&mut self.scratch, &self.read_point)
@@ -119,7 +122,8 @@ impl Transaction {
         std::mem::take(&mut self.exported)
     }
 
-    /// Whether the transaction's writes are read before the commit, so that it needs a scratch state.
+    /// Whether the transaction's writes are read before the commit, so that it needs a scratch
+    /// state.
     pub fn is_read_back(&self) -> bool {
         self.is_block()
             || self.queued == Queued::InRound { shared: true }

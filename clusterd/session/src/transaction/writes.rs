@@ -16,7 +16,8 @@ const STEP_BYTES: usize = 16 << 20;
 /// Estimated overhead of a row in addition to its bytes.
 pub const ROW_BYTES: usize = 16;
 
-/// An empty update. It separates a deleted row from an inserted one, so that the two do not look like an UPDATE.
+/// An empty update. It separates a deleted row from an inserted one, so that the two do not look
+/// like an UPDATE.
 pub fn gap() -> (Row, Diff) {
     (Row::empty(), 0)
 }
@@ -74,14 +75,16 @@ impl Transaction {
         self.writes.contains_key(&shard) || self.savepoints.have_writes()
     }
 
-    /// Whether no statement can have written to the table or used its keys, not even one that was undone.
+    /// Whether no statement can have written to the table or used its keys, not even one that was
+    /// undone.
     pub fn has_only_read(&self, shard: ShardId) -> bool {
         !self.may_have_written(shard)
             && !self.savepoints.were_rolled_back()
             && self.references.tables().all(|table| table != shard)
     }
 
-    /// Reserves memory for the transaction as it is, for `new_write_bytes` of rows, and for `other_bytes`.
+    /// Reserves memory for the transaction as it is, for `new_write_bytes` of rows, and for
+    /// `other_bytes`.
     pub fn reserve(
         &mut self,
         pool: &Arc<Pool>,
@@ -100,7 +103,8 @@ impl Transaction {
 
     /// Adds new rows that reach the scratch state later, through [`Transaction::next_unapplied`].
     pub fn add_unapplied(&mut self, point: &ReadPoint, shard: ShardId, rows: Vec<(Row, Diff)>) {
-        // Without a scratch state, these rows would be applied together with all other writes, and once more later.
+        // Without a scratch state, these rows would be applied together with all other writes, and
+        // once more later.
         self.scratch.get_or_insert_with(|| Arc::clone(&point.state));
         let count = rows.len();
         self.append(shard, rows, false).unapplied += count;

@@ -23,7 +23,8 @@ pub trait RemoteParts: Send + Sync {
     /// The nodes to ask for a part, the most promising first.
     fn sources(&self, id: PartId) -> Vec<NodeId>;
 
-    /// Whether the part belongs to an index, so that its loss is repaired from the rows of its table.
+    /// Whether the part belongs to an index, so that its loss is repaired from the rows of its
+    /// table.
     fn is_derived(&self, _: PartId) -> bool {
         false
     }

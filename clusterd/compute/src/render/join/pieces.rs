@@ -271,7 +271,8 @@ struct Walk {
     ready: VecDeque<Changes>,
     /// The current key, if it has many matches.
     crossing: Option<CrossProduct>,
-    /// Pairs of the current key that earlier pieces have produced, if it has few but costly matches.
+    /// Pairs of the current key that earlier pieces have produced, if it has few but costly
+    /// matches.
     matched: usize,
 }
 

@@ -1,12 +1,13 @@
 //! The reads that a locking query records.
 //!
-//! A locking clause makes a query no less safe: it records what the same query records without the clause.
-//! There is one exception, the *queue read*, which asks for some matching rows rather than for all of them:
-//! a query with SKIP LOCKED, or one with FOR [NO KEY] UPDATE that fills its LIMIT. Of its locked input it records
-//! only the rows that it returns. Otherwise the workers of a job queue would always conflict with each other.
+//! A locking clause makes a query no less safe: it records what the same query records without the
+//! clause. There is one exception, the *queue read*, which asks for some matching rows rather than
+//! for all of them: a query with SKIP LOCKED, or one with FOR [NO KEY] UPDATE that fills its LIMIT.
+//! Of its locked input it records only the rows that it returns. Otherwise the workers of a job
+//! queue would always conflict with each other.
 //!
-//! FOR KEY SHARE lets others change the row's other columns. So it records only that the keys exist, and if the
-//! query uses other columns, it locks as FOR SHARE.
+//! FOR KEY SHARE lets others change the row's other columns. So it records only that the keys
+//! exist, and if the query uses other columns, it locks as FOR SHARE.
 
 use super::{Table, locks_of};
 use catalog::Catalog;
@@ -210,7 +211,8 @@ fn can_repeat(
     tables: &[Table<'_>],
     point: &ReadPoint,
 ) -> bool {
-    // Other parts of the statement may read rows by the keys in the answer. Only locked rows cannot change.
+    // Other parts of the statement may read rows by the keys in the answer. Only locked rows cannot
+    // change.
     let is_locked = |shard: &ShardId| {
         let catalog = txn.view(point).0.catalog();
         let is_only_use =

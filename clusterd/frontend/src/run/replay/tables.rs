@@ -102,8 +102,9 @@ impl Catalogs<'_> {
     }
 }
 
-/// Whether the functions that a statement may call are the same in both catalogs. Plans contain their bodies and do
-/// not name them, so this goes by the names in the statement's text and in these bodies.
+/// Whether the functions that a statement may call are the same in both catalogs. Plans contain
+/// their bodies and do not name them, so this goes by the names in the statement's text and in
+/// these bodies.
 pub(super) fn calls_same_functions(text: &str, old: &Catalog, new: &Catalog) -> bool {
     let is_same = |old: &&Arc<UserFunction>, new: &&Arc<UserFunction>| {
         (&old.body, &old.options) == (&new.body, &new.options)

@@ -1,8 +1,9 @@
 //! The locks that a gateway grants on the manager's behalf.
 //!
-//! Every writer locks its table, but only DDL and LOCK TABLE conflict with that lock. So the manager
-//! delegates a relation to a gateway, which then grants writers' locks on it without a round trip. Before
-//! a conflicting request is queued, the manager recalls the delegation, and the gateway reports the holders.
+//! Every writer locks its table, but only DDL and LOCK TABLE conflict with that lock. So the
+//! manager delegates a relation to a gateway, which then grants writers' locks on it without a
+//! round trip. Before a conflicting request is queued, the manager recalls the delegation, and the
+//! gateway reports the holders.
 
 use protocol::locks::{DelegatedLock, LockCommand, LockReport};
 use state::lock::{Lock, LockObject};
@@ -122,8 +123,8 @@ impl Delegations {
         ))
     }
 
-    /// Ends the delegations that were not used since the last call. Otherwise DDL on a table that nobody
-    /// writes to would have to wait for a gateway that has failed.
+    /// Ends the delegations that were not used since the last call. Otherwise DDL on a table that
+    /// nobody writes to would have to wait for a gateway that has failed.
     pub fn surrender_idle(&mut self) -> Vec<LockCommand> {
         let idle = self
             .0

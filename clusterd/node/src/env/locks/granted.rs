@@ -1,7 +1,8 @@
-//! The locks that this node's sessions have been granted, kept so that the next leader can be told of them.
+//! The locks that this node's sessions have been granted, kept so that the next leader can be told
+//! of them.
 //!
-//! Without that, a new leader would give a row to a waiter while its holder's transaction is still open, and one
-//! of the two would fail with 40001. That would happen in every rolling upgrade.
+//! Without that, a new leader would give a row to a waiter while its holder's transaction is still
+//! open, and one of the two would fail with 40001. That would happen in every rolling upgrade.
 
 use protocol::locks::{AcquireRequest, Acquisition, LockCommand};
 use state::lock::Lock;

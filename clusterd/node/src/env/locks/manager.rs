@@ -1,5 +1,5 @@
-//! The lock manager of ENV's leader: the lock table, its copy of the locks in the log, the delegations to
-//! gateways, and the way of answers back to their sessions.
+//! The lock manager of ENV's leader: the lock table, its copy of the locks in the log, the
+//! delegations to gateways, and the way of answers back to their sessions.
 
 use super::granted::RESTORE_ID;
 use super::metrics::LockMetrics;
@@ -20,9 +20,9 @@ use tokio::sync::{Notify, mpsc, oneshot};
 const GATE_TICKS_MAX: u32 = 4;
 /// A turn ends after this many ticks, so that a gateway that hangs does not block the others.
 const TURN_TICKS_MAX: u32 = 40;
-/// Locks that exclude the writers of a table outlast their gateway's stream by this many ticks. A pause of under a
-/// second can break the stream, and a migration is costly to repeat. Writes are cheap to repeat, so their locks end
-/// at once.
+/// Locks that exclude the writers of a table outlast their gateway's stream by this many ticks. A
+/// pause of under a second can break the stream, and a migration is costly to repeat. Writes are
+/// cheap to repeat, so their locks end at once.
 const GRACE_TICKS: u32 = 20;
 
 /// A new leader waits this many ticks for the gateways to restore their locks.
@@ -45,10 +45,11 @@ pub(super) struct LockManager {
     remote: BTreeMap<Gateway, ReplyQueue>,
     /// The gateways that may grant writers' locks on a relation themselves.
     delegations: BTreeMap<LockObject, BTreeSet<Gateway>>,
-    /// Requests that enter the table when the gateways have reported the locks that they have granted.
+    /// Requests that enter the table when the gateways have reported the locks that they have
+    /// granted.
     deferred: Vec<(Session, AcquireRequest)>,
-    /// Locks that expire, with the ticks for which each may still be held: exclusive gates, turns, and locks that
-    /// have outlasted their stream.
+    /// Locks that expire, with the ticks for which each may still be held: exclusive gates, turns,
+    /// and locks that have outlasted their stream.
     timed: BTreeMap<(Session, Lock), u32>,
     /// Notified when a session begins to wait while there are locks in the log.
     waits_for_log: Arc<Notify>,
@@ -144,7 +145,8 @@ impl LockManager {
         self.send_answers();
     }
 
-    /// A gateway has opened a stream. Commands on its earlier one may be lost, so it has to restore its locks.
+    /// A gateway has opened a stream. Commands on its earlier one may be lost, so it has to restore
+    /// its locks.
     pub fn connect(&mut self, gateway: Gateway, replies: ReplyQueue) {
         self.disconnect(gateway);
         self.remote.insert(gateway, replies);
@@ -158,7 +160,8 @@ impl LockManager {
             .retain(|(session, _)| session.gateway != gateway);
         let sessions = self.table.sessions().filter(|s| s.gateway == gateway);
         let sessions = Vec::from_iter(sessions);
-        // All requests are withdrawn first, so that no session gets the locks of another one of this gateway.
+        // All requests are withdrawn first, so that no session gets the locks of another one of
+        // this gateway.
         for session in &sessions {
             self.table.release(*session, &[]);
         }
@@ -176,7 +179,8 @@ impl LockManager {
         self.send_answers();
     }
 
-    /// Ends the locks that have outlasted a stream of this node, and that its new stream has not restored.
+    /// Ends the locks that have outlasted a stream of this node, and that its new stream has not
+    /// restored.
     fn end_grace(&mut self, node: NodeId) {
         let left = self.timed.extract_if(.., |(session, lock), _| {
             session.gateway.node == node && lock.object.is_relation()
@@ -186,8 +190,8 @@ impl LockManager {
         }
     }
 
-    /// Brings the table's copy of the locks in the log up to date. So a new leader knows them before it
-    /// grants anything, and they end when the log ends them, not when a stream breaks.
+    /// Brings the table's copy of the locks in the log up to date. So a new leader knows them
+    /// before it grants anything, and they end when the log ends them, not when a stream breaks.
     pub fn follow_log(&mut self) {
         let state = self.storage.view();
         if Arc::ptr_eq(state.locks(), &self.durable) || fault_injection::is("h76") {

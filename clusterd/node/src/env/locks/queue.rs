@@ -22,8 +22,8 @@ pub(super) struct SessionLockModes {
     pub granted: LockModes,
     /// Modes that the session has in the log. Only the log ends them.
     pub durable: LockModes,
-    /// Modes that a commit in flight has named. Only its outcome ends them: the release of the session's previous
-    /// transaction travels on another stream, and may arrive after the commit.
+    /// Modes that a commit in flight has named. Only its outcome ends them: the release of the
+    /// session's previous transaction travels on another stream, and may arrive after the commit.
     pub committing: LockModes,
 }
 

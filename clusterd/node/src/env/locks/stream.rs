@@ -1,7 +1,8 @@
 //! Both ends of the stream between a gateway and the lock manager.
 //!
-//! All sessions of a gateway share it, so their commands arrive in order and in batches. A lock outlasts
-//! the stream only if the next stream restores it, so a lost message cannot leave a lock behind.
+//! All sessions of a gateway share it, so their commands arrive in order and in batches. A lock
+//! outlasts the stream only if the next stream restores it, so a lost message cannot leave a lock
+//! behind.
 
 use super::delegated::Delegations;
 use super::with_manager;
@@ -45,8 +46,8 @@ pub(super) struct LeaderLink {
     delegations: Arc<Mutex<Delegations>>,
 }
 
-/// The delegations, as the task of the stream sees them. Commands about them are queued while they are
-/// locked, so that the manager learns of a lock before it learns of its release.
+/// The delegations, as the task of the stream sees them. Commands about them are queued while they
+/// are locked, so that the manager learns of a lock before it learns of its release.
 struct DelegationHandle {
     delegations: Arc<Mutex<Delegations>>,
     commands: mpsc::WeakUnboundedSender<QueuedCommand>,
@@ -99,8 +100,8 @@ impl LeaderLink {
         let _ = self.commands.send((session, command, reply));
     }
 
-    /// Grants the locks if their relations are delegated. Otherwise asks for the missing delegations, for
-    /// later requests.
+    /// Grants the locks if their relations are delegated. Otherwise asks for the missing
+    /// delegations, for later requests.
     pub fn grant(
         &self,
         locks: &[Lock],

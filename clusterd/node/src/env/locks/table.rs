@@ -1,8 +1,8 @@
 //! The lock table: which sessions hold which locks, and which wait. It does no I/O.
 //!
-//! A request takes its locks one by one, so a session waits in one [queue](LockQueue) at most. It keeps
-//! the locks that it has got so far, so that a request for several busy rows does not starve. Each new
-//! wait is checked for [deadlocks](deadlock).
+//! A request takes its locks one by one, so a session waits in one [queue](LockQueue) at most. It
+//! keeps the locks that it has got so far, so that a request for several busy rows does not starve.
+//! Each new wait is checked for [deadlocks](deadlock).
 
 mod deadlock;
 
@@ -149,8 +149,9 @@ impl LockTable {
         are_free
     }
 
-    /// The commit with this token has its outcome, and returns the `locks` that it has taken. Unless that `ends` the
-    /// transaction, a session keeps the locks that it has asked for: it runs its statement again.
+    /// The commit with this token has its outcome, and returns the `locks` that it has taken.
+    /// Unless that `ends` the transaction, a session keeps the locks that it has asked for: it runs
+    /// its statement again.
     pub fn finish_commit(&mut self, session: Session, token_seq: u64, locks: &[Lock], ends: bool) {
         for lock in locks {
             if let Some(queue) = self.queues.get_mut(&lock.object) {
@@ -161,7 +162,8 @@ impl LockTable {
             // A repeated proposal may arrive during the session's next transaction.
             Some(owner) if ends && owner.token_seq < token_seq => self.release_all(session),
             Some(owner) if !ends => {
-                // Two refused commits that kept their shares in a gate would deadlock when both try to close it.
+                // Two refused commits that kept their shares in a gate would deadlock when both try
+                // to close it.
                 let gates = owner
                     .granted
                     .iter()
@@ -185,7 +187,8 @@ impl LockTable {
         self.resolve_cycles(&WaitsInLog::new());
     }
 
-    /// Withdraws the session's request, and releases its locks, except for those in the log or of a commit in flight.
+    /// Withdraws the session's request, and releases its locks, except for those in the log or of a
+    /// commit in flight.
     pub fn release_all(&mut self, session: Session) {
         self.withdraw(session);
         let Some(owner) = self.owners.get_mut(&session) else {
@@ -193,7 +196,8 @@ impl LockTable {
         };
         let objects = std::mem::take(&mut owner.granted);
         self.forget_if_idle(session);
-        // All objects are free before the first is granted, whose next holder may want the others, too.
+        // All objects are free before the first is granted, whose next holder may want the others,
+        // too.
         for object in &objects {
             self.queue(object)
                 .change(session, |holding| holding.granted = LockModes::default());
@@ -336,11 +340,11 @@ impl LockTable {
         !before.contains(mode)
     }
 
-    /// Takes the missing locks of a request up to the first that is not free, and queues for that one.
-    /// `is_admitted`: the queue of the first missing lock has just admitted the session.
+    /// Takes the missing locks of a request up to the first that is not free, and queues for that
+    /// one. `is_admitted`: the queue of the first missing lock has just admitted the session.
     fn proceed(&mut self, session: Session, mut request: OpenRequest, is_admitted: bool) {
-        // Two requests that take all locks at once could give way to each other for ever, so they wait only
-        // for holders.
+        // Two requests that take all locks at once could give way to each other for ever, so they
+        // wait only for holders.
         let is_blocked = |lock: &Lock| match request.is_preempted {
             true => self.is_held_against(&session, lock),
             false => !self.admits(&session, lock),

@@ -80,8 +80,9 @@ pub async fn carry(
     directions.next().await.expect("there is another process")
 }
 
-/// Ends the instance if a link is silent although its node answers through a relay. A stream cannot change its route,
-/// but those of the next instance take the relay. Without a relay a new instance would be no better, so this one waits.
+/// Ends the instance if a link is silent although its node answers through a relay. A stream cannot
+/// change its route, but those of the next instance take the relay. Without a relay a new instance
+/// would be no better, so this one waits.
 async fn watch_links(context: &ReplicaContext) -> Result<Infallible> {
     let (transport, clock) = (&*context.transport, &*context.host.clock);
     loop {
@@ -96,7 +97,8 @@ async fn watch_links(context: &ReplicaContext) -> Result<Infallible> {
                 .iter()
                 .any(|link| link.peer == node && link.via.is_some());
             if answers && is_relayed {
-                // A node that has just come back is relayed to for a moment, while its link recovers.
+                // A node that has just come back is relayed to for a moment, while its link
+                // recovers.
                 clock.sleep(HEARTBEAT_EVERY).await;
                 if context.health.silent_links(clock.now()).contains(&node) {
                     return Err(link_error(node, "it answers only through another node"));

@@ -1,8 +1,8 @@
 //! Draws the numbers of ordered sequences at ENV's leader, for the sessions of all nodes.
 //!
 //! A number is larger than all that were returned before its request began, because:
-//! - the leader confirms with a quorum that it leads after the request has arrived, so its state has
-//!   every reservation from which a number was returned;
+//! - the leader confirms with a quorum that it leads after the request has arrived, so its state
+//!   has every reservation from which a number was returned;
 //! - it draws only from a range after which no other node has reserved one
 //!   (`ReservedRanges::forget_overtaken`).
 //!
@@ -93,7 +93,8 @@ impl Sequences {
     }
 
     async fn run_rounds(self: Arc<Self>) {
-        // The scheduler runs a new task before the sessions that are ready, too. Let them join the first round.
+        // The scheduler runs a new task before the sessions that are ready, too. Let them join the
+        // first round.
         tokio::task::yield_now().await;
         while let Some(members) = self.rounds.next_round() {
             self.rounds.batch_size.observe(members.len() as f64);

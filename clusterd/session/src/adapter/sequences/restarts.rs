@@ -2,8 +2,8 @@
 //!
 //! ENV's state rejects a transaction that has written numbers of a sequence which was set since,
 //! in whatever way. A single node needs that only after RESTART: it never gives out numbers that a
-//! returned `setval` has ended. All commits pass through this node, so it notes those that restart a
-//! sequence. If there was none since a transaction drew its numbers, the transaction is checked
+//! returned `setval` has ended. All commits pass through this node, so it notes those that restart
+//! a sequence. If there was none since a transaction drew its numbers, the transaction is checked
 //! against the sequence's current state instead, which still rejects it after a later RESTART.
 
 use super::Sequences;

@@ -1,15 +1,15 @@
 //! Finds and resolves cycles of waits.
 //!
-//! A waiter waits for the holders of conflicting modes, and for the conflicting waiters before it. Each
-//! new wait starts a search for a path back to the waiter. A cycle is resolved by the first of these that
-//! applies, and the search is repeated:
+//! A waiter waits for the holders of conflicting modes, and for the conflicting waiters before it.
+//! Each new wait starts a search for a path back to the waiter. A cycle is resolved by the first of
+//! these that applies, and the search is repeated:
 //! 1. A waiter of the cycle returns its provisional locks. Their order was not the client's choice.
 //! 2. If the cycle needs the order of a queue, the later waiter passes that queue.
 //! 3. Otherwise the cycle is a deadlock, and one request is refused.
 //!
-//! Each step removes waits from the graph, so the search ends. For example, A shares a table, and B waits
-//! for it exclusively. C, which holds a row, wants to share the table and queues behind B. If A now
-//! waits for the row, C passes B and nobody fails.
+//! Each step removes waits from the graph, so the search ends. For example, A shares a table, and B
+//! waits for it exclusively. C, which holds a row, wants to share the table and queues behind B. If
+//! A now waits for the row, C passes B and nobody fails.
 
 use super::LockTable;
 use catalog::session::Session;
@@ -46,7 +46,8 @@ impl LockTable {
         }
     }
 
-    /// Most waiters are the last in their queue and hold nothing that others want. They need no search.
+    /// Most waiters are the last in their queue and hold nothing that others want. They need no
+    /// search.
     fn may_be_awaited(&self, session: &Session) -> bool {
         let owner = &self.owners[session];
         let mut held = owner.granted.iter().chain(&owner.durable);
@@ -100,8 +101,9 @@ impl LockTable {
         follows_queues: bool,
     ) -> Option<Vec<(Session, WaitReason)>> {
         let (mut next, mut reached_from) = (vec![start], BTreeMap::new());
-        // Waiters for the same lock wait for the same holders, and a waiter waits for all that the earlier
-        // ones in its mode wait for. Without these two sets, a long queue would be searched once per waiter.
+        // Waiters for the same lock wait for the same holders, and a waiter waits for all that the
+        // earlier ones in its mode wait for. Without these two sets, a long queue would be searched
+        // once per waiter.
         let (mut expanded_locks, mut covered) = (BTreeSet::new(), BTreeSet::new());
         while let Some(waiter) = next.pop() {
             let logged = in_log
