@@ -1,5 +1,5 @@
-//! Requests to the lock manager of ENV's leader. Sessions are named by their numbers: the stream tells
-//! their gateway.
+//! Requests to the lock manager of ENV's leader. Sessions are named by their numbers: the stream
+//! tells their gateway.
 
 use repr::ShardId;
 use serde::{Deserialize, Serialize};
@@ -38,8 +38,8 @@ pub enum LockCommand {
 }
 
 /// The session number of commands and answers about delegations. Clients' sessions count up from 1.
-/// [`LockCommand::ReleaseAll`] with this number says that the gateway has asked again for the locks that it had
-/// before the stream was opened.
+/// [`LockCommand::ReleaseAll`] with this number says that the gateway has asked again for the locks
+/// that it had before the stream was opened.
 pub const GATEWAY_SESSION: u64 = 0;
 
 /// A lock that a gateway has granted. The fields are as in [`AcquireRequest`].
@@ -64,18 +64,20 @@ pub struct AcquireRequest {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Acquisition {
-    /// Takes the locks in this order, and waits for each. Below feature level 3, no object may occur
-    /// twice.
+    /// Takes the locks in this order, and waits for each. Below feature level 3, no object may
+    /// occur twice.
     Wait(Vec<Lock>),
     /// Takes the first `count` choices of which all locks are free.
     Try {
         choices: Vec<Vec<Lock>>,
         count: usize,
     },
-    /// As [`Acquisition::Wait`], for a session that needs all of the locks. A large write can go on without the
-    /// exclusive lock on its table, so a deadlock refuses its `Wait` first. Since feature level 3.
+    /// As [`Acquisition::Wait`], for a session that needs all of the locks. A large write can go on
+    /// without the exclusive lock on its table, so a deadlock refuses its `Wait` first. Since
+    /// feature level 3.
     Require(Vec<Lock>),
-    /// As [`Acquisition::Require`], but later requests pass this one while it waits. Since feature level 3.
+    /// As [`Acquisition::Require`], but later requests pass this one while it waits. Since feature
+    /// level 3.
     Yield(Vec<Lock>),
 }
 
@@ -96,7 +98,8 @@ pub enum LockAnswer {
     Deadlock(LockObject),
     /// To [`Acquisition::Try`]: the positions of the choices that it has got.
     Chosen(Vec<usize>),
-    /// To [`LockCommand::Delegate`]. The gateway must apply the frame's index before it grants a lock.
+    /// To [`LockCommand::Delegate`]. The gateway must apply the frame's index before it grants a
+    /// lock.
     Delegated(LockObject),
     /// Another session needs the relation. The gateway must answer with [`LockCommand::Surrender`].
     Recalled(LockObject),
@@ -115,7 +118,8 @@ impl Acquisition {
     }
 }
 
-/// The leader reports its manager's locks and waits. Another node reports the locks that it has granted itself.
+/// The leader reports its manager's locks and waits. Another node reports the locks that it has
+/// granted itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LockReport {
     /// The locks on tables, by pid. Row locks are too many to report.

@@ -176,14 +176,14 @@ impl Kind {
     /// To any node, a [`PartCall`](crate::part_files::PartCall): on [`Lane::Bulk`] for whole files,
     /// otherwise on [`Lane::Peek`].
     pub const PARTS: Kind = Kind(38);
-    /// To ENV's leader, on [`Lane::Control`], a [`DrawCall`](crate::sequences::DrawCall): numbers of
-    /// sequences for a batch of statements. Sent from feature level 3 on.
+    /// To ENV's leader, on [`Lane::Control`], a [`DrawCall`](crate::sequences::DrawCall): numbers
+    /// of sequences for a batch of statements. Sent from feature level 3 on.
     pub const DRAW_NUMBERS: Kind = Kind(42);
     /// To ENV's leader, on [`Lane::Control`], a [`RangesCall`](crate::sequences::RangesCall): how
     /// far it has used its ranges of numbers. Sent from feature level 3 on.
     pub const NUMBER_RANGES: Kind = Kind(43);
-    /// To any node, on [`Lane::Control`], [`NewKeys`](state::NewKeys): the empty answer says that the node has
-    /// indexed its rows in memory for these keys. Sent from feature level 3 on.
+    /// To any node, on [`Lane::Control`], [`NewKeys`](state::NewKeys): the empty answer says that
+    /// the node has indexed its rows in memory for these keys. Sent from feature level 3 on.
     pub const NEW_KEYS: Kind = Kind(44);
 }
 

@@ -29,7 +29,8 @@ impl Numbers {
 pub type Draw = (GlobalId, u64);
 
 /// Body of [`Kind::DRAW_NUMBERS`](crate::Kind::DRAW_NUMBERS). It must be made after the last
-/// statement of its batch has arrived. It may be repeated: the numbers of a lost answer are skipped.
+/// statement of its batch has arrived. It may be repeated: the numbers of a lost answer are
+/// skipped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrawCall {
     /// As in [`ReadPointCall`](crate::ReadPointCall).
