@@ -1,10 +1,10 @@
-//! The modes of locks: [`LockMode`] in the lock manager, and [`RowLockMode`] in locking clauses and in
-//! the log.
+//! The modes of locks: [`LockMode`] in the lock manager, and [`RowLockMode`] in locking clauses and
+//! in the log.
 
 use serde::{Deserialize, Serialize};
 
-/// PostgreSQL's eight modes of table locks, and two for single statements. Locks on other objects use
-/// some of the same modes: see [`RowLockMode::lock_mode`].
+/// PostgreSQL's eight modes of table locks, and two for single statements. Locks on other objects
+/// use some of the same modes: see [`RowLockMode::lock_mode`].
 ///
 /// Modes are sent and stored by position. Nodes below feature level 3 know the first four.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -4,8 +4,8 @@
 //! the translation to dataflows ([`lower_lir`]), and their driver, [`optimize`]. Each uses only
 //! those named before it, and `access`.
 //!
-//! What this is not: no SQL text and no names (crate `planner`), no execution (crates `batch_executor` and
-//! `compute`). Equal plans and catalogs give equal results.
+//! What this is not: no SQL text and no names (crate `planner`), no execution (crates
+//! `batch_executor` and `compute`). Equal plans and catalogs give equal results.
 //!
 //! The life of one query: [`optimize::optimize_select`] inlines views, applies the rewrites and
 //! chooses a path: a constant, a table read, a peek, the one-shot executor or a temporary dataflow.

@@ -1,7 +1,7 @@
 //! The interpreter: what a plan means, computed operator by operator over whole collections.
 //!
-//! The interpreter evaluates constants, and tests compare dataflows and crate `batch_executor` with it. It is
-//! written to be obviously right.
+//! The interpreter evaluates constants, and tests compare dataflows and crate `batch_executor` with
+//! it. It is written to be obviously right.
 //!
 //! Errors are data, as in a dataflow: a row whose evaluation fails leaves an error behind and the
 //! other rows go on. If any operator met errors, the result is the least of them. Map, Filter and

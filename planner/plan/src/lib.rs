@@ -11,8 +11,8 @@
 //!
 //! The life of one plan: `planner` lowers SQL to [`mir::Mir`]; `optimizer` rewrites it and lowers
 //! it to [`lir::Dataflow`], whose bytes travel in the catalog operation that creates the object;
-//! `compute` renders those bytes. Crate `batch_executor` runs the queries that need no dataflow, and [`eval`]
-//! folds constants.
+//! `compute` renders those bytes. Crate `batch_executor` runs the queries that need no dataflow,
+//! and [`eval`] folds constants.
 
 pub mod agg;
 pub mod budget;

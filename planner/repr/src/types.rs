@@ -621,8 +621,9 @@ impl SqlType {
         }
     }
 
-    /// For `character(n)`, and for arrays and records that contain it: the type whose canonical form
-    /// has no padding. Datums do not know their type, so they compare correctly only in that form.
+    /// For `character(n)`, and for arrays and records that contain it: the type whose canonical
+    /// form has no padding. Datums do not know their type, so they compare correctly only in that
+    /// form.
     pub fn without_padding(&self) -> Option<SqlType> {
         match self {
             SqlType::Char(_) => Some(SqlType::Char(None)),

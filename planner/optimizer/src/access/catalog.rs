@@ -279,8 +279,8 @@ pub fn is_unarranged(catalog: &Catalog, item: &catalog::Item) -> bool {
     && catalog.item(index.on).is_some_and(|on| on.shard().is_some()))
 }
 
-/// An index that was created below feature level 3 computes its key for all rows. It stays so, because the stored plans
-/// of other dataflows name that key.
+/// An index that was created below feature level 3 computes its key for all rows. It stays so,
+/// because the stored plans of other dataflows name that key.
 fn may_be_guarded(index: &Index, at: usize, unguarded: &ScalarExpr) -> bool {
     let conditions = |expr: &ScalarExpr| {
         let mut count = 0;
