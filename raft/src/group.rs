@@ -282,8 +282,8 @@ impl<SM: StateMachine> RaftGroup<SM> {
         self.inner.shared.commit_delay.wants(index);
     }
 
-    /// The highest term in which this node has voted or followed a leader, for a [`VoterConfirmation`]. 0
-    /// while this node may not vote.
+    /// The highest term in which this node has voted or followed a leader, for a
+    /// [`VoterConfirmation`]. 0 while this node may not vote.
     pub fn voted_term(&self) -> u64 {
         let shared = &self.inner.shared;
         if shared.disk_check.may_vote(&self.inner.wal, shared) {

@@ -17,9 +17,9 @@
 //! the core task that also drives the log. That remains the fallback when there is no quick answer:
 //! no committed entry of this term yet, no quorum, or another leader.
 //!
-//! A voter that asks for a read position sends its own voted term along, see [`VoterConfirmation`]. That
-//! counts as its answer, because it was taken after its readers asked. In a group of three, this
-//! voter and the leader are a quorum.
+//! A voter that asks for a read position sends its own voted term along, see [`VoterConfirmation`].
+//! That counts as its answer, because it was taken after its readers asked. In a group of three,
+//! this voter and the leader are a quorum.
 
 use std::collections::BTreeSet;
 use std::pin::pin;

@@ -111,8 +111,8 @@ pub enum Command {
     },
     /// Raises the feature level that is in use. Changes nothing unless the level is higher than the
     /// current one and every member has started a release that supports it
-    /// ([`crate::state::Members::level_of_members`]). Proposed only if this is the case, because older
-    /// releases cannot read this entry.
+    /// ([`crate::state::Members::level_of_members`]). Proposed only if this is the case, because
+    /// older releases cannot read this entry.
     Level(Level),
     /// Like [`Command::Stage`], for deletions of rows that the shard contains at time `at`. The
     /// rows themselves are not sent: starting at row `first`, in row order, `runs` alternates

@@ -16,9 +16,9 @@
 //! [`command::Outcome`], and returns outcomes and changes as one `Applied`.
 //!
 //! The life of a row: it arrives packed. Apply sorts a transaction's rows into one immutable
-//! [`Batch`](table_engine::shard::Batch) with the entry's timestamp. Readers and dataflows share this batch. Small
-//! batches are merged within apply; large ones outside of it, by [`State::merge_jobs`]. A merge
-//! changes nothing that can be read.
+//! [`Batch`](table_engine::shard::Batch) with the entry's timestamp. Readers and dataflows share
+//! this batch. Small batches are merged within apply; large ones outside of it, by
+//! [`State::merge_jobs`]. A merge changes nothing that can be read.
 //!
 //! Caveats:
 //! * The batches of a large table are only its newest updates. The others are in parts, which apply

@@ -29,7 +29,8 @@ pub enum LockObject {
     },
     /// A table. In the log it stands for all rows of a table without a key.
     Table { shard: ShardId },
-    /// A sequence. This variant and those below exist only in the lock manager, from feature level 3 on.
+    /// A sequence. This variant and those below exist only in the lock manager, from feature level
+    /// 3 on.
     Sequence { id: GlobalId },
     /// Commits to a table share its gate. A transaction that must not be overtaken again takes it
     /// exclusively for a short time.
@@ -105,8 +106,8 @@ impl Lock {
         vec![Lock::table(shard, LockMode::RowShare), rows]
     }
 
-    /// A locking clause locks the rows of a table without a key together. Writers of such a table take this lock
-    /// in mode `RowExclusive`.
+    /// A locking clause locks the rows of a table without a key together. Writers of such a table
+    /// take this lock in mode `RowExclusive`.
     pub fn all_rows(shard: ShardId, mode: LockMode) -> Lock {
         Lock {
             object: LockObject::Row {
@@ -118,8 +119,8 @@ impl Lock {
         }
     }
 
-    /// Whether this is a writer's lock on a relation. Such locks never conflict with each other, so a
-    /// gateway may grant them on the manager's behalf.
+    /// Whether this is a writer's lock on a relation. Such locks never conflict with each other, so
+    /// a gateway may grant them on the manager's behalf.
     pub fn is_delegable(&self) -> bool {
         self.object.is_relation() && LockMode::RowExclusive.covers(self.mode)
     }

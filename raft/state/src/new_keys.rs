@@ -27,7 +27,8 @@ impl NewKeys {
             > FEW_ROWS
     }
 
-    /// Makes the indexes. The batches keep them until the table gets the keys, or until they are merged.
+    /// Makes the indexes. The batches keep them until the table gets the keys, or until they are
+    /// merged.
     pub fn index(&self, state: &State) {
         for (batch, space) in self.indexes(state) {
             batch.prepare_index(&space);

@@ -6,8 +6,8 @@
 //! What this is not: it knows no log and decides no commit (crate `state`). It does not define the
 //! format of parts (crate `parts`), and reaches files only through a [`parts::Store`].
 //!
-//! The life of a row: a commit adds it to a shard in a [`shard::Batch`]. Small batches are merged at
-//! once, and large batches by a [`shard::MergeJob`] on another thread. When the shard outgrows
+//! The life of a row: a commit adds it to a shard in a [`shard::Batch`]. Small batches are merged
+//! at once, and large batches by a [`shard::MergeJob`] on another thread. When the shard outgrows
 //! memory, its batches are sealed, written as a [`shard::Forest`], and replaced by that forest.
 //!
 //! Caveats:

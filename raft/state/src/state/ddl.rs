@@ -698,8 +698,9 @@ impl State {
         self.replace_item(old, item, ts)
     }
 
-    /// Whether an update of a table changes nothing but its SQL text, as VALIDATE CONSTRAINT does. Writers do not
-    /// depend on the text, so the table keeps its version. An update without any change asks for a new version.
+    /// Whether an update of a table changes nothing but its SQL text, as VALIDATE CONSTRAINT does.
+    /// Writers do not depend on the text, so the table keeps its version. An update without any
+    /// change asks for a new version.
     pub fn changes_only_text(&self, new: &Item) -> bool {
         self.catalog.level >= TABLE_LOCKS_LEVEL
             && matches!(new.kind, ItemKind::Table(_))

@@ -358,8 +358,8 @@ impl Locks {
         spaces.map(|((_, space), count)| (*space, *count))
     }
 
-    /// The locks of other sessions that forbid these changes of a table's rows. With `passes_key_share`, a
-    /// row that is locked only FOR KEY SHARE may change if its key remains.
+    /// The locks of other sessions that forbid these changes of a table's rows. With
+    /// `passes_key_share`, a row that is locked only FOR KEY SHARE may change if its key remains.
     pub(super) fn in_the_way<'r>(
         &self,
         session: &Session,
@@ -381,7 +381,8 @@ impl Locks {
             .spaces_of(shard.id())
             .filter_map(|(space, _)| space)
             .collect();
-        // For each locked key, whether a row with it is deleted, and how its number of rows changes.
+        // For each locked key, whether a row with it is deleted, and how its number of rows
+        // changes.
         let mut locked: BTreeMap<LockObject, (bool, Diff)> = BTreeMap::new();
         for (row, diff) in changes
             .updates
@@ -598,8 +599,8 @@ fn add(wanted: &mut Wanted, waiting: &Waiting) {
     }
 }
 
-/// Commands. The lock manager detects changes by comparing pointers, so these methods take the `Arc`
-/// and call `Arc::make_mut` only when they are about to write.
+/// Commands. The lock manager detects changes by comparing pointers, so these methods take the
+/// `Arc` and call `Arc::make_mut` only when they are about to write.
 impl Locks {
     /// Chooses the locks that a request gets. `is_unchanged` tells whether a row is still as the
     /// session read it.

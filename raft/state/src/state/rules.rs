@@ -43,7 +43,8 @@ impl State {
     /// The relations that get a new version if `table` gets these rules.
     pub fn changed_by_rules(&self, table: GlobalId, rules: &[Rule]) -> BTreeSet<GlobalId> {
         let before = self.catalog.rules.of(table);
-        // Writers keep a constraint before it is validated, so VALIDATE CONSTRAINT need not wait for them.
+        // Writers keep a constraint before it is validated, so VALIDATE CONSTRAINT need not wait
+        // for them.
         let is_kept = |(old, new): (&Rule, &Rule)| old == new || old.validated() == *new;
         if self.catalog.level >= TABLE_LOCKS_LEVEL
             && self.table(table).is_some()
@@ -57,7 +58,8 @@ impl State {
         let changed = gone.chain(rules.iter().filter(|rule| !before.contains(rule)));
         let keys = changed.clone().filter_map(Rule::as_foreign_key);
         let mut concerned: BTreeSet<GlobalId> = keys.map(|key| key.references).collect();
-        // The writers of a table do not depend on its indexes, so CREATE INDEX need not wait for them.
+        // The writers of a table do not depend on its indexes, so CREATE INDEX need not wait for
+        // them.
         let spares_writers = self.catalog.level >= TABLE_LOCKS_LEVEL
             && self.table(table).is_some()
             && changed.clone().all(|rule| rule.index().is_some());

@@ -10,8 +10,8 @@
 //!
 //! The number of batches matters to lookups, which search each, and hardly to scans. Nothing
 //! is looked up in a table that has no keys, no deletions and no index that queries use. Its
-//! batches settle sooner and wait for [`Thresholds::wide_tier_batches`], which halves the copies of a row. The
-//! first deletion or use of an index brings the narrow tiers back.
+//! batches settle sooner and wait for [`Thresholds::wide_tier_batches`], which halves the copies of
+//! a row. The first deletion or use of an index brings the narrow tiers back.
 //!
 //! Batches that have ended, because the table was truncated, are not merged with others. They are
 //! removed as soon as no one can read that far back. Sealed batches are left to their flush.

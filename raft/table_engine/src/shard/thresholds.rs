@@ -8,15 +8,16 @@ pub struct Thresholds {
     /// Batches with at least this many updates are settled, so that a merge within apply takes only
     /// about a millisecond.
     pub(crate) settled_updates: usize,
-    /// Batches with more bytes of rows in total are merged only if much of their content cancels out.
-    /// The result of such a merge is divided into batches of a third of this size.
+    /// Batches with more bytes of rows in total are merged only if much of their content cancels
+    /// out. The result of such a merge is divided into batches of a third of this size.
     pub(crate) merge_bytes_max: usize,
     /// Number of insert-only batches that are merged together in a shard without lookups.
     pub(crate) wide_tier_batches: usize,
     /// If the changed rows times the comparisons of a check exceed this limit, the rows count as
     /// changed: nothing else is applied while a check runs.
     pub(crate) comparisons_max: usize,
-    /// Minimum number of rows in a piece of a scan, because each piece starts with a search in each run.
+    /// Minimum number of rows in a piece of a scan, because each piece starts with a search in each
+    /// run.
     pub(crate) piece_rows: usize,
 }
 

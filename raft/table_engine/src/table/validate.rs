@@ -210,8 +210,8 @@ fn first_duplicate(
 }
 
 impl Table<'_> {
-    /// As [`Table::check_unique`] for the newest rows, if the keys were distinct at `since`. Returns the
-    /// number of changed rows, or the duplicate key.
+    /// As [`Table::check_unique`] for the newest rows, if the keys were distinct at `since`.
+    /// Returns the number of changed rows, or the duplicate key.
     pub fn check_unique_since(
         self,
         space: usize,

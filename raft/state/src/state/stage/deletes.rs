@@ -26,8 +26,8 @@ pub(in crate::state) struct Deleted<'a> {
 }
 
 impl State {
-    /// Like [`Stages::stage`]. If the time can no longer be read, the outcome is a conflict, because
-    /// another attempt will read at a later time.
+    /// Like [`Stages::stage`]. If the time can no longer be read, the outcome is a conflict,
+    /// because another attempt will read at a later time.
     pub(in crate::state) fn stage_deletes(
         &mut self,
         token: &Token,

@@ -1,4 +1,5 @@
-//! Checks a transaction's writes against locks, and its lock requests against the rows that it read.
+//! Checks a transaction's writes against locks, and its lock requests against the rows that it
+//! read.
 
 use std::collections::BTreeSet;
 
