@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # make.sh BINARY VERSION: writes the data directories of a release, as its killed processes leave them, a backup, and what it answers. Needs psql, curl, zstd and GNU tar.
-# VERSION/setup.sql and VERSION/queries.sql follow the common ones. tests/it/operations/releases.rs opens them with the present binary.
+# VERSION/setup.sql and VERSION/queries.sql follow the common ones. tests/it/operations/releases.rs
+# opens them with the present binary.
 set -eu
 binary=$(realpath "$1") version=$2
 cd "$(dirname "$0")"

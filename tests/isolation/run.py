@@ -28,7 +28,8 @@ DATABASE = "isolation_regression"
 READY_SECONDS_MAX = 60
 # The tester cancels a step that waits for this long when no other step can run.
 STEP_SECONDS_MAX = 5
-# It does not cancel a teardown, which waits for ever if the spec has relied on an error to end a transaction.
+# It does not cancel a teardown, which waits for ever if the spec has relied on an error to end a
+# transaction.
 LOCK_SECONDS_MAX = 20
 SPEC_SECONDS_MAX = 900
 

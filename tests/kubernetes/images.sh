@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# Builds clusterd/package/Dockerfile without a registry, and leaves archives of the images in FOLDER.
+# Builds clusterd/package/Dockerfile without a registry, and leaves archives of the images in
+# FOLDER.
 #
 #   images.sh FOLDER BINARY RELEASED-BINARY
 #
