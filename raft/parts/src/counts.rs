@@ -9,7 +9,7 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use repr::Diff;
 
-use crate::{Compaction, Entry, Result, Run, Sorter, Store, find, runs_to_merge};
+use crate::{Compaction, Entry, Result, Run, RunBuilder, Store, find, runs_to_merge};
 
 /// Memory of an entry of the buffer, besides the bytes of its key.
 const ENTRY_BYTES: usize = 96;
@@ -53,7 +53,7 @@ impl SpillingCounts {
     fn spill(&mut self) -> Result<()> {
         // The sorter has room for all entries, so their order in the map has no effect on the
         // parts.
-        let mut sorter = Sorter::new(&self.store, usize::MAX);
+        let mut sorter = RunBuilder::new(&self.store, usize::MAX);
         for (key, diff) in self.buffer.drain() {
             sorter.push(Entry {
                 key: &key,

@@ -6,7 +6,7 @@
 //! What this is not: it knows no tables (crate `table_engine`), and reaches files only through a
 //! [`Store`].
 //!
-//! The life of an entry: a [`Sorter`] buffers it and hands it to a [`RunWriter`], which packs
+//! The life of an entry: a [`RunBuilder`] buffers it and hands it to a [`RunWriter`], which packs
 //! [`Block`]s into files. The result is a [`Run`]. [`find`] and [`Merge`] read runs, and a
 //! [`Compaction`] turns several into one.
 //!
@@ -22,7 +22,7 @@ mod memory;
 mod merge;
 mod part;
 mod read;
-mod sort;
+mod run_builder;
 mod store;
 mod write;
 
@@ -33,7 +33,7 @@ pub use memory::MemoryStore;
 pub use merge::{Group, Merge, Scan, consolidate};
 pub use part::{Checksum, Extent, Part, PartId, PartRef, Run, Stats, Sums};
 pub use read::{KeyRange, count, find, split_keys};
-pub use sort::Sorter;
+pub use run_builder::RunBuilder;
 pub use store::{Caching, NewFile, Sizes, Store, damaged};
 pub use write::RunWriter;
 

@@ -12,7 +12,7 @@ use super::*;
 type Update = ((Vec<u8>, Vec<u8>, u64), i64);
 
 fn sorted(store: &Arc<dyn Store>, updates: &[Update]) -> Run {
-    let mut sorter = Sorter::new(store, 1000);
+    let mut sorter = RunBuilder::new(store, 1000);
     for ((key, value, time), diff) in updates {
         sorter
             .push(Entry {

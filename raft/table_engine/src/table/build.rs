@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use parts::{Merge, Result, Run, Scan, Sorter, Store};
+use parts::{Merge, Result, Run, RunBuilder, Scan, Store};
 use repr::{Diff, RowRef, Timestamp};
 
 use super::{Table, as_row};
@@ -15,7 +15,7 @@ use crate::shard::{Forest, Projection, Shard, Tree, TreeKey};
 
 /// Turns updates of stored rows, in any order, into one run for each tree.
 pub struct ForestWriter {
-    trees: Vec<(Projection, Sorter)>,
+    trees: Vec<(Projection, RunBuilder)>,
     buffers: [Vec<u8>; 2],
 }
 
@@ -25,7 +25,7 @@ impl ForestWriter {
         let tree = |key| {
             (
                 Projection::new(key, &keys[0]),
-                Sorter::new(store, store.sizes().sort_bytes / keys.len()),
+                RunBuilder::new(store, store.sizes().sort_bytes / keys.len()),
             )
         };
         ForestWriter {
@@ -104,7 +104,7 @@ impl DerivedRuns {
 fn derive(store: &Arc<dyn Store>, rows: &Run, projection: &Projection) -> Result<Run> {
     let mut rows = Merge::new(store, std::slice::from_ref(rows), &[], Scan::all());
     let (mut sorter, mut buffers) = (
-        Sorter::new(store, store.sizes().sort_bytes),
+        RunBuilder::new(store, store.sizes().sort_bytes),
         Default::default(),
     );
     while let Some(group) = rows.next_group()? {

@@ -1,7 +1,10 @@
-//! An external merge sort.
+//! Builds a run from entries in any order.
 //!
 //! Entries are buffered, sorted and written as runs. A buffer whose keys follow those of the one
-//! before continues its run, so sorted input is written once. At the end the runs are merged.
+//! before continues its run, so sorted input is written once. At the end the runs are compacted.
+//!
+//! Queries sort with `batch_executor` instead: they compare SQL values, not bytes, and need neither
+//! indexes nor filters in their temporary files.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -11,7 +14,7 @@ use crate::{Block, Compaction, Entry, Merge, Result, Run, RunWriter, Scan, Store
 /// Each input of a merge takes about 100 KiB, or the size of its largest entry.
 const FAN_IN: usize = if cfg!(test) { 3 } else { 512 };
 
-pub struct Sorter {
+pub struct RunBuilder {
     store: Arc<dyn Store>,
     buffer: Block,
     buffer_bytes: usize,
@@ -20,9 +23,9 @@ pub struct Sorter {
     runs: Vec<Run>,
 }
 
-impl Sorter {
-    pub fn new(store: &Arc<dyn Store>, buffer_bytes: usize) -> Sorter {
-        Sorter {
+impl RunBuilder {
+    pub fn new(store: &Arc<dyn Store>, buffer_bytes: usize) -> RunBuilder {
+        RunBuilder {
             store: Arc::clone(store),
             buffer: Block::default(),
             buffer_bytes,
