@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::{PartFiles, StorageConfig};
-use web::serving::Serving;
+use web::serving::StartupStatus;
 
 /// Pause between attempts to reach ENV.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
@@ -68,7 +68,7 @@ fn storage_config(config: &Config, open_files: usize) -> Result<StorageConfig> {
 pub(super) async fn open(
     config: &Config,
     host: &Host,
-    serving: &Serving,
+    serving: &StartupStatus,
     member: &Member,
     (transport, groups): (&Arc<dyn Transport>, &Groups),
     open_parts: usize,
@@ -161,7 +161,7 @@ async fn open_wal(host: &Host, member: &Member) -> Result<Arc<Wal>> {
 pub(super) struct NodeAnnouncer<'a> {
     pub env: &'a Arc<Env>,
     pub host: &'a Host,
-    pub serving: &'a Serving,
+    pub serving: &'a StartupStatus,
     pub keys: &'a KeyManager,
 }
 

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use bootstrap::{Invitation, JoinFailed, Member, PrintHook, Token};
 use config::{Config, OnRemoval};
 use host::Host;
-use web::serving::Serving;
+use web::serving::StartupStatus;
 
 use crate::log::printable;
 
@@ -22,7 +22,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 pub(super) async fn join(
     config: &Config,
     host: &Host,
-    serving: &Serving,
+    serving: &StartupStatus,
     socket: &UdpSocket,
     advertised: &str,
 ) -> Result<Member> {

@@ -44,7 +44,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use web::faults::FaultInjectors;
-use web::serving::Serving;
+use web::serving::StartupStatus;
 
 mod admission;
 mod certificate;
@@ -116,7 +116,7 @@ impl Server {
         let (tls, places) = (Arc::clone(&ports.tls), ports.places);
         let socket_dir = ports.sockets.first().map(|socket| socket.dir().to_owned());
         let first_password = passwords::read(&config)?;
-        let serving = Serving::default();
+        let serving = StartupStatus::default();
         let tell = serving.clone().log_progress(host.clone());
         drop(host.spawn.spawn("tell-start", Box::pin(tell)));
         let (stop, stopping) = watch::channel(false);
@@ -404,7 +404,7 @@ impl Server {
 
 /// Keeps only the ports for clients open, to tell why this node does not serve. Never returns `Ok`.
 pub async fn serve_refusal(config: &Config, reason: &str) -> Result<()> {
-    let (host, serving) = (Host::real(), Serving::default());
+    let (host, serving) = (Host::real(), StartupStatus::default());
     serving.waits(reason);
     let (_stop, stopping) = watch::channel(false);
     ClientListeners::open(

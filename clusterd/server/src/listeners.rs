@@ -19,7 +19,7 @@ use tls::Tls;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use web::faults::FaultInjectors;
-use web::serving::Serving;
+use web::serving::StartupStatus;
 
 /// Pause after a connection could not be accepted, most likely because the machine is out of file
 /// descriptors or memory.
@@ -28,7 +28,7 @@ const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 pub(super) struct ClientListeners {
     pub sql: SocketAddr,
     pub http: SocketAddr,
-    serving: Serving,
+    serving: StartupStatus,
 }
 
 /// Sockets and settings of the ports.
@@ -52,7 +52,7 @@ impl ClientListeners {
     pub fn open(
         host: &Host,
         ports: Ports,
-        serving: Serving,
+        serving: StartupStatus,
         stopping: watch::Receiver<bool>,
     ) -> std::io::Result<ClientListeners> {
         let Ports {
@@ -139,7 +139,7 @@ impl Listener {
 #[derive(Clone)]
 struct SqlListenerState {
     host: Host,
-    serving: Serving,
+    serving: StartupStatus,
     tls: Arc<Tls>,
     pre_auth_limiter: Arc<PreAuthLimiter>,
     sessions: Arc<SessionPlaces>,

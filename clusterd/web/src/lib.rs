@@ -21,7 +21,7 @@ mod subscribe;
 pub mod values;
 mod webhook;
 
-use crate::serving::Serving;
+use crate::serving::StartupStatus;
 use axum::extract::FromRequest;
 use axum::extract::{DefaultBodyLimit, FromRequestParts, RawQuery, Request, State};
 use axum::http::StatusCode;
@@ -60,7 +60,7 @@ const BODY_WITHIN: Duration = Duration::from_secs(60);
 /// State shared by the routes.
 #[derive(Clone)]
 pub struct RouteState {
-    serving: Serving,
+    serving: StartupStatus,
     /// The host names for which POST /sql answers.
     hosts: Arc<Hosts>,
     /// One permit per running POST /sql. Fewer than connections, so that probes and metrics are
@@ -100,7 +100,7 @@ pub struct StreamPermit {
 impl RouteState {
     /// `hosts`: additional names under which POST /sql answers on loopback. `connections_max`:
     /// connection limit of the HTTP port.
-    pub fn new(serving: Serving, hosts: Vec<String>, connections_max: usize) -> RouteState {
+    pub fn new(serving: StartupStatus, hosts: Vec<String>, connections_max: usize) -> RouteState {
         RouteState {
             serving,
             hosts: Arc::new(Hosts::new(hosts)),

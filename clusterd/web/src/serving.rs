@@ -12,7 +12,7 @@ const TELL_EVERY: Duration = Duration::from_secs(5);
 /// Whether this node serves, and if not, what it is doing. Shown to clients on both ports. Clones
 /// share it.
 #[derive(Clone, Default)]
-pub struct Serving(Arc<Start>);
+pub struct StartupStatus(Arc<Start>);
 
 #[derive(Default)]
 struct Start {
@@ -33,7 +33,7 @@ impl Default for Stage {
     }
 }
 
-impl Serving {
+impl StartupStatus {
     /// The adapter that runs statements, once the node serves.
     pub fn adapter(&self) -> Option<Arc<Adapter>> {
         self.0.adapter.get().cloned()
@@ -115,7 +115,7 @@ mod tests {
     }
 
     /// The lines that a start at this stage logs while two intervals pass.
-    fn logged(serving: &Serving) -> Vec<String> {
+    fn logged(serving: &StartupStatus) -> Vec<String> {
         let host = Host {
             clock: Arc::new(TwoSleeps::default()),
             ..Host::real()
@@ -136,7 +136,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_long_recovery_logs_how_far_it_is() {
-        let serving = Serving::default();
+        let serving = StartupStatus::default();
         let applied = AtomicU32::new(7);
         serving.works(move || {
             let applied = applied.fetch_add(1, Ordering::Relaxed);

@@ -27,19 +27,19 @@ pub fn read(page: &str) -> String {
 }
 
 /// A fenced block of code.
-pub struct Block {
+pub struct CodeBlock {
     /// What follows the opening fence, such as `sql eventually`.
     pub info: String,
     pub lines: Vec<String>,
 }
 
-pub fn blocks(text: &str) -> Vec<Block> {
+pub fn blocks(text: &str) -> Vec<CodeBlock> {
     let mut blocks = Vec::new();
     let mut lines = text.lines();
     while let Some(line) = lines.next() {
         if let Some(info) = line.strip_prefix("```") {
             let body = lines.by_ref().take_while(|line| *line != "```");
-            blocks.push(Block {
+            blocks.push(CodeBlock {
                 info: info.to_owned(),
                 lines: body.map(str::to_owned).collect(),
             });
@@ -64,7 +64,7 @@ impl Reader {
 
     /// Runs a block of SQL, and passes over one in another language. Returns how many results it
     /// has compared.
-    pub async fn run(&self, node: &Node, block: &Block) -> usize {
+    pub async fn run(&self, node: &Node, block: &CodeBlock) -> usize {
         match block.info.as_str() {
             "sql" => run_block(self.first.client(), block).await,
             "sql second-session" => run_block(self.second.client(), block).await,
@@ -94,7 +94,7 @@ impl Reader {
 }
 
 /// Runs the statements of a block in one session. Returns how many results it has compared.
-pub async fn run_block(client: &Client, block: &Block) -> usize {
+pub async fn run_block(client: &Client, block: &CodeBlock) -> usize {
     let mut compared = 0;
     for example in examples(block) {
         compared += example.run(client).await;
@@ -108,7 +108,7 @@ struct Example {
     comment: Vec<String>,
 }
 
-fn examples(block: &Block) -> Vec<Example> {
+fn examples(block: &CodeBlock) -> Vec<Example> {
     let mut examples: Vec<Example> = Vec::new();
     let mut statement = String::new();
     for line in block.lines.iter().filter(|line| !line.is_empty()) {

@@ -12,10 +12,10 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use crate::support::node::{Node, run};
 use crate::support::wait::PATIENCE;
-use examples::{Block, Reader, blocks, read, run_block};
+use examples::{CodeBlock, Reader, blocks, read, run_block};
 
 /// The blocks of a guide, with the address of the test's server in place of the one that it shows.
-fn guide(page: &str, shown: &str, address: &str) -> Vec<Block> {
+fn guide(page: &str, shown: &str, address: &str) -> Vec<CodeBlock> {
     let text = read(page);
     assert!(text.contains(shown), "{page} does not name {shown}");
     blocks(&text.replace(shown, address))
@@ -78,7 +78,7 @@ fn client<T: rdkafka::config::FromClientConfig>(address: &str) -> T {
 }
 
 /// Does what the guide's kcat command does: each line is `key:value`, and an empty value is NULL.
-fn produce(address: &str, block: &Block) {
+fn produce(address: &str, block: &CodeBlock) {
     let (command, lines) = block.lines.split_first().expect("a command");
     let expected = format!("kcat -P -b {address} -t {TOPIC} -K : -Z <<'END'");
     assert_eq!(*command, expected);

@@ -11,7 +11,7 @@ use planner::plans::AlterPlan;
 use repr::error::Result;
 use repr::{GlobalId, Row, RowRef, SqlError, SqlState, Timestamp};
 use session::Attempt;
-use session::transaction::references::link::{Link, Referred};
+use session::transaction::references::link::{ForeignKeyValue, Link};
 use session::transaction::references::{ROWS_PER_CHECK, Side};
 use session::transaction::row_access::{CoveredBy, RowAccess};
 use session::transaction::{ROW_BYTES, Transaction};
@@ -183,9 +183,9 @@ impl ReferenceCheck<'_> {
 
     fn referred(&self, row: RowRef<'_>) -> Result<Option<Row>> {
         match self.link.referred(row) {
-            Referred::Key(key) => Ok(Some(key)),
-            Referred::Nothing => Ok(None),
-            Referred::Mixed => Err(self.link.mixed()),
+            ForeignKeyValue::Key(key) => Ok(Some(key)),
+            ForeignKeyValue::Nothing => Ok(None),
+            ForeignKeyValue::Mixed => Err(self.link.mixed()),
         }
     }
 

@@ -17,7 +17,7 @@ use session::statement::output::Output;
 use session::transaction::Transaction;
 use session::transaction::claims::{Claim, ClaimTarget};
 use session::transaction::reads::Read;
-use session::transaction::references::link::{Link, Referred};
+use session::transaction::references::link::{ForeignKeyValue, Link};
 use session::transaction::references::noted::FirstUses;
 use session::transaction::references::{DeferredKeys, KEYS_LISTED_MAX, Name, ROWS_PER_CHECK, Side};
 use session::transaction::row_access::{CoveredBy, RowAccess};
@@ -484,11 +484,11 @@ pub fn check_references(
                 break;
             };
             match link.referred(row) {
-                Referred::Key(key) if !link.exists(&state, &key, ts)? => {
+                ForeignKeyValue::Key(key) if !link.exists(&state, &key, ts)? => {
                     return Err(dangling(attempt.context, &link, &key, Side::Referenced));
                 }
-                Referred::Mixed => return Err(link.mixed()),
-                Referred::Key(_) | Referred::Nothing => {}
+                ForeignKeyValue::Mixed => return Err(link.mixed()),
+                ForeignKeyValue::Key(_) | ForeignKeyValue::Nothing => {}
             }
         }
         Ok(())

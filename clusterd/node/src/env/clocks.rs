@@ -6,7 +6,7 @@
 //! the time. Other nodes' clocks are stored as an offset to CLOCK_BOOTTIME, which cannot be set: so
 //! setting this node's wall clock does not affect them.
 
-use super::steering::{ClockBounds, Inputs, Steering, SteeringStatus};
+use super::steering::{ClockBounds, Inputs, SteeredClock, SteeringStatus};
 use host::Clock;
 use parking_lot::Mutex;
 use repr::{NodeId, Timestamp};
@@ -57,7 +57,7 @@ struct ClockObservations {
     readings: BTreeMap<NodeId, Reading>,
     /// The combined result of the clocks at the last step, and CLOCK_BOOTTIME at that moment.
     told: Option<(ClockBounds, u64)>,
-    steering: Steering,
+    steering: SteeredClock,
     reported: Reported,
 }
 
@@ -87,7 +87,7 @@ impl Clocks {
         let known = ClockObservations {
             readings: BTreeMap::new(),
             told: None,
-            steering: Steering::default(),
+            steering: SteeredClock::default(),
             reported: Reported::default(),
         };
         Clocks {

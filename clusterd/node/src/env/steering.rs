@@ -20,7 +20,7 @@
 use repr::Timestamp;
 use std::time::Duration;
 
-/// Interval at which [`Steering::step`] is called.
+/// Interval at which [`SteeredClock::step`] is called.
 pub const STEP_EVERY: Duration = Duration::from_millis(250);
 /// Time that is ahead by more than this runs at half speed. Smaller differences may just be the
 /// inaccuracy of the clocks.
@@ -126,7 +126,7 @@ pub enum SteeringStatus {
 
 /// See the module documentation.
 #[derive(Debug)]
-pub struct Steering {
+pub struct SteeredClock {
     /// The time at the last step, and CLOCK_BOOTTIME at that moment.
     time_us: u64,
     boot_us: u64,
@@ -143,9 +143,9 @@ pub struct Steering {
     course: SteeringStatus,
 }
 
-impl Default for Steering {
-    fn default() -> Steering {
-        Steering {
+impl Default for SteeredClock {
+    fn default() -> SteeredClock {
+        SteeredClock {
             time_us: 0,
             boot_us: 0,
             speed_ppm: 0,
@@ -158,7 +158,7 @@ impl Default for Steering {
     }
 }
 
-impl Steering {
+impl SteeredClock {
     /// Accepts a single clock from now on, however far ahead it is.
     pub fn trust(&mut self) {
         self.trusts = true;

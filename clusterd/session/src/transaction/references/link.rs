@@ -36,7 +36,7 @@ pub struct Link<'c> {
 
 /// The key that a row's foreign key refers to, if any.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Referred {
+pub enum ForeignKeyValue {
     /// A column is NULL.
     Nothing,
     Key(Row),
@@ -111,16 +111,16 @@ impl<'c> Link<'c> {
     }
 
     /// The key that a row of the referencing table refers to, in the form of the referenced table.
-    pub fn referred(&self, row: RowRef<'_>) -> Referred {
+    pub fn referred(&self, row: RowRef<'_>) -> ForeignKeyValue {
         let arena = RowArena::new();
         let own = |place: &usize| self.key.columns[*place];
         let values = self.places.iter().map(|place| row.column(own(place)));
         let nulls = values.clone().filter(|value| value.is_null()).count();
         if nulls > 0 {
             return if self.key.match_full && nulls < self.places.len() {
-                Referred::Mixed
+                ForeignKeyValue::Mixed
             } else {
-                Referred::Nothing
+                ForeignKeyValue::Nothing
             };
         }
         let values = self.places.iter().zip(values).map(|(place, value)| {
@@ -129,7 +129,7 @@ impl<'c> Link<'c> {
             // A value that the other type does not have is no key of the table.
             converted(value, from, to, &arena).unwrap_or(value)
         });
-        Referred::Key(Row::pack(values))
+        ForeignKeyValue::Key(Row::pack(values))
     }
 
     /// The key of a row of the referenced table. `None` if a column is NULL.
@@ -238,7 +238,7 @@ impl<'c> Link<'c> {
             return Err(SqlError::cancelled());
         };
         let mut visited = Ok(true);
-        let refers = Referred::Key(key.clone());
+        let refers = ForeignKeyValue::Key(key.clone());
         let keep = |row: RowRef<'_>, diff| {
             if self.referred(row) == refers {
                 visited = visit(row, diff);

@@ -1,7 +1,7 @@
 //! Notes, taken when rows are written, of the keys that the rows refer to or had.
 
 use super::Name;
-use super::link::{Link, Referred};
+use super::link::{ForeignKeyValue, Link};
 use crate::transaction::Transaction;
 use catalog::rules::Action;
 use catalog::{Catalog, Item};
@@ -98,12 +98,12 @@ impl Transaction {
                         continue;
                     }
                     match referred {
-                        Referred::Nothing => {}
-                        Referred::Key(key) => {
+                        ForeignKeyValue::Nothing => {}
+                        ForeignKeyValue::Key(key) => {
                             references.reads_own |= link.is_to_itself();
                             noted.referenced.entry(link.name()).or_default().add(key);
                         }
-                        Referred::Mixed => return Err(link.mixed()),
+                        ForeignKeyValue::Mixed => return Err(link.mixed()),
                     }
                 }
             } else if *diff < 0 {
