@@ -265,6 +265,22 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
+/// `test = false` saves the build of a test program. Unit tests in such a crate would never run.
+#[test]
+fn crates_without_a_test_program_have_no_unit_tests() {
+    for Crate { folder, .. } in crates() {
+        let folder = root().join(folder);
+        let manifest = std::fs::read_to_string(folder.join("Cargo.toml")).expect("a manifest");
+        if !manifest.contains("\ntest = false") || !folder.join("src").is_dir() {
+            continue;
+        }
+        for path in sources(&folder.join("src")) {
+            let text = std::fs::read_to_string(&path).expect("a source file");
+            assert!(!text.contains("#[cfg(test)]"), "{}", path.display());
+        }
+    }
+}
+
 /// A pure crate's `clippy.toml` is what keeps clocks, files and threads out of it; without the file
 /// clippy would allow them.
 #[test]
