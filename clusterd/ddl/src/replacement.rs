@@ -99,7 +99,7 @@ fn plan_change(
     point: &ReadPoint,
 ) -> Result<Change, Failure> {
     let preparer = prepare::preparer(attempt);
-    let statement = Statement::CreateView(plan.statement.clone()).into_shared();
+    let statement = Statement::CreateView((*plan.statement).clone()).into_shared();
     let source = Source::new(
         statement,
         plan.clauses.clone(),

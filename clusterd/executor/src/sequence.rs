@@ -341,7 +341,7 @@ async fn run_sequence_call(
         }
         SequenceCall::Reached { sequence } => {
             find_sequence(catalog, id(sequence))?;
-            Box::pin(attempt.adapter.sequences.refresh_positions()).await;
+            attempt.adapter.sequences.refresh_positions().await;
             let position = sequence_position(attempt.adapter, attempt.txn, id(sequence));
             let position = position.filter(|position| position.is_called);
             Ok(position.map(|position| position.last_value))
@@ -371,7 +371,7 @@ async fn run_sequence_call(
 pub async fn forget_overtaken_numbers(attempt: &mut Attempt<'_>) {
     let adapter = attempt.adapter;
     if attempt.numbers().has_taken() {
-        Box::pin(adapter.sequences.refresh_positions()).await;
+        adapter.sequences.refresh_positions().await;
     }
     attempt.numbers_mut().forget_overtaken(|id| {
         let view = adapter.env.storage().view();

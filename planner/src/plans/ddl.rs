@@ -122,7 +122,7 @@ pub struct ReplacementPlan {
     /// The new item keeps the id, the owner and the CLUSTER of the view.
     pub create: CreateDataflowPlan,
     /// Kept so that the view can be planned again when its dataflows are built.
-    pub statement: CreateView,
+    pub statement: Arc<CreateView>,
     pub clauses: Clauses,
     /// RETAIN HISTORY. Without it the view keeps its setting.
     pub retain_us: Option<u64>,

@@ -317,7 +317,7 @@ pub(super) fn row_rules(
     target: &Target<'_>,
     is_given: impl Fn(usize) -> bool,
 ) -> Result<RowRules, SqlError> {
-    RowRules::new(session.catalog, target.item, is_given)
+    RowRules::new(session.catalog, target.item, &is_given)
 }
 
 /// Rows of the whole table made from VALUES or a query for some of its columns, the defaults that
@@ -593,7 +593,14 @@ pub(super) fn assigned_row(
             let typed = Typed::new(before, target.desc.types[column].ty.clone());
             let new = &assignment.value;
             values[column] = Some(match part {
-                Part::Element(steps) => assign_part(planner, typed, name, steps, new, scope)?,
+                Part::Element(steps) => {
+                    if let Some(field) =
+                        steps.iter().find(|step| matches!(step, AccessExpr::Dot(_)))
+                    {
+                        subfield::refuse_field_of_element(&typed.ty, field.span())?;
+                    }
+                    assign_part(planner, typed, name, steps, new, scope)?
+                }
                 Part::Field(fields) => with_field(planner, typed, name, &fields, new, scope)?,
             });
             in_parts.push(column);

@@ -179,7 +179,7 @@ pub async fn send_transaction(attempt: &mut Attempt<'_>) -> Result<(), Failure> 
         Box::pin(wait_for_trees(attempt, before)).await;
     }
     if failed.is_none() && !indexes.is_empty() {
-        Box::pin(attempt.adapter.clusters.settle_indexes(&indexes)).await;
+        attempt.adapter.clusters.settle_indexes(&indexes).await;
     }
     if failed.is_none() && !slots.is_empty() {
         Box::pin(drop_slots(attempt.adapter, attempt.messages, slots)).await;

@@ -12,6 +12,7 @@ use crate::outcome::unknown_outcome_after;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use host::BoxFuture;
 use host::Instant;
 use mesh::{CallError, Delivery, Message};
 use protocol::{Kind, Lane, ProposeAnswer, ReadPointAnswer, ReadPointCall};
@@ -77,8 +78,8 @@ type Attempt<T> = std::result::Result<Result<T>, Failed>;
 impl Env {
     /// Waits until the local state includes everything that was acknowledged before this call,
     /// confirmed by a quorum.
-    pub async fn read_index(&self) -> Result<()> {
-        self.ask_with_quorum(|| self.try_read_index()).await
+    pub fn read_index(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move { self.ask_with_quorum(|| self.try_read_index()).await })
     }
 
     /// Makes a request that the leader answers after a quorum has confirmed it, and that may be
@@ -108,12 +109,14 @@ impl Env {
 
     /// The error for statements that depend on other nodes, if this node cannot reach a majority of
     /// the voters: a new statement would get the same.
-    pub async fn cut_off(&self) -> Option<SqlError> {
-        if self.hears_majority(self.silence_max()).await {
-            None
-        } else {
-            Some(self.unread(NO_MAJORITY))
-        }
+    pub fn cut_off(&self) -> BoxFuture<'_, Option<SqlError>> {
+        Box::pin(async move {
+            if self.hears_majority(self.silence_max()).await {
+                None
+            } else {
+                Some(self.unread(NO_MAJORITY))
+            }
+        })
     }
 
     /// Like [`Env::wait_for_time`], but for a time chosen by the client: a node without a majority
@@ -291,35 +294,37 @@ impl Env {
     /// Commits a command and waits until the leader has applied it, so that its outcomes are final.
     /// This node applies it slightly later, see [`Env::wait_applied`]; any later read point
     /// includes it.
-    pub async fn propose_at(&self, command: &Command) -> Result<Applied> {
-        // The committer has checked the transactions of a batch one by one.
-        if !matches!(command, Command::Batch(_)) {
-            self.check_command(command)?;
-        }
-        let bytes = self.encode(command)?;
-        let deadline = self.deadline();
-        let mut perhaps_done = false;
-        loop {
-            let asked = self.leader();
-            let failed = match self.try_propose(bytes.clone()).await {
-                // An earlier attempt may have committed the command, even if this one was refused.
-                Ok(Err(error)) if perhaps_done => {
-                    return Err(unknown_outcome_after(&error.message));
-                }
-                Ok(answer) => return self.found(answer),
-                Err(failed) => failed,
-            };
-            perhaps_done |= failed.perhaps_done;
-            if !self.pause_until(deadline, asked).await {
-                self.abandoned.store(true, Ordering::Relaxed);
-                return Err(if perhaps_done {
-                    unknown_outcome_after(&failed.reason)
-                } else {
-                    no_leader(&failed.reason)
-                        .with_hint("Try again; reads with clusterd.isolation = 'stale serializable' still work.")
-                });
+    pub fn propose_at<'a>(&'a self, command: &'a Command) -> BoxFuture<'a, Result<Applied>> {
+        Box::pin(async move {
+            // The committer has checked the transactions of a batch one by one.
+            if !matches!(command, Command::Batch(_)) {
+                self.check_command(command)?;
             }
-        }
+            let bytes = self.encode(command)?;
+            let deadline = self.deadline();
+            let mut perhaps_done = false;
+            loop {
+                let asked = self.leader();
+                let failed = match self.try_propose(bytes.clone()).await {
+                    // An earlier attempt may have committed the command, even if this one was refused.
+                    Ok(Err(error)) if perhaps_done => {
+                        return Err(unknown_outcome_after(&error.message));
+                    }
+                    Ok(answer) => return self.found(answer),
+                    Err(failed) => failed,
+                };
+                perhaps_done |= failed.perhaps_done;
+                if !self.pause_until(deadline, asked).await {
+                    self.abandoned.store(true, Ordering::Relaxed);
+                    return Err(if perhaps_done {
+                        unknown_outcome_after(&failed.reason)
+                    } else {
+                        no_leader(&failed.reason)
+                        .with_hint("Try again; reads with clusterd.isolation = 'stale serializable' still work.")
+                    });
+                }
+            }
+        })
     }
 
     async fn try_propose(&self, command: Bytes) -> Attempt<Applied> {

@@ -88,69 +88,73 @@ impl NodeLocks {
 /// Asks for locks. When it returns, this node has applied the commits of their earlier holders.
 /// `None`: there is no leader, or it has changed. If the future is dropped, the request waits on
 /// until the session's next [`release`].
-pub async fn acquire(
+pub fn acquire(
     env: &Arc<Env>,
     session: Session,
     request: AcquireRequest,
-) -> Option<LockAnswer> {
-    let (leader, term) = (env.leader()?, env.term());
-    // A lone voter has no successor.
-    let kept = (!env.group.is_readable_alone()).then(|| request.clone());
-    // The holder of a turn asks for a read point next, which waits for the same commits.
-    let is_turn = request
-        .wanted
-        .locks()
-        .all(|lock| matches!(lock.object, LockObject::Turn { .. }));
-    let (answer, index) = if leader == env.node() {
-        let (reply, answer) = oneshot::channel();
-        with_manager(env, |manager| {
-            manager.execute(session, LockCommand::Acquire(request), Some(reply))
-        });
-        (answer.await.ok()?, None)
-    } else {
-        let (reply, answer) = oneshot::channel();
-        with_link(env, session.gateway, leader, |link| {
-            link.send(session.number, LockCommand::Acquire(request), Some(reply))
-        });
-        answer
-            .await
-            .map(|(answer, index)| (answer, Some(index)))
-            .ok()?
-    };
-    if let Some(AcquireRequest {
-        pid,
-        token_seq,
-        wanted,
-        ..
-    }) = kept
-    {
-        let granted = match (&wanted, &answer) {
-            (
-                Acquisition::Wait(locks) | Acquisition::Require(locks) | Acquisition::Yield(locks),
-                LockAnswer::Granted,
-            ) => {
-                vec![locks]
-            }
-            (Acquisition::Try { choices, .. }, LockAnswer::Chosen(chosen)) => {
-                chosen.iter().filter_map(|at| choices.get(*at)).collect()
-            }
-            (_, _) => vec![],
+) -> BoxFuture<'_, Option<LockAnswer>> {
+    Box::pin(async move {
+        let (leader, term) = (env.leader()?, env.term());
+        // A lone voter has no successor.
+        let kept = (!env.group.is_readable_alone()).then(|| request.clone());
+        // The holder of a turn asks for a read point next, which waits for the same commits.
+        let is_turn = request
+            .wanted
+            .locks()
+            .all(|lock| matches!(lock.object, LockObject::Turn { .. }));
+        let (answer, index) = if leader == env.node() {
+            let (reply, answer) = oneshot::channel();
+            with_manager(env, |manager| {
+                manager.execute(session, LockCommand::Acquire(request), Some(reply))
+            });
+            (answer.await.ok()?, None)
+        } else {
+            let (reply, answer) = oneshot::channel();
+            with_link(env, session.gateway, leader, |link| {
+                link.send(session.number, LockCommand::Acquire(request), Some(reply))
+            });
+            answer
+                .await
+                .map(|(answer, index)| (answer, Some(index)))
+                .ok()?
         };
-        env.locks.granted.lock().add(
-            session.number,
+        if let Some(AcquireRequest {
             pid,
             token_seq,
-            granted.into_iter().flatten(),
-        );
-        // The next leader may have been told of this node's locks just before.
-        if env.term() != term {
-            return None;
+            wanted,
+            ..
+        }) = kept
+        {
+            let granted = match (&wanted, &answer) {
+                (
+                    Acquisition::Wait(locks)
+                    | Acquisition::Require(locks)
+                    | Acquisition::Yield(locks),
+                    LockAnswer::Granted,
+                ) => {
+                    vec![locks]
+                }
+                (Acquisition::Try { choices, .. }, LockAnswer::Chosen(chosen)) => {
+                    chosen.iter().filter_map(|at| choices.get(*at)).collect()
+                }
+                (_, _) => vec![],
+            };
+            env.locks.granted.lock().add(
+                session.number,
+                pid,
+                token_seq,
+                granted.into_iter().flatten(),
+            );
+            // The next leader may have been told of this node's locks just before.
+            if env.term() != term {
+                return None;
+            }
         }
-    }
-    if let Some(index) = index.filter(|_| !is_turn) {
-        env.applied_in_time(index).await?.ok()?;
-    }
-    Some(answer)
+        if let Some(index) = index.filter(|_| !is_turn) {
+            env.applied_in_time(index).await?.ok()?;
+        }
+        Some(answer)
+    })
 }
 
 /// Calls `f` with a stream to the leader. A new stream begins with the locks that this node's
@@ -220,29 +224,31 @@ pub fn release(env: &Env, session: Session, command: LockCommand) {
 
 /// The manager's locks and waits, and if `with_delegated`, the locks that gateways have granted
 /// themselves. Nodes that do not answer are left out.
-pub async fn report(env: &Env, with_delegated: bool) -> LockReport {
-    let nodes: Vec<NodeId> = {
-        let state = env.storage.view();
-        let nodes = state.members().core_nodes().filter(|node| {
-            state.catalog().level >= SINCE
-                && (Some(node.id) == env.leader()
-                    || with_delegated && node.status != NodeStatus::Removed)
+pub fn report(env: &Env, with_delegated: bool) -> BoxFuture<'_, LockReport> {
+    Box::pin(async move {
+        let nodes: Vec<NodeId> = {
+            let state = env.storage.view();
+            let nodes = state.members().core_nodes().filter(|node| {
+                state.catalog().level >= SINCE
+                    && (Some(node.id) == env.leader()
+                        || with_delegated && node.status != NodeStatus::Removed)
+            });
+            nodes.map(|node| node.id).collect()
+        };
+        let reports = nodes.into_iter().map(|node| async move {
+            let message = Message::new(Lane::Control, Kind::LOCK_REPORT, Bytes::new());
+            LockReport::decode(&env.request_report(node, message, REPORT_WITHIN).await?).ok()
         });
-        nodes.map(|node| node.id).collect()
-    };
-    let reports = nodes.into_iter().map(|node| async move {
-        let message = Message::new(Lane::Control, Kind::LOCK_REPORT, Bytes::new());
-        LockReport::decode(&env.request_report(node, message, REPORT_WITHIN).await?).ok()
-    });
-    let mut all = LockReport::default();
-    for LockReport { held, waits } in join_all(reports).await.into_iter().flatten() {
-        all.held.extend(held);
-        all.waits.extend(waits);
-    }
-    // A lock may have passed from its gateway to the manager between their answers.
-    all.held.sort_unstable();
-    all.held.dedup();
-    all
+        let mut all = LockReport::default();
+        for LockReport { held, waits } in join_all(reports).await.into_iter().flatten() {
+            all.held.extend(held);
+            all.waits.extend(waits);
+        }
+        // A lock may have passed from its gateway to the manager between their answers.
+        all.held.sort_unstable();
+        all.held.dedup();
+        all
+    })
 }
 
 fn own_report(env: &Env) -> LockReport {

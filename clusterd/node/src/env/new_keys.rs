@@ -21,20 +21,23 @@ use std::time::Duration;
 const INDEXED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Returns when the nodes that answer have the indexes.
-pub async fn index_everywhere(env: &Env, keys: &NewKeys) {
-    let state = env.storage.view();
-    if state.catalog().level < TABLE_LOCKS_LEVEL || !keys.are_slow_to_index(&state) {
-        return;
-    }
-    let message = || Message::new(Lane::Control, Kind::NEW_KEYS, encode(keys));
-    let nodes = state
-        .members()
-        .nodes()
-        .values()
-        .filter(|node| node.status != NodeStatus::Removed);
-    let calls =
-        Vec::from_iter(nodes.map(|node| env.request_report(node.id, message(), INDEXED_WITHIN)));
-    join_all(calls).await;
+pub fn index_everywhere<'a>(env: &'a Env, keys: &'a NewKeys) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let state = env.storage.view();
+        if state.catalog().level < TABLE_LOCKS_LEVEL || !keys.are_slow_to_index(&state) {
+            return;
+        }
+        let message = || Message::new(Lane::Control, Kind::NEW_KEYS, encode(keys));
+        let nodes = state
+            .members()
+            .nodes()
+            .values()
+            .filter(|node| node.status != NodeStatus::Removed);
+        let calls = Vec::from_iter(
+            nodes.map(|node| env.request_report(node.id, message(), INDEXED_WITHIN)),
+        );
+        join_all(calls).await;
+    })
 }
 
 /// Registers the handler.

@@ -162,22 +162,24 @@ async fn copy_from(env: &Env, node: NodeId, part: &Arc<Part>) -> Result<()> {
 }
 
 /// The whole file of a part, from the first node that has it intact.
-pub async fn read_intact(env: &Env, part: &Arc<Part>) -> Result<Vec<Bytes>> {
-    let mut error = match read_copy(env, env.node(), part).await {
-        Ok(pieces) => return Ok(pieces),
-        Err(error) => error,
-    };
-    // Notes the damage, so that the copy is repaired.
-    let (files, damaged) = (Arc::clone(&env.files), Arc::clone(part));
-    let _ = blocking(env, move || files.verify(&damaged)).await;
-    for node in sources(env, part.id) {
-        match read_copy(env, node, part).await {
+pub fn read_intact<'a>(env: &'a Env, part: &'a Arc<Part>) -> BoxFuture<'a, Result<Vec<Bytes>>> {
+    Box::pin(async move {
+        let mut error = match read_copy(env, env.node(), part).await {
             Ok(pieces) => return Ok(pieces),
-            Err(other) if other.sqlstate == SqlState::UNDEFINED_FILE => {}
-            Err(other) => error = other,
+            Err(error) => error,
+        };
+        // Notes the damage, so that the copy is repaired.
+        let (files, damaged) = (Arc::clone(&env.files), Arc::clone(part));
+        let _ = blocking(env, move || files.verify(&damaged)).await;
+        for node in sources(env, part.id) {
+            match read_copy(env, node, part).await {
+                Ok(pieces) => return Ok(pieces),
+                Err(other) if other.sqlstate == SqlState::UNDEFINED_FILE => {}
+                Err(other) => error = other,
+            }
         }
-    }
-    Err(error)
+        Err(error)
+    })
 }
 
 async fn read_copy(env: &Env, node: NodeId, part: &Part) -> Result<Vec<Bytes>> {
@@ -204,21 +206,27 @@ async fn read_copy(env: &Env, node: NodeId, part: &Part) -> Result<Vec<Bytes>> {
 
 /// Copies parts that this node has written until they are as durable as a log entry, and adds the
 /// copies to `holders`.
-pub async fn replicate(env: &Env, parts: Vec<Arc<Part>>, holders: &mut Holders) -> Result<()> {
-    for part in parts {
-        let nodes = holders
-            .entry(part.id)
-            .or_insert_with(|| [env.node()].into());
-        let mut deadline = None;
-        while let Err(error) = replicate_once(env, &part, nodes).await {
-            let now = env.host.clock.now();
-            if error.kind().is_no_space() || now > *deadline.get_or_insert(now + env.patience) {
-                return Err(error);
+pub fn replicate<'a>(
+    env: &'a Env,
+    parts: Vec<Arc<Part>>,
+    holders: &'a mut Holders,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        for part in parts {
+            let nodes = holders
+                .entry(part.id)
+                .or_insert_with(|| [env.node()].into());
+            let mut deadline = None;
+            while let Err(error) = replicate_once(env, &part, nodes).await {
+                let now = env.host.clock.now();
+                if error.kind().is_no_space() || now > *deadline.get_or_insert(now + env.patience) {
+                    return Err(error);
+                }
+                env.host.clock.sleep(RETRY_AFTER).await;
             }
-            env.host.clock.sleep(RETRY_AFTER).await;
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 async fn replicate_once(

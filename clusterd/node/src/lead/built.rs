@@ -8,6 +8,7 @@
 
 use super::Clusters;
 use catalog::{Catalog, ItemKind};
+use host::BoxFuture;
 use protocol::cluster::ClusterInfo;
 use repr::{ClusterId, GlobalId, NodeId, Timestamp};
 use state::State;
@@ -54,17 +55,19 @@ impl Clusters {
 
     /// Waits briefly for new indexes: an index on a small table is then available to the next
     /// statement.
-    pub async fn settle_indexes(&self, created: &[GlobalId]) {
-        let mut published = self.published.subscribe();
-        let settled = published.wait_for(|_| {
-            let built = self.built.load();
-            created.iter().all(|index| built.indexes.contains(index))
-        });
-        tokio::select! {
-            biased;
-            _ = settled => {}
-            () = self.shared.host.clock.sleep(SETTLED_WITHIN) => {}
-        }
+    pub fn settle_indexes<'a>(&'a self, created: &'a [GlobalId]) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let mut published = self.published.subscribe();
+            let settled = published.wait_for(|_| {
+                let built = self.built.load();
+                created.iter().all(|index| built.indexes.contains(index))
+            });
+            tokio::select! {
+                biased;
+                _ = settled => {}
+                () = self.shared.host.clock.sleep(SETTLED_WITHIN) => {}
+            }
+        })
     }
 
     /// Number of views and indexes that replicas on this node have not built yet. Disabled ones
@@ -74,16 +77,18 @@ impl Clusters {
     }
 
     /// Number of those that another node has already built.
-    pub async fn behind_others(&self) -> usize {
-        let mut missing = self.missing_here();
-        if !missing.is_empty() {
-            self.refresh_build_reports().await;
-            let built = self.reported_builds();
-            let built = built.iter().filter(|of| of.hydrated);
-            let built: BTreeSet<_> = built.map(|of| (of.cluster, of.dataflow)).collect();
-            missing.retain(|of| built.contains(of));
-        }
-        missing.len()
+    pub fn behind_others(&self) -> BoxFuture<'_, usize> {
+        Box::pin(async move {
+            let mut missing = self.missing_here();
+            if !missing.is_empty() {
+                self.refresh_build_reports().await;
+                let built = self.reported_builds();
+                let built = built.iter().filter(|of| of.hydrated);
+                let built: BTreeSet<_> = built.map(|of| (of.cluster, of.dataflow)).collect();
+                missing.retain(|of| built.contains(of));
+            }
+            missing.len()
+        })
     }
 
     fn missing_here(&self) -> BTreeSet<(ClusterId, GlobalId)> {

@@ -50,25 +50,29 @@ impl Clusters {
     }
 
     /// Runs a query with a temporary dataflow.
-    pub async fn query(&self, cluster: ClusterId, query: TransientQuery) -> Result<Rows> {
-        let site = self.site(cluster).await?;
-        let answer = site.send_to_leader(LeaderRequest::Query(&query));
-        if query.relaxed {
-            Box::pin(site.unless_env_is_lost(answer)).await
-        } else {
-            Box::pin(answer).await
-        }
+    pub fn query(&self, cluster: ClusterId, query: TransientQuery) -> BoxFuture<'_, Result<Rows>> {
+        Box::pin(async move {
+            let site = self.site(cluster).await?;
+            let answer = site.send_to_leader(LeaderRequest::Query(&query));
+            if query.relaxed {
+                site.unless_env_is_lost(answer).await
+            } else {
+                answer.await
+            }
+        })
     }
 
     /// Starts a dataflow that sends its changes from `dataflow.as_of` on.
-    pub async fn subscribe(
+    pub fn subscribe(
         &self,
         cluster: ClusterId,
         dataflow: Dataflow,
         catalog_version: u64,
-    ) -> Result<SubscribeHandle> {
-        let site = self.site(cluster).await?;
-        SubscribeHandle::begin(site, dataflow, catalog_version).await
+    ) -> BoxFuture<'_, Result<SubscribeHandle>> {
+        Box::pin(async move {
+            let site = self.site(cluster).await?;
+            SubscribeHandle::begin(site, dataflow, catalog_version).await
+        })
     }
 }
 
@@ -83,27 +87,32 @@ impl LocalCluster {
                 Err(LeaderError::NotLeader(_) | LeaderError::NoAnswer) => {}
             }
         }
-        Box::pin(self.peek_local_replica_first(request)).await
+        self.peek_local_replica_first(request).await
     }
 
     /// Way 2; if there is no local replica or it is slow, also the next ones.
-    async fn peek_local_replica_first(&self, request: &PeekRequest) -> Result<Rows> {
-        let here = self.peek_local_replica(request);
-        tokio::pin!(here);
-        let answer = tokio::select! {
-            biased;
-            answer = &mut here => Some(answer),
-            () = self.shared.host.clock.sleep(HEDGE) => None,
-        };
-        match answer {
-            Some(Some(answer)) => answer,
-            Some(None) => self.peek_other_nodes(request).await,
-            None => tokio::select! {
+    fn peek_local_replica_first<'a>(
+        &'a self,
+        request: &'a PeekRequest,
+    ) -> BoxFuture<'a, Result<Rows>> {
+        Box::pin(async move {
+            let here = self.peek_local_replica(request);
+            tokio::pin!(here);
+            let answer = tokio::select! {
                 biased;
-                Some(answer) = &mut here => answer,
-                answer = self.peek_other_nodes(request) => answer,
-            },
-        }
+                answer = &mut here => Some(answer),
+                () = self.shared.host.clock.sleep(HEDGE) => None,
+            };
+            match answer {
+                Some(Some(answer)) => answer,
+                Some(None) => self.peek_other_nodes(request).await,
+                None => tokio::select! {
+                    biased;
+                    Some(answer) = &mut here => answer,
+                    answer = self.peek_other_nodes(request) => answer,
+                },
+            }
+        })
     }
 
     /// Way 3; if the leader is silent, also way 4. For a relaxed read way 4 comes first.
@@ -167,9 +176,7 @@ impl LocalCluster {
             plan_hash: request.plan_hash,
             read: read_of(request),
         };
-        let send = |node| -> BoxFuture<'_, RemoteAnswer> {
-            Box::pin(send_read(&self.shared, node, &call))
-        };
+        let send = |node| send_read(&self.shared, node, &call);
         let mut asked: FuturesUnordered<_> = nodes.into_iter().map(send).collect();
         // A node that has applied less of ENV's log than this one may never reach the read's
         // timestamp.
@@ -251,7 +258,7 @@ impl LocalCluster {
         tokio::select! {
             biased;
             answer = answer => match answer {
-                Err(error) => Err(Box::pin(self.with_reasons(error)).await),
+                Err(error) => Err(self.with_reasons(error).await),
                 Ok(answer) => Ok(answer),
             },
             error = cut_off => Err(error),

@@ -26,23 +26,27 @@ const TELL_WITHIN: Duration = Duration::from_millis(500);
 
 impl Clusters {
     /// The state reported by a CLUSTER's leader, if it can be reached.
-    pub async fn info(&self, cluster: ClusterId) -> Option<ClusterInfo> {
-        let site = self.known_site(cluster)?;
-        site.refresh_info().await
+    pub fn info(&self, cluster: ClusterId) -> BoxFuture<'_, Option<ClusterInfo>> {
+        Box::pin(async move {
+            let site = self.known_site(cluster)?;
+            site.refresh_info().await
+        })
     }
 
     /// Requests reports from the leaders of all CLUSTERs, for [`Clusters::frontiers`],
     /// [`Clusters::leader_reports`] and [`Clusters::reported_replicas`].
-    pub async fn refresh_leader_reports(&self) {
-        let me = self.shared.node;
-        let leaders = self
-            .current_reports()
-            .await
-            .into_iter()
-            .map(|info| info.leader);
-        let others: BTreeSet<NodeId> = leaders.filter(|leader| *leader != me).collect();
-        let progress = self.progress(others.into_iter().collect()).await;
-        *self.progress.lock() = progress;
+    pub fn refresh_leader_reports(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let me = self.shared.node;
+            let leaders = self
+                .current_reports()
+                .await
+                .into_iter()
+                .map(|info| info.leader);
+            let others: BTreeSet<NodeId> = leaders.filter(|leader| *leader != me).collect();
+            let progress = self.progress(others.into_iter().collect()).await;
+            *self.progress.lock() = progress;
+        })
     }
 
     /// The reports of those leaders that answer now.
@@ -60,20 +64,22 @@ impl Clusters {
 
     /// Requests the progress of dataflows from all nodes with replicas, for
     /// [`Clusters::reported_builds`].
-    pub async fn refresh_build_reports(&self) {
-        let me = self.shared.node;
-        let mut nodes: BTreeSet<NodeId> = BTreeSet::new();
-        for site in self.all_sites() {
-            nodes.extend(site.wanted().borrow().hosts());
-        }
-        nodes.remove(&me);
-        // Nodes of release 0.1 do not support this request.
-        let request = |node| self.shared.request::<Builds>(node, Kind::BUILDS, vec![]);
-        let answers = futures::future::join_all(nodes.into_iter().map(request)).await;
-        let mut all = self.builds_here().builds;
-        all.extend(answers.into_iter().flatten().flat_map(|said| said.builds));
-        let state = self.shared.env.storage().view();
-        *self.builds.lock() = combine_builds(all, state.members().process_nodes());
+    pub fn refresh_build_reports(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let me = self.shared.node;
+            let mut nodes: BTreeSet<NodeId> = BTreeSet::new();
+            for site in self.all_sites() {
+                nodes.extend(site.wanted().borrow().hosts());
+            }
+            nodes.remove(&me);
+            // Nodes of release 0.1 do not support this request.
+            let request = |node| self.shared.request::<Builds>(node, Kind::BUILDS, vec![]);
+            let answers = futures::future::join_all(nodes.into_iter().map(request)).await;
+            let mut all = self.builds_here().builds;
+            all.extend(answers.into_iter().flatten().flat_map(|said| said.builds));
+            let state = self.shared.env.storage().view();
+            *self.builds.lock() = combine_builds(all, state.members().process_nodes());
+        })
     }
 
     /// The progress of dataflows on each replica, according to the nodes' latest reports.
@@ -154,14 +160,19 @@ impl Clusters {
     }
 
     /// Asks other nodes which CLUSTERs they lead, and returns those that answered.
-    pub async fn led_by(&self, nodes: Vec<NodeId>) -> BTreeMap<NodeId, BTreeSet<(ClusterId, u64)>> {
-        let asks = nodes.into_iter().map(|node| async move {
-            let answer = self.shared.request(node, Kind::CLUSTERS_LED, vec![]).await;
-            let ClustersLed { led } = answer?;
-            Some((node, led.into_iter().collect()))
-        });
-        let answers = futures::future::join_all(asks).await;
-        answers.into_iter().flatten().collect()
+    pub fn led_by(
+        &self,
+        nodes: Vec<NodeId>,
+    ) -> BoxFuture<'_, BTreeMap<NodeId, BTreeSet<(ClusterId, u64)>>> {
+        Box::pin(async move {
+            let asks = nodes.into_iter().map(|node| async move {
+                let answer = self.shared.request(node, Kind::CLUSTERS_LED, vec![]).await;
+                let ClustersLed { led } = answer?;
+                Some((node, led.into_iter().collect()))
+            });
+            let answers = futures::future::join_all(asks).await;
+            answers.into_iter().flatten().collect()
+        })
     }
 
     /// The progress of replicas of the CLUSTERs that this node leads.
@@ -182,21 +193,23 @@ impl Clusters {
 
     /// Asks this node and others about the CLUSTERs that they lead. If two claim to lead the same
     /// one, the leader of the later term counts.
-    pub async fn progress(&self, others: Vec<NodeId>) -> BTreeMap<ClusterId, LedCluster> {
-        let request = |node| {
-            self.shared
-                .request::<LedClusters>(node, Kind::LED_CLUSTERS, vec![])
-        };
-        let mut answers = futures::future::join_all(others.into_iter().map(request)).await;
-        answers.push(Some(self.led_here()));
-        let mut all: BTreeMap<ClusterId, LedCluster> = BTreeMap::new();
-        for led in answers.into_iter().flatten().flat_map(|led| led.clusters) {
-            let known = all.get(&led.cluster);
-            if known.is_none_or(|known| known.epoch < led.epoch) {
-                all.insert(led.cluster, led);
+    pub fn progress(&self, others: Vec<NodeId>) -> BoxFuture<'_, BTreeMap<ClusterId, LedCluster>> {
+        Box::pin(async move {
+            let request = |node| {
+                self.shared
+                    .request::<LedClusters>(node, Kind::LED_CLUSTERS, vec![])
+            };
+            let mut answers = futures::future::join_all(others.into_iter().map(request)).await;
+            answers.push(Some(self.led_here()));
+            let mut all: BTreeMap<ClusterId, LedCluster> = BTreeMap::new();
+            for led in answers.into_iter().flatten().flat_map(|led| led.clusters) {
+                let known = all.get(&led.cluster);
+                if known.is_none_or(|known| known.epoch < led.epoch) {
+                    all.insert(led.cluster, led);
+                }
             }
-        }
-        all
+            all
+        })
     }
 
     /// The groups in which this node is a member.

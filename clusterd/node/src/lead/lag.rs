@@ -5,6 +5,7 @@
 //! timestamp that was the latest a moment ago, `settled`: whatever has passed it is current.
 
 use super::Clusters;
+use host::BoxFuture;
 use protocol::cluster::ClusterInfo;
 use repr::{GlobalId, Timestamp};
 use std::collections::BTreeMap;
@@ -12,8 +13,8 @@ use std::time::Duration;
 
 impl Clusters {
     /// The lag of each object that has been built and whose CLUSTER's leader answers.
-    pub async fn lags(&self, settled: Timestamp) -> BTreeMap<GlobalId, Duration> {
-        self.lags_in(&self.current_reports().await, settled)
+    pub fn lags(&self, settled: Timestamp) -> BoxFuture<'_, BTreeMap<GlobalId, Duration>> {
+        Box::pin(async move { self.lags_in(&self.current_reports().await, settled) })
     }
 
     /// The greatest lag in the CLUSTERs that this node leads, if there are any.

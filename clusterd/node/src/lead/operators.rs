@@ -14,6 +14,7 @@ use crate::replica::Topology;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
+use host::BoxFuture;
 use mesh::Message;
 use protocol::cluster::{self, CALL_BYTES_MAX};
 use protocol::operators::{
@@ -37,58 +38,64 @@ pub type ReplicaReport = (ReplicaId, DataflowReport);
 impl Clusters {
     /// The figures of a dataflow on one of its replicas, if any runs this plan and answers. It does
     /// not wait until the dataflow is built or has caught up.
-    pub async fn measure(
+    pub fn measure(
         &self,
         cluster: ClusterId,
         dataflow: GlobalId,
         plan_hash: u64,
-    ) -> Result<Option<ReplicaReport>> {
-        let site = self.site(cluster).await?;
-        let clock = &self.shared.host.clock;
-        let until = clock.now() + MEASURE_WITHIN;
-        loop {
-            let report = site.best_report(dataflow, Some(plan_hash)).await;
-            if report.is_some() || clock.now() >= until {
-                return Ok(report);
+    ) -> BoxFuture<'_, Result<Option<ReplicaReport>>> {
+        Box::pin(async move {
+            let site = self.site(cluster).await?;
+            let clock = &self.shared.host.clock;
+            let until = clock.now() + MEASURE_WITHIN;
+            loop {
+                let report = site.best_report(dataflow, Some(plan_hash)).await;
+                if report.is_some() || clock.now() >= until {
+                    return Ok(report);
+                }
+                clock.sleep(RETRY_EVERY).await;
             }
-            clock.sleep(RETRY_EVERY).await;
-        }
+        })
     }
 
     /// Like [`Clusters::query`], with the figures of the temporary dataflow.
-    pub async fn analyze(
+    pub fn analyze(
         &self,
         cluster: ClusterId,
         query: TransientQuery,
-    ) -> Result<(Rows, Option<ReplicaReport>)> {
-        let site = self.site(cluster).await?;
-        let (site, query) = (&*site, &query);
-        let send = |leader| async move {
-            match leader {
-                Leader::Here(lead) => site.analyze_here(&lead, query).await,
-                Leader::At(node) => site.analyze_at(node, query).await,
-            }
-        };
-        let answer = LeaderSearch::new(site, PLACED_WITHIN).send(send);
-        site.unless_cut_off(answer).await
+    ) -> BoxFuture<'_, Result<(Rows, Option<ReplicaReport>)>> {
+        Box::pin(async move {
+            let site = self.site(cluster).await?;
+            let (site, query) = (&*site, &query);
+            let send = |leader| async move {
+                match leader {
+                    Leader::Here(lead) => site.analyze_here(&lead, query).await,
+                    Leader::At(node) => site.analyze_at(node, query).await,
+                }
+            };
+            let answer = LeaderSearch::new(site, PLACED_WITHIN).send(send);
+            site.unless_cut_off(answer).await
+        })
     }
 
     /// Requests the figures of all views and indexes from all replicas, for
     /// [`Clusters::reported_operators`].
-    pub async fn refresh_operator_reports(&self) {
-        let catalog = Arc::clone(self.shared.env.storage().view().catalog());
-        let mut asked = vec![];
-        for site in self.all_sites() {
-            let plans = catalog.dataflows();
-            let own = plans.filter(|(_, plan)| plan.cluster == site.cluster);
-            let dataflows: Arc<[GlobalId]> = own.map(|(id, _)| id).collect();
-            for (replica, _) in site.replicas() {
-                let (site, dataflows) = (Arc::clone(&site), Arc::clone(&dataflows));
-                asked.push(async move { site.reports(replica, &dataflows).await });
+    pub fn refresh_operator_reports(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let catalog = Arc::clone(self.shared.env.storage().view().catalog());
+            let mut asked = vec![];
+            for site in self.all_sites() {
+                let plans = catalog.dataflows();
+                let own = plans.filter(|(_, plan)| plan.cluster == site.cluster);
+                let dataflows: Arc<[GlobalId]> = own.map(|(id, _)| id).collect();
+                for (replica, _) in site.replicas() {
+                    let (site, dataflows) = (Arc::clone(&site), Arc::clone(&dataflows));
+                    asked.push(async move { site.reports(replica, &dataflows).await });
+                }
             }
-        }
-        let reports = join_all(asked).await.into_iter().flatten().collect();
-        *self.operators.lock() = Arc::new(reports);
+            let reports = join_all(asked).await.into_iter().flatten().collect();
+            *self.operators.lock() = Arc::new(reports);
+        })
     }
 
     /// The figures of operators according to the replicas' latest reports.

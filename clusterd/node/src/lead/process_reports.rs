@@ -5,6 +5,7 @@ use super::local_cluster::{DesiredPlacement, LocalCluster};
 use super::{Clusters, Shared};
 use catalog::size::ServiceId;
 use futures::future::join_all;
+use host::BoxFuture;
 use protocol::Kind;
 use protocol::cluster::{BuildProgress, NodeProcesses, ProcessStatus};
 use repr::{ClusterId, Level, NodeId, ReplicaId, SqlError, SqlState};
@@ -81,14 +82,16 @@ type Answers = BTreeMap<NodeId, Option<NodeProcesses>>;
 
 impl Clusters {
     /// Asks the nodes of all replicas, for [`Clusters::reported_processes`].
-    pub async fn refresh_process_reports(&self) {
-        let state = self.shared.env.storage().view();
-        let clusters: Vec<ClusterId> = state.catalog().clusters.keys().copied().collect();
-        let reports = self
-            .shared
-            .process_reports(&state, &clusters, self.processes_here())
-            .await;
-        *self.processes.lock() = reports;
+    pub fn refresh_process_reports(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let state = self.shared.env.storage().view();
+            let clusters: Vec<ClusterId> = state.catalog().clusters.keys().copied().collect();
+            let reports = self
+                .shared
+                .process_reports(&state, &clusters, self.processes_here())
+                .await;
+            *self.processes.lock() = reports;
+        })
     }
 
     /// The processes of all replicas according to the nodes' latest reports.
@@ -116,23 +119,25 @@ impl LocalCluster {
     }
 
     /// If the error says that the CLUSTER does not run, adds why its replicas wait.
-    pub(super) async fn with_reasons(&self, error: SqlError) -> SqlError {
-        if error.sqlstate != SqlState::CANNOT_CONNECT_NOW || error.detail.is_some() {
-            return error;
-        }
-        let state = self.shared.env.storage().view();
-        let here = NodeProcesses {
-            resident_bytes: None,
-            processes: self.process_statuses(),
-        };
-        let reports = self
-            .shared
-            .process_reports(&state, &[self.cluster], here)
-            .await;
-        match waiting_reasons(&reports, self.cluster) {
-            Some(reasons) => error.with_detail(format!("Status of its replicas: {reasons}.")),
-            None => error,
-        }
+    pub(super) fn with_reasons(&self, error: SqlError) -> BoxFuture<'_, SqlError> {
+        Box::pin(async move {
+            if error.sqlstate != SqlState::CANNOT_CONNECT_NOW || error.detail.is_some() {
+                return error;
+            }
+            let state = self.shared.env.storage().view();
+            let here = NodeProcesses {
+                resident_bytes: None,
+                processes: self.process_statuses(),
+            };
+            let reports = self
+                .shared
+                .process_reports(&state, &[self.cluster], here)
+                .await;
+            match waiting_reasons(&reports, self.cluster) {
+                Some(reasons) => error.with_detail(format!("Status of its replicas: {reasons}.")),
+                None => error,
+            }
+        })
     }
 }
 

@@ -4,6 +4,7 @@
 use super::error::{LeaderError, LeaderResult, from_failure};
 use super::{PeekRequest, Rows, Shared, TransientQuery};
 use crate::wire::MessageReceiver;
+use host::BoxFuture;
 use mesh::{CallError, Message, Refusal as Refused};
 use parking_lot::Mutex;
 use plan::Mfp;
@@ -113,12 +114,18 @@ pub(crate) enum RemoteAnswer {
 }
 
 /// Sends a read to another node and waits for the answer.
-pub(crate) async fn send_read(shared: &Shared, node: NodeId, call: &PeekCall) -> RemoteAnswer {
-    let message = Message::new(Lane::Peek, Kind::PEEK, cluster::encode(call));
-    match call_until_silent(shared, node, message).await {
-        Ok(answer) => read_answer(shared, node, answer).await,
-        Err(failed) => failed,
-    }
+pub(crate) fn send_read<'a>(
+    shared: &'a Shared,
+    node: NodeId,
+    call: &'a PeekCall,
+) -> BoxFuture<'a, RemoteAnswer> {
+    Box::pin(async move {
+        let message = Message::new(Lane::Peek, Kind::PEEK, cluster::encode(call));
+        match call_until_silent(shared, node, message).await {
+            Ok(answer) => read_answer(shared, node, answer).await,
+            Err(failed) => failed,
+        }
+    })
 }
 
 /// Sends a call that may take long, and decodes its answer.

@@ -8,6 +8,7 @@ use super::local_cluster::LocalCluster;
 use super::queue::Receiver;
 use crate::wire::MessageReceiver;
 use controller::Resume;
+use host::BoxFuture;
 use host::TaskHandle;
 use mesh::Message;
 use plan::Dataflow;
@@ -130,23 +131,25 @@ impl SubscribeHandle {
     }
 
     /// Has the leader create the dataflow.
-    async fn attach(&self) -> Result<Source> {
-        let rest = &self.rest();
-        let begin = |leader| async move {
-            match leader {
-                Leader::Here(lead) => {
-                    let begun = lead.subscribe(rest, self.catalog_version).await;
-                    begun.map(|(batches, _transient)| Source::Here {
-                        batches,
-                        _transient,
-                    })
+    fn attach(&self) -> BoxFuture<'_, Result<Source>> {
+        Box::pin(async move {
+            let rest = &self.rest();
+            let begin = |leader| async move {
+                match leader {
+                    Leader::Here(lead) => {
+                        let begun = lead.subscribe(rest, self.catalog_version).await;
+                        begun.map(|(batches, _transient)| Source::Here {
+                            batches,
+                            _transient,
+                        })
+                    }
+                    Leader::At(node) => self.open(node, rest).await,
                 }
-                Leader::At(node) => self.open(node, rest).await,
-            }
-        };
-        LeaderSearch::new(&self.site, PLACED_WITHIN)
-            .send(begin)
-            .await
+            };
+            LeaderSearch::new(&self.site, PLACED_WITHIN)
+                .send(begin)
+                .await
+        })
     }
 
     /// Opens a stream to a node that should be the leader. Its first message confirms that.

@@ -98,9 +98,7 @@ pub async fn signal(
     pid: i32,
     terminate: bool,
 ) -> Result<bool, NoAnswer> {
-    ask(adapter, node, MonitorCall::Signal { pid, terminate })
-        .await
-        .ok_or(NoAnswer(node))
+    decoded(ask(adapter, node, MonitorCall::Signal { pid, terminate }).await).ok_or(NoAnswer(node))
 }
 
 fn nodes(adapter: &Adapter) -> Vec<NodeId> {
@@ -123,25 +121,28 @@ async fn ask_each<T: DeserializeOwned>(
     nodes: Vec<NodeId>,
     call: MonitorCall,
 ) -> Vec<(NodeId, Option<T>)> {
-    join_all(
-        nodes
-            .into_iter()
-            .map(|node| async move { (node, ask(adapter, node, call).await) }),
-    )
-    .await
+    let answers = join_all(nodes.iter().map(|node| ask(adapter, *node, call))).await;
+    nodes
+        .into_iter()
+        .zip(answers.into_iter().map(decoded))
+        .collect()
 }
 
-async fn ask<T: DeserializeOwned>(adapter: &Adapter, node: NodeId, call: MonitorCall) -> Option<T> {
-    let bytes = if node == adapter.gateway.node {
-        answer(adapter, call)
-    } else {
+fn ask(adapter: &Adapter, node: NodeId, call: MonitorCall) -> BoxFuture<'_, Option<Bytes>> {
+    Box::pin(async move {
+        if node == adapter.gateway.node {
+            return Some(answer(adapter, call));
+        }
         let message = Message::new(Lane::Peek, Kind::MONITOR, encode(&call));
         adapter
             .env
             .request_report(node, message, ANSWER_WITHIN)
-            .await?
-    };
-    decode(CALL_BYTES_MAX, &bytes).ok()
+            .await
+    })
+}
+
+fn decoded<T: DeserializeOwned>(answer: Option<Bytes>) -> Option<T> {
+    decode(CALL_BYTES_MAX, &answer?).ok()
 }
 
 /// Registers the handler for other nodes.

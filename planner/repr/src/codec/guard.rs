@@ -63,9 +63,11 @@ impl<I> DepthLimited<I> {
     }
 }
 
+// Inlined, these methods would be compiled for every field of every type, and again in each crate
+// that decodes the type.
 macro_rules! flat {
     ($($method:ident)*) => {$(
-        #[inline]
+        #[inline(never)]
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
             self.inner.$method(visitor)
         }
@@ -74,7 +76,7 @@ macro_rules! flat {
 
 macro_rules! nested {
     ($($method:ident($($arg:ident: $ty:ty),*))*) => {$(
-        #[inline]
+        #[inline(never)]
         fn $method<V: Visitor<'de>>(self, $($arg: $ty,)* visitor: V) -> Result<V::Value, D::Error> {
             let visitor = self.deeper(visitor)?;
             self.inner.$method($($arg,)* visitor)
@@ -104,7 +106,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for DepthLimited<D> {
         deserialize_enum(name: &'static str, variants: &'static [&'static str])
     );
 
-    #[inline]
+    #[inline(never)]
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
         self.inner.deserialize_str(visitor)
     }

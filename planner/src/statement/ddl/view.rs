@@ -174,7 +174,7 @@ pub(crate) fn create_view(
             Some(_) => DdlPlan::ReplaceMaterializedView(Box::new(ReplacementPlan {
                 clauses: scx.clauses.clone(),
                 create: planned,
-                statement: create.clone(),
+                statement: Arc::new(create.clone()),
                 retain_us: None,
             })),
         })

@@ -9,10 +9,10 @@ use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{CoerceError, Typed};
 use repr::{CompositeType, SqlError, SqlState, SqlType};
 use std::sync::Arc;
-use syntax::ast::position;
 use syntax::ast::sql::{
     Expr, Ident, Insert, ObjectName, ObjectNamePart, SetExpr, Spanned, Value, ValueWithSpan,
 };
+use syntax::ast::{Span, position};
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
 
@@ -32,6 +32,17 @@ pub(super) fn field_target<'s>(
     Some((column, idents))
 }
 
+/// Refuses an assignment to a field of an element, if the elements of the type have fields.
+pub(super) fn refuse_field_of_element(ty: &SqlType, field: Span) -> Result<(), SqlError> {
+    if !matches!(ty.element(), Some(SqlType::Composite(_))) {
+        return Ok(());
+    }
+    let error = unsupported_feature("an assignment to a field of an array's element");
+    Err(error
+        .with_hint("Assign a whole element.")
+        .at(position(field)))
+}
+
 /// The place of a field in a type, for an assignment to it.
 fn field_of<'t>(
     ty: &'t SqlType,
@@ -43,12 +54,7 @@ fn field_of<'t>(
         let message = format!("cannot assign to field \"{name}\" of column \"{column}\" {reason}");
         SqlError::new(sqlstate, message).at(position(field.span))
     };
-    if matches!(ty.element(), Some(SqlType::Composite(_))) {
-        let error = unsupported_feature("an assignment to a field of an array's element");
-        return Err(error
-            .with_hint("Assign a whole element.")
-            .at(position(field.span)));
-    }
+    refuse_field_of_element(ty, field.span)?;
     let own = ty.base_name();
     let SqlType::Composite(composite) = ty else {
         let reason = format!("because its type {own} is not a composite type");
@@ -143,7 +149,7 @@ impl FieldValue {
         match given {
             None => Expr::Value(ValueWithSpan {
                 value: Value::Null,
-                span: syntax::ast::Span::empty(),
+                span: Span::empty(),
             }),
             Some(FieldValue::Value(value)) => *value,
             Some(FieldValue::Fields(all)) => {

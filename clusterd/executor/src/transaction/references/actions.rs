@@ -111,7 +111,7 @@ impl<'a> ChildChanges<'a> {
         catalog: &'a Arc<Catalog>,
         point: &'a ReadPoint,
     ) -> Result<Self> {
-        let rules = RowRules::new(catalog, link.child, |_| true)?;
+        let rules = RowRules::new(catalog, link.child, &|_| true)?;
         attempt
             .txn
             .read_catalog_if(rules.exprs().any(looks_into_catalog));

@@ -49,7 +49,7 @@ async fn prove(env: &Env, txn: &mut Txn) -> Result<()> {
     host::block_in_place(|| state.prove(txn))?;
     for load in txn.loads_mut().collect::<Vec<_>>() {
         let parts = load.forest.parts().cloned().collect();
-        Box::pin(transfer::replicate(env, parts, &mut load.holders)).await?;
+        transfer::replicate(env, parts, &mut load.holders).await?;
     }
     Ok(())
 }

@@ -38,20 +38,25 @@ impl Lead {
     }
 
     /// Retries until there is an answer or a permanent error.
-    pub(super) async fn peek_with_retries(&self, request: &PeekRequest) -> LeaderResult<Rows> {
-        let mut since = None;
-        loop {
-            let timer = self.shared.peek_seconds.start_timer();
-            let answer = self.peek_replicas(request).await?;
-            timer.observe_duration();
-            let refusal = match answer {
-                PeekResponse::Rows(rows) => return Ok(rows.rows),
-                PeekResponse::Error(error) => return Err(error.into()),
-                PeekResponse::Refused(refusal) => refusal,
-            };
-            self.check_retry(refusal, request, &mut since)?;
-            self.shared.host.clock.sleep(RETRY_EVERY).await;
-        }
+    pub(super) fn peek_with_retries<'a>(
+        &'a self,
+        request: &'a PeekRequest,
+    ) -> BoxFuture<'a, LeaderResult<Rows>> {
+        Box::pin(async move {
+            let mut since = None;
+            loop {
+                let timer = self.shared.peek_seconds.start_timer();
+                let answer = self.peek_replicas(request).await?;
+                timer.observe_duration();
+                let refusal = match answer {
+                    PeekResponse::Rows(rows) => return Ok(rows.rows),
+                    PeekResponse::Error(error) => return Err(error.into()),
+                    PeekResponse::Refused(refusal) => refusal,
+                };
+                self.check_retry(refusal, request, &mut since)?;
+                self.shared.host.clock.sleep(RETRY_EVERY).await;
+            }
+        })
     }
 
     /// Returns an error if a retry is useless after all replicas have refused.

@@ -4,6 +4,7 @@
 use super::{ORDERED_SINCE, Sequences};
 use bytes::Bytes;
 use catalog::SequencePosition;
+use host::BoxFuture;
 use host::Instant;
 use mesh::{Message, Refusal, Request};
 use protocol::sequences::{RangesCall, RangesReport};
@@ -50,8 +51,10 @@ impl Sequences {
         })
     }
 
-    pub async fn refresh_positions(&self) {
-        self.ask_leader(RangesCall::Report).await;
+    pub fn refresh_positions(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.ask_leader(RangesCall::Report).await;
+        })
     }
 
     /// Has this node and ENV's leader give their unused numbers of a sequence back.

@@ -135,7 +135,7 @@ impl RowRules {
     pub fn new(
         catalog: &Catalog,
         table: &Item,
-        is_new: impl Fn(usize) -> bool,
+        is_new: &dyn Fn(usize) -> bool,
     ) -> Result<RowRules, SqlError> {
         RowRules::planned(catalog, table, catalog.rules.of(table.id), is_new)
     }

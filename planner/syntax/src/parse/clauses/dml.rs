@@ -3,10 +3,8 @@
 use super::ClausePass;
 use super::tokens::Output;
 use crate::ast::clauses::{Clause, Inference};
-use crate::error::unsupported_feature;
 use crate::parse::Parse;
 use crate::parse::lex::keyword;
-use sqlparser::ast::AccessExpr;
 use sqlparser::ast::Expr;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
@@ -153,13 +151,6 @@ pub(super) fn subscripts(pass: &mut ClausePass<'_>) -> Parse<()> {
             _ => Err(parser.unexpected()),
         }
     })?;
-    if subscripts
-        .iter()
-        .any(|step| matches!(step, AccessExpr::Dot(_)))
-    {
-        let error = unsupported_feature("an assignment to a field of an array's element");
-        return Err(error.with_hint("Assign the whole element."));
-    }
     pass.record(span, Clause::Subscripts(subscripts));
     Ok(())
 }
