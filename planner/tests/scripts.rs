@@ -707,7 +707,20 @@ fn run(name: &str) {
 macro_rules! scripts {
     ($($name:ident),* $(,)?) => {
         $(#[test] fn $name() { run(stringify!($name)); })*
+
+        const LISTED: &[&str] = &[$(stringify!($name)),*];
     };
+}
+
+#[test]
+fn every_script_is_listed() {
+    for entry in std::fs::read_dir("tests/scripts").expect("the folder of scripts") {
+        let name = entry.expect("an entry").file_name();
+        assert!(
+            LISTED.iter().any(|listed| name == **listed),
+            "add {name:?} to `scripts!`"
+        );
+    }
 }
 
 scripts!(

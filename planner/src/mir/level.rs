@@ -63,7 +63,8 @@ pub fn at_level(mir: &mut Mir, level: Level) -> Result<(), SqlError> {
     done
 }
 
-/// Fails with 0A000 if some nodes could not plan the text of this query.
+/// Fails with 0A000 if the plan uses something that some nodes lack. It does not detect new syntax
+/// in the text of the query.
 pub(crate) fn check_definition(mir: &Mir, level: Level) -> Result<(), SqlError> {
     let mut relations = mir
         .depends_on()

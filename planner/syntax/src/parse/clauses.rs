@@ -16,6 +16,10 @@
 //!
 //! A clause with expressions is taken out of the output at its end, so that the clauses inside it
 //! have been handled already.
+//!
+//! Rules that look ahead see the tokens as they were written. A clause that can follow a locking
+//! clause or an empty select list must be among the words of `locking::clause` or
+//! `select::empty_list`.
 
 pub(super) mod asof;
 mod dml;
@@ -69,6 +73,9 @@ pub(super) fn extract(
 }
 
 /// Calls the rule for the next token. The token is copied unless the rule consumes it.
+///
+/// A word that sqlparser does not know is `NoKeyword`, and needs an arm with a guard above that of
+/// `asof`. Such a word can also be a name, so its rule checks the [`Scope`].
 fn apply_rule(pass: &mut ClausePass<'_>) -> Parse<()> {
     use Keyword as K;
     let token = pass.input.peek(0);
@@ -121,6 +128,8 @@ struct ClausePass<'t> {
 }
 
 impl ClausePass<'_> {
+    /// Adds a token to the output and updates the scope. The methods of `Output` leave the scope
+    /// unchanged, so both brackets of a pair must be written in the same way.
     fn emit(&mut self, token: TokenWithSpan) {
         scope::track(self, &token);
         self.output.push(token);

@@ -57,6 +57,8 @@ pub(super) fn clause(pass: &mut ClausePass<'_>) -> Parse<()> {
     Ok(())
 }
 
+/// Records the locking clauses of a query. In sqlparser's tree only the table name of a lock has a
+/// position, so one lock with an empty name stays as the key of the record.
 pub(super) fn end_query(pass: &mut ClausePass<'_>) {
     if let Some((span, clauses)) = pass.scope.locks.0.take() {
         pass.output.keywords("FOR UPDATE OF", span);
