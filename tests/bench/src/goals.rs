@@ -29,7 +29,7 @@ impl Goals {
         format!("{wanted} MISSED")
     }
 
-    // What is not a number is no figure, and misses every goal.
+    // A figure that is NaN misses every goal.
     fn judge(&mut self, what: &str, figure: f64, met: bool, wanted: String, unit: &str) -> String {
         if met {
             return wanted;

@@ -98,7 +98,7 @@ fn questions_of_clients_are_answered_as_postgres_does() {
             if found != right {
                 writeln!(now, "! {found}").expect("a string");
             }
-            // What answers as PostgreSQL does by now is right, whatever the list says.
+            // PostgreSQL's answer is always right, also where the list allows another.
             let expected = known.map_or(right, |known| known.trim_start_matches("! "));
             if found != right && found != expected {
                 writeln!(wrong, "{question}\n  has {expected}\n  now {found}").expect("a string");

@@ -206,7 +206,7 @@ fn prepared_statements_follow_the_labels() {
     });
 }
 
-/// What Prisma does to take a label away, first without and then with its end.
+/// The migration with which Prisma removes a label, first without its end and then whole.
 #[test]
 fn migrations_replace_an_enum() {
     run(async {

@@ -489,7 +489,7 @@ fn a_bad_row_is_told_while_the_client_still_sends() {
         error.field(b'W').as_deref(),
         Some("COPY t, line 2, column k: \"x\"")
     );
-    // What was on its way is skipped.
+    // The server skips COPY messages that were sent before the client saw the error.
     raw.send(b'd', b"3\n").expect("data");
     raw.send(b'c', &[]).expect("CopyDone");
     let rows = raw.query("select k from t").expect("rows");

@@ -301,7 +301,7 @@ fn replan_brings_back_a_view_that_was_disabled() {
     });
 }
 
-/// What a function makes of a value is an answer or an error, in a view too.
+/// For any value, the function returns a result or an error, also in a view.
 #[test]
 fn format_takes_values_of_any_type() {
     run(async {
