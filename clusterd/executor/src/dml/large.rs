@@ -1,4 +1,4 @@
-//! Decides how a statement's rows are written: in memory, as a [load](super::load), or by
+//! Decides how a statement's rows are written: in memory, as a load, or by
 //! truncating the table.
 
 use crate::query::bind_reads;

@@ -5,7 +5,7 @@
 //! read, it is done. Otherwise its attempt is discarded.
 //!
 //! Single statements, and plain INSERTs of a serializable block, send their row locks with the
-//! commit ([`commit_locks`]), and wait only if that is refused.
+//! commit (`commit_locks`), and wait only if that is refused.
 
 use crate::transaction::legacy_locks;
 use crate::transaction::locks::{self, check_definitions, lock_or_retry, lock_relations};

@@ -1,6 +1,6 @@
 //! Requests to the lock manager, and the one place in which a session waits for it.
 //!
-//! A statement first tries to get its locks ([`lock_or_retry`]). If they are not free, its attempt
+//! A statement first tries to get its locks (`lock_or_retry`). If they are not free, its attempt
 //! is discarded, it [waits](wait), and it runs again at a later read point.
 //!
 //! If no leader answers, a statement goes on without its locks. Its commit then finds a leader and
@@ -212,7 +212,7 @@ pub fn step_aside(attempt: &mut Attempt<'_>) {
     release_unused(attempt);
 }
 
-/// Waits until the session has the [missing] locks. `lock_timeout`, `statement_timeout` and a
+/// Waits until the session has the missing locks. `lock_timeout`, `statement_timeout` and a
 /// cancel end the wait.
 pub async fn wait(
     attempt: &mut Attempt<'_>,
