@@ -792,15 +792,22 @@ async fn the_tail_of_a_deposed_leader_gives_way() {
     assert_eq!(commands, (0..=100).map(command).collect::<Vec<_>>());
 }
 
+/// A test that spins slows down snapshots, and the pause after one is a multiple of its duration.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
 /// Waits for a condition, with a deadline.
-async fn wait(condition: impl Fn() -> bool) {
+#[track_caller]
+fn wait(condition: impl Fn() -> bool) -> impl Future<Output = ()> {
+    let caller = std::panic::Location::caller();
     let deadline = std::time::Instant::now() + Duration::from_secs(30);
-    while !condition() {
-        assert!(
-            std::time::Instant::now() < deadline,
-            "the condition does not come true"
-        );
-        tokio::task::yield_now().await;
+    async move {
+        while !condition() {
+            assert!(
+                std::time::Instant::now() < deadline,
+                "the condition at {caller} does not come true"
+            );
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 }
 

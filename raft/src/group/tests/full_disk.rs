@@ -54,13 +54,22 @@ async fn a_disk_that_is_filled_and_cleaned_again_and_again_has_room_each_time() 
             "round {round}: {} rows",
             node.toy.len()
         );
-        disk.set_capacity(Some(disk.used_bytes() + 20_000));
+        // A snapshot may still be under way. The space that it frees must stay taken, and openraft
+        // ignores triggers until it ends.
+        disk.set_capacity(Some(0));
         let measured = || node.toy.measured.load(Ordering::SeqCst);
         let before = measured();
-        node.group.trigger_snapshot().await.unwrap();
-        wait(|| measured() > before + 1).await;
-        assert!(node.group.disk_low());
+        let attempts = async {
+            while measured() <= before + 1 {
+                node.group.trigger_snapshot().await.unwrap();
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        let attempts = tokio::time::timeout(Duration::from_secs(30), attempts);
+        attempts.await.expect("no snapshot is attempted");
+        wait(|| node.group.disk_low()).await;
         node.toy.lock().commands.clear();
+        disk.set_capacity(Some(disk.used_bytes() + 20_000));
         node.group.propose(command(round)).await.unwrap();
         wait(|| !node.group.disk_low()).await;
     }
