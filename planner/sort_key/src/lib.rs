@@ -9,7 +9,8 @@
 //! * No encoding starts with `0xFF`. So leading columns followed by `0xFF` are an upper bound of
 //!   all keys that start with them.
 //!
-//! This is not a row format and cannot be decoded: `1.0` and `1.00` have the same bytes.
+//! This is not a row format: `1.0` and `1.00` have the same bytes. [`unpack_first`] decodes only the
+//! types whose equal values are identical, such as integers, times, text and UUIDs.
 //!
 //! # Caveats
 //!
@@ -20,6 +21,7 @@
 //!   a case pair, the keys that contain its upper-case letter change.
 //! * Nothing is truncated, so a key can be longer than its value.
 
+mod decode;
 mod jsonb;
 mod numeric;
 mod primitive;
@@ -30,6 +32,7 @@ mod tests;
 use repr::time::USECS_PER_DAY;
 use repr::{ArrayRef, Datum, DatumIter, Inet, Interval, TimeTz};
 
+pub use decode::{is_decodable, unpack_first};
 use primitive::{push_bytes, push_float32, push_float64, push_signed, push_unsigned};
 
 /// The whole encoding of NULL. It is greater than all other encodings.

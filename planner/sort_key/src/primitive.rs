@@ -1,6 +1,8 @@
 //! Integers, floats and byte strings.
 
 use crate::tag;
+use std::borrow::Cow;
+use std::ffi::CStr;
 
 const TERMINATOR: u8 = 0x00;
 const ESCAPE: u8 = 0x01;
@@ -94,4 +96,54 @@ fn push_escaped(bytes: &[u8], out: &mut Vec<u8>) {
             out.push(byte);
         }
     }
+}
+
+/// Removes the body that [`push_unsigned`] wrote after `tag` from the start of `bytes`.
+#[inline]
+pub fn take_unsigned(zero_tag: u8, tag: u8, bytes: &mut &[u8]) -> Option<u64> {
+    take_low_bytes(0, tag - zero_tag, bytes)
+}
+
+/// As [`take_unsigned`], for [`push_signed`].
+#[inline]
+pub fn take_signed(zero_tag: u8, tag: u8, bytes: &mut &[u8]) -> Option<i64> {
+    let bits = if tag < zero_tag {
+        take_low_bytes(u64::MAX, zero_tag - 1 - tag, bytes)
+    } else {
+        take_low_bytes(0, tag - zero_tag, bytes)
+    };
+    bits.map(u64::cast_signed)
+}
+
+#[inline]
+fn take_low_bytes(high_bits: u64, length: u8, bytes: &mut &[u8]) -> Option<u64> {
+    let low = bytes.split_off(..usize::from(length))?;
+    Some((low.iter()).fold(high_bits, |bits, byte| bits << 8 | u64::from(*byte)))
+}
+
+/// Removes the body that [`push_bytes`] wrote from the start of `bytes`.
+#[inline]
+pub fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Option<Cow<'a, [u8]>> {
+    // The terminator is that of a C string, which the standard library finds a word at a time.
+    let body = CStr::from_bytes_until_nul(bytes).ok()?.to_bytes();
+    *bytes = &bytes[body.len() + 1..];
+    if body.contains(&ESCAPE) {
+        unescaped(body).map(Cow::Owned)
+    } else {
+        Some(Cow::Borrowed(body))
+    }
+}
+
+#[inline(never)]
+fn unescaped(body: &[u8]) -> Option<Vec<u8>> {
+    let mut plain = Vec::with_capacity(body.len());
+    let mut bytes = body.iter();
+    while let Some(&byte) = bytes.next() {
+        plain.push(if byte == ESCAPE {
+            bytes.next()? - 1
+        } else {
+            byte
+        });
+    }
+    Some(plain)
 }

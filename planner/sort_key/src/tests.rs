@@ -1,8 +1,8 @@
 use repr::json::{JSON_DEPTH_MAX, parse_jsonb};
 use repr::time::USECS_PER_DAY;
 use repr::{
-    ArrayDim, Date, Datum, Decimal, EnumValue, Inet, Interval, PgTimestamp, RowArena, Time, TimeTz,
-    Uuid,
+    ArrayDim, Date, Datum, Decimal, EnumValue, Inet, Interval, PgTimestamp, Row, RowArena,
+    RowPacker, Time, TimeTz, Uuid,
 };
 
 /// These bytes are on disk: a failure here is a change of the format.
@@ -93,6 +93,31 @@ fn encodings_keep_the_order_and_are_prefix_free() {
                 assert_eq!(b_key.starts_with(a_key), a == b, "{a:?} and {b:?}");
             }
         }
+    }
+}
+
+#[test]
+fn decodable_datums_are_restored_and_all_others_are_refused() {
+    let arena = &RowArena::new();
+    let mut generator = Generator { state: 1, arena };
+    let mut datums = boundaries(arena);
+    for _ in 0..1000 {
+        datums.extend(generator.scalars());
+        datums.push(generator.container(1));
+    }
+    for datum in datums {
+        let key = [encode(datum), vec![0xAB]].concat();
+        let mut packer = RowPacker::new();
+        let rest = crate::unpack_first(&key, &mut packer);
+        if crate::is_decodable(datum) {
+            assert_eq!(rest, Some(&[0xAB][..]), "{datum:?}");
+            assert_eq!(packer.finish_row(), Row::pack([datum]));
+            let cut_short = &key[..key.len() - 2];
+            assert_eq!(crate::unpack_first(cut_short, &mut packer), None);
+        } else {
+            assert_eq!(rest, None, "{datum:?}");
+        }
+        assert!(packer.is_empty(), "{datum:?}");
     }
 }
 
