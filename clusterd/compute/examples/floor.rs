@@ -190,7 +190,7 @@ fn peek(engine: &mut Engine) {
                         let _ = replies.send((sent, rows.rows.len()));
                     }
                 };
-                engine.replica.peek(peek, Box::new(reply));
+                engine::peers::peek_process(&engine.replica, peek, Box::new(reply));
             }
         }
         let seconds = start.elapsed().as_secs_f64();

@@ -180,7 +180,7 @@ impl Reader {
                 assert!(found, "a row is read");
                 let _ = reply.send(began.elapsed());
             };
-            self.replica.peek(peek, Box::new(answer));
+            engine::peers::peek_process(&self.replica, peek, Box::new(answer));
             sent += 1;
             std::thread::sleep(READ_EVERY);
         }

@@ -1,29 +1,33 @@
-//! Batches of an arrangement: sorted by key, value and time, packed tightly.
+//! Batches of an arrangement: sorted by key, value and time, packed tightly. Keys are in SQL order
+//! (see `key`), and values in the order of their packed bytes.
 //!
 //! Merges copy long runs: where several keys of one batch lie between two keys of the other, their
 //! bytes are copied at once, and only times and differences are processed one by one.
 
 mod buffer;
+mod positions;
 mod runs;
+mod shared;
 
-use crate::rows::{Ends, PrefixedRow, RowContainer, trim};
+use crate::key::KeyRef;
+use crate::rows::{Ends, KeyContainer, Prefixed, RowContainer, trim};
 use crate::types::{T, WideDiff};
 pub use buffer::UpdateBuffer;
 #[cfg(test)]
 pub use buffer::batch_of;
 use differential_dataflow::consolidation::consolidate;
 use differential_dataflow::trace::implementations::BatchContainer;
-use differential_dataflow::trace::{Batch, BatchReader, Cursor, Description, Merger, Navigable};
+use differential_dataflow::trace::{BatchReader, Cursor, Description, Merger};
 use repr::{Row, RowRef};
 pub use runs::{RunMerger, at_once};
+pub use shared::RowBatch;
 use std::cmp::Ordering;
 use timely::PartialOrder;
-use timely::progress::Timestamp;
-use timely::progress::frontier::{Antichain, AntichainRef};
+use timely::progress::frontier::AntichainRef;
 
 /// An immutable, sorted list of updates.
 pub struct SortedBatch {
-    pub keys: RowContainer,
+    pub keys: KeyContainer,
     /// End of each key's values.
     val_ends: Ends,
     pub vals: RowContainer,
@@ -43,8 +47,8 @@ struct Updates {
     diffs: Vec<WideDiff>,
     /// Number of updates, including those that are not stored because they repeat the one before.
     count: usize,
-    /// Whether a difference is negative.
-    retracts: bool,
+    /// How many of them have a negative difference.
+    retractions: usize,
 }
 
 impl Updates {
@@ -66,8 +70,8 @@ impl Updates {
     #[inline(always)]
     fn push_single(&mut self, time: T, diff: WideDiff) {
         self.count += 1;
+        self.retractions += usize::from(!diff.is_present());
         if self.times.last() != Some(&time) || self.diffs.last() != Some(&diff) {
-            self.retracts |= !diff.is_present();
             self.times.push(time);
             self.diffs.push(diff);
         }
@@ -87,6 +91,7 @@ impl Updates {
     fn push_shared(&mut self, vals: usize, time: T, diff: WideDiff) {
         self.push_single(time, diff);
         self.count += vals - 1;
+        self.retractions += (vals - 1) * usize::from(!diff.is_present());
         self.ends.push_empty(vals - 1);
     }
 
@@ -100,7 +105,7 @@ impl Updates {
             [(time, diff)] => self.push_single(*time, *diff),
             several => {
                 self.count += several.len();
-                self.retracts |= several.iter().any(|(_, diff)| !diff.is_present());
+                self.retractions += several.iter().filter(|(_, d)| !d.is_present()).count();
                 self.times.extend(several.iter().map(|(t, _)| *t));
                 self.diffs.extend(several.iter().map(|(_, d)| *d));
                 self.ends.push(self.times.len());
@@ -114,7 +119,7 @@ impl Updates {
 /// The columns of a batch under construction.
 #[derive(Default)]
 struct Parts {
-    keys: RowContainer,
+    keys: KeyContainer,
     val_ends: Ends,
     vals: RowContainer,
     updates: Updates,
@@ -122,31 +127,13 @@ struct Parts {
 
 impl SortedBatch {
     /// Number and bytes of a key's values.
-    pub fn values_of(&self, key: RowRef<'_>) -> (usize, usize) {
-        self.find_values(key)
-            .map_or((0, 0), |values| (values.len(), self.vals.bytes_of(values)))
-    }
-
-    /// A key's values, each with the sum of its updates up to `ts`.
-    pub fn values_at(
-        &self,
-        key: RowRef<'_>,
-        ts: T,
-    ) -> impl Iterator<Item = (RowRef<'_>, WideDiff)> {
-        self.find_values(key).unwrap_or_default().map(move |value| {
-            let (start, end) = self.updates.bounds(value);
-            let mut count = WideDiff::ZERO;
-            for update in (start..end).filter(|update| self.updates.times[*update] <= ts) {
-                count += self.updates.diffs[update];
-            }
-            (self.vals.index(value), count)
-        })
-    }
-
-    fn find_values(&self, key: RowRef<'_>) -> Option<std::ops::Range<usize>> {
-        let at = self.keys.seek(0..self.keys.len(), PrefixedRow::new(key));
-        (self.keys.get(at) == Some(key))
-            .then(|| self.val_ends.start(at)..self.val_ends.start(at + 1))
+    pub fn values_of(&self, key: KeyRef<'_>) -> (usize, usize) {
+        let at = (self.keys).search(0..self.keys.len(), Prefixed::new(key.as_bytes()));
+        if self.keys.get(at) != Some(key) {
+            return (0, 0);
+        }
+        let (start, end) = self.val_ends.bounds(at);
+        (end - start, self.vals.bytes_of(start..end))
     }
 }
 
@@ -251,7 +238,7 @@ impl SortedBatch {
 
     /// Whether it may cancel updates of other batches.
     pub fn retracts(&self) -> bool {
-        self.updates.retracts
+        self.updates.retractions > 0
     }
 
     /// Whether the key has too many values to copy in one piece.
@@ -293,23 +280,6 @@ impl BatchReader for SortedBatch {
     }
 }
 
-impl Navigable for SortedBatch {
-    type Cursor = SortedCursor;
-
-    fn cursor(&self) -> SortedCursor {
-        SortedCursor { key: 0, val: 0 }
-    }
-}
-
-impl Batch for SortedBatch {
-    type Merger = SortedMerger;
-
-    fn empty(lower: Antichain<T>, upper: Antichain<T>) -> Self {
-        let description = Description::new(lower, upper, Antichain::from_elem(T::minimum()));
-        SortedBatch::new(Parts::default(), description)
-    }
-}
-
 /// A position in a batch.
 pub struct SortedCursor {
     key: usize,
@@ -317,51 +287,51 @@ pub struct SortedCursor {
 }
 
 impl Cursor for SortedCursor {
-    type Storage = SortedBatch;
-    type Key<'a> = RowRef<'a>;
+    type Storage = RowBatch;
+    type Key<'a> = KeyRef<'a>;
     type ValOwn = Row;
     type Val<'a> = RowRef<'a>;
     type Time = T;
     type TimeGat<'a> = &'a T;
     type Diff = WideDiff;
     type DiffGat<'a> = &'a WideDiff;
-    type KeyContainer = RowContainer;
+    type KeyContainer = KeyContainer;
     type ValContainer = RowContainer;
     type TimeContainer = Vec<T>;
     type DiffContainer = Vec<WideDiff>;
 
     #[inline]
-    fn key_valid(&self, batch: &SortedBatch) -> bool {
+    fn key_valid(&self, batch: &RowBatch) -> bool {
         self.key < batch.keys.len()
     }
 
     #[inline]
-    fn val_valid(&self, batch: &SortedBatch) -> bool {
+    fn val_valid(&self, batch: &RowBatch) -> bool {
         self.key_valid(batch) && self.val < batch.val_ends.start(self.key + 1)
     }
 
     #[inline]
-    fn key<'a>(&self, batch: &'a SortedBatch) -> RowRef<'a> {
+    fn key<'a>(&self, batch: &'a RowBatch) -> KeyRef<'a> {
         batch.keys.index(self.key)
     }
 
     #[inline]
-    fn val<'a>(&self, batch: &'a SortedBatch) -> RowRef<'a> {
+    fn val<'a>(&self, batch: &'a RowBatch) -> RowRef<'a> {
         batch.vals.index(self.val)
     }
 
     #[inline]
-    fn get_key<'a>(&self, batch: &'a SortedBatch) -> Option<RowRef<'a>> {
+    fn get_key<'a>(&self, batch: &'a RowBatch) -> Option<KeyRef<'a>> {
         self.key_valid(batch).then(|| self.key(batch))
     }
 
     #[inline]
-    fn get_val<'a>(&self, batch: &'a SortedBatch) -> Option<RowRef<'a>> {
+    fn get_val<'a>(&self, batch: &'a RowBatch) -> Option<RowRef<'a>> {
         self.val_valid(batch).then(|| self.val(batch))
     }
 
     #[inline]
-    fn map_times<L: FnMut(&T, &WideDiff)>(&mut self, batch: &SortedBatch, mut logic: L) {
+    fn map_times<L: FnMut(&T, &WideDiff)>(&mut self, batch: &RowBatch, mut logic: L) {
         let (start, end) = batch.updates.bounds(self.val);
         for i in start..end {
             logic(&batch.updates.times[i], &batch.updates.diffs[i]);
@@ -369,38 +339,40 @@ impl Cursor for SortedCursor {
     }
 
     #[inline]
-    fn step_key(&mut self, batch: &SortedBatch) {
+    fn step_key(&mut self, batch: &RowBatch) {
         self.key = (self.key + 1).min(batch.keys.len());
         self.rewind_vals(batch);
     }
 
     #[inline]
-    fn seek_key(&mut self, batch: &SortedBatch, key: RowRef<'_>) {
-        self.key = (batch.keys).seek(self.key..batch.keys.len(), PrefixedRow::new(key));
+    fn seek_key(&mut self, batch: &RowBatch, key: KeyRef<'_>) {
+        self.key = (batch.keys).seek(self.key..batch.keys.len(), Prefixed::new(key.as_bytes()));
         self.rewind_vals(batch);
     }
 
     #[inline]
-    fn step_val(&mut self, batch: &SortedBatch) {
+    fn step_val(&mut self, batch: &RowBatch) {
         self.val = (self.val + 1).min(batch.val_ends.start(self.key + 1));
     }
 
     #[inline]
-    fn seek_val(&mut self, batch: &SortedBatch, val: RowRef<'_>) {
+    fn seek_val(&mut self, batch: &RowBatch, val: RowRef<'_>) {
         // When several batches are read together, some may be exhausted.
         if self.key_valid(batch) {
             let end = batch.val_ends.start(self.key + 1);
-            self.val = batch.vals.seek(self.val..end, PrefixedRow::new(val));
+            self.val = batch
+                .vals
+                .seek(self.val..end, Prefixed::new(val.as_bytes()));
         }
     }
 
-    fn rewind_keys(&mut self, batch: &SortedBatch) {
+    fn rewind_keys(&mut self, batch: &RowBatch) {
         self.key = 0;
         self.rewind_vals(batch);
     }
 
     #[inline]
-    fn rewind_vals(&mut self, batch: &SortedBatch) {
+    fn rewind_vals(&mut self, batch: &RowBatch) {
         if self.key_valid(batch) {
             self.val = batch.val_ends.start(self.key);
         }
@@ -437,16 +409,12 @@ struct Within {
 /// A key with more values than this is copied in several pieces.
 const VALUES_AT_ONCE: usize = 1 << 10;
 
-impl Merger<SortedBatch> for SortedMerger {
-    fn new(
-        first: &SortedBatch,
-        second: &SortedBatch,
-        compaction_frontier: AntichainRef<'_, T>,
-    ) -> Self {
+impl Merger<RowBatch> for SortedMerger {
+    fn new(first: &RowBatch, second: &RowBatch, compaction_frontier: AntichainRef<'_, T>) -> Self {
         SortedMerger::across(first, second, compaction_frontier)
     }
 
-    fn work(&mut self, first: &SortedBatch, second: &SortedBatch, fuel: &mut isize) {
+    fn work(&mut self, first: &RowBatch, second: &RowBatch, fuel: &mut isize) {
         if self.wanted.get(&mut self.parts) {
             // An allocation is enough work for this call.
             *fuel = 0;
@@ -460,8 +428,8 @@ impl Merger<SortedBatch> for SortedMerger {
         *fuel = left;
     }
 
-    fn done(self) -> SortedBatch {
-        SortedBatch::new(self.parts, self.description)
+    fn done(self) -> RowBatch {
+        RowBatch::new(SortedBatch::new(self.parts, self.description))
     }
 }
 
@@ -515,7 +483,7 @@ impl SortedMerger {
             (Some(_), None) => Ordering::Less,
             (None, _) => Ordering::Greater,
         };
-        let run_end = |batch: &SortedBatch, start: usize, before: Option<PrefixedRow<'_>>| {
+        let run_end = |batch: &SortedBatch, start: usize, before: Option<Prefixed<'_>>| {
             let end = batch.keys.len().min(start + VALUES_AT_ONCE);
             before.map_or(end, |key| batch.keys.seek(start + 1..end, key))
         };
@@ -625,7 +593,7 @@ impl SortedMerger {
         }
     }
 
-    fn end_key(&mut self, key: RowRef<'_>, vals_before: usize) {
+    fn end_key(&mut self, key: KeyRef<'_>, vals_before: usize) {
         if self.parts.vals.len() > vals_before {
             self.parts.keys.push_ref(key);
             self.parts.val_ends.push(self.parts.vals.len());
@@ -718,13 +686,18 @@ mod tests {
     use crate::random::Random;
     use crate::types::KeyedUpdate;
     use differential_dataflow::consolidation::consolidate_updates;
+    use differential_dataflow::trace::Navigable;
     use differential_dataflow::trace::cursor::cursor_list;
     use repr::Datum;
+    use timely::progress::Antichain;
 
-    fn contents(batch: &SortedBatch) -> Vec<KeyedUpdate> {
+    /// The updates in the order of their packed rows.
+    fn contents(batch: &RowBatch) -> Vec<KeyedUpdate> {
         let mut cursor = batch.cursor();
         let mut out = vec![];
+        let mut previous = None;
         while let Some(key) = cursor.get_key(batch) {
+            assert!(previous.replace(key) < Some(key), "the keys ascend");
             while let Some(val) = cursor.get_val(batch) {
                 cursor.map_times(batch, |t, d| {
                     out.push(((key.to_row(), val.to_row()), *t, *d))
@@ -733,6 +706,8 @@ mod tests {
             }
             cursor.step_key(batch);
         }
+        // The sort is stable, so the order within a key is still that of the batch.
+        out.sort_by(|a, b| a.0.0.cmp(&b.0.0));
         out
     }
 
@@ -767,7 +742,7 @@ mod tests {
         let first = batch_of(&[update(1, 1, 0)], 0, 1);
         let second = batch_of(&[update(2, 1, 1), update(2, 5, 1)], 1, 2);
         let (mut cursor, batches) = cursor_list(vec![first, second]);
-        cursor.seek_key(&batches, row(2).as_ref());
+        cursor.seek_key(&batches, KeyRef::encode(row(2).as_ref(), &mut vec![]));
         cursor.seek_val(&batches, row(3).as_ref());
         assert_eq!(cursor.get_val(&batches), Some(row(5).as_ref()));
     }

@@ -4,7 +4,7 @@
 //! them, the runs are merged in one pass. So no single step is long, and waiting updates take
 //! little more memory than the batch that they become.
 
-use crate::batch::{RunMerger, UpdateBuffer};
+use crate::batch::{RunMerger, SortedBatch, UpdateBuffer};
 use crate::chunked_vec::ChunkedVec;
 use crate::footprint::Footprint;
 use crate::pace::{self, Slice};
@@ -62,7 +62,7 @@ struct Unsorted {
 struct Runs {
     /// Updates that are not sorted yet.
     recent: UpdateBuffer,
-    runs: Vec<RowBatch>,
+    runs: Vec<SortedBatch>,
     /// Updates in `runs`.
     len: usize,
     /// The runs are merged when they hold this many updates, because some may cancel out.
@@ -149,7 +149,7 @@ impl Runs {
         };
         let before = self.len;
         let merged = merger.done(span(0, None));
-        let since: usize = self.runs.iter().map(|run| run.len()).sum();
+        let since: usize = self.runs.iter().map(SortedBatch::len).sum();
         self.len = merged.len() + since;
         // If few updates cancelled out, wait longer before the next attempt.
         let factor = if merged.len() < before / 4 * 3 { 2 } else { 16 };
@@ -158,7 +158,7 @@ impl Runs {
     }
 
     fn heap_bytes(&self) -> usize {
-        let runs: usize = self.runs.iter().map(|run| run.heap_bytes()).sum();
+        let runs: usize = self.runs.iter().map(SortedBatch::heap_bytes).sum();
         let merging = self.merger.as_ref().map_or(0, RunMerger::heap_bytes);
         runs + merging + self.recent.heap_bytes()
     }
@@ -243,7 +243,7 @@ impl Batcher {
                 return None;
             }
             if let Some(batch) = sealing.step(self.lower, &mut self.waiting) {
-                break batch;
+                break RowBatch::new(batch);
             }
         };
         self.lower = sealing.upper.unwrap_or(T::MAX);
@@ -271,7 +271,7 @@ impl Batcher {
 
 impl Sealing {
     /// Does one piece of work; returns the batch if that completed it.
-    fn step(&mut self, lower: T, waiting: &mut Waiting) -> Option<RowBatch> {
+    fn step(&mut self, lower: T, waiting: &mut Waiting) -> Option<SortedBatch> {
         if let Some(chunk) = self.sifted.take_chunk() {
             for update in chunk {
                 if self.upper.is_none_or(|upper| update.1 < upper) {

@@ -2,7 +2,7 @@
 //!
 //! What this is: timely worker threads that obey the leader of a CLUSTER ([`protocol::compute`]),
 //! render plans ([`plan::lir`]) to differential dataflow, keep the results as arrangements, and
-//! answer peeks of them at exact timestamps.
+//! hand out snapshots of them at exact timestamps. An arrangement is in the SQL order of its keys.
 //!
 //! What this is not: it neither plans queries nor stores anything durably, and it does not decide
 //! about holds or compaction: it compacts when told to.
@@ -14,10 +14,11 @@
 //! that time are answered. Other dataflows do not run: they are known to be unchanged, see
 //! `worker/active.rs`.
 //!
-//! The life of one peek: [`ReplicaHandle::peek`] puts it into the mailboxes of the workers that own
-//! its keys. Each worker holds it until the preceding commands have been processed and its time is
-//! complete, then answers it together with all other peeks of the same arrangement. The last worker
-//! to answer calls the reply.
+//! The life of one peek: [`ReplicaHandle::snapshot`] puts it into the mailboxes of the workers that
+//! own its keys. Each worker holds it until the preceding commands have been processed and its time
+//! is complete, and then contributes its batches. The last worker to do so calls the reply with a
+//! [`Snapshot`], which the caller reads on its own thread: workers evaluate no reads. A worker whose
+//! export has not changed since the last peek is not asked, see `published.rs`.
 //!
 //! A dataflow that is behind skips the times that can no longer be read, see `floor.rs`.
 //!
@@ -55,12 +56,14 @@ mod feed;
 mod floor;
 mod footprint;
 mod inbox;
+mod key;
 mod mailbox;
 mod measure;
 mod meters;
 mod network;
 mod pace;
 mod packed;
+mod partial_answer;
 mod peek;
 mod published;
 #[cfg(test)]
@@ -69,6 +72,7 @@ mod render;
 mod replica;
 mod rows;
 mod shape;
+mod snapshot;
 mod sorted_rows;
 mod spine;
 mod tables;
@@ -82,8 +86,10 @@ pub use feed::{
     FeedError, TableChanges, TableFeed, TableScan, TableSnapshot, TableUpdates, TableWrite, Written,
 };
 pub use network::{Halt, Incoming, Link, MalformedMessage, Outgoing};
-pub use peek::{PartialAnswer, Reply};
+pub use partial_answer::PartialAnswer;
+pub use peek::{PendingPeek, Reply, Unreadable};
 pub use protocol::instance::BuildPolicy;
 pub use replica::{ProcessConfig, Replica, ReplicaConfig, ReplicaHandle, ResponseSink};
 pub use shape::Shape;
+pub use snapshot::{Range, Snapshot};
 pub use worker::is_temporary;

@@ -3,6 +3,7 @@
 use crate::feed::{TableChanges, TableSnapshot};
 use protocol::instance::{BuildPolicy, DataflowFailure, Splits};
 
+use crate::batch::SortedBatch;
 use crate::measure::Measurement;
 use crate::peek::PeekTask;
 use crate::published::PublishedTraces;
@@ -101,6 +102,8 @@ pub type Snapshots = BTreeMap<ShardId, Arc<dyn TableSnapshot>>;
 #[derive(Default)]
 struct Peeks {
     waiting: Vec<PeekTask>,
+    /// Batches of finished reads, for the worker to free.
+    returned: Vec<SortedBatch>,
     /// The worker has ended: further peeks are refused, so that no client waits for ever.
     closed: bool,
 }
@@ -167,7 +170,7 @@ impl SendPermit<'_> {
 pub struct Mailbox {
     orders: Mutex<VecDeque<Order>>,
     peeks: Mutex<Peeks>,
-    /// What readers can look up without a message.
+    /// The batches that readers can take without a message.
     pub published: Arc<PublishedTraces>,
     /// Whether the worker sleeps or is about to.
     parked: AtomicBool,
@@ -241,9 +244,21 @@ impl Mailbox {
         lock(&self.orders).pop_front()
     }
 
-    /// Moves all waiting peeks to `into`.
-    pub fn take_peeks(&self, into: &mut Vec<PeekTask>) {
-        into.append(&mut lock(&self.peeks).waiting);
+    /// Leaves it to the worker to free these batches, unless it has ended.
+    pub fn return_batches(&self, mut batches: Vec<SortedBatch>) {
+        let mut peeks = lock(&self.peeks);
+        if !peeks.closed {
+            peeks.returned.append(&mut batches);
+        }
+        drop(peeks);
+        self.unpark();
+    }
+
+    /// Moves all waiting peeks to `into`, and returns the batches that are to be freed.
+    pub fn take_peeks(&self, into: &mut Vec<PeekTask>) -> Vec<SortedBatch> {
+        let mut peeks = lock(&self.peeks);
+        into.append(&mut peeks.waiting);
+        std::mem::take(&mut peeks.returned)
     }
 
     /// Called when the worker ends: waiting and later peeks are refused.
@@ -251,8 +266,9 @@ impl Mailbox {
         let mut peeks = lock(&self.peeks);
         peeks.closed = true;
         let waiting = std::mem::take(&mut peeks.waiting);
+        let returned = std::mem::take(&mut peeks.returned);
         drop(peeks);
-        drop(waiting);
+        drop((waiting, returned));
     }
 
     /// Announces that the worker is about to sleep. False: there are messages.

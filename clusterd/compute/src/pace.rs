@@ -85,7 +85,7 @@ pub fn is_piece_spent() -> bool {
 
 /// The pause of a participant after a costly piece.
 #[derive(Default)]
-pub struct Rest(Cell<Option<Instant>>);
+struct Rest(Cell<Option<Instant>>);
 
 impl Rest {
     /// Begins a rest if the piece that has just ended was costly.
@@ -755,7 +755,13 @@ mod tests {
             bytes_max: 0,
         };
         let pending = PendingPeeks::default();
-        mailbox.push_peek(PeekTask::whole(peek, Box::new(drop), &pending));
+        let shape = crate::Shape {
+            processes: 1,
+            workers: 1,
+        };
+        let reply: crate::Reply = Box::new(drop);
+        PeekTask::split(&peek, shape, 1, Default::default(), (reply, pending.add()))
+            .for_each(|task| mailbox.push_peek(task));
         assert!(
             (1..5).contains(&pieces(&turns)),
             "but not before it has begun"

@@ -8,14 +8,12 @@ use crate::mailbox::{
 };
 use crate::measure::{self, Measurement};
 use crate::network::{Halt, Link, Network};
-use crate::peek::{PeekTask, PendingPeeks, Reply};
-use crate::published::lookup_key;
+use crate::peek::{Gathered, PeekTask, PendingPeek, PendingPeeks, Reply, Unreadable};
 use crate::shape::{SHAPE, Shape};
+use crate::snapshot::Snapshot;
 use crate::worker::{WorkerShared, spawn_workers};
 use host::{Clock, Spawn, ThreadHandle};
-use protocol::compute::{
-    Command, Numbered, Peek, PeekId, PeekResponse, PeekRows, Refusal, Response,
-};
+use protocol::compute::{Command, Numbered, Peek, PeekId, Refusal, Response};
 use protocol::instance::{BuildPolicy, ProcessOrder, Splits};
 use repr::{GlobalId, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
@@ -298,9 +296,11 @@ impl ReplicaHandle {
         self.inner.shared.mailboxes.turn().order(&Order::Jumped);
     }
 
-    /// Reads an arrangement. `reply` is called exactly once, on a worker's thread or this one, and
-    /// must not block.
-    pub fn peek(&self, peek: Peek, reply: Reply) {
+    /// Takes the snapshot from which [`Snapshot::answer`] answers a peek. If the peek has keys, the
+    /// snapshot may lack the rows of all other keys.
+    ///
+    /// `reply` is called exactly once, on a worker's thread or this one, and must not block.
+    pub fn snapshot(&self, peek: &Peek, reply: Reply) {
         let mailboxes = &self.inner.shared.mailboxes;
         let (shape, keys) = (self.inner.shape, peek.target.keys.as_deref());
         let mut owners = keys
@@ -308,26 +308,30 @@ impl ReplicaHandle {
             .flatten()
             .map(|key| shape.process_of(key.as_ref()));
         if shape.processes > 1 && owners.any(|owner| owner != self.inner.shared.process.index) {
-            return reply(PeekResponse::Refused(Refusal::UnknownId));
+            return reply(Err(Unreadable::Refused(Refusal::UnknownId)));
         }
-        if let Some(key) = lookup_key(&peek, keys)
-            && let Some(rows) = mailboxes[shape.local_worker_of(key)]
-                .published
-                .look_up(&peek, key)
-        {
-            return reply(PeekResponse::Rows(PeekRows { rows }));
+        let mut published = Gathered::new();
+        let mut asked = shape.local_workers_of(keys);
+        asked.retain(|worker| {
+            let batches = mailboxes[*worker].published.batches_for(peek);
+            batches.map(|batches| published.push(batches)).is_none()
+        });
+        if asked.is_empty() {
+            return reply(Ok(Snapshot::new(peek.ts, shape, &mut published)));
         }
-        if let [mailbox] = &**self.inner.shared.mailboxes {
-            // The only worker; the peek wakes it and so makes it process all orders.
-            return mailbox.push_peek(PeekTask::whole(peek, reply, &self.inner.pending));
-        }
-        let shares = shape.worker_shares(keys);
-        for (worker, task) in PeekTask::split(Arc::new(peek), shares, reply, &self.inner.pending) {
-            self.inner.shared.mailboxes[worker].push_peek(task);
+        let reply = (reply, self.count_peek());
+        let tasks = PeekTask::split(peek, shape, asked.len(), published, reply);
+        for (worker, task) in asked.into_iter().zip(tasks) {
+            mailboxes[worker].push_peek(task);
         }
     }
 
-    /// Cancels a peek that was passed to [`ReplicaHandle::peek`]; it may be answered all the same.
+    /// Counts a peek in [`ReplicaHandle::pending_peeks`] while its snapshot is being read.
+    pub fn count_peek(&self) -> PendingPeek {
+        self.inner.pending.add()
+    }
+
+    /// Cancels a peek that was passed to [`ReplicaHandle::snapshot`]; it may be answered all the same.
     pub fn forget_peek(&self, id: PeekId) {
         self.inner.shared.mailboxes.turn().order(&Order::Forget(id));
     }

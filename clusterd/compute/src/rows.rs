@@ -1,15 +1,70 @@
-//! Rows of an arrangement's batch, packed contiguously.
+//! The keys or the values of an arrangement's batch, packed contiguously.
 
+use crate::key::Key;
 use differential_dataflow::trace::implementations::BatchContainer;
 use repr::{Row, RowRef};
 use std::cmp::Ordering;
-use timely::container::PushInto;
+use std::marker::PhantomData;
+use std::ops::Range;
 
-/// A list of rows in one allocation of bytes.
-#[derive(Default)]
-pub struct RowContainer {
+pub type RowContainer = Container<Row>;
+pub type KeyContainer = Container<Key>;
+
+/// A list of items in one allocation of bytes.
+pub struct Container<I> {
     bytes: Vec<u8>,
     ends: Ends,
+    item: PhantomData<I>,
+}
+
+/// A string of bytes that is ordered by them.
+pub trait Item: Clone + Ord + 'static {
+    type Ref<'a>: Copy + Ord;
+
+    fn bytes<'a>(item: Self::Ref<'a>) -> &'a [u8];
+
+    /// # Safety
+    /// The bytes must be a copy of what [`Item::bytes`] has returned.
+    unsafe fn from_item_bytes(bytes: &[u8]) -> Self::Ref<'_>;
+
+    fn owned(item: Self::Ref<'_>) -> Self;
+
+    fn borrowed(&self) -> Self::Ref<'_>;
+}
+
+impl Item for Row {
+    type Ref<'a> = RowRef<'a>;
+
+    #[inline(always)]
+    fn bytes<'a>(row: Self::Ref<'a>) -> &'a [u8] {
+        row.as_bytes()
+    }
+
+    #[inline(always)]
+    unsafe fn from_item_bytes(bytes: &[u8]) -> RowRef<'_> {
+        // SAFETY: the caller has copied the bytes from a row.
+        unsafe { RowRef::from_bytes_unchecked(bytes) }
+    }
+
+    #[inline]
+    fn owned(row: RowRef<'_>) -> Row {
+        row.to_row()
+    }
+
+    #[inline]
+    fn borrowed(&self) -> RowRef<'_> {
+        self.as_ref()
+    }
+}
+
+impl<I> Default for Container<I> {
+    fn default() -> Self {
+        Container {
+            bytes: vec![],
+            ends: Ends::default(),
+            item: PhantomData,
+        }
+    }
 }
 
 /// End offsets of consecutive items, in 32 bits as long as they suffice.
@@ -104,7 +159,7 @@ impl Ends {
     }
 
     /// Appends a range of another list's items; the first of them starts at `at`.
-    pub fn extend_from(&mut self, other: &Ends, range: std::ops::Range<usize>, at: usize) {
+    pub fn extend_from(&mut self, other: &Ends, range: Range<usize>, at: usize) {
         let start = other.start(range.start);
         let last = at + (other.start(range.end) - start);
         match (&mut *self, other) {
@@ -150,37 +205,52 @@ fn prefix(bytes: &[u8], len: usize) -> u64 {
     word & !u64::MAX.checked_shr(8 * len.min(8) as u32).unwrap_or(0)
 }
 
-/// A row that compares as rows do, mostly without reading its bytes again.
+/// Bytes that mostly compare without being read again.
 #[derive(Clone, Copy)]
-pub struct PrefixedRow<'a> {
+pub struct Prefixed<'a> {
     prefix: u64,
-    row: RowRef<'a>,
+    bytes: &'a [u8],
 }
 
-impl<'a> PrefixedRow<'a> {
+impl<'a> Prefixed<'a> {
     #[inline]
-    pub fn new(row: RowRef<'a>) -> Self {
-        let prefix = prefix(row.as_bytes(), row.byte_len());
-        PrefixedRow { prefix, row }
+    pub fn new(bytes: &'a [u8]) -> Self {
+        let prefix = prefix(bytes, bytes.len());
+        Prefixed { prefix, bytes }
     }
 
     #[inline(always)]
-    pub fn compare(self, other: PrefixedRow<'_>) -> Ordering {
+    pub fn compare(self, other: Prefixed<'_>) -> Ordering {
         self.prefix.cmp(&other.prefix).then_with(|| {
-            let (len, other_len) = (self.row.byte_len(), other.row.byte_len());
+            let (len, other_len) = (self.bytes.len(), other.bytes.len());
             if len.min(other_len) <= 8 {
                 len.cmp(&other_len)
             } else {
-                self.row.as_bytes().cmp(other.row.as_bytes())
+                self.bytes.cmp(other.bytes)
             }
         })
     }
 }
 
+/// As that of slices, for a range of indexes.
+#[inline]
+pub fn partition_point(range: Range<usize>, is_before: impl Fn(usize) -> bool) -> usize {
+    let (mut low, mut high) = (range.start, range.end);
+    while low < high {
+        let middle = low.midpoint(high);
+        if is_before(middle) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    low
+}
+
 /// The least memory that is given back to the system at once.
 const RELEASE_BYTES_MIN: usize = 16 << 10;
 
-impl RowContainer {
+impl<I: Item> Container<I> {
     /// Gives the memory of the rows before `index` back to the system. `released` counts the bytes that
     /// calls for this container have given back.
     ///
@@ -206,18 +276,18 @@ impl RowContainer {
     }
 
     #[inline(always)]
-    pub fn prefixed(&self, index: usize) -> PrefixedRow<'_> {
+    pub fn prefixed(&self, index: usize) -> Prefixed<'_> {
         let (start, end) = self.ends.bounds(index);
         // The bytes of the next rows let a short one be read as one word.
         let prefix = prefix(&self.bytes[start..], end - start);
-        let row = self.index(index);
-        PrefixedRow { prefix, row }
+        let bytes = &self.bytes[start..end];
+        Prefixed { prefix, bytes }
     }
 
     /// The first index in a sorted range whose row is not less than this one, or the range's end.
     /// The nearer it is to the start, the faster it is found.
     #[inline]
-    pub fn seek(&self, range: std::ops::Range<usize>, row: PrefixedRow<'_>) -> usize {
+    pub fn seek(&self, range: Range<usize>, row: Prefixed<'_>) -> usize {
         let (mut low, mut high, mut step) = (range.start, range.end, 1);
         while low + step <= high {
             if self.prefixed(low + step - 1).compare(row).is_ge() {
@@ -226,15 +296,13 @@ impl RowContainer {
             }
             (low, step) = (low + step, 2 * step);
         }
-        while low < high {
-            let middle = low.midpoint(high);
-            if self.prefixed(middle).compare(row).is_lt() {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        low
+        self.search(low..high, row)
+    }
+
+    /// As [`Container::seek`], for a row that may be anywhere in the range.
+    #[inline]
+    pub fn search(&self, range: Range<usize>, row: Prefixed<'_>) -> usize {
+        partition_point(range, |index| self.prefixed(index).compare(row).is_lt())
     }
 
     /// Gives back spare room: see [`trim`].
@@ -245,9 +313,10 @@ impl RowContainer {
 
     /// An empty container with room for this number of rows with this number of bytes in total.
     pub fn with_bytes(rows: usize, bytes: usize) -> Self {
-        RowContainer {
+        Container {
             bytes: Vec::with_capacity(bytes),
             ends: Ends::with_capacity(rows, bytes),
+            item: PhantomData,
         }
     }
 
@@ -273,12 +342,12 @@ impl RowContainer {
     }
 
     /// Bytes of a range of rows.
-    pub fn bytes_of(&self, rows: std::ops::Range<usize>) -> usize {
+    pub fn bytes_of(&self, rows: Range<usize>) -> usize {
         self.ends.start(rows.end) - self.ends.start(rows.start)
     }
 
     /// Appends a range of another list.
-    pub fn extend_from(&mut self, other: &RowContainer, range: std::ops::Range<usize>) {
+    pub fn extend_from(&mut self, other: &Self, range: Range<usize>) {
         let at = self.bytes.len();
         self.bytes.extend_from_slice(
             &other.bytes[other.ends.start(range.start)..other.ends.start(range.end)],
@@ -293,23 +362,23 @@ impl RowContainer {
     }
 }
 
-impl BatchContainer for RowContainer {
-    type Owned = Row;
-    type ReadItem<'a> = RowRef<'a>;
+impl<I: Item> BatchContainer for Container<I> {
+    type Owned = I;
+    type ReadItem<'a> = I::Ref<'a>;
 
     #[inline]
-    fn into_owned(item: RowRef<'_>) -> Row {
-        item.to_row()
+    fn into_owned<'a>(item: Self::ReadItem<'a>) -> I {
+        I::owned(item)
     }
 
     #[inline]
-    fn push_ref(&mut self, item: RowRef<'_>) {
-        self.push_bytes(item.as_bytes());
+    fn push_ref(&mut self, item: I::Ref<'_>) {
+        self.push_bytes(I::bytes(item));
     }
 
     #[inline]
-    fn push_own(&mut self, item: &Row) {
-        self.push_bytes(item.as_bytes());
+    fn push_own(&mut self, item: &I) {
+        self.push_ref(item.borrowed());
     }
 
     fn clear(&mut self) {
@@ -318,38 +387,29 @@ impl BatchContainer for RowContainer {
     }
 
     fn with_capacity(size: usize) -> Self {
-        RowContainer {
-            bytes: Vec::new(),
-            ends: Ends::with_capacity(size, 0),
-        }
+        Container::with_bytes(size, 0)
     }
 
     fn merge_capacity(a: &Self, b: &Self) -> Self {
-        RowContainer::with_bytes(a.len() + b.len(), a.bytes.len() + b.bytes.len())
+        Container::with_bytes(a.len() + b.len(), a.bytes.len() + b.bytes.len())
     }
 
     #[inline]
-    fn reborrow<'b, 'a: 'b>(item: RowRef<'a>) -> RowRef<'b> {
-        item
+    fn reborrow<'b, 'a: 'b>(item: I::Ref<'a>) -> I::Ref<'b> {
+        // SAFETY: these are the bytes of an item.
+        unsafe { I::from_item_bytes(I::bytes(item)) }
     }
 
     #[inline(always)]
-    fn index(&self, index: usize) -> RowRef<'_> {
+    fn index(&self, index: usize) -> I::Ref<'_> {
         let (start, end) = self.ends.bounds(index);
-        // SAFETY: the bytes between two ends were copied from a row.
-        unsafe { RowRef::from_bytes_unchecked(&self.bytes[start..end]) }
+        // SAFETY: the bytes between two ends were copied from an item.
+        unsafe { I::from_item_bytes(&self.bytes[start..end]) }
     }
 
     #[inline]
     fn len(&self) -> usize {
         self.ends.len()
-    }
-}
-
-impl PushInto<Row> for RowContainer {
-    #[inline]
-    fn push_into(&mut self, item: Row) {
-        self.push_bytes(item.as_bytes());
     }
 }
 
@@ -373,7 +433,7 @@ mod tests {
         for (at, row) in rows.iter().enumerate() {
             for start in 0..rows.len() {
                 for end in start..=rows.len() {
-                    let found = container.seek(start..end, PrefixedRow::new(row.as_ref()));
+                    let found = container.seek(start..end, Prefixed::new(row.as_bytes()));
                     assert_eq!(found, at.clamp(start, end), "{row:?} in {start}..{end}");
                 }
             }

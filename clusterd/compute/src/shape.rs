@@ -2,6 +2,7 @@
 
 use crate::render::arrange::key_hash;
 use repr::{Row, RowRef};
+use smallvec::{SmallVec, smallvec};
 
 /// The size of a replica. Its workers are numbered process by process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,30 +35,39 @@ impl Shape {
 
     /// The processes that answer a peek: all, or the owners of its keys.
     pub fn process_shares(self, keys: Option<&[Row]>) -> Shares {
-        shares(keys, self.processes, |key| self.process_of(key))
-    }
-
-    /// The same for the workers of one process.
-    pub(crate) fn worker_shares(self, keys: Option<&[Row]>) -> Shares {
-        shares(keys, self.workers, |key| self.local_worker_of(key))
-    }
-}
-
-fn shares(keys: Option<&[Row]>, owners: usize, owner_of: impl Fn(RowRef<'_>) -> usize) -> Shares {
-    match keys {
-        None => (0..owners).map(|owner| (owner, None)).collect(),
-        // The collection may hold an error.
-        Some([]) => vec![(0, Some(vec![]))],
-        Some(keys) => {
-            let mut by_owner = vec![vec![]; owners];
-            for key in keys {
-                by_owner[owner_of(key.as_ref())].push(key.clone());
+        match keys {
+            None => (0..self.processes).map(|owner| (owner, None)).collect(),
+            // The collection may hold an error.
+            Some([]) => vec![(0, Some(vec![]))],
+            Some(keys) => {
+                let mut by_owner = vec![vec![]; self.processes];
+                for key in keys {
+                    by_owner[self.process_of(key.as_ref())].push(key.clone());
+                }
+                let owned = by_owner.into_iter().enumerate();
+                let owned = owned.filter(|(_, keys)| !keys.is_empty());
+                owned.map(|(owner, keys)| (owner, Some(keys))).collect()
             }
-            let owned = by_owner
-                .into_iter()
-                .enumerate()
-                .filter(|(_, keys)| !keys.is_empty());
-            owned.map(|(owner, keys)| (owner, Some(keys))).collect()
+        }
+    }
+
+    /// The workers of one process whose batches a peek reads, chosen in the same way.
+    pub(crate) fn local_workers_of(self, keys: Option<&[Row]>) -> SmallVec<[usize; 4]> {
+        match keys {
+            Some([]) => smallvec![0],
+            Some(keys) if self.workers > 1 => {
+                let mut owners = SmallVec::new();
+                for owner in keys.iter().map(|key| self.local_worker_of(key.as_ref())) {
+                    if !owners.contains(&owner) {
+                        owners.push(owner);
+                    }
+                    if owners.len() == self.workers {
+                        break;
+                    }
+                }
+                owners
+            }
+            Some(_) | None => (0..self.workers).collect(),
         }
     }
 }

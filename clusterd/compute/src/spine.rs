@@ -9,13 +9,12 @@
 //! merge can wait. Batches that end after the physical compaction frontier are not merged, because
 //! readers may still need to distinguish them.
 
-use crate::batch::{SortedBatch, SortedMerger, at_once};
+use crate::batch::{SortedMerger, at_once};
 use crate::exert::{Exertion, Urgency};
 use crate::pace;
 use crate::types::{RowBatch, T};
 use differential_dataflow::logging::Logger;
 use differential_dataflow::trace::{Batch, BatchReader, ExertionLogic, Merger, Trace, TraceReader};
-use std::rc::Rc;
 use timely::PartialOrder;
 use timely::dataflow::operators::generic::OperatorInfo;
 use timely::progress::Timestamp;
@@ -197,8 +196,8 @@ impl RowSpine {
             unreachable!("only whole ones are merged")
         };
         let merging = Merging {
-            older: Rc::clone(first),
-            newer: Rc::clone(second),
+            older: first.clone(),
+            newer: second.clone(),
             merger: SortedMerger::across(first, second, self.logical.borrow()),
         };
         // Only empty batches lie between the two.
@@ -215,7 +214,7 @@ impl RowSpine {
                 merger,
             } = *merging;
             pace::discard([older, newer]);
-            let batch = Rc::new(merger.done());
+            let batch = merger.done();
             self.layers.insert(at, Layer::Whole(batch));
         }
         self.join_empty();
@@ -267,7 +266,7 @@ impl TraceReader for RowSpine {
                 return;
             }
             if PartialOrder::less_equal(&batch.upper().borrow(), &upper) {
-                through.push(Rc::clone(batch));
+                through.push(batch.clone());
             } else {
                 assert!(
                     PartialOrder::less_equal(&upper, &batch.lower().borrow()),
@@ -338,8 +337,7 @@ impl Trace for RowSpine {
 
     fn close(&mut self) {
         if !self.upper.borrow().is_empty() {
-            let end = SortedBatch::empty(self.upper.clone(), Antichain::new());
-            self.insert(Rc::new(end));
+            self.insert(RowBatch::empty(self.upper.clone(), Antichain::new()));
         }
     }
 }

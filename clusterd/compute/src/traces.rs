@@ -3,18 +3,22 @@
 use crate::activity::Activity;
 use crate::error_row;
 use crate::render::{DataflowToken, RenderError};
+use crate::snapshot::RowLayout;
 use crate::types::*;
-use differential_dataflow::trace::{Cursor, TraceReader};
+use differential_dataflow::trace::{BatchReader, Cursor, TraceReader};
 use plan::ScalarExpr;
 use plan::lir::{Dataflow, KeyValPermutation};
-use repr::{GlobalId, SqlError};
+use repr::{GlobalId, RowPacker, SqlError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 use timely::progress::Antichain;
 
 /// An exported arrangement and the arrangement of its collection's errors.
 pub struct TraceEntry {
     pub split: Rc<KeyValPermutation>,
+    /// The same as `split`, for readers on other threads.
+    pub layout: Arc<RowLayout>,
     pub oks: RowTrace,
     /// Of the dataflow that writes `oks`: another one, if an import is exported as it is.
     pub oks_writer: Activity,
@@ -36,6 +40,7 @@ impl TraceEntry {
             permutation: vec![0, 1, 2, 3],
         });
         TraceEntry {
+            layout: Arc::new(RowLayout::new(&split)),
             split,
             oks,
             oks_writer,
@@ -89,6 +94,17 @@ impl TraceEntry {
         self.errs.set_logical_compaction(frontier.borrow());
     }
 
+    /// The batches of the arrangement that have updates.
+    pub fn batches(&self) -> Vec<RowBatch> {
+        let mut batches = vec![];
+        self.oks.map_batches(|batch| {
+            if !batch.is_empty() {
+                batches.push(batch.clone());
+            }
+        });
+        batches
+    }
+
     /// Whether the collection has, or had, any error.
     pub fn holds_errors(&mut self) -> bool {
         let (cursor, storage) = self.errs.cursor();
@@ -110,7 +126,7 @@ impl TraceEntry {
                 cursor.step_val(&storage);
             }
             if count.is_present() {
-                let error = error_row::from_row(key);
+                let error = error_row::from_row(key.decode(&mut RowPacker::new()));
                 if least.as_ref().is_none_or(|l| error < *l) {
                     least = Some(error);
                 }

@@ -4,11 +4,10 @@
 //! through an arrangement or a join costs seconds of compile time, so new ones need a reason.
 //! Errors are rows too ([`crate::error_row`]).
 
-use crate::batch::SortedBatch;
+pub use crate::batch::RowBatch;
 pub use crate::diff::WideDiff;
 use differential_dataflow::operators::arrange::{Arranged, TraceAgent};
 use repr::Row;
-use std::rc::Rc;
 use timely::dataflow::{Scope, Stream};
 
 /// The timestamp of every dataflow.
@@ -27,7 +26,6 @@ pub type ScopeT<'s> = Scope<'s, T>;
 pub type Rows<'s> = Stream<'s, T, Vec<Update>>;
 pub type KeyedRows<'s> = Stream<'s, T, Vec<KeyedUpdate>>;
 
-pub type RowBatch = Rc<SortedBatch>;
 /// The arrangement: rows by key, value, time.
 pub use crate::spine::RowSpine;
 pub type RowTrace = TraceAgent<RowSpine>;

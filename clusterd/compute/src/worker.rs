@@ -5,11 +5,11 @@
 //!
 //! ```text
 //! 1. take orders: commands and table changes
-//! 2. answer the peeks that are ready, and continue scans
+//! 2. hand out batches for the peeks that are ready
 //! 3. raise the floors, choose who has the turn, and feed table changes to the active dataflows
 //! 4. step timely once
 //! 5. compact traces, end dropped dataflows, account for memory, make finished dataflows idle
-//! 6. answer the peeks that have become ready, and send changes to subscribers
+//! 6. do the same for peeks that have become ready, and send changes to subscribers
 //! 7. report frontiers, and sleep if there is nothing to do
 //! ```
 //!
@@ -22,7 +22,7 @@
 //!
 //! Orders are processed in the order in which they were sent. That matters because all workers must
 //! build the same dataflows in the same order. The worker sleeps only if no operator has a backlog,
-//! no scan is running, no memory is waiting to be freed, and the mailbox is empty. Nothing in a
+//! no memory is waiting to be freed, and the mailbox is empty. Nothing in a
 //! round may block: that would stop all dataflows and reads of this worker.
 
 mod active;
@@ -233,7 +233,6 @@ impl ComputeWorker {
             // Answer peeks first: most can be answered at once.
             self.answer_peeks();
         }
-        self.scan();
         if has_orders {
             // Before the commits are fed that came with a grant.
             self.compact();
@@ -257,9 +256,7 @@ impl ComputeWorker {
         self.peeks.collect(&self.mailbox);
         self.answer_peeks();
         self.send_subscribed();
-        let is_behind = self.needs_feed && feed_delay.is_none()
-            || self.pace.has_backlog()
-            || self.peeks.is_scanning();
+        let is_behind = self.needs_feed && feed_delay.is_none() || self.pace.has_backlog();
         if is_behind || !self.peeks.nothing_new() || !self.mailbox.prepare_to_park() {
             self.report_frontiers(false);
             return Next::Turn;

@@ -17,6 +17,9 @@
 //! 3. the leader on another node: `leader_search`, `remote_read`, and `serve` over there;
 //! 4. replicas on other nodes: `remote_read`, `serve`.
 //!
+//! The replica's workers only hand out a [`Snapshot`], and `evaluation` answers the read from it. A
+//! statement can also take the snapshot of a replica on its own node: `local_snapshot`.
+//!
 //! If the leader changes or dies, the read is repeated at the same timestamp. The result there does
 //! not depend on the replica, so this is safe. A read does not go through an event loop: it only
 //! needs a hold, a route and the worker's queue.
@@ -30,6 +33,7 @@ mod built;
 mod driver;
 mod env_contact;
 mod error;
+mod evaluation;
 mod gateway;
 mod gauges;
 mod group;
@@ -41,6 +45,7 @@ mod leadership;
 mod link;
 mod local_cluster;
 mod local_replica;
+mod local_snapshot;
 mod member;
 mod memory_monitor;
 mod operators;
@@ -60,6 +65,7 @@ use crate::replica::process::Process;
 use arc_swap::ArcSwap;
 pub use built::BuiltIndexes;
 use catalog::Catalog;
+pub use compute::Snapshot;
 use controller::placement::GRACE;
 use group::Incarnation;
 use host::metrics::{Histogram, IntCounter, SECONDS_BUCKETS, counter, histogram};

@@ -1,6 +1,6 @@
 //! Sorts a limited number of updates into a batch.
 //!
-//! The bytes of each key are followed by those of its value. Such strings are in the same order as
+//! Each key is encoded (see `key`), and followed by the bytes of its value. Such strings are in the same order as
 //! pairs of key and value, if all keys have the same number of columns, and all values too: the
 //! encoding of a datum marks its end, so none is a prefix of another. It must not be used for other
 //! rows, because NULL is a zero byte and cannot be told from padding.
@@ -11,12 +11,13 @@
 //! the bytes in the buffer however similar the rows are.
 
 use super::{Extent, Parts, PendingColumns, SortedBatch};
-use crate::types::{RowBatch, T, WideDiff};
+use crate::key::{Key, KeyRef};
+use crate::rows::Item;
+use crate::types::{T, WideDiff};
 use differential_dataflow::trace::Description;
 use differential_dataflow::trace::implementations::BatchContainer;
 use repr::RowRef;
 use smallvec::{SmallVec, smallvec};
-use std::rc::Rc;
 
 const DIGIT_BYTES: usize = 14;
 const INDEX_BITS: u32 = u16::BITS;
@@ -50,17 +51,18 @@ impl UpdateBuffer {
     #[inline]
     pub fn push(&mut self, key: RowRef<'_>, val: RowRef<'_>, time: T, diff: WideDiff) {
         assert!(!self.is_full(), "a full buffer is sorted first");
-        debug_assert!(self.entries.first().is_none_or(|first| {
-            let (first_key, first_val) = self.rows(first);
-            (first_key.arity(), first_val.arity()) == (key.arity(), val.arity())
-        }));
+        debug_assert!(
+            self.entries
+                .first()
+                .is_none_or(|first| { self.rows(first).1.arity() == val.arity() })
+        );
         if diff == WideDiff::ZERO {
             return;
         }
         let start = self.bytes.len();
-        self.bytes.extend_from_slice(key.as_bytes());
+        let key_bytes = KeyRef::encode(key, &mut self.bytes).as_bytes().len();
         self.bytes.extend_from_slice(val.as_bytes());
-        self.key_bytes += key.byte_len();
+        self.key_bytes += key_bytes;
         // Deletions and insertions alternate.
         let count = self.changes.len();
         let change = (count.saturating_sub(2)..count).find(|i| self.changes[*i] == (time, diff));
@@ -70,7 +72,7 @@ impl UpdateBuffer {
         });
         self.entries.push(Entry {
             start: start as u32,
-            key_end: (start + key.byte_len()) as u32,
+            key_end: (start + key_bytes) as u32,
             end: u32::try_from(self.bytes.len()).expect("a row is far smaller than 4 GiB"),
             change: change as u32,
         });
@@ -90,7 +92,7 @@ impl UpdateBuffer {
     }
 
     /// The consolidated updates.
-    pub fn into_batch(self, description: Description<T>) -> RowBatch {
+    pub fn into_batch(self, description: Description<T>) -> SortedBatch {
         let count = self.entries.len();
         let extent = Extent {
             keys: count,
@@ -133,7 +135,7 @@ impl UpdateBuffer {
             }
         }
         parts.trim();
-        Rc::new(SortedBatch::new(parts, description))
+        SortedBatch::new(parts, description)
     }
 
     /// One item per update, in order: its first digit and its index.
@@ -187,15 +189,10 @@ impl UpdateBuffer {
     }
 
     #[inline]
-    fn rows(&self, entry: &Entry) -> (RowRef<'_>, RowRef<'_>) {
+    fn rows(&self, entry: &Entry) -> (KeyRef<'_>, RowRef<'_>) {
         let (key, val) = (self.string(entry)).split_at((entry.key_end - entry.start) as usize);
-        // SAFETY: `push` copied these bytes from rows.
-        unsafe {
-            (
-                RowRef::from_bytes_unchecked(key),
-                RowRef::from_bytes_unchecked(val),
-            )
-        }
+        // SAFETY: `push` wrote a key and a row there.
+        unsafe { (Key::from_item_bytes(key), RowRef::from_bytes_unchecked(val)) }
     }
 
     /// The digit at this offset of the update's string, padded with zeros, in the high bits.
@@ -234,11 +231,11 @@ fn same_digit(a: &u128, b: &u128) -> bool {
 
 /// A batch of updates that fit one buffer.
 #[cfg(test)]
-pub fn batch_of(updates: &[crate::types::KeyedUpdate], lower: T, upper: T) -> RowBatch {
+pub fn batch_of(updates: &[crate::types::KeyedUpdate], lower: T, upper: T) -> super::RowBatch {
     let mut buffer = UpdateBuffer::default();
     for ((key, val), time, diff) in updates {
         buffer.push(key.as_ref(), val.as_ref(), *time, *diff);
     }
     let [lower, upper, since] = [lower, upper, 0].map(timely::progress::Antichain::from_elem);
-    buffer.into_batch(Description::new(lower, upper, since))
+    super::RowBatch::new(buffer.into_batch(Description::new(lower, upper, since)))
 }

@@ -1,13 +1,13 @@
 //! Merges many sorted batches into one in a single pass, a piece at a time.
 
 use super::{Extent, Parts, PendingColumns, SortedBatch};
+use crate::key::KeyRef;
 use crate::pace;
-use crate::types::{RowBatch, T, WideDiff};
+use crate::types::{T, WideDiff};
 use differential_dataflow::trace::implementations::BatchContainer;
 use differential_dataflow::trace::{BatchReader, Description};
 use repr::RowRef;
 use std::cmp::Ordering;
-use std::rc::Rc;
 
 /// How many values to copy between two clock checks, given the number and bytes of all
 /// values.
@@ -24,7 +24,7 @@ const RELEASING_BYTES_MIN: usize = 64 << 20;
 
 /// A merge in progress of batches that cover the same interval of time.
 pub struct RunMerger {
-    runs: Vec<RowBatch>,
+    runs: Vec<SortedBatch>,
     /// A heap of the runs, ordered by their next value, least first.
     heads: Vec<Head>,
     parts: Parts,
@@ -52,7 +52,7 @@ struct Head {
 }
 
 impl Head {
-    fn at(runs: &[RowBatch], run: usize, key: usize, val: usize) -> Head {
+    fn at(runs: &[SortedBatch], run: usize, key: usize, val: usize) -> Head {
         let batch = &runs[run];
         Head {
             prefix: prefix(batch.keys.index(key), batch.vals.index(val)),
@@ -62,22 +62,22 @@ impl Head {
         }
     }
 
-    fn next(self, runs: &[RowBatch]) -> Option<Head> {
+    fn next(self, runs: &[SortedBatch]) -> Option<Head> {
         let batch = &runs[self.run];
         let val = self.val + 1;
         let key = self.key + usize::from(val == batch.val_ends.start(self.key + 1));
         (val < batch.vals.len()).then(|| Head::at(runs, self.run, key, val))
     }
 
-    fn key(self, runs: &[RowBatch]) -> RowRef<'_> {
+    fn key(self, runs: &[SortedBatch]) -> KeyRef<'_> {
         runs[self.run].keys.index(self.key)
     }
 
-    fn val(self, runs: &[RowBatch]) -> RowRef<'_> {
+    fn val(self, runs: &[SortedBatch]) -> RowRef<'_> {
         runs[self.run].vals.index(self.val)
     }
 
-    fn cmp(self, other: Head, runs: &[RowBatch]) -> Ordering {
+    fn cmp(self, other: Head, runs: &[SortedBatch]) -> Ordering {
         self.prefix.cmp(&other.prefix).then_with(|| {
             let keys = self.key(runs).cmp(&other.key(runs));
             keys.then_with(|| self.val(runs).cmp(&other.val(runs)))
@@ -87,7 +87,7 @@ impl Head {
 
 /// The first eight bytes of key and value. The value's bytes may follow a shorter key directly: no
 /// key of an arrangement is a prefix of another, because the encoding of a datum marks its end.
-fn prefix(key: RowRef<'_>, val: RowRef<'_>) -> u64 {
+fn prefix(key: KeyRef<'_>, val: RowRef<'_>) -> u64 {
     let (key, val) = (key.as_bytes(), val.as_bytes());
     if let Some(first) = key.first_chunk::<8>() {
         return u64::from_be_bytes(*first);
@@ -100,9 +100,9 @@ fn prefix(key: RowRef<'_>, val: RowRef<'_>) -> u64 {
 }
 
 impl RunMerger {
-    pub fn new(runs: Vec<RowBatch>) -> RunMerger {
-        let bytes = runs.iter().map(|run| run.heap_bytes()).sum();
-        let extents = runs.iter().map(|run| Extent::of(run));
+    pub fn new(runs: Vec<SortedBatch>) -> RunMerger {
+        let bytes = runs.iter().map(SortedBatch::heap_bytes).sum();
+        let extents = runs.iter().map(Extent::of);
         let extent = extents.fold(Extent::default(), Extent::and);
         let mut parts = Parts::default();
         let mut merger = RunMerger {
@@ -129,7 +129,7 @@ impl RunMerger {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        let runs = self.runs.iter().map(|run| run.heap_bytes());
+        let runs = self.runs.iter().map(SortedBatch::heap_bytes);
         self.parts.heap_bytes() + runs.sum::<usize>()
             - self.released.iter().flatten().sum::<usize>()
     }
@@ -182,9 +182,8 @@ impl RunMerger {
 
     #[inline]
     fn release_before(&mut self, head: Head) {
-        if let Some([keys, vals]) = self.released.get_mut(head.run)
-            && let Some(run) = Rc::get_mut(&mut self.runs[head.run])
-        {
+        if let Some([keys, vals]) = self.released.get_mut(head.run) {
+            let run = &mut self.runs[head.run];
             // SAFETY: only this merge has the run. Its heads move forward, and `current` is this head
             // or one of another run.
             unsafe {
@@ -227,10 +226,10 @@ impl RunMerger {
         }
     }
 
-    pub fn done(self, description: Description<T>) -> RowBatch {
+    pub fn done(self, description: Description<T>) -> SortedBatch {
         assert!(self.heads.is_empty(), "all runs have been merged");
         pace::discard(self.runs);
-        Rc::new(SortedBatch::new(self.parts, description))
+        SortedBatch::new(self.parts, description)
     }
 }
 
@@ -267,6 +266,6 @@ mod tests {
         }
         let merged = merger.done(all_times());
         assert!((0..ROWS).all(|n| merged.vals.index(n) == row(n).as_ref()));
-        assert!((0..ROWS / 50).all(|n| merged.keys.index(n) == row(n).as_ref()));
+        assert!((0..ROWS / 50).all(|n| merged.keys.index(n).to_row() == row(n)));
     }
 }

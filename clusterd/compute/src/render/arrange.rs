@@ -5,6 +5,7 @@ use crate::batcher::Batcher;
 use crate::exert::{EXERTION, Exertion, Urgency};
 use crate::footprint::Footprint;
 use crate::inbox::Inbox;
+use crate::key::Key;
 use crate::pace::{SchedulerHandle, Slice};
 use crate::render::ok_err::{Changes, row_by_row};
 use crate::render::pieces::{BYTES_PER_ROW, ROWS_PER_PIECE, in_pieces};
@@ -41,15 +42,11 @@ impl<'s> Arrangement<'s> {
 
     /// Compiles an MFP over the arranged rows for (key, value).
     pub fn compile(&self, mfp: &Mfp) -> RowMfp {
-        compile(&self.split, mfp)
+        let split = &self.split;
+        RowMfp::permuted(mfp, &[split.key.len(), split.value.len()], &|c| {
+            split.permutation[c]
+        })
     }
-}
-
-/// Compiles an MFP over rows for the (key, value) into which they are split.
-pub fn compile(split: &KeyValPermutation, mfp: &Mfp) -> RowMfp {
-    RowMfp::permuted(mfp, &[split.key.len(), split.value.len()], &|c| {
-        split.permutation[c]
-    })
 }
 
 /// Splits rows into key and value.
@@ -307,7 +304,7 @@ impl Arranging {
             };
             let capability = self.held.as_mut().expect("held while updates wait");
             let time = *capability.time();
-            self.writer.insert(Rc::clone(&batch), Some(time));
+            self.writer.insert(batch.clone(), Some(time));
             send(capability, batch);
             match self.batcher.earliest() {
                 Some(time) => capability.downgrade(&time),
@@ -395,7 +392,9 @@ pub fn flatten<'s>(
         mfp: arrangement.compile(mfp),
         advance: arrangement.advance,
         lookup: lookup.map(|keys| {
-            let mut keys = keys.to_vec();
+            let mut scratch = vec![];
+            let keys = keys.iter().map(|key| Key::new(key.as_ref(), &mut scratch));
+            let mut keys: Vec<Key> = keys.collect();
             keys.sort();
             keys.dedup();
             keys
@@ -412,7 +411,8 @@ pub fn flatten<'s>(
 struct Flattening {
     mfp: RowMfp,
     advance: T,
-    lookup: Option<Vec<Row>>,
+    /// Sorted, because a cursor only moves forward.
+    lookup: Option<Vec<Key>>,
 }
 
 /// Batches that are being read.
@@ -421,6 +421,8 @@ struct Reading {
     current: Option<(RowBatch, <RowBatch as Navigable>::Cursor)>,
     /// Whether the cursor's current key is to be read.
     is_wanted: bool,
+    /// The columns of that key, if it is to be read.
+    key: RowPacker,
     /// For lookups: keys already searched for in the current batch.
     looked_up: usize,
 }
@@ -431,6 +433,7 @@ impl Reading {
             batches: batches.into_iter(),
             current: None,
             is_wanted: false,
+            key: RowPacker::new(),
             looked_up: 0,
         }
     }
@@ -441,6 +444,9 @@ impl Reading {
             (self.is_wanted, self.looked_up) = (flattening.lookup.is_none(), 0);
             self.current = self.batches.next().map(|batch| {
                 let cursor = batch.cursor();
+                if let Some(key) = cursor.get_key(&batch).filter(|_| self.is_wanted) {
+                    key.decode(&mut self.key);
+                }
                 (batch, cursor)
             });
         }
@@ -450,7 +456,8 @@ impl Reading {
         let mut left = ROWS_PER_PIECE;
         while left > 0 && !out.ends_piece() {
             if self.is_wanted && cursor.val_valid(batch) {
-                left = left.saturating_sub(flatten_value(cursor, batch, flattening, out));
+                let key = self.key.as_row_ref();
+                left = left.saturating_sub(flatten_value(key, cursor, batch, flattening, out));
                 continue;
             }
             left -= 1;
@@ -473,6 +480,9 @@ impl Reading {
                 self.current = None;
                 break;
             }
+            if self.is_wanted {
+                cursor.key(batch).decode(&mut self.key);
+            }
         }
         Some(ROWS_PER_PIECE - left)
     }
@@ -480,13 +490,14 @@ impl Reading {
 
 /// Reads the cursor's value and steps to the next one; returns the cost.
 fn flatten_value(
+    key: RowRef<'_>,
     cursor: &mut <RowBatch as Navigable>::Cursor,
     batch: &RowBatch,
     flattening: &mut Flattening,
     out: &mut Changes,
 ) -> usize {
     let Flattening { mfp, advance, .. } = flattening;
-    let parts = [cursor.key(batch), cursor.val(batch)];
+    let parts = [key, cursor.val(batch)];
     // Differences at times that are advanced to the same one are added up, so that all history
     // before `advance` costs one evaluation.
     let mut advanced = WideDiff::ZERO;

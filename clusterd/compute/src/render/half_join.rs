@@ -20,6 +20,7 @@
 
 use super::exchange::Exchange;
 use crate::inbox::Inbox;
+use crate::key::{Key, KeyRef};
 use crate::pace::{self, SchedulerHandle};
 use crate::render::arrange::{Arrangement, key_hash};
 use crate::render::ok_err::{Changes, demux};
@@ -27,7 +28,7 @@ use crate::render::row_mfp::RowMfp;
 use crate::types::*;
 use differential_dataflow::consolidation::consolidate_updates;
 use differential_dataflow::trace::{Cursor, TraceReader};
-use repr::{Row, RowRef};
+use repr::{Row, RowPacker, RowRef};
 use std::cell::Cell;
 use std::cmp::Ordering;
 use std::collections::binary_heap::PeekMut;
@@ -85,6 +86,9 @@ const CHUNK: usize = 1 << 10;
 /// Bytes of output that count as one match.
 const BYTES_PER_MATCH: usize = 256;
 
+/// A change of the stream. Its key is encoded, so that changes sort as the arrangement does.
+type Change = ((Key, Row), T, WideDiff);
+
 /// Changes that wait until the arrangement is complete at their time.
 #[derive(Default)]
 struct Waiting(BTreeMap<T, Changed>);
@@ -94,11 +98,11 @@ struct Waiting(BTreeMap<T, Changed>);
 struct Changed {
     /// Each is sorted and consolidated.
     chunks: Vec<Chunk>,
-    recent: Vec<KeyedUpdate>,
+    recent: Vec<Change>,
 }
 
 impl Changed {
-    fn push(&mut self, update: KeyedUpdate) {
+    fn push(&mut self, update: Change) {
         self.recent.push(update);
         if self.recent.len() >= CHUNK {
             self.end_chunk();
@@ -147,14 +151,14 @@ impl Drop for Waiting {
 struct Ready {
     chunks: BinaryHeap<Chunk>,
     /// The next change, if it has been taken from the chunks.
-    first: Option<KeyedUpdate>,
+    first: Option<Change>,
 }
 
 /// Never empty.
-struct Chunk(std::vec::IntoIter<KeyedUpdate>);
+struct Chunk(std::vec::IntoIter<Change>);
 
 impl Chunk {
-    fn first(&self) -> &KeyedUpdate {
+    fn first(&self) -> &Change {
         &self.0.as_slice()[0]
     }
 }
@@ -187,10 +191,10 @@ impl Ready {
     }
 
     /// The next change, with the sum of its diffs in all chunks, which may be zero.
-    fn first(&mut self) -> Option<&KeyedUpdate> {
+    fn first(&mut self) -> Option<&Change> {
         if self.first.is_none() {
             let (row, time, mut diff) = self.pop()?;
-            let is_same = |next: &KeyedUpdate| next.1 == time && next.0 == row;
+            let is_same = |next: &Change| next.1 == time && next.0 == row;
             while self.chunks.peek().map(Chunk::first).is_some_and(is_same)
                 && let Some((_, _, more)) = self.pop()
             {
@@ -206,7 +210,7 @@ impl Ready {
         self.first = None;
     }
 
-    fn pop(&mut self) -> Option<KeyedUpdate> {
+    fn pop(&mut self) -> Option<Change> {
         let mut chunk = self.chunks.peek_mut()?;
         if chunk.0.len() > 1 {
             chunk.0.next()
@@ -236,6 +240,7 @@ pub fn half_join<'s>(
         closure,
         advance: lookup.advance,
         resume: None,
+        key: RowPacker::new(),
     };
     let exchange = Exchange(|update: &KeyedUpdate| key_hash(update.0.0.as_ref()));
     let scope = stream.scope();
@@ -251,6 +256,7 @@ pub fn half_join<'s>(
             let mut inbox = Inbox::default();
             let mut waiting = Waiting::default();
             let mut ready = Ready::default();
+            let mut scratch = vec![];
             let mut held: Option<Capability<T>> = None;
             move |(input, input_frontier), (batches, trace_frontier), output| {
                 batches.for_each(|_, batches| batches.clear());
@@ -284,8 +290,9 @@ pub fn half_join<'s>(
                         if held.as_ref().is_none_or(|h| capability.time() < h.time()) {
                             held = Some(capability.retain(0));
                         }
-                        for update in updates {
-                            waiting.0.entry(update.1).or_default().push(update);
+                        for ((key, rest), time, diff) in updates {
+                            let change = ((Key::new(key.as_ref(), &mut scratch), rest), time, diff);
+                            waiting.0.entry(time).or_default().push(change);
                         }
                         continue;
                     }
@@ -341,6 +348,8 @@ struct Matching {
     advance: T,
     /// Where to resume within the next change: the next value to join it with.
     resume: Option<Row>,
+    /// The columns of the key that is being matched.
+    key: RowPacker,
 }
 
 impl Matching {
@@ -354,7 +363,7 @@ impl Matching {
     ) -> usize
     where
         C: for<'a> Cursor<
-                Key<'a> = RowRef<'a>,
+                Key<'a> = KeyRef<'a>,
                 Val<'a> = RowRef<'a>,
                 TimeGat<'a> = &'a T,
                 DiffGat<'a> = &'a WideDiff,
@@ -377,6 +386,7 @@ impl Matching {
                 ready.step();
                 continue;
             }
+            let key = key.as_ref().decode(&mut self.key);
             cursor.rewind_vals(storage);
             if let Some(value) = self.resume.take() {
                 cursor.seek_val(storage, value.as_ref());
@@ -395,7 +405,7 @@ impl Matching {
                 });
                 if sum != WideDiff::ZERO {
                     let before = out.oks.len();
-                    let parts = [key.as_ref(), rest.as_ref(), value];
+                    let parts = [key, rest.as_ref(), value];
                     self.closure.apply(&parts, time, sum * diff, out);
                     if let Some((row, _, _)) = out.oks.get(before) {
                         effort += row.byte_len() / BYTES_PER_MATCH;

@@ -75,7 +75,7 @@ impl Building {
             error,
         } = self;
         for _ in 0..PIECE {
-            let Some(row) = cursor.get_key(batch) else {
+            let Some(row) = cursor.get_val(batch) else {
                 return false;
             };
             cursor.map_times(batch, |time, diff| match diff.count() {
@@ -89,7 +89,7 @@ impl Building {
                 }
                 Err(too_many) => *error = Some(too_many),
             });
-            cursor.step_key(batch);
+            cursor.step_val(batch);
         }
         true
     }
@@ -110,7 +110,8 @@ impl Collector {
     fn take(&mut self, updates: Vec<Update>) {
         let wanted = |time: T| self.skip_through.is_none_or(|through| time > through);
         let wanted = updates.into_iter().filter(|(_, time, _)| wanted(*time));
-        let keyed = wanted.map(|(row, time, diff)| ((row, Row::empty()), time, diff));
+        // The rows are values, which a batch sorts by their packed bytes and need not encode.
+        let keyed = wanted.map(|(row, time, diff)| ((Row::empty(), row), time, diff));
         self.batcher.push(keyed.collect());
     }
 

@@ -3,15 +3,15 @@
 
 use super::ComputeWorker;
 use crate::mailbox::Mailbox;
-use crate::peek::{MfpCache, PeekTask, Scan, answer};
-use crate::published::lookup_key;
+use crate::pace;
+use crate::peek::PeekTask;
+use crate::published::PublishedTrace;
+use crate::snapshot::WorkerBatches;
 use crate::types::T;
 use protocol::compute::{Epoch, PeekId, Refusal};
 use repr::GlobalId;
-use std::collections::{BTreeMap, VecDeque};
-
-/// Pieces of one scan that are read before the next scan gets its turn.
-const SCAN_PIECES: usize = 16;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub struct Peeks {
     arrived: Vec<PeekTask>,
@@ -19,11 +19,8 @@ pub struct Peeks {
     early: Vec<PeekTask>,
     /// Peeks that wait until their export is complete at their time, by export.
     waiting: BTreeMap<GlobalId, Vec<PeekTask>>,
-    /// Reads of whole arrangements in progress.
-    scans: VecDeque<Scan>,
     waiting_max: usize,
-    cache: MfpCache,
-    /// Number of waiting peeks and scans, as of the last call of `answer_peeks`.
+    /// Number of waiting peeks, as of the last call of `answer_peeks`.
     count: usize,
 }
 
@@ -33,23 +30,20 @@ impl Peeks {
             arrived: vec![],
             early: vec![],
             waiting: BTreeMap::new(),
-            scans: VecDeque::new(),
             waiting_max,
-            cache: MfpCache::default(),
             count: 0,
         }
     }
 
     pub fn collect(&mut self, mailbox: &Mailbox) {
-        mailbox.take_peeks(&mut self.arrived);
+        let returned = mailbox.take_peeks(&mut self.arrived);
+        if !returned.is_empty() {
+            pace::discard(returned);
+        }
     }
 
     pub fn nothing_new(&self) -> bool {
         self.arrived.is_empty()
-    }
-
-    pub fn is_scanning(&self) -> bool {
-        !self.scans.is_empty()
     }
 
     /// The earliest time that an accepted peek still needs of this export.
@@ -61,13 +55,11 @@ impl Peeks {
 
     pub fn refuse_all(&mut self, refusal: Refusal) {
         let waiting = std::mem::take(&mut self.waiting).into_values().flatten();
-        let scanning = self.scans.drain(..).map(Scan::into_task);
         for task in self
             .arrived
             .drain(..)
             .chain(self.early.drain(..))
             .chain(waiting)
-            .chain(scanning)
         {
             task.refuse(refusal);
         }
@@ -86,7 +78,7 @@ impl Peeks {
 
     pub fn refuse_before(&mut self, id: GlobalId, frontier: T) {
         self.refuse_where(Refusal::HoldLost, |task| {
-            task.peek.target.id == id && task.peek.ts < frontier
+            task.peek.export == id && task.peek.ts < frontier
         });
     }
 
@@ -97,15 +89,9 @@ impl Peeks {
 
     /// Refuses all peeks of an export that no longer exists.
     pub fn forget(&mut self, id: GlobalId) {
-        let scans = std::mem::take(&mut self.scans).into_iter();
-        let (gone, kept): (VecDeque<Scan>, VecDeque<Scan>) =
-            scans.partition(|scan| scan.task().peek.target.id == id);
-        self.scans = kept;
-        let waiting = self.waiting.remove(&id).unwrap_or_default();
-        for task in gone.into_iter().map(Scan::into_task).chain(waiting) {
+        for task in self.waiting.remove(&id).unwrap_or_default() {
             task.refuse(Refusal::UnknownId);
         }
-        self.cache.forget(id);
     }
 
     fn refuse_where(&mut self, refusal: Refusal, condition: impl Fn(&PeekTask) -> bool) {
@@ -118,13 +104,6 @@ impl Peeks {
             }
         }
         self.waiting.retain(|_, tasks| !tasks.is_empty());
-        for scan in std::mem::take(&mut self.scans) {
-            if condition(scan.task()) {
-                scan.into_task().refuse(refusal)
-            } else {
-                self.scans.push_back(scan)
-            }
-        }
     }
 }
 
@@ -147,7 +126,7 @@ impl ComputeWorker {
         if self.peeks.early.len() + waiting == 0 {
             self.pace.reads_answered();
         }
-        self.peeks.count = self.peeks.early.len() + waiting + self.peeks.scans.len();
+        self.peeks.count = self.peeks.early.len() + waiting;
     }
 
     fn accept(&mut self, task: PeekTask) {
@@ -163,7 +142,7 @@ impl ComputeWorker {
             self.peeks.early.push(task);
             return;
         }
-        let id = peek.target.id;
+        let id = peek.export;
         match self.traces.get_mut(id) {
             None => task.refuse(Refusal::UnknownId),
             Some(managed) if peek.ts < managed.since && !fault_injection::is("h7s") => {
@@ -174,7 +153,7 @@ impl ComputeWorker {
         }
     }
 
-    /// Answers the peeks of one export for whose times it is complete.
+    /// Hands out the batches of one export to the peeks for whose times it is complete.
     fn answer_ready(&mut self, id: GlobalId) {
         let Some(tasks) = self.peeks.waiting.get_mut(&id) else {
             return;
@@ -200,35 +179,27 @@ impl ComputeWorker {
             ready.iter().all(|task| since <= task.peek.ts) || fault_injection::is("h7s"),
             "an accepted peek's time is held"
         );
+        let trace = &mut managed.trace;
+        let batches = Arc::new(WorkerBatches::new(
+            self.timely.index() % self.shared.mailboxes.len(),
+            Arc::clone(&trace.layout),
+            trace.batches(),
+            Arc::downgrade(&self.mailbox),
+        ));
+        let may_fail = trace.holds_errors();
         // An arrangement that is behind the tables would be of no use to the next reader.
-        let is_lookup = |task: &PeekTask| lookup_key(&task.peek, task.keys.as_deref()).is_some();
-        if ready.iter().any(is_lookup) && upper.is_none_or(|upper| upper >= self.upper.get()) {
-            self.publisher
-                .publish(id, managed, self.epoch, self.processed);
+        if !may_fail && upper.is_none_or(|upper| upper >= self.upper.get()) {
+            let published = PublishedTrace {
+                epoch: self.epoch,
+                processed: self.processed,
+                readable: managed.granted..upper.unwrap_or(T::MAX),
+                batches: Arc::clone(&batches),
+            };
+            self.publisher.publish(id, published);
         }
-        let scans = answer(id, &mut managed.trace, ready, &mut self.peeks.cache);
-        self.peeks.scans.extend(scans);
-    }
-
-    /// Continues reads of whole arrangements in turns, so that long ones do not delay short ones.
-    pub(super) fn scan(&mut self) {
-        let mut slice = self.pace.small_work_slice();
-        while let Some(mut scan) = self.peeks.scans.pop_front() {
-            for _ in 0..SCAN_PIECES {
-                if !scan.rest().is_over(&self.pace) || !slice.may_continue() {
-                    return self.peeks.scans.push_back(scan);
-                }
-                let has_more = scan.resume_work(&mut self.peeks.cache);
-                scan.rest().after_piece(&self.pace);
-                if !has_more {
-                    break;
-                }
-            }
-            if scan.is_over() {
-                scan.answer()
-            } else {
-                self.peeks.scans.push_back(scan)
-            }
+        for task in ready {
+            let error = may_fail.then(|| trace.error_at(task.peek.ts)).flatten();
+            task.answer(error.map_or_else(|| Ok(Arc::clone(&batches)), Err));
         }
     }
 }

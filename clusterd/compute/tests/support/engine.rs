@@ -488,7 +488,7 @@ impl Engine {
         let (send, receive) = mpsc::channel();
         let reply = Box::new(move |response| drop(send.send(response)));
         match self.shape.processes {
-            1 => self.replica.peek(peek, reply),
+            1 => peers::peek_process(&self.replica, peek, reply),
             _ => peers::peek(&self.processes(), self.shape, peek, reply),
         }
         Answer(receive)

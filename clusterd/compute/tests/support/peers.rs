@@ -1,6 +1,6 @@
 //! The processes of a replica beside the first, with links in memory.
 
-use compute::{Incoming, Link, PartialAnswer, ProcessConfig, ReplicaHandle, Reply, Shape};
+use compute::{Incoming, Link, PartialAnswer, ProcessConfig, ReplicaHandle, Shape};
 use protocol::compute::Peek;
 use protocol::instance::ProcessOrder;
 use repr::SqlError;
@@ -111,6 +111,17 @@ impl PeerProcesses {
     }
 }
 
+type Reply = Box<dyn FnOnce(protocol::PeekResponse) + Send>;
+
+/// Asks one process. The snapshot is read at once, although that may be on a worker's thread.
+pub fn peek_process(process: &ReplicaHandle, peek: Peek, reply: Reply) {
+    let asked = peek.clone();
+    let read = move |snapshot: Result<compute::Snapshot, compute::Unreadable>| {
+        reply(snapshot.map_or_else(Into::into, |snapshot| snapshot.answer(&peek, &|| true)));
+    };
+    process.snapshot(&asked, Box::new(read));
+}
+
 /// Asks the processes that own the rows.
 pub fn peek(processes: &[&ReplicaHandle], shape: Shape, peek: Peek, reply: Reply) {
     let shares = shape.process_shares(peek.target.keys.as_deref());
@@ -130,6 +141,6 @@ pub fn peek(processes: &[&ReplicaHandle], shape: Shape, peek: Peek, reply: Reply
                 reply(answer.finish());
             }
         };
-        processes[process].peek(share, Box::new(add));
+        peek_process(processes[process], share, Box::new(add));
     }
 }

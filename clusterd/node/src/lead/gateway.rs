@@ -223,7 +223,10 @@ impl LocalCluster {
     /// Cancels a slow relaxed read if this node cannot reach ENV's leader: the
     /// replicas may never reach the read's timestamp, and this node can compute the answer from its
     /// own tables.
-    async fn unless_env_is_lost(&self, answer: impl Future<Output = Result<Rows>>) -> Result<Rows> {
+    pub(super) async fn unless_env_is_lost<T>(
+        &self,
+        answer: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         let lost = async {
             loop {
                 self.shared.host.clock.sleep(RELAXED_WITHIN).await;

@@ -1,13 +1,14 @@
 //! Peeks at replicas on this node.
 
+use super::evaluation::evaluate;
 use super::local_cluster::LocalCluster;
 use super::shares::peek_processes;
 use super::{PeekRequest, Rows, Shared};
 use crate::replica::HostedReplica;
 use crate::replica::process::Process;
-use compute::ReplicaHandle;
+use compute::{ReplicaHandle, Snapshot, Unreadable};
 use protocol::{Epoch, Peek, PeekId, PeekResponse, PeekTarget, Refusal};
-use repr::error::Result;
+use repr::SqlError;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -17,13 +18,11 @@ impl LocalCluster {
     ///
     /// The replica itself checks that it can be read at the timestamp. Its session knows whether it
     /// runs the plan for which the read was made.
-    pub async fn peek_local_replica(&self, request: &PeekRequest) -> Option<Result<Rows>> {
-        let knows = |hosted: &Arc<HostedReplica>| {
-            let process = hosted.process()?;
-            let (epoch, after) = process.route(request.export, request.plan_hash)?;
-            Some((process, epoch, after))
-        };
-        let (process, epoch, after) = self.hosted.read().values().find_map(knows)?;
+    pub async fn peek_local_replica(
+        &self,
+        request: &PeekRequest,
+    ) -> Option<Result<Rows, SqlError>> {
+        let (process, epoch, after) = self.local_route(request, |_| true)?;
         let id = self.shared.peek_id();
         let peek = peek_for_replica(id, epoch, after, request);
         match peek_replica_of(&self.shared, &process, peek, request).await {
@@ -31,6 +30,21 @@ impl LocalCluster {
             PeekResponse::Error(error) => Some(Err(error)),
             PeekResponse::Refused(_) => None,
         }
+    }
+
+    /// A suitable process on this node that runs the request's plan, with the epoch and the number of
+    /// its last command.
+    pub(super) fn local_route(
+        &self,
+        request: &PeekRequest,
+        is_suitable: impl Fn(&Process) -> bool,
+    ) -> Option<(Arc<Process>, Epoch, u64)> {
+        let knows = |hosted: &Arc<HostedReplica>| {
+            let process = hosted.process().filter(|process| is_suitable(process))?;
+            let (epoch, after) = process.route(request.export, request.plan_hash)?;
+            Some((process, epoch, after))
+        };
+        self.hosted.read().values().find_map(knows)
     }
 }
 
@@ -45,7 +59,7 @@ pub(super) async fn peek_replica_of(
         topology, handle, ..
     } = process;
     match topology.nodes.len() {
-        1 => peek_without_hold(handle, peek).await,
+        1 => peek_without_hold(shared, handle, peek).await,
         _ => {
             Box::pin(peek_processes(
                 shared,
@@ -92,18 +106,39 @@ pub(super) fn peek_for_replica(
     }
 }
 
-/// Sends a peek to the workers of a replica, and returns the future answer.
-pub(super) fn send_peek(
+/// The peek that asks a replica for a snapshot of all rows of the request's export.
+pub(super) fn snapshot_request(
+    id: PeekId,
+    epoch: Epoch,
+    after: u64,
+    request: &PeekRequest,
+) -> Peek {
+    let mut peek = peek_for_replica(id, epoch, after, request);
+    peek.target.keys = None;
+    peek
+}
+
+/// Asks the workers of a replica for the snapshot that a peek reads.
+pub(super) async fn take_snapshot(
+    handle: &ReplicaHandle,
+    peek: &Peek,
+) -> Result<Snapshot, Unreadable> {
+    let (sender, receiver) = oneshot::channel();
+    handle.snapshot(peek, Box::new(move |answer| drop(sender.send(answer))));
+    // A peek is always answered, because a worker that stops refuses it.
+    let stopping = Err(Unreadable::Refused(Refusal::Stopping));
+    receiver.await.unwrap_or(stopping)
+}
+
+/// Answers a peek for which the leader on this node has a hold. The leader cancels it.
+pub(super) async fn peek_with_hold(
+    shared: &Shared,
     handle: &ReplicaHandle,
     peek: Peek,
-) -> impl Future<Output = PeekResponse> + Send + use<> {
-    let (sender, receiver) = oneshot::channel();
-    handle.peek(peek, Box::new(move |answer| drop(sender.send(answer))));
-    // A peek is always answered, because a worker that stops refuses it.
-    async move {
-        receiver
-            .await
-            .unwrap_or(PeekResponse::Refused(Refusal::Stopping))
+) -> PeekResponse {
+    match take_snapshot(handle, &peek).await {
+        Ok(snapshot) => evaluate(shared, handle, snapshot, peek).await,
+        Err(unreadable) => unreadable.into(),
     }
 }
 
@@ -121,14 +156,29 @@ impl Drop for Unanswered<'_> {
     }
 }
 
-/// Sends a peek for which this node has no hold, and waits for the answer. Dropping the future
-/// cancels the peek.
-pub(super) async fn peek_without_hold(handle: &ReplicaHandle, peek: Peek) -> PeekResponse {
+/// As [`take_snapshot`], for a peek for which this node has no hold. Dropping the future cancels the
+/// peek.
+pub(super) async fn snapshot_without_hold(
+    handle: &ReplicaHandle,
+    peek: &Peek,
+) -> Result<Snapshot, Unreadable> {
     let mut unanswered = Unanswered {
         handle: Some(handle),
         id: peek.id,
     };
-    let answer = send_peek(handle, peek).await;
+    let answer = take_snapshot(handle, peek).await;
     unanswered.handle = None;
     answer
+}
+
+/// Answers a peek for which this node has no hold. Dropping the future cancels the peek.
+pub(super) async fn peek_without_hold(
+    shared: &Shared,
+    handle: &ReplicaHandle,
+    peek: Peek,
+) -> PeekResponse {
+    match snapshot_without_hold(handle, &peek).await {
+        Ok(snapshot) => evaluate(shared, handle, snapshot, peek).await,
+        Err(unreadable) => unreadable.into(),
+    }
 }

@@ -57,8 +57,7 @@ pub(super) fn query_call(cluster: ClusterId, query: &TransientQuery) -> PeekCall
     }
 }
 
-/// MFPs received from other nodes, by their bytes. Equal ones share an `Arc`, because the workers
-/// cache compiled MFPs by address.
+/// MFPs received from other nodes, by their bytes. A prepared statement's is decoded only once.
 #[derive(Default)]
 pub struct MfpCache {
     known: Mutex<HashMap<Vec<u8>, Arc<Mfp>>>,

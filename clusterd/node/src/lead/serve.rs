@@ -278,7 +278,7 @@ impl Clusters {
                         let request = site.mfps.request(read).map_err(malformed)?;
                         let peek = peek_for_replica(id, epoch, after, &request);
                         let response = if is_share {
-                            peek_without_hold(&process.handle, peek).await
+                            peek_without_hold(&self.shared, &process.handle, peek).await
                         } else {
                             peek_replica_of(&self.shared, &process, peek, &request).await
                         };

@@ -34,7 +34,7 @@ pub(super) async fn peek_processes(
         if let Some(handle) = local.filter(|_| node == shared.node) {
             let mut share = peek.clone();
             share.target.keys = keys;
-            asked.push(Either::Left(peek_without_hold(handle, share)));
+            asked.push(Either::Left(peek_without_hold(shared, handle, share)));
         } else {
             let scan = scan.get_or_insert_with(|| scan_of(request)).clone();
             let call = PeekCall::Share {

@@ -9,6 +9,7 @@
 //! reached.
 
 use super::unread::ReadColumns;
+use crate::key::KeyRef;
 use crate::pace::SchedulerHandle;
 use crate::pace::is_piece_spent;
 use crate::render::ok_err::Changes;
@@ -19,7 +20,7 @@ use differential_dataflow::operators::join::{Fresh, JoinTactic};
 use differential_dataflow::trace::cursor::{CursorList, cursor_list};
 use differential_dataflow::trace::implementations::BatchContainer;
 use differential_dataflow::trace::{Cursor, Navigable};
-use repr::{Row, RowRef};
+use repr::{Row, RowPacker, RowRef};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -158,6 +159,7 @@ impl JoinTactic<RowBatch, RowBatch, Changes> for Pieces {
             ready: VecDeque::new(),
             crossing: None,
             matched: 0,
+            key: RowPacker::new(),
         })
     }
 }
@@ -274,6 +276,8 @@ struct Walk {
     /// Pairs of the current key that earlier pieces have produced, if it has few but costly
     /// matches.
     matched: usize,
+    /// The columns of the current key.
+    key: RowPacker,
 }
 
 impl Iterator for Walk {
@@ -336,17 +340,18 @@ impl Walk {
                 self.ready.push_back(out);
                 return self.ready.pop_front();
             }
-            let (Some(key), Some(right_key)) = (
+            let (Some(left_key), Some(right_key)) = (
                 left.cursor.get_key(&left.batches),
                 right.cursor.get_key(&right.batches),
             ) else {
                 return (out.effort > 0 || !out.is_empty()).then_some(out);
             };
             out.effort += KEY_EFFORT;
-            match key.cmp(&right_key) {
+            match left_key.cmp(&right_key) {
                 std::cmp::Ordering::Less => left.cursor.seek_key(&left.batches, right_key),
-                std::cmp::Ordering::Greater => right.cursor.seek_key(&right.batches, key),
+                std::cmp::Ordering::Greater => right.cursor.seek_key(&right.batches, left_key),
                 std::cmp::Ordering::Equal => {
+                    let key = left_key.decode(&mut self.key);
                     if !(matching.skip_null_keys && super::has_null(key)) {
                         let mut sides = [
                             (&mut left.cursor, &left.batches, left.meet, &mut lefts),
@@ -359,7 +364,7 @@ impl Walk {
                         }
                         if !Side::load_both(sides, read, &mut out.effort) {
                             let mut crossing =
-                                CrossProduct::new(key, &left.batches, &right.batches);
+                                CrossProduct::new(key, left_key, &left.batches, &right.batches);
                             crossing.load(&lefts, &rights);
                             self.crossing = Some(crossing);
                             continue;
@@ -394,7 +399,7 @@ impl Walk {
                             }
                             self.matched = 0;
                         } else {
-                            let mut crossing = CrossProduct::new(key, &[], &[]);
+                            let mut crossing = CrossProduct::new(key, left_key, &[], &[]);
                             crossing.load(&lefts, &rights);
                             crossing.begin();
                             self.crossing = Some(crossing);
@@ -444,7 +449,7 @@ const ABSENT: usize = usize::MAX;
 impl Edits {
     /// Reserves room for the key's values in these batches: growing a list of a million values
     /// copies it, which would block the worker.
-    fn with_room(key: RowRef<'_>, batches: &[RowBatch]) -> Self {
+    fn with_room(key: KeyRef<'_>, batches: &[RowBatch]) -> Self {
         let of_key = batches.iter().map(|batch| batch.values_of(key));
         let (values, bytes) = of_key.fold((0, 0), |sum, of| (sum.0 + of.0, sum.1 + of.1));
         Edits {
@@ -501,10 +506,10 @@ impl Edits {
 }
 
 impl CrossProduct {
-    /// For a key of these batches.
-    fn new(key: RowRef<'_>, left: &[RowBatch], right: &[RowBatch]) -> Self {
+    /// For a key of these batches, which has these columns.
+    fn new(columns: RowRef<'_>, key: KeyRef<'_>, left: &[RowBatch], right: &[RowBatch]) -> Self {
         CrossProduct {
-            key: key.to_row(),
+            key: columns.to_row(),
             is_loaded: false,
             left: Edits::with_room(key, left),
             right: Edits::with_room(key, right),

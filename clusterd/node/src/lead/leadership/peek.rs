@@ -4,11 +4,13 @@ use super::{Lead, NOT_RUNNING};
 use crate::lead::driver::LeadEvent;
 use crate::lead::error::{LeaderError, LeaderResult};
 use crate::lead::link::Target;
-use crate::lead::local_replica::{peek_for_replica, send_peek};
+use crate::lead::local_replica::{
+    peek_for_replica, peek_with_hold, snapshot_request, take_snapshot,
+};
 use crate::lead::remote_read::{read_of, send_read};
 use crate::lead::shares::peek_processes;
 use crate::lead::{PLACED_WITHIN, PeekRequest, Rows};
-use compute::ReplicaHandle;
+use compute::{ReplicaHandle, Snapshot, Unreadable};
 use controller::{HoldError, Next, PeekAttempt, ReadHold, Route};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -35,6 +37,46 @@ impl Lead {
     pub async fn peek(&self, request: &PeekRequest) -> LeaderResult<Rows> {
         self.wait_for(request.catalog_version).await?;
         self.peek_with_retries(request).await
+    }
+
+    /// Takes a snapshot of a maintained arrangement. `None`: no replica on this node can give one, but
+    /// another may answer a peek.
+    pub async fn snapshot(&self, request: &PeekRequest) -> LeaderResult<Option<Snapshot>> {
+        self.wait_for(request.catalog_version).await?;
+        let mut since = None;
+        loop {
+            let Some((route, handle)) = self.local_replica() else {
+                return Ok(None);
+            };
+            let mut pending = self.begin_peek(request)?;
+            let peek = snapshot_request(pending.id, route.epoch, route.after, request);
+            let timer = self.shared.peek_seconds.start_timer();
+            pending.unanswered = 1;
+            let answer = take_snapshot(&handle, &peek).await;
+            pending.unanswered = 0;
+            drop(pending);
+            timer.observe_duration();
+            let refusal = match answer {
+                Ok(snapshot) => return Ok(Some(snapshot)),
+                Err(Unreadable::Error(error)) => return Err(error.into()),
+                Err(Unreadable::Refused(_)) if self.routes.only().is_none() => return Ok(None),
+                Err(Unreadable::Refused(refusal)) => refusal,
+            };
+            self.check_retry(refusal, request, &mut since)?;
+            self.shared.host.clock.sleep(RETRY_EVERY).await;
+        }
+    }
+
+    /// A replica of one process on this node that can be asked.
+    fn local_replica(&self) -> Option<(Route, ReplicaHandle)> {
+        let routes = self.routes.all();
+        let targets = self.targets.read();
+        routes
+            .into_iter()
+            .find_map(|route| match targets.get(&route.replica)? {
+                Target::Local(handle) => Some((route, handle.clone())),
+                Target::Remote(_) | Target::Processes(..) => None,
+            })
     }
 
     /// Retries until there is an answer or a permanent error.
@@ -124,22 +166,24 @@ impl Lead {
     /// Sends the peek to one replica, and to the others if it is slow or refuses. The first rows or
     /// definite error are the answer; a refusal counts only if all replicas refuse.
     async fn peek_replicas(&self, request: &PeekRequest) -> LeaderResult<PeekResponse> {
-        let hold = self.hold(request.export, request.ts)?;
-        let mut pending = Pending {
-            id: self.shared.peek_id(),
-            hold: Some(hold),
-            lead: self,
-            unanswered: 0,
-        };
+        let mut pending = self.begin_peek(request)?;
         if let Some((route, handle)) = self.only_local_replica() {
             let peek = peek_for_replica(pending.id, route.epoch, route.after, request);
-            let answer = send_peek(&handle, peek);
             pending.unanswered = 1;
-            let answer = answer.await;
+            let answer = peek_with_hold(&self.shared, &handle, peek).await;
             pending.unanswered = 0;
             return Ok(answer);
         }
         Box::pin(self.peek_several_replicas(&mut pending, request)).await
+    }
+
+    fn begin_peek(&self, request: &PeekRequest) -> LeaderResult<Pending<'_>> {
+        Ok(Pending {
+            hold: Some(self.hold(request.export, request.ts)?),
+            id: self.shared.peek_id(),
+            lead: self,
+            unanswered: 0,
+        })
     }
 
     /// The only replica, if it is local and no other one could become faster.
@@ -226,7 +270,8 @@ impl Lead {
         match self.targets.read().get(&replica) {
             Some(Target::Local(handle)) => {
                 let peek = peek_for_replica(id, epoch, after, request);
-                Box::pin(send_peek(handle, peek))
+                let (shared, handle) = (Arc::clone(&self.shared), handle.clone());
+                Box::pin(async move { peek_with_hold(&shared, &handle, peek).await })
             }
             Some(Target::Remote(node)) => {
                 let call = PeekCall::Replica {

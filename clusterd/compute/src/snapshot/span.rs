@@ -1,0 +1,83 @@
+//! A range of keys as bytes, and where it lies in a batch.
+
+use super::Range;
+use super::merge::Run;
+use crate::batch::SortedBatch;
+use crate::key::KeyRef;
+use crate::rows::Prefixed;
+use differential_dataflow::trace::implementations::BatchContainer;
+use repr::{Datum, RowRef};
+use std::ops::Bound;
+
+/// Room for the bounds of most spans.
+const BOUNDS_BYTES: usize = 64;
+
+/// The keys from one string of bytes on, and before another.
+pub struct Span {
+    /// The lower bound, then the upper one.
+    bytes: Vec<u8>,
+    lower_bytes: usize,
+}
+
+impl Span {
+    pub fn new((lower, upper): &Range<'_>) -> Span {
+        let mut bytes = Vec::with_capacity(BOUNDS_BYTES);
+        match lower {
+            Bound::Included(values) => push_before(values, &mut bytes),
+            Bound::Excluded(values) => push_after(values, &mut bytes),
+            Bound::Unbounded => push_before(&[], &mut bytes),
+        }
+        let lower_bytes = bytes.len();
+        match upper {
+            Bound::Included(values) => push_after(values, &mut bytes),
+            Bound::Excluded(values) => push_before(values, &mut bytes),
+            Bound::Unbounded => push_after(&[], &mut bytes),
+        }
+        Span { bytes, lower_bytes }
+    }
+
+    /// The keys whose first columns equal these values.
+    pub fn equal(values: &[Datum<'_>]) -> Span {
+        Span::new(&(Bound::Included(values), Bound::Included(values)))
+    }
+
+    /// The one key whose columns are identical to these.
+    pub fn identical(columns: RowRef<'_>) -> Span {
+        let mut bytes = Vec::with_capacity(BOUNDS_BYTES);
+        let lower_bytes = KeyRef::encode(columns, &mut bytes).as_bytes().len();
+        bytes.extend_from_within(..);
+        bytes.push(0);
+        Span { bytes, lower_bytes }
+    }
+
+    /// `None` if the batch has no key in the span.
+    pub fn run_in<'a>(&self, batch: &'a SortedBatch) -> Option<Run<'a>> {
+        let (lower, upper) = self.bytes.split_at(self.lower_bytes);
+        let keys = &batch.keys;
+        let start = keys.search(0..keys.len(), Prefixed::new(lower));
+        let end = keys.seek(start..keys.len(), Prefixed::new(upper));
+        Run::of_keys(batch, start..end)
+    }
+}
+
+/// Appends a bound that only the keys with lesser first columns are less than.
+fn push_before(values: &[Datum<'_>], out: &mut Vec<u8>) {
+    values.iter().for_each(|value| sort_key::push(*value, out));
+}
+
+/// Appends a bound that only the keys with lesser or equal first columns are less than.
+///
+/// To append `0xFF` would not do, because packed columns may follow the sort keys. So the last byte
+/// that can be incremented is.
+fn push_after(values: &[Datum<'_>], out: &mut Vec<u8>) {
+    let start = out.len();
+    push_before(values, out);
+    match out[start..].iter().rposition(|byte| *byte < u8::MAX) {
+        Some(last) => {
+            out.truncate(start + last + 1);
+            out[start + last] += 1;
+        }
+        // There are no values, and no key starts with this byte.
+        None => out.push(u8::MAX),
+    }
+}
