@@ -1,4 +1,4 @@
-//! Predicates that describe which rows of a table a transaction has read.
+//! Predicates that describe which rows of a table a transaction has read, or a partial index has.
 //!
 //! A commit checks that no row which satisfies one was inserted or deleted since the read
 //! (precision locking, checked optimistically). An update is a deletion and an insertion, so this

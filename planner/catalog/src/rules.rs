@@ -5,6 +5,7 @@
 //! applies them. To be sure that every writer knows them, a change of the rules raises the version
 //! of the table, and of every table that a changed foreign key refers to.
 
+use super::predicate::Predicate;
 use super::source::UpstreamTable;
 use imbl::{OrdMap, OrdSet};
 use repr::GlobalId;
@@ -18,7 +19,8 @@ pub enum Rule {
     Check(CheckRule),
     Generated(GeneratedColumn),
     ForeignKey(ForeignKey),
-    /// The WHERE clause of an index. The index holds all rows, so this changes no answer.
+    /// The WHERE clause of an index. Its arrangement holds all rows, and its tree those that pass
+    /// [`Attribute::Filter`].
     IndexPredicate {
         index: GlobalId,
         sql: String,
@@ -34,7 +36,7 @@ pub enum Rule {
         index: GlobalId,
         options: Vec<u8>,
     },
-    /// A declared attribute of a part of the table, for introspection. It affects no query result.
+    /// An attribute of a part of the table. It affects no query result.
     Declared(DeclaredAttribute),
 }
 
@@ -67,6 +69,9 @@ pub enum Attribute {
     /// The table has the rows of another system. Only its source writes it. From feature
     /// level 1 on.
     Upstream(UpstreamTable),
+    /// A condition that the WHERE clause of an index implies, in the form that the table engine
+    /// evaluates. From feature level 3 on.
+    Filter(Predicate),
 }
 
 /// A CHECK constraint.
@@ -197,6 +202,10 @@ impl Rule {
             Rule::Check(CheckRule { sql, .. })
             | Rule::Generated(GeneratedColumn { sql, .. })
             | Rule::IndexPredicate { sql, .. } => sql.len(),
+            Rule::Declared(DeclaredAttribute {
+                with: Attribute::Filter(filter),
+                ..
+            }) => filter.comparisons().map(|c| c.value.byte_len() + 8).sum(),
             Rule::ForeignKey(_)
             | Rule::Domain { .. }
             | Rule::IndexOrder { .. }
@@ -259,6 +268,32 @@ impl Rules {
                 with: Attribute::Upstream(upstream),
                 ..
             }) => Some(upstream),
+            _ => None,
+        })
+    }
+
+    /// Whether an index of a table was declared with `USING gin`.
+    pub fn is_gin(&self, table: GlobalId, index: GlobalId) -> bool {
+        self.index_attributes(table, index)
+            .any(|with| matches!(with, Attribute::Method(method) if method == "gin"))
+    }
+
+    /// The [filter](Attribute::Filter) of an index of a table.
+    pub fn filter_of(&self, table: GlobalId, index: GlobalId) -> Option<&Predicate> {
+        self.index_attributes(table, index)
+            .find_map(|with| match with {
+                Attribute::Filter(filter) => Some(filter),
+                _ => None,
+            })
+    }
+
+    fn index_attributes(
+        &self,
+        table: GlobalId,
+        index: GlobalId,
+    ) -> impl Iterator<Item = &Attribute> {
+        self.of(table).iter().filter_map(move |rule| match rule {
+            Rule::Declared(declared) if declared.part == Part::Index(index) => Some(&declared.with),
             _ => None,
         })
     }

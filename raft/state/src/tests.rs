@@ -6,6 +6,7 @@ mod backups;
 mod build;
 mod connectors;
 mod golden;
+mod indexes;
 mod model;
 mod order;
 mod predicates;

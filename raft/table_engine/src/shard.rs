@@ -11,15 +11,18 @@ mod changes;
 mod cursor;
 mod forest;
 mod index;
+mod index_cache;
 mod keys;
 mod layout;
 mod merge;
 mod order;
 mod overlay;
 mod pieces;
+mod postings;
 mod rekey;
 mod staged;
 mod stored;
+mod terms;
 mod thresholds;
 mod tree_key;
 
@@ -41,10 +44,15 @@ pub(crate) use order::Ordered;
 pub use order::{KeepRunning, Range};
 pub use overlay::RebaseError;
 pub(crate) use pieces::BatchPieces;
+pub(crate) use postings::InvertedBatches;
 pub use rekey::Uniqueness;
 pub use stored::{Seal, StoreHandle, Stored, StoredHeader};
+#[cfg(test)]
+pub(crate) use terms::OVERSIZED;
+pub use terms::Search;
+pub(crate) use terms::{Term, Terms};
 pub use thresholds::Thresholds;
-pub(crate) use tree_key::{Projection, encode_values};
+pub(crate) use tree_key::{EntryBuffers, Projection, ROW_KEY_BYTES_MAX, encode_values};
 pub use tree_key::{RowSplits, TreeKey};
 
 /// Counted for each row in addition to its packed bytes.

@@ -3,11 +3,15 @@
 //! `State::apply` never uses this reader. A shard without parts is read straight from its batches.
 
 mod build;
+mod definition;
 mod index;
+mod inverted;
 mod load;
 mod rows;
 mod segment;
 mod tail;
+#[cfg(test)]
+mod tests;
 mod validate;
 
 use std::sync::Arc;
@@ -17,6 +21,7 @@ use repr::{Diff, Row, RowPacker, RowRef, SqlError, SqlState, Timestamp};
 
 pub(crate) use build::ForestWriter;
 pub use build::{DerivedRuns, conform};
+pub use definition::{SPARSE_TREES_LEVEL, TableIndex};
 pub use index::IndexReader;
 pub use load::LoadWriter;
 pub use rows::{Pieces, RowCursor};
@@ -24,6 +29,7 @@ pub use segment::{Segment, SegmentCursor};
 pub(crate) use tail::SortedTails;
 pub use validate::{Validation, Violation};
 
+pub use crate::shard::Search;
 use crate::shard::{Projection, Shard, TreeKey, encode_values};
 
 /// A reader of one shard. The caller has checked that the requested times are readable.
@@ -235,7 +241,9 @@ impl TreeReader {
     ) -> Result<Vec<(Vec<u8>, Diff)>> {
         let mut rows = self.values(row_key, ts)?;
         if rows.len() > 1 {
-            rows.retain(|(row, _)| !as_row(row).is_ok_and(|row| tree.of_row(row) != key));
+            rows.retain(|(row, _)| {
+                !as_row(row).is_ok_and(|row| !tree.includes(row) || tree.of_row(row) != key)
+            });
         }
         Ok(rows)
     }

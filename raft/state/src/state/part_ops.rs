@@ -1,5 +1,6 @@
 //! Applies seals, flushes and merges. Their results are checked by their sums, without reading them.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use catalog::session::Gateway;
 use parts::{Part, Run, Store, Sums};
 use repr::{Level, ShardId};
 use table_engine::shard::{Forest, Shard, StoreHandle, TreeKey};
-use table_engine::table::LoadWriter;
+use table_engine::table::{LoadWriter, TableIndex};
 
 use super::State;
 use crate::Outcome;
@@ -59,9 +60,9 @@ impl State {
     }
 
     /// The trees that a table should have: its rows, its other keys, and the indexes and foreign keys
-    /// whose columns no other tree starts with.
+    /// that no other tree serves.
     pub fn wanted_trees(&self, shard: &Shard) -> Vec<TreeKey> {
-        let (mut keys, mut orders) = (vec![TreeKey::Hashed], vec![]);
+        let (mut keys, mut indexes) = (vec![TreeKey::Hashed], vec![]);
         if let Some(item) = self
             .catalog
             .items
@@ -77,28 +78,23 @@ impl State {
             {
                 keys[0] = primary.tree_key().clone();
             }
-            orders.extend(
-                self.catalog.indexes_on(item.id).map(|(_, index)| {
-                    Vec::from_iter(index.keys.iter().map_while(|key| key.column))
-                }),
-            );
-            orders.extend(
-                self.catalog
-                    .rules
-                    .foreign_keys(item.id)
-                    .map(|key| key.columns.clone()),
-            );
+            let declared = self.catalog.indexes_on(item.id);
+            indexes
+                .extend(declared.flat_map(|(item, _)| TableIndex::all_of(&self.catalog, item.id)));
+            let foreign_keys = self.catalog.rules.foreign_keys(item.id);
+            indexes.extend(foreign_keys.map(|key| TableIndex::ordered_by(&key.columns)));
         }
         for space in shard.key_spaces() {
             if !keys.contains(space.tree_key()) {
                 keys.push(space.tree_key().clone());
             }
         }
-        orders.sort_unstable_by(|a, b| b.cmp(a));
-        for columns in orders.iter().filter(|columns| !columns.is_empty()) {
-            let order = TreeKey::ordered_by(columns, shard.layout());
-            if !keys.iter().any(|key| key.starts_with(&order)) {
-                keys.push(order);
+        let mut wanted = Vec::from_iter(indexes.iter().map(|index| index.tree_key(shard.layout())));
+        // A key comes before those that it starts with, so that its tree serves them.
+        wanted.sort_by_cached_key(|key| Reverse(key.columns()));
+        for index in wanted {
+            if !keys.iter().any(|key| key.starts_with(&index)) {
+                keys.push(index);
             }
         }
         keys

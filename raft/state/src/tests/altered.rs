@@ -246,11 +246,17 @@ fn rows_from_before_a_column_have_its_value() {
         shard.lookup(0, ints(&[Some(5), Some(7)]).as_ref(), now, |row, _| {
             found.push(row.to_row());
         });
-        let ordered = shard.ordered(&[2, 0], now, &|| true).expect("it waits");
-        ordered.find(&[Datum::Int32(8)], |row, _| {
-            found.push(row.to_row());
-            true
-        });
+        let ordered = shard
+            .table()
+            .ordered(&[2, 0], now, &|| true)
+            .unwrap()
+            .expect("it waits");
+        ordered
+            .find(&[Datum::Int32(8)], |row, _| {
+                found.push(row.to_row());
+                true
+            })
+            .unwrap();
         assert_eq!(found, [whole(5, 7), whole(31, 8)]);
         log.restore();
     }

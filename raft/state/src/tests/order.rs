@@ -29,15 +29,19 @@ fn old_versions_are_neither_counted_nor_returned() {
         let ordered = state
             .shard(BAG)
             .unwrap()
+            .table()
             .ordered(&[0], ts, &|| true)
+            .unwrap()
             .unwrap();
-        assert!(ordered.estimate(&all).abs_diff(rows) < 50, "{ts}");
+        assert!(ordered.estimate(&all).unwrap().abs_diff(rows) < 50, "{ts}");
         for backwards in [false, true] {
             let mut found = 0;
-            ordered.scan(&all, backwards, &|| true, |_, _| {
-                found += 1;
-                true
-            });
+            ordered
+                .scan(&all, backwards, &|| true, |_, _| {
+                    found += 1;
+                    true
+                })
+                .unwrap();
             assert_eq!(found, rows);
         }
     }

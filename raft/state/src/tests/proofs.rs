@@ -11,6 +11,7 @@ use parts::{Compaction, MemoryStore, Part, Run, Store};
 use repr::{Datum, Diff, NodeId, Row, ShardId, Timestamp};
 use table_engine::shard::Shard;
 use table_engine::shard::TreeKey;
+use table_engine::table::TableIndex;
 
 use super::build::*;
 use crate::command::{Check, Holders, Load, PartOp, Write};
@@ -44,6 +45,19 @@ fn rows(shard: &Shard, ts: Timestamp) -> Vec<(Row, Diff)> {
         .unwrap();
     rows.sort();
     rows
+}
+
+/// The rows with a < 10, by b.
+fn partial() -> TableIndex {
+    let clauses = vec![vec![Comparison {
+        column: 0,
+        operator: Operator::Less,
+        value: key(10),
+    }]];
+    TableIndex::Ordered {
+        columns: vec![1],
+        filter: Some(Predicate { clauses }),
+    }
 }
 
 fn snapshot(state: &State) -> Vec<u8> {
@@ -175,6 +189,7 @@ impl Twins {
                 ];
                 keys.rotate_left(self.below(3));
                 keys.truncate(1 + self.below(3));
+                keys.extend((self.below(2) == 0).then(|| partial().tree_key(table.layout())));
                 let built = table.table().write_trees(&keys).unwrap();
                 table.table().forget_derived(true);
                 self.propose(
@@ -376,6 +391,12 @@ impl Twins {
                     see,
                 )
                 .unwrap();
+            let partial = table.index(&partial(), ts, &|| true).unwrap().unwrap();
+            let see = |row: repr::RowRef<'_>, diff| {
+                found.push((("partial", row.to_row(), ts), diff));
+                true
+            };
+            partial.find(&[], see).unwrap();
             let pieces = table.pieces(ts).unwrap();
             let mut see =
                 |row: repr::RowRef<'_>, diff| found.push((("all", row.to_row(), ts), diff));

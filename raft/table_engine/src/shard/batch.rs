@@ -5,9 +5,12 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use repr::{Diff, RowRef, Timestamp};
 
+use super::Layout;
 use super::index::KeyIndex;
+use super::index_cache::IndexCache;
 use super::keys::{KeyList, KeySpace, hash_key};
-use super::order::SortOrderCache;
+use super::order::Order;
+use super::postings::Postings;
 use crate::table::SortedTails;
 
 /// Updates (row, time, diff) sorted by row and then time, and consolidated: each (row, time) occurs
@@ -56,7 +59,8 @@ struct Contents {
     deletes: bool,
     /// Indexes for keys that the table is about to get.
     prepared: Mutex<Vec<(KeySpace, LazyIndex)>>,
-    orders: SortOrderCache,
+    orders: IndexCache<Order>,
+    postings: IndexCache<Postings>,
     /// Rows whose count in this batch is negative at some time, because the batch deletes copies
     /// that are in other batches.
     falls: OnceLock<Box<[u32]>>,
@@ -134,12 +138,27 @@ impl Batch {
                 .filter_map(|index| index.get())
                 .map(KeyIndex::heap_bytes)
                 .sum::<usize>()
-            + self.contents.orders.heap_bytes()
+            + self.contents.orders.heap_bytes(Order::heap_bytes)
+            + self.contents.postings.heap_bytes(Postings::heap_bytes)
             + self.sorted.heap_bytes()
     }
 
-    pub(super) fn orders(&self) -> &SortOrderCache {
+    pub(super) fn orders(&self) -> &IndexCache<Order> {
         &self.contents.orders
+    }
+
+    pub(super) fn postings(&self) -> &IndexCache<Postings> {
+        &self.contents.postings
+    }
+
+    /// Builds the orders and inverted indexes that queries have used on the merged batches.
+    pub(super) fn index_like(&self, layout: &Layout, merged: &[Arc<Batch>]) {
+        let orders = merged.iter().map(|batch| batch.orders());
+        let sort = |key: &_| Order::new(self, layout, key, &|| true);
+        self.orders().build_like(orders, sort);
+        let postings = merged.iter().map(|batch| batch.postings());
+        let invert = |key: &_| Postings::new(self, key, &|| true);
+        self.postings().build_like(postings, invert);
     }
 
     /// The approximate size in a snapshot: the rows and their lengths, and a time and a difference
@@ -531,7 +550,8 @@ impl BatchBuilder {
             deletes: self.diffs.iter().any(|diff| *diff < 0),
             diffs: Values::from_vec(self.diffs),
             prepared: Mutex::default(),
-            orders: SortOrderCache::default(),
+            orders: IndexCache::default(),
+            postings: IndexCache::default(),
             falls: OnceLock::new(),
         };
         let mut batch = Batch {

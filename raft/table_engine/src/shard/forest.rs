@@ -86,10 +86,11 @@ impl Forest {
         self.trees.first().map(Tree::sums).unwrap_or_default()
     }
 
-    /// Whether all trees count the same number of rows.
+    /// Whether all trees that have an entry for each row count the same number of rows.
     pub fn is_consistent(&self) -> bool {
         let rows = self.sums().count;
-        self.trees.iter().all(|tree| tree.sums().count == rows)
+        let mut complete = self.trees.iter().filter(|tree| !tree.key.is_sparse());
+        !self.row_key().is_sparse() && complete.all(|tree| tree.sums().count == rows)
     }
 
     /// Whether `more` has all trees of this one.

@@ -97,7 +97,7 @@ impl MergeJob {
         };
         output.retain(|batch| batch.updates() > 0);
         for batch in &output {
-            batch.order_like(&self.layout, self.inputs.iter().map(|input| &**input));
+            batch.index_like(&self.layout, &self.inputs);
         }
         MergeDone {
             staged_by: self.staged_by,
@@ -229,8 +229,8 @@ impl Shard {
     /// the larger result, they would soon have it copied again.
     fn full_tier(&self) -> Option<std::ops::Range<usize>> {
         let settled = self.settled()?;
-        let is_unordered = |batch: &Arc<Batch>| batch.orders().is_empty();
-        let width = if self.is_appended_to() && self.mergeable().iter().all(is_unordered) {
+        let is_unindexed = |b: &Arc<Batch>| b.orders().is_empty() && b.postings().is_empty();
+        let width = if self.is_appended_to() && self.mergeable().iter().all(is_unindexed) {
             self.thresholds.wide_tier_batches
         } else {
             TIER_BATCHES
@@ -374,7 +374,7 @@ mod tests {
             shard
         };
         let indexed = waiting();
-        indexed.ordered(&[0], 1, &|| true).unwrap();
+        indexed.table().ordered(&[0], 1, &|| true).unwrap();
         assert_eq!(next_inputs(&indexed), TIER_BATCHES);
 
         let mut deleted = waiting();

@@ -1,20 +1,18 @@
 //! Rows in SQL order by some columns.
 //!
 //! A batch stores its rows sorted by their bytes. The first query that needs the order of an index
-//! sorts the row numbers. The result is stored with the batch, and a merge creates it for its
-//! output as well. Nodes may have different ones, because they do not affect the contents.
+//! sorts the row numbers, which the batch then [keeps](super::index_cache). The order of a partial
+//! index has only the rows that pass its filter. All updates of a row pass or fail together.
 
 use std::cmp::Ordering;
 use std::ops::Bound;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::Arc;
 
 use repr::{Datum, Diff, RowPacker, RowRef, Timestamp, order_prefix, prefix_is_exact};
 
-use super::Layout;
-use super::Shard;
 use super::batch::Batch;
+use super::tree_key::KeyColumn;
+use super::{Layout, Shard, TreeKey};
 
 /// Larger batches are sorted in parts, and sorting stops between parts if the query no longer
 /// waits.
@@ -22,99 +20,39 @@ const SORTED_AT_ONCE: usize = 1 << 17;
 /// Number of these parts.
 const SORTED_PARTS: usize = 256;
 /// Number of rows processed between two calls of a [`KeepRunning`].
-const CHECK_ROWS: usize = 1 << 14;
+pub(super) const CHECK_ROWS: usize = 1 << 14;
 
 /// Returns whether the query still waits for the result.
 pub type KeepRunning<'a> = &'a dyn Fn() -> bool;
 
-/// The orders of a batch that queries have requested.
-#[derive(Debug, Default)]
-pub(super) struct SortOrderCache(Mutex<Vec<Arc<LazyOrder>>>);
-
-#[derive(Debug)]
-struct LazyOrder {
-    columns: Vec<usize>,
-    order: OnceLock<Order>,
-    /// Held while the rows are being sorted.
-    making: Mutex<()>,
-    /// Whether a query has used it.
-    used: AtomicBool,
-}
-
 /// The rows of one batch in the order of some columns.
 #[derive(Debug)]
-struct Order {
+pub(super) struct Order {
     /// The sort prefix of each row's value in the first column, in the same order as `rows`.
     prefixes: Box<[u64]>,
     /// The sorted row numbers.
     rows: Box<[u32]>,
 }
 
-impl SortOrderCache {
-    fn get(&self, columns: &[usize]) -> Arc<LazyOrder> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(found) = all.iter().find(|lazy| lazy.columns == columns) {
-            return Arc::clone(found);
-        }
-        let lazy = Arc::new(LazyOrder {
-            columns: columns.to_vec(),
-            order: OnceLock::new(),
-            making: Mutex::new(()),
-            used: AtomicBool::new(false),
-        });
-        all.push(Arc::clone(&lazy));
-        lazy
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.is_empty()
-    }
-
-    /// The columns of the orders that queries have used.
-    fn used(&self) -> Vec<Vec<usize>> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let used = all.iter().filter(|lazy| lazy.used.load(Relaxed));
-        used.map(|lazy| lazy.columns.clone()).collect()
-    }
-
-    pub fn heap_bytes(&self) -> usize {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let made = all.iter().filter_map(|lazy| lazy.order.get());
-        made.map(|order| size_of_val(&*order.prefixes) + size_of_val(&*order.rows))
-            .sum()
-    }
-}
-
-impl LazyOrder {
-    /// Sorts the rows unless that was already done. Returns false if the query no longer waits.
-    fn make(&self, batch: &Batch, layout: &Layout, go_on: KeepRunning<'_>) -> bool {
-        if self.order.get().is_some() {
-            return true;
-        }
-        let _making = self.making.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.order.get().is_some() {
-            return true;
-        }
-        let order = Order::new(batch, layout, &self.columns, go_on);
-        order.is_some_and(|order| self.order.set(order).is_ok())
-    }
-}
-
 impl Order {
-    fn new(
+    /// Returns `None` if the query no longer waits.
+    pub fn new(
         batch: &Batch,
         layout: &Layout,
-        columns: &[usize],
+        key: &TreeKey,
         go_on: KeepRunning<'_>,
     ) -> Option<Order> {
-        let first = |row: u32| layout.column(batch.row(row as usize), columns[0]);
-        let mut sorted: Vec<(u64, u32)> = Vec::with_capacity(batch.rows());
+        let (columns, mut buffer) = (key.key_columns(), vec![]);
+        let first = |row: u32| columns[0].value(batch.row(row as usize));
+        let capacity = if key.is_sparse() { 0 } else { batch.rows() };
+        let mut sorted: Vec<(u64, u32)> = Vec::with_capacity(capacity);
         for row in 0..batch.rows() {
             if row.is_multiple_of(CHECK_ROWS) && !go_on() {
                 return None;
             }
-            sorted.push((order_prefix(first(row as u32)), row as u32));
+            if key.includes(batch.row(row)) {
+                sorted.push((sort_prefix(first(row as u32), &mut buffer), row as u32));
+            }
         }
         let is_exact =
             |row: u32| columns.len() == 1 && layout.has_one_type() && prefix_is_exact(first(row));
@@ -124,7 +62,7 @@ impl Order {
                     Ordering::Equal
                 } else {
                     let (l, r) = (batch.row(*l as usize), batch.row(*r as usize));
-                    compare_columns(layout, columns, l, r)
+                    compare_columns(columns, l, r)
                 };
                 order.then(l.cmp(r))
             })
@@ -149,6 +87,33 @@ impl Order {
             rows: rows.into(),
         })
     }
+
+    pub fn heap_bytes(&self) -> usize {
+        size_of_val(&*self.prefixes) + size_of_val(&*self.rows)
+    }
+}
+
+/// Like [`order_prefix`], which is the same for all values of some scalar types. These get the first
+/// bytes of their sort keys.
+#[inline]
+fn sort_prefix(value: Datum<'_>, buffer: &mut Vec<u8>) -> u64 {
+    let needs_encoding = matches!(
+        value,
+        Datum::Float32(_)
+            | Datum::Float64(_)
+            | Datum::Numeric(_)
+            | Datum::Decimal(_)
+            | Datum::Interval(_)
+            | Datum::Inet(_)
+            | Datum::TimeTz(_)
+            | Datum::Citext(_)
+    );
+    if !needs_encoding {
+        return order_prefix(value);
+    }
+    buffer.clear();
+    sort_key::push(value, buffer);
+    order_prefix(Datum::Bytes(buffer))
 }
 
 /// Divides the entries into parts, the smallest prefixes first. Each part still has to be sorted.
@@ -178,15 +143,9 @@ fn divide(entries: &mut Vec<(u64, u32)>) -> Vec<usize> {
     lengths
 }
 
-fn compare_columns(
-    layout: &Layout,
-    columns: &[usize],
-    left: RowRef<'_>,
-    right: RowRef<'_>,
-) -> Ordering {
-    let value = |row, column: &usize| layout.column(row, *column);
+fn compare_columns(columns: &[KeyColumn], left: RowRef<'_>, right: RowRef<'_>) -> Ordering {
     let columns = columns.iter();
-    let mut orders = columns.map(|column| value(left, column).cmp(&value(right, column)));
+    let mut orders = columns.map(|column| column.value(left).cmp(&column.value(right)));
     orders
         .find(|order| order.is_ne())
         .unwrap_or(Ordering::Equal)
@@ -195,63 +154,74 @@ fn compare_columns(
 /// One batch in the requested order.
 struct Run {
     batch: Arc<Batch>,
-    lazy: Arc<LazyOrder>,
-    layout: Layout,
+    order: Arc<Order>,
+    key: TreeKey,
+    /// See [`Layout::has_one_type`].
+    has_one_type: bool,
 }
 
 impl Run {
-    fn order(&self) -> &Order {
-        let order = self.lazy.order.get();
-        order.expect("the batch was sorted before it was read")
-    }
-
     fn row(&self, at: usize) -> usize {
-        self.order().rows[at] as usize
+        self.order.rows[at] as usize
     }
 
     /// Compares the first columns of the row at position `at` with a key.
     fn compare(&self, at: usize, key: &Key<'_>) -> Ordering {
-        let prefix = self.order().prefixes[at];
-        prefix.cmp(&key.prefix).then_with(|| {
-            let skipped = usize::from(key.is_exact && self.layout.has_one_type());
+        if key.values.is_empty() {
+            return Ordering::Equal;
+        }
+        self.order.prefixes[at].cmp(&key.prefix).then_with(|| {
+            let skipped = usize::from(key.is_exact && self.has_one_type);
             let row = self.batch.row(self.row(at));
-            let columns = self.lazy.columns.iter().zip(key.values).skip(skipped);
-            let value_of = |column: &usize| self.layout.column(row, *column);
-            let mut orders = columns.map(|(column, value)| value_of(column).cmp(value));
+            let columns = self.key.key_columns().iter().zip(key.values).skip(skipped);
+            let mut orders = columns.map(|(column, value)| column.value(row).cmp(value));
             orders
                 .find(|order| order.is_ne())
                 .unwrap_or(Ordering::Equal)
         })
     }
 
-    /// The first position whose row is not less than the key or, with `greater`, is greater.
-    fn first(&self, key: &Key<'_>, greater: bool) -> usize {
-        let (mut low, mut high) = (0, self.order().rows.len());
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.compare(middle, key) {
-                Ordering::Less => low = middle + 1,
-                Ordering::Equal if greater => low = middle + 1,
-                Ordering::Equal | Ordering::Greater => high = middle,
-            }
-        }
-        low
-    }
-
     /// The positions between two keys.
-    fn between(&self, (from, to): &Range<'_>) -> std::ops::Range<usize> {
-        let first = match from {
-            Bound::Included(key) => self.first(&Key::new(key), false),
-            Bound::Excluded(key) => self.first(&Key::new(key), true),
-            Bound::Unbounded => 0,
+    fn between(&self, (from, to): &Bounds<'_>) -> std::ops::Range<usize> {
+        let is_before = |at| match from {
+            Bound::Included(key) => self.compare(at, key).is_lt(),
+            Bound::Excluded(key) => self.compare(at, key).is_le(),
+            Bound::Unbounded => false,
         };
-        let last = match to {
-            Bound::Included(key) => self.first(&Key::new(key), true),
-            Bound::Excluded(key) => self.first(&Key::new(key), false),
-            Bound::Unbounded => self.order().rows.len(),
+        let is_within = |at| match to {
+            Bound::Included(key) => self.compare(at, key).is_le(),
+            Bound::Excluded(key) => self.compare(at, key).is_lt(),
+            Bound::Unbounded => true,
         };
-        first..last.max(first)
+        let len = self.order.rows.len();
+        let first = partition_point(0..len, is_before);
+        // Most ranges are short, so the search for the end takes growing steps from the start.
+        let mut step = 1;
+        while first + step <= len && is_within(first + step - 1) {
+            step *= 2;
+        }
+        first..partition_point(first + step / 2..len.min(first + step - 1), is_within)
     }
+}
+
+/// The first position for which `holds` is false.
+fn partition_point(positions: std::ops::Range<usize>, holds: impl Fn(usize) -> bool) -> usize {
+    let (mut low, mut high) = (positions.start, positions.end);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        if holds(middle) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    low
+}
+
+type Bounds<'a> = (Bound<Key<'a>>, Bound<Key<'a>>);
+
+fn bounds<'a>((from, to): &Range<'a>) -> Bounds<'a> {
+    (from.map(Key::new), to.map(Key::new))
 }
 
 /// Values for the first columns.
@@ -265,7 +235,7 @@ struct Key<'a> {
 impl<'a> Key<'a> {
     fn new(values: &'a [Datum<'a>]) -> Key<'a> {
         let first = values.first().copied().unwrap_or(Datum::Null);
-        let prefix = order_prefix(first);
+        let prefix = sort_prefix(first, &mut vec![]);
         Key {
             values,
             prefix,
@@ -279,7 +249,7 @@ pub type Range<'a> = (Bound<&'a [Datum<'a>]>, Bound<&'a [Datum<'a>]>);
 
 /// The rows of a shard at one time, in SQL order by some columns, with NULLs last. It owns the data
 /// that it reads.
-pub struct Ordered {
+pub(crate) struct Ordered {
     ts: Timestamp,
     runs: Vec<Run>,
     layout: Layout,
@@ -287,31 +257,28 @@ pub struct Ordered {
 
 impl Shard {
     /// How many rows [`Shard::ordered`] would have to sort first.
-    pub(crate) fn unsorted_rows(&self, columns: &[usize]) -> usize {
-        let unsorted = self
-            .live()
-            .iter()
-            .filter(|batch| batch.orders().get(columns).order.get().is_none());
+    pub(crate) fn unsorted_rows(&self, key: &TreeKey) -> usize {
+        let unsorted = self.live().iter().filter(|batch| !batch.orders().has(key));
         unsorted.map(|batch| batch.rows()).sum()
     }
 
-    /// The rows at `ts`, sorted by these columns, of which there must be at least one. The first
-    /// use sorts the rows. Returns `None` if the query no longer waits.
-    pub fn ordered(
+    /// The rows at `ts`, sorted by the key, which must have at least one column. The first use sorts
+    /// the rows. Returns `None` if the query no longer waits.
+    pub(crate) fn ordered(
         &self,
-        columns: &[usize],
+        key: &TreeKey,
         ts: Timestamp,
         go_on: KeepRunning<'_>,
     ) -> Option<Ordered> {
-        assert!(!columns.is_empty(), "an order has columns");
+        assert!(!key.key_columns().is_empty(), "an order has columns");
         let visible = |batch: &&Arc<Batch>| batch.time_min() <= ts && !batch.has_ended(ts);
         let runs = self.batches().iter().filter(visible).map(|batch| {
-            let lazy = batch.orders().get(columns);
-            lazy.used.store(true, Relaxed);
-            lazy.make(batch, &self.layout, go_on).then(|| Run {
-                lazy,
+            let sort = || Order::new(batch, &self.layout, key, go_on);
+            Some(Run {
+                order: batch.orders().get(key, sort)?,
                 batch: Arc::clone(batch),
-                layout: self.layout.clone(),
+                key: key.clone(),
+                has_one_type: self.layout.has_one_type(),
             })
         });
         let runs = runs.collect::<Option<_>>()?;
@@ -330,47 +297,21 @@ impl Ordered {
     /// About how many rows lie between two keys; 0 only if there is none. It leaves out old versions,
     /// of which a range that is often updated has many.
     pub fn estimate(&self, range: &Range<'_>) -> usize {
+        let bounds = bounds(range);
         let of_run = |run: &Run| {
-            let places = run.between(range);
+            let places = run.between(&bounds);
             if places.len() <= 2 * SAMPLED_ROWS {
                 return places.len();
             }
             let sample = places.clone().step_by(places.len() / SAMPLED_ROWS);
-            let visible = sample.clone().filter(|at| self.visible(run, *at).is_some());
+            let visible = sample.clone().filter(|at| self.is_visible(run, *at));
             places.len() * (visible.count() + 1) / (sample.len() + 1)
         };
         self.runs.iter().map(of_run).sum()
     }
 
-    /// Calls `see` with the rows that have these values in the first columns, until it returns
-    /// false.
-    pub fn find(&self, values: &[Datum<'_>], mut see: impl FnMut(RowRef<'_>, Diff) -> bool) {
-        let key = Key::new(values);
-        let mut found: Vec<(RowRef<'_>, Diff)> = vec![];
-        let mut runs = 0;
-        for run in &self.runs {
-            let first = run.first(&key, false);
-            let places = first..run.order().rows.len();
-            let equal = places.take_while(|at| run.compare(*at, &key).is_eq());
-            let before = found.len();
-            found.extend(equal.filter_map(|at| self.visible(run, at)));
-            runs += usize::from(found.len() > before);
-        }
-        if runs > 1 {
-            parts::consolidate(&mut found);
-        }
-        let mut buffer = RowPacker::new();
-        for (row, diff) in found {
-            if !see(self.layout.whole(row, &mut buffer), diff) {
-                return;
-            }
-        }
-    }
-
-    fn visible<'a>(&'a self, run: &'a Run, at: usize) -> Option<(RowRef<'a>, Diff)> {
-        let row = run.row(at);
-        let diff = run.batch.count_at(row, self.ts);
-        (diff != 0).then(|| (run.batch.row(row), diff))
+    fn is_visible(&self, run: &Run, at: usize) -> bool {
+        run.batch.count_at(run.row(at), self.ts) != 0
     }
 
     /// Calls `see` with the rows between two keys, in ascending or descending order. Rows with
@@ -399,21 +340,17 @@ impl Ordered {
         };
         // Old versions are passed without comparing them with the other runs.
         let pass_invisible = |run: &Run, places: &mut std::ops::Range<usize>| {
-            while places.start < places.end
-                && run.batch.count_at(run.row(next(places)), self.ts) == 0
-            {
+            while places.start < places.end && !self.is_visible(run, next(places)) {
                 pass(places);
             }
         };
-        let mut left: Vec<_> = self
-            .runs
-            .iter()
-            .map(|run| (run, run.between(range)))
-            .collect();
-        left.retain_mut(|(run, places)| {
-            pass_invisible(run, places);
-            places.start < places.end
+        let bounds = bounds(range);
+        let with_rows = self.runs.iter().filter_map(|run| {
+            let mut places = run.between(&bounds);
+            pass_invisible(run, &mut places);
+            (places.start < places.end).then_some((run, places))
         });
+        let mut left: Vec<_> = with_rows.collect();
         let (mut passed, mut buffer) = (0usize, RowPacker::new());
         while !left.is_empty() {
             passed += 1;
@@ -453,21 +390,9 @@ impl Ordered {
 
 /// Compares two rows by the columns of the order, and then by their bytes.
 fn compare(left: &Run, l: usize, right: &Run, r: usize) -> Ordering {
-    let (first, second) = (left.order().prefixes[l], right.order().prefixes[r]);
+    let (first, second) = (left.order.prefixes[l], right.order.prefixes[r]);
     first.cmp(&second).then_with(|| {
         let (l, r) = (left.batch.row(left.row(l)), right.batch.row(right.row(r)));
-        compare_columns(&left.layout, &left.lazy.columns, l, r).then_with(|| l.cmp(&r))
+        compare_columns(left.key.key_columns(), l, r).then_with(|| l.cmp(&r))
     })
-}
-
-impl Batch {
-    /// Sorts the rows in every order that queries have used on the merged batches, because they are
-    /// likely to use it again.
-    pub(super) fn order_like<'a>(&self, layout: &Layout, merged: impl Iterator<Item = &'a Batch>) {
-        let used = merged.flat_map(|batch| batch.orders().used());
-        let wanted: std::collections::BTreeSet<Vec<usize>> = used.collect();
-        for columns in wanted {
-            self.orders().get(&columns).make(self, layout, &|| true);
-        }
-    }
 }

@@ -1,23 +1,39 @@
 //! The sort keys of the trees of a table. These encodings are part of the format of parts.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use catalog::predicate::Predicate;
 use parts::Entry;
 use repr::{Datum, Diff, Row, RowArena, RowRef, SqlType, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::Layout;
+use super::{Layout, Term, Terms};
 
 /// Number of bytes of leading columns before the hash. This prefix keeps ascending values together.
 const LEADING_BYTES: usize = 24;
 /// A larger value is not encoded just for its first bytes.
 const LEADING_VALUE_BYTES_MAX: usize = 256;
+/// An inverted tree repeats a row's key for each term, so it keeps only this many of its bytes.
+pub(crate) const ROW_KEY_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TreeKey {
     /// For rows without a primary key: their first values, and a hash.
     Hashed,
     Columns(Arc<[KeyColumn]>),
+    /// Only the rows that pass a filter have an entry. From feature level 3 on.
+    Partial(Arc<[KeyColumn]>, Arc<RowFilter>),
+    /// A row has an entry for each term of a column. From feature level 3 on.
+    Inverted(Arc<KeyColumn>),
+}
+
+/// A predicate over stored rows.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RowFilter {
+    predicate: Predicate,
+    /// The columns of the predicate that stored rows may lack.
+    added: Vec<KeyColumn>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,6 +43,47 @@ pub struct KeyColumn {
     pub(super) missing: Option<Row>,
     /// The type, if it has trailing blanks that a constraint ignores.
     pub(super) trimmed: Option<SqlType>,
+}
+
+impl KeyColumn {
+    fn new(column: usize, layout: &Layout) -> KeyColumn {
+        KeyColumn {
+            column,
+            missing: layout.value(column).cloned(),
+            trimmed: None,
+        }
+    }
+
+    /// The value in a stored row, not trimmed.
+    #[inline]
+    pub(super) fn value<'a>(&'a self, row: RowRef<'a>) -> Datum<'a> {
+        stored_value(row, self.column)
+            .or_else(|| self.missing.as_ref()?.iter().next())
+            .unwrap_or(Datum::Null)
+    }
+}
+
+#[inline]
+fn stored_value(row: RowRef<'_>, column: usize) -> Option<Datum<'_>> {
+    let mut datums = row.iter();
+    datums.skip_n(column);
+    datums.next()
+}
+
+impl RowFilter {
+    fn passes(&self, row: RowRef<'_>) -> bool {
+        self.predicate.matches(|column| {
+            match self.added.iter().find(|added| added.column == column) {
+                Some(added) => added.value(row),
+                None => stored_value(row, column).unwrap_or(Datum::Null),
+            }
+        })
+    }
+}
+
+fn key_columns(columns: &[usize], layout: &Layout) -> Arc<[KeyColumn]> {
+    let of = |column: &usize| KeyColumn::new(*column, layout);
+    columns.iter().map(of).collect()
 }
 
 pub(super) fn has_padding(ty: &SqlType) -> bool {
@@ -42,30 +99,81 @@ pub(super) fn has_padding(ty: &SqlType) -> bool {
 impl TreeKey {
     /// SQL's order of these columns.
     pub fn ordered_by(columns: &[usize], layout: &Layout) -> TreeKey {
-        let of = |&column: &usize| KeyColumn {
-            column,
-            missing: layout.value(column).cloned(),
-            trimmed: None,
+        TreeKey::Columns(key_columns(columns, layout))
+    }
+
+    /// The same order of the rows that pass a filter.
+    pub(crate) fn partial(columns: &[usize], filter: &Predicate, layout: &Layout) -> TreeKey {
+        let compared = filter.comparisons().map(|comparison| comparison.column);
+        let added: BTreeSet<_> = compared.filter(|c| layout.value(*c).is_some()).collect();
+        let filter = RowFilter {
+            predicate: filter.clone(),
+            added: Vec::from_iter(added.into_iter().map(|c| KeyColumn::new(c, layout))),
         };
-        TreeKey::Columns(columns.iter().map(of).collect())
+        TreeKey::Partial(key_columns(columns, layout), Arc::new(filter))
+    }
+
+    pub(crate) fn inverted(column: usize, layout: &Layout) -> TreeKey {
+        TreeKey::Inverted(Arc::new(KeyColumn::new(column, layout)))
     }
 
     /// None if it is hashed.
     pub fn columns(&self) -> Vec<usize> {
+        self.key_columns().iter().map(|of| of.column).collect()
+    }
+
+    pub(super) fn key_columns(&self) -> &[KeyColumn] {
         match self {
-            TreeKey::Hashed => vec![],
-            TreeKey::Columns(columns) => columns.iter().map(|of| of.column).collect(),
+            TreeKey::Hashed => &[],
+            TreeKey::Columns(columns) | TreeKey::Partial(columns, _) => columns,
+            TreeKey::Inverted(column) => std::slice::from_ref(column),
         }
     }
 
-    pub fn starts_with(&self, other: &TreeKey) -> bool {
-        matches!((self, other), (TreeKey::Columns(all), TreeKey::Columns(first)) if all.starts_with(first))
+    /// Whether a row may have another number of entries than one.
+    pub fn is_sparse(&self) -> bool {
+        match self {
+            TreeKey::Hashed | TreeKey::Columns(_) => false,
+            TreeKey::Partial(..) | TreeKey::Inverted(_) => true,
+        }
     }
 
-    /// Replaces `out` by the key of a stored row.
+    /// Whether a tree with this key can be read in place of one with the other key.
+    pub fn starts_with(&self, other: &TreeKey) -> bool {
+        match (self, other) {
+            (TreeKey::Columns(all), TreeKey::Columns(first)) => all.starts_with(first),
+            (TreeKey::Partial(all, filter), TreeKey::Partial(first, wanted)) => {
+                all.starts_with(first) && filter == wanted
+            }
+            (TreeKey::Inverted(column), TreeKey::Inverted(wanted)) => column == wanted,
+            (
+                TreeKey::Hashed | TreeKey::Columns(_) | TreeKey::Partial(..) | TreeKey::Inverted(_),
+                _,
+            ) => false,
+        }
+    }
+
+    /// False if the filter of a partial tree leaves a stored row out.
+    #[inline]
+    pub(crate) fn includes(&self, row: RowRef<'_>) -> bool {
+        match self {
+            TreeKey::Partial(_, filter) => filter.passes(row),
+            TreeKey::Hashed | TreeKey::Columns(_) | TreeKey::Inverted(_) => true,
+        }
+    }
+
+    /// The terms of a stored row, ascending. Only an inverted tree has some.
+    pub(crate) fn terms<'a>(&self, row: RowRef<'_>, terms: &'a mut Terms) -> &'a [Term] {
+        match self {
+            TreeKey::Inverted(column) => terms.of(column.value(row)),
+            TreeKey::Hashed | TreeKey::Columns(_) | TreeKey::Partial(..) => &[],
+        }
+    }
+
+    /// Replaces `out` by the key of a stored row in a tree that is not inverted.
     fn encode(&self, row: RowRef<'_>, out: &mut Vec<u8>) {
         out.clear();
-        let TreeKey::Columns(columns) = self else {
+        if matches!(self, TreeKey::Hashed) {
             let mut small = row
                 .iter()
                 .take_while(|datum| datum.packed_bytes_max() <= LEADING_VALUE_BYTES_MAX);
@@ -77,20 +185,10 @@ impl TreeKey {
             out.truncate(LEADING_BYTES);
             out.extend(xxhash_rust::xxh3::xxh3_64(row.as_bytes()).to_be_bytes());
             return;
-        };
-        for KeyColumn {
-            column,
-            missing,
-            trimmed,
-        } in columns.iter()
-        {
-            let mut datums = row.iter();
-            datums.skip_n(*column);
-            let datum = datums
-                .next()
-                .or_else(|| missing.as_ref()?.iter().next())
-                .unwrap_or(Datum::Null);
-            match trimmed {
+        }
+        for column in self.key_columns() {
+            let datum = column.value(row);
+            match &column.trimmed {
                 None => sort_key::push(datum, out),
                 Some(ty) => sort_key::push(datum.key_canonical(ty, &RowArena::new()), out),
             }
@@ -149,25 +247,52 @@ impl Projection {
         }
     }
 
+    /// Calls `push` with each entry for an update of a stored row.
     #[inline]
-    pub fn entry<'a>(
+    pub fn entries<E>(
         &self,
-        row: RowRef<'a>,
-        time: Timestamp,
-        diff: Diff,
-        buffers: &'a mut [Vec<u8>; 2],
-    ) -> Entry<'a> {
-        let [key, value] = buffers;
-        self.key.encode(row, key);
-        let value = self.row_key.as_ref().map_or(row.as_bytes(), |row_key| {
-            row_key.encode(row, value);
-            &value[..]
-        });
-        Entry {
-            key,
-            value,
-            time,
-            diff,
+        (row, time, diff): (RowRef<'_>, Timestamp, Diff),
+        buffers: &mut EntryBuffers,
+        mut push: impl FnMut(Entry<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        if !self.key.includes(row) {
+            return Ok(());
         }
+        let value = self.value(row, &mut buffers.value);
+        let mut push = |key: &[u8]| {
+            push(Entry {
+                key,
+                value,
+                time,
+                diff,
+            })
+        };
+        if matches!(self.key, TreeKey::Inverted(_)) {
+            let mut terms = self.key.terms(row, &mut buffers.terms).iter();
+            return terms.try_for_each(|term| push(&term.to_be_bytes()));
+        }
+        self.key.encode(row, &mut buffers.key);
+        push(&buffers.key)
     }
+
+    /// The value of a stored row's entries.
+    #[inline]
+    pub fn value<'a>(&self, row: RowRef<'a>, buffer: &'a mut Vec<u8>) -> &'a [u8] {
+        let Some(row_key) = &self.row_key else {
+            return row.as_bytes();
+        };
+        row_key.encode(row, buffer);
+        if matches!(self.key, TreeKey::Inverted(_)) {
+            buffer.truncate(ROW_KEY_BYTES_MAX);
+        }
+        buffer
+    }
+}
+
+/// Memory that [`Projection::entries`] uses again for each row.
+#[derive(Default)]
+pub(crate) struct EntryBuffers {
+    key: Vec<u8>,
+    value: Vec<u8>,
+    terms: Terms,
 }

@@ -11,12 +11,12 @@ use parts::{Merge, Result, Run, RunBuilder, Scan, Store};
 use repr::{Diff, RowRef, Timestamp};
 
 use super::{Table, as_row};
-use crate::shard::{Forest, Projection, Shard, Tree, TreeKey};
+use crate::shard::{EntryBuffers, Forest, Projection, Shard, Tree, TreeKey};
 
 /// Turns updates of stored rows, in any order, into one run for each tree.
 pub struct ForestWriter {
     trees: Vec<(Projection, RunBuilder)>,
-    buffers: [Vec<u8>; 2],
+    buffers: EntryBuffers,
 }
 
 impl ForestWriter {
@@ -37,7 +37,9 @@ impl ForestWriter {
     pub fn push(&mut self, row: RowRef<'_>, time: Timestamp, diff: Diff) -> Result<()> {
         let mut trees = self.trees.iter_mut();
         trees.try_for_each(|(projection, sorter)| {
-            sorter.push(projection.entry(row, time, diff, &mut self.buffers))
+            projection.entries((row, time, diff), &mut self.buffers, |entry| {
+                sorter.push(entry)
+            })
         })
     }
 
@@ -110,7 +112,9 @@ fn derive(store: &Arc<dyn Store>, rows: &Run, projection: &Projection) -> Result
     while let Some(group) = rows.next_group()? {
         let row = as_row(group.value)?;
         for (time, diff) in group.updates {
-            sorter.push(projection.entry(row, *time, *diff, &mut buffers))?;
+            projection.entries((row, *time, *diff), &mut buffers, |entry| {
+                sorter.push(entry)
+            })?;
         }
     }
     sorter.finish()

@@ -1,22 +1,27 @@
-//! Rows in SQL's order of some columns.
+//! The reader of an index: rows in SQL's order of some columns, or by the parts of a value.
 
 use std::ops::Bound;
 
 use parts::{KeyRange, Result, Scan};
-use repr::{Datum, Diff, RowPacker, RowRef, Timestamp};
+use repr::{Datum, Diff, RowPacker, RowRef, SqlError, Timestamp};
 
-use super::{Table, TreeReader, as_row};
+use super::inverted::InvertedIndex;
+use super::{Search, Table, TableIndex, TreeReader, as_row};
 use crate::shard::{KeepRunning, Layout, Ordered, Range, Shard, TreeKey, encode_values};
 
 /// No value's encoding starts with it.
 const AFTER_ALL_VALUES: u8 = 0xff;
 
-/// The rows at one time, with NULLs last. The reader owns the data that it reads.
+/// The rows at one time. The reader owns the data that it reads.
+///
+/// An ordered index has NULLs last, and is read by ranges. An inverted one is read by searches. The
+/// methods for the other kind return an internal error.
 pub struct IndexReader(Source);
 
 enum Source {
     Memory(Ordered),
     Parts(TreeIndex),
+    Inverted(Box<InvertedIndex>),
 }
 
 struct TreeIndex {
@@ -28,45 +33,72 @@ struct TreeIndex {
     ts: Timestamp,
 }
 
-fn tree_for(shard: &Shard, columns: &[usize]) -> std::result::Result<TreeKey, TreeKey> {
-    let wanted = TreeKey::ordered_by(columns, &shard.layout);
-    let tree = shard
-        .forest()
-        .trees
-        .iter()
-        .find(|tree| tree.key.starts_with(&wanted));
-    tree.map(|tree| tree.key.clone()).ok_or(wanted)
+/// The key of a tree that the shard has and that serves in place of `wanted`.
+fn tree_for<'a>(shard: &'a Shard, wanted: &TreeKey) -> Option<&'a TreeKey> {
+    let mut keys = shard.forest().trees.iter().map(|tree| &tree.key);
+    keys.find(|key| key.starts_with(wanted))
+}
+
+fn other_kind() -> SqlError {
+    SqlError::internal("an index is read like one of another kind")
 }
 
 impl Table<'_> {
-    /// False if [`Table::ordered`] would first have to build a tree.
+    /// [`Table::has_index`] for all rows in the order of these columns.
     pub fn has_order(self, columns: &[usize], ts: Timestamp) -> bool {
-        !self.at(ts).has_parts() || tree_for(self.at(ts), columns).is_ok()
+        self.has_index(&TableIndex::ordered_by(columns), ts)
     }
 
-    /// How many rows [`Table::ordered`] would sort without giving up its thread.
+    /// [`Table::unindexed_rows`] for all rows in the order of these columns.
     pub fn unsorted_rows(self, columns: &[usize]) -> usize {
-        if self.0.has_parts() {
-            0
-        } else {
-            self.0.unsorted_rows(columns)
-        }
+        self.unindexed_rows(&TableIndex::ordered_by(columns))
     }
 
-    /// There must be at least one column. `None` if the query no longer waits.
+    /// [`Table::index`] for all rows in the order of these columns.
     pub fn ordered(
         self,
         columns: &[usize],
         ts: Timestamp,
         go_on: KeepRunning<'_>,
     ) -> Result<Option<IndexReader>> {
+        self.index(&TableIndex::ordered_by(columns), ts, go_on)
+    }
+
+    /// False if [`Table::index`] would first have to build a tree.
+    pub fn has_index(self, index: &TableIndex, ts: Timestamp) -> bool {
         let shard = self.at(ts);
-        if !shard.has_parts() {
-            return Ok(shard
-                .ordered(columns, ts, go_on)
-                .map(|ordered| IndexReader(Source::Memory(ordered))));
+        !shard.has_parts() || tree_for(shard, &index.tree_key(&shard.layout)).is_some()
+    }
+
+    /// How many rows [`Table::index`] would sort without giving up its thread. A large row counts
+    /// several times for an inverted index.
+    pub fn unindexed_rows(self, index: &TableIndex) -> usize {
+        let key = index.tree_key(&self.0.layout);
+        match index {
+            TableIndex::Ordered { .. } if self.0.has_parts() => 0,
+            TableIndex::Ordered { .. } => self.0.unsorted_rows(&key),
+            TableIndex::Inverted { .. } => self.0.uninverted_rows(&key),
         }
-        let (Ok(key) | Err(key)) = tree_for(shard, columns);
+    }
+
+    /// `None` if the query no longer waits.
+    pub fn index(
+        self,
+        index: &TableIndex,
+        ts: Timestamp,
+        go_on: KeepRunning<'_>,
+    ) -> Result<Option<IndexReader>> {
+        let shard = self.at(ts);
+        let key = index.tree_key(&shard.layout);
+        if matches!(index, TableIndex::Inverted { .. }) {
+            let inverted = InvertedIndex::open(shard, &key, ts, go_on)?;
+            return Ok(inverted.map(|index| IndexReader(Source::Inverted(Box::new(index)))));
+        }
+        if !shard.has_parts() {
+            let ordered = shard.ordered(&key, ts, go_on);
+            return Ok(ordered.map(|ordered| IndexReader(Source::Memory(ordered))));
+        }
+        let key = tree_for(shard, &key).cloned().unwrap_or(key);
         Ok(Some(IndexReader(Source::Parts(TreeIndex {
             tree: TreeReader::new(shard, &key)?,
             rows: (key != *shard.forest().row_key())
@@ -96,6 +128,7 @@ impl IndexReader {
                     .chain(in_tail)
                     .sum()
             }
+            Source::Inverted(_) => Err(other_kind()),
         }
     }
 
@@ -103,17 +136,10 @@ impl IndexReader {
     pub fn find(
         &self,
         values: &[Datum<'_>],
-        mut see: impl FnMut(RowRef<'_>, Diff) -> bool,
+        see: impl FnMut(RowRef<'_>, Diff) -> bool,
     ) -> Result<()> {
-        match &self.0 {
-            Source::Memory(ordered) => ordered.find(values, see),
-            Source::Parts(index) => index.scan(
-                &(Bound::Included(values), Bound::Included(values)),
-                false,
-                &mut see,
-            )?,
-        }
-        Ok(())
+        let key = Bound::Included(values);
+        self.scan(&(key, key), false, &|| true, see)
     }
 
     /// Calls `see` with the rows between two keys, until it returns false or the query no longer waits.
@@ -127,8 +153,33 @@ impl IndexReader {
         match &self.0 {
             Source::Memory(ordered) => ordered.scan(range, backwards, go_on, see),
             Source::Parts(index) => index.scan(range, backwards, &mut see)?,
+            Source::Inverted(_) => return Err(other_kind()),
         }
         Ok(())
+    }
+
+    /// About how many rows [`IndexReader::search`] reads; 0 only if none matches. `None` if the
+    /// index cannot narrow the search, as for `@> '{}'`.
+    pub fn estimate_search(&self, search: &Search<'_>) -> Result<Option<u64>> {
+        self.inverted()?.estimate(search)
+    }
+
+    /// Calls `see` once with each row that matches, and with some others, until it returns false or
+    /// the query no longer waits.
+    pub fn search(
+        &self,
+        search: &Search<'_>,
+        go_on: KeepRunning<'_>,
+        mut see: impl FnMut(RowRef<'_>, Diff) -> bool,
+    ) -> Result<()> {
+        self.inverted()?.search(search, go_on, &mut see)
+    }
+
+    fn inverted(&self) -> Result<&InvertedIndex> {
+        match &self.0 {
+            Source::Inverted(index) => Ok(index),
+            Source::Memory(_) | Source::Parts(_) => Err(other_kind()),
+        }
     }
 }
 

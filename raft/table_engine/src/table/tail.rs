@@ -1,8 +1,9 @@
 //! Copies of batches in the order of a tree, so that they can be merged with its runs.
 
+use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use parts::{Block, Store};
+use parts::{Block, Entry, Store};
 
 use crate::shard::{Batch, Projection};
 
@@ -70,14 +71,35 @@ pub(super) fn sorted(
 }
 
 fn sort(batch: &Batch, projection: &Projection) -> Vec<Arc<Block>> {
-    let (mut blocks, mut block, mut buffers) = (vec![], Block::default(), Default::default());
-    batch.iter().for_each(|(row, time, diff)| {
-        block.push(projection.entry(row, time, diff, &mut buffers));
-        if block.heap_bytes() >= BLOCK_BYTES {
-            blocks.push(std::mem::take(&mut block));
-        }
+    let (mut blocks, mut buffers) = (BlockList::default(), Default::default());
+    batch.iter().for_each(|update| {
+        let Ok(()) = projection.entries::<Infallible>(update, &mut buffers, |entry| {
+            blocks.push(entry);
+            Ok(())
+        });
     });
-    blocks.push(block);
-    blocks.iter_mut().for_each(Block::sort);
-    blocks.into_iter().map(Arc::new).collect()
+    blocks.finish()
+}
+
+/// Turns entries in any order into sorted blocks.
+#[derive(Default)]
+pub(super) struct BlockList {
+    full: Vec<Block>,
+    last: Block,
+}
+
+impl BlockList {
+    #[inline]
+    pub fn push(&mut self, entry: Entry<'_>) {
+        self.last.push(entry);
+        if self.last.heap_bytes() >= BLOCK_BYTES {
+            self.full.push(std::mem::take(&mut self.last));
+        }
+    }
+
+    pub fn finish(mut self) -> Vec<Arc<Block>> {
+        self.full.push(self.last);
+        self.full.iter_mut().for_each(Block::sort);
+        self.full.into_iter().map(Arc::new).collect()
+    }
 }

@@ -1,0 +1,181 @@
+//! Searches of an inverted index, in memory and in parts.
+//!
+//! A tree has an entry `(term, row key)` for each term of each row. The tail is not copied into that
+//! form, which would be many times its size: a search makes entries only for the terms that it
+//! reads, from the index of the batches. It then fetches the row of each entry.
+//!
+//! The terms are read one after another. A row with several of them is returned for the least one,
+//! so a search remembers no rows.
+
+use parts::{KeyRange, Merge, Result, Run, Scan};
+use repr::{Diff, RowPacker, RowRef, Timestamp};
+
+use super::tail::BlockList;
+use super::{TreeReader, as_row, build};
+use crate::shard::{
+    InvertedBatches, KeepRunning, Projection, ROW_KEY_BYTES_MAX, Search, Shard, Term, Terms,
+    TreeKey,
+};
+
+type Visitor<'a> = &'a mut dyn FnMut(RowRef<'_>, Diff) -> bool;
+
+pub(super) struct InvertedIndex {
+    /// The generation that has the rows at `ts`.
+    shard: Shard,
+    ts: Timestamp,
+    batches: InvertedBatches,
+    /// `None` if the batches have all rows.
+    tree: Option<InvertedTree>,
+}
+
+struct InvertedTree {
+    projection: Projection,
+    runs: Vec<Run>,
+    rows: TreeReader,
+}
+
+impl InvertedIndex {
+    /// Returns `None` if the query no longer waits.
+    pub fn open(
+        shard: &Shard,
+        key: &TreeKey,
+        ts: Timestamp,
+        go_on: KeepRunning<'_>,
+    ) -> Result<Option<InvertedIndex>> {
+        let Some(batches) = shard.inverted(key, ts, go_on) else {
+            return Ok(None);
+        };
+        let tree = if shard.has_parts() {
+            Some(InvertedTree {
+                projection: Projection::new(key, shard.forest().row_key()),
+                runs: build::runs_of(shard, key)?.into_owned(),
+                rows: TreeReader::of_rows(shard)?,
+            })
+        } else {
+            None
+        };
+        Ok(Some(InvertedIndex {
+            shard: shard.clone(),
+            ts,
+            batches,
+            tree,
+        }))
+    }
+
+    pub fn estimate(&self, search: &Search<'_>) -> Result<Option<u64>> {
+        let terms = search.terms(|term| self.count(term))?;
+        let total = |terms: Vec<Term>| terms.into_iter().map(|term| self.count(term)).sum();
+        terms.map(total).transpose()
+    }
+
+    pub fn search(
+        &self,
+        search: &Search<'_>,
+        go_on: KeepRunning<'_>,
+        see: Visitor<'_>,
+    ) -> Result<()> {
+        let Some(terms) = search.terms(|term| self.count(term))? else {
+            return self.scan_all(see);
+        };
+        let mut buffer = RowPacker::new();
+        let mut see = |row: RowRef<'_>, diff| see(self.shard.layout.whole(row, &mut buffer), diff);
+        let Some(tree) = &self.tree else {
+            self.batches.scan(&terms, go_on, see);
+            return Ok(());
+        };
+        let mut of_row = Terms::default();
+        for &term in &terms {
+            let mut see_once = |row: RowRef<'_>, diff| {
+                let mut own = tree.projection.key.terms(row, &mut of_row).iter();
+                let least = own.find(|own| terms.binary_search(own).is_ok());
+                least != Some(&term) || see(row, diff)
+            };
+            let mut entries = self.entries(tree, term, go_on);
+            // A cancelled query may have left the entries of the tail incomplete.
+            if !go_on() {
+                return Ok(());
+            }
+            while let Some(entry) = entries.next_group()? {
+                if !go_on() || !tree.fetch(entry.value, self.ts, &mut see_once)? {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// How many entries have a term, old versions included.
+    fn count(&self, term: Term) -> Result<u64> {
+        let mut count = self.batches.count(term);
+        if let Some(InvertedTree { runs, rows, .. }) = &self.tree {
+            for run in runs {
+                count += parts::count(&*rows.store, run, &range_of(term))?;
+            }
+        }
+        Ok(count)
+    }
+
+    /// The entries of the runs and of the tail that have a term.
+    fn entries(&self, tree: &InvertedTree, term: Term, go_on: KeepRunning<'_>) -> Merge {
+        let (mut tail, mut row_key) = (BlockList::default(), vec![]);
+        self.batches.scan(&[term], go_on, |row, diff| {
+            tail.push(parts::Entry {
+                key: &term.to_be_bytes(),
+                value: tree.projection.value(row, &mut row_key),
+                time: 0,
+                diff,
+            });
+            true
+        });
+        let scan = Scan {
+            range: range_of(term),
+            ..Scan::at(self.ts)
+        };
+        Merge::new(&tree.rows.store, &tree.runs, &tail.finish(), scan)
+    }
+
+    fn scan_all(&self, see: Visitor<'_>) -> Result<()> {
+        let mut rows = self.shard.table().cursor(self.ts)?;
+        while let Some((row, diff)) = rows.next_row()?
+            && see(row, diff)
+        {}
+        Ok(())
+    }
+}
+
+impl InvertedTree {
+    /// Calls `see` with the stored rows that the value of an entry stands for. Returns false as soon
+    /// as `see` does.
+    fn fetch(&self, row_key: &[u8], ts: Timestamp, see: Visitor<'_>) -> Result<bool> {
+        if row_key.len() < ROW_KEY_BYTES_MAX {
+            for (row, diff) in self.rows.values(row_key, ts)? {
+                if !see(as_row(&row)?, diff) {
+                    return Ok(false);
+                }
+            }
+            return Ok(true);
+        }
+        let mut rows = self.rows.scan(Scan {
+            range: starting_with(row_key),
+            ..Scan::at(ts)
+        });
+        while let Some(group) = rows.next_group()? {
+            if !see(as_row(group.value)?, group.count()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn range_of(term: Term) -> KeyRange {
+    starting_with(&term.to_be_bytes())
+}
+
+fn starting_with(prefix: &[u8]) -> KeyRange {
+    let last = prefix.iter().rposition(|byte| *byte < u8::MAX);
+    KeyRange {
+        start: prefix.to_vec(),
+        end: last.map(|last| [&prefix[..last], &[prefix[last] + 1]].concat()),
+    }
+}
