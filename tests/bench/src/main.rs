@@ -23,6 +23,7 @@ mod oltp;
 mod one_shot;
 mod postgres;
 mod processor;
+mod reads;
 mod recovery;
 mod scale;
 mod side_by_side;
@@ -51,6 +52,9 @@ enum Command {
     Access(access::Options),
     /// Queries that run once over a million rows, beside PostgreSQL 15.
     OneShot(one_shot::Options),
+    /// Pages, ranges, joins and other reads of applications from tables and materialized views,
+    /// beside PostgreSQL 15 with the same indexes.
+    Reads(reads::Options),
     /// Many clients that increment one row, and transactions that change the catalog at the same
     /// time, beside PostgreSQL 15.
     Conflicts(conflicts::Options),
@@ -104,6 +108,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Oltp(options) => oltp::run(&options).await,
         Command::Access(options) => access::run(&options).await,
         Command::OneShot(options) => one_shot::run(&options).await,
+        Command::Reads(options) => reads::run(&options).await,
         Command::Conflicts(options) => conflicts::run(&options).await,
         Command::Catalog(options) => catalog::run(&options).await,
         Command::Connect(options) => connect::run(&options).await,

@@ -18,6 +18,8 @@ use clap::{Args, ValueEnum};
 use crate::goals::Goals;
 use crate::measure::load_average;
 
+pub use cluster::Cluster;
+
 const MB: f64 = (1 << 20) as f64;
 
 #[derive(Args)]
