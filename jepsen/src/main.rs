@@ -22,6 +22,7 @@ macro_rules! say {
     }};
 }
 
+mod access_path;
 mod cancel;
 mod deployment;
 mod endpoint;

@@ -9,16 +9,22 @@
 //! with ever fewer statements, and the shortest script that still shows it is printed with the
 //! seed.
 //!
+//! Tables and materialized views have random indexes. After every change some new queries of the
+//! kinds that indexes serve are asked once. Each query and the changes have a random [`AccessPath`].
+//!
 //! Errors: the view and the interpreter must both fail or both answer. PostgreSQL may evaluate in
 //! another order, so a query that can fail at all counts as agreeing with it when either side
 //! fails.
 
 mod dice;
+mod document;
 mod expr;
 mod function;
+mod index;
 mod join;
 mod ordered;
 mod query;
+mod read;
 mod recursion;
 mod standard;
 mod subquery;
@@ -34,13 +40,20 @@ use clap::Args;
 use harness::sql::error_text;
 use harness::{Answer, Launch, Sql, Target, sqlstate};
 
+use crate::access_path::AccessPath;
+use crate::parts::Parts;
 use dice::Dice;
 use query::Query;
+use read::IndexedRelation;
 use subscriber::Subscriber;
-use world::World;
+use world::{Table, World};
 
 /// Queries that share one set of tables and its changes.
 const QUERIES_PER_WORLD: usize = 10;
+/// The ways to ask a query once that are compared with the interpreter.
+const EXECUTIONS: [&str; 2] = ["auto", "dataflow"];
+/// With `--parts`, a table moves to disk after a few rows.
+const TAIL_BYTES: usize = 1 << 10;
 /// A statement that takes longer has hung.
 const STATEMENT_TIMEOUT: &str = "60s";
 
@@ -61,6 +74,11 @@ pub struct Options {
     /// Changes per set of tables.
     #[arg(long, default_value_t = 8)]
     changes: usize,
+    /// Queries of the kinds that indexes serve, after each change.
+    #[arg(long, default_value_t = 5)]
+    reads: usize,
+    #[command(flatten)]
+    parts: Parts,
     #[arg(long)]
     seed: Option<u64>,
     /// The subject is a PostgreSQL: no views are made and no execution is chosen. For testing this
@@ -76,11 +94,11 @@ pub async fn run(options: &Options) -> Result<()> {
         options.queries
     );
     let directory = tempfile::tempdir()?;
-    let server = options
-        .binary
-        .as_ref()
-        .map(|binary| Launch::new(binary, directory.path().join("data")).start())
-        .transpose()?;
+    let start = |binary| {
+        let launch = Launch::new(binary, directory.path().join("data"));
+        options.parts.launch(launch, TAIL_BYTES).start()
+    };
+    let server = options.binary.as_ref().map(start).transpose()?;
     let target = match (&server, &options.subject) {
         (Some(server), _) => server.target(),
         (None, Some(text)) => {
@@ -116,6 +134,10 @@ pub async fn run(options: &Options) -> Result<()> {
             return Err(error.context(format!("in the tables number {worlds} of seed {seed}")));
         }
     }
+    if let Some(server) = &server {
+        options.parts.observe(server);
+    }
+    options.parts.check()?;
     sides.tally.report(started.elapsed().as_secs_f64(), seed)
 }
 
@@ -144,6 +166,7 @@ async fn must(sql: &Sql, text: &str) -> Result<()> {
 #[derive(Default)]
 struct Tally {
     queries: usize,
+    reads: usize,
     comparisons: usize,
     rows: usize,
     empty: usize,
@@ -158,8 +181,9 @@ struct Tally {
 impl Tally {
     fn report(&self, seconds: f64, seed: u64) -> Result<()> {
         println!(
-            "OK: {} queries, {} comparisons ({} of empty answers, {} of errors, {} left to evaluation order), {} changes, {} reads of the past, {} visits of subscribers ({} resumed), {} rows, {seconds:.1} s, seed {seed}",
+            "OK: {} queries, {} reads for indexes, {} comparisons ({} of empty answers, {} of errors, {} left to evaluation order), {} changes, {} reads of the past, {} visits of subscribers ({} resumed), {} rows, {seconds:.1} s, seed {seed}",
             self.queries,
+            self.reads,
             self.comparisons,
             self.empty,
             self.errors,
@@ -221,28 +245,60 @@ struct Sides {
 struct History {
     tables: Vec<String>,
     views: Vec<View>,
+    /// Only clusterd has these indexes.
+    indexes: Vec<String>,
     rows: Vec<String>,
     changes: Vec<String>,
+    /// How the changes find their rows.
+    access: AccessPath,
     views_first: bool,
+    indexes_first: bool,
+    /// Some kinds of indexes are built in another way if their table retains its history.
+    is_retained: bool,
+}
+
+impl History {
+    /// The clause that ends CREATE TABLE on clusterd.
+    fn retention(&self) -> &'static str {
+        if self.is_retained {
+            " with (retain history for '10 minutes')"
+        } else {
+            ""
+        }
+    }
+
+    /// The lists of statements that a shorter history may lack some of.
+    fn lists(&mut self) -> [&mut Vec<String>; 3] {
+        [&mut self.changes, &mut self.indexes, &mut self.rows]
+    }
 }
 
 /// A view that queries read, and later views too.
 struct View {
-    name: String,
+    /// The name with the list of columns.
+    head: String,
     query: String,
     /// On the subject. PostgreSQL would not maintain it.
     is_materialized: bool,
 }
 
 impl View {
+    fn new(view: &Table, query: String, is_materialized: bool) -> View {
+        View {
+            head: format!("{} ({})", view.name, view.column_names()),
+            query,
+            is_materialized,
+        }
+    }
+
     fn ddl(&self, is_maintained: bool) -> String {
-        let View { name, query, .. } = self;
+        let View { head, query, .. } = self;
         if self.is_materialized && is_maintained {
-            format!("create materialized view {name} (k, a, b) as {query}")
+            format!("create materialized view {head} as {query}")
         } else if is_maintained {
-            format!("create view {name} (k, a, b) as {query}")
+            format!("create view {head} as {query}")
         } else {
-            format!("create view {name} (k, a, b) as {}", standard::text(query))
+            format!("create view {head} as {}", standard::text(query))
         }
     }
 }
@@ -258,24 +314,40 @@ struct PastAnswers {
 async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Result<()> {
     let mut world = World::new(dice);
     let (mut relations, mut views) = (world.tables.clone(), vec![]);
+    let mut indexed = Vec::new();
+    for table in &world.tables {
+        indexed.push(IndexedRelation::new(table.clone(), 1, dice));
+    }
     for n in 0..dice.range(0, 4) {
         let (view, query) = query::view(format!("v{n}"), &relations, dice);
-        views.push(View {
-            name: view.name.clone(),
-            query,
-            is_materialized: dice.chance(30),
-        });
+        let is_materialized = dice.chance(30);
+        views.push(View::new(&view, query, is_materialized));
+        if is_materialized {
+            indexed.push(IndexedRelation::new(view.clone(), 2, dice));
+        }
         relations.push(view);
+    }
+    let (copy, query) = query::copy("copied".to_owned(), &world.large, dice);
+    views.push(View::new(&copy, query, true));
+    for relation in [copy, world.large.clone()] {
+        indexed.push(IndexedRelation::new(relation, 4, dice));
     }
     let queries: Vec<Query> = (0..QUERIES_PER_WORLD.min(options.queries - sides.tally.queries))
         .map(|_| query::random(&relations, dice))
         .collect();
     let mut history = History {
-        tables: world.tables.iter().map(world::Table::ddl).collect(),
+        tables: Vec::from_iter(world.tables.iter().chain([&world.large]).map(Table::ddl)),
         views,
+        indexes: indexed
+            .iter()
+            .flat_map(IndexedRelation::index_ddl)
+            .collect(),
         rows: world.rows(dice),
         changes: Vec::new(),
+        access: *dice.pick(&AccessPath::ALL),
         views_first: dice.chance(50),
+        indexes_first: dice.chance(50),
+        is_retained: dice.chance(65),
     };
     sides.tally.queries += queries.len();
     sides.build(&history, &queries).await?;
@@ -292,7 +364,7 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
     for change in 0..=options.changes {
         if change > 0 {
             let text = world.change(dice);
-            sides.apply(&text).await?;
+            sides.change(&text, history.access).await?;
             // A read of the past has today's functions, and these unique indexes rewrite their
             // table.
             past = past.filter(|_| {
@@ -301,8 +373,20 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
             history.changes.push(text);
             sides.tally.changes += 1;
         }
-        for (n, query) in queries.iter().enumerate() {
-            if let Some(difference) = sides.compare(n, query, dice.chance(30)).await? {
+        let reads = Vec::from_iter((0..options.reads).map(|_| read::random(&indexed, dice)));
+        sides.tally.reads += reads.len();
+        let maintained = queries
+            .iter()
+            .enumerate()
+            .map(|(n, query)| (Some(n), query));
+        for (view, query) in maintained.chain(reads.iter().map(|read| (None, read))) {
+            let executions: &[&str] = match view {
+                None => &["auto"],
+                Some(_) if dice.chance(30) => &EXECUTIONS,
+                Some(_) => &[],
+            };
+            let compared = sides.compare(view, query, executions).await;
+            if let Some(difference) = compared.with_context(|| script(&history, query))? {
                 let shortest = sides.shorten(history, query).await?;
                 bail!(
                     "{difference}\nquery: {}\nshortest script that shows it:\n{shortest}",
@@ -316,7 +400,7 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
                 usize::from(visit.with_context(|| script(&history, &queries[0]))?);
             sides.tally.visits += 1;
         }
-        if change == remembered && !sides.plain {
+        if change == remembered && history.is_retained && !sides.plain {
             past = Some(sides.remember(change, &queries).await?);
         }
     }
@@ -351,7 +435,7 @@ impl Sides {
         for (query, then) in answers.filter(|(query, _)| !query.risky) {
             let text = format!("select * from ({}) past as of {}", query.sql, past.time);
             // From the tables, which retain their history.
-            let found = self.one_shot(&text, "interpreter").await?;
+            let found = self.one_shot(&text, "interpreter", query.access).await?;
             self.tally.past_reads += 1;
             if let Some(difference) = differ("AS OF", &found, "the answer of that time", then) {
                 bail!(
@@ -370,14 +454,10 @@ impl Sides {
         for (sql, is_clusterd) in reference.chain([(&self.subject, !self.plain)]) {
             // Views that read only a function depend on no table.
             must(sql, "drop function if exists near cascade").await?;
-            for n in 0..4 {
+            for n in 0..5 {
                 must(sql, &format!("drop table if exists t{n} cascade")).await?;
             }
-            let retain = if is_clusterd {
-                " with (retain history for '10 minutes')"
-            } else {
-                ""
-            };
+            let retain = if is_clusterd { history.retention() } else { "" };
             for table in &history.tables {
                 must(sql, &format!("{table}{retain}")).await?;
             }
@@ -388,14 +468,27 @@ impl Sides {
                 must(sql, &view.ddl(is_clusterd)).await?;
             }
         }
+        if history.indexes_first {
+            self.create_indexes(history).await?;
+        }
         if history.views_first {
             self.create_views(queries).await?;
         }
         for row in &history.rows {
             self.apply(row).await?;
         }
+        if !history.indexes_first {
+            self.create_indexes(history).await?;
+        }
         if !history.views_first {
             self.create_views(queries).await?;
+        }
+        Ok(())
+    }
+
+    async fn create_indexes(&self, history: &History) -> Result<()> {
+        for index in history.indexes.iter().filter(|_| !self.plain) {
+            must(&self.subject, index).await?;
         }
         Ok(())
     }
@@ -409,6 +502,11 @@ impl Sides {
             .await?;
         }
         Ok(())
+    }
+
+    async fn change(&self, text: &str, access: AccessPath) -> Result<()> {
+        must(&self.subject, access.settings()).await?;
+        self.apply(text).await
     }
 
     /// The same change on every side. A change may fail (an overflow), but then everywhere.
@@ -452,19 +550,23 @@ impl Sides {
         }
     }
 
-    /// Says how the sides differ on a query, or counts that they agree.
+    /// Says how the sides differ on a query, or counts that they agree. `view` is the number of the
+    /// materialized view of the query.
     async fn compare(
         &mut self,
-        n: usize,
+        view: Option<usize>,
         query: &Query,
-        own_choice: bool,
+        executions: &[&str],
     ) -> Result<Option<String>> {
-        let maintained = if self.plain {
-            ask(&self.subject, &standard::text(&query.sql)).await?
-        } else {
-            ask(&self.subject, &format!("select * from q{n}")).await?
+        let maintained = match view {
+            Some(n) if !self.plain => {
+                Some(ask(&self.subject, &format!("select * from q{n}")).await?)
+            }
+            Some(_) | None => None,
         };
-        let interpreted = self.one_shot(&query.sql, "interpreter").await?;
+        let interpreted = self
+            .one_shot(&query.sql, "interpreter", query.access)
+            .await?;
         self.tally.comparisons += 1;
         match &interpreted {
             Ok(answer) => {
@@ -473,18 +575,18 @@ impl Sides {
             }
             Err(_) => self.tally.errors += 1,
         }
-        if let Some(text) = differ("the view", &maintained, "the interpreter", &interpreted) {
+        if let Some(maintained) = &maintained
+            && let Some(text) = differ("the view", maintained, "the interpreter", &interpreted)
+        {
             return Ok(Some(text));
         }
-        if own_choice {
-            for execution in ["auto", "dataflow"] {
-                let other = self.one_shot(&query.sql, execution).await?;
-                let name = format!("one-shot {execution}");
-                if let Some(text) = differ(&name, &other, "one-shot interpreter", &interpreted)
-                    .or_else(|| disordered(query, &other, &interpreted))
-                {
-                    return Ok(Some(text));
-                }
+        for execution in executions {
+            let other = self.one_shot(&query.sql, execution, query.access).await?;
+            let name = format!("one-shot {execution}");
+            if let Some(text) = differ(&name, &other, "one-shot interpreter", &interpreted)
+                .or_else(|| disordered(query, &other, &interpreted))
+            {
+                return Ok(Some(text));
             }
         }
         let Some(reference) = &self.reference else {
@@ -508,13 +610,16 @@ impl Sides {
         )
     }
 
-    async fn one_shot(&self, query: &str, execution: &str) -> Result<Outcome> {
+    async fn one_shot(&self, query: &str, execution: &str, access: AccessPath) -> Result<Outcome> {
         if self.plain {
             return ask(&self.subject, &standard::text(query)).await;
         }
         must(
             &self.subject,
-            &format!("set clusterd.execution = '{execution}'"),
+            &format!(
+                "set clusterd.execution = '{execution}'; {}",
+                access.settings()
+            ),
         )
         .await?;
         let outcome = ask(&self.subject, query).await;
@@ -532,32 +637,20 @@ impl Sides {
             ));
         }
         loop {
-            let before = history.rows.len() + history.changes.len();
-            for from_changes in [true, false] {
+            let mut is_shorter = false;
+            for list in 0..history.lists().len() {
                 let mut n = 0;
-                while n < if from_changes {
-                    history.changes.len()
-                } else {
-                    history.rows.len()
-                } {
-                    let list = if from_changes {
-                        &mut history.changes
+                while n < history.lists()[list].len() {
+                    let taken = history.lists()[list].remove(n);
+                    if self.differs(&history, query).await {
+                        is_shorter = true;
                     } else {
-                        &mut history.rows
-                    };
-                    let taken = list.remove(n);
-                    if !self.differs(&history, query).await {
-                        let list = if from_changes {
-                            &mut history.changes
-                        } else {
-                            &mut history.rows
-                        };
-                        list.insert(n, taken);
+                        history.lists()[list].insert(n, taken);
                         n += 1;
                     }
                 }
             }
-            if history.rows.len() + history.changes.len() == before {
+            if !is_shorter {
                 return Ok(script(&history, query));
             }
         }
@@ -574,30 +667,42 @@ impl Sides {
             return false;
         }
         for change in &history.changes {
-            if self.apply(change).await.is_err() {
+            if self.change(change, history.access).await.is_err() {
                 return false;
             }
         }
-        matches!(self.compare(0, query, true).await, Ok(Some(_)))
+        matches!(self.compare(Some(0), query, &EXECUTIONS).await, Ok(Some(_)))
     }
 }
 
 fn script(history: &History, query: &Query) -> String {
     let view = format!("create materialized view q0 as {}", query.sql);
     let views: Vec<String> = history.views.iter().map(|view| view.ddl(true)).collect();
-    let mut lines: Vec<&str> = history.tables.iter().map(String::as_str).collect();
+    let retained = |table| format!("{table}{}", history.retention());
+    let tables = Vec::from_iter(history.tables.iter().map(retained));
+    let indexes = history.indexes.iter().map(String::as_str);
+    let mut lines: Vec<&str> = tables.iter().map(String::as_str).collect();
     lines.extend(function::DEFINITIONS);
     lines.extend(views.iter().map(String::as_str));
+    if history.indexes_first {
+        lines.extend(indexes.clone());
+    }
     if history.views_first {
         lines.push(&view);
     }
     lines.extend(history.rows.iter().map(String::as_str));
+    if !history.indexes_first {
+        lines.extend(indexes);
+    }
     if !history.views_first {
         lines.push(&view);
     }
+    lines.push(history.access.settings());
     lines.extend(history.changes.iter().map(String::as_str));
     lines.extend([
         "select * from q0",
+        query.access.settings(),
+        &query.sql,
         "set clusterd.execution = 'interpreter'",
         &query.sql,
     ]);

@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use super::session::Scope;
 use super::step::Step;
 use super::themes::Theme;
+use crate::access_path::AccessPath;
 
 /// The names of the sessions.
 pub const SESSIONS: [char; 3] = ['A', 'B', 'C'];
@@ -41,6 +42,9 @@ pub struct Case {
     schedule: Option<Schedule>,
     expectations: Vec<Expectation>,
     read_committed: bool,
+    /// Some of [`Theme::indexes`].
+    indexes: Vec<&'static str>,
+    access: AccessPath,
 }
 
 impl Case {
@@ -52,6 +56,8 @@ impl Case {
             schedule: None,
             expectations: Vec::new(),
             read_committed: false,
+            indexes: Vec::new(),
+            access: AccessPath::Cheapest,
         }
     }
 
@@ -81,6 +87,11 @@ impl Case {
         self
     }
 
+    pub fn with_indexes(mut self, indexes: Vec<&'static str>, access: AccessPath) -> Case {
+        (self.indexes, self.access) = (indexes, access);
+        self
+    }
+
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -103,6 +114,25 @@ impl Case {
 
     pub fn is_read_committed(&self) -> bool {
         self.read_committed
+    }
+
+    pub fn indexes(&self) -> &[&'static str] {
+        &self.indexes
+    }
+
+    pub fn access(&self) -> AccessPath {
+        self.access
+    }
+
+    /// The statements that precede the steps, for a report.
+    pub fn setup(&self) -> String {
+        let index = |index| format!("create index on {index}; ");
+        let indexes: String = self.indexes.iter().map(index).collect();
+        format!(
+            "{indexes}{}; {}",
+            self.theme.reset(),
+            self.access.settings()
+        )
     }
 
     pub fn schedules(&self) -> Vec<Schedule> {

@@ -37,6 +37,7 @@ impl Checker {
     pub async fn check(&mut self, case: &Case) -> Result<(Tally, Option<Failure>)> {
         let (mut tally, mut serial) = (Tally::default(), SerialRuns::default());
         let mut failure = None;
+        self.runner.prepare(case).await?;
         for schedule in case.schedules() {
             let history = self.runner.interleave(case, &schedule).await?;
             tally.count(&history);
@@ -44,7 +45,7 @@ impl Checker {
                 tally.count_finding();
                 let found = Failure {
                     schedule,
-                    reset: case.theme().reset(),
+                    setup: case.setup(),
                     history,
                     finding,
                 };
@@ -126,7 +127,7 @@ fn has_unknown_error(event: &Event) -> bool {
 pub struct Failure {
     /// The schedule of the whole case. The history may have fewer steps.
     schedule: Schedule,
-    reset: &'static str,
+    setup: String,
     history: History,
     finding: Finding,
 }
@@ -139,9 +140,9 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
-        let (finding, reset) = (&self.finding, self.reset);
+        let (finding, setup) = (&self.finding, &self.setup);
         let history = self.history.to_string();
-        write!(f, "{finding}\nafter: {reset}\n{}", history.trim_end())
+        write!(f, "{finding}\nafter: {setup}\n{}", history.trim_end())
     }
 }
 

@@ -9,6 +9,7 @@ use super::query::{Query, WaitPolicy};
 use super::session::{Dialect, Scope};
 use super::step::{Step, When};
 use super::themes::Theme;
+use crate::access_path::AccessPath;
 
 /// One case in so many has three sessions. It has as many interleavings as 24 cases of two. The
 /// number is a prime, so that these cases go through all themes.
@@ -55,7 +56,11 @@ pub fn case(seed: u64, number: u64, themes: &[&'static Theme], dialect: Dialect)
         }
     };
     let sessions = (0..sessions).map(draw_session).collect();
-    Case::new(number.to_string(), theme, sessions)
+    let access = AccessPath::ALL[random.random_range(0..AccessPath::ALL.len())];
+    // In PostgreSQL the materialized views are plain ones, which can have no index.
+    let is_chosen = |_: &&str| dialect == Dialect::Clusterd && random.random_range(0..5) < 2;
+    let indexes = theme.indexes().iter().copied().filter(is_chosen).collect();
+    Case::new(number.to_string(), theme, sessions).with_indexes(indexes, access)
 }
 
 /// An anomaly needs a cycle of dependencies, which independent steps rarely form.

@@ -41,6 +41,8 @@ pub struct Runner {
     blocking_pids: tokio_postgres::Statement,
     /// The themes whose tables exist.
     created: BTreeSet<&'static str>,
+    /// The number of indexes that the current case has added.
+    indexes: usize,
     /// Statements that take back what the last run has done outside of its theme's rows.
     undo: BTreeSet<String>,
     /// A moving average of the time that steps take if they do not wait.
@@ -61,9 +63,28 @@ impl Runner {
             dialect,
             control,
             created: BTreeSet::new(),
+            indexes: 0,
             undo: BTreeSet::new(),
             step_time: PAUSE_MIN,
         })
+    }
+
+    /// Creates the tables and the indexes of a case, and gives the sessions its settings.
+    pub async fn prepare(&mut self, case: &Case) -> Result<()> {
+        let theme = case.theme();
+        for number in 0..std::mem::take(&mut self.indexes) {
+            self.control(&format!("drop index drawn_{number}")).await?;
+        }
+        if self.created.insert(theme.name()) {
+            self.control(&theme.schema(self.dialect)).await?;
+        }
+        self.reset(theme).await?;
+        for index in case.indexes() {
+            let create = format!("create index drawn_{} on {index}", self.indexes);
+            self.control(&create).await?;
+            self.indexes += 1;
+        }
+        self.in_all_sessions(case.access().settings()).await
     }
 
     pub async fn interleave(&mut self, case: &Case, schedule: &Schedule) -> Result<History> {
@@ -84,6 +105,7 @@ impl Runner {
             let undo = hung.iter().map(|(_, statement)| statement.undo.clone());
             self.undo.extend(undo.flatten());
             self.sessions = connect_sessions(&self.targets, self.dialect).await?;
+            self.in_all_sessions(case.access().settings()).await?;
             return Ok(History::new(events, Ending::Hung(hung)));
         }
         if case.is_read_committed() {
@@ -123,9 +145,6 @@ impl Runner {
     }
 
     async fn reset(&mut self, theme: &'static Theme) -> Result<()> {
-        if self.created.insert(theme.name()) {
-            self.control(&theme.schema(self.dialect)).await?;
-        }
         for undo in std::mem::take(&mut self.undo) {
             self.control(&undo).await?;
         }

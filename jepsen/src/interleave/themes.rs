@@ -34,6 +34,8 @@ pub const THEMES: [&Theme; 7] = [
 pub struct Theme {
     name: &'static str,
     schema: &'static str,
+    /// The indexes that a case may have, each as it follows CREATE INDEX ON.
+    indexes: &'static [&'static str],
     /// Gives the tables their initial rows.
     reset: &'static str,
     /// Queries for all rows, in a fixed order.
@@ -58,6 +60,10 @@ impl Theme {
             Dialect::Clusterd => self.schema.to_owned(),
             Dialect::Postgres => self.schema.replace("materialized view", "view"),
         }
+    }
+
+    pub fn indexes(&self) -> &'static [&'static str] {
+        self.indexes
     }
 
     pub fn reset(&self) -> &'static str {

@@ -5,6 +5,7 @@ use super::dice::Dice;
 use super::expr::{self, Scope, Source};
 use super::world::{Column, TYPES, Table, Type};
 use super::{join, ordered, recursion, standard, subquery, window};
+use crate::access_path::AccessPath;
 
 /// How deep derived tables and CTEs nest.
 const NESTING: u32 = 2;
@@ -19,6 +20,8 @@ pub struct Query {
     pub ordered: bool,
     /// The query may fail on some rows.
     pub risky: bool,
+    /// How the server finds the rows when the query is asked once.
+    pub access: AccessPath,
 }
 
 /// A random query over these tables.
@@ -44,6 +47,7 @@ pub fn random(tables: &[Table], dice: &mut Dice) -> Query {
         sql,
         ordered,
         risky,
+        access: *dice.pick(&AccessPath::ALL),
     }
 }
 
@@ -69,8 +73,29 @@ pub fn view(name: String, tables: &[Table], dice: &mut Dice) -> (Table, String) 
         name,
         columns: ["k", "a", "b"].into_iter().zip(kinds).map(column).collect(),
         keyed: false,
+        has_documents: false,
+        is_view: true,
     };
     (view, body)
+}
+
+/// A view with the columns of a table and most of its rows, and its query.
+pub fn copy(name: String, table: &Table, dice: &mut Dice) -> (Table, String) {
+    let filter = dice.pick(&["", " where k % 5 <> 0"]);
+    let rows = format!("select {} from {}", table.column_names(), table.name);
+    // Each row is in the view once or twice.
+    let query = if dice.chance(25) {
+        format!("{rows}{filter} union all {rows} where a > 6")
+    } else {
+        format!("{rows}{filter}")
+    };
+    let view = Table {
+        name,
+        keyed: false,
+        is_view: true,
+        ..table.clone()
+    };
+    (view, query)
 }
 
 /// `x in (select ..)`, `exists (select ..)`, or a comparison with a scalar subquery; none refers to

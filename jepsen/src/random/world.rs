@@ -1,7 +1,15 @@
 //! Random tables, their rows, and changes to them.
 
 use super::dice::Dice;
-use super::function;
+use super::index::{self, Index};
+use super::{document, function};
+
+/// The name of the table that only reads through indexes use.
+const LARGE_TABLE: &str = "t4";
+/// That table starts with so many statements of so many rows: enough for several pages and for
+/// ties, and few enough for the interpreter's joins.
+const LARGE_INSERTS: usize = 8;
+const ROWS_PER_LARGE_INSERT: usize = 5;
 
 /// The column types that are generated. Domains are small, so that joins meet and groups collect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,21 +136,25 @@ pub struct Table {
     pub columns: Vec<Column>,
     /// Whether the first column is an int PRIMARY KEY. Tables without one hold duplicate rows.
     pub keyed: bool,
+    /// Whether the columns of [`document`] follow `columns`.
+    pub has_documents: bool,
+    /// A view cannot have partial indexes.
+    pub is_view: bool,
 }
 
 impl Table {
     fn new(name: String, dice: &mut Dice) -> Table {
-        let keyed = dice.chance(60);
+        let (keyed, is_large) = (dice.chance(60), name == LARGE_TABLE);
         let mut columns = vec![Column {
             name: "k".to_owned(),
             kind: Type::Int,
             nullable: !keyed,
         }];
-        for (n, letter) in ["a", "b", "c", "d"]
-            .iter()
-            .enumerate()
-            .take(dice.range(1, 5) as usize)
-        {
+        for (n, letter) in ["a", "b", "c", "d"].iter().enumerate().take(if is_large {
+            4
+        } else {
+            dice.range(1, 5) as usize
+        }) {
             // Every table has a second int to join on.
             let kind = if n == 0 {
                 Type::Int
@@ -159,7 +171,15 @@ impl Table {
             name,
             columns,
             keyed,
+            has_documents: dice.chance(if is_large { 60 } else { 15 }),
+            is_view: false,
         }
+    }
+
+    pub fn column_names(&self) -> String {
+        let names = self.columns.iter().map(|column| column.name.as_str());
+        let documents = self.has_documents.then_some(document::NAMES);
+        Vec::from_iter(names.chain(documents)).join(", ")
     }
 
     pub fn ddl(&self) -> String {
@@ -172,6 +192,7 @@ impl Table {
             )
         };
         let mut parts: Vec<String> = self.columns.iter().map(column).collect();
+        parts.extend(self.has_documents.then(|| document::DEFINITIONS.to_owned()));
         if self.keyed {
             parts.push("primary key (k)".to_owned());
         }
@@ -194,15 +215,18 @@ impl Table {
                 Table::value(c, dice)
             }
         };
-        format!(
-            "({})",
-            self.columns
-                .iter()
-                .enumerate()
-                .map(value)
-                .collect::<Vec<_>>()
-                .join(", ")
-        )
+        let mut values = Vec::from_iter(self.columns.iter().enumerate().map(value));
+        values.extend(self.has_documents.then(|| document::values(dice)));
+        format!("({})", values.join(", "))
+    }
+
+    fn insert(&self, rows: usize, next_key: &mut i64, dice: &mut Dice) -> String {
+        let row = |_| {
+            *next_key += 1;
+            self.row(*next_key, dice)
+        };
+        let rows = Vec::from_iter((0..rows).map(row));
+        format!("insert into {} values {}", self.name, rows.join(", "))
     }
 
     /// One INSERT, UPDATE or DELETE of this table. Keys of keyed tables come from a counter, so
@@ -210,14 +234,13 @@ impl Table {
     fn change(&self, next_key: &mut i64, dice: &mut Dice) -> String {
         let name = &self.name;
         match dice.range(0, 10) {
-            0..5 => {
-                let rows: Vec<String> = (0..dice.range(1, 4))
-                    .map(|_| {
-                        *next_key += 1;
-                        self.row(*next_key, dice)
-                    })
-                    .collect();
-                format!("insert into {name} values {}", rows.join(", "))
+            0..5 => self.insert(1 + dice.index(3), next_key, dice),
+            5 if self.has_documents => {
+                let assignment = document::assignment(dice);
+                format!(
+                    "update {name} set {assignment} where {}",
+                    self.some_rows(dice)
+                )
             }
             5..8 => {
                 let column = &self.columns[1 + dice.index(self.columns.len() - 1)];
@@ -237,7 +260,9 @@ impl Table {
     }
 
     fn some_rows(&self, dice: &mut Dice) -> String {
-        match dice.range(0, 6) {
+        match dice.range(0, 9) {
+            6 if self.has_documents => index::unqualified(&document::condition(dice)),
+            6.. => index::unqualified(&Index::random(self, dice).keys()[0].condition(dice)),
             4 => format!("half(a) = {}", dice.range(0, 5)),
             5 => "a > 3 and is_even(k)".to_owned(),
             0 => format!("k % 3 = {}", dice.range(0, 3)),
@@ -251,6 +276,8 @@ impl Table {
 /// A set of tables with the key counter of their changes.
 pub struct World {
     pub tables: Vec<Table>,
+    /// General queries do not read this table, because the interpreter would take too long.
+    pub large: Table,
     next_key: i64,
 }
 
@@ -261,11 +288,12 @@ impl World {
             .collect();
         World {
             tables,
+            large: Table::new(LARGE_TABLE.to_owned(), dice),
             next_key: 0,
         }
     }
 
-    /// The rows the tables start with, one statement each.
+    /// The rows the tables start with. Those of the small tables have one statement each.
     pub fn rows(&mut self, dice: &mut Dice) -> Vec<String> {
         let mut statements = Vec::new();
         for table in &self.tables {
@@ -276,14 +304,18 @@ impl World {
                 dice.range(1, 12)
             };
             for _ in 0..rows {
-                self.next_key += 1;
-                statements.push(format!(
-                    "insert into {} values {}",
-                    table.name,
-                    table.row(self.next_key, dice)
-                ));
+                statements.push(table.insert(1, &mut self.next_key, dice));
             }
         }
+        // Most of these keys are negative, so that later keys still meet the values of `a`.
+        let mut next_key = -25;
+        for _ in 0..LARGE_INSERTS {
+            statements.push(
+                self.large
+                    .insert(ROWS_PER_LARGE_INSERT, &mut next_key, dice),
+            );
+        }
+        self.next_key = self.next_key.max(next_key);
         statements
     }
 
@@ -368,6 +400,7 @@ impl World {
             15..30 => return self.alteration(dice),
             30..42 => return function::index(&dice.pick(&self.tables).name, dice),
             42..46 => return function::replacement(dice),
+            46..50 => return Index::random(&self.large, dice).ddl(&self.large.name),
             _ => {}
         }
         if dice.chance(20)
@@ -376,7 +409,12 @@ impl World {
             return joined;
         }
         let mut one = |dice: &mut Dice| {
-            self.tables[dice.index(self.tables.len())].change(&mut self.next_key, dice)
+            let table = if dice.chance(30) {
+                &self.large
+            } else {
+                dice.pick(&self.tables)
+            };
+            table.change(&mut self.next_key, dice)
         };
         if dice.chance(70) {
             let returning = dice.pick(&["", " returning *", " returning a, half(k)"]);

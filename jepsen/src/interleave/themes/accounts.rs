@@ -13,6 +13,15 @@ pub static ACCOUNTS: Theme = Theme {
              create view totals as select owner, sum(balance) as total from acct group by owner; \
              create materialized view kept_totals as \
              select owner, sum(balance) as total from acct group by owner",
+    indexes: &[
+        "acct (owner)",
+        "acct (owner, balance desc)",
+        "acct (id) where balance > 0",
+        "acct (balance)",
+        "credit (amount)",
+        "kept_totals (owner)",
+        "kept_totals (total)",
+    ],
     reset: "delete from acct; delete from credit; \
             insert into acct values (1, 1, 50), (2, 1, 50); insert into credit values (1, 5), (2, 6)",
     state: "select 'acct', * from acct order by id; select 'credit', * from credit order by owner; \

@@ -9,6 +9,7 @@ use crate::interleave::step::{Step, When};
 pub static COUNTERS: Theme = Theme {
     name: "counters",
     schema: "create table counter (id int primary key, n int check (n >= 0))",
+    indexes: &["counter (n)", "counter (id, n)"],
     reset: "delete from counter; insert into counter values (1, 1), (2, 1)",
     state: "select * from counter order by id",
     violations: None,

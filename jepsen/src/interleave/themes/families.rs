@@ -14,6 +14,13 @@ pub static FAMILIES: Theme = Theme {
              parent int references parent on delete cascade on update cascade); \
              create table pet (id int primary key, code int references parent (code)); \
              create table parked (id int primary key, parent int)",
+    indexes: &[
+        "child (parent)",
+        "child (parent, id)",
+        "pet (code)",
+        "parked (parent)",
+        "parent (note)",
+    ],
     reset: "delete from child; delete from pet; delete from parked; delete from parent; \
             insert into parent values (1, 101, 0), (2, 102, 0); \
             insert into child values (1, 2); insert into pet values (1, 102)",
@@ -30,6 +37,7 @@ pub static FAMILIES: Theme = Theme {
 pub static TREES: Theme = Theme {
     name: "trees",
     schema: "create table tree (id int primary key, up int references tree on delete cascade)",
+    indexes: &["tree (up)"],
     reset: "delete from tree; insert into tree values (1, null)",
     state: "select * from tree order by id",
     ..FAMILIES

@@ -9,6 +9,12 @@ use crate::interleave::step::{Step, When};
 pub static JOBS: Theme = Theme {
     name: "jobs",
     schema: "create table job (id int primary key, priority int, runs int)",
+    indexes: &[
+        "job (priority, id)",
+        "job (runs, priority)",
+        "job (priority) where runs = 0",
+        "job (runs)",
+    ],
     reset: "delete from job; insert into job values (1, 5, 0), (2, 6, 0)",
     state: "select * from job order by id",
     violations: None,

@@ -10,6 +10,12 @@ pub static MIGRATIONS: Theme = Theme {
     name: "migrations",
     schema: "create table item (id int primary key, qty int, tag int); \
              create table remark (id int primary key, seen int)",
+    indexes: &[
+        "item (qty)",
+        "item (tag, qty)",
+        "item (id) where qty < 15",
+        "remark (seen)",
+    ],
     reset: "delete from item; delete from remark; insert into item values (1, 10, 1), (2, 20, 2)",
     state: "select 'item', *, pg_typeof(qty)::text from item order by id; \
             select 'remark', * from remark order by id",

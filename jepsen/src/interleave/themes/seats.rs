@@ -9,6 +9,14 @@ use crate::interleave::step::{Step, When};
 pub static SEATS: Theme = Theme {
     name: "seats",
     schema: "create table seat (id int primary key, room int, n int)",
+    indexes: &[
+        "seat (room)",
+        "seat (room, n desc)",
+        "seat (n desc, id)",
+        "seat (n) where room = 7",
+        "seat ((room % 2))",
+        "seat ((room::text))",
+    ],
     reset: "delete from seat; insert into seat values (1, 7, 1), (2, 8, 2)",
     state: "select * from seat order by id",
     violations: None,

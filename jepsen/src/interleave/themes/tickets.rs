@@ -9,6 +9,7 @@ use crate::interleave::step::{Kind, Step, When};
 pub static TICKETS: Theme = Theme {
     name: "tickets",
     schema: "create table ticket (n serial, buyer int primary key)",
+    indexes: &["ticket (n)"],
     reset: "delete from ticket; select setval('ticket_n_seq', 1, false)",
     state: "select buyer from ticket order by buyer",
     violations: Some("select 'one number twice', n from ticket group by n having count(*) > 1"),
