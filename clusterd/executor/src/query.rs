@@ -758,6 +758,7 @@ async fn rows_within(
                 ts: as_of.unwrap_or(point.ts),
                 mfp,
                 limit: finishing.wanted().filter(|_| unordered),
+                query: None,
                 bytes_max: answer_bytes_max(attempt.memory),
                 catalog_version: catalog.version,
                 relaxed: attempt.context.settings.relaxed_reads(),

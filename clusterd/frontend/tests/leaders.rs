@@ -16,12 +16,14 @@ use mesh::{DetourTransport, Fault, FaultTransport, Faults, Scope, SimNet, Transp
 use node::env::commit::Committer;
 use node::env::{Env, Machine};
 use node::fatal::fatal_hook;
-use node::lead::{ClusterDependencies, Clusters};
+use node::lead::{ClusterDependencies, Clusters, PeekRequest};
 use node::membership::{Neighbours, placement};
 use node::raft_peers::{Groups, MeshPeers};
+use plan::mir::{ColumnOrder, Id};
+use plan::{Mfp, Mir, ScalarExpr};
 use protocol::Lane;
 use raft::{ENV_GROUP, Election, GroupClass, GroupConfig, Member, RaftGroup, Wal, WalConfig};
-use repr::{ClusterId, Datum, NodeId, Row, SqlState};
+use repr::{ClusterId, ColumnType, Datum, Level, NodeId, Row, SqlState, SqlType};
 use session::Session;
 use session::adapter::read_point::ReadPoints;
 use session::adapter::{Adapter, SessionStart};
@@ -330,7 +332,7 @@ impl Nodes {
                 mesh_addr,
                 sql_addr: String::new(),
                 http_addr: String::new(),
-                version: String::new(),
+                version: env!("CARGO_PKG_VERSION").to_owned(),
             };
             propose(Command::Node(started)).await;
         }
@@ -874,4 +876,159 @@ async fn a_script_that_fails_leaves_no_implicit_transaction_open() {
     assert!(rows(left.expect("read")).is_empty());
     assert!(run_script(&mut session, "begin; select 1/0").await.is_err());
     assert!(!session.txn().is_single(), "a block stays open");
+}
+
+/// A view `m` of the numbers up to 20,000 in a new CLUSTER, with an index `i`.
+async fn indexed_numbers(node: &Node, cluster_options: &str) -> ClusterId {
+    for statement in [
+        &format!("create cluster c ({cluster_options})"),
+        "create table t (k bigint)",
+        "insert into t select generate_series(1, 20000)",
+        "create view m as select k * k / k as k from t",
+        "create index i in cluster c on m (k)",
+    ] {
+        sql(node, statement).await;
+    }
+    let state = node.adapter.env.storage().view();
+    state.catalog().cluster_by_name("c").expect("created").id
+}
+
+/// A read of the index `i` at the current time.
+async fn read_of_index(node: &Node) -> PeekRequest {
+    let now = sql(node, "select mz_now() from t limit 1").await;
+    let Datum::MzTimestamp(ts) = now[0].column(0) else {
+        panic!("{now:?}")
+    };
+    let state = node.adapter.env.storage().view();
+    let catalog = state.catalog();
+    let mut items = catalog.items.values();
+    let index = items.find(|item| item.name == "i").expect("created");
+    PeekRequest {
+        export: catalog.dataflow_of(index.id),
+        plan_hash: index.plan().expect("it is maintained").hash,
+        keys: None,
+        ts,
+        mfp: Arc::new(Mfp::identity(1)),
+        limit: None,
+        query: None,
+        bytes_max: 1 << 20,
+        catalog_version: catalog.version,
+        relaxed: false,
+    }
+}
+
+/// The index's relation, as if it had this many columns.
+fn relation_of(request: &PeekRequest, arity: usize) -> Mir {
+    Mir::Get {
+        id: Id::Global(request.export),
+        types: vec![ColumnType::new(SqlType::Int64, true); arity],
+        keys: vec![],
+    }
+}
+
+/// The greatest number of each process that is asked.
+async fn greatest(node: &Node, cluster: ClusterId, change: fn(&mut PeekRequest)) -> Vec<i64> {
+    let mut request = read_of_index(node).await;
+    request.query = Some(Arc::new(Mir::TopK {
+        input: Box::new(relation_of(&request, 1)),
+        group_key: vec![],
+        order_key: vec![ColumnOrder {
+            column: 0,
+            desc: true,
+            nulls_last: false,
+        }],
+        limit: Some(ScalarExpr::literal(Datum::Int64(1), SqlType::Int64)),
+        offset: 0,
+    }));
+    request.limit = Some(1);
+    change(&mut request);
+    let rows = node
+        .clusters
+        .peek(cluster, request)
+        .await
+        .expect("answered");
+    let numbers = rows.iter().map(|(row, _)| row.column(0).unwrap_int64());
+    numbers.collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_node_of_a_replica_takes_snapshots_and_they_report_errors() {
+    let nodes = Nodes::form().await;
+    let first = &nodes.nodes[0];
+    let cluster = indexed_numbers(first, "replication factor 1").await;
+    assert_eq!(greatest(first, cluster, |_| {}).await, [20_000]);
+    let info = first.clusters.info(cluster).await.expect("it has a leader");
+    let host = nodes
+        .nodes
+        .iter()
+        .find(|node| node.id == info.replicas[0].node);
+    let host = host.expect("it is placed");
+    // The leader changes between the rounds, so the replica's node does not lead in all of them.
+    for _ in 0..3 {
+        for node in &nodes.nodes {
+            let request = read_of_index(node).await;
+            let snapshot = node.clusters.snapshot(cluster, &request).await;
+            let rows = snapshot.expect("no error").map(|snapshot| snapshot.rows());
+            assert_eq!(rows, (node.id == host.id).then_some(20_000));
+        }
+        let (leader, _) = nodes.leader(cluster, first).await;
+        leader.clusters.hand_over().await;
+        assert_eq!(greatest(first, cluster, |_| {}).await, [20_000]);
+    }
+    sql(first, "insert into t values (0)").await;
+    let request = read_of_index(host).await;
+    let failed = host.clusters.snapshot(cluster, &request).await.err();
+    assert_eq!(failed.map(|e| e.sqlstate), Some(SqlState::DIVISION_BY_ZERO));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peek_carries_its_query_from_every_node() {
+    let nodes = Nodes::form().await;
+    let cluster = indexed_numbers(&nodes.nodes[0], "replication factor 1").await;
+    for node in &nodes.nodes {
+        assert_eq!(greatest(node, cluster, |_| {}).await, [20_000]);
+        let directly = |request: &mut PeekRequest| request.relaxed = true;
+        assert_eq!(greatest(node, cluster, directly).await, [20_000]);
+        let one_key = |request: &mut PeekRequest| {
+            request.keys = Some(vec![Row::pack([Datum::Int64(5)])]);
+        };
+        assert_eq!(greatest(node, cluster, one_key).await, [20_000]);
+
+        let request = read_of_index(node).await;
+        let run = async |query, bytes_max| {
+            let request = PeekRequest {
+                query: Some(Arc::new(query)),
+                bytes_max,
+                ..request.clone()
+            };
+            let rows = node.clusters.peek(cluster, request).await;
+            rows.map(|rows| rows.len()).map_err(|error| error.sqlstate)
+        };
+        let all = || relation_of(&request, 1);
+        assert_eq!(run(all(), 1 << 20).await, Ok(20_000));
+        assert_eq!(run(all(), 1 << 10).await, Err(SqlState::OUT_OF_MEMORY));
+        let too_wide = relation_of(&request, 2);
+        assert_eq!(run(too_wide, 1 << 20).await, Err(SqlState::INTERNAL_ERROR));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_results_of_a_query_on_several_processes_are_concatenated() {
+    let nodes = Nodes::form().await;
+    let env = &nodes.nodes[0].adapter.env;
+    env.propose(&Command::Level(Level::NEWEST))
+        .await
+        .expect("committed");
+    let cluster = indexed_numbers(&nodes.nodes[0], "replication factor 1, processes 2").await;
+    for node in &nodes.nodes {
+        let of_each = greatest(node, cluster, |_| {}).await;
+        assert_eq!((of_each.len(), of_each.iter().max()), (2, Some(&20_000)));
+        let one_key = |request: &mut PeekRequest| {
+            request.keys = Some(vec![Row::pack([Datum::Int64(20_000)])]);
+        };
+        assert_eq!(greatest(node, cluster, one_key).await, [20_000]);
+        let request = read_of_index(node).await;
+        let snapshot = node.clusters.snapshot(cluster, &request).await;
+        assert!(matches!(snapshot, Ok(None)));
+    }
 }

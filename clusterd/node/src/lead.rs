@@ -56,6 +56,7 @@ mod queue;
 mod remote_read;
 mod serve;
 mod shares;
+mod snapshot_relation;
 mod subscription;
 
 use crate::env::Env;
@@ -76,7 +77,8 @@ use local_cluster::{DesiredPlacement, LocalCluster};
 use mesh::Transport;
 pub use operators::ReplicaReport;
 use parking_lot::{Mutex, RwLock};
-use plan::{Dataflow, Mfp};
+use plan::memory::Pool;
+use plan::{Dataflow, Mfp, Mir};
 pub use process_reports::{ProcessReport, ProcessState, waiting_reasons};
 use protocol::PeekId;
 use protocol::cluster::{BuildProgress, LedCluster};
@@ -99,6 +101,9 @@ const FORMED_WITHIN: Duration = Duration::from_secs(10);
 /// replaced; a shorter wait would end just before that.
 pub const PLACED_WITHIN: Duration = Duration::from_secs(GRACE.as_secs() + 30);
 
+/// The queries that peeks carry to a node may together use this fraction of its memory limit.
+const PEEK_QUERIES_PART: u64 = 4;
+
 /// The result of a read.
 pub type Rows = Vec<(Row, Diff)>;
 
@@ -112,6 +117,13 @@ pub struct PeekRequest {
     pub ts: Timestamp,
     pub mfp: Arc<Mfp>,
     pub limit: Option<u64>,
+    /// Replaces `mfp`: each process that is asked runs this query over all of its rows, with default
+    /// settings, and the results are concatenated. `keys` then only chooses the processes, and each may
+    /// stop after `limit` rows.
+    ///
+    /// The query has no parameters, and every global relation in it stands for the export. Nodes below
+    /// feature level 3 cannot decode it.
+    pub query: Option<Arc<Mir>>,
     pub bytes_max: u64,
     /// The catalog version with which the read was planned: the controller must have acted on it.
     pub catalog_version: u64,
@@ -176,6 +188,8 @@ pub struct Shared {
     takeovers: IntCounter,
     kept: KeptRows,
     memory: Option<Arc<NodeMemory>>,
+    /// The memory of the queries that peeks carry to this node.
+    query_pool: Arc<Pool>,
     /// Whether ENV's leader answered the last request.
     env_contact: AtomicBool,
     /// See [`Clusters::watch_orders`].
@@ -208,6 +222,10 @@ impl Shared {
             groups,
             memory,
         } = foundation;
+        let limit_bytes = memory
+            .as_ref()
+            .map_or(u64::MAX, |memory| memory.limit_bytes);
+        let query_bytes = usize::try_from(limit_bytes / PEEK_QUERIES_PART).unwrap_or(usize::MAX);
         Arc::new(Shared {
             node: transport.node(),
             peers: MeshPeers::new(Arc::clone(&transport)),
@@ -228,6 +246,7 @@ impl Shared {
                 "How often this node became the leader of a CLUSTER.",
             ),
             kept: KeptRows::default(),
+            query_pool: Pool::new(query_bytes),
             memory,
             env_contact: AtomicBool::new(true),
             ordered: watch::Sender::new(()),

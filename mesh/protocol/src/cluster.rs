@@ -7,6 +7,7 @@
 use repr::SqlState;
 use std::sync::Arc;
 
+use plan::Mir;
 use plan::lir::Dataflow;
 use repr::codec::{self, CodecError};
 use repr::{ClusterId, GlobalId, NodeId, ReplicaId, Row, Timestamp};
@@ -89,6 +90,15 @@ pub enum PeekCall {
         epoch: Epoch,
         after: u64,
         read: Read,
+    },
+    /// As `call`, but each process that is asked answers with the result of `query` over all of its
+    /// rows, and the results are concatenated. The read's MFP is ignored, its keys only choose the
+    /// processes, and its limit lets each of them stop early. Sent from feature level 3 on.
+    WithQuery {
+        /// Any call that has a [`Read`] of its own. Others are refused as malformed.
+        call: Box<PeekCall>,
+        /// Has no parameters. Every global relation in it stands for the export.
+        query: Arc<Mir>,
     },
 }
 
@@ -364,6 +374,21 @@ mod tests {
                 catalog_version: 2,
             },
             "0100070301010207010402090901050602",
+        );
+        check(
+            &PeekCall::WithQuery {
+                call: Box::new(PeekCall::Export {
+                    cluster,
+                    read: read.clone(),
+                    catalog_version: 2,
+                }),
+                query: Arc::new(Mir::Get {
+                    id: plan::mir::Id::Global(GlobalId(3)),
+                    types: vec![],
+                    keys: vec![],
+                }),
+            },
+            "0105000703010102070104020909010506020100030000",
         );
         check(
             &PeekCall::Replica {

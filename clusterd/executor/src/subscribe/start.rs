@@ -80,6 +80,7 @@ fn peek(catalog: &Catalog, export: GlobalId, mfp: Mfp, ts: Timestamp) -> Option<
         ts,
         mfp: Arc::new(mfp),
         limit: None,
+        query: None,
         bytes_max: RESULT_BYTES_MAX,
         catalog_version: catalog.version,
         relaxed: false,

@@ -1,4 +1,4 @@
-//! Evaluates a peek over its snapshot, on the node that has the replica.
+//! Evaluates a peek, or the query that it carries, over its snapshot, on the node that has the replica.
 //!
 //! Most peeks take microseconds, less than a switch to another thread. Nobody knows in advance which
 //! do, because a filter decides how many rows a limit needs. So every peek begins on the caller's
@@ -6,10 +6,16 @@
 //! it ends early if the caller has gone.
 
 use super::Shared;
+use super::snapshot_relation::SnapshotRelation;
+use batch_executor::{Alone, Env, Limits, OutputSpec};
 use compute::{ReplicaHandle, Snapshot};
 use host::{Clock, Instant};
+use plan::Mir;
 use plan::effort::{Interrupt, interruptible};
-use protocol::{Peek, PeekResponse, Refusal};
+use plan::memory::Pool;
+use plan::mir::Id;
+use plan::scalar::EvalCtx;
+use protocol::{Peek, PeekResponse, PeekRows, Refusal};
 use repr::{SqlError, SqlState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,6 +24,14 @@ use tokio::sync::oneshot;
 
 /// How long a peek may delay the other tasks of its thread.
 const INLINE_MAX: Duration = Duration::from_micros(250);
+
+/// What is to be evaluated.
+struct Evaluation {
+    snapshot: Snapshot,
+    peek: Peek,
+    /// With the pool for its memory.
+    query: Option<(Arc<Mir>, Arc<Pool>)>,
+}
 
 /// Tells an evaluation when to end.
 #[derive(Default)]
@@ -36,13 +50,19 @@ pub(super) async fn evaluate(
     handle: &ReplicaHandle,
     snapshot: Snapshot,
     peek: Peek,
+    query: Option<Arc<Mir>>,
 ) -> PeekResponse {
+    let evaluation = Evaluation {
+        snapshot,
+        peek,
+        query: query.map(|query| (query, Arc::clone(&shared.query_pool))),
+    };
     let clock = &shared.host.clock;
     let inline = Arc::new(StopSignal {
         is_set: AtomicBool::new(false),
         deadline: Some((Arc::clone(clock), clock.now() + INLINE_MAX)),
     });
-    if let Some(response) = answer(&snapshot, &peek, &inline) {
+    if let Some(response) = evaluation.run(&inline) {
         return response;
     }
     let signal = Arc::new(StopSignal::default());
@@ -50,7 +70,7 @@ pub(super) async fn evaluate(
     let (sender, receiver) = oneshot::channel();
     let pending = handle.count_peek();
     let work = move || {
-        let response = answer(&snapshot, &peek, &signal);
+        let response = evaluation.run(&signal);
         drop(pending);
         drop(sender.send(response));
     };
@@ -59,13 +79,63 @@ pub(super) async fn evaluate(
     response.unwrap_or(PeekResponse::Refused(Refusal::Stopping))
 }
 
-/// `None`: the signal has ended the evaluation.
-fn answer(snapshot: &Snapshot, peek: &Peek, signal: &Arc<StopSignal>) -> Option<PeekResponse> {
-    // The guard also covers the compilation of an MFP that a peer has sent.
-    let work = || plan::guarded(|| Ok(snapshot.answer(peek, &|| signal.check().is_ok())));
-    let response = interruptible(Arc::clone(signal) as Arc<dyn Interrupt>, work);
-    let is_whole = !signal.is_set.load(Ordering::Relaxed);
-    is_whole.then(|| response.unwrap_or_else(PeekResponse::Error))
+impl Evaluation {
+    /// `None`: the signal has ended the evaluation.
+    fn run(&self, signal: &Arc<StopSignal>) -> Option<PeekResponse> {
+        let answer = || match &self.query {
+            Some((query, pool)) => self.run_query(query, pool, signal),
+            None => Ok(self.snapshot.answer(&self.peek, &|| signal.check().is_ok())),
+        };
+        // A peer may have sent a plan that refers to columns which do not exist. The guard turns the
+        // panic into an error.
+        let interrupt: Arc<StopSignal> = Arc::clone(signal);
+        let response = interruptible(interrupt, || plan::guarded(answer));
+        let is_whole = !signal.is_set.load(Ordering::Relaxed);
+        is_whole.then(|| response.unwrap_or_else(PeekResponse::Error))
+    }
+
+    fn run_query(
+        &self,
+        query: &Mir,
+        pool: &Arc<Pool>,
+        signal: &StopSignal,
+    ) -> Result<PeekResponse, SqlError> {
+        check_arity(query, self.snapshot.arity())?;
+        let check = || signal.check();
+        let env = Env {
+            relations: &SnapshotRelation::new(&self.snapshot, &check),
+            ctx: &EvalCtx::default(),
+            limits: Limits {
+                bytes_max: usize::try_from(self.peek.bytes_max).unwrap_or(usize::MAX),
+                pool: Some(pool),
+                spill: None,
+                check: &check,
+            },
+            threads: &Alone,
+            time: Some(self.peek.ts),
+        };
+        let output = OutputSpec {
+            rows: self.peek.limit,
+            ..OutputSpec::default()
+        };
+        let rows = batch_executor::run(query, output, &env)?.in_memory()?;
+        Ok(PeekResponse::Rows(PeekRows { rows }))
+    }
+}
+
+/// Fails unless every global relation of the query has this many columns.
+fn check_arity(query: &Mir, arity: usize) -> Result<(), SqlError> {
+    let mut fits = true;
+    query.visit(&mut |node| {
+        fits &= !matches!(node, Mir::Get { id: Id::Global(_), types, .. } if types.len() != arity);
+    });
+    if fits {
+        Ok(())
+    } else {
+        Err(SqlError::internal(
+            "a query does not fit the columns of its relation",
+        ))
+    }
 }
 
 impl Interrupt for StopSignal {

@@ -14,7 +14,7 @@ use super::error::{LeaderError, LeaderResult};
 use super::leader_search::{Leader, LeaderSearch};
 use super::leadership::Lead;
 use super::local_cluster::LocalCluster;
-use super::remote_read::{RemoteAnswer, query_call, read_of, send_read};
+use super::remote_read::{RemoteAnswer, query_call, read_of, send_read, with_query};
 use super::subscription::SubscribeHandle;
 use super::{Clusters, PLACED_WITHIN, PeekRequest, Rows, TransientQuery};
 use futures::StreamExt;
@@ -176,6 +176,7 @@ impl LocalCluster {
             plan_hash: request.plan_hash,
             read: read_of(request),
         };
+        let call = with_query(call, request);
         let send = |node| send_read(&self.shared, node, &call);
         let mut asked: FuturesUnordered<_> = nodes.into_iter().map(send).collect();
         // A node that has applied less of ENV's log than this one may never reach the read's
@@ -304,11 +305,14 @@ impl LeaderRequest<'_> {
     /// The request for another node.
     fn to_call(self, cluster: ClusterId) -> PeekCall {
         match self {
-            LeaderRequest::Peek(request) => PeekCall::Export {
-                cluster,
-                read: read_of(request),
-                catalog_version: request.catalog_version,
-            },
+            LeaderRequest::Peek(request) => {
+                let call = PeekCall::Export {
+                    cluster,
+                    read: read_of(request),
+                    catalog_version: request.catalog_version,
+                };
+                with_query(call, request)
+            }
             LeaderRequest::Query(query) => query_call(cluster, query),
         }
     }

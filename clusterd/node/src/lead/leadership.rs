@@ -211,6 +211,7 @@ impl Lead {
             ts: *ts,
             mfp: Arc::new(Mfp::identity(*arity)),
             limit: None,
+            query: None,
             bytes_max: *bytes_max,
             catalog_version: *catalog_version,
             relaxed: false,

@@ -59,7 +59,7 @@ pub(super) async fn peek_replica_of(
         topology, handle, ..
     } = process;
     match topology.nodes.len() {
-        1 => peek_without_hold(shared, handle, peek).await,
+        1 => peek_without_hold(shared, handle, peek, request).await,
         _ => {
             Box::pin(peek_processes(
                 shared,
@@ -87,6 +87,7 @@ pub(super) fn peek_for_replica(
         ts,
         mfp,
         limit,
+        query: _,
         bytes_max,
         catalog_version: _,
         relaxed: _,
@@ -118,6 +119,12 @@ pub(super) fn snapshot_request(
     peek
 }
 
+/// The keys of a query have chosen the process. There it may read the rows of all workers.
+fn without_keys_of_query(mut peek: Peek, request: &PeekRequest) -> Peek {
+    peek.target.keys.take_if(|_| request.query.is_some());
+    peek
+}
+
 /// Asks the workers of a replica for the snapshot that a peek reads.
 pub(super) async fn take_snapshot(
     handle: &ReplicaHandle,
@@ -135,9 +142,11 @@ pub(super) async fn peek_with_hold(
     shared: &Shared,
     handle: &ReplicaHandle,
     peek: Peek,
+    request: &PeekRequest,
 ) -> PeekResponse {
+    let peek = without_keys_of_query(peek, request);
     match take_snapshot(handle, &peek).await {
-        Ok(snapshot) => evaluate(shared, handle, snapshot, peek).await,
+        Ok(snapshot) => evaluate(shared, handle, snapshot, peek, request.query.clone()).await,
         Err(unreadable) => unreadable.into(),
     }
 }
@@ -176,9 +185,11 @@ pub(super) async fn peek_without_hold(
     shared: &Shared,
     handle: &ReplicaHandle,
     peek: Peek,
+    request: &PeekRequest,
 ) -> PeekResponse {
+    let peek = without_keys_of_query(peek, request);
     match snapshot_without_hold(handle, &peek).await {
-        Ok(snapshot) => evaluate(shared, handle, snapshot, peek).await,
+        Ok(snapshot) => evaluate(shared, handle, snapshot, peek, request.query.clone()).await,
         Err(unreadable) => unreadable.into(),
     }
 }

@@ -7,7 +7,7 @@ use crate::wire::MessageReceiver;
 use host::BoxFuture;
 use mesh::{CallError, Message, Refusal as Refused};
 use parking_lot::Mutex;
-use plan::Mfp;
+use plan::{Mfp, Mir};
 use protocol::cluster::{self, CALL_BYTES_MAX, PeekAnswer, PeekCall, Read, RowsCall};
 use protocol::{Kind, Lane, PeekResponse, PeekRows, Refusal};
 use repr::codec::CodecError;
@@ -46,6 +46,17 @@ pub(super) fn scan_of(request: &PeekRequest) -> Read {
     }
 }
 
+/// The call for the request's read, with its query if it has one.
+pub(super) fn with_query(call: PeekCall, request: &PeekRequest) -> PeekCall {
+    match &request.query {
+        None => call,
+        Some(query) => PeekCall::WithQuery {
+            call: Box::new(call),
+            query: Arc::clone(query),
+        },
+    }
+}
+
 pub(super) fn query_call(cluster: ClusterId, query: &TransientQuery) -> PeekCall {
     PeekCall::Query {
         cluster,
@@ -79,7 +90,7 @@ impl MfpCache {
 
     /// Converts a received read to a request. The fields that only the gateway needs are left
     /// empty.
-    pub fn request(&self, read: Read) -> Result<PeekRequest, CodecError> {
+    pub fn request(&self, read: Read, query: Option<Arc<Mir>>) -> Result<PeekRequest, CodecError> {
         let Read {
             export,
             keys,
@@ -95,6 +106,7 @@ impl MfpCache {
             ts,
             mfp: self.get(mfp)?,
             limit,
+            query,
             bytes_max,
             catalog_version: 0,
             relaxed: false,
@@ -246,18 +258,19 @@ mod tests {
             ts: 2,
             mfp: Arc::new(Mfp::identity(3)),
             limit: None,
+            query: None,
             bytes_max: 4,
             catalog_version: 0,
             relaxed: false,
         };
-        let first = cache.request(read_of(&request)).unwrap();
-        let second = cache.request(read_of(&request)).unwrap();
+        let first = cache.request(read_of(&request), None).unwrap();
+        let second = cache.request(read_of(&request), None).unwrap();
         assert_eq!(*first.mfp, *request.mfp);
         assert!(Arc::ptr_eq(&first.mfp, &second.mfp));
         let broken = Read {
             mfp: vec![1, 250],
             ..read_of(&request)
         };
-        assert!(cache.request(broken).is_err());
+        assert!(cache.request(broken, None).is_err());
     }
 }

@@ -221,6 +221,15 @@ impl Clusters {
     /// Answers a read as the leader, or as the host of a replica.
     async fn answer_read(self: Arc<Self>, body: Bytes) -> Result<Bytes, Refused> {
         let call = cluster::decode(CALL_BYTES_MAX, &body).map_err(malformed)?;
+        let (call, query) = match call {
+            PeekCall::WithQuery { call, query } => (*call, Some(query)),
+            call @ (PeekCall::Export { .. }
+            | PeekCall::Query { .. }
+            | PeekCall::Replica { .. }
+            | PeekCall::Direct { .. }
+            | PeekCall::Share { .. }) => (call, None),
+        };
+        let without_read = || Refused::Malformed("a query needs a read of an export".into());
         let is_share = matches!(call, PeekCall::Share { .. });
         let answer = match call {
             PeekCall::Export {
@@ -233,13 +242,15 @@ impl Clusters {
                     Ok((site, lead)) => {
                         let request = PeekRequest {
                             catalog_version,
-                            ..site.mfps.request(read).map_err(malformed)?
+                            ..site.mfps.request(read, query).map_err(malformed)?
                         };
                         lead.peek(&request).await
                     }
                 };
                 self.answer_of_leader(cluster, rows)
             }
+            PeekCall::WithQuery { .. } => return Err(without_read()),
+            PeekCall::Query { .. } if query.is_some() => return Err(without_read()),
             PeekCall::Query {
                 cluster,
                 dataflow,
@@ -275,10 +286,10 @@ impl Clusters {
                 match site.and_then(|site| Some((site.process(replica)?, site))) {
                     None => PeekAnswer::Refused(Refusal::Stopping),
                     Some((process, site)) => {
-                        let request = site.mfps.request(read).map_err(malformed)?;
+                        let request = site.mfps.request(read, query).map_err(malformed)?;
                         let peek = peek_for_replica(id, epoch, after, &request);
                         let response = if is_share {
-                            peek_without_hold(&self.shared, &process.handle, peek).await
+                            peek_without_hold(&self.shared, &process.handle, peek, &request).await
                         } else {
                             peek_replica_of(&self.shared, &process, peek, &request).await
                         };
@@ -295,7 +306,7 @@ impl Clusters {
                 Some(site) => {
                     let request = PeekRequest {
                         plan_hash,
-                        ..site.mfps.request(read).map_err(malformed)?
+                        ..site.mfps.request(read, query).map_err(malformed)?
                     };
                     match site.peek_local_replica(&request).await {
                         Some(Ok(rows)) => self.answer_rows(cluster, rows),

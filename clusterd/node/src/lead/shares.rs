@@ -4,7 +4,7 @@
 //! processes always own the same keys.
 
 use super::local_replica::peek_without_hold;
-use super::remote_read::{scan_of, send_read};
+use super::remote_read::{scan_of, send_read, with_query};
 use super::{PeekRequest, Shared};
 use crate::replica::Topology;
 use compute::{PartialAnswer, ReplicaHandle};
@@ -34,7 +34,9 @@ pub(super) async fn peek_processes(
         if let Some(handle) = local.filter(|_| node == shared.node) {
             let mut share = peek.clone();
             share.target.keys = keys;
-            asked.push(Either::Left(peek_without_hold(shared, handle, share)));
+            asked.push(Either::Left(peek_without_hold(
+                shared, handle, share, request,
+            )));
         } else {
             let scan = scan.get_or_insert_with(|| scan_of(request)).clone();
             let call = PeekCall::Share {
@@ -45,11 +47,14 @@ pub(super) async fn peek_processes(
                 after: peek.after,
                 read: Read { keys, ..scan },
             };
+            let call = with_query(call, request);
             asked.push(Either::Right(async move {
                 send_read(shared, node, &call).await.into_replica_response()
             }));
         }
     }
+    // The caller of a query combines the rows of all processes, so none may be cut off.
+    peek.limit = peek.limit.filter(|_| request.query.is_none());
     let mut answer = PartialAnswer::new(&peek);
     while !answer.is_refused()
         && let Some(share) = asked.next().await

@@ -39,6 +39,7 @@ pub async fn probe(
         ts,
         mfp: Arc::new(Mfp::identity(types.len())),
         limit: Some(1),
+        query: None,
         bytes_max: RESULT_BYTES_MAX,
         catalog_version: catalog.version,
         relaxed: false,

@@ -7,7 +7,7 @@ use crate::lead::link::Target;
 use crate::lead::local_replica::{
     peek_for_replica, peek_with_hold, snapshot_request, take_snapshot,
 };
-use crate::lead::remote_read::{read_of, send_read};
+use crate::lead::remote_read::{read_of, send_read, with_query};
 use crate::lead::shares::peek_processes;
 use crate::lead::{PLACED_WITHIN, PeekRequest, Rows};
 use compute::{ReplicaHandle, Snapshot, Unreadable};
@@ -170,7 +170,7 @@ impl Lead {
         if let Some((route, handle)) = self.only_local_replica() {
             let peek = peek_for_replica(pending.id, route.epoch, route.after, request);
             pending.unanswered = 1;
-            let answer = peek_with_hold(&self.shared, &handle, peek).await;
+            let answer = peek_with_hold(&self.shared, &handle, peek, request).await;
             pending.unanswered = 0;
             return Ok(answer);
         }
@@ -271,7 +271,7 @@ impl Lead {
             Some(Target::Local(handle)) => {
                 let peek = peek_for_replica(id, epoch, after, request);
                 let (shared, handle) = (Arc::clone(&self.shared), handle.clone());
-                Box::pin(async move { peek_with_hold(&shared, &handle, peek).await })
+                Box::pin(async move { peek_with_hold(&shared, &handle, peek, request).await })
             }
             Some(Target::Remote(node)) => {
                 let call = PeekCall::Replica {
@@ -282,6 +282,7 @@ impl Lead {
                     after,
                     read: read_of(request),
                 };
+                let call = with_query(call, request);
                 let (shared, node) = (Arc::clone(&self.shared), *node);
                 Box::pin(async move {
                     let answer = send_read(&shared, node, &call).await;
