@@ -8,12 +8,14 @@ mod concurrent;
 mod references;
 mod rewrite;
 
+use super::index_filter::with_filters;
 use super::readers::{importing, is_planned_otherwise, update_ops, with_old_dataflow};
 use super::replace::{update_with_dependents, updated_item};
 use super::{PlanOptions, alter_sequence_ops, check_level, drop_ops};
 use crate::alter_sequence;
 use catalog::item::keys_of;
 use catalog::replan::{BY_STATEMENT, Replans};
+use catalog::rules::Rule;
 use catalog::{Catalog, Item, ItemKind, SequencePosition, Table};
 use checks::RowChecks;
 use executor::query::value_of_part;
@@ -389,10 +391,10 @@ fn alter_ops(
     if !columns.added.is_empty() {
         ops.extend(widen_indexes(&before, plan.id, &updates)?);
     }
-    if let Some(rules) = &plan.rules {
+    if let Some(rules) = new_rules(catalog, plan) {
         ops.push(CatalogOp::SetRules {
             table: plan.id,
-            rules: rules.clone(),
+            rules,
         });
     }
     let SequenceChanges {
@@ -408,6 +410,29 @@ fn alter_ops(
         ops.push(CatalogOp::DropItems(dropped.clone()));
     }
     Ok(ops)
+}
+
+/// The rules of the relation if they change. A WHERE clause has another meaning over columns of other
+/// types, so the filters of partial indexes follow it.
+fn new_rules(catalog: &Catalog, plan: &AlterPlan) -> Option<Vec<Rule>> {
+    let table = plan.updates.iter().find(|item| item.id == plan.id);
+    let old_columns = catalog.item(plan.id).and_then(|item| item.columns());
+    let has_other_types = |table: &&Item| {
+        let new_columns = table.columns().unwrap_or_default();
+        let mut columns = old_columns.unwrap_or_default().iter().zip(new_columns);
+        columns.any(|(old, new)| old.ty != new.ty)
+    };
+    let Some(table) = table.filter(has_other_types) else {
+        return plan.rules.clone();
+    };
+    let mut after = catalog.clone();
+    after.items.put(Arc::new(table.clone()));
+    let old = catalog.rules.of(plan.id);
+    let rules = plan.rules.clone().unwrap_or_else(|| old.to_vec());
+    let indexes = catalog.indexes_on(plan.id).map(|(index, _)| index.id);
+    let filtered = indexes.filter(|index| catalog.rules.filter_of(plan.id, *index).is_some());
+    let rules = with_filters(&after, plan.id, rules, filtered);
+    (rules != old).then_some(rules)
 }
 
 /// The operation that changes a table.

@@ -1,17 +1,19 @@
-//! Indexes without an arrangement, which would be a copy of a large table in memory.
+//! Indexes without an arrangement, which would be a copy of a large table in memory, or of no use
+//! to a GIN index.
 //!
 //! Queries use the index's tree on disk. Its dataflow reads nothing and holds only an error, so
 //! CLUSTERs need not know such indexes, and a plan that still names one cannot get wrong rows.
 
 use std::sync::Arc;
 
-use catalog::{Index, Item, ItemKind};
+use catalog::{Catalog, Index, Item, ItemKind};
 use plan::Dataflow;
 use repr::Notice;
 use repr::error::Result;
 use session::adapter::Adapter;
 use state::State;
 use state::command::CatalogOp;
+use table_engine::table::TableIndex;
 
 use crate::{PlanOptions, plan_again};
 
@@ -41,13 +43,21 @@ fn cannot_fit(adapter: &Adapter, state: &State, index: &Index) -> bool {
     table_bytes(state, index).is_some_and(|bytes| bytes / processes > limit / MEMORY_FACTOR)
 }
 
+/// Whether the table engine serves a new index as an inverted one. `catalog` has its rules.
+pub(crate) fn is_inverted(catalog: &Catalog, item: &Item) -> bool {
+    let mut catalog = catalog.clone();
+    catalog.items.put(Arc::new(item.clone()));
+    let served = TableIndex::of(&catalog, item.id);
+    matches!(served, Some(TableIndex::Inverted { .. }))
+}
+
 /// `item` has a plan. One without shards marks it: see [`optimizer::access::catalog::is_unarranged`].
-fn without_arrangement(state: &State, item: &Item) -> Result<Item> {
+pub(crate) fn without_arrangement(catalog: &Catalog, item: &Item) -> Result<Item> {
     let mut item = item.clone();
     if let ItemKind::Index(index) = &mut item.kind {
         index.plan.shards.clear();
     }
-    let mut catalog = catalog::Catalog::clone(state.catalog());
+    let mut catalog = catalog.clone();
     catalog.items.put(Arc::new(item.clone()));
     plan_again(
         &catalog,
@@ -60,18 +70,24 @@ fn without_arrangement(state: &State, item: &Item) -> Result<Item> {
     )
 }
 
-/// Takes the arrangement from a new index if its table is large, and says so.
+/// Takes the arrangement from a new index if it is inverted, or if its table is large. Only the
+/// latter gets a notice. `catalog` has the rules of the index.
 pub(crate) fn adapt_new(
     adapter: &Adapter,
     state: &State,
+    catalog: &Catalog,
     item: &mut Item,
-    names_cluster: bool,
+    wants_arrangement: bool,
 ) -> Result<Option<Notice>> {
     let ItemKind::Index(index) = &item.kind else {
         return Ok(None);
     };
+    if !wants_arrangement && is_inverted(catalog, item) {
+        *item = without_arrangement(catalog, item)?;
+        return Ok(None);
+    }
     if !cannot_fit(adapter, state, index)
-        && (names_cluster || table_bytes(state, index) <= Some(ARRANGED_BYTES_MAX))
+        && (wants_arrangement || table_bytes(state, index) <= Some(ARRANGED_BYTES_MAX))
     {
         return Ok(None);
     }
@@ -79,7 +95,7 @@ pub(crate) fn adapt_new(
         Some(_) => "is kept only on disk",
         None => "starts with an expression, and will not be used",
     };
-    *item = without_arrangement(state, item)?;
+    *item = without_arrangement(catalog, item)?;
     Ok(Some(Notice::plain(format!(
         "index \"{}\" {effect}: its table is too large for an arrangement",
         item.name
@@ -117,7 +133,7 @@ pub fn drop_outgrown_arrangements(adapter: &Adapter, state: &State) -> Vec<Catal
         })
         .filter_map(|item| {
             Some(CatalogOp::UpdateItem(Arc::new(
-                without_arrangement(state, item).ok()?,
+                without_arrangement(catalog, item).ok()?,
             )))
         })
         .collect()

@@ -16,6 +16,7 @@ mod cluster;
 mod create_as;
 mod external;
 mod function;
+mod index_filter;
 mod ingest;
 pub mod large_index;
 mod readers;
@@ -338,7 +339,10 @@ fn catalog_ops(
             let view = Vec::from_iter(unique::view_with_check(catalog, create, &maker)?);
             let mut after = Catalog::clone(catalog);
             after.items.extend(view.iter().cloned());
-            if let Some(rules) = &create.rules {
+            let with_filter =
+                |rules| index_filter::with_filters(catalog, create.on, rules, [create.item.id]);
+            let rules = create.rules.clone().map(with_filter);
+            if let Some(rules) = &rules {
                 Arc::make_mut(&mut after.rules).set(create.on, rules.clone());
             }
             let mut ops = readers::update_ops(catalog, view, &BTreeSet::new(), &maker)?;
@@ -351,17 +355,18 @@ fn catalog_ops(
             let adapted = large_index::adapt_new(
                 attempt.adapter,
                 attempt.txn.view(&point).0,
+                &after,
                 &mut item,
-                create.names_cluster,
+                create.wants_arrangement,
             )?;
             attempt.messages.planner_notices(adapted.as_slice());
             attempt
                 .messages
                 .planner_notices(&cost_notices(catalog, &item));
             ops.push(CatalogOp::CreateItem(Arc::new(item)));
-            ops.extend(create.rules.iter().map(|rules| CatalogOp::SetRules {
+            ops.extend(rules.map(|rules| CatalogOp::SetRules {
                 table: create.on,
-                rules: rules.clone(),
+                rules,
             }));
             Ok(ops)
         }
@@ -457,12 +462,17 @@ fn catalog_ops(
         } => {
             let mut after = Catalog::clone(catalog);
             after.items.put(Arc::new(table.item.clone()));
+            let (mut table, copied) = (table.clone(), indexes.iter().map(|index| index.item.id));
+            table.rules = index_filter::with_filters(&after, table.item.id, table.rules, copied);
             Arc::make_mut(&mut after.rules).set(table.item.id, table.rules.clone());
-            let mut ops = create_ops(attempt.context, table);
+            let mut ops = create_ops(attempt.context, &table);
             for create in indexes {
                 let maker = PlanOptions::new(attempt.cancel);
                 let item = create.item.clone();
-                let index = plan_index(&after, item, &maker)?;
+                let mut index = plan_index(&after, item, &maker)?;
+                if large_index::is_inverted(&after, &index) {
+                    index = large_index::without_arrangement(&after, &index)?;
+                }
                 ops.push(CatalogOp::CreateItem(Arc::new(index)));
             }
             if !comments.is_empty() {

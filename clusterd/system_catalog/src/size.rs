@@ -11,7 +11,8 @@ use planner::builtin;
 use planner::statement::ddl::rules::predicate_of;
 use repr::{Datum, GlobalId};
 use std::collections::BTreeMap;
-use table_engine::shard::Tree;
+use table_engine::shard::{Tree, TreeKey};
+use table_engine::table::TableIndex;
 
 /// The number of rows of an item that stores them.
 fn stored_rows(ctx: &BuiltinCtx<'_>, item: &Item) -> Option<u64> {
@@ -63,19 +64,22 @@ fn stored_sizes(ctx: &BuiltinCtx<'_>, item: &Item) -> Option<Vec<(GlobalId, u64)
         tail_bytes -= flushed.bytes;
     }
     let mut trees: Vec<&Tree> = forest.trees.iter().collect();
-    let mut take_tree = |columns: &[usize]| {
-        let found = (1..trees.len()).find(|at| trees[*at].key.columns() == columns);
+    let mut take_tree = |is_wanted: &dyn Fn(&TreeKey) -> bool| {
+        let found = (1..trees.len()).find(|at| is_wanted(&trees[*at].key));
         found.map_or(0, |at| trees.remove(at).bytes())
     };
     // The hash table of a key is built when it is first used, with 8.5 bytes per row.
     let hash_bytes = tail_rows.max(0) as u64 * 17 / 2;
     let mut sizes = vec![];
     for key in keys_of(item) {
-        sizes.push((key.id, hash_bytes + take_tree(&key.columns)));
+        let is_own = |tree: &TreeKey| !tree.is_sparse() && tree.columns() == key.columns;
+        sizes.push((key.id, hash_bytes + take_tree(&is_own)));
     }
-    for (index, definition) in ctx.catalog.indexes_on(item.id) {
-        let columns: Vec<_> = definition.keys.iter().map_while(|key| key.column).collect();
-        sizes.push((index.id, take_tree(&columns)));
+    for (index, _) in ctx.catalog.indexes_on(item.id) {
+        let served = TableIndex::all_of(ctx.catalog, index.id);
+        let keys = served.iter().map(|served| served.tree_key(shard.layout()));
+        let bytes = keys.map(|key| take_tree(&|tree| *tree == key));
+        sizes.push((index.id, bytes.sum()));
     }
     let disk_bytes: u64 = trees.into_iter().map(Tree::bytes).sum();
     sizes.push((item.id, tail_bytes.max(0) as u64 + disk_bytes));

@@ -187,8 +187,8 @@ pub struct CreateIndexPlan {
     pub on: GlobalId,
     /// Over the columns of `on`.
     pub keys: Vec<ScalarExpr>,
-    /// Whether the statement has IN CLUSTER.
-    pub names_cluster: bool,
+    /// Whether the statement has IN CLUSTER or RETAIN HISTORY.
+    pub wants_arrangement: bool,
     /// With a WHERE clause: all rules of the relation from now on.
     pub rules: Option<Vec<Rule>>,
     pub notices: Vec<Notice>,

@@ -330,7 +330,7 @@ fn explain_item(
                     on: index.on,
                     keys,
                     rules: None,
-                    names_cluster: true,
+                    wants_arrangement: true,
                     notices: vec![],
                 },
             )))

@@ -164,7 +164,7 @@ pub(crate) fn create_index(
         on: on.id,
         keys: exprs,
         rules,
-        names_cluster: create.cluster.is_some(),
+        wants_arrangement: create.cluster.is_some(),
         notices: vec![],
     })))
 }

@@ -289,7 +289,7 @@ fn copied_indexes<'a>(
                 item,
                 on: table.id,
                 keys: exprs,
-                names_cluster: false,
+                wants_arrangement: false,
                 rules: None,
                 notices: vec![],
             });

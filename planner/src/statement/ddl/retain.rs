@@ -57,7 +57,11 @@ fn create_retaining(
     for_us: u64,
     params: &mut ParamTypes,
 ) -> Result<Plan, SqlError> {
-    match statement::plan(scx, create, params)? {
+    let mut plan = statement::plan(scx, create, params)?;
+    if let Plan::Ddl(DdlPlan::CreateIndex(index)) = &mut plan {
+        index.wants_arrangement = true;
+    }
+    match plan {
         // IF NOT EXISTS
         exists @ Plan::NoOp { .. } => Ok(exists),
         Plan::Ddl(

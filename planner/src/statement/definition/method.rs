@@ -1,8 +1,9 @@
 //! The access methods of PostgreSQL's indexes, and their operator classes.
 //!
-//! Every index is an arrangement by its keys, whatever its method: a method changes no answer. An
-//! index that PostgreSQL would refuse to create is refused here, too, so that dumps load there. The
-//! types of keys that are expressions are not checked.
+//! GIN on arrays and `jsonb` columns of a table gives an inverted index, whatever its class. Every
+//! other index is an ordinary one: a method changes no answer. An index that PostgreSQL would refuse
+//! to create is refused here, too, so that dumps load there. The types of keys that are expressions
+//! are not checked.
 
 use crate::types::cast::{is_collatable, is_string};
 use repr::{SqlError, SqlState, SqlType};

@@ -322,18 +322,28 @@ pub fn plan_stored_expr(
     on: GlobalId,
     sql: &str,
 ) -> Result<ScalarExpr, SqlError> {
+    stored_planner(catalog, on, |planner| plan_over(planner, on, sql))
+}
+
+/// Whether an expression over the columns of a relation calls a function that a user has created.
+pub fn calls_user_function(catalog: &Catalog, on: GlobalId, sql: &str) -> Result<bool, SqlError> {
+    stored_planner(catalog, on, |planner| {
+        let planner = QueryContext::of_stored(planner.session).with_mentions();
+        plan_over(&planner, on, sql)?;
+        Ok(!planner.take_mentions().calls.is_empty())
+    })
+}
+
+fn plan_over(planner: &QueryContext<'_>, on: GlobalId, sql: &str) -> Result<ScalarExpr, SqlError> {
     let expr = syntax::parse::parse_expr(sql)?;
-    let Some(item) = catalog.item(on) else {
+    let Some(item) = planner.session.catalog.item(on) else {
         return Err(SqlError::relation_not_found(&on.to_string()));
     };
     let desc = item_desc(item).unwrap_or_default();
     let scope = desc_scope(&desc, None, Relation::Item(item).name());
-    stored_session(catalog, database_of(catalog, on), |session| {
-        let planner = QueryContext::of_stored(session);
-        let typed = query::scalar(&planner, &expr, &scope, "index expressions")?;
-        let typed = planner.coercer().concrete(typed)?;
-        lower_scalar(typed.expr, &desc.types)
-    })
+    let typed = query::scalar(planner, &expr, &scope, "index expressions")?;
+    let typed = planner.coercer().concrete(typed)?;
+    lower_scalar(typed.expr, &desc.types)
 }
 
 /// The text of an expression that a definition keeps, as it means the same to every session. `plan`

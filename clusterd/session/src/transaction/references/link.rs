@@ -17,6 +17,7 @@ use state::State;
 use std::ops::Bound;
 use std::sync::Arc;
 use table_engine::shard::KeySpace;
+use table_engine::table::TableIndex;
 
 pub struct Link<'c> {
     pub key: &'c ForeignKey,
@@ -291,9 +292,11 @@ impl<'c> Link<'c> {
         let wanted = &self.key.columns;
         let keys = self.child_table.keys.iter().map(|key| key.columns.clone());
         let indexes = self.catalog.indexes_on(self.child.id);
-        let indexes = indexes.map(|(_, index)| -> Vec<usize> {
-            index.keys.iter().map_while(|key| key.column).collect()
-        });
+        let indexes =
+            indexes.filter_map(|(item, _)| match TableIndex::of(self.catalog, item.id)? {
+                TableIndex::Ordered { columns, filter } => filter.is_none().then_some(columns),
+                TableIndex::Inverted { .. } => None,
+            });
         let mut orders = keys.chain(indexes);
         let found = orders.find(|columns| columns.starts_with(wanted));
         found.unwrap_or_else(|| wanted.clone())
