@@ -10,7 +10,7 @@ mod runs;
 mod shared;
 
 use crate::key::KeyRef;
-use crate::rows::{Ends, KeyContainer, Prefixed, RowContainer, trim};
+use crate::rows::{Ends, KeyContainer, PrefixedBytes, RowContainer, trim};
 use crate::types::{T, WideDiff};
 pub use buffer::UpdateBuffer;
 #[cfg(test)]
@@ -128,7 +128,7 @@ struct Parts {
 impl SortedBatch {
     /// Number and bytes of a key's values.
     pub fn values_of(&self, key: KeyRef<'_>) -> (usize, usize) {
-        let at = (self.keys).search(0..self.keys.len(), Prefixed::new(key.as_bytes()));
+        let at = (self.keys).search(0..self.keys.len(), PrefixedBytes::new(key.as_bytes()));
         if self.keys.get(at) != Some(key) {
             return (0, 0);
         }
@@ -346,7 +346,10 @@ impl Cursor for SortedCursor {
 
     #[inline]
     fn seek_key(&mut self, batch: &RowBatch, key: KeyRef<'_>) {
-        self.key = (batch.keys).seek(self.key..batch.keys.len(), Prefixed::new(key.as_bytes()));
+        self.key = (batch.keys).seek(
+            self.key..batch.keys.len(),
+            PrefixedBytes::new(key.as_bytes()),
+        );
         self.rewind_vals(batch);
     }
 
@@ -362,7 +365,7 @@ impl Cursor for SortedCursor {
             let end = batch.val_ends.start(self.key + 1);
             self.val = batch
                 .vals
-                .seek(self.val..end, Prefixed::new(val.as_bytes()));
+                .seek(self.val..end, PrefixedBytes::new(val.as_bytes()));
         }
     }
 
@@ -483,7 +486,7 @@ impl SortedMerger {
             (Some(_), None) => Ordering::Less,
             (None, _) => Ordering::Greater,
         };
-        let run_end = |batch: &SortedBatch, start: usize, before: Option<Prefixed<'_>>| {
+        let run_end = |batch: &SortedBatch, start: usize, before: Option<PrefixedBytes<'_>>| {
             let end = batch.keys.len().min(start + VALUES_AT_ONCE);
             before.map_or(end, |key| batch.keys.seek(start + 1..end, key))
         };

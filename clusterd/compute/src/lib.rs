@@ -87,7 +87,7 @@ pub use feed::{
 };
 pub use network::{Halt, Incoming, Link, MalformedMessage, Outgoing};
 pub use partial_answer::PartialAnswer;
-pub use peek::{PendingPeek, Reply, Unreadable};
+pub use peek::{PendingPeek, Reply, SnapshotError};
 pub use protocol::instance::BuildPolicy;
 pub use replica::{ProcessConfig, Replica, ReplicaConfig, ReplicaHandle, ResponseSink};
 pub use shape::Shape;

@@ -12,21 +12,21 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 /// Receives the snapshot on a worker's thread or the caller's, so it must not block or read it.
-pub type Reply = Box<dyn FnOnce(Result<Snapshot, Unreadable>) + Send>;
+pub type Reply = Box<dyn FnOnce(Result<Snapshot, SnapshotError>) + Send>;
 
 /// Why a replica gives no snapshot.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Unreadable {
+pub enum SnapshotError {
     /// The collection holds this error at the timestamp.
     Error(SqlError),
     Refused(Refusal),
 }
 
-impl From<Unreadable> for PeekResponse {
-    fn from(unreadable: Unreadable) -> PeekResponse {
-        match unreadable {
-            Unreadable::Error(error) => PeekResponse::Error(error),
-            Unreadable::Refused(refusal) => PeekResponse::Refused(refusal),
+impl From<SnapshotError> for PeekResponse {
+    fn from(failure: SnapshotError) -> PeekResponse {
+        match failure {
+            SnapshotError::Error(error) => PeekResponse::Error(error),
+            SnapshotError::Refused(refusal) => PeekResponse::Refused(refusal),
         }
     }
 }
@@ -50,14 +50,14 @@ pub struct PeekTask {
 }
 
 /// The batches of some workers.
-pub type Gathered = SmallVec<[Arc<WorkerBatches>; 4]>;
+pub type GatheredBatches = SmallVec<[Arc<WorkerBatches>; 4]>;
 
 /// Combines the workers' answers.
 struct Gather {
     left: usize,
     shape: Shape,
-    batches: Gathered,
-    failure: Option<Unreadable>,
+    batches: GatheredBatches,
+    failure: Option<SnapshotError>,
     reply: Option<(Reply, PendingPeek)>,
 }
 
@@ -91,7 +91,7 @@ impl PeekTask {
         peek: &Peek,
         shape: Shape,
         workers: usize,
-        published: Gathered,
+        published: GatheredBatches,
         reply: (Reply, PendingPeek),
     ) -> impl Iterator<Item = PeekTask> {
         let peek = PeekHeader {
@@ -113,14 +113,14 @@ impl PeekTask {
     }
 
     pub fn answer(mut self, answer: Result<Arc<WorkerBatches>, SqlError>) {
-        self.give(answer.map_err(Unreadable::Error));
+        self.give(answer.map_err(SnapshotError::Error));
     }
 
     pub fn refuse(mut self, refusal: Refusal) {
-        self.give(Err(Unreadable::Refused(refusal)));
+        self.give(Err(SnapshotError::Refused(refusal)));
     }
 
-    fn give(&mut self, answer: Result<Arc<WorkerBatches>, Unreadable>) {
+    fn give(&mut self, answer: Result<Arc<WorkerBatches>, SnapshotError>) {
         let Some(gather) = self.gather.take() else {
             return;
         };
@@ -138,23 +138,24 @@ impl PeekTask {
 
 impl Drop for PeekTask {
     fn drop(&mut self) {
-        self.give(Err(Unreadable::Refused(Refusal::Stopping)));
+        self.give(Err(SnapshotError::Refused(Refusal::Stopping)));
     }
 }
 
 impl Gather {
     /// A refusal counts before any error, and the least error before the others.
-    fn add(&mut self, answer: Result<Arc<WorkerBatches>, Unreadable>) {
+    fn add(&mut self, answer: Result<Arc<WorkerBatches>, SnapshotError>) {
         self.left -= 1;
         match (answer, &self.failure) {
             (Ok(batches), _) => self.batches.push(batches),
-            (Err(Unreadable::Error(_)), Some(Unreadable::Refused(_))) => {}
-            (Err(Unreadable::Error(error)), Some(Unreadable::Error(least))) if *least <= error => {}
+            (Err(SnapshotError::Error(_)), Some(SnapshotError::Refused(_))) => {}
+            (Err(SnapshotError::Error(error)), Some(SnapshotError::Error(least)))
+                if *least <= error => {}
             (Err(failure), _) => self.failure = Some(failure),
         }
     }
 
-    fn finish(&mut self, ts: T) -> Result<Snapshot, Unreadable> {
+    fn finish(&mut self, ts: T) -> Result<Snapshot, SnapshotError> {
         match self.failure.take() {
             Some(failure) => Err(failure),
             None => Ok(Snapshot::new(ts, self.shape, &mut self.batches)),

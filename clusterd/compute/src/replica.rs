@@ -8,7 +8,7 @@ use crate::mailbox::{
 };
 use crate::measure::{self, Measurement};
 use crate::network::{Halt, Link, Network};
-use crate::peek::{Gathered, PeekTask, PendingPeek, PendingPeeks, Reply, Unreadable};
+use crate::peek::{GatheredBatches, PeekTask, PendingPeek, PendingPeeks, Reply, SnapshotError};
 use crate::shape::{SHAPE, Shape};
 use crate::snapshot::Snapshot;
 use crate::worker::{WorkerShared, spawn_workers};
@@ -308,9 +308,9 @@ impl ReplicaHandle {
             .flatten()
             .map(|key| shape.process_of(key.as_ref()));
         if shape.processes > 1 && owners.any(|owner| owner != self.inner.shared.process.index) {
-            return reply(Err(Unreadable::Refused(Refusal::UnknownId)));
+            return reply(Err(SnapshotError::Refused(Refusal::UnknownId)));
         }
-        let mut published = Gathered::new();
+        let mut published = GatheredBatches::new();
         let mut asked = shape.local_workers_of(keys);
         asked.retain(|worker| {
             let batches = mailboxes[*worker].published.batches_for(peek);

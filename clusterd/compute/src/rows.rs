@@ -207,20 +207,20 @@ fn prefix(bytes: &[u8], len: usize) -> u64 {
 
 /// Bytes that mostly compare without being read again.
 #[derive(Clone, Copy)]
-pub struct Prefixed<'a> {
+pub struct PrefixedBytes<'a> {
     prefix: u64,
     bytes: &'a [u8],
 }
 
-impl<'a> Prefixed<'a> {
+impl<'a> PrefixedBytes<'a> {
     #[inline]
     pub fn new(bytes: &'a [u8]) -> Self {
         let prefix = prefix(bytes, bytes.len());
-        Prefixed { prefix, bytes }
+        PrefixedBytes { prefix, bytes }
     }
 
     #[inline(always)]
-    pub fn compare(self, other: Prefixed<'_>) -> Ordering {
+    pub fn compare(self, other: PrefixedBytes<'_>) -> Ordering {
         self.prefix.cmp(&other.prefix).then_with(|| {
             let (len, other_len) = (self.bytes.len(), other.bytes.len());
             if len.min(other_len) <= 8 {
@@ -276,18 +276,18 @@ impl<I: Item> Container<I> {
     }
 
     #[inline(always)]
-    pub fn prefixed(&self, index: usize) -> Prefixed<'_> {
+    pub fn prefixed(&self, index: usize) -> PrefixedBytes<'_> {
         let (start, end) = self.ends.bounds(index);
         // The bytes of the next rows let a short one be read as one word.
         let prefix = prefix(&self.bytes[start..], end - start);
         let bytes = &self.bytes[start..end];
-        Prefixed { prefix, bytes }
+        PrefixedBytes { prefix, bytes }
     }
 
     /// The first index in a sorted range whose row is not less than this one, or the range's end.
     /// The nearer it is to the start, the faster it is found.
     #[inline]
-    pub fn seek(&self, range: Range<usize>, row: Prefixed<'_>) -> usize {
+    pub fn seek(&self, range: Range<usize>, row: PrefixedBytes<'_>) -> usize {
         let (mut low, mut high, mut step) = (range.start, range.end, 1);
         while low + step <= high {
             if self.prefixed(low + step - 1).compare(row).is_ge() {
@@ -301,7 +301,7 @@ impl<I: Item> Container<I> {
 
     /// As [`Container::seek`], for a row that may be anywhere in the range.
     #[inline]
-    pub fn search(&self, range: Range<usize>, row: Prefixed<'_>) -> usize {
+    pub fn search(&self, range: Range<usize>, row: PrefixedBytes<'_>) -> usize {
         partition_point(range, |index| self.prefixed(index).compare(row).is_lt())
     }
 
@@ -433,7 +433,7 @@ mod tests {
         for (at, row) in rows.iter().enumerate() {
             for start in 0..rows.len() {
                 for end in start..=rows.len() {
-                    let found = container.seek(start..end, Prefixed::new(row.as_bytes()));
+                    let found = container.seek(start..end, PrefixedBytes::new(row.as_bytes()));
                     assert_eq!(found, at.clamp(start, end), "{row:?} in {start}..{end}");
                 }
             }

@@ -59,7 +59,7 @@ pub struct WorkerBatches {
 }
 
 /// Workers or batches; mostly few.
-type Few<I> = SmallVec<[I; 8]>;
+type ShortList<I> = SmallVec<[I; 8]>;
 
 impl Snapshot {
     pub(crate) fn new(ts: T, shape: Shape, workers: &mut [Arc<WorkerBatches>]) -> Snapshot {

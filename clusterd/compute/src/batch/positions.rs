@@ -2,7 +2,7 @@
 //! batch's order.
 
 use super::SortedBatch;
-use crate::rows::{Prefixed, partition_point};
+use crate::rows::{PrefixedBytes, partition_point};
 use crate::types::{T, WideDiff};
 use differential_dataflow::trace::implementations::BatchContainer;
 use std::ops::Range;
@@ -20,14 +20,14 @@ impl SortedBatch {
     }
 
     /// The key and the value that have this number.
-    pub fn pair(&self, value: usize) -> (Prefixed<'_>, Prefixed<'_>) {
+    pub fn pair(&self, value: usize) -> (PrefixedBytes<'_>, PrefixedBytes<'_>) {
         let key = self.keys.prefixed(self.key_of(value));
         (key, self.vals.prefixed(value))
     }
 
     /// The number of this pair of key and value. If the batch lacks the pair, the range is empty
     /// and lies where the pair would be.
-    pub fn locate(&self, (key, value): (Prefixed<'_>, Prefixed<'_>)) -> Range<usize> {
+    pub fn locate(&self, (key, value): (PrefixedBytes<'_>, PrefixedBytes<'_>)) -> Range<usize> {
         let at = self.keys.search(0..self.keys.len(), key);
         let start = self.first_value(at);
         if at == self.keys.len() || self.keys.prefixed(at).compare(key).is_ne() {

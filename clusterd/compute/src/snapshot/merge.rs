@@ -4,10 +4,10 @@
 //! from a few runs, and those stay at the end of the list. While one run is ahead of all others, a
 //! row costs one comparison.
 
-use super::Few;
+use super::ShortList;
 use super::layout::{RowBuilder, RowLayout};
 use crate::batch::SortedBatch;
-use crate::rows::Prefixed;
+use crate::rows::PrefixedBytes;
 use crate::types::{T, WideDiff};
 use differential_dataflow::trace::implementations::BatchContainer;
 use repr::{Diff, RowRef, SqlError};
@@ -32,7 +32,7 @@ pub struct Run<'a> {
 struct Head<'a> {
     batch: &'a SortedBatch,
     key: usize,
-    key_bytes: Prefixed<'a>,
+    key_bytes: PrefixedBytes<'a>,
     value: usize,
     /// The number of the value at which the run ends.
     last: usize,
@@ -40,7 +40,7 @@ struct Head<'a> {
 
 pub struct Merge<'a> {
     /// The head that comes first is the last in the list.
-    heads: Few<Head<'a>>,
+    heads: ShortList<Head<'a>>,
     backwards: bool,
 }
 
@@ -111,7 +111,7 @@ impl<'a> Head<'a> {
 impl<'a> Merge<'a> {
     pub fn new(runs: impl Iterator<Item = Run<'a>>, backwards: bool) -> Merge<'a> {
         let heads = runs.map(|run| Head::new(&run, backwards));
-        let mut heads: Few<Head<'a>> = heads.collect();
+        let mut heads: ShortList<Head<'a>> = heads.collect();
         heads.sort_unstable_by(|a, b| directed(b.compare(a), backwards));
         Merge { heads, backwards }
     }
@@ -125,7 +125,7 @@ impl<'a> Merge<'a> {
         see: &mut dyn FnMut(RowRef<'_>, Diff) -> bool,
     ) -> Result<bool, SqlError> {
         let mut builder = RowBuilder::new(layout);
-        let mut decoded: Option<Prefixed<'_>> = None;
+        let mut decoded: Option<PrefixedBytes<'_>> = None;
         let mut unchecked_bytes = 0;
         while let Some((head, count)) = self.next_row(ts) {
             let (key, value) = (

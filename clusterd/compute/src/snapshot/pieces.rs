@@ -11,7 +11,7 @@
 
 use super::layout::RowBuilder;
 use super::merge::Run;
-use super::{Few, Snapshot};
+use super::{ShortList, Snapshot};
 use crate::batch::SortedBatch;
 use crate::types::WideDiff;
 use differential_dataflow::trace::implementations::BatchContainer;
@@ -38,7 +38,7 @@ impl Snapshot {
     ) -> Result<(), SqlError> {
         let mut first = 0;
         for worker in self.workers.iter() {
-            let batches: Few<_> = worker.up_to(self.ts).collect();
+            let batches: ShortList<_> = worker.up_to(self.ts).collect();
             let end = first + batches.iter().map(|batch| batch.vals.len()).sum::<usize>();
             let own = numbers.start.max(first)..numbers.end.min(end);
             if !own.is_empty() {
@@ -66,7 +66,7 @@ impl Snapshot {
         let mut builder = RowBuilder::new(self.layout());
         let mut first = 0;
         for worker in self.workers.iter() {
-            let batches: Few<_> = worker.up_to(self.ts).collect();
+            let batches: ShortList<_> = worker.up_to(self.ts).collect();
             for (at, batch) in batches.iter().enumerate() {
                 let end = first + batch.vals.len();
                 while let Some(number) = numbers.next_if(|number| *number < end) {
@@ -114,8 +114,9 @@ fn spread(count: usize, end: usize) -> impl Iterator<Item = usize> {
 ///
 /// It is a binary search in all batches at once: each round halves the widest of the windows that
 /// contain the result, and narrows the others by the same row.
-fn cut(batches: &[&SortedBatch], number: usize) -> Few<usize> {
-    let mut windows: Few<Range<usize>> = batches.iter().map(|batch| 0..batch.vals.len()).collect();
+fn cut(batches: &[&SortedBatch], number: usize) -> ShortList<usize> {
+    let mut windows: ShortList<Range<usize>> =
+        batches.iter().map(|batch| 0..batch.vals.len()).collect();
     loop {
         let widest = windows
             .iter()
@@ -125,7 +126,7 @@ fn cut(batches: &[&SortedBatch], number: usize) -> Few<usize> {
             return windows.iter().map(|window| window.start).collect();
         };
         let pivot = batch.pair(window.start.midpoint(window.end));
-        let places: Few<_> = batches.iter().map(|batch| batch.locate(pivot)).collect();
+        let places: ShortList<_> = batches.iter().map(|batch| batch.locate(pivot)).collect();
         let is_before = places.iter().map(|place| place.end).sum::<usize>() <= number;
         for (window, place) in windows.iter_mut().zip(places) {
             if is_before {

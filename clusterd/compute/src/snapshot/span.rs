@@ -4,7 +4,7 @@ use super::Range;
 use super::merge::Run;
 use crate::batch::SortedBatch;
 use crate::key::KeyRef;
-use crate::rows::Prefixed;
+use crate::rows::PrefixedBytes;
 use differential_dataflow::trace::implementations::BatchContainer;
 use repr::{Datum, RowRef};
 use std::ops::Bound;
@@ -54,8 +54,8 @@ impl Span {
     pub fn run_in<'a>(&self, batch: &'a SortedBatch) -> Option<Run<'a>> {
         let (lower, upper) = self.bytes.split_at(self.lower_bytes);
         let keys = &batch.keys;
-        let start = keys.search(0..keys.len(), Prefixed::new(lower));
-        let end = keys.seek(start..keys.len(), Prefixed::new(upper));
+        let start = keys.search(0..keys.len(), PrefixedBytes::new(lower));
+        let end = keys.seek(start..keys.len(), PrefixedBytes::new(upper));
         Run::of_keys(batch, start..end)
     }
 }

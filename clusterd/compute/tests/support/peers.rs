@@ -116,7 +116,7 @@ type Reply = Box<dyn FnOnce(protocol::PeekResponse) + Send>;
 /// Asks one process. The snapshot is read at once, although that may be on a worker's thread.
 pub fn peek_process(process: &ReplicaHandle, peek: Peek, reply: Reply) {
     let asked = peek.clone();
-    let read = move |snapshot: Result<compute::Snapshot, compute::Unreadable>| {
+    let read = move |snapshot: Result<compute::Snapshot, compute::SnapshotError>| {
         reply(snapshot.map_or_else(Into::into, |snapshot| snapshot.answer(&peek, &|| true)));
     };
     process.snapshot(&asked, Box::new(read));

@@ -6,7 +6,7 @@ use super::shares::peek_processes;
 use super::{PeekRequest, Rows, Shared};
 use crate::replica::HostedReplica;
 use crate::replica::process::Process;
-use compute::{ReplicaHandle, Snapshot, Unreadable};
+use compute::{ReplicaHandle, Snapshot, SnapshotError};
 use protocol::{Epoch, Peek, PeekId, PeekResponse, PeekTarget, Refusal};
 use repr::SqlError;
 use std::sync::Arc;
@@ -129,11 +129,11 @@ fn without_keys_of_query(mut peek: Peek, request: &PeekRequest) -> Peek {
 pub(super) async fn take_snapshot(
     handle: &ReplicaHandle,
     peek: &Peek,
-) -> Result<Snapshot, Unreadable> {
+) -> Result<Snapshot, SnapshotError> {
     let (sender, receiver) = oneshot::channel();
     handle.snapshot(peek, Box::new(move |answer| drop(sender.send(answer))));
     // A peek is always answered, because a worker that stops refuses it.
-    let stopping = Err(Unreadable::Refused(Refusal::Stopping));
+    let stopping = Err(SnapshotError::Refused(Refusal::Stopping));
     receiver.await.unwrap_or(stopping)
 }
 
@@ -147,7 +147,7 @@ pub(super) async fn peek_with_hold(
     let peek = without_keys_of_query(peek, request);
     match take_snapshot(handle, &peek).await {
         Ok(snapshot) => evaluate(shared, handle, snapshot, peek, request.query.clone()).await,
-        Err(unreadable) => unreadable.into(),
+        Err(failure) => failure.into(),
     }
 }
 
@@ -170,7 +170,7 @@ impl Drop for Unanswered<'_> {
 pub(super) async fn snapshot_without_hold(
     handle: &ReplicaHandle,
     peek: &Peek,
-) -> Result<Snapshot, Unreadable> {
+) -> Result<Snapshot, SnapshotError> {
     let mut unanswered = Unanswered {
         handle: Some(handle),
         id: peek.id,
@@ -190,6 +190,6 @@ pub(super) async fn peek_without_hold(
     let peek = without_keys_of_query(peek, request);
     match snapshot_without_hold(handle, &peek).await {
         Ok(snapshot) => evaluate(shared, handle, snapshot, peek, request.query.clone()).await,
-        Err(unreadable) => unreadable.into(),
+        Err(failure) => failure.into(),
     }
 }

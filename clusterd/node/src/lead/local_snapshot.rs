@@ -8,7 +8,7 @@ use super::local_cluster::LocalCluster;
 use super::local_replica::{snapshot_request, snapshot_without_hold};
 use super::{Clusters, PeekRequest, Snapshot};
 use crate::replica::process::Process;
-use compute::Unreadable;
+use compute::SnapshotError;
 use futures::FutureExt;
 use repr::ClusterId;
 use repr::error::Result;
@@ -73,8 +73,8 @@ impl LocalCluster {
         let peek = snapshot_request(self.shared.peek_id(), epoch, after, request);
         match snapshot_without_hold(&process.handle, &peek).await {
             Ok(snapshot) => Ok(Some(snapshot)),
-            Err(Unreadable::Error(error)) => Err(error),
-            Err(Unreadable::Refused(_)) => Ok(None),
+            Err(SnapshotError::Error(error)) => Err(error),
+            Err(SnapshotError::Refused(_)) => Ok(None),
         }
     }
 

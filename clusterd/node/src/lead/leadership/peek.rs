@@ -10,7 +10,7 @@ use crate::lead::local_replica::{
 use crate::lead::remote_read::{read_of, send_read, with_query};
 use crate::lead::shares::peek_processes;
 use crate::lead::{PLACED_WITHIN, PeekRequest, Rows};
-use compute::{ReplicaHandle, Snapshot, Unreadable};
+use compute::{ReplicaHandle, Snapshot, SnapshotError};
 use controller::{HoldError, Next, PeekAttempt, ReadHold, Route};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -58,9 +58,9 @@ impl Lead {
             timer.observe_duration();
             let refusal = match answer {
                 Ok(snapshot) => return Ok(Some(snapshot)),
-                Err(Unreadable::Error(error)) => return Err(error.into()),
-                Err(Unreadable::Refused(_)) if self.routes.only().is_none() => return Ok(None),
-                Err(Unreadable::Refused(refusal)) => refusal,
+                Err(SnapshotError::Error(error)) => return Err(error.into()),
+                Err(SnapshotError::Refused(_)) if self.routes.only().is_none() => return Ok(None),
+                Err(SnapshotError::Refused(refusal)) => refusal,
             };
             self.check_retry(refusal, request, &mut since)?;
             self.shared.host.clock.sleep(RETRY_EVERY).await;
