@@ -1,5 +1,6 @@
 //! Tables on disk.
 
+mod cache;
 mod disk;
 mod durability;
 mod lost_parts;

@@ -32,6 +32,7 @@ const TEMPORARY: &str = ".tmp";
 pub struct StorageConfig {
     /// A table in memory is flushed at this size. All other sizes follow from it.
     pub tail_bytes: usize,
+    /// The size of the block cache while nothing else needs the memory.
     pub cache_bytes: u64,
     /// Maximum number of part files kept open.
     pub open_files: usize,
@@ -258,7 +259,7 @@ impl Store for PartFiles {
             block_bytes: self.config.tail_bytes.clamp(256, 16 << 10),
             part_bytes: half,
             sort_bytes: 2 * half,
-            cached_scan_bytes: self.config.cache_bytes / 4,
+            cached_scan_bytes: self.caches.limit_bytes() / 4,
         }
     }
 

@@ -1,12 +1,16 @@
-//! Gives up dataflows, or refuses new rows, before the kernel kills the process for lack of memory.
+//! Shrinks the block cache, gives up dataflows, or refuses new rows, before the kernel kills the
+//! process for lack of memory.
 //!
 //! Each replica keeps its arrangements within the memory limit of its CLUSTER. But only the process
 //! as a whole shows the total use, including tables and data in flight. Other processes may need
 //! memory, too: several nodes on one machine do not know of each other.
 
+mod cache_budget;
+
 use super::Clusters;
 use crate::replica::memory::{NodeMemory, Running, release_free_memory};
 use crate::replica::process::Process;
+use cache_budget::CacheBudget;
 use compute::{DataflowUse, to_give_up};
 use host::Instant;
 use host::metrics::{IntCounter, IntGauge, counter, gauge};
@@ -14,6 +18,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use storage::CacheStats;
 
 /// Shortest and longest interval between checks: short when little memory is left, because a
 /// dataflow can allocate gigabytes per second.
@@ -44,6 +49,15 @@ const URGENT_PART: u64 = 8;
 /// New rows are refused at once when the process is above its limit by this fraction of it.
 const OVER_PART: u64 = 32;
 
+/// The memory of the process and of the machine at one moment, in bytes.
+#[derive(Clone, Copy)]
+struct Usage {
+    resident: u64,
+    available: u64,
+    /// What can still be allocated before a dataflow has to be given up.
+    left: u64,
+}
+
 /// The dataflow that was last given up, and when it was last seen running.
 struct Victim {
     number: u64,
@@ -53,6 +67,9 @@ struct Victim {
 struct MemoryMonitor {
     clusters: Arc<Clusters>,
     memory: Arc<NodeMemory>,
+    cache: CacheBudget,
+    /// When the allocator last returned its free memory.
+    released: Instant,
     victim: Option<Victim>,
     /// Numbers of the dataflows that were given up although others used the memory. That does not
     /// count as a failure.
@@ -71,7 +88,11 @@ pub(super) async fn run(clusters: Arc<Clusters>, memory: Arc<NodeMemory>) {
     )
     .set(i64::try_from(memory.limit_bytes).unwrap_or(i64::MAX));
     let clock = Arc::clone(&clusters.shared.host.clock);
+    let total_bytes = memory.machine.total_bytes().unwrap_or(u64::MAX);
+    let cache_bytes = clusters.shared.env.files().config().cache_bytes;
     let mut guard = MemoryMonitor {
+        cache: CacheBudget::new(memory.limit_bytes.min(total_bytes), cache_bytes),
+        released: clock.now(),
         clusters,
         memory,
         victim: None,
@@ -101,16 +122,17 @@ pub(super) async fn run(clusters: Arc<Clusters>, memory: Arc<NodeMemory>) {
 impl MemoryMonitor {
     /// Returns how many bytes can still be allocated before a dataflow has to be given up.
     async fn look(&mut self) -> u64 {
-        let machine = &self.memory.machine;
         let limit_bytes = self.memory.limit_bytes;
-        let mut resident = machine.resident_bytes().unwrap_or(0);
-        if resident >= limit_bytes || self.is_refusing() {
-            release_free_memory();
-            resident = machine.resident_bytes().unwrap_or(0);
+        let mut usage = self.usage();
+        if usage.resident >= limit_bytes || self.is_refusing() || self.may_resize_cache(usage) {
+            usage = self.release();
         }
+        let Usage {
+            resident,
+            available,
+            left,
+        } = self.resize_cache(usage);
         let own = limit_bytes.saturating_sub(resident);
-        let available = machine.available_bytes().unwrap_or(u64::MAX);
-        let left = own.min(available.saturating_sub(self.reserve()));
         let replicas = self.clusters.running_processes();
         let mut running: Vec<Running> = replicas.iter().map(|process| process.running()).collect();
         for replica in &mut running {
@@ -134,6 +156,55 @@ impl MemoryMonitor {
             self.refuse_rows(false, resident);
         }
         left
+    }
+
+    fn usage(&self) -> Usage {
+        let machine = &self.memory.machine;
+        let resident = machine.resident_bytes().unwrap_or(0);
+        let available = machine.available_bytes().unwrap_or(u64::MAX);
+        let own = self.memory.limit_bytes.saturating_sub(resident);
+        Usage {
+            resident,
+            available,
+            left: own.min(available.saturating_sub(self.reserve())),
+        }
+    }
+
+    fn release(&mut self) -> Usage {
+        release_free_memory();
+        self.released = self.clusters.shared.host.clock.now();
+        self.usage()
+    }
+
+    /// Whether the size of the cache depends on the free memory that the allocator still holds.
+    fn may_resize_cache(&self, usage: Usage) -> bool {
+        let shared = &self.clusters.shared;
+        let limit_bytes = shared.env.files().cache_stats().limit_bytes;
+        let is_due = shared.host.clock.now().since(self.released) >= LOOK_MAX;
+        self.cache.is_short(usage.left) && self.cache.can_shrink(limit_bytes)
+            || is_due && self.cache.can_grow(limit_bytes)
+    }
+
+    /// Returns the usage afterwards. If no memory is left then, the cache has its least size.
+    fn resize_cache(&mut self, mut usage: Usage) -> Usage {
+        let files = Arc::clone(self.clusters.shared.env.files());
+        loop {
+            let CacheStats {
+                bytes, limit_bytes, ..
+            } = files.cache_stats();
+            let next = self.cache.next_limit(limit_bytes, bytes, usage.left);
+            if next == limit_bytes {
+                return usage;
+            }
+            // Freeing gigabytes of blocks takes long.
+            host::block_in_place(|| files.set_cache_limit(next));
+            if next < bytes {
+                usage = self.release();
+            }
+            if usage.left > 0 {
+                return usage;
+            }
+        }
     }
 
     /// Memory that the machine must have left.

@@ -102,7 +102,7 @@ pub fn of_node(env: &Env) -> StorageReport {
         part_bytes: held.iter().map(|part| part.bytes).sum(),
         damaged,
         cache_bytes: cache.bytes,
-        cache_limit_bytes: files.config().cache_bytes,
+        cache_limit_bytes: cache.limit_bytes,
         cache_hits: cache.hits,
         disk_reads: cache.disk_reads,
         remote_reads: cache.remote_reads,
@@ -144,7 +144,7 @@ pub fn update_metrics(env: &Env) {
     );
     set(
         "clusterd_part_cache_limit_bytes",
-        "The size of the cache.",
+        "The size of the cache, which shrinks while memory is short.",
         node.cache_limit_bytes,
     );
     set(

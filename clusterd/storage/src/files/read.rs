@@ -2,6 +2,7 @@
 
 use std::hash::{BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use host::metrics::{IntCounter, counter_vec};
 use host::{DiskFile, OpenMode};
@@ -40,6 +41,8 @@ pub trait RemoteParts: Send + Sync {
 #[derive(Clone, Copy, Debug)]
 pub struct CacheStats {
     pub bytes: u64,
+    /// Less than `StorageConfig::cache_bytes` while memory is short.
+    pub limit_bytes: u64,
     pub hits: u64,
     pub disk_reads: u64,
     pub remote_reads: u64,
@@ -74,6 +77,8 @@ impl<K> Weighter<K, Arc<Block>> for BlockBytes {
 
 pub(super) struct Caches {
     blocks: FixedCache<(PartId, u32), Arc<Block>, BlockBytes>,
+    /// The capacity of `blocks`, which itself reports a rounded one.
+    limit_bytes: AtomicU64,
     files: FixedCache<PartId, Arc<dyn DiskFile>>,
     windows: FixedCache<(NodeId, PartId, u32), Arc<Vec<u8>>>,
     hits: IntCounter,
@@ -94,12 +99,17 @@ impl Caches {
                 bytes,
                 BlockBytes,
             ),
+            limit_bytes: AtomicU64::new(bytes),
             files: cache(open_files, open_files as u64, UnitWeighter),
             windows: cache(WINDOWS_MAX, WINDOWS_MAX as u64, UnitWeighter),
             hits: reads.with_label_values(&["cache"]),
             disk_reads: reads.with_label_values(&["disk"]),
             remote_reads: reads.with_label_values(&["remote"]),
         }
+    }
+
+    pub fn limit_bytes(&self) -> u64 {
+        self.limit_bytes.load(Relaxed)
     }
 
     pub fn close(&self, id: PartId) {
@@ -118,10 +128,17 @@ impl PartFiles {
         } = &self.caches;
         CacheStats {
             bytes: blocks.weight(),
+            limit_bytes: self.caches.limit_bytes(),
             hits: hits.get(),
             disk_reads: disk_reads.get(),
             remote_reads: remote_reads.get(),
         }
+    }
+
+    /// Evicts blocks until the cache fits.
+    pub fn set_cache_limit(&self, bytes: u64) {
+        self.caches.limit_bytes.store(bytes, Relaxed);
+        self.caches.blocks.set_capacity(bytes);
     }
 
     /// Bytes of the local file, unchecked.

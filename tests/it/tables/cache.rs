@@ -1,0 +1,61 @@
+//! The block cache gives way to everything else that needs memory.
+
+use crate::support::node::{Node, all, column, run};
+use crate::support::wait::soon;
+
+const CACHE_BYTES: u64 = 200 << 20;
+/// Each has 10 MB. They fit into the node's memory, but not beside the full cache.
+const VIEWS: usize = 20;
+
+#[test]
+#[ignore = "slow"]
+fn a_full_cache_stops_neither_writes_nor_views() {
+    run(async {
+        let cache_bytes = CACHE_BYTES.to_string();
+        let flags = ["--memory-limit", "512MB", "--tail-bytes", "4MB"];
+        let node =
+            Node::start_with(|launch| launch.args(&flags).arg("--cache-bytes").arg(&cache_bytes));
+        let setup = "create table large (k int primary key, v text);
+            insert into large select g, repeat('x', 10000) from generate_series(1, 20000) g;
+            create table small (k int primary key);
+            insert into small select generate_series(1, 100)";
+        let sql = node.sql_after(setup).await;
+        for first in (1..20_000).step_by(200) {
+            let page = format!("select v from large where k >= {first} order by k limit 200");
+            all(
+                &sql,
+                &[&format!("select sum(octet_length(v)) from ({page}) p")],
+            )
+            .await;
+        }
+        let cache = |test: &str| format!("select {test} from mz_internal.mz_node_storage");
+        let is_full = cache(&format!("cache_bytes > {CACHE_BYTES} * 0.8"));
+        assert_eq!(column(&sql, &is_full).await, "t");
+
+        let count = |view| format!("select count(*) from m{view}");
+        for view in 0..VIEWS {
+            let rows = "select k, repeat('y', 100000 + k) from small";
+            all(
+                &sql,
+                &[&format!("create materialized view m{view} as {rows}")],
+            )
+            .await;
+            assert_eq!(column(&sql, &count(view)).await, "100");
+        }
+        soon(
+            &sql,
+            &cache(&format!("cache_limit_bytes < {CACHE_BYTES}")),
+            "t",
+        )
+        .await;
+        all(&sql, &["insert into small values (0)"]).await;
+        for view in 0..VIEWS {
+            assert_eq!(column(&sql, &count(view)).await, "101");
+        }
+        assert!(!node.server.output().contains("memory is short"));
+
+        let shrunk = column(&sql, &cache("cache_limit_bytes")).await;
+        all(&sql, &["drop table small cascade"]).await;
+        soon(&sql, &cache(&format!("cache_limit_bytes > {shrunk}")), "t").await;
+    });
+}
