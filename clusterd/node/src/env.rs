@@ -253,6 +253,7 @@ pub struct Env {
     committer: OnceLock<Committer>,
     locks: locks::NodeLocks,
     pub(crate) neighbours: reports::NeighbourTable,
+    pub(crate) claims: crate::maintenance::Claims,
 }
 
 impl Env {
@@ -281,6 +282,7 @@ impl Env {
             committer: OnceLock::new(),
             locks: locks::NodeLocks::new(),
             neighbours: reports::NeighbourTable::default(),
+            claims: crate::maintenance::Claims::default(),
         });
         // Must be done before any candidate can ask for this node's vote.
         env.follow_level();

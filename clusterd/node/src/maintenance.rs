@@ -1,13 +1,15 @@
-//! The background work on parts: flushes, merges, copies, scrubbing and deletion.
+//! The background work on parts: flushes, merges, purges, copies, scrubbing and deletion.
 //!
 //! Each loop looks at the newest state, does one job and proposes its result. Apply refuses a result
 //! whose inputs have changed, so a job may be lost or done twice. Nothing has to be recovered.
 
+mod claims;
 mod collect;
 mod copies;
 mod flush;
 mod merge;
 mod policy;
+mod purge;
 mod rebuild;
 pub mod status;
 
@@ -21,7 +23,9 @@ use repr::SqlError;
 use state::command::PartOp;
 use state::{Command, Outcome};
 
+pub(crate) use claims::Claims;
 pub use merge::{add_trees, build_trees, lacking_trees};
+pub use purge::vacuum;
 pub use rebuild::rebuild_tree;
 
 use crate::env::Env;
@@ -58,18 +62,20 @@ pub fn start(env: &Arc<Env>, host: &Host, gateway: Gateway) {
             pacer("flush", flush::interval(env)),
         )),
     );
-    let claims = Arc::default();
     for lane in [merge::JobSize::Small, merge::JobSize::Large] {
         spawn(
             "merge-parts",
             Box::pin(merge::run(
                 Arc::clone(env),
                 lane,
-                Arc::clone(&claims),
                 pacer("merge", second / 2),
             )),
         );
     }
+    spawn(
+        "purge-parts",
+        Box::pin(purge::run(Arc::clone(env), pacer("purge", second))),
+    );
     spawn(
         "copy-parts",
         Box::pin(copies::run(Arc::clone(env), gateway, pacer("copy", second))),

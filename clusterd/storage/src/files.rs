@@ -7,7 +7,7 @@ mod new;
 mod pins;
 mod read;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -95,6 +95,8 @@ pub struct PartFiles {
     missing: Mutex<BTreeSet<PartId>>,
     /// Copies on other nodes that have failed a read. Only the reader checks a block.
     remote_damage: Mutex<BTreeSet<(PartId, NodeId)>>,
+    /// The sums of [`Store::note_skipped`] since they were last taken.
+    skipped: Mutex<BTreeMap<PartId, u64>>,
     written_bytes: IntCounter,
 }
 
@@ -112,6 +114,7 @@ impl PartFiles {
             damaged: Mutex::default(),
             missing: Mutex::default(),
             remote_damage: Mutex::default(),
+            skipped: Mutex::default(),
             written_bytes: counter(
                 "clusterd_part_written_bytes_total",
                 "Bytes written to parts, including copies from other nodes.",
@@ -193,6 +196,11 @@ impl PartFiles {
         std::mem::take(&mut lock(&self.remote_damage))
     }
 
+    /// The deleted entries that scans have skipped since the last call, by some part of their tree.
+    pub fn take_skipped(&self) -> BTreeMap<PartId, u64> {
+        std::mem::take(&mut lock(&self.skipped))
+    }
+
     fn note_damage(&self, id: PartId, error: &SqlError) {
         // The next read must see a file that was put back.
         self.caches.close(id);
@@ -261,6 +269,10 @@ impl Store for PartFiles {
             sort_bytes: 2 * half,
             cached_scan_bytes: self.caches.limit_bytes() / 4,
         }
+    }
+
+    fn note_skipped(&self, part: PartId, entries: u64) {
+        *lock(&self.skipped).entry(part).or_default() += entries;
     }
 
     fn blocking(&self, work: &mut dyn FnMut()) {

@@ -54,6 +54,18 @@ pub fn runs_to_merge(runs: &[Run], since: Timestamp) -> Vec<Run> {
     }
 }
 
+/// The runs of a tree whose merge removes all deletions up to `since`. None if there are no such
+/// deletions, as far as the statistics of the parts tell.
+pub fn runs_to_purge(runs: &[Run], since: Timestamp) -> Vec<Run> {
+    let is_old = |listed: &PartRef| listed.at.unwrap_or(listed.part.stats.time_min) <= since;
+    let has_old_deletions = |listed: &PartRef| is_old(listed) && listed.part.stats.deletions > 0;
+    if !runs.iter().any(|run| run.0.iter().any(has_old_deletions)) {
+        return vec![];
+    }
+    let old = runs.iter().filter(|run| run.0.iter().any(is_old));
+    old.cloned().collect()
+}
+
 /// An estimate of the bytes of a file that belong to deletions.
 fn deleted_bytes(part: &Part) -> u64 {
     let by_count = part.bytes * part.stats.deletions / part.stats.entries.max(1);

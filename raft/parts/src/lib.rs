@@ -27,7 +27,7 @@ mod store;
 mod write;
 
 pub use block::{Block, Entry};
-pub use compact::{Compaction, runs_to_merge};
+pub use compact::{Compaction, runs_to_merge, runs_to_purge};
 pub use counts::SpillingCounts;
 pub use memory::MemoryStore;
 pub use merge::{Group, Merge, Scan, consolidate};

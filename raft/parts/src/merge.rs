@@ -14,6 +14,9 @@ use crate::block::prefix;
 use crate::read::Blocks;
 use crate::{Block, Caching, KeyRange, Result, Run, Store};
 
+/// Skipping fewer entries costs less than opening the runs does, so the store is not told of them.
+const SKIPPED_ENTRIES_MIN: u64 = 64;
+
 /// The keys and times that a [`Merge`] reads.
 #[derive(Clone, Debug)]
 pub struct Scan {
@@ -88,6 +91,8 @@ pub struct Merge {
     /// The input and the position of that entry.
     current: (usize, usize),
     updates: Vec<(Timestamp, Diff)>,
+    /// The entries that were read and have cancelled out.
+    skipped: u64,
     /// A scan must not go on with an input missing.
     failure: Option<repr::SqlError>,
 }
@@ -154,6 +159,7 @@ impl Merge {
             left_block: None,
             current: (0, 0),
             updates: vec![],
+            skipped: 0,
             failure: None,
         }
     }
@@ -225,7 +231,9 @@ impl Merge {
             self.order.pop();
         }
         if self.updates.len() > 1 {
+            let entries = self.updates.len();
             consolidate(&mut self.updates);
+            self.skipped += (entries - self.updates.len()) as u64;
         }
         Ok(true)
     }
@@ -249,6 +257,22 @@ impl Merge {
                 .insert(self.order.partition_point(is_later), number);
         }
         Ok(())
+    }
+}
+
+impl Drop for Merge {
+    fn drop(&mut self) {
+        // Compactions and readers of changes do not come back to the same entries.
+        let reads_one_time = self.scan.floor == *self.scan.times.end();
+        if self.skipped < SKIPPED_ENTRIES_MIN || !reads_one_time {
+            return;
+        }
+        let runs = self.inputs.iter().filter_map(|input| input.blocks.as_ref());
+        // The largest run is the last to be replaced by a merge.
+        let largest = runs.map(Blocks::run).max_by_key(|run| run.bytes());
+        if let Some(part) = largest.and_then(|run| run.parts().next()) {
+            self.store.note_skipped(part.id, self.skipped);
+        }
     }
 }
 

@@ -167,6 +167,10 @@ impl Blocks {
         }
     }
 
+    pub fn run(&self) -> &Run {
+        &self.run
+    }
+
     /// With its [`PartRef::at`].
     pub fn next(
         &mut self,

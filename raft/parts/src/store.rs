@@ -15,6 +15,10 @@ pub trait Store: Send + Sync {
 
     fn sizes(&self) -> Sizes;
 
+    /// Reports that a scan of the content at one time has read this many entries in vain, because they
+    /// cancel out. `part` belongs to one of its runs.
+    fn note_skipped(&self, _part: PartId, _entries: u64) {}
+
     /// Runs long work so that the other tasks of this thread do not wait for it.
     fn blocking(&self, work: &mut dyn FnMut()) {
         work();

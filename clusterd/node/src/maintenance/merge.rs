@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use host::Instant;
-use parking_lot::Mutex;
 use parts::{Compaction, Result, Run, Store};
 use repr::{ShardId, Timestamp};
 use state::State;
@@ -13,6 +12,7 @@ use state::command::{Holders, PartOp};
 use table_engine::shard::Shard;
 use table_engine::shard::TreeKey;
 
+use super::claims::Claim;
 use super::{FAILURE_PAUSE_MAX, Pacer, propose};
 use crate::env::Env;
 use crate::env::transfer::{blocking, replicate};
@@ -29,9 +29,6 @@ pub(super) enum JobSize {
     Large,
 }
 
-/// For each [`JobSize`], the fingerprints of the runs that its job works on.
-pub(super) type Claims = Mutex<[BTreeSet<u64>; 2]>;
-
 enum Job {
     Merge {
         tree: TreeKey,
@@ -41,34 +38,34 @@ enum Job {
     Build,
 }
 
-struct Merger {
-    env: Arc<Env>,
+struct Merger<'a> {
+    env: &'a Env,
     size: JobSize,
-    claims: Arc<Claims>,
     /// When tables were first seen with other trees than they should have.
     lacking: BTreeMap<ShardId, Instant>,
     /// A table with a damaged part must not hold up the others.
     failed: BTreeMap<ShardId, Instant>,
 }
 
-pub(super) async fn run(env: Arc<Env>, size: JobSize, claims: Arc<Claims>, mut pacer: Pacer) {
+pub(super) async fn run(env: Arc<Env>, size: JobSize, mut pacer: Pacer) {
     let mut merger = Merger {
-        env,
+        env: &env,
         size,
-        claims,
         lacking: BTreeMap::new(),
         failed: BTreeMap::new(),
     };
     loop {
-        let Some((shard, job)) = merger.next_job(pacer.host.clock.now()) else {
+        let Some((shard, job, claim)) = merger.next_job(pacer.host.clock.now()) else {
             pacer.after(Ok(false)).await;
             continue;
         };
         let done = match job {
-            Job::Merge { tree, runs, since } => merger.merge(shard, tree, runs, since).await,
-            Job::Build => build_trees(&merger.env, shard).await.map(|()| true),
+            Job::Merge { tree, runs, since } => {
+                merge_runs(&env, &claim, shard, &tree, runs, since).await
+            }
+            Job::Build => build_trees(&env, shard).await.map(|()| true),
         };
-        merger.claims.lock()[size as usize].clear();
+        drop(claim);
         if done
             .as_ref()
             .is_err_and(|error| !error.kind().is_intervention())
@@ -79,9 +76,9 @@ pub(super) async fn run(env: Arc<Env>, size: JobSize, claims: Arc<Claims>, mut p
     }
 }
 
-impl Merger {
+impl<'a> Merger<'a> {
     /// The tree with the most runs comes first.
-    fn next_job(&mut self, now: Instant) -> Option<(ShardId, Job)> {
+    fn next_job(&mut self, now: Instant) -> Option<(ShardId, Job, Claim<'a>)> {
         let state = self.env.storage().view();
         self.failed
             .retain(|_, at| now.since(*at) < FAILURE_PAUSE_MAX);
@@ -89,7 +86,7 @@ impl Merger {
             .shards()
             .filter(|shard| shard.has_parts() && !self.failed.contains_key(&shard.id));
         let shards: Vec<_> = shards
-            .filter(|shard| is_own(&self.env, &state, shard.id))
+            .filter(|shard| is_own(self.env, &state, shard.id))
             .collect();
         let lacking = shards
             .iter()
@@ -97,31 +94,21 @@ impl Merger {
         self.lacking = lacking
             .map(|shard| (shard.id, *self.lacking.get(&shard.id).unwrap_or(&now)))
             .collect();
-        let mut claims = self.claims.lock();
+        let claims = &self.env.claims;
         if let Some((id, _)) = self
             .lacking
             .iter()
             .find(|(_, from)| now.since(**from) >= BUILD_AFTER)
         {
-            claims[self.size as usize] = state
-                .shard(*id)?
-                .forest()
-                .row_runs()
-                .iter()
-                .map(Run::fingerprint)
-                .collect();
-            return Some((*id, Job::Build));
+            let claim = claims.claim(state.shard(*id)?.forest().row_runs());
+            return Some((*id, Job::Build, claim));
         }
         let small_bytes = SMALL_PARTS * self.env.files().sizes().part_bytes as u64;
         let trees = shards
             .iter()
             .flat_map(|shard| shard.forest().trees.iter().map(|tree| (shard.id, tree)));
         let merges = trees.filter_map(|(id, tree)| {
-            let free = tree.runs.iter().filter(|run| {
-                claims
-                    .iter()
-                    .all(|of| of.is_empty() || !of.contains(&run.fingerprint()))
-            });
+            let free = tree.runs.iter().filter(|run| claims.is_free(run));
             let since = state.since(id)?;
             let runs = parts::runs_to_merge(&free.cloned().collect::<Vec<_>>(), since);
             let fits = self.size == JobSize::Large && !disturbs_build(&state, id, &tree.key)
@@ -129,7 +116,7 @@ impl Merger {
             (fits && !runs.is_empty()).then_some((id, tree, runs, since))
         });
         let (id, tree, runs, since) = merges.max_by_key(|(_, tree, ..)| tree.runs.len())?;
-        claims[self.size as usize] = runs.iter().map(Run::fingerprint).collect();
+        let claim = claims.try_claim(&runs)?;
         Some((
             id,
             Job::Merge {
@@ -137,54 +124,56 @@ impl Merger {
                 runs,
                 since,
             },
+            claim,
         ))
     }
+}
 
-    async fn merge(
-        &self,
-        shard: ShardId,
-        tree: TreeKey,
-        runs: Vec<Run>,
-        since: Timestamp,
-    ) -> Result<bool> {
-        let env = &*self.env;
-        let mut compaction = Compaction::new(&env.files().store(), runs, since);
-        while !compaction.is_done() {
-            let before = compaction.runs();
-            compaction = blocking(env, move || compaction.step()).await?;
-            let (outputs, mut holders) = (compaction.runs(), Holders::new());
-            let old: BTreeSet<_> = before
-                .iter()
-                .flat_map(Run::parts)
-                .map(|part| part.id)
-                .collect();
-            let new = outputs
-                .iter()
-                .flat_map(Run::parts)
-                .filter(|part| !old.contains(&part.id))
-                .cloned()
-                .collect();
-            replicate(env, new, &mut holders).await?;
-            self.claims.lock()[self.size as usize].extend(outputs.iter().map(Run::fingerprint));
-            let inputs = before.iter().map(Run::fingerprint).collect();
-            if !propose(
-                env,
-                PartOp::Merge {
-                    shard,
-                    tree: tree.clone(),
-                    inputs,
-                    outputs,
-                    holders,
-                },
-            )
-            .await?
-                || disturbs_build(&env.storage().view(), shard, &tree)
-            {
-                return Ok(false);
-            }
+/// Returns false if the merge has stopped early: its inputs have changed, or a tree is to be built.
+pub(super) async fn merge_runs(
+    env: &Env,
+    claim: &Claim<'_>,
+    shard: ShardId,
+    tree: &TreeKey,
+    runs: Vec<Run>,
+    since: Timestamp,
+) -> Result<bool> {
+    let mut compaction = Compaction::new(&env.files().store(), runs, since);
+    while !compaction.is_done() {
+        let before = compaction.runs();
+        compaction = blocking(env, move || compaction.step()).await?;
+        let (outputs, mut holders) = (compaction.runs(), Holders::new());
+        let old: BTreeSet<_> = before
+            .iter()
+            .flat_map(Run::parts)
+            .map(|part| part.id)
+            .collect();
+        let new = outputs
+            .iter()
+            .flat_map(Run::parts)
+            .filter(|part| !old.contains(&part.id))
+            .cloned()
+            .collect();
+        replicate(env, new, &mut holders).await?;
+        claim.extend(&outputs);
+        let inputs = before.iter().map(Run::fingerprint).collect();
+        if !propose(
+            env,
+            PartOp::Merge {
+                shard,
+                tree: tree.clone(),
+                inputs,
+                outputs,
+                holders,
+            },
+        )
+        .await?
+            || disturbs_build(&env.storage().view(), shard, tree)
+        {
+            return Ok(false);
         }
-        Ok(true)
     }
+    Ok(true)
 }
 
 /// By rendezvous hashing over the nodes that answer, full ones last. Nodes may disagree for a moment.
@@ -203,7 +192,7 @@ fn is_own(env: &Env, state: &State, shard: ShardId) -> bool {
 }
 
 /// A merge of the rows would have a build start again.
-fn disturbs_build(state: &State, shard: ShardId, tree: &TreeKey) -> bool {
+pub(super) fn disturbs_build(state: &State, shard: ShardId, tree: &TreeKey) -> bool {
     state
         .shard(shard)
         .is_some_and(|shard| shard.forest().row_key() == tree && lacks_trees(state, shard))
