@@ -261,7 +261,7 @@ fn plan_whole(
         Statement::Truncate(truncate) => drop::truncate(scx.session, truncate),
         Statement::Comment(comment) => comment::comment(scx.session, comment),
         Statement::Lock(lock) => ddl::lock::lock(scx, lock),
-        Statement::VacuumFull(names) => maintenance::vacuum_full(scx.session, names),
+        Statement::Vacuum { tables, is_full } => maintenance::vacuum(scx.session, tables, *is_full),
         Statement::Reindex(kind, name) => maintenance::reindex(scx.session, *kind, name),
         Statement::Copy(copy) => copy::copy(scx, copy, params),
         Statement::Backup => {

@@ -5,4 +5,5 @@ mod disk;
 mod durability;
 mod lost_parts;
 mod parts;
+mod queues;
 mod storage_status;

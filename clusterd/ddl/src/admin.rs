@@ -32,9 +32,13 @@ pub fn run_admin<'a>(
             AdminPlan::CreateJoinToken { valid_for_us } => {
                 create_join_token(attempt, *valid_for_us, plan, point).await?
             }
-            AdminPlan::VacuumFull { tables, notices } => {
+            AdminPlan::Vacuum {
+                tables,
+                is_full,
+                notices,
+            } => {
                 attempt.messages.planner_notices(notices);
-                maintenance::vacuum_full(attempt, tables, point).await?
+                maintenance::vacuum(attempt, tables, *is_full, point).await?
             }
             AdminPlan::Reindex(shards) => maintenance::reindex(attempt, shards).await?,
         })

@@ -19,8 +19,9 @@ pub enum AdminPlan {
     Backup,
     /// VALIDATE CONNECTION
     Validate(GlobalId),
-    VacuumFull {
+    Vacuum {
         tables: Vec<GlobalId>,
+        is_full: bool,
         notices: Vec<Notice>,
     },
     Reindex(Vec<ShardId>),
@@ -34,7 +35,7 @@ impl AdminPlan {
             AdminPlan::ChangeNode(_)
             | AdminPlan::RotateKeys(_)
             | AdminPlan::Backup
-            | AdminPlan::VacuumFull { .. }
+            | AdminPlan::Vacuum { .. }
             | AdminPlan::Reindex(_)
             | AdminPlan::Validate(_) => None,
         }

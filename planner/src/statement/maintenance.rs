@@ -1,4 +1,4 @@
-//! VACUUM FULL and REINDEX: the tables that they mean, and the privileges that they need.
+//! VACUUM and REINDEX: the tables that they mean, and the privileges that they need.
 
 use crate::names::{Relation, is_system_schema};
 use crate::plans::{AdminPlan, Plan};
@@ -15,9 +15,10 @@ use syntax::ast::ObjectKind;
 use syntax::ast::sql::ObjectName;
 use syntax::name::Name;
 
-pub(super) fn vacuum_full(
+pub(super) fn vacuum(
     session: &SessionView<'_>,
     names: &[ObjectName],
+    is_full: bool,
 ) -> Result<Plan, SqlError> {
     let mut items = if names.is_empty() {
         tables_of_database(session)?
@@ -37,9 +38,12 @@ pub(super) fn vacuum_full(
     for item in items {
         let reason = if !owns_database && guard.check_owner(Subject::Item(item.id)).is_err() {
             "only table or database owner can vacuum it"
+        } else if !is_full && matches!(item.kind, ItemKind::MaterializedView(_)) {
+            // Arrangements drop their deleted rows by themselves.
+            continue;
         } else if !matches!(item.kind, ItemKind::Table(_)) {
             "cannot vacuum non-tables or special system tables"
-        } else if check_not_upstream(session.catalog, item).is_err() {
+        } else if is_full && check_not_upstream(session.catalog, item).is_err() {
             "only its source can write it"
         } else {
             tables.insert(item.id);
@@ -48,8 +52,9 @@ pub(super) fn vacuum_full(
         let message = format!("skipping \"{}\" --- {reason}", item.name);
         notices.push(Notice::warning(SqlState::WARNING, message));
     }
-    Ok(Plan::Admin(AdminPlan::VacuumFull {
+    Ok(Plan::Admin(AdminPlan::Vacuum {
         tables: Vec::from_iter(tables),
+        is_full,
         notices,
     }))
 }

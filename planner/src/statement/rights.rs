@@ -362,7 +362,7 @@ impl<'a> Authorizer<'a> {
                     self.check(Subject::External(*connection), Privileges::USAGE)
                 }
                 // Planning has checked the owners.
-                AdminPlan::VacuumFull { .. } | AdminPlan::Reindex(_) => Ok(()),
+                AdminPlan::Vacuum { .. } | AdminPlan::Reindex(_) => Ok(()),
                 // Only for superusers. Planning has said so already, with a more precise message.
                 AdminPlan::ChangeNode(_)
                 | AdminPlan::CreateJoinToken { .. }

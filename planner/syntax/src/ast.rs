@@ -109,8 +109,11 @@ pub enum Statement {
     Truncate(Truncate),
     Comment(Comment),
     Lock(Lock),
-    /// `VACUUM FULL` of these tables, or of all.
-    VacuumFull(Vec<ObjectName>),
+    /// `VACUUM` of these tables, or of all.
+    Vacuum {
+        tables: Vec<ObjectName>,
+        is_full: bool,
+    },
     /// `REINDEX` of an index, a table, a schema or the database.
     Reindex(ObjectKind, ObjectName),
     CreateTableLike(Box<CreateTableLike>),
@@ -170,7 +173,7 @@ pub enum Statement {
     RollbackTo {
         name: Ident,
     },
-    /// A statement that PostgreSQL has and which changes nothing here: `ANALYZE`, `VACUUM`.
+    /// A statement that PostgreSQL has and which changes nothing here: `ANALYZE`, `CHECKPOINT`.
     NoOp(NoOp),
     /// Parsed as far as needed to know what it is; planning answers 0A000.
     Unsupported {

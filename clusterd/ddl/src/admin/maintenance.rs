@@ -1,4 +1,4 @@
-//! VACUUM FULL and REINDEX.
+//! VACUUM and REINDEX.
 //!
 //! VACUUM FULL is a transaction that truncates a table and inserts its rows again. Readers of
 //! earlier times keep the old files, and views see no change.
@@ -9,7 +9,7 @@ use executor::transaction::claims::WriteKind;
 use executor::transaction::load;
 use executor::transaction::scratch::write_unlinked;
 use host::block_in_place;
-use node::maintenance::rebuild_tree;
+use node::maintenance::{self, rebuild_tree};
 use repr::error::Result;
 use repr::{Datum, GlobalId, Notice, Row, ShardId, SqlState};
 use session::Attempt;
@@ -39,17 +39,28 @@ pub(super) async fn reindex(attempt: &mut Attempt<'_>, shards: &[ShardId]) -> Re
     Ok(Output::Complete("REINDEX".to_owned()))
 }
 
-pub(super) async fn vacuum_full(
+pub(super) async fn vacuum(
     attempt: &mut Attempt<'_>,
     tables: &[GlobalId],
+    is_full: bool,
     point: &ReadPoint,
 ) -> Result<Output, Failure> {
     let done = Output::Complete("VACUUM".to_owned());
     if !attempt.txn.is_single() || attempt.txn.is_read_only() {
-        let message = "VACUUM FULL has no effect in a transaction block or a read-only transaction";
+        let message = "VACUUM has no effect in a transaction block or a read-only transaction";
         attempt
             .messages
             .notice(Notice::warning(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        return Ok(done);
+    }
+    if !is_full {
+        let shard = |id: &GlobalId| point.state.catalog().item(*id)?.shard();
+        let shards = Vec::from_iter(tables.iter().filter_map(shard));
+        tokio::select! {
+        biased;
+        purged = maintenance::vacuum(&attempt.adapter.env, &shards) => purged?,
+        error = attempt.cancel.ended_early() => return Err(error.into()),
+        }
         return Ok(done);
     }
     let wasteful = Vec::from_iter(tables.iter().filter_map(|id| {

@@ -227,7 +227,7 @@ impl<'a> AccessMode<'a> {
                 alone: Some("BACKUP"),
                 ..AccessMode::default()
             },
-            AdminPlan::Validate(_) | AdminPlan::VacuumFull { .. } | AdminPlan::Reindex(_) => {
+            AdminPlan::Validate(_) | AdminPlan::Vacuum { .. } | AdminPlan::Reindex(_) => {
                 AccessMode::default()
             }
         }
@@ -273,7 +273,7 @@ pub fn needs_read_point(statement: &Statement) -> bool {
         | Statement::Truncate(_)
         | Statement::Comment(_)
         | Statement::Lock(_)
-        | Statement::VacuumFull(_)
+        | Statement::Vacuum { .. }
         | Statement::Reindex(..)
         | Statement::Discard(Discard::Temp)
         | Statement::Copy(_)

@@ -415,7 +415,7 @@ pub fn uses(compiled: &Compiled, catalog: &Catalog) -> Option<BTreeSet<(GlobalId
             Plan::Ddl(DdlPlan::Truncate { .. })
             | Plan::Write(WritePlan::CopyFrom(_))
             | Plan::Ddl(DdlPlan::Lock { .. })
-            | Plan::Admin(AdminPlan::VacuumFull { .. } | AdminPlan::Reindex(_))
+            | Plan::Admin(AdminPlan::Vacuum { .. } | AdminPlan::Reindex(_))
             | Plan::Write(WritePlan::SetConstraints { keys: None, .. }) => {}
             Plan::Ddl(DdlPlan::CreateTableAs(_)) => ids.extend(plan.reads()),
             _ => return None,

@@ -12,7 +12,7 @@ const REINDEXED: [(&str, ObjectKind); 4] = [
     ("DATABASE", ObjectKind::Database),
 ];
 
-/// There are no statistics to gather, merges remove deleted rows, and commits are on disk.
+/// There are no statistics to gather, and commits are on disk.
 pub(super) fn without_effect(parser: &mut StatementParser<'_>, tag: &'static str) -> Statement {
     parser.skip_rest();
     Statement::NoOp(NoOp {
@@ -30,9 +30,6 @@ pub(super) fn vacuum(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     } else {
         parser.accept(&["FULL"])
     };
-    if !is_full {
-        return Ok(without_effect(parser, "VACUUM"));
-    }
     for option in ["FREEZE", "VERBOSE", "ANALYZE", "ANALYSE"] {
         parser.accept(&[option]);
     }
@@ -46,7 +43,7 @@ pub(super) fn vacuum(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         }
         has_more = parser.accept_token(&Token::Comma);
     }
-    Ok(Statement::VacuumFull(tables))
+    Ok(Statement::Vacuum { tables, is_full })
 }
 
 pub(super) fn reindex(parser: &mut StatementParser<'_>) -> Parse<Statement> {
