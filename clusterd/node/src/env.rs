@@ -8,6 +8,7 @@
 //! `time` is the environment's time on this node. [`clocks`] compares the nodes' wall clocks, and
 //! [`steering`] derives the time from them.
 
+pub(crate) mod claims;
 pub mod clocks;
 pub mod commit;
 mod growth;
@@ -253,7 +254,7 @@ pub struct Env {
     committer: OnceLock<Committer>,
     locks: locks::NodeLocks,
     pub(crate) neighbours: reports::NeighbourTable,
-    pub(crate) claims: crate::maintenance::Claims,
+    pub(crate) claims: claims::Claims,
 }
 
 impl Env {
@@ -282,7 +283,7 @@ impl Env {
             committer: OnceLock::new(),
             locks: locks::NodeLocks::new(),
             neighbours: reports::NeighbourTable::default(),
-            claims: crate::maintenance::Claims::default(),
+            claims: claims::Claims::default(),
         });
         // Must be done before any candidate can ask for this node's vote.
         env.follow_level();

@@ -3,7 +3,6 @@
 //! Each loop looks at the newest state, does one job and proposes its result. Apply refuses a result
 //! whose inputs have changed, so a job may be lost or done twice. Nothing has to be recovered.
 
-mod claims;
 mod collect;
 mod copies;
 mod flush;
@@ -23,7 +22,6 @@ use repr::SqlError;
 use state::command::PartOp;
 use state::{Command, Outcome};
 
-pub(crate) use claims::Claims;
 pub use merge::{add_trees, build_trees, lacking_trees};
 pub use purge::vacuum;
 pub use rebuild::rebuild_tree;

@@ -12,9 +12,9 @@ use state::command::{Holders, PartOp};
 use table_engine::shard::Shard;
 use table_engine::shard::TreeKey;
 
-use super::claims::Claim;
 use super::{FAILURE_PAUSE_MAX, Pacer, propose};
 use crate::env::Env;
+use crate::env::claims::Claim;
 use crate::env::transfer::{blocking, replicate};
 
 /// A merge of up to this number of full parts is small.

@@ -1,4 +1,4 @@
-//! The runs that this node's jobs are merging.
+//! The runs of parts that this node is merging.
 //!
 //! Apply refuses a merge whose inputs have changed, so a claim only saves work. Without one, short
 //! merges could keep a long one from ever finishing a step.
@@ -19,18 +19,18 @@ struct Jobs {
 }
 
 /// Its runs are free again when it is dropped.
-pub(super) struct Claim<'a> {
+pub(crate) struct Claim<'a> {
     claims: &'a Claims,
     number: u64,
 }
 
 impl Claims {
-    pub(super) fn is_free(&self, run: &Run) -> bool {
+    pub(crate) fn is_free(&self, run: &Run) -> bool {
         self.0.lock().is_free(run)
     }
 
     /// `None` if another job has one of the runs.
-    pub(super) fn try_claim(&self, runs: &[Run]) -> Option<Claim<'_>> {
+    pub(crate) fn try_claim(&self, runs: &[Run]) -> Option<Claim<'_>> {
         let mut jobs = self.0.lock();
         let are_free = runs.iter().all(|run| jobs.is_free(run));
         are_free.then(|| Claim {
@@ -40,7 +40,7 @@ impl Claims {
     }
 
     /// Keeps further jobs from the runs, even if one is working on them now.
-    pub(super) fn claim(&self, runs: &[Run]) -> Claim<'_> {
+    pub(crate) fn claim(&self, runs: &[Run]) -> Claim<'_> {
         Claim {
             claims: self,
             number: self.0.lock().add(runs),
@@ -63,7 +63,7 @@ impl Jobs {
 }
 
 impl Claim<'_> {
-    pub(super) fn extend(&self, runs: &[Run]) {
+    pub(crate) fn extend(&self, runs: &[Run]) {
         let mut jobs = self.claims.0.lock();
         let claimed = jobs.runs.entry(self.number).or_default();
         claimed.extend(runs.iter().map(Run::fingerprint));
