@@ -185,8 +185,10 @@ fn a_new_leader_keeps_equal_plans_and_older_ones_are_refused() {
         seq: 99,
         command: stale,
     });
+    // Published batches could answer for an earlier time before the worker has seen the order.
+    let later = engine.commit(vec![]);
     assert_eq!(
-        engine.rows(100, 2, ts),
+        engine.rows(100, 2, later),
         vec![(row(1, 1), 1)],
         "an older leader's order is refused"
     );
