@@ -1,5 +1,6 @@
 //! Queries and statements that change rows.
 
+mod access_paths;
 mod do_blocks;
 mod errors;
 mod explain;

@@ -3,16 +3,18 @@
 
 pub mod advance;
 pub mod analyze;
-mod first;
+mod arranged;
 mod index_reads;
-mod inline;
+mod indexes;
 mod locked;
+mod lookup;
 pub mod past;
-pub(crate) mod read;
+pub mod paths;
 mod read_set;
 mod relations;
-mod search;
+mod run;
 mod spill;
+mod table_index;
 pub mod view;
 pub mod written;
 
@@ -24,28 +26,22 @@ use crate::steps::rows_in_steps;
 use crate::transaction::settings::set_and_report;
 use crate::transaction::snapshot::statement_read_point;
 use analyze::Recorder;
-use batch_executor::{Answer, OutputSpec};
+use arranged::{ArrangementError, peek_request};
+use batch_executor::Answer;
 use catalog::{Catalog, ItemKind};
 use controller::desired::name_imports;
-use index_reads::IndexReads;
-use inline::InlineBudget;
 use node::lead::{PeekRequest, TransientQuery};
-use optimizer::optimize::{
-    BoundAccess, BoundPath, BoundSelect, Execution, SelectExec, SelectPath, TableAccess,
-    is_row_by_row, row_by_row,
-};
+use optimizer::optimize::{BoundPath, BoundSelect, Execution, SelectExec, SelectPath, row_by_row};
 use past::{check_not_replaced, plan_for_past};
 use plan::memory::Pool;
-use plan::mfp::MfpPlan;
-use plan::{Dataflow, Finishing, Mfp, ScalarExpr, eval};
+use plan::{Dataflow, Finishing, Mfp, ScalarExpr};
 use planner::plans::{AsOfPlan, Effect};
 use planner::plans::{QueryPlan, SelectPlan};
 use protocol::monitoring::Wait;
-use read::RowReader;
-use relations::GatewayRelations;
 use repr::RelationDesc;
 use repr::error::{ErrorKind, Result};
-use repr::{ColumnType, Datum, Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
+use repr::{ClusterId, Datum, Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
+use run::{QueryRun, RunError};
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::{ReadPoint, latest_state};
@@ -53,7 +49,6 @@ use session::adapter::view_errors::with_view_name;
 use session::context::Context;
 use session::monitoring::reports::Reports;
 use session::statement::compiled::{Compiled, CompiledSelect};
-use session::statement::cost::is_small;
 use session::statement::output::{Output, RESULT_BYTES_MAX, RowSet, gather};
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
@@ -68,8 +63,8 @@ use std::time::Duration;
 use syntax::ast::SnapshotId;
 use view::{TableView, columns_changed};
 
-/// Tables with up to this many rows are scanned without `block_in_place`.
-pub const INLINE_SCAN_ROWS: u64 = 10_000;
+/// A table with more rows than this is sent to the client while it is scanned.
+const STREAMED_ROWS_MIN: u64 = 10_000;
 
 type Rows = Vec<(Row, Diff)>;
 
@@ -199,34 +194,27 @@ fn one_by_one(txn: &Transaction, select: &CompiledSelect, point: &ReadPoint) -> 
     else {
         return None;
     };
-    let mut shards = exec.shards.iter();
-    let (Some(shard), None) = (shards.next(), shards.next()) else {
-        return None;
-    };
-    let copies = match &exec.path {
-        SelectPath::Table {
-            access: TableAccess::Scan,
-            mfp,
-            ..
-        } => mfp.expressions.is_empty() && mfp.predicates.is_empty() && mfp.temporal.is_empty(),
-        SelectPath::Interpret { mir } if is_row_by_row(mir) => false,
-        _ => return None,
-    };
+    let (shard, mir) = exec
+        .filtered_table()
+        .filter(|_| !exec.looks_into_catalog())?;
     let finishing = &exec.finishing;
     let in_any_order =
         finishing.order_by.is_empty() && finishing.limit.is_none() && finishing.offset == 0;
     let (state, _) = txn.view(point);
     let is_large = state
-        .shard(*shard)
-        .is_some_and(|shard| shard.rows() > INLINE_SCAN_ROWS);
+        .shard(shard)
+        .is_some_and(|shard| shard.rows() > STREAMED_ROWS_MIN);
     if !(effects.is_empty() && in_any_order && is_large) {
         return None;
     }
-    Some(if copies {
-        OneByOne::Now
-    } else {
-        OneByOne::IfLarge
-    })
+    let (block, _) = Mfp::extract_from(mir);
+    Some(
+        if block.expressions.is_empty() && block.predicates.is_empty() {
+            OneByOne::Now
+        } else {
+            OneByOne::IfLarge
+        },
+    )
 }
 
 /// The rows of a query for which [`one_by_one`] holds.
@@ -238,8 +226,7 @@ fn scan_rows(
 ) -> Result<ScannedRows, Failure> {
     let bound = bind_reads(attempt, exec, params, point, None)?;
     let mfp = match bound.path {
-        BoundPath::Table { mfp, .. } => Some(mfp),
-        BoundPath::Interpret { mir } => row_by_row(&mir),
+        BoundPath::Interpret { mir, .. } => row_by_row(&mir),
         _ => None,
     };
     let (Some(mfp), Some(shard)) = (mfp, exec.shards.first()) else {
@@ -477,7 +464,7 @@ fn finish(
         Answer::Disk(finished) => return Ok(Answer::Disk(finished)),
     };
     let finished = match exec.path {
-        SelectPath::Constant { .. } | SelectPath::Table { .. } | SelectPath::Interpret { .. } => {
+        SelectPath::Constant { .. } | SelectPath::Lookup { .. } | SelectPath::Interpret { .. } => {
             finishing.finish_in_order(rows)?
         }
         SelectPath::Peek { .. } | SelectPath::Dataflow { .. } => finishing.finish(rows)?,
@@ -684,26 +671,19 @@ async fn rows_within(
         }
         None => own_view(attempt.txn, point),
     };
-    match search::with_search(&view.state, bound.path) {
+    match bound.path {
         BoundPath::Constant { rows } => Ok(Answer::Memory(rows?)),
-        BoundPath::Table {
-            table,
+        BoundPath::Lookup {
             shard,
-            access,
+            space,
+            keys,
             mfp,
         } => {
-            let plan = attempt.prepared_block(&mfp);
-            let read = |budget: &Budget| {
-                read_table(attempt, &view, shard, &access, &plan, finishing, budget)
-            };
-            Ok(match access {
-                BoundAccess::Lookup { .. } => Answer::Memory(read(budget)?),
-                BoundAccess::Scan => {
-                    spill::scan_table(attempt, &view, table, &mfp, finishing, budget, read)?
-                }
-            })
+            let (block, bytes_max) = (attempt.prepared_block(&mfp), budget.bytes_max as u64);
+            let rows = lookup::look_up(attempt, &view, (shard, space), &keys, &block, bytes_max);
+            Ok(Answer::Memory(rows?))
         }
-        BoundPath::Interpret { mir } => {
+        BoundPath::Interpret { mir, inputs } => {
             if exec.depends_on.iter().any(|id| id.is_system()) {
                 *attempt.reports_mut() =
                     introspection::request_reports(attempt, &exec.depends_on, point).await;
@@ -715,94 +695,61 @@ async fn rows_within(
             let wanted = finishing.wanted().or(skips).filter(|_| unordered);
             let visits = read_set::watch_indexes(attempt.txn, exec, &read_before, point)
                 .filter(|_| as_of.is_none());
-            let demand = budget.demand(wanted, finishing);
-            let rows = interpret(attempt, &mir, &view, budget, demand, visits.as_ref());
+            let run = QueryRun {
+                mir: &mir,
+                inputs: &inputs,
+                view: &view,
+                budget,
+                demand: budget.demand(wanted, finishing),
+                visits: visits.as_ref(),
+            };
+            let rows = run.rows(attempt, point.state.catalog()).await;
             *attempt.reports_mut() = Reports::default();
-            match rows {
-                Err(error)
-                    if error.kind() == ErrorKind::OutOfMemory
-                        && budget.has_clusters
-                        && as_of.is_none()
-                        && may_fit_a_cluster(attempt.context, attempt.txn, exec, point) =>
-                {
-                    Box::pin(rows_in_cluster(attempt, &mir, point, budget, error)).await
-                }
-                Err(error) => Err(error.into()),
+            // The query has outgrown this node, or its reads the network.
+            let too_large = match rows {
                 Ok(rows) => {
                     if let Some(visits) = visits {
                         read_set::narrow(attempt.txn, visits);
                     }
-                    Ok(rows)
+                    return Ok(rows);
                 }
+                Err(RunError::Here(error)) if error.kind() == ErrorKind::OutOfMemory => error,
+                Err(RunError::Here(error)) => return Err(error.into()),
+                Err(RunError::Network(error)) => error,
+                Err(RunError::InCluster(ArrangementError { arrangement, error })) => {
+                    let (export, cluster) = (arrangement.export, arrangement.cluster);
+                    let failure =
+                        read_failure(attempt, (export, cluster), error, exec, point, as_of);
+                    return Err(Box::pin(failure).await);
+                }
+            };
+            let may_retry = budget.has_clusters && as_of.is_none();
+            if !(may_retry && may_fit_a_cluster(attempt.context, attempt.txn, exec, point)) {
+                return Err(too_large.into());
             }
+            Box::pin(rows_in_cluster(attempt, &mir, point, budget, too_large)).await
         }
+        BoundPath::Peek { keys, .. } if keys.is_empty() => Ok(Answer::Memory(vec![])),
         BoundPath::Peek {
             export,
-            on,
             cluster,
             keys,
             mfp,
         } => {
-            if keys.as_ref().is_some_and(Vec::is_empty) {
-                return Ok(Answer::Memory(vec![]));
-            }
-            let unordered = finishing.order_by.is_empty();
-            let catalog = point.state.catalog();
-            let plan = catalog.item(export);
+            let ts = as_of.unwrap_or(point.ts);
             let request = PeekRequest {
-                export: catalog.dataflow_of(export),
-                plan_hash: plan
-                    .and_then(|item| item.plan())
-                    .map_or(0, |plan| plan.hash),
-                keys,
-                ts: as_of.unwrap_or(point.ts),
-                mfp,
-                limit: finishing.wanted().filter(|_| unordered),
-                query: None,
-                bytes_max: answer_bytes_max(attempt.memory),
-                catalog_version: catalog.version,
-                relaxed: attempt.context.settings.relaxed_reads(),
+                keys: Some(keys),
+                limit: finishing.wanted().filter(|_| finishing.order_by.is_empty()),
+                ..peek_request(attempt, point.state.catalog(), export, ts, mfp)
             };
-            let in_order = (!unordered && finishing.limit.is_some()).then(|| request.clone());
             let _waiting = attempt.activity().waiting(Wait::Peek(export));
-            let mut rows = attempt.adapter.clusters.peek(cluster, request).await;
-            if let Err(error) = &rows
-                && error.kind() == ErrorKind::LimitExceeded
-                && let Some(request) = in_order
-                && let Some(columns) = catalog.item(on).and_then(|item| item.columns())
-                && columns.len() == request.mfp.input_arity
-            {
-                let types = columns.iter();
-                let types = types.map(|c| ColumnType::new(c.ty.clone(), c.nullable));
-                let (types, error) = (types.collect(), error.clone());
-                let first =
-                    first::first_rows(attempt.adapter, cluster, request, types, finishing, error);
-                rows = Box::pin(first).await;
-            }
-            match rows {
+            match attempt.adapter.clusters.peek(cluster, request).await {
                 Ok(rows) => Ok(Answer::Memory(rows)),
-                // The index's dataflow was given up or no longer runs. Plan again without the
-                // index: the table has the same rows.
-                Err(error)
-                    if (error.kind().is_not_there()
-                        || error.kind() == ErrorKind::OutOfMemory
-                        || catalog
-                            .clusters
-                            .get(&cluster)
-                            .is_some_and(|of| of.replicas.is_empty()))
-                        && attempt.adapter.clusters.lose_index(export) =>
-                {
-                    Err(Failure::PlanOutdated(with_object_names(error, catalog)))
+                Err(error) => {
+                    let failure =
+                        read_failure(attempt, (export, cluster), error, exec, point, as_of);
+                    Err(Box::pin(failure).await)
                 }
-                Err(error) => Err(Box::pin(peek_failure(
-                    attempt.adapter,
-                    attempt.context,
-                    error,
-                    exec,
-                    point,
-                    as_of,
-                ))
-                .await),
             }
         }
         BoundPath::Dataflow {
@@ -844,6 +791,26 @@ async fn rows_within(
     }
 }
 
+/// Converts the error of a read of an arrangement into the statement's failure.
+async fn read_failure(
+    attempt: &Attempt<'_>,
+    (export, cluster): (GlobalId, ClusterId),
+    error: SqlError,
+    exec: &SelectExec,
+    point: &ReadPoint,
+    as_of: Option<Timestamp>,
+) -> Failure {
+    let catalog = point.state.catalog();
+    let has_no_replica = (catalog.clusters.get(&cluster)).is_some_and(|of| of.replicas.is_empty());
+    let is_gone = error.kind().is_not_there() || error.kind() == ErrorKind::OutOfMemory;
+    // The index's dataflow was given up or no longer runs. Plan again without the index: its
+    // relation has the same rows.
+    if (is_gone || has_no_replica) && attempt.adapter.clusters.lose_index(export) {
+        return Failure::PlanOutdated(with_object_names(error, catalog));
+    }
+    peek_failure(attempt.adapter, attempt.context, error, exec, point, as_of).await
+}
+
 /// Whether a query that exceeds the memory for queries on this node may be retried in a
 /// CLUSTER. A CLUSTER reads only committed data, so the transaction must not have changed these
 /// tables.
@@ -859,7 +826,7 @@ fn may_fit_a_cluster(
         && !txn.has_own(&exec.shards, point)
 }
 
-/// Computes a plan over tables in a temporary dataflow.
+/// Computes a plan in a temporary dataflow.
 async fn rows_in_cluster(
     attempt: &mut Attempt<'_>,
     mir: &plan::Mir,
@@ -1040,100 +1007,6 @@ pub fn chosen_view(
         ts,
         check_since: true,
     })
-}
-
-fn read_table(
-    attempt: &Attempt<'_>,
-    view: &TableView,
-    shard: ShardId,
-    access: &BoundAccess,
-    plan: &MfpPlan,
-    finishing: &Finishing,
-    budget: &Budget,
-) -> Result<Rows> {
-    let bytes_max = budget.bytes_max as u64;
-    let reader = RowReader::new(plan, finishing, attempt.memory, bytes_max);
-    match access {
-        BoundAccess::Lookup { space, keys } => view.lookup(shard, *space, keys, reader),
-        BoundAccess::Scan if view.row_count(shard) <= INLINE_SCAN_ROWS => {
-            view.scan(shard, reader, attempt.cancel)
-        }
-        BoundAccess::Scan => host::block_in_place(|| view.scan(shard, reader, attempt.cancel)),
-    }
-}
-
-/// Computes a plan on this node.
-fn interpret(
-    attempt: &Attempt<'_>,
-    mir: &plan::Mir,
-    view: &TableView,
-    budget: &Budget,
-    demand: OutputSpec<'_>,
-    visits: Option<&IndexReads>,
-) -> Result<Answer> {
-    let catalog = view.state.catalog();
-    let ctx = attempt.context.eval_context(catalog);
-
-    let check = || attempt.cancel.check();
-    let is_small = is_small(mir);
-    let pool = (!is_small).then_some(attempt.memory);
-    let spill = pool.and_then(|_| budget.spill(attempt));
-    let time = Some(view.ts);
-    let by_reference = |relations: GatewayRelations<'_>| {
-        let limits = eval::Limits {
-            rows_max: budget.rows_max,
-            bytes_max: budget.bytes_max,
-            pool,
-            check: &check,
-        };
-        let env = eval::Env {
-            collections: &relations,
-            ctx: &ctx,
-            limits,
-            time,
-        };
-        eval::eval_in_order(mir, &env).map(Answer::Memory)
-    };
-    let once = |relations: GatewayRelations<'_>| {
-        let limits = batch_executor::Limits {
-            spill: spill.as_ref(),
-            bytes_max: budget.bytes_max,
-            pool,
-            check: &check,
-        };
-        let env = batch_executor::Env {
-            relations: &relations,
-            ctx: &ctx,
-            limits,
-            threads: &attempt.adapter.helpers,
-            time,
-        };
-        match &budget.recorder {
-            Some(recorder) => recorder.run_once(mir, demand, &env),
-            None => batch_executor::run(mir, demand, &env),
-        }
-    };
-    let evaluate = |inline: Option<&InlineBudget>| {
-        let relations =
-            GatewayRelations::new(attempt, view, catalog, budget).watched(visits, inline);
-        match attempt.context.execution() {
-            Execution::Interpreter => by_reference(relations),
-            Execution::Auto | Execution::Dataflow => once(relations),
-        }
-    };
-    // `block_in_place` costs more than most INSERTs.
-    if is_small {
-        return evaluate(None);
-    }
-    if budget.recorder.is_none()
-        && let Some(inline) = InlineBudget::of(mir)
-    {
-        let rows = evaluate(Some(&inline));
-        if !inline.is_exhausted() {
-            return rows;
-        }
-    }
-    host::block_in_place(|| evaluate(None))
 }
 
 /// Whether an object affects the results of its readers. An index does not.

@@ -85,6 +85,7 @@ use protocol::cluster::{BuildProgress, LedCluster};
 use raft::{Election, Wal};
 use repr::error::Result;
 use repr::{ClusterId, Diff, GlobalId, NodeId, Row, SqlError, SqlState, Timestamp};
+pub use snapshot_relation::SnapshotRelation;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;

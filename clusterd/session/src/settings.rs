@@ -4,6 +4,7 @@ mod missing;
 mod value;
 
 use crate::adapter::notification_hub::NotificationHub;
+use batch_executor::PathChoice;
 use parking_lot::Mutex;
 use plan::memory::{Charge, MemoryAccount};
 use planner::session::display_name;
@@ -142,7 +143,6 @@ static ACCEPTED: &[SettingDef] = &[
     switch("enable_hashjoin", "on"),
     switch("enable_incremental_sort", "on"),
     switch("enable_indexonlyscan", "on"),
-    switch("enable_indexscan", "on"),
     switch("enable_material", "on"),
     switch("enable_memoize", "on"),
     switch("enable_mergejoin", "on"),
@@ -152,7 +152,6 @@ static ACCEPTED: &[SettingDef] = &[
     switch("enable_partition_pruning", "on"),
     switch("enable_partitionwise_aggregate", "off"),
     switch("enable_partitionwise_join", "off"),
-    switch("enable_seqscan", "on"),
     switch("enable_sort", "on"),
     switch("enable_tidscan", "on"),
     switch("escape_string_warning", "on"),
@@ -369,6 +368,20 @@ static SETTINGS: &[SettingDef] = &[
         Kind::Bool,
         true,
         "Sets the default read-only status of new transactions."
+    ),
+    setting!(
+        "enable_indexscan",
+        "on",
+        Kind::Bool,
+        false,
+        "If off, queries scan a relation in place of searching its indexes."
+    ),
+    setting!(
+        "enable_seqscan",
+        "on",
+        Kind::Bool,
+        false,
+        "If off, queries search an index wherever one applies, whatever it costs."
     ),
     setting!(
         "extra_float_digits",
@@ -725,6 +738,7 @@ struct CachedSettings {
     client_encoding: Encoding,
     memory_bytes_max: Option<usize>,
     temp_file_kilobytes_max: Option<u64>,
+    path_choice: PathChoice,
 }
 
 /// Whether no statement can change the setting.
@@ -812,6 +826,11 @@ impl Settings {
             client_encoding: Encoding::by_name(self.known("client_encoding"))
                 .and_then(std::result::Result::ok)
                 .unwrap_or_default(),
+            path_choice: match (self.known("enable_seqscan"), self.known("enable_indexscan")) {
+                ("off", "on") => PathChoice::Indexes,
+                ("on", "off") => PathChoice::Scans,
+                _ => PathChoice::Cheapest,
+            },
             temp_file_kilobytes_max: match self.known("temp_file_limit") {
                 "-1" => None,
                 limit => parse_kilobytes(limit),
@@ -1127,6 +1146,10 @@ impl Settings {
 
     pub fn temp_file_kilobytes_max(&self) -> Option<u64> {
         self.hot.temp_file_kilobytes_max
+    }
+
+    pub fn path_choice(&self) -> PathChoice {
+        self.hot.path_choice
     }
 
     /// The character set of text on the wire.

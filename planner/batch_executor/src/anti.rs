@@ -3,12 +3,17 @@
 //! A plan that can be maintained says this as "all rows, less those that a join finds". Here a row
 //! is looked up instead.
 
-use super::group::canonical;
+use super::access::Stored;
+use super::expressions::{canonical, conditions, over_input, permuted};
 use super::pipeline::{Pipeline, Source, Step, split};
+use super::restriction::Restriction;
+use super::side::is_lookup_key;
+use super::sideways::{KEYS_MAX, KeyPair};
 use super::spill::join::JoinKind;
-use super::{Index, KeyRange, OpenIndex, Query};
+use super::spill::spool::Materialized;
+use super::{IndexKind, OpenIndex, OpenedIndex, PathChoice, Query, Span};
 use plan::mfp::{Mfp, MfpPlan};
-use plan::mir::{Id, Mir};
+use plan::mir::Mir;
 use plan::scalar::ScalarExpr;
 use repr::{GlobalId, SqlError};
 use std::ops::Range;
@@ -33,7 +38,8 @@ const COUNTED_ROWS: usize = 16;
 /// An index that begins with the columns of a key.
 struct IndexMatch {
     id: GlobalId,
-    index: Index,
+    index: usize,
+    has_one_match: bool,
     /// Keeps the rows of the relation that match.
     block: Mfp,
     /// Where each column of the index is in the key.
@@ -127,9 +133,7 @@ fn local(class: &[ScalarExpr], of: &Range<usize>) -> Option<ScalarExpr> {
         let support = e.support();
         !support.is_empty() && support.iter().all(|c| of.contains(c))
     };
-    let mut found = class.iter().find(within)?.clone();
-    found.permute(&|c| c - of.start);
-    Some(found)
+    Some(permuted(class.iter().find(within)?, &|c| c - of.start))
 }
 
 /// A block over a plan that has the same rows as this one, but may repeat them.
@@ -141,14 +145,9 @@ fn with_duplicates(plan: &Mir) -> (Mfp, &Mir) {
     } = plan
         && aggregates.is_empty()
     {
-        let column = |key: &ScalarExpr| match key {
-            ScalarExpr::Column(c) => Some(*c),
-            _ => None,
-        };
-        if let Some(columns) = group_key.iter().map(column).collect::<Option<Vec<_>>>() {
-            let (block, base) = Mfp::extract_from(input);
-            return (block.project(columns), base);
-        }
+        let (block, base) = Mfp::extract_from(input);
+        let outputs = block.output_arity()..block.output_arity() + group_key.len();
+        return (block.map(group_key.iter().cloned()).project(outputs), base);
     }
     Mfp::extract_from(plan)
 }
@@ -162,7 +161,12 @@ pub(super) fn unarranged(plan: &Mir) -> &Mir {
 }
 
 impl<'q> Query<'q> {
-    pub fn anti_join(&mut self, of: AntiJoin<'_>) -> Result<Pipeline<'q>, SqlError> {
+    /// `only` is over the output of [`AntiJoin::then`].
+    pub fn anti_join(
+        &mut self,
+        of: AntiJoin<'q>,
+        only: &Restriction,
+    ) -> Result<Pipeline<'q>, SqlError> {
         let AntiJoin {
             base,
             block,
@@ -171,7 +175,7 @@ impl<'q> Query<'q> {
             then,
         } = of;
         let width = key.len();
-        let indexed = self.indexed(by, &key);
+        let indexed = self.indexed(by, &key)?;
         let key = match &indexed {
             Some(indexed) => indexed.order.iter().map(|at| key[*at].clone()).collect(),
             None => key,
@@ -184,34 +188,49 @@ impl<'q> Query<'q> {
         let own: Vec<_> = own.map(|(e, like)| canonical(e, like)).collect();
         let other: Vec<_> = other.iter().map(|e| canonical(e.clone(), e)).collect();
 
+        let (only, then) = only.below(self.at_this_time(then));
+        let (only, block) = only.below(self.at_this_time(block));
         let arity = block.output_arity();
         let outputs = (arity..arity + width).chain(0..arity);
-        let block = self.at_this_time(block).map(own).project(outputs);
-        let input = self.build_block(base, block)?;
+        let keyed = block.map(own.iter().cloned()).project(outputs);
+        let input = self.build_over(base, &only, keyed.clone())?;
         let mut input = self.ensure_consolidated(input)?;
 
-        let by_index = match indexed {
-            Some(indexed) => self.by_index(&mut input, indexed)?,
+        let index_step = match indexed {
+            Some(indexed) => self.index_step(&mut input, indexed)?,
             None => None,
         };
-        match by_index {
+        match index_step {
             Some(step) => input.steps.push(step),
             None => {
+                let mut keys = Restriction::NONE;
+                if self.source_rows(&input)? <= KEYS_MAX as u64 && self.working.is_none() {
+                    let rows = self.gathered(input)?;
+                    if let Materialized::Memory(rows) = &rows
+                        && rows.rows.len() <= KEYS_MAX
+                    {
+                        let own = own.iter().map(|e| permuted(e, &|c| c + width));
+                        let pairs = own
+                            .zip(&other)
+                            .map(|(own, other)| KeyPair::new(&own, other));
+                        keys = self.keys_of(rows, (base, &keyed), pairs.collect(), &types);
+                    }
+                    input = rows.into_pipeline();
+                }
                 let (by_block, by_base) = Mfp::extract_from(by);
-                let by_block = self.at_this_time(by_block);
+                let (keys, by_block) = keys.below(self.at_this_time(by_block));
                 let arity = by_block.output_arity();
                 let by_block = by_block.map(other).project(arity..arity + width);
-                let by = self.build_block(by_base, by_block)?;
+                let by = self.build_over(by_base, &keys, by_block)?;
                 let by = self.ensure_consolidated(by)?;
                 input = self.hash_join(input, by, width, JoinKind::Anti)?;
             }
         }
-        let then = self.at_this_time(then);
         Ok(self.then(input, then))
     }
 
     /// The step that looks each row up in the index, if that costs less than reading the relation.
-    fn by_index(
+    fn index_step(
         &self,
         input: &mut Pipeline<'q>,
         indexed: IndexMatch,
@@ -219,15 +238,21 @@ impl<'q> Query<'q> {
         let IndexMatch {
             id,
             index,
+            has_one_match,
             block,
             order,
         } = indexed;
-        if !self.is_much_smaller(input, id)? {
+        let (relations, key) = (self.env.relations, order.len());
+        let OpenedIndex::Local(from) = relations.open(id, index)? else {
             return Ok(None);
-        }
-        let (key, from) = (order.len(), self.env.relations.open(id, &index)?);
-        let has_one_match = index.is_unique && key == index.columns.len();
-        if !has_one_match && self.lookup_cost(input, key, &*from)? > self.env.relations.size(id)? {
+        };
+        let (size, row_cost) = (relations.size(id)?, WORTH * relations.random_cost(id));
+        if self.env.paths != PathChoice::Indexes
+            && (self.source_rows(input)?.saturating_mul(row_cost) > size
+                || !has_one_match
+                    && !block.predicates.is_empty()
+                    && self.lookup_cost(input, key, &*from)? > size)
+        {
             return Ok(None);
         }
         let found = self.at_this_time(block).project([]);
@@ -249,7 +274,7 @@ impl<'q> Query<'q> {
         for row in gathered.sample(COUNTED_ROWS)?.iter() {
             let (key, _) = split(row, key);
             if !key.iter().any(|value| value.is_null()) {
-                let matches = index.count(&KeyRange::equal(&key.to_row()))?;
+                let matches = index.count(&Span::equal(key.to_row()))?;
                 cost = cost.saturating_add(matches.saturating_mul(every as u64));
             }
         }
@@ -257,61 +282,58 @@ impl<'q> Query<'q> {
         Ok(cost)
     }
 
-    /// The index of a relation whose first columns are those of the key.
-    fn indexed(&self, by: &Mir, key: &[(ScalarExpr, ScalarExpr)]) -> Option<IndexMatch> {
+    /// The index of a relation whose first parts are those of the key.
+    fn indexed(
+        &self,
+        by: &'q Mir,
+        key: &[(ScalarExpr, ScalarExpr)],
+    ) -> Result<Option<IndexMatch>, SqlError> {
         let (block, base) = with_duplicates(by);
-        let Mir::Get {
-            id: Id::Global(id),
-            types,
-            ..
-        } = base
-        else {
-            return None;
+        let parts = key.iter().map(|(_, other)| over_input(&block, other));
+        let parts: Option<Vec<ScalarExpr>> = parts.collect();
+        let Some((stored, parts)) = Stored::of(base).zip(parts) else {
+            return Ok(None);
         };
-        let stored = |(_, other): &(ScalarExpr, ScalarExpr)| {
-            let ScalarExpr::Column(c) = other else {
-                return None;
-            };
-            let column = block.projection[*c];
-            let ty = types.get(column)?.ty.without_typmod();
-            // Else equal values can differ, and the index tells them apart.
-            (!ty.needs_key_canonical()).then_some(column)
-        };
-        let columns: Vec<usize> = key.iter().map(stored).collect::<Option<_>>()?;
-        let mut indexes = self.env.relations.indexes(*id);
-        indexes.sort_by_key(|index| index.columns.len());
-        indexes.into_iter().find_map(|index| {
-            let place = |c: &usize| columns.iter().position(|own| own == c);
-            let first = index.columns.get(..columns.len())?;
-            let order: Vec<usize> = first.iter().map(place).collect::<Option<_>>()?;
-            let is_whole = !order.is_empty() && (0..order.len()).all(|at| order.contains(&at));
-            is_whole.then(|| IndexMatch {
-                id: *id,
-                index,
-                block: block.clone(),
-                order,
-            })
-        })
+        let conditions = conditions(&block);
+        let indexes = self.env.relations.indexes(stored.id);
+        let mut indexes: Vec<_> = indexes.iter().enumerate().collect();
+        indexes.sort_by_key(|(_, index)| index.key.len());
+        for (at, index) in indexes {
+            let place = |part| parts.iter().position(|e| is_lookup_key(part, e, stored));
+            let order: Vec<usize> = index
+                .key
+                .iter()
+                .take(parts.len())
+                .map_while(place)
+                .collect();
+            let is_whole = !order.is_empty() && (0..parts.len()).all(|at| order.contains(&at));
+            if is_whole && self.can_look_up(stored, at, index, &conditions)? {
+                return Ok(Some(IndexMatch {
+                    id: stored.id,
+                    index: at,
+                    has_one_match: index.kind == IndexKind::Unique
+                        && order.len() == index.key.len(),
+                    block,
+                    order,
+                }));
+            }
+        }
+        Ok(None)
     }
 
-    /// Whether it is worth looking each row up in an index of the relation, instead of reading all
-    /// of that.
-    fn is_much_smaller(&self, input: &Pipeline<'_>, than: GlobalId) -> Result<bool, SqlError> {
-        let rows = match &input.source {
+    /// About how many rows a pipeline starts from; the greatest number if that is unknown.
+    fn source_rows(&self, input: &Pipeline<'_>) -> Result<u64, SqlError> {
+        Ok(match &input.source {
             Source::Relation(id) => self.env.relations.size(*id)?,
             Source::Rows(rows) => rows.rows.len() as u64,
-            Source::IndexLookup { keys, .. } => keys.len() as u64,
+            Source::Index { rows, .. } => *rows,
             Source::Run(run) => run.rows as u64,
-            Source::KeyRange { .. }
-            | Source::GraceJoin(_)
-            | Source::Several(_)
-            | Source::Recursive(_) => {
-                return Ok(false);
+            Source::Several(inputs) => {
+                let each = inputs.iter().map(|input| self.source_rows(input));
+                let each = each.collect::<Result<Vec<_>, _>>()?;
+                each.into_iter().fold(0, u64::saturating_add)
             }
-        };
-        Ok(
-            rows.saturating_mul(WORTH * self.env.relations.random_cost(than))
-                <= self.env.relations.size(than)?,
-        )
+            Source::GraceJoin(_) | Source::Recursive(_) => u64::MAX,
+        })
     }
 }

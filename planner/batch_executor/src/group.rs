@@ -16,13 +16,17 @@
 //! A full table takes no new groups. Their rows are sorted on disk, and aggregated by `overflow`.
 //!
 //! Empty input has no groups, even with an empty key: the plan itself adds the row of an aggregate
-//! without GROUP BY. Minima and maxima without a key are read from an index where that is possible.
+//! without GROUP BY. Minima, maxima and DISTINCT need only the first rows of each group: see `first`.
 
 mod overflow;
 
+use super::access::Stored;
+use super::expressions::{canonical, has_padding, is_exact};
+use super::first::{FirstRows, Term};
 use super::keyed::KeyTable;
 use super::memory::Reservation;
-use super::pipeline::{Pipeline, Step};
+use super::pipeline::{Pipeline, RowBuffer, Source, Step};
+use super::restriction::Restriction;
 use super::running::PartialAggregate;
 use super::spill::sort::{SortOrder, Sorter};
 use super::spill::spool::Spool;
@@ -30,14 +34,17 @@ use super::{Next, Query};
 use plan::agg::{AggregateExpr, AggregateFunc};
 use plan::mfp::{Mfp, MfpPlan, MfpScratch, Values};
 use plan::mir::Mir;
-use plan::scalar::{Func, ScalarExpr};
-use repr::{Datum, Diff, RowPacker, SqlError, SqlType};
+use plan::scalar::ScalarExpr;
+use repr::{Datum, Diff, RowPacker, SqlError};
 
 /// How many groups are worked on between two looks whether the query is to go on.
 const CHECK_GROUPS: usize = 1 << 12;
 /// The groups of a full table may still grow, by the table's size divided by this. After that all
 /// rows overflow.
 const GROWTH_PART: usize = 16;
+
+/// With more minima and maxima than this, all rows are read once instead.
+const EXTREMES_MAX: usize = 4;
 
 /// Groups rows by their first values; the others are arguments of aggregates.
 struct Grouping<'a> {
@@ -87,45 +94,120 @@ struct Groups<'q> {
     packer: RowPacker,
 }
 
-impl<'q> Query<'q> {
+/// The input of an aggregation, as a block that gives the key and then the arguments.
+pub(super) struct GroupInput<'q> {
+    pub base: &'q Mir,
+    pub block: Mfp,
+    key: usize,
+    /// Their arguments are columns of the block's output, or literals.
+    aggregates: Vec<AggregateExpr>,
+}
+
+impl<'q> GroupInput<'q> {
     /// The group keys are canonical ones: of numerics that differ in scale only, the shortest.
-    pub fn reduce(
-        &mut self,
-        input: &Mir,
-        group_key: &[ScalarExpr],
-        aggregates: &[AggregateExpr],
-    ) -> Result<Pipeline<'q>, SqlError> {
-        if group_key.is_empty()
-            && let Some(extremes) = self.extremes(input, aggregates)?
-        {
-            return Ok(extremes);
-        }
+    pub fn new(input: &'q Mir, group_key: &[ScalarExpr], aggregates: &[AggregateExpr]) -> Self {
         let types = input.types();
         let key = group_key.iter();
         let key = key.map(|e| canonical(e.clone(), &e.typ(&types).ty));
         let mut computed: Vec<ScalarExpr> = key.collect();
-        let aggregates = aggregates.iter().map(|expr| {
-            let argument = match expr.expr.as_literal() {
-                Some(literal) => Argument::Literal(literal),
-                None => {
-                    computed.push(expr.expr.clone());
-                    Argument::Value(computed.len() - 1)
-                }
-            };
-            Aggregate { expr, argument }
-        });
-        let grouping = Grouping {
-            key: group_key.len(),
-            aggregates: aggregates.collect(),
-        };
+        let mut aggregates = aggregates.to_vec();
+        for AggregateExpr { expr, .. } in &mut aggregates {
+            if expr.as_literal().is_none() {
+                computed.push(std::mem::replace(expr, ScalarExpr::Column(computed.len())));
+            }
+        }
         let (block, base) = Mfp::extract_from(input);
-        let arity = block.output_arity();
-        let outputs = arity..arity + computed.len();
+        let outputs = block.output_arity()..block.output_arity() + computed.len();
+        GroupInput {
+            base,
+            block: block.map(computed).project(outputs),
+            key: group_key.len(),
+            aggregates,
+        }
+    }
+
+    /// Demands whose rows together give the same groups as all rows; none if there are no such.
+    pub fn demands(&self) -> Vec<FirstRows> {
+        let first = |order, with_ties| FirstRows {
+            group: (0..self.key).map(ScalarExpr::Column).collect(),
+            order,
+            rows: 1,
+            with_ties,
+        };
+        let of_extreme = |aggregate: &AggregateExpr| {
+            let (desc, ty) = match &aggregate.func {
+                AggregateFunc::Min(ty) => (false, ty),
+                AggregateFunc::Max(ty) => (true, ty),
+                _ => return None,
+            };
+            let term = Term {
+                expr: aggregate.expr.clone(),
+                desc,
+                nulls_last: true,
+            };
+            // Of equal values that are not identical a certain one is wanted.
+            (!has_padding(ty)).then(|| first(vec![term], !is_exact(ty)))
+        };
+        match self.aggregates.len() {
+            0 => vec![first(vec![], false)],
+            1..=EXTREMES_MAX => {
+                let each: Option<_> = self.aggregates.iter().map(of_extreme).collect();
+                each.unwrap_or_default()
+            }
+            _ => vec![],
+        }
+    }
+}
+
+impl<'q> Query<'q> {
+    /// `only` is over the columns of the key.
+    pub fn reduce(
+        &mut self,
+        plan: &'q Mir,
+        group_key: &[ScalarExpr],
+        aggregates: &[AggregateExpr],
+        only: &Restriction,
+    ) -> Result<Pipeline<'q>, SqlError> {
+        let input = GroupInput::new(plan, group_key, aggregates);
+        let demands = input.demands();
+        let GroupInput {
+            base,
+            block,
+            key,
+            aggregates,
+        } = input;
         let block = self.at_this_time(block);
-        let block = block.map(computed).project(outputs);
-        let input = self.measured(input, |query| query.build_block(base, block))?;
-        let input = self.ensure_consolidated(input)?;
-        self.groups(input, &grouping)
+        if aggregates.is_empty()
+            && let Some((known, then)) = only.known_keys(base, &block)
+        {
+            let mut keys = RowBuffer::new(&self.memory);
+            (known.keys.iter()).try_for_each(|key| keys.push(key.as_ref(), 1))?;
+            return Ok(self.then(Pipeline::of_rows(keys), then));
+        }
+        if let Some(stored) = Stored::of(base).filter(|of| self.env.relations.is_remote(of.id))
+            && let block = only.filter(block.clone())
+            && let Some(partial) =
+                self.partial_groups(stored, &block, key, &aggregates, demands.first())?
+        {
+            let groups = self.groups(partial.rows, &Grouping::new(key, &partial.merged))?;
+            return Ok(self.then(groups, partial.then));
+        }
+        let rows = self.measured(plan, |query| {
+            let mut firsts = vec![];
+            for first in &demands {
+                match query.first_rows(base, &block, only, first)? {
+                    Some(rows) => firsts.push(rows),
+                    None => return query.build_block(base, block, only),
+                }
+            }
+            match firsts.len() {
+                0 => query.build_block(base, block, only),
+                1 => Ok(firsts.remove(0)),
+                _ => Ok(Pipeline::new(Source::Several(firsts))),
+            }
+        })?;
+        let rows = self.ensure_consolidated(rows)?;
+        self.groups(rows, &Grouping::new(key, &aggregates))
     }
 
     fn groups(
@@ -244,7 +326,22 @@ impl<'q> Query<'q> {
     }
 }
 
-impl Grouping<'_> {
+impl<'a> Grouping<'a> {
+    /// The arguments of the aggregates are columns or literals.
+    fn new(key: usize, aggregates: &'a [AggregateExpr]) -> Grouping<'a> {
+        let aggregate = |expr: &'a AggregateExpr| Aggregate {
+            expr,
+            argument: match (expr.expr.as_column(), expr.expr.as_literal()) {
+                (Some(column), _) => Argument::Value(column),
+                (None, literal) => Argument::Literal(literal.expect("a column or a literal")),
+            },
+        };
+        Grouping {
+            key,
+            aggregates: aggregates.iter().map(aggregate).collect(),
+        }
+    }
+
     /// How many values a row has.
     fn values(&self) -> usize {
         let arguments = self.aggregates.iter();
@@ -321,14 +418,5 @@ impl Grouping<'_> {
             }
         }
         Ok(())
-    }
-}
-
-/// The representative of all values that equal the expression's, which is of this type.
-pub(super) fn canonical(of: ScalarExpr, ty: &SqlType) -> ScalarExpr {
-    if ty.needs_key_canonical() {
-        ScalarExpr::call(Func::get("key_canonical"), vec![of], ty.clone())
-    } else {
-        of
     }
 }

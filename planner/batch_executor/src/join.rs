@@ -18,30 +18,90 @@
 //! These are inner joins only. The unmatched rows of outer joins and NOT EXISTS are in `anti`.
 
 use super::Query;
-use super::anti::unarranged;
-use super::group::canonical;
+use super::expressions::{
+    as_call, canonical, has_padding, is_constant, peeled, permuted, reads_only,
+};
 use super::join_order::{AccessMethod, Order};
-use super::pipeline::{Pipeline, Step};
-use super::side::{From, Input};
+use super::pipeline::{Pipeline, RowBuffer, Step};
+use super::relations::OpenedIndex;
+use super::restriction::Restriction;
+use super::side::{From, IndexPart, Input};
 use super::spill::join::JoinKind;
-use super::spill::spool::Materialized;
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::Mir;
 use plan::scalar::{Func, ScalarExpr};
 use repr::{ColumnType, SqlError, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// The classes of expressions that a join makes equal, over the columns of all inputs.
 pub(super) struct Classes<'m> {
     pub members: &'m [Vec<ScalarExpr>],
     pub types: Vec<ColumnType>,
+    /// The columns of each input.
+    pub columns: Vec<Range<usize>>,
 }
 
-impl Classes<'_> {
+impl<'m> Classes<'m> {
+    pub fn new(inputs: &[Mir], members: &'m [Vec<ScalarExpr>]) -> Classes<'m> {
+        let (mut types, mut columns) = (vec![], vec![]);
+        for input in inputs {
+            let start = types.len();
+            types.extend(input.types());
+            columns.push(start..types.len());
+        }
+        Classes {
+            members,
+            types,
+            columns,
+        }
+    }
+
+    /// The first member of a class that reads only this input, over the input's own columns.
+    fn own_member(&self, class: usize, input: usize) -> Option<ScalarExpr> {
+        let own = &self.columns[input];
+        let member = self.member(class, &|column| own.contains(&column))?;
+        Some(permuted(member, &|column| column - own.start))
+    }
+
+    /// The expressions that the join makes equal in two inputs, each over its input's own columns.
+    pub fn pairs(
+        &self,
+        left: usize,
+        right: usize,
+    ) -> impl Iterator<Item = (ScalarExpr, ScalarExpr)> {
+        let classes = (0..self.members.len()).filter(move |_| left != right);
+        classes
+            .filter_map(move |of| Some((self.own_member(of, left)?, self.own_member(of, right)?)))
+    }
+
+    /// An expression over the own columns of an input that equals `e` in all joined rows.
+    pub fn over_input(&self, e: &ScalarExpr, input: usize) -> Option<ScalarExpr> {
+        let own = &self.columns[input];
+        let local = |e: &ScalarExpr| permuted(e, &|column| column - own.start);
+        if reads_only(e, &|column| own.contains(&column)) {
+            return Some(local(e));
+        }
+        // Keys that may be NULL are wrapped in records.
+        let unwrapped = |member: &'m ScalarExpr, class: &[ScalarExpr]| {
+            let is_wrapped = |e: &ScalarExpr| matches!(as_call(e), Some(("make_record", [_])));
+            match as_call(member) {
+                Some((_, [arg])) if class.iter().all(is_wrapped) => peeled(arg),
+                _ => peeled(member),
+            }
+        };
+        let equal = self.members.iter().find_map(|class| {
+            let mut members = class.iter().map(|member| unwrapped(member, class));
+            members.clone().find(|member| *member == peeled(e))?;
+            members.find(|e| !is_constant(e) && reads_only(e, &|column| own.contains(&column)))
+        })?;
+        (!has_padding(&equal.typ(&self.types).ty)).then(|| local(equal))
+    }
+
     /// The first member of a class over these columns only.
     pub fn member(&self, class: usize, within: &dyn Fn(usize) -> bool) -> Option<&ScalarExpr> {
         let mut members = self.members[class].iter();
-        members.find(|e| !e.support().is_empty() && is_within(e, within))
+        members.find(|e| !is_constant(e) && reads_only(e, within))
     }
 
     /// A value of which equal ones are identical.
@@ -55,10 +115,6 @@ impl Classes<'_> {
     }
 }
 
-fn is_within(e: &ScalarExpr, within: &dyn Fn(usize) -> bool) -> bool {
-    e.support().iter().all(|c| within(*c))
-}
-
 /// What happens when an input is joined, over the columns of all inputs.
 #[derive(Default)]
 struct Stage {
@@ -69,22 +125,23 @@ struct Stage {
 }
 
 impl Stage {
-    /// The stage at which the columns `after` are known, and `before` were.
+    /// The stage at which the columns `after` are known, and `before` were. A key without a class is
+    /// a constant.
     fn new(
         classes: &Classes<'_>,
-        keys: Vec<(usize, ScalarExpr, ScalarExpr)>,
+        keys: Vec<(Option<usize>, ScalarExpr, ScalarExpr)>,
         before: &dyn Fn(usize) -> bool,
         after: &dyn Fn(usize) -> bool,
     ) -> Stage {
         let mut tests = vec![];
         for (class, members) in classes.members.iter().enumerate() {
-            let key = keys.iter().find(|(of, ..)| *of == class);
+            let key = keys.iter().find(|(of, ..)| *of == Some(class));
             let (old, new): (Vec<_>, Vec<_>) = members
                 .iter()
-                .filter(|e| is_within(e, after))
-                .partition(|e| !e.support().is_empty() && is_within(e, before));
+                .filter(|e| reads_only(e, after))
+                .partition(|e| !is_constant(e) && reads_only(e, before));
             // Constants were compared with those that were known before.
-            let is_compared = |e: &&ScalarExpr| e.support().is_empty() && !old.is_empty();
+            let is_compared = |e: &&ScalarExpr| is_constant(e) && !old.is_empty();
             let new = new.into_iter().filter(|e| !is_compared(e));
             let mut new = new.filter(|e| key.is_none_or(|(_, _, found)| found != *e));
             let known = key.map(|(_, known, _)| known);
@@ -176,24 +233,46 @@ impl Plan<'_> {
 }
 
 impl<'q> Query<'q> {
-    /// The rows of a join after a block.
+    /// The rows of a join after a block. `only` is over the columns of all inputs, and `demand` is the
+    /// number of rows after which the consumer may stop.
     pub fn join(
         &mut self,
-        inputs: &[Mir],
+        inputs: &'q [Mir],
         equivalences: &[Vec<ScalarExpr>],
         then: Mfp,
+        only: &Restriction,
+        demand: Option<u64>,
     ) -> Result<Pipeline<'q>, SqlError> {
-        let classes = Classes {
-            members: equivalences,
-            types: inputs.iter().flat_map(Mir::types).collect(),
-        };
-        let mut read = vec![];
-        for input in inputs {
-            let first = read.last().map_or(0, |before: &Input| before.columns.end);
-            read.push(self.input(unarranged(input), first, &classes)?);
+        let classes = Classes::new(inputs, equivalences);
+        let (mut of_inputs, mut of_several) = (vec![], only.clone());
+        for at in 0..inputs.len() {
+            let over_input = |e: &ScalarExpr| classes.over_input(e, at);
+            of_inputs.push(only.split(&over_input).0);
+            of_several = of_several.split(&over_input).1;
         }
+        let Some(mut read) = self.inputs(inputs, &of_inputs, &classes)? else {
+            return Ok(Pipeline::of_rows(RowBuffer::new(&self.memory)));
+        };
+        let after = |only: &Restriction| only.filter(Mfp::identity(then.input_arity));
+        if equivalences.is_empty() && inputs.len() == 2 {
+            for inner in [1, 0] {
+                // A single row becomes constants, whose path is chosen by cost.
+                if matches!(read[inner].from, From::Relation { .. })
+                    && read[1 - inner].side.rows > 1.0
+                    && let then = after(only).compose(then.clone())
+                    && let Some(probe) = self.probe(inputs, &classes, inner, then, None)?
+                {
+                    let outer = read.swap_remove(1 - inner);
+                    let (rows, block) = self.rows_of(outer.from, outer.columns.len());
+                    let mut rows = self.then_measured(rows, block, outer.scan);
+                    rows.steps.push(probe);
+                    return Ok(rows);
+                }
+            }
+        }
+        let then = after(&of_several).compose(then);
         let then = self.with_constants(&classes.types, &mut read, then)?;
-        let Order { first, then: order } = self.join_order(&mut read, &classes)?;
+        let Order { first, then: order } = self.join_order(&mut read, &classes, demand)?;
         let order: Vec<(usize, Option<AccessMethod>)> = std::iter::once((first, None))
             .chain(order.into_iter().map(|(next, way)| (next, Some(way))))
             .collect();
@@ -203,7 +282,7 @@ impl<'q> Query<'q> {
             demand: then.demand(),
             then,
         };
-        let mut read: Vec<Option<Input>> = read.into_iter().map(Some).collect();
+        let mut read: Vec<Option<Input<'q>>> = read.into_iter().map(Some).collect();
         let mut order = order.into_iter().enumerate();
         let mut next = || {
             let (stage, (input, way)) = order.next()?;
@@ -211,7 +290,7 @@ impl<'q> Query<'q> {
         };
         let (_, first, _) = next().expect("a join has inputs");
         let mut layout = Layout(first.columns.clone().collect());
-        let (rows, block) = first.from.read(layout.0.len());
+        let (rows, block) = self.rows_of(first.from, layout.0.len());
         let block = plan.end_of(0, block, &mut layout);
         let mut joined = self.then_measured(rows, block, first.scan);
         while let Some((stage, input, way)) = next() {
@@ -226,12 +305,12 @@ impl<'q> Query<'q> {
     fn with_constants(
         &mut self,
         types: &[ColumnType],
-        inputs: &mut [Input],
+        inputs: &mut [Input<'q>],
         mut then: Mfp,
     ) -> Result<Mfp, SqlError> {
         let mut constants = BTreeMap::new();
         for input in &*inputs {
-            if let From::Rows(Materialized::Memory(rows)) = &input.from
+            if let Some(rows) = self.inspectable(&input.from)
                 && rows.rows.len() == 1
                 && rows.diffs.get(0) == 1
             {
@@ -256,28 +335,20 @@ impl<'q> Query<'q> {
         });
         let mut then = self.at_this_time(then);
         for input in inputs {
-            let From::Relation(id, block) = &input.from else {
+            let From::Relation { stored, block, .. } = &input.from else {
                 continue;
             };
             let is_own = |(_, e): &mut (usize, ScalarExpr)| {
-                !e.support().is_empty() && is_within(e, &|c| input.columns.contains(&c))
+                !is_constant(e) && reads_only(e, &|c| input.columns.contains(&c))
             };
             let own = then.predicates.extract_if(.., is_own).map(|(_, mut e)| {
                 e.permute(&|c| c - input.columns.start);
                 e
             });
-            let block = block.clone().filter(own);
-            input.from = match self.search(*id, &block)? {
-                Some(found) => {
-                    let found = self.then(found, block);
-                    From::Rows(self.gather(&found)?)
-                }
-                None => From::Relation(*id, block),
-            };
-            if let From::Rows(rows) = &input.from {
-                (input.side.rows, input.side.scanned) = (rows.row_count() as f64, 0.0);
-                input.side.indexes.clear();
-                input.indexes.clear();
+            let own: Vec<ScalarExpr> = own.collect();
+            if !own.is_empty() {
+                let from = self.from_stored(input.plan, *stored, block.clone().filter(own))?;
+                input.replace(from);
             }
         }
         Ok(then)
@@ -288,7 +359,7 @@ impl<'q> Query<'q> {
         mut joined: Pipeline<'q>,
         plan: &Plan<'_>,
         stage: usize,
-        input: Input,
+        input: Input<'q>,
         way: Option<AccessMethod>,
         layout: &mut Layout,
     ) -> Result<Pipeline<'q>, SqlError> {
@@ -298,6 +369,7 @@ impl<'q> Query<'q> {
             scan,
             indexes,
             side: _,
+            plan: _,
         } = input;
         let mut read = plan.read_after(stage);
         plan.stages[stage].support_into(&mut read);
@@ -314,18 +386,23 @@ impl<'q> Query<'q> {
         let then = Mfp::identity(layout.0.len());
         let then = plan.end_of(stage, then, layout);
         match (from, way) {
-            (From::Relation(id, block), Some(AccessMethod::Find { index, .. })) => {
+            (From::Relation { stored, block, .. }, Some(AccessMethod::Find { index, .. })) => {
                 let found = block.project(own);
+                let OpenedIndex::Local(with) =
+                    self.env.relations.open(stored.id, indexes[index].0)?
+                else {
+                    return Err(SqlError::internal("an index of a join is gone"));
+                };
                 joined.steps.push(Step::Find {
                     key,
-                    with: self.env.relations.open(id, &indexes[index].0)?,
+                    with,
                     found: Box::new(MfpPlan::with_ctx(found, self.env.ctx.clone())),
                     then: MfpPlan::with_ctx(then, self.env.ctx.clone()),
                 });
                 Ok(joined)
             }
             (from, _) => {
-                let (rows, block) = from.read(columns.len());
+                let (rows, block) = self.rows_of(from, columns.len());
                 let outputs = (columns.len()..columns.len() + key).chain(own);
                 let block = block.map(localized).project(outputs);
                 let rows = self.then_measured(rows, block, scan);
@@ -338,7 +415,7 @@ impl<'q> Query<'q> {
 /// What happens at each input of an order.
 fn stages(
     classes: &Classes<'_>,
-    inputs: &[Input],
+    inputs: &[Input<'_>],
     order: &[(usize, Option<AccessMethod>)],
 ) -> Vec<Stage> {
     let mut stages = vec![];
@@ -353,18 +430,23 @@ fn stages(
         let keys = match way {
             None => vec![],
             Some(AccessMethod::Find { index, columns }) => {
-                let by = inputs[*input].indexes[*index].1[..*columns].iter();
-                by.filter_map(|by| {
-                    let known = classes.member(by.class, &before)?;
-                    Some((by.class, known.clone(), ScalarExpr::Column(by.column)))
-                })
-                .collect()
+                let known = |part: &IndexPart| match part {
+                    IndexPart::Constant(value) => Some((None, value.clone(), value.clone())),
+                    IndexPart::Tied { class, member } => {
+                        let known = classes.member(*class, &before)?;
+                        Some((Some(*class), known.clone(), member.clone()))
+                    }
+                };
+                let parts = inputs[*input].indexes[*index].1.iter();
+                let keys: Vec<_> = parts.map_while(known).collect();
+                debug_assert!(keys.len() >= *columns, "the order knows these classes");
+                keys
             }
             Some(AccessMethod::Gather) => (0..classes.members.len())
                 .filter_map(|class| {
                     let known = classes.member(class, &before)?;
                     let found = classes.member(class, &|c| own.contains(&c))?;
-                    Some((class, known.clone(), found.clone()))
+                    Some((Some(class), known.clone(), found.clone()))
                 })
                 .collect(),
         };

@@ -30,8 +30,10 @@ const JOIN: f64 = 1.0;
 pub(super) struct Side {
     /// Rows that are left of it by its own block.
     pub rows: f64,
-    /// Rows that have to be read for that.
+    /// Its rows before that block.
     pub scanned: f64,
+    /// The cost of reading `rows` by the input's own path, in rows of a scan.
+    pub read_cost: f64,
     /// See [`crate::Relations::random_cost`].
     pub random_cost: f64,
     /// The rows of the stored relation that it reads, if it does no more than that.
@@ -69,11 +71,14 @@ pub(super) struct Order {
 /// An order with its estimated cost.
 pub(super) struct CostedOrder {
     pub cost: f64,
+    /// About how many rows the join has.
+    rows: f64,
     pub order: Order,
 }
 
-/// The best order that comes of taking the cheapest next input each time.
-pub(super) fn order(sides: &[&Side]) -> CostedOrder {
+/// The best order that comes of taking the cheapest next input each time. `demand` is the number of
+/// rows after which the consumer stops.
+pub(super) fn order(sides: &[&Side], demand: Option<u64>) -> CostedOrder {
     // What refers to the key of a stored relation has no more values than that has rows. A sample
     // seldom shows this. The keys of a subquery or a filter give no such limit: they are a few of
     // those that are referred to.
@@ -94,12 +99,22 @@ pub(super) fn order(sides: &[&Side]) -> CostedOrder {
     }
     let orders = (0..sides.len()).map(|first| from(first, &limited, &domain));
     let best = orders.min_by(|l, r| l.cost.total_cmp(&r.cost));
-    best.expect("a join has inputs")
+    let best = best.expect("a join has inputs");
+    // Only a part of the first input is read then, which may make lookups cheaper than hash tables.
+    // The rows must come in the same order for any demand, so each lookup has to find one row at most.
+    let share = demand.map_or(1.0, |rows| rows as f64 / best.rows.max(1.0));
+    let (first, mut others) = (best.order.first, best.order.then.iter());
+    if share >= 1.0 || others.any(|(at, _)| sides[*at].unique.is_empty()) {
+        return best;
+    }
+    limited[first].rows *= share;
+    limited[first].read_cost *= share;
+    from(first, &limited, &domain)
 }
 
 fn from(first: usize, sides: &[Side], domain: &dyn Fn(usize) -> f64) -> CostedOrder {
     let mut rows = sides[first].rows;
-    let mut cost = sides[first].scanned * SCAN;
+    let mut cost = sides[first].read_cost * SCAN;
     // The classes with a member that is known, and the values it has at most.
     let mut known: Vec<(usize, f64)> = sides[first].classes.clone();
     let mut left: BTreeSet<usize> = (0..sides.len()).filter(|i| *i != first).collect();
@@ -127,6 +142,7 @@ fn from(first: usize, sides: &[Side], domain: &dyn Fn(usize) -> f64) -> CostedOr
     }
     CostedOrder {
         cost,
+        rows,
         order: Order { first, then },
     }
 }
@@ -159,7 +175,7 @@ fn step(side: &Side, rows: f64, known: &[(usize, f64)], domain: &dyn Fn(usize) -
     let there = f64::min(there, rows).max(1.0);
     let joined = rows * side.rows / here.max(there);
     let size = 1.0 + side.rows.max(1.0).log10() / 8.0;
-    let gathered = side.scanned * SCAN + side.rows * GATHER + rows * PROBE * size;
+    let gathered = side.read_cost * SCAN + side.rows * GATHER + rows * PROBE * size;
     let mut best = Step {
         cost: gathered + joined * JOIN,
         rows: joined,
@@ -210,6 +226,7 @@ mod tests {
             random_cost: 1.0,
             rows,
             scanned,
+            read_cost: scanned,
             stored: Some(scanned),
             classes: classes.to_vec(),
             unique: vec![],
@@ -221,7 +238,7 @@ mod tests {
     fn one_row_finds_its_partner_in_a_large_table() {
         let one = side(1.0, 1.0, &[(0, 1.0)], &[]);
         let large = side(1e6, 1e6, &[(0, 1e6)], &[&[0]]);
-        let found = order(&[&large, &one]).order;
+        let found = order(&[&large, &one], None).order;
         let way = AccessMethod::Find {
             index: 0,
             columns: 1,
@@ -240,7 +257,7 @@ mod tests {
             unique: vec![0],
             ..side(2e5, 2e5, &[(0, 2e5)], &[&[0]])
         };
-        let found = order(&[&large, &listed]).order;
+        let found = order(&[&large, &listed], None).order;
         let way = AccessMethod::Find {
             index: 0,
             columns: 1,
@@ -254,7 +271,7 @@ mod tests {
         let facts = side(6e5, 6e5, &[(0, 1e3), (1, 25.0)], &[]);
         let small = side(1e3, 1e3, &[(0, 1e3)], &[&[0]]);
         let filtered = side(1.0, 25.0, &[(1, 1.0)], &[]);
-        let found = order(&[&small, &facts, &filtered]).order;
+        let found = order(&[&small, &facts, &filtered], None).order;
         assert_eq!(found.first, 1);
         assert_eq!(found.then[0], (2, AccessMethod::Gather));
     }
@@ -267,7 +284,7 @@ mod tests {
         };
         // Of a few rows of a month nobody sees that thirty of all months have the same part.
         let lines = side(7e3, 6e5, &[(0, 7e3)], &[&[0]]);
-        assert_eq!(order(&[&parts, &lines]).order.first, 1);
+        assert_eq!(order(&[&parts, &lines], None).order.first, 1);
     }
 
     #[test]
@@ -278,7 +295,7 @@ mod tests {
             ..side(200.0, 200.0, &[(0, 200.0)], &[])
         };
         let lines = side(6e5, 6e5, &[(0, 2e4)], &[&[0]]);
-        let found = order(&[&lines, &keys]).order;
+        let found = order(&[&lines, &keys], None).order;
         assert!(matches!(found.then[..], [(0, AccessMethod::Find { .. })]));
     }
 
@@ -293,6 +310,11 @@ mod tests {
         let orders = keyed(1, side(45e3, 15e4, &[(0, 45e3), (1, 45e3)], &[&[1], &[0]]));
         let lines = side(6e5, 6e5, &[(1, 6e5), (2, 2e4)], &[&[1], &[2]]);
         let parts = keyed(2, side(400.0, 2e4, &[(2, 400.0)], &[&[2]]));
-        assert_eq!(order(&[&customers, &orders, &lines, &parts]).order.first, 3);
+        assert_eq!(
+            order(&[&customers, &orders, &lines, &parts], None)
+                .order
+                .first,
+            3
+        );
     }
 }

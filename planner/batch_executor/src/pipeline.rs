@@ -18,29 +18,28 @@
 //! *signed*. It must be consolidated before an operator that cannot take a row back, such as
 //! grouping or a limit. Parallel scans deliver rows in no fixed order.
 
+use super::access::LocalPath;
 use super::lookup::Lookup;
 use super::memory::{QueryMemory, Reservation};
+use super::probe::Probe;
 use super::profile::{Counter, OperatorGuard, enter_source};
 use super::recursive::Recursion;
 use super::spill::join::GraceJoin;
 use super::spill::run::{Run, RunReader};
 use super::spill::spool::{Materialized, Spool};
-use super::{KeyRange, Next, OpenIndex, Query, RowSink};
+use super::work::{Runner, Ticks};
+use super::{Next, OpenIndex, Query, RowSink};
 use plan::effort;
 use plan::guard::guarded;
 use plan::mfp::{MfpPlan, MfpScratch};
 use plan::scalar::ScalarExpr;
-use plan::scalar::eval::EvalCtx;
 use plan::table_func::TableFunc;
 use repr::{Diff, GlobalId, Row, RowArena, RowList, RowPacker, RowRef, SqlError};
-use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Threads that share a relation take so many rows of it at a time.
 const SHARED_ROWS: usize = 16 * 1024;
-/// How many rows pass between two looks whether the query is to go on.
-const CHECK_ROWS: u32 = 1024;
 
 pub(super) struct Pipeline<'q> {
     pub source: Source<'q>,
@@ -51,15 +50,10 @@ pub(super) struct Pipeline<'q> {
 
 pub(super) enum Source<'q> {
     Relation(GlobalId),
-    /// The rows of a relation that have one of these keys,
-    IndexLookup {
-        by: Box<dyn OpenIndex + 'q>,
-        keys: Vec<Row>,
-    },
-    /// or that lie between two.
-    KeyRange {
-        by: Box<dyn OpenIndex + 'q>,
-        keys: KeyRange,
+    /// The rows of a relation that indexes find, and about how many they are.
+    Index {
+        path: LocalPath<'q>,
+        rows: u64,
     },
     Rows(Arc<RowBuffer>),
     Run(Arc<Run>),
@@ -91,6 +85,8 @@ pub(super) enum Step<'q> {
         found: Box<MfpPlan>,
         then: MfpPlan,
     },
+    /// Each row goes on with the rows that an index has for it.
+    Probe(Box<Probe<'q>>),
     /// Goes on with what follows the key if the lookup has no row for it.
     AntiJoin {
         key: usize,
@@ -234,19 +230,12 @@ impl<'q> Pipeline<'q> {
     }
 }
 
-/// What steps need, on whatever thread.
-#[derive(Clone, Copy)]
-pub(super) struct Runner<'q> {
-    pub ctx: &'q EvalCtx,
-    pub check: &'q (dyn Fn() -> Result<(), SqlError> + Sync),
-}
-
 /// Pushes rows through the steps, on one thread.
 struct PipelineDriver<'r> {
     runner: Runner<'r>,
     steps: &'r [Step<'r>],
     scratch: Vec<Scratch>,
-    until_check: Cell<u32>,
+    ticks: Ticks<'r>,
     _source: Option<OperatorGuard<'r>>,
 }
 
@@ -258,17 +247,17 @@ impl<'r> PipelineDriver<'r> {
             runner,
             steps,
             scratch,
-            until_check: Cell::new(CHECK_ROWS),
+            ticks: runner.ticks(),
             _source: enter_source(steps),
         }
     }
 
     #[inline]
     fn take(&mut self, row: RowRef<'_>, diff: Diff, sink: RowSink<'_>) -> Result<Next, SqlError> {
-        self.runner.tick(&self.until_check)?;
-        let until_check = &self.until_check;
+        self.ticks.tick()?;
+        let ticks = &mut self.ticks;
         self.runner
-            .push(self.steps, row, diff, &mut self.scratch, until_check, sink)
+            .push(self.steps, row, diff, &mut self.scratch, ticks, sink)
     }
 }
 
@@ -289,15 +278,7 @@ impl Query<'_> {
                     None => self.env.relations.scan(*id, &mut take),
                 }
             }
-            Source::IndexLookup { by, keys } => {
-                for key in keys {
-                    if by.find(key.as_ref(), &mut take)? == Next::Enough {
-                        return Ok(Next::Enough);
-                    }
-                }
-                Ok(Next::More)
-            }
-            Source::KeyRange { by, keys } => by.scan(keys, false, &mut take),
+            Source::Index { path, .. } => path.read(&mut take),
             Source::Rows(rows) => {
                 for (row, diff) in rows.iter() {
                     if take(row, diff)? == Next::Enough {
@@ -338,8 +319,7 @@ impl Query<'_> {
     ) -> Result<Vec<S>, SqlError> {
         let parts = match &pipeline.source {
             Source::Relation(id) => self.env.relations.parts(*id)?,
-            Source::IndexLookup { .. }
-            | Source::KeyRange { .. }
+            Source::Index { .. }
             | Source::Rows(_)
             | Source::Run(_)
             | Source::GraceJoin(_)
@@ -419,21 +399,6 @@ impl Query<'_> {
 }
 
 impl Runner<'_> {
-    /// Counts a row; now and then asks whether to go on.
-    #[inline]
-    fn tick(&self, until_check: &Cell<u32>) -> Result<(), SqlError> {
-        match until_check.get() {
-            0 => {
-                until_check.set(CHECK_ROWS);
-                (self.check)()
-            }
-            left => {
-                until_check.set(left - 1);
-                Ok(())
-            }
-        }
-    }
-
     /// Takes a row through the steps that are left.
     fn push(
         &self,
@@ -441,7 +406,7 @@ impl Runner<'_> {
         row: RowRef<'_>,
         diff: Diff,
         scratch: &mut [Scratch],
-        until_check: &Cell<u32>,
+        ticks: &mut Ticks<'_>,
         sink: RowSink<'_>,
     ) -> Result<Next, SqlError> {
         let (Some((step, steps)), Some((own, scratch))) =
@@ -454,17 +419,17 @@ impl Runner<'_> {
                 own.row.clear();
                 if block.evaluate_into(row, &mut own.mfp, &mut own.row)? {
                     let row = own.row.as_row_ref();
-                    self.push(steps, row, diff, scratch, until_check, sink)
+                    self.push(steps, row, diff, scratch, ticks, sink)
                 } else {
                     Ok(Next::More)
                 }
             }
             Step::Count(counter) => counter.pass(diff, &mut || {
-                self.push(steps, row, diff, scratch, until_check, sink)
+                self.push(steps, row, diff, scratch, ticks, sink)
             }),
             Step::Negate => {
                 let diff = diff.checked_neg().ok_or_else(SqlError::too_many_rows)?;
-                self.push(steps, row, diff, scratch, until_check, sink)
+                self.push(steps, row, diff, scratch, ticks, sink)
             }
             Step::FlatMap { func, args } => {
                 let arena = RowArena::new();
@@ -474,13 +439,13 @@ impl Runner<'_> {
                     .map(|arg| arg.eval(self.ctx, &columns, &arena))
                     .collect::<Result<Vec<_>, _>>()?;
                 for (added, times) in func.eval(self.ctx, &values)? {
-                    self.tick(until_check)?;
+                    ticks.tick()?;
                     own.row.clear();
                     own.row.extend_row(row);
                     own.row.extend_row(added.as_ref());
                     let row = own.row.as_row_ref();
                     let diff = multiply_diffs(diff, times)?;
-                    if self.push(steps, row, diff, scratch, until_check, sink)? == Next::Enough {
+                    if self.push(steps, row, diff, scratch, ticks, sink)? == Next::Enough {
                         return Ok(Next::Enough);
                     }
                 }
@@ -489,14 +454,14 @@ impl Runner<'_> {
             Step::Join { key, with, then } => {
                 let (key, rest) = split(row, *key);
                 for (found, times) in with.find(key) {
-                    self.tick(until_check)?;
+                    ticks.tick()?;
                     own.row.clear();
                     if !then.evaluate_pair_into([rest, found], &mut own.mfp, &mut own.row)? {
                         continue;
                     }
                     let row = own.row.as_row_ref();
                     let diff = multiply_diffs(diff, times)?;
-                    if self.push(steps, row, diff, scratch, until_check, sink)? == Next::Enough {
+                    if self.push(steps, row, diff, scratch, ticks, sink)? == Next::Enough {
                         return Ok(Next::Enough);
                     }
                 }
@@ -518,7 +483,7 @@ impl Runner<'_> {
                     row,
                 } = own;
                 with.find(key, &mut |read, times| {
-                    self.tick(until_check)?;
+                    ticks.tick()?;
                     packed.clear();
                     row.clear();
                     let is_kept = found.evaluate_into(read, mfp, packed)?
@@ -527,14 +492,23 @@ impl Runner<'_> {
                         return Ok(Next::More);
                     }
                     let diff = multiply_diffs(diff, times)?;
-                    self.push(steps, row.as_row_ref(), diff, scratch, until_check, sink)
+                    self.push(steps, row.as_row_ref(), diff, scratch, ticks, sink)
                 })
             }
+            Step::Probe(probe) => probe.read(row, *self, &mut |found, times| {
+                ticks.tick()?;
+                own.row.clear();
+                if !(probe.then).evaluate_pair_into([row, found], &mut own.mfp, &mut own.row)? {
+                    return Ok(None);
+                }
+                let (row, diff) = (own.row.as_row_ref(), multiply_diffs(diff, times)?);
+                self.push(steps, row, diff, scratch, ticks, sink).map(Some)
+            }),
             Step::AntiJoin { key, by } => {
                 let (key, rest) = split(row, *key);
                 match by.find(key).next() {
                     Some(_) => Ok(Next::More),
-                    None => self.push(steps, rest, diff, scratch, until_check, sink),
+                    None => self.push(steps, rest, diff, scratch, ticks, sink),
                 }
             }
             Step::IndexAntiJoin { key, from, found } => {
@@ -543,13 +517,14 @@ impl Runner<'_> {
                 // NULL equals nothing.
                 if !key.iter().any(|value| value.is_null()) {
                     from.find(key, &mut |read, _| {
+                        ticks.tick()?;
                         own.row.clear();
                         is_missing = !found.evaluate_into(read, &mut own.mfp, &mut own.row)?;
                         Ok(if is_missing { Next::More } else { Next::Enough })
                     })?;
                 }
                 if is_missing {
-                    self.push(steps, rest, diff, scratch, until_check, sink)
+                    self.push(steps, rest, diff, scratch, ticks, sink)
                 } else {
                     Ok(Next::More)
                 }

@@ -14,13 +14,18 @@
 //! That reads the clock twice for each row and operator, and needs the query to run on one thread.
 //! An operator that is computed as a part of another one has no figures of its own.
 
+mod reads;
+
+use super::access::Access;
 use super::anti::unarranged;
 use super::pipeline::{Pipeline, Source, Step};
 use super::{Alone, Answer, Env, Next, OutputSpec, Query};
 use plan::mfp::Mfp;
 use plan::mir::Mir;
 use plan::numbering::Numbering;
-use repr::{Diff, SqlError};
+use reads::{CountedRelations, ReadCounts};
+pub use reads::{ReadPath, ReadStats};
+use repr::{Diff, GlobalId, SqlError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -46,6 +51,7 @@ pub struct ProfiledRows {
     pub rows: Answer,
     /// By the numbers of [`Numbering::of_mir`].
     pub operators: BTreeMap<usize, OperatorStats>,
+    pub reads: BTreeMap<ReadPath, ReadStats>,
 }
 
 /// Like [`run`](super::run), but on this thread alone, and with measurements.
@@ -67,8 +73,10 @@ pub fn analyze(
         numbering,
         meters,
         clock,
+        reads: ReadCounts::default(),
     };
     let env = Env {
+        relations: &CountedRelations::new(env.relations, &profile.reads),
         threads: &Alone,
         ..*env
     };
@@ -88,7 +96,11 @@ pub fn analyze(
             operators.insert(operator, figures);
         }
     });
-    Ok(ProfiledRows { rows, operators })
+    Ok(ProfiledRows {
+        rows,
+        operators,
+        reads: profile.reads.take(),
+    })
 }
 
 /// The measurements of a running query. They are atomic only because steps must be `Sync`.
@@ -96,6 +108,7 @@ pub(super) struct Profile<'q> {
     numbering: Numbering,
     meters: Vec<Meter>,
     clock: Clock<'q>,
+    reads: ReadCounts,
     current: AtomicUsize,
     /// When it became the current one.
     since: AtomicU64,
@@ -206,6 +219,21 @@ impl<'q> Query<'q> {
         Ok(counted(built?, profile, operator, consumer))
     }
 
+    /// Notes the rows that are expected of a path that has been chosen.
+    pub fn note_access(&self, id: GlobalId, access: &Access<'_>) {
+        if self.profile.is_some() {
+            let indexes = access.indexes();
+            let rows = access.rows.div_ceil(indexes.len() as u64);
+            (indexes.into_iter()).for_each(|index| self.note_estimate(id, index, rows));
+        }
+    }
+
+    pub fn note_estimate(&self, id: GlobalId, index: Option<usize>, rows: u64) {
+        if let Some(profile) = self.profile {
+            profile.reads.expect((id, index), rows);
+        }
+    }
+
     /// `None` unless the query is measured, and if the operator is the current one already.
     fn operator_of(&self, plan: &Mir) -> Option<(&'q Profile<'q>, usize)> {
         let profile = self.profile?;
@@ -226,8 +254,11 @@ impl<'q> Query<'q> {
         mfp: Mfp,
         scan: Option<ScanOperators>,
     ) -> Pipeline<'q> {
-        let (Some(profile), Some(ScanOperators { relation, block }), Source::Relation(_)) =
-            (self.profile, scan, &rows.source)
+        let (
+            Some(profile),
+            Some(ScanOperators { relation, block }),
+            Source::Relation(_) | Source::Index { .. },
+        ) = (self.profile, scan, &rows.source)
         else {
             return self.then(rows, mfp);
         };
@@ -261,8 +292,7 @@ fn counted<'q>(
         | Source::Run(_)
         | Source::GraceJoin(_)
         | Source::Relation(_)
-        | Source::IndexLookup { .. }
-        | Source::KeyRange { .. }
+        | Source::Index { .. }
         | Source::Several(_)
         | Source::Recursive(_) => pipeline.steps.push(Step::Count(Counter {
             profile,

@@ -1,12 +1,15 @@
 //! A plan that reads its own rows: they go on as they are found, so that whoever has enough of them
 //! ends the recursion.
 
+pub(super) mod partition;
+
 use super::keyed::KeyTable;
 use super::memory::Reservation;
 use super::pipeline::{Pipeline, RowBuffer, Source};
+use super::restriction::Restriction;
+use super::scope::Scope;
 use super::spill::spool::Materialized;
 use super::{Next, Query, RowSink};
-use hashbrown::HashMap;
 use plan::mfp::Mfp;
 use plan::mir::{Id, Mir, RecursionLimit};
 use repr::{ColumnType, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlType};
@@ -15,9 +18,9 @@ use std::sync::Arc;
 pub(super) struct Recursion<'q> {
     id: u64,
     base: Pipeline<'q>,
-    step: Mir,
+    step: &'q Mir,
     /// What was bound around it.
-    locals: HashMap<u64, Materialized>,
+    scope: Scope<'q>,
     /// The types by which rows are equal to earlier ones and left out.
     distinct: Option<Vec<SqlType>>,
 }
@@ -50,18 +53,19 @@ impl<'q> Query<'q> {
     pub(super) fn recursive(
         &mut self,
         id: u64,
-        base: &Mir,
-        step: &Mir,
+        base: &'q Mir,
+        step: &'q Mir,
         distinct: Option<&[ColumnType]>,
+        only: &Restriction,
     ) -> Result<Pipeline<'q>, SqlError> {
-        let base = self.build(base)?;
+        let base = self.build(base, only)?;
         let base = self.ensure_consolidated(base)?;
         let types = |types: &[ColumnType]| types.iter().map(|t| t.ty.without_typmod()).collect();
         Ok(Pipeline::new(Source::Recursive(Box::new(Recursion {
             id,
             base,
-            step: step.clone(),
-            locals: self.locals.clone(),
+            step,
+            scope: self.scope.clone(),
             distinct: distinct.map(types),
         }))))
     }
@@ -102,10 +106,10 @@ impl<'q> Query<'q> {
         if last.rows.is_empty() && recursion.step.is_empty_without(recursion.id) {
             return Ok(Next::More);
         }
-        let step = recursion.step.clone();
-        let mut steps = self.steps(recursion.id, step, &recursion.locals)?;
+        let step = StepPlan::new(recursion.id, recursion.step.clone(), &recursion.scope);
+        let mut steps = self.steps(&step, &recursion.scope);
         loop {
-            (self.runner.check)()?;
+            self.runner.spend(0)?;
             let step = steps.next(Arc::new(last))?;
             last = RowBuffer::new(&self.memory);
             let mut take = |row: RowRef<'_>, diff: Diff| take(row, diff, &mut last);
@@ -129,7 +133,8 @@ impl<'q> Query<'q> {
         limit: RecursionLimit,
     ) -> Result<Pipeline<'q>, SqlError> {
         let inputs = vec![base.clone(), step.clone()];
-        let mut steps = self.steps(id, Mir::Union { inputs }, &self.locals)?;
+        let step = StepPlan::new(id, Mir::Union { inputs }, &self.scope);
+        let mut steps = self.steps(&step, &self.scope);
         let mut rows: Vec<(Row, Diff)> = vec![];
         let mut rounds = 0;
         loop {
@@ -154,24 +159,40 @@ impl<'q> Query<'q> {
         }
     }
 
-    /// `plan` reads the rows of the step before as `id`, and what is bound around it in `locals`.
-    fn steps(
-        &self,
-        id: u64,
-        mut plan: Mir,
-        locals: &HashMap<u64, Materialized>,
-    ) -> Result<Steps<'q>, SqlError> {
-        let mut query = Query {
+    /// `scope` has what is bound around the recursion.
+    fn steps<'s>(&'s self, plan: &'s StepPlan, scope: &Scope<'s>) -> Steps<'s> {
+        let kept = plan.kept.iter();
+        let scope = kept.fold(scope.clone(), |scope, (id, of)| scope.with_value(*id, of));
+        let query = Query {
             env: self.env,
             runner: self.runner,
             memory: self.memory.clone(),
-            locals: locals.clone(),
+            scope,
+            working: None,
             in_order: self.in_order,
             // The steps count as the recursion itself.
             profile: None,
         };
-        let bound = query.locals.keys().copied().max().unwrap_or(0);
-        let mut next_local = bound.max(id) + 1;
+        Steps {
+            plan,
+            query,
+            built: None,
+        }
+    }
+}
+
+/// The step of a recursion, which reads the rows of the step before as local `id`.
+struct StepPlan {
+    id: u64,
+    plan: Mir,
+    /// Bindings for the parts that do not depend on those rows, which are computed once.
+    kept: Vec<(u64, Mir)>,
+    reads_once: bool,
+}
+
+impl StepPlan {
+    fn new(id: u64, mut plan: Mir, scope: &Scope<'_>) -> StepPlan {
+        let mut next_local = scope.id_max().max(id) + 1;
         plan.visit(&mut |node| match node {
             Mir::Get {
                 id: Id::Local(id), ..
@@ -180,36 +201,26 @@ impl<'q> Query<'q> {
             | Mir::Recursive { id, .. } => next_local = next_local.max(id + 1),
             _ => {}
         });
-        // What does not depend on the rows found last is computed once.
         let mut kept = vec![];
         keep_apart(&mut plan, &mut vec![id], &mut next_local, &mut kept);
-        for (id, plan) in kept {
-            let rows = query.build(&plan)?;
-            let rows = query.ensure_consolidated(rows)?;
-            let rows = query.gather(&rows)?;
-            query.locals.insert(id, rows);
-        }
         let mut reads = 0;
         plan.visit(&mut |node| {
             let read = matches!(node, Mir::Get { id: Id::Local(local), .. } if *local == id);
             reads += usize::from(read);
         });
-        Ok(Steps {
+        StepPlan {
             id,
             plan,
-            query,
+            kept,
             reads_once: reads == 1,
-            built: None,
-        })
+        }
     }
 }
 
 /// The steps of a recursion, one after another.
 struct Steps<'q> {
-    id: u64,
-    plan: Mir,
+    plan: &'q StepPlan,
     query: Query<'q>,
-    reads_once: bool,
     /// The last step, if the next one can go the same way with other rows.
     built: Option<Pipeline<'q>>,
 }
@@ -217,30 +228,27 @@ struct Steps<'q> {
 impl<'q> Steps<'q> {
     /// The step that reads these rows.
     fn next(&mut self, rows: Arc<RowBuffer>) -> Result<Pipeline<'q>, SqlError> {
+        self.query.working = Some(Arc::clone(&rows));
         if let Some(built) = self.built.take() {
             return Ok(Pipeline {
                 source: Source::Rows(rows),
                 ..built
             });
         }
-        self.query
-            .locals
-            .insert(self.id, Materialized::Memory(rows));
-        let step = self.query.build(&self.plan)?;
+        let StepPlan { id, plan, .. } = self.plan;
+        let scope = self.query.scope.with_rows(*id, Materialized::Memory(rows));
+        let build = |query: &mut Query<'q>| query.build(plan, &Restriction::NONE);
+        let step = self.query.in_scope(scope, build)?;
         self.query.ensure_consolidated(step)
     }
 
     fn give_back(&mut self, step: Pipeline<'q>) {
         // Its only place in the plan is where the rows start from: nothing else was made of them.
-        let starts_there = match (&step.source, self.query.locals.get(&self.id)) {
-            (Source::Rows(read), Some(Materialized::Memory(bound))) => {
-                self.reads_once && Arc::ptr_eq(read, bound)
-            }
-            (Source::Rows(_), None) => true,
-            _ => false,
-        };
-        if starts_there {
-            self.query.locals.remove(&self.id);
+        let working = self.query.working.take();
+        if let (Source::Rows(read), Some(working)) = (&step.source, &working)
+            && self.plan.reads_once
+            && Arc::ptr_eq(read, working)
+        {
             self.built = Some(step);
         }
     }

@@ -1,152 +1,236 @@
 //! The inputs of a join, and what is known of them before an order is chosen.
 
+use super::access::{Access, Path, Stored, is_usable};
 use super::anti::unarranged;
+use super::expressions::{as_call, conditions, has_padding, over_input, peeled, permuted};
 use super::join::Classes;
 use super::join_order::{Order, Side, order};
-use super::pipeline::{Pipeline, Source};
+use super::pipeline::{Pipeline, RowBuffer, Source};
 use super::profile::ScanOperators;
+use super::restriction::Restriction;
 use super::spill::spool::Materialized;
-use super::{Index, Next, Query};
+use super::{IndexKind, Next, OpenedIndex, PathChoice, Query};
 use hashbrown::HashMap;
 use plan::mfp::{Mfp, MfpPlan, MfpScratch};
-use plan::mir::{Id, Mir};
+use plan::mir::Mir;
 use plan::scalar::ScalarExpr;
 use repr::{GlobalId, Row, RowArena, RowList, RowPacker, SqlError};
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::sync::Arc;
 
-/// Relations with fewer rows are gathered before an order is looked for: then their size is known.
+/// Paths with fewer rows are gathered before an order is looked for: then their size is known.
 const SMALL_ROWS: u64 = 1_000;
 /// Rows from which the size of others is guessed.
-const SAMPLED_ROWS: usize = 128;
-/// A join that seems to cost more than this is worth a larger sample. The small one shows neither a
-/// filter that keeps one row in hundreds, nor how many thousand values a column has.
-const COSTLY: f64 = 100_000.0;
-const SAMPLED_ROWS_IF_COSTLY: usize = 1024;
+pub(super) const SAMPLED_ROWS: usize = 128;
+/// The sample of stored relations, by the cost of the best order so far. A few lookups are cheaper than
+/// any sample. The small sample shows neither a filter that keeps one row in hundreds, nor how many
+/// thousand values a column has.
+const SAMPLES: [(f64, usize); 2] = [(2_000.0, SAMPLED_ROWS), (100_000.0, 1024)];
+/// Without a sample, a value that is not unique is taken to occur so often.
+const ROWS_PER_VALUE: f64 = 4.0;
+/// With [`PathChoice::Indexes`], a scan counts as so much more work than it is.
+const SCAN_PENALTY: f64 = 1e6;
 
 /// One input of a join.
-pub(super) struct Input {
+pub(super) struct Input<'q> {
+    pub plan: &'q Mir,
     /// Its columns among those of all inputs.
     pub columns: Range<usize>,
-    pub from: From,
+    pub from: From<'q>,
     pub scan: Option<ScanOperators>,
     pub side: Side,
-    /// As [`Side::indexes`].
-    pub indexes: Vec<(Index, Vec<IndexColumn>)>,
+    /// As [`Side::indexes`]: the position of each index, and its leading parts.
+    pub indexes: Vec<(usize, Vec<IndexPart>)>,
 }
 
-pub(super) enum From {
-    /// A relation with many rows, and the block that they go through.
-    Relation(GlobalId, Mfp),
+pub(super) enum From<'q> {
+    /// A relation with many rows, the block that they go through, and the path for that block.
+    Relation {
+        stored: Stored<'q>,
+        block: Mfp,
+        access: Access<'q>,
+    },
     Rows(Materialized),
 }
 
-impl From {
-    /// The rows, and what is still to be done with them: they have so many columns then.
-    pub fn read<'q>(self, arity: usize) -> (Pipeline<'q>, Mfp) {
+/// A part of an index's key whose value a join knows.
+pub(super) enum IndexPart {
+    /// The join makes it equal to something. `member` is over the columns of all inputs.
+    Tied { class: usize, member: ScalarExpr },
+    /// The input's own block gives it this value.
+    Constant(ScalarExpr),
+}
+
+impl IndexPart {
+    fn class(&self) -> Option<usize> {
         match self {
-            From::Relation(id, block) => (Pipeline::new(Source::Relation(id)), block),
-            From::Rows(rows) => (Pipeline::of_shared(rows), Mfp::identity(arity)),
+            IndexPart::Tied { class, .. } => Some(*class),
+            IndexPart::Constant(_) => None,
         }
     }
 }
 
-/// A column of an index that the join makes equal to something.
-#[derive(Clone, Copy)]
-pub(super) struct IndexColumn {
-    pub class: usize,
-    /// Among the columns of all inputs.
-    pub column: usize,
+impl<'q> Input<'q> {
+    pub fn is_empty(&self) -> bool {
+        matches!(&self.from, From::Rows(rows) if rows.row_count() == 0)
+    }
+
+    /// Gives the input fewer rows, which still include all that the join needs.
+    pub fn replace(&mut self, from: From<'q>) {
+        self.from = from;
+        self.count();
+    }
+
+    fn count(&mut self) {
+        let side = &mut self.side;
+        match &self.from {
+            From::Relation { access, .. } => {
+                (side.rows, side.read_cost) = (access.rows as f64, access.cost as f64);
+            }
+            From::Rows(rows) => {
+                let rows = rows.row_count() as f64;
+                (side.rows, side.scanned, side.read_cost) = (rows, rows, rows);
+                side.indexes.clear();
+                self.indexes.clear();
+            }
+        }
+    }
 }
 
 /// Rows that stand for all of an input's.
-struct Sample {
-    rows: RowList,
+pub(super) struct Sample {
+    pub rows: RowList,
     /// How many the input has.
-    of: f64,
+    pub of: f64,
 }
 
-impl Query<'_> {
-    /// An input whose first column is number `first` of the join.
+impl<'q> Query<'q> {
+    /// The input at this position of a join.
     pub fn input(
         &mut self,
-        plan: &Mir,
-        first: usize,
+        plan: &'q Mir,
+        at: usize,
+        only: &Restriction,
         classes: &Classes<'_>,
-    ) -> Result<Input, SqlError> {
-        let columns = first..first + plan.arity();
-        let from = self.from(plan)?;
-        let indexes = match &from {
-            From::Relation(id, block) => self.indexes(*id, block, &columns, classes),
-            From::Rows(_) => vec![],
+    ) -> Result<Input<'q>, SqlError> {
+        let (plan, columns) = (unarranged(plan), classes.columns[at].clone());
+        let from = self.from(plan, only)?;
+        let (indexes, random_cost) = match &from {
+            From::Relation { stored, block, .. } => (
+                self.indexes(*stored, block, &columns, classes)?,
+                self.env.relations.random_cost(stored.id),
+            ),
+            From::Rows(_) => (vec![], 1),
         };
         let keys = plan.keys();
         let is_unique = |class: &usize| {
             let member = classes.member(*class, &|c| columns.contains(&c));
-            matches!(member, Some(ScalarExpr::Column(c)) if keys.contains(&vec![c - first]))
+            matches!(member, Some(ScalarExpr::Column(c)) if keys.contains(&vec![c - columns.start]))
         };
-        let stored = match unarranged(Mfp::extract_from(plan).1) {
-            Mir::Get {
-                id: Id::Global(id), ..
-            } => Some(self.env.relations.size(*id)? as f64),
-            _ => None,
-        };
-        let scanned = match &from {
-            From::Relation(..) => stored.unwrap_or_default(),
-            From::Rows(gathered) => gathered.row_count() as f64,
-        };
+        let stored = Stored::of(Mfp::extract_from(plan).1);
+        let stored = stored.map(|stored| self.env.relations.size(stored.id));
+        let stored = stored.transpose()?.map(|size| size as f64);
         let side = Side {
-            rows: scanned,
-            scanned,
+            rows: 0.0,
+            scanned: stored.unwrap_or_default(),
+            read_cost: 0.0,
             stored,
             classes: vec![],
-            random_cost: match &from {
-                From::Relation(id, _) => self.env.relations.random_cost(*id) as f64,
-                From::Rows(_) => 1.0,
-            },
+            random_cost: random_cost as f64,
             unique: (0..classes.members.len()).filter(is_unique).collect(),
             indexes: indexes
                 .iter()
-                .map(|(_, tied)| tied.iter().map(|column| column.class).collect())
+                .map(|(_, parts)| parts.iter().filter_map(IndexPart::class).collect())
                 .collect(),
         };
         let mut input = Input {
+            plan,
             columns,
             from,
             scan: self.scan_operators(plan),
             side,
             indexes,
         };
-        self.estimate(&mut input, classes, SAMPLED_ROWS)?;
+        input.count();
         Ok(input)
+    }
+
+    /// The rows of an input, and what is still to be done with them: they have so many columns then.
+    pub fn rows_of(&self, from: From<'q>, arity: usize) -> (Pipeline<'q>, Mfp) {
+        match from {
+            From::Relation {
+                stored,
+                block,
+                access,
+            } => (self.source(stored.id, access), block),
+            From::Rows(rows) => (Pipeline::of_shared(rows), Mfp::identity(arity)),
+        }
+    }
+
+    /// The rows of an input, if they are in memory and a pipeline may depend on their values.
+    pub fn inspectable<'f>(&self, from: &'f From<'q>) -> Option<&'f RowBuffer> {
+        let From::Rows(Materialized::Memory(rows)) = from else {
+            return None;
+        };
+        let is_working = (self.working.as_ref()).is_some_and(|of| Arc::ptr_eq(of, rows));
+        (!is_working).then_some(rows)
     }
 
     /// The order in which to join the inputs.
     pub fn join_order(
         &self,
-        inputs: &mut [Input],
+        inputs: &mut [Input<'q>],
         classes: &Classes<'_>,
+        demand: Option<u64>,
     ) -> Result<Order, SqlError> {
-        let best_order =
-            |inputs: &[Input]| order(&inputs.iter().map(|input| &input.side).collect::<Vec<_>>());
-        let first = best_order(inputs);
-        if first.cost <= COSTLY {
-            return Ok(first.order);
-        }
+        let best_order = |inputs: &[Input<'q>]| {
+            let sides: Vec<_> = inputs.iter().map(|input| &input.side).collect();
+            order(&sides, demand)
+        };
         for input in &mut *inputs {
-            self.estimate(input, classes, SAMPLED_ROWS_IF_COSTLY)?;
+            let is_gathered = matches!(input.from, From::Rows(_));
+            self.estimate(input, classes, if is_gathered { SAMPLED_ROWS } else { 0 })?;
+            if !is_gathered && self.env.paths == PathChoice::Indexes {
+                input.side.read_cost = input.side.read_cost.max(1.0) * SCAN_PENALTY;
+            }
         }
-        Ok(best_order(inputs).order)
+        let mut best = best_order(inputs);
+        for (cost_min, rows) in SAMPLES {
+            if best.cost > cost_min {
+                (inputs.iter_mut()).try_for_each(|input| self.estimate(input, classes, rows))?;
+                best = best_order(inputs);
+            }
+        }
+        Ok(best.order)
     }
 
     /// Guesses the rows of an input and the values of its classes from a sample of this size.
     fn estimate(
         &self,
-        input: &mut Input,
+        input: &mut Input<'q>,
         classes: &Classes<'_>,
         rows: usize,
     ) -> Result<(), SqlError> {
-        let sample = self.sample(&input.from, rows)?;
+        let sample = match &input.from {
+            From::Relation { access, .. } if rows == 0 => Sample {
+                rows: RowList::new(),
+                of: access.rows as f64,
+            },
+            From::Relation {
+                stored,
+                block,
+                access,
+            } => {
+                let mut sample = self.sample_stored(stored.id, block, rows)?;
+                sample.of = sample.of.min(access.rows as f64);
+                sample
+            }
+            From::Rows(gathered) => Sample {
+                rows: gathered.sample(rows)?,
+                of: gathered.row_count() as f64,
+            },
+        };
         let (columns, side) = (&input.columns, &mut input.side);
         side.rows = sample.of;
         side.classes.clear();
@@ -156,69 +240,90 @@ impl Query<'_> {
             };
             let count = if side.unique.contains(&class) {
                 sample.of
+            } else if sample.rows.is_empty() {
+                sample.of / ROWS_PER_VALUE
             } else {
-                let mut member = member.clone();
-                member.permute(&|c| c - columns.start);
-                self.count_values(&sample, &member)
+                self.count_values(&sample, &permuted(member, &|c| c - columns.start))
             };
             side.classes.push((class, count.max(1.0)));
         }
         Ok(())
     }
 
-    fn from(&mut self, plan: &Mir) -> Result<From, SqlError> {
+    fn from(&mut self, plan: &'q Mir, only: &Restriction) -> Result<From<'q>, SqlError> {
         let (block, base) = Mfp::extract_from(plan);
-        let block = self.at_this_time(block);
-        if let Mir::Get {
-            id: Id::Global(id), ..
-        } = unarranged(base)
-            && self.env.relations.size(*id)? > SMALL_ROWS
-            && self.search(*id, &block)?.is_none()
-        {
-            return Ok(From::Relation(*id, block));
+        if let Some(stored) = Stored::of(base) {
+            return self.from_stored(plan, stored, only.filter(self.at_this_time(block)));
         }
-        let rows = self.build(plan)?;
+        let rows = self.build(plan, only)?;
         let rows = self.ensure_consolidated(rows)?;
-        Ok(From::Rows(match rows {
+        self.gathered(rows).map(From::Rows)
+    }
+
+    /// `plan` is the input that reads the relation.
+    pub fn from_stored(
+        &mut self,
+        plan: &'q Mir,
+        stored: Stored<'q>,
+        block: Mfp,
+    ) -> Result<From<'q>, SqlError> {
+        let access = self.access(stored, &conditions(&block))?;
+        let stays = match access.path {
+            Path::Scan if self.env.paths == PathChoice::Indexes => true,
+            Path::Scan | Path::Local(_) => access.rows > SMALL_ROWS,
+            Path::Remote(_) => false,
+        };
+        if stays {
+            return Ok(From::Relation {
+                stored,
+                block,
+                access,
+            });
+        }
+        let rows = self.measured(plan, |query| query.read_by(stored, access, block))?;
+        self.gathered(rows).map(From::Rows)
+    }
+
+    /// As [`Query::gather`], without copying rows that are in memory already.
+    pub fn gathered(&self, rows: Pipeline<'q>) -> Result<Materialized, SqlError> {
+        match rows {
             Pipeline {
                 source: Source::Rows(rows),
                 steps,
                 ..
-            } if steps.is_empty() => Materialized::Memory(rows),
-            rows => self.gather(&rows)?,
-        }))
+            } if steps.is_empty() => Ok(Materialized::Memory(rows)),
+            rows => self.gather(&rows),
+        }
     }
 
-    fn sample(&self, from: &From, size: usize) -> Result<Sample, SqlError> {
-        match from {
-            From::Relation(id, block) => {
-                let block = MfpPlan::with_ctx(block.clone(), self.env.ctx.clone());
-                let (mut scratch, mut packer) = (MfpScratch::new(), RowPacker::new());
-                let (mut rows, mut seen) = (RowList::new(), 0);
-                self.env.relations.sample(*id, size, &mut |row, _| {
-                    seen += 1;
-                    packer.clear();
-                    // Whoever reads all rows meets the error again.
-                    if matches!(
-                        block.evaluate_into(row, &mut scratch, &mut packer),
-                        Ok(true)
-                    ) {
-                        rows.push(packer.as_row_ref());
-                    }
-                    Ok(Next::More)
-                })?;
-                let scanned = self.env.relations.size(*id)? as f64;
-                let kept = (rows.len() as f64).max(0.5) / f64::from(seen.max(1));
-                Ok(Sample {
-                    rows,
-                    of: scanned * kept,
-                })
+    /// The rows that a block leaves of a sample of this size.
+    pub fn sample_stored(
+        &self,
+        id: GlobalId,
+        block: &Mfp,
+        size: usize,
+    ) -> Result<Sample, SqlError> {
+        let block = MfpPlan::with_ctx(block.clone(), self.env.ctx.clone());
+        let (mut scratch, mut packer) = (MfpScratch::new(), RowPacker::new());
+        let (mut rows, mut seen) = (RowList::new(), 0);
+        self.env.relations.sample(id, size, &mut |row, _| {
+            seen += 1;
+            packer.clear();
+            // Whoever reads all rows meets the error again.
+            if matches!(
+                block.evaluate_into(row, &mut scratch, &mut packer),
+                Ok(true)
+            ) {
+                rows.push(packer.as_row_ref());
             }
-            From::Rows(gathered) => Ok(Sample {
-                rows: gathered.sample(size)?,
-                of: gathered.row_count() as f64,
-            }),
-        }
+            Ok(Next::More)
+        })?;
+        let scanned = self.env.relations.size(id)? as f64;
+        let kept = (rows.len() as f64).max(0.5) / f64::from(seen.max(1));
+        Ok(Sample {
+            rows,
+            of: scanned * kept,
+        })
     }
 
     /// How many different values an expression has, about: those that the sample has once stand for
@@ -241,36 +346,78 @@ impl Query<'_> {
         }
     }
 
-    /// The indexes of a relation whose first columns the join makes equal to something.
+    /// The indexes of a relation whose first parts the join makes equal to something.
     fn indexes(
         &self,
-        id: GlobalId,
+        stored: Stored<'q>,
         block: &Mfp,
         columns: &Range<usize>,
         classes: &Classes<'_>,
-    ) -> Vec<(Index, Vec<IndexColumn>)> {
-        let tied = |stored: &usize| {
-            let mut outputs = block.projection.iter();
-            let column = columns.start + outputs.position(|c| c == stored)?;
-            let is_exact = !classes.types[column]
-                .ty
-                .without_typmod()
-                .needs_key_canonical();
-            let is_in = |members: &Vec<ScalarExpr>| members.contains(&ScalarExpr::Column(column));
-            let class = classes.members.iter().position(is_in)?;
-            is_exact.then_some(IndexColumn { class, column })
+    ) -> Result<Vec<(usize, Vec<IndexPart>)>, SqlError> {
+        let mut tied = vec![];
+        for class in 0..classes.members.len() {
+            let member = classes.member(class, &|c| columns.contains(&c));
+            let own = member.and_then(|e| over_input(block, &permuted(e, &|c| c - columns.start)));
+            tied.extend(member.zip(own).map(|(member, own)| (class, member, own)));
+        }
+        let conditions = conditions(block);
+        let known = |part: &ScalarExpr| {
+            let is_part = |e: &ScalarExpr| is_lookup_key(part, e, stored);
+            let constant = conditions.iter().find_map(|of| match as_call(of)? {
+                ("eq", [e, value] | [value, e]) if is_part(e) && value.as_literal().is_some() => {
+                    Some(IndexPart::Constant(value.clone()))
+                }
+                _ => None,
+            });
+            let tie = tied.iter().find(|(_, _, own)| is_part(own));
+            let tie = tie.map(|(class, member, _)| IndexPart::Tied {
+                class: *class,
+                member: (*member).clone(),
+            });
+            tie.or(constant)
         };
-        let mut indexes = vec![];
-        for index in self.env.relations.indexes(id) {
-            let mut tied: Vec<IndexColumn> = index.columns.iter().map_while(tied).collect();
-            // One value cannot be two columns of a key.
+        let mut found = vec![];
+        for (at, index) in self.env.relations.indexes(stored.id).iter().enumerate() {
+            // One value cannot be two parts of a key.
             let mut seen = BTreeSet::new();
-            let different = tied.iter().take_while(|column| seen.insert(column.class));
-            tied.truncate(different.count());
-            if !tied.is_empty() {
-                indexes.push((index, tied));
+            let is_new = |part: &IndexPart| part.class().is_none_or(|class| seen.insert(class));
+            let parts: Vec<_> = index
+                .key
+                .iter()
+                .map_while(known)
+                .take_while(is_new)
+                .collect();
+            if !seen.is_empty() && self.can_look_up(stored, at, index, &conditions)? {
+                found.push((at, parts));
             }
         }
-        indexes
+        Ok(found)
+    }
+
+    /// Whether rows that satisfy the conditions can be looked up in the index, one key at a time.
+    pub fn can_look_up(
+        &self,
+        stored: Stored<'q>,
+        at: usize,
+        index: &super::Index,
+        conditions: &[ScalarExpr],
+    ) -> Result<bool, SqlError> {
+        Ok(self.env.paths != PathChoice::Scans
+            && index.kind != IndexKind::Inverted
+            && is_usable(index, conditions, stored.types)
+            && matches!(
+                self.env.relations.open(stored.id, at)?,
+                OpenedIndex::Local(_)
+            ))
+    }
+}
+
+/// Whether canonical values of `e` can be looked up as this part of a key. Those of `char(n)` lack the
+/// trailing blanks that a table's index has.
+pub(super) fn is_lookup_key(part: &ScalarExpr, e: &ScalarExpr, stored: Stored<'_>) -> bool {
+    let (part, e) = (peeled(part), peeled(e));
+    match as_call(part) {
+        Some(("key_canonical", [trimmed])) => part == e || peeled(trimmed) == e,
+        _ => part == e && !has_padding(&e.typ(stored.types).ty),
     }
 }

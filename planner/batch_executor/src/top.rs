@@ -3,14 +3,18 @@
 //! Each group keeps its candidates in memory. If they do not fit, all rows are sorted on disk by
 //! group and order instead, and cut while they are merged.
 
+use super::expressions::is_constant;
+use super::first::{FirstRows, Term};
 use super::keyed::KeyTable;
 use super::memory::Reservation;
 use super::pipeline::{Pipeline, split};
+use super::restriction::Restriction;
 use super::spill::sort::{SortOrder, Sorter};
 use super::spill::spool::Spool;
 use super::{Next, Query};
 use plan::finishing::sorted;
-use plan::mir::ColumnOrder;
+use plan::mfp::Mfp;
+use plan::mir::{ColumnOrder, Mir};
 use plan::scalar::ScalarExpr;
 use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
 
@@ -55,8 +59,50 @@ impl OffsetLimit {
 }
 
 impl<'q> Query<'q> {
-    pub fn top(
+    /// The rows that a top-k needs of its input, if its limit is the same for all groups.
+    pub fn top_k_demand(&self, plan: &Mir) -> Option<FirstRows> {
+        let Mir::TopK {
+            group_key,
+            order_key,
+            limit,
+            offset,
+            ..
+        } = plan
+        else {
+            return None;
+        };
+        let limit = limit.as_ref().filter(|limit| is_constant(limit));
+        // A limit that is not valid raises its error with the first group.
+        let limit = self.limit_of(Row::empty().as_ref(), limit).ok()??;
+        Some(FirstRows {
+            group: group_key.iter().copied().map(ScalarExpr::Column).collect(),
+            order: order_key.iter().map(Term::of).collect(),
+            rows: limit.saturating_add(*offset).max(1),
+            with_ties: true,
+        })
+    }
+
+    /// The rows of a plan; with a demand, possibly only a superset of those that it names.
+    pub fn first_or_all(
         &mut self,
+        plan: &'q Mir,
+        first: Option<FirstRows>,
+        only: &Restriction,
+    ) -> Result<Pipeline<'q>, SqlError> {
+        self.measured(plan, |query| {
+            if let Some(first) = first {
+                let (block, base) = Mfp::extract_from(plan);
+                let block = query.at_this_time(block);
+                if let Some(rows) = query.first_rows(base, &block, only, &first)? {
+                    return Ok(rows);
+                }
+            }
+            query.build_operator(plan, only)
+        })
+    }
+
+    pub fn top(
+        &self,
         input: &Pipeline<'_>,
         types: &[ColumnType],
         group_key: &[usize],

@@ -8,7 +8,7 @@ use super::pipeline::{Pipeline, RowBuffer};
 use super::spill::sort::{SortOrder, Sorter, compare_rows};
 use super::spill::spool::{Materialized, Spool};
 use super::{Check, Next, Query};
-use plan::mir::{ColumnOrder, Mir};
+use plan::mir::ColumnOrder;
 use plan::window::{
     Evaluation, PARTITION_ROWS_MAX, Partition, Spec, WindowExpr, partition_order,
     partition_too_large,
@@ -64,13 +64,12 @@ impl SortedRows<'_> {
 
 impl<'q> Query<'q> {
     pub fn window(
-        &mut self,
-        input: &Mir,
+        &self,
+        input: Pipeline<'q>,
         partition_key: &[usize],
         order_key: &[ColumnOrder],
         functions: &[WindowExpr],
     ) -> Result<Pipeline<'q>, SqlError> {
-        let input = self.build(input)?;
         let input = self.ensure_consolidated(input)?;
         let rows = self.gather(&input)?;
         drop(input);

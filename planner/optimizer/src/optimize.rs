@@ -2,7 +2,7 @@
 //!
 //! [`optimize_select`] serves one-shot queries, [`optimize_dataflow`] everything that is
 //! maintained. Both inline views, apply the fixed list of rewrites of [`crate::transform`], then
-//! choose: the interpreter, a read of stored rows, a peek of an arrangement, or a dataflow
+//! choose: a lookup of whole keys, a run of crate `batch_executor`, or a dataflow
 //! ([`crate::lower_lir`]). Everything here is a pure function of the plan and of the answers of
 //! [`OptimizerCatalog`].
 
@@ -16,19 +16,19 @@ pub mod shared_indexes;
 pub use crate::access::Params;
 pub use crate::access::catalog::{
     Arrangement, CatalogOracle, Check, Definitions, OptimizerCatalog, StoredKey, StoredRelation,
+    TableIndexDef,
 };
 pub use crate::access::footprint::Footprint;
+pub use crate::access::inputs::{QueryInput, QueryInputs};
 pub use crate::access::lookup::{KeyColumn, KeyExpr, LookupKeys, key_datum};
 pub use crate::transform::Zone;
-pub use bind::{
-    BoundAccess, BoundPath, BoundSelect, bind_block, bind_dataflow_settings, bind_mir, reads_time,
-};
+pub use bind::{BoundPath, BoundSelect, bind_block, bind_dataflow_settings, bind_mir, reads_time};
 pub use dataflow::{DataflowExec, ExportSpec, optimize_dataflow};
 pub use explain::{Notes, explain_annotated, explain_optimized, explain_physical};
 pub use known_plan_bugs::mistake_of;
 pub use select::{
-    Execution, SelectExec, SelectOptions, SelectPath, TableAccess, is_row_by_row,
-    looks_into_catalog, optimize_select, row_by_row, select_size,
+    Execution, SelectExec, SelectOptions, SelectPath, looks_into_catalog, optimize_select,
+    row_by_row, select_size,
 };
 pub use shared_indexes::{SharedIndex, shared_indexes};
 

@@ -8,7 +8,7 @@ use crate::transaction::claims::lock_table;
 use crate::transaction::commit::CHUNK_BYTES;
 use crate::transaction::scratch;
 use catalog::Item;
-use optimizer::optimize::{SelectPath, TableAccess};
+use plan::Mfp;
 use session::Attempt;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
@@ -49,21 +49,14 @@ pub fn scans_large_table(adapter: &Adapter, compiled: &Compiled) -> bool {
 /// The table that the statement scans, if it is large. A DELETE of more than one log entry counts
 /// as large.
 fn large_table<'s>(dml: &CompiledDml, state: &'s State) -> Option<&'s Shard> {
-    let SelectPath::Table {
-        shard,
-        access: TableAccess::Scan,
-        ..
-    } = &dml.exec.path
-    else {
-        return None;
-    };
+    let (shard, _) = dml.exec.filtered_table()?;
     let bytes_min = match dml.kind {
         DmlKind::Insert | DmlKind::Merge => return None,
         DmlKind::Update => LARGE_BYTES,
         DmlKind::Delete => CHUNK_BYTES as u64,
     };
     state
-        .shard(*shard)
+        .shard(shard)
         .map(|table| &**table)
         .filter(|table| table.bytes() > bytes_min)
 }
@@ -77,15 +70,14 @@ pub(super) async fn delete_all(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Option<u64>, Failure> {
-    let (SelectPath::Table { mfp, .. }, txn) = (&dml.exec.path, &*attempt.txn) else {
+    let (Some((_, rows)), txn) = (dml.exec.filtered_table(), &*attempt.txn) else {
         return Ok(None);
     };
     // If foreign keys refer to the rows, each of them has to be looked at.
     let is_whole = dml.kind == DmlKind::Delete
         && dml.returning.is_none()
         && !dml.links
-        && mfp.predicates.is_empty()
-        && mfp.temporal.is_empty();
+        && Mfp::extract_from(rows).0.predicates.is_empty();
     if !is_whole || txn.pending().is_some() || txn.is_in_round() {
         return Ok(None);
     }

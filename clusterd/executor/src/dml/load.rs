@@ -5,7 +5,7 @@ use std::sync::Arc;
 use table_engine::shard::Shard;
 
 use catalog::Item;
-use optimizer::optimize::{SelectPath, TableAccess};
+use optimizer::optimize::SelectPath;
 use parts::{Group, Merge, RunWriter, Scan, SpillingCounts};
 use repr::error::Result;
 use repr::{Row, ShardId, SqlError};
@@ -41,7 +41,7 @@ pub(super) fn threshold(
     );
     let is_in_memory = |table: &&Arc<Shard>| !table.has_parts() && table.bytes() > bytes as u64 / 4;
     // Asking for the free space is a system call, which a change by key need not pay for.
-    let is_by_key = matches!(&dml.exec.path, SelectPath::Table { access, .. } if !matches!(access, TableAccess::Scan));
+    let is_by_key = matches!(&dml.exec.path, SelectPath::Lookup { .. });
     if matches!(dml.kind, DmlKind::Delete | DmlKind::Update)
         && !is_by_key
         && table

@@ -144,7 +144,7 @@ fn lift_now(plan: &mut Plan, index: usize) -> bool {
     found
 }
 
-/// Compiles a query over tables into a temporary dataflow.
+/// Compiles a query into a temporary dataflow.
 pub fn compile_dataflow(
     mir: Mir,
     values: &StatementValues<'_>,
@@ -164,7 +164,7 @@ pub fn compile_dataflow(
         volatile: false,
     };
     let finishing = Finishing::trivial(mir.arity());
-    let exec = compiler.select(mir, finishing, None, false)?;
+    let exec = compiler.select(mir, finishing, None)?;
     Ok(exec)
 }
 
@@ -212,7 +212,7 @@ impl Compiler<'_> {
                 let rows_max = select.rows_max();
                 self.any_time |= select.as_of.is_some();
                 let unoptimized = select.as_of.is_some().then(|| Box::new(select.clone()));
-                let exec = self.select(select.mir, select.finishing, rows_max, false)?;
+                let exec = self.select(select.mir, select.finishing, rows_max)?;
                 Compiled::Select(Arc::new(CompiledSelect {
                     exec,
                     limit: select.limit,
@@ -340,7 +340,7 @@ impl Compiler<'_> {
         self.resolve_exprs(returning.iter_mut().flat_map(|r| r.exprs.iter_mut()));
         let reads_time = reads_time(&rows);
         let finishing = Finishing::trivial(rows.arity());
-        let exec = self.select(rows, finishing, None, true)?;
+        let exec = self.select(rows, finishing, None)?;
         Ok(CompiledDml {
             kind,
             table,
@@ -365,7 +365,7 @@ impl Compiler<'_> {
         if let Some(plan) = plan.update {
             dml.reads_time |= reads_time(&plan.rows);
             let finishing = Finishing::trivial(plan.rows.arity());
-            let exec = self.select(plan.rows, finishing, None, true)?;
+            let exec = self.select(plan.rows, finishing, None)?;
             sequences = self.called(plan.sequences);
             update = Some(match sequences {
                 Some(_) => UpdatedRows::Query(exec),
@@ -386,7 +386,6 @@ impl Compiler<'_> {
         mut mir: Mir,
         finishing: Finishing,
         rows_max: Option<ScalarExpr>,
-        changes_rows: bool,
     ) -> Result<SelectExec> {
         self.volatile |= self.values.put_into(&mut mir);
         let view = self.values.view;
@@ -405,7 +404,6 @@ impl Compiler<'_> {
             inline_materialized: self.options.inline_materialized,
             transient: self.options.transient,
             rows_max,
-            changes_rows,
         };
         let long =
             has_costly_constants(&mir) || select_size(&mir, &oracle, &options) > INLINE_NODES;

@@ -1,5 +1,7 @@
 //! Runs a query for EXPLAIN ANALYZE: as any other, but with a recorder that each path reports to.
 
+use super::paths::ReadPath;
+use super::relations::GatewayRelations;
 use super::{Budget, Rows, budgeted_answer, sent_row_by_row};
 use batch_executor::{Answer, OutputSpec};
 use host::{Clock, Instant};
@@ -35,6 +37,7 @@ pub struct Analysis {
     /// Bytes written to the temporary file, including those of the answer.
     pub spilled_bytes: u64,
     pub spilled_by_operator: BTreeMap<usize, u64>,
+    pub reads: Vec<ReadPath>,
 }
 
 /// Runs the query and discards its rows. Without `timing`, operators on this node are not timed.
@@ -59,6 +62,7 @@ pub async fn analyze(
             time: Duration::ZERO,
             spilled_bytes: 0,
             spilled_by_operator: BTreeMap::new(),
+            reads: vec![],
         }),
         dataflow: Mutex::new(None),
     });
@@ -100,13 +104,21 @@ impl Recorder {
         mir: &Mir,
         demand: OutputSpec<'_>,
         env: &batch_executor::Env<'_>,
+        relations: &GatewayRelations<'_>,
     ) -> Result<Answer> {
         let clock = || match self.timing {
             true => self.clock.now().as_nanos(),
             false => 0,
         };
-        let batch_executor::ProfiledRows { rows, operators } =
-            batch_executor::analyze(mir, demand, env, &clock)?;
+        let batch_executor::ProfiledRows {
+            rows,
+            operators,
+            reads,
+        } = batch_executor::analyze(mir, demand, env, &clock)?;
+        let reads = reads.into_iter();
+        let reads =
+            reads.filter_map(|(path, of)| relations.describe(path, of.estimate, Some(of.rows)));
+        lock(&self.analysis).reads = reads.collect();
         let spilled = operators.iter().map(|(at, of)| (*at, of.spilled_bytes));
         lock(&self.analysis).spilled_by_operator = spilled.collect();
         let operators = operators.into_iter().map(|(operator, of)| OperatorFigures {

@@ -4,7 +4,7 @@
 //! stops. But if a table was read only through indexes, the same run on any other state with the
 //! same rows in these places gives the same answer.
 
-use batch_executor::KeyRange;
+use batch_executor::KeyBounds;
 use catalog::predicate::{Comparison, Operator, Predicate};
 use repr::{Datum, Row, RowRef, ShardId};
 use std::collections::BTreeMap;
@@ -34,16 +34,29 @@ impl IndexReads {
         });
     }
 
-    /// Notes a range by its first column. Its ends count as included, and NULL sorts last.
-    pub fn note_range(&self, shard: ShardId, column: usize, range: &KeyRange) {
+    /// Notes a span by its first column. Its ends count as included, and NULL sorts last. `stopped_at`
+    /// is the value at which the read has stopped early, with whether it went backwards.
+    pub fn note_span(
+        &self,
+        shard: ShardId,
+        columns: &[usize],
+        (from, to): &KeyBounds<'_>,
+        stopped_at: Option<(Datum<'_>, bool)>,
+    ) {
+        let (column, from, to) = (columns[0], first_value(from), first_value(to));
+        let (from, to) = match stopped_at {
+            Some((value, true)) => (Some(value), to),
+            Some((value, false)) => (from, Some(value)),
+            None => (from, to),
+        };
         let or_null = |from| {
             vec![
                 compare(column, Operator::GreaterOrEqual, from),
                 compare(column, Operator::Equal, Datum::Null),
             ]
         };
-        let from = first_value(&range.from).map(or_null);
-        let to = first_value(&range.to).filter(|to| !to.is_null());
+        let from = from.map(or_null);
+        let to = to.filter(|to| !to.is_null());
         let to = to.map(|to| vec![compare(column, Operator::LessOrEqual, to)]);
         self.note(shard, || from.into_iter().chain(to).collect());
     }
@@ -76,9 +89,9 @@ fn compare(column: usize, operator: Operator, value: Datum<'_>) -> Comparison {
     }
 }
 
-fn first_value(bound: &Bound<Row>) -> Option<Datum<'_>> {
+fn first_value<'a>(bound: &Bound<&[Datum<'a>]>) -> Option<Datum<'a>> {
     match bound {
-        Bound::Included(key) | Bound::Excluded(key) => key.iter().next(),
+        Bound::Included(key) | Bound::Excluded(key) => key.first().copied(),
         Bound::Unbounded => None,
     }
 }

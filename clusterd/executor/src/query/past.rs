@@ -19,13 +19,13 @@ pub(crate) fn plan_for_past(
     ts: Timestamp,
     point: &ReadPoint,
 ) -> Result<Option<Arc<CompiledSelect>>> {
-    let read: Vec<GlobalId> = match &select.exec.path {
-        SelectPath::Peek { export, .. } => vec![*export],
-        SelectPath::Dataflow { dataflow, .. } => dataflow.indexes.keys().copied().collect(),
-        SelectPath::Constant { .. } | SelectPath::Table { .. } | SelectPath::Interpret { .. } => {
-            return Ok(None);
-        }
-    };
+    let mut read = Vec::from_iter(select.exec.arrangements().into_iter().map(|(id, _)| id));
+    if let SelectPath::Dataflow { dataflow, .. } = &select.exec.path {
+        read.extend(dataflow.indexes.keys());
+    }
+    if read.is_empty() {
+        return Ok(None);
+    }
     let skipped = indexes_to_skip(point, ts);
     match &select.unoptimized {
         Some(plan) if read.iter().any(|id| skipped.contains(id)) => {

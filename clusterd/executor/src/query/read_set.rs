@@ -3,7 +3,7 @@
 use super::index_reads::IndexReads;
 use super::is_definition;
 use crate::prepare::compile::ViewDefinitions;
-use optimizer::optimize::{BoundAccess, BoundPath, CatalogOracle, SelectExec};
+use optimizer::optimize::{BoundPath, CatalogOracle, SelectExec};
 use repr::{Level, ShardId};
 use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
@@ -26,22 +26,16 @@ pub(super) fn remember_reads(
     txn.read_catalog_if(exec.depends_on.iter().any(|id| id.is_system()));
     remember_definitions(txn, exec);
     match path {
-        BoundPath::Table {
-            shard,
-            access: BoundAccess::Lookup { space, keys },
-            ..
+        BoundPath::Lookup {
+            shard, space, keys, ..
         } => {
             let (shard, space) = (*shard, *space);
             keys.iter()
                 .cloned()
                 .for_each(|key| txn.read(Read::Key { shard, space, key }));
         }
-        BoundPath::Peek { .. } if fault_injection::is("h31v") => {}
+        _ if fault_injection::is("h31v") && !exec.arrangements().is_empty() => {}
         BoundPath::Constant { .. }
-        | BoundPath::Table {
-            access: BoundAccess::Scan,
-            ..
-        }
         | BoundPath::Interpret { .. }
         | BoundPath::Peek { .. }
         | BoundPath::Dataflow { .. } => remember_footprint(txn, exec, params, point),
@@ -109,10 +103,16 @@ pub(super) fn watch_indexes(
     before: &BTreeSet<ShardId>,
     point: &ReadPoint,
 ) -> Option<IndexReads> {
+    // An arrangement depends on rows of its tables that no index of these has shown.
+    let catalog = point.state.catalog();
+    let arranged = exec.arrangements().into_iter();
+    let plans = arranged.filter_map(|(export, _)| catalog.item(export)?.plan());
+    let arranged: BTreeSet<ShardId> = plans.flat_map(|plan| &plan.shards).copied().collect();
     let whole = whole_tables(txn, exec).into_iter();
+    let whole = whole.filter(|shard| !arranged.contains(shard));
     let new = whole
         .filter(|shard| !before.contains(shard) && txn.committed_shard(point, *shard).is_some());
-    IndexReads::of(new).filter(|_| point.state.catalog().level >= Level(2))
+    IndexReads::of(new).filter(|_| catalog.level >= Level(2))
 }
 
 /// Replaces the reads of whole tables by what the query has visited.

@@ -1,84 +1,147 @@
-//! The relations that a query reads on this node: system relations, made from the catalog, and
-//! tables in storage.
+//! The relations that a query reads on this node: system relations, made from the catalog, tables in
+//! storage, and the arrangements of views.
 
+use super::Budget;
+use super::arranged::{ArrangedInputs, Location, PEEK_QUERIES_LEVEL};
+use super::index_reads::IndexReads;
+use super::indexes::{IndexSource, RelationIndexes};
+use super::paths::{ReadMethod, ReadPath};
+use super::table_index::{TableIndexReader, TableReads};
+use super::view::TableView;
 use crate::introspection;
-use crate::query::Budget;
-use crate::query::index_reads::IndexReads;
-use crate::query::inline::InlineBudget;
-use crate::query::view::TableView;
-use batch_executor::{Index, KeyRange, Next, OpenIndex, RowSink};
+use batch_executor::{
+    Check, Index, Next, OpenedIndex, Parts, Relations, RemoteQuery, RowSink, feed,
+};
 use catalog::Catalog;
-use catalog::ItemKind;
+use node::lead::SnapshotRelation;
+use optimizer::optimize::QueryInputs;
 use plan::eval::Collections;
 use repr::error::Result;
-use repr::{Datum, Diff, GlobalId, Row, RowRef, ShardId, SqlError, SqlState, Timestamp};
+use repr::{Diff, GlobalId, Row, RowRef, ShardId, SqlError, SqlState};
 use session::Attempt;
 use session::adapter::system_relations;
 use session::adapter::system_relations::{SystemIndex, SystemRelation};
-use session::registry::CancelHandle;
 use session::transaction::row_access::{CoveredBy, RowAccess};
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::ops::{Bound, Range};
-use std::sync::{Arc, OnceLock};
+use std::ops::Range;
+use std::sync::Arc;
 use table_engine::shard::Shard;
-use table_engine::table::{IndexReader, Pieces};
+use table_engine::table::{Pieces, TableIndex};
 
 type Rows = Vec<(Row, Diff)>;
 
 /// A lookup in parts searches several blocks. If they are not cached, it also decompresses one.
 const CACHED_RANDOM_COST: u64 = 2;
 const COLD_RANDOM_COST: u64 = 16;
+/// The size that a view on another node is taken to have. To ask would take a round trip.
+const REMOTE_ROWS: u64 = 1 << 20;
 
 pub(crate) struct GatewayRelations<'a> {
     attempt: &'a Attempt<'a>,
     view: &'a TableView,
     catalog: &'a Arc<Catalog>,
     budget: &'a Budget,
+    inputs: &'a QueryInputs,
+    indexes: BTreeMap<GlobalId, RelationIndexes<'a>>,
+    arranged: &'a ArrangedInputs,
+    check: Check<'a>,
     /// System relations that the query has read. Their rows are computed once per query.
     made: RefCell<BTreeMap<GlobalId, Arc<SystemRelation>>>,
-    visits: Option<&'a IndexReads>,
-    inline: Option<&'a InlineBudget>,
+    reads: TableReads<'a>,
+}
+
+/// Where all rows of a relation are.
+enum Storage<'a> {
+    System,
+    Table,
+    Snapshot(SnapshotRelation<'a>),
+    Remote,
 }
 
 impl<'a> GatewayRelations<'a> {
-    pub fn new(
+    pub(super) fn new(
         attempt: &'a Attempt<'_>,
         view: &'a TableView,
-        catalog: &'a Arc<Catalog>,
+        inputs: &'a QueryInputs,
+        arranged: &'a ArrangedInputs,
         budget: &'a Budget,
+        check: Check<'a>,
     ) -> Self {
+        let catalog = view.state.catalog();
+        let indexes = inputs.iter();
+        let indexes = indexes.map(|(id, input)| (*id, RelationIndexes::new(*id, input, catalog)));
         GatewayRelations {
             attempt,
             view,
             catalog,
             budget,
+            inputs,
+            indexes: indexes.collect(),
+            arranged,
+            check,
             made: RefCell::default(),
-            visits: None,
-            inline: None,
+            reads: TableReads {
+                ts: view.ts,
+                cancel: attempt.cancel,
+                visits: None,
+                is_inline: false,
+            },
         }
     }
 
-    /// Reports the reads of tables to these.
-    pub(super) fn watched(
-        self,
-        visits: Option<&'a IndexReads>,
-        inline: Option<&'a InlineBudget>,
-    ) -> Self {
-        GatewayRelations {
-            visits,
-            inline,
-            ..self
-        }
+    /// Reports the reads of tables to `visits`. With `is_inline`, long reads fail.
+    pub(super) fn watched(mut self, visits: Option<&'a IndexReads>, is_inline: bool) -> Self {
+        (self.reads.visits, self.reads.is_inline) = (visits, is_inline);
+        self
+    }
+
+    fn storage(&self, id: GlobalId) -> Storage<'a> {
+        let input = match self.inputs.get(&id) {
+            _ if id.is_system() => return Storage::System,
+            Some(input) if input.stored.is_none() => input,
+            Some(_) | None => return Storage::Table,
+        };
+        let mut all = input.arrangements.iter();
+        let local = all.find_map(|of| match self.arranged.location(of.export)? {
+            Location::Local(snapshot) => Some(SnapshotRelation::new(snapshot, self.check)),
+            Location::Remote => None,
+        });
+        local.map_or(Storage::Remote, Storage::Snapshot)
+    }
+
+    /// A path in the terms of EXPLAIN; `None` for a system relation.
+    pub(super) fn describe(
+        &self,
+        (relation, index): batch_executor::ReadPath,
+        estimate: Option<u64>,
+        rows: Option<u64>,
+    ) -> Option<ReadPath> {
+        let indexes = self.indexes.get(&relation)?;
+        let name = |index| {
+            indexes
+                .name(relation, index, self.catalog)
+                .map(str::to_owned)
+        };
+        let is_remote = |index| matches!(self.open(relation, index), Ok(OpenedIndex::Remote));
+        let method = match index {
+            None => ReadMethod::Scan,
+            Some(index) if is_remote(index) => ReadMethod::RemoteIndex(name(index)),
+            Some(index) => ReadMethod::Index(name(index)),
+        };
+        Some(ReadPath {
+            relation,
+            estimate: estimate.filter(|_| !matches!(method, ReadMethod::RemoteIndex(_))),
+            method,
+            rows,
+        })
     }
 
     /// A table of which all rows are about to be read.
     fn whole_shard(&self, id: GlobalId) -> Result<&Arc<Shard>> {
         let shard = self.shard(id)?;
-        if let Some(inline) = self.inline {
-            inline.spend(shard.rows())?;
-        }
-        if let Some(visits) = self.visits {
+        if let Some(visits) = self.reads.visits {
             visits.note_scan(shard.id());
         }
         Ok(shard)
@@ -148,104 +211,83 @@ impl Collections for GatewayRelations<'_> {
     }
 }
 
-impl batch_executor::Relations for GatewayRelations<'_> {
-    fn size(&self, id: GlobalId) -> std::result::Result<u64, SqlError> {
-        if id.is_system() {
-            self.system_rows(id).map(|rows| rows.len() as u64)
-        } else {
-            self.shard(id).map(|shard| shard.rows())
+impl Relations for GatewayRelations<'_> {
+    fn size(&self, id: GlobalId) -> Result<u64> {
+        match self.storage(id) {
+            Storage::System => self.system_rows(id).map(|rows| rows.len() as u64),
+            Storage::Table => self.shard(id).map(|shard| shard.rows()),
+            Storage::Snapshot(snapshot) => snapshot.size(id),
+            Storage::Remote => Ok(REMOTE_ROWS),
         }
     }
 
-    fn scan(&self, id: GlobalId, sink: RowSink<'_>) -> std::result::Result<Next, SqlError> {
-        if id.is_system() {
-            for (row, diff) in self.system_rows(id)?.iter() {
-                if sink(row.as_ref(), *diff)? == Next::Enough {
-                    return Ok(Next::Enough);
+    fn scan(&self, id: GlobalId, sink: RowSink<'_>) -> Result<Next> {
+        match self.storage(id) {
+            Storage::System => feed(sink, |see| {
+                let rows = self.system_rows(id)?;
+                rows.iter().all(|(row, diff)| see(row.as_ref(), *diff));
+                Ok(())
+            }),
+            Storage::Table => {
+                let table = self.whole_shard(id)?.read(CoveredBy::QueryPlan);
+                let mut cursor = table.cursor(self.view.ts)?;
+                while let Some((row, diff)) = cursor.next_row()? {
+                    if sink(row, diff)? == Next::Enough {
+                        return Ok(Next::Enough);
+                    }
                 }
+                Ok(Next::More)
             }
-            return Ok(Next::More);
+            Storage::Snapshot(snapshot) => Relations::scan(&snapshot, id, sink),
+            Storage::Remote => Err(SqlError::internal(format!("{id} is not on this node"))),
         }
-        let mut cursor = self
-            .whole_shard(id)?
-            .read(CoveredBy::QueryPlan)
-            .cursor(self.view.ts)?;
-        while let Some((row, diff)) = cursor.next_row()? {
-            if sink(row, diff)? == Next::Enough {
-                return Ok(Next::Enough);
-            }
-        }
-        Ok(Next::More)
     }
 
-    fn parts<'a>(
-        &'a self,
-        id: GlobalId,
-    ) -> std::result::Result<Option<Box<dyn batch_executor::Parts + 'a>>, SqlError> {
-        if id.is_system() {
-            return Ok(None);
+    fn parts<'a>(&'a self, id: GlobalId) -> Result<Option<Box<dyn Parts + 'a>>> {
+        match self.storage(id) {
+            Storage::System | Storage::Remote => Ok(None),
+            Storage::Table => {
+                self.reads.spend(self.size(id)?)?;
+                let table = self.whole_shard(id)?.read(CoveredBy::QueryPlan);
+                let pieces = table.pieces(self.view.ts)?;
+                Ok(pieces.map(|pieces| Box::new(TableParts(pieces)) as Box<dyn Parts>))
+            }
+            Storage::Snapshot(snapshot) => {
+                self.reads.spend(snapshot.size(id)?)?;
+                Ok(Some(Box::new(snapshot)))
+            }
         }
-        let parts = self
-            .whole_shard(id)?
-            .read(CoveredBy::QueryPlan)
-            .pieces(self.view.ts)?;
-        Ok(parts.map(|parts| Box::new(TableParts(parts)) as Box<dyn batch_executor::Parts>))
     }
 
-    fn sample(
-        &self,
-        id: GlobalId,
-        rows: usize,
-        sink: RowSink<'_>,
-    ) -> std::result::Result<(), SqlError> {
+    fn sample(&self, id: GlobalId, rows: usize, sink: RowSink<'_>) -> Result<()> {
         let mut result = Ok(());
         let mut take = |row: RowRef<'_>, diff: Diff| {
             if result.is_ok() {
                 result = sink(row, diff).map(drop);
             }
         };
-        if id.is_system() {
-            let all = self.system_rows(id)?;
-            let every = all.len().div_ceil(rows.max(1)).max(1);
-            let taken = all.iter().step_by(every);
-            taken.for_each(|(row, diff)| take(row.as_ref(), *diff));
-        } else {
-            let shard = self.shard(id)?;
-            shard
-                .read(CoveredBy::QueryPlan)
-                .sample(self.view.ts, rows, take)?;
+        match self.storage(id) {
+            Storage::System => {
+                let all = self.system_rows(id)?;
+                let every = all.len().div_ceil(rows.max(1)).max(1);
+                let taken = all.iter().step_by(every);
+                taken.for_each(|(row, diff)| take(row.as_ref(), *diff));
+            }
+            Storage::Table => {
+                let table = self.shard(id)?.read(CoveredBy::QueryPlan);
+                table.sample(self.view.ts, rows, take)?;
+            }
+            Storage::Snapshot(snapshot) => return snapshot.sample(id, rows, sink),
+            Storage::Remote => {}
         }
         result
     }
 
-    /// The PRIMARY KEY and UNIQUE constraints of a table, and the columns of its indexes. It does
-    /// not matter which CLUSTER maintains an index, because only the table is read.
-    fn indexes(&self, id: GlobalId) -> Vec<Index> {
-        if id.is_system() {
-            return system_relations::indexes(id);
+    fn indexes(&self, id: GlobalId) -> Cow<'_, [Index]> {
+        match self.indexes.get(&id) {
+            Some(of) => Cow::Borrowed(of.indexes()),
+            None => Cow::Owned(system_relations::indexes(id)),
         }
-        let Some(ItemKind::Table(table)) = self.catalog.item(id).map(|item| &item.kind) else {
-            return vec![];
-        };
-        let keys = table.keys.iter().map(|key| Index {
-            columns: key.columns.clone(),
-            is_unique: !key.kind.is_deferrable(),
-        });
-        let indexes = self.catalog.indexes_on(id).map(|(_, index)| Index {
-            columns: index.keys.iter().map_while(|key| key.column).collect(),
-            is_unique: false,
-        });
-        let indexes = indexes.filter(|index| !index.columns.is_empty());
-        // A scan is faster than waiting for a tree that is being built.
-        let shard = self.view.state.shard(table.shard);
-        let is_built = |index: &Index| {
-            shard.is_none_or(|shard| {
-                shard
-                    .read(CoveredBy::QueryPlan)
-                    .has_order(&index.columns, self.view.ts)
-            })
-        };
-        keys.chain(indexes).filter(is_built).collect()
     }
 
     fn random_cost(&self, id: GlobalId) -> u64 {
@@ -261,61 +303,69 @@ impl batch_executor::Relations for GatewayRelations<'_> {
         }
     }
 
-    fn open<'a>(
-        &'a self,
-        id: GlobalId,
-        index: &Index,
-    ) -> std::result::Result<Box<dyn OpenIndex + 'a>, SqlError> {
-        if id.is_system() {
+    fn open<'a>(&'a self, id: GlobalId, index: usize) -> Result<OpenedIndex<'a>> {
+        let Some(indexes) = self.indexes.get(&id) else {
             let relation = self.system_relation(id)?;
-            let column = index.columns[0];
-            return Ok(Box::new(SystemIndex { relation, column }));
-        }
-        let shard = self.shard(id)?;
-        let spaces = match self.catalog.item(id).map(|item| &item.kind) {
-            Some(ItemKind::Table(table)) => table.keys.as_slice(),
-            _ => &[],
+            let column = self.indexes(id)[index].key[0].as_column();
+            let column = column.expect("system relations are indexed by columns");
+            return Ok(OpenedIndex::Local(Box::new(SystemIndex {
+                relation,
+                column,
+            })));
         };
-        let is_whole = |key: &catalog::KeyConstraint| key.columns == index.columns;
-        // Keys of such types are looked up in another form than rows have them.
-        let columns = self
-            .catalog
-            .item(id)
-            .and_then(|item| item.columns())
-            .unwrap_or_default();
-        if let Some(visits) = self.visits
-            && index
-                .columns
-                .iter()
-                .any(|c| columns[*c].ty.needs_key_canonical())
-        {
-            visits.note_scan(shard.id());
+        Ok(match indexes.source(index) {
+            IndexSource::Arrangement(of) => match self.arranged.location(of.export) {
+                Some(Location::Local(snapshot)) => {
+                    OpenedIndex::Local(Box::new(SnapshotRelation::new(snapshot, self.check)))
+                }
+                Some(Location::Remote) => OpenedIndex::Remote,
+                None => OpenedIndex::Unavailable,
+            },
+            IndexSource::Table { index, space, .. } => {
+                let shard = self.shard(id)?;
+                // A scan is faster than waiting for a tree that is being built.
+                if !(shard.read(CoveredBy::QueryPlan)).has_index(index, self.view.ts) {
+                    return Ok(OpenedIndex::Unavailable);
+                }
+                let stored = self.inputs[&id].stored.as_ref();
+                let is_plain =
+                    |c: &usize| stored.is_some_and(|of| !of.types[*c].ty.needs_key_canonical());
+                let has_plain_keys = matches!(index, TableIndex::Ordered { columns, .. } if columns.iter().all(is_plain));
+                let reader =
+                    TableIndexReader::new(shard, index, *space, self.reads, has_plain_keys);
+                OpenedIndex::Local(Box::new(reader))
+            }
+        })
+    }
+
+    fn is_remote(&self, id: GlobalId) -> bool {
+        matches!(self.storage(id), Storage::Remote)
+    }
+
+    fn fetch(&self, query: RemoteQuery) -> Result<Arc<Rows>> {
+        match self.indexes[&query.id].source(query.index) {
+            IndexSource::Arrangement(arrangement) => self.arranged.answer(arrangement, query),
+            IndexSource::Table { .. } => Err(SqlError::internal("a table's index is not remote")),
         }
-        Ok(Box::new(TableIndex {
-            visits: self.visits,
-            inline: self.inline,
-            shard,
-            ts: self.view.ts,
-            columns: index.columns.clone(),
-            space: spaces.iter().position(is_whole),
-            ordered: OnceLock::new(),
-            cancel: self.attempt.cancel,
-        }))
+    }
+
+    fn can_fetch_groups(&self) -> bool {
+        self.catalog.level >= PEEK_QUERIES_LEVEL
+    }
+
+    fn has_pending_fetch(&self) -> bool {
+        self.arranged.has_pending()
     }
 }
 
 struct TableParts(Pieces);
 
-impl batch_executor::Parts for TableParts {
+impl Parts for TableParts {
     fn count(&self) -> usize {
         self.0.count()
     }
 
-    fn scan(
-        &self,
-        numbers: Range<usize>,
-        sink: RowSink<'_>,
-    ) -> std::result::Result<Next, SqlError> {
+    fn scan(&self, numbers: Range<usize>, sink: RowSink<'_>) -> Result<Next> {
         let mut result = Ok(Next::More);
         self.0.scan(numbers, |row, diff| {
             result = sink(row, diff);
@@ -323,130 +373,4 @@ impl batch_executor::Parts for TableParts {
         })?;
         result
     }
-}
-
-struct TableIndex<'a> {
-    shard: &'a Shard,
-    ts: Timestamp,
-    columns: Vec<usize>,
-    /// The key space of exactly these columns, if there is one.
-    space: Option<usize>,
-    /// The rows in order. Created on demand, because lookups of whole keys do not need it.
-    ordered: OnceLock<IndexReader>,
-    cancel: &'a CancelHandle,
-    visits: Option<&'a IndexReads>,
-    inline: Option<&'a InlineBudget>,
-}
-
-impl TableIndex<'_> {
-    fn count_row(&self) -> Result<()> {
-        self.inline.map_or(Ok(()), |inline| inline.spend(1))
-    }
-
-    /// Returns the rows in order. They may have to be sorted first.
-    fn ordered(&self) -> std::result::Result<&IndexReader, SqlError> {
-        if let Some(ordered) = self.ordered.get() {
-            return Ok(ordered);
-        }
-        if let Some(inline) = self.inline {
-            inline.spend(
-                self.shard
-                    .read(CoveredBy::QueryPlan)
-                    .unsorted_rows(&self.columns) as u64,
-            )?;
-        }
-        let go_on = || self.cancel.check().is_ok();
-        match self
-            .shard
-            .read(CoveredBy::QueryPlan)
-            .ordered(&self.columns, self.ts, &go_on)?
-        {
-            Some(ordered) => Ok(self.ordered.get_or_init(|| ordered)),
-            None => {
-                let ended = self.cancel.check().err();
-                Err(ended.unwrap_or_else(SqlError::cancelled))
-            }
-        }
-    }
-}
-
-impl OpenIndex for TableIndex<'_> {
-    fn find(&self, key: RowRef<'_>, sink: RowSink<'_>) -> std::result::Result<Next, SqlError> {
-        if let Some(visits) = self.visits {
-            visits.note_key(self.shard.id(), &self.columns, key);
-        }
-        let mut result = Ok(Next::More);
-        let mut take = |row: RowRef<'_>, diff: Diff| {
-            if let Ok(Next::More) = result {
-                result = self.count_row().and_then(|()| sink(row, diff));
-            }
-            matches!(result, Ok(Next::More))
-        };
-        match self.space {
-            Some(space) if key.arity() == self.columns.len() => {
-                self.shard.read(CoveredBy::QueryPlan).lookup(
-                    space,
-                    key,
-                    self.ts,
-                    |row, diff| {
-                        take(row, diff);
-                    },
-                )?;
-            }
-            _ => self.ordered()?.find(&key.unpack(), take)?,
-        }
-        result
-    }
-
-    fn is_clustered(&self) -> bool {
-        self.shard
-            .forest()
-            .row_key()
-            .columns()
-            .starts_with(&self.columns)
-    }
-
-    fn count(&self, between: &KeyRange) -> std::result::Result<u64, SqlError> {
-        let (from, to) = (unpacked(&between.from), unpacked(&between.to));
-        self.ordered()?.estimate(&(slice(&from), slice(&to)))
-    }
-
-    fn scan(
-        &self,
-        between: &KeyRange,
-        backwards: bool,
-        sink: RowSink<'_>,
-    ) -> std::result::Result<Next, SqlError> {
-        let (from, to) = (unpacked(&between.from), unpacked(&between.to));
-        let mut result = Ok(Next::More);
-        let range = (slice(&from), slice(&to));
-        let go_on = || self.cancel.check().is_ok();
-        let mut visited = between.clone();
-        self.ordered()?
-            .scan(&range, backwards, &go_on, |row, diff| {
-                result = self.count_row().and_then(|()| sink(row, diff));
-                if matches!(result, Ok(Next::Enough)) {
-                    let end = if backwards {
-                        &mut visited.from
-                    } else {
-                        &mut visited.to
-                    };
-                    *end = Bound::Included(Row::pack_slice(&[row.column(self.columns[0])]));
-                }
-                matches!(result, Ok(Next::More))
-            })?;
-        if let Some(visits) = self.visits {
-            visits.note_range(self.shard.id(), self.columns[0], &visited);
-        }
-        self.cancel.check()?;
-        result
-    }
-}
-
-fn unpacked(bound: &Bound<Row>) -> Bound<Vec<Datum<'_>>> {
-    bound.as_ref().map(Row::unpack)
-}
-
-fn slice<'a>(bound: &'a Bound<Vec<Datum<'a>>>) -> Bound<&'a [Datum<'a>]> {
-    bound.as_ref().map(Vec::as_slice)
 }

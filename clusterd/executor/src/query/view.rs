@@ -27,10 +27,6 @@ impl TableView {
         Ok(found)
     }
 
-    pub fn row_count(&self, shard: ShardId) -> u64 {
-        self.state.shard(shard).map_or(0, |s| s.rows())
-    }
-
     /// All rows of a shard, or `None` if they have more than `bytes_max` bytes.
     pub fn all(&self, shard: ShardId, bytes_max: u64) -> Result<Option<Vec<(Row, Diff)>>> {
         let (mut rows, mut bytes) = (vec![], 0);

@@ -1,15 +1,16 @@
 //! The rows that a statement writes, which may be too many for memory.
 
 use batch_executor::Answer;
-use optimizer::optimize::{SelectExec, SelectPath, TableAccess};
-use plan::Finishing;
+use optimizer::optimize::{SelectExec, SelectPath};
 use plan::mir::ColumnOrder;
-use repr::Row;
+use plan::{Finishing, Mfp, Mir};
 use repr::error::{ErrorKind, Result};
+use repr::{Row, ShardId};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
+use state::State;
 
 use super::spill::SpillScope;
 use super::{ANY_ANSWER, Budget, Rows, read_rows, rows_within, scan_rows};
@@ -32,15 +33,7 @@ pub async fn read_written(
     point: &ReadPoint,
     bytes_max: Option<usize>,
 ) -> std::result::Result<WrittenRows, Failure> {
-    let is_scan = matches!(
-        exec.path,
-        SelectPath::Table {
-            access: TableAccess::Scan,
-            ..
-        }
-    );
-    let Some(bytes_max) =
-        bytes_max.filter(|_| is_scan || matches!(exec.path, SelectPath::Interpret { .. }))
+    let Some(bytes_max) = bytes_max.filter(|_| matches!(exec.path, SelectPath::Interpret { .. }))
     else {
         return read_rows(attempt, exec, params, point, None)
             .await
@@ -48,12 +41,12 @@ pub async fn read_written(
     };
     // Its updates and the scratch state take the same again.
     let bytes_max = bytes_max.min(attempt.memory.bytes_max() / 4);
-    let is_searched = matches!(&exec.path, SelectPath::Table { shard, mfp, .. }
-        if super::search::may_search(attempt.txn.view(point).0, *shard, mfp));
-    let is_streamed = is_scan && !is_searched && order_by.is_empty();
+    let is_scan = |(shard, rows)| !may_use_tree(attempt.txn.view(point).0, shard, rows);
+    let is_streamed = order_by.is_empty() && exec.filtered_table().is_some_and(is_scan);
     let budget = if is_streamed {
         Budget {
             bytes_max,
+            has_clusters: false,
             ..ANY_ANSWER
         }
     } else {
@@ -82,4 +75,16 @@ pub async fn read_written(
         }
         Err(failure) => Err(failure),
     }
+}
+
+/// Whether a condition of a plan over a table on disk reads the first column of one of its trees.
+fn may_use_tree(state: &State, shard: ShardId, rows: &Mir) -> bool {
+    let (block, _) = Mfp::extract_from(rows);
+    let trees = state.shard(shard).into_iter();
+    let trees = trees.flat_map(|shard| &shard.forest().trees);
+    let mut first_columns = trees.filter_map(|tree| tree.key.columns().first().copied());
+    first_columns.any(|column| {
+        let mut predicates = block.predicates.iter();
+        predicates.any(|(_, predicate)| predicate.support().contains(&column))
+    })
 }

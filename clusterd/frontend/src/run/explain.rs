@@ -2,6 +2,7 @@
 
 mod analyze;
 mod maintained;
+mod paths;
 
 use catalog::ItemKind;
 use executor::dataflows::CatalogNames;
@@ -12,7 +13,7 @@ use maintained::DataflowObject;
 use node::lead::{describe, frontiers_of};
 use node::named;
 use optimizer::optimize::{
-    CatalogOracle, SelectExec, SelectPath, TableAccess, Zone, explain_optimized, explain_physical,
+    CatalogOracle, SelectExec, SelectPath, Zone, explain_optimized, explain_physical,
 };
 use plan::Finishing;
 use planner::Plan;
@@ -55,7 +56,8 @@ pub(crate) async fn explain(
         },
         ExplainStage::Decorrelated | ExplainStage::Optimized | ExplainStage::Physical => {
             let text = || explain_statement(attempt, explain, point);
-            host::block_in_place(|| prepare::preparer(attempt).limited(text))??
+            let text = host::block_in_place(|| prepare::preparer(attempt).limited(text))??;
+            text + &Box::pin(paths::estimated(attempt, explain, params, point)).await?
         }
         ExplainStage::Timestamp => explain_timestamp(attempt, explain, params, point).await?,
         ExplainStage::Analyze(options) => {
@@ -253,13 +255,17 @@ async fn explain_timestamp(
         "              catalog version: {}",
         point.state.catalog().version
     );
-    let info = match &select.exec.path {
-        SelectPath::Peek { cluster, .. } | SelectPath::Dataflow { cluster, .. } => {
-            attempt.adapter.clusters.info(*cluster).await
-        }
-        SelectPath::Constant { .. } | SelectPath::Interpret { .. } | SelectPath::Table { .. } => {
-            None
-        }
+    let cluster = match &select.exec.path {
+        SelectPath::Dataflow { cluster, .. } => Some(*cluster),
+        _ => select
+            .exec
+            .arrangements()
+            .first()
+            .map(|(_, cluster)| *cluster),
+    };
+    let info = match cluster {
+        Some(cluster) => attempt.adapter.clusters.info(cluster).await,
+        None => None,
     };
     explain_inputs(&select.exec, point, info.as_ref(), &mut text);
     let items = point.state.catalog().items.values();
@@ -302,22 +308,18 @@ fn explain_inputs(
     };
     let served = match &exec.path {
         SelectPath::Constant { .. } => "constant".to_owned(),
-        SelectPath::Interpret { .. } => "the gateway's storage".to_owned(),
-        SelectPath::Table {
-            access: TableAccess::Lookup { .. },
-            ..
-        } => "key lookup in the gateway's storage".to_owned(),
-        SelectPath::Table {
-            access: TableAccess::Scan,
-            ..
-        } => "scan of the gateway's storage".to_owned(),
-        SelectPath::Peek {
-            cluster, export, ..
-        } => {
-            let _ = writeln!(text, "{}", export_line(*export));
-            let export = named::item(catalog, *export);
-            format!("peek of {export}; {}", describe(catalog, *cluster, info))
-        }
+        SelectPath::Lookup { .. } => "key lookup in the gateway's storage".to_owned(),
+        SelectPath::Interpret { .. } | SelectPath::Peek { .. } => match &exec.arrangements()[..] {
+            [] => "the gateway's storage".to_owned(),
+            all @ [(_, cluster), ..] => {
+                for (export, _) in all {
+                    let _ = writeln!(text, "{}", export_line(*export));
+                }
+                let exports = all.iter().map(|(export, _)| named::item(catalog, *export));
+                let exports = Vec::from_iter(exports).join(", ");
+                format!("peek of {exports}; {}", describe(catalog, *cluster, info))
+            }
+        },
         SelectPath::Dataflow {
             cluster, dataflow, ..
         } => {

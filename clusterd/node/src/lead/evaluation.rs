@@ -7,7 +7,7 @@
 
 use super::Shared;
 use super::snapshot_relation::SnapshotRelation;
-use batch_executor::{Alone, Env, Limits, OutputSpec};
+use batch_executor::{Alone, Env, Limits, OutputSpec, PathChoice};
 use compute::{ReplicaHandle, Snapshot};
 use host::{Clock, Instant};
 use plan::Mir;
@@ -109,9 +109,11 @@ impl Evaluation {
                 bytes_max: usize::try_from(self.peek.bytes_max).unwrap_or(usize::MAX),
                 pool: Some(pool),
                 spill: None,
+                work_rows_max: u64::MAX,
                 check: &check,
             },
             threads: &Alone,
+            paths: PathChoice::Cheapest,
             time: Some(self.peek.ts),
         };
         let output = OutputSpec {

@@ -1,16 +1,18 @@
-//! A snapshot as the only relation of a query that a peek carries.
+//! A snapshot of an arrangement as an input of the batch executor.
 
-use batch_executor::{Check, Index, KeyRange, Next, OpenIndex, Parts, Relations, RowSink};
+use batch_executor::{
+    Check, Index, Next, OpenIndex, OpenedIndex, Parts, Relations, RowSink, Span, feed,
+};
 use compute::Snapshot;
-use plan::ScalarExpr;
 use repr::error::Result;
-use repr::{Diff, GlobalId, Row, RowRef};
+use repr::{GlobalId, RowRef};
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::ops::{Bound, Range};
 
 /// Every id stands for the snapshot's rows.
 #[derive(Clone, Copy)]
-pub(super) struct SnapshotRelation<'a> {
+pub struct SnapshotRelation<'a> {
     snapshot: &'a Snapshot,
     /// Called among deleted rows, where the executor sees no row and so makes no check of its own.
     check: Check<'a>,
@@ -63,23 +65,12 @@ impl Relations for SnapshotRelation<'_> {
         next.map(drop)
     }
 
-    fn indexes(&self, _: GlobalId) -> Vec<Index> {
-        let column = |expression: &ScalarExpr| {
-            let ScalarExpr::Column(column) = expression else {
-                return None;
-            };
-            Some(*column)
-        };
-        let columns: Vec<usize> = self.snapshot.key().iter().map_while(column).collect();
-        if columns.is_empty() {
-            return vec![];
-        }
-        let is_unique = false;
-        vec![Index { columns, is_unique }]
+    fn indexes(&self, _: GlobalId) -> Cow<'_, [Index]> {
+        Index::of_arrangement(self.snapshot.key()).into()
     }
 
-    fn open<'a>(&'a self, _: GlobalId, _: &Index) -> Result<Box<dyn OpenIndex + 'a>> {
-        Ok(Box::new(*self))
+    fn open<'a>(&'a self, _: GlobalId, _: usize) -> Result<OpenedIndex<'a>> {
+        Ok(OpenedIndex::Local(Box::new(*self)))
     }
 }
 
@@ -98,36 +89,15 @@ impl OpenIndex for SnapshotRelation<'_> {
         feed(sink, |see| self.snapshot.find(&key.unpack(), see))
     }
 
-    fn count(&self, between: &KeyRange) -> Result<u64> {
-        Ok(with_range(between, |range| self.snapshot.estimate(range)))
+    fn count(&self, span: &Span) -> Result<u64> {
+        Ok(span.with_bounds(|range| self.snapshot.estimate(range)))
     }
 
     fn is_clustered(&self) -> bool {
         true
     }
 
-    fn scan(&self, between: &KeyRange, backwards: bool, sink: RowSink<'_>) -> Result<Next> {
-        with_range(between, |range| self.scan_range(range, backwards, sink))
+    fn scan(&self, span: &Span, backwards: bool, sink: RowSink<'_>) -> Result<Next> {
+        span.with_bounds(|range| self.scan_range(range, backwards, sink))
     }
-}
-
-fn with_range<T>(between: &KeyRange, read: impl FnOnce(&compute::Range<'_>) -> T) -> T {
-    let [from, to] = [&between.from, &between.to].map(|bound| bound.as_ref().map(Row::unpack));
-    read(&(
-        from.as_ref().map(Vec::as_slice),
-        to.as_ref().map(Vec::as_slice),
-    ))
-}
-
-/// Passes the rows of a read to the sink, until the sink has enough or fails.
-fn feed(
-    sink: RowSink<'_>,
-    read: impl FnOnce(&mut dyn FnMut(RowRef<'_>, Diff) -> bool) -> Result<()>,
-) -> Result<Next> {
-    let mut next = Ok(Next::More);
-    read(&mut |row, count| {
-        next = sink(row, count);
-        matches!(next, Ok(Next::More))
-    })?;
-    next
 }

@@ -1,7 +1,7 @@
 //! Rows of system relations that follow from the catalog alone. They are computed once for each
 //! version of the catalog, and queries find them by OID or name.
 
-use batch_executor::{Index, KeyRange, Next, OpenIndex, RowSink};
+use batch_executor::{Index, IndexKind, Next, OpenIndex, RowSink, Span};
 use catalog::Catalog;
 use planner::builtin;
 use repr::{Datum, Diff, GlobalId, Row, RowRef, SqlError, SqlType};
@@ -122,9 +122,9 @@ pub fn indexes(id: GlobalId) -> Vec<Index> {
     };
     let types = relation.desc.types.iter().enumerate();
     let columns = types.filter(|(_, column)| matches!(column.ty, SqlType::Oid | SqlType::Name));
-    let index = |(column, _)| Index {
-        columns: vec![column],
-        is_unique: relation.desc.keys.contains(&vec![column]),
+    let index = |(column, _)| match relation.desc.keys.contains(&vec![column]) {
+        true => Index::of_columns(&[column], IndexKind::Unique),
+        false => Index::of_columns(&[column], IndexKind::Ordered),
     };
     columns.map(index).collect()
 }
@@ -141,8 +141,7 @@ impl SystemIndex {
     }
 
     /// The first place whose value is not less than this one or, with `greater`, is greater.
-    fn first(&self, key: RowRef<'_>, greater: bool) -> usize {
-        let key = key.iter().next().unwrap_or(Datum::Null);
+    fn first(&self, key: Datum<'_>, greater: bool) -> usize {
         let is_before = |row: &u32| {
             let (row, _) = &self.relation.rows[*row as usize];
             match value(row, self.column).cmp(&key) {
@@ -154,18 +153,20 @@ impl SystemIndex {
         self.order().partition_point(is_before)
     }
 
-    fn places(&self, between: &KeyRange) -> Range<usize> {
-        let first = match &between.from {
-            Bound::Included(key) => self.first(key.as_ref(), false),
-            Bound::Excluded(key) => self.first(key.as_ref(), true),
-            Bound::Unbounded => 0,
-        };
-        let last = match &between.to {
-            Bound::Included(key) => self.first(key.as_ref(), true),
-            Bound::Excluded(key) => self.first(key.as_ref(), false),
-            Bound::Unbounded => self.order().len(),
-        };
-        first..last.max(first)
+    fn places(&self, span: &Span) -> Range<usize> {
+        span.with_bounds(|(from, to)| {
+            let first = match from {
+                Bound::Included(key) => self.first(key[0], false),
+                Bound::Excluded(key) => self.first(key[0], true),
+                Bound::Unbounded => 0,
+            };
+            let last = match to {
+                Bound::Included(key) => self.first(key[0], true),
+                Bound::Excluded(key) => self.first(key[0], false),
+                Bound::Unbounded => self.order().len(),
+            };
+            first..last.max(first)
+        })
     }
 
     fn show<'a>(
@@ -185,21 +186,17 @@ impl SystemIndex {
 
 impl OpenIndex for SystemIndex {
     fn find(&self, key: RowRef<'_>, see: RowSink<'_>) -> Result<Next, SqlError> {
+        let key = key.column(0);
         let places = self.first(key, false)..self.first(key, true);
         self.show(self.order()[places].iter(), see)
     }
 
-    fn count(&self, between: &KeyRange) -> Result<u64, SqlError> {
-        Ok(self.places(between).len() as u64)
+    fn count(&self, span: &Span) -> Result<u64, SqlError> {
+        Ok(self.places(span).len() as u64)
     }
 
-    fn scan(
-        &self,
-        between: &KeyRange,
-        backwards: bool,
-        see: RowSink<'_>,
-    ) -> Result<Next, SqlError> {
-        let rows = self.order()[self.places(between)].iter();
+    fn scan(&self, span: &Span, backwards: bool, see: RowSink<'_>) -> Result<Next, SqlError> {
+        let rows = self.order()[self.places(span)].iter();
         if backwards {
             self.show(rows.rev(), see)
         } else {
@@ -233,7 +230,7 @@ mod tests {
                 Ok(Next::More)
             };
             assert_eq!(index.find(row.as_ref(), &mut see), Ok(Next::More));
-            assert_eq!(index.count(&KeyRange::equal(&row)), Ok(rows));
+            assert_eq!(index.count(&Span::equal(row)), Ok(rows));
             rows
         };
         assert_eq!(found(0, Datum::Oid(7)), 2);

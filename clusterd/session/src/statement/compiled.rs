@@ -186,7 +186,7 @@ pub enum UpdatedRows {
 
 impl UpdatedRows {
     pub fn new(exec: SelectExec) -> UpdatedRows {
-        if let SelectPath::Interpret { mir } = &exec.path
+        if let SelectPath::Interpret { mir, .. } = &exec.path
             && !exec.looks_into_catalog()
         {
             let (mut block, base) = Mfp::extract_from(mir);
@@ -345,17 +345,11 @@ impl Compiled {
         self.exec().map(|e| &e.shards)
     }
 
-    /// Whether the plan sees a transaction's own writes. Plans that are computed on this node do.
+    /// Whether the plan sees a transaction's own writes. Arrangements and dataflows lack them.
     pub fn overlays_writes(&self) -> bool {
-        match self.exec().map(|e| &e.path) {
-            Some(
-                SelectPath::Constant { .. }
-                | SelectPath::Table { .. }
-                | SelectPath::Interpret { .. },
-            )
-            | None => true,
-            Some(SelectPath::Peek { .. } | SelectPath::Dataflow { .. }) => false,
-        }
+        self.exec().is_none_or(|exec| {
+            !matches!(exec.path, SelectPath::Dataflow { .. }) && exec.arrangements().is_empty()
+        })
     }
 
     /// Whether this is a write that depends only on rows of one table, which is read on this node.
@@ -366,14 +360,17 @@ impl Compiled {
                     SelectPath::Constant { rows } => {
                         rows.as_ref().is_ok_and(|rows| rows.len() <= SMALL_ROWS)
                     }
-                    SelectPath::Interpret { mir } => is_small(mir),
-                    SelectPath::Table { .. }
+                    SelectPath::Interpret { mir, .. } => is_small(mir),
+                    SelectPath::Lookup { .. }
                     | SelectPath::Peek { .. }
                     | SelectPath::Dataflow { .. } => false,
                 };
                 !dml.links && has_few_rows && dml.reads_no_relation()
             }
-            Compiled::Dml(dml) => !dml.links && matches!(dml.exec.path, SelectPath::Table { .. }),
+            Compiled::Dml(dml) => {
+                let is_lookup = matches!(dml.exec.path, SelectPath::Lookup { .. });
+                !dml.links && (is_lookup || dml.exec.filtered_table().is_some())
+            }
             Compiled::Select(_) | Compiled::With(_) | Compiled::Plan(_) => false,
         }
     }

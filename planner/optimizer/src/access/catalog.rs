@@ -1,5 +1,6 @@
 //! The optimizer's interface to the objects that a plan reads.
 
+use crate::simplify::simplify_predicates;
 use catalog::Index;
 use catalog::{Catalog, Column, ItemKind, KeyConstraint};
 use plan::Dataflow;
@@ -53,6 +54,16 @@ impl StoredKey {
     }
 }
 
+/// An index on a table, which the table's own storage may serve.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TableIndexDef {
+    pub id: GlobalId,
+    /// The parts of its key that are plain columns.
+    pub columns: Vec<usize>,
+    /// The conditions of its WHERE clause.
+    pub filter: Vec<ScalarExpr>,
+}
+
 /// The optimizer's view of one version of the catalog. Equal answers give equal plans.
 pub trait OptimizerCatalog {
     /// The query that defines a view or a materialized view, over other catalog objects; `None` for
@@ -85,6 +96,16 @@ pub trait OptimizerCatalog {
 
     /// The shard of a table or a source; `None` for anything else.
     fn stored(&self, id: GlobalId) -> Option<StoredRelation>;
+
+    /// The indexes on a table, in whatever CLUSTER; none for anything else.
+    fn table_indexes(&self, _id: GlobalId) -> Vec<TableIndexDef> {
+        vec![]
+    }
+
+    /// Whether a query that reads this arrangement need not wait for it to be built.
+    fn is_built(&self, _export: GlobalId) -> bool {
+        true
+    }
 
     /// The base shards that the relation is computed from, transitively.
     fn shards(&self, id: GlobalId) -> BTreeSet<ShardId>;
@@ -198,6 +219,23 @@ impl<'a> CatalogOracle<'a> {
         };
         // As with indexes: nothing finds rows by a key that cannot be planned any more.
         planned().unwrap_or(by_columns)
+    }
+
+    /// The conditions of a WHERE clause over a table, in the form that they have in queries.
+    fn conditions(
+        &self,
+        table: GlobalId,
+        sql: &str,
+        columns: &[Column],
+    ) -> Result<Vec<ScalarExpr>, SqlError> {
+        let mut predicate = self.definitions.index_key(self.catalog, table, sql)?;
+        scalar_at_level(&mut predicate, self.catalog.level)?;
+        // A read of the past may meet NULL in a column that is NOT NULL by now.
+        let types = columns
+            .iter()
+            .map(|column| column.ty.clone().nullable(true));
+        let types: Vec<ColumnType> = types.collect();
+        Ok(simplify_predicates(predicate.into_conjuncts(), &types))
     }
 
     /// The key of an index's arrangement.
@@ -347,10 +385,7 @@ impl OptimizerCatalog for CatalogOracle<'_> {
         // A stored relation can be read without an index that is not built yet. A plain view would
         // have to be computed in full.
         let is_stored = !matches!(self.kind(id), Some(ItemKind::View(_)));
-        let is_built = |a: &Arrangement| {
-            let counts = self.built.is_none_or(|built| built.contains(&a.export));
-            counts || !is_stored || a.export == id
-        };
+        let is_built = |a: &Arrangement| self.is_built(a.export) || !is_stored || a.export == id;
         found.retain(|a| is_built(a) && (self.with_outdated || !self.is_outdated(id, a)));
         found.retain(|a| !self.skipped.contains(&a.export));
         found.retain(|a| !self.catalog.narrow_indexes.contains(&a.export));
@@ -391,6 +426,32 @@ impl OptimizerCatalog for CatalogOracle<'_> {
             | ItemKind::Sink(_)
             | ItemKind::Sequence(_) => None,
         }
+    }
+
+    fn table_indexes(&self, id: GlobalId) -> Vec<TableIndexDef> {
+        let Some(ItemKind::Table(table)) = self.kind(id) else {
+            return vec![];
+        };
+        let planned = |(item, index): (&catalog::Item, &Index)| {
+            // An index whose condition cannot be planned any more is of no use to a query.
+            let filter = match predicate_of(self.catalog.rules.of(id), item.id) {
+                Some(sql) => self.conditions(id, sql, &table.columns).ok()?,
+                None => vec![],
+            };
+            Some(TableIndexDef {
+                id: item.id,
+                columns: index.keys.iter().filter_map(|key| key.column).collect(),
+                filter,
+            })
+        };
+        let indexes = self.catalog.indexes_on(id);
+        indexes
+            .filter_map(|(item, index)| planned((item, index)))
+            .collect()
+    }
+
+    fn is_built(&self, export: GlobalId) -> bool {
+        self.built.is_none_or(|built| built.contains(&export))
     }
 
     fn shards(&self, id: GlobalId) -> BTreeSet<ShardId> {

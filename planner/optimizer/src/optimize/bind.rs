@@ -4,10 +4,11 @@
 //! A point lookup shares the plan's map-filter-project block and allocates only its keys.
 
 use crate::access::Params;
+use crate::access::inputs::QueryInputs;
 use crate::access::lookup::LookupKeys;
 use crate::lower_lir::late_lookup;
 use crate::lower_lir::sources::children_mut;
-use crate::optimize::select::{SelectExec, SelectPath, TableAccess};
+use crate::optimize::select::{SelectExec, SelectPath};
 use plan::lir::{Dataflow, JoinPlan, Node};
 use plan::scalar::EvalCtx;
 use plan::{Finishing, Mfp, Mir, ScalarExpr};
@@ -29,19 +30,20 @@ pub enum BoundPath {
     },
     Interpret {
         mir: Arc<Mir>,
+        inputs: Arc<QueryInputs>,
     },
-    Table {
-        table: GlobalId,
+    /// Here as below, the keys are canonical, sorted and without duplicates. There are none if no
+    /// row can qualify.
+    Lookup {
         shard: ShardId,
-        access: BoundAccess,
+        space: u32,
+        keys: Vec<Row>,
         mfp: Arc<Mfp>,
     },
-    /// Exactly these keys (canonical, sorted, without duplicates), or all rows.
     Peek {
         export: GlobalId,
-        on: GlobalId,
         cluster: ClusterId,
-        keys: Option<Vec<Row>>,
+        keys: Vec<Row>,
         mfp: Arc<Mfp>,
     },
     Dataflow {
@@ -50,17 +52,6 @@ pub enum BoundPath {
         arity: usize,
         cluster: ClusterId,
     },
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub enum BoundAccess {
-    /// Exactly these keys (canonical, sorted, without duplicates) of key space `space`; none: no
-    /// row can qualify.
-    Lookup {
-        space: u32,
-        keys: Vec<Row>,
-    },
-    Scan,
 }
 
 impl SelectExec {
@@ -80,48 +71,34 @@ impl SelectExec {
         }
         let path = match &self.path {
             SelectPath::Constant { rows } => BoundPath::Constant { rows: rows.clone() },
-            SelectPath::Interpret { mir } => BoundPath::Interpret {
+            SelectPath::Interpret { mir, inputs } => BoundPath::Interpret {
                 mir: bind_mir(mir, params),
+                inputs: Arc::clone(inputs),
             },
-            SelectPath::Table {
-                table,
+            SelectPath::Lookup {
+                table: _,
                 shard,
-                access,
+                space,
+                keys,
                 mfp,
-            } => {
-                let access = match access {
-                    TableAccess::Lookup { space, keys } => BoundAccess::Lookup {
-                        space: *space,
-                        keys: keys.bind(params, ctx)?,
-                    },
-                    TableAccess::Scan => BoundAccess::Scan,
-                };
-                BoundPath::Table {
-                    table: *table,
-                    shard: *shard,
-                    access,
-                    mfp: bind_mfp(mfp, params),
-                }
-            }
+            } => BoundPath::Lookup {
+                shard: *shard,
+                space: *space,
+                keys: keys.bind(params, ctx)?,
+                mfp: bind_mfp(mfp, params),
+            },
             SelectPath::Peek {
                 export,
-                on,
+                on: _,
                 cluster,
                 keys,
                 mfp,
-            } => {
-                let keys = keys
-                    .as_ref()
-                    .map(|keys| keys.bind(params, ctx))
-                    .transpose()?;
-                BoundPath::Peek {
-                    export: *export,
-                    on: *on,
-                    cluster: *cluster,
-                    keys,
-                    mfp: with_settings(bind_mfp(mfp, params), &ctx.format),
-                }
-            }
+            } => BoundPath::Peek {
+                export: *export,
+                cluster: *cluster,
+                keys: keys.bind(params, ctx)?,
+                mfp: with_settings(bind_mfp(mfp, params), &ctx.format),
+            },
             SelectPath::Dataflow {
                 dataflow,
                 lookups,
@@ -147,14 +124,14 @@ impl BoundSelect {
     pub fn fix_time(&mut self, time: Timestamp) {
         match &mut self.path {
             BoundPath::Constant { .. } => {}
-            BoundPath::Interpret { mir } => {
+            BoundPath::Interpret { mir, .. } => {
                 if reads_time(mir) {
                     Arc::make_mut(mir).visit_mut_post(&mut |node| {
                         planner::mir::visit_scalars_mut(node, &mut |e| e.fix_time(time));
                     });
                 }
             }
-            BoundPath::Table { mfp, .. } | BoundPath::Peek { mfp, .. } => {
+            BoundPath::Lookup { mfp, .. } | BoundPath::Peek { mfp, .. } => {
                 fix_block_time(mfp, time);
             }
             BoundPath::Dataflow { dataflow, .. } => {

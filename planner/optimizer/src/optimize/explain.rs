@@ -3,7 +3,7 @@
 use crate::access::catalog::OptimizerCatalog;
 use crate::access::lookup::{KeyColumn, LookupKeys};
 use crate::optimize::dataflow::implemented;
-use crate::optimize::select::{SelectExec, SelectPath, TableAccess};
+use crate::optimize::select::{SelectExec, SelectPath};
 use crate::transform::Zone;
 use crate::transform::inline_views::{KeepViews, inline_views};
 use crate::transform::pipeline::{optimize_maintained, optimize_while};
@@ -71,23 +71,19 @@ pub fn explain_annotated(exec: &SelectExec, names: &dyn Names, notes: &Notes<'_>
                 arity.unwrap_or(exec.finishing.project.len()),
             )
         }
-        SelectPath::Interpret { mir } => {
+        SelectPath::Interpret { mir, .. } => {
             let body = PlanText::of_mir(mir, names).annotated(notes.operator);
             (headed("Run once", &body), mir.arity())
         }
-        SelectPath::Table {
-            table, access, mfp, ..
+        SelectPath::Lookup {
+            table,
+            space,
+            keys,
+            mfp,
+            ..
         } => {
-            let head = match access {
-                TableAccess::Lookup { space, keys } => {
-                    format!(
-                        "Table lookup {} constraint={space} keys={}",
-                        object(*table),
-                        keys_text(keys)
-                    )
-                }
-                TableAccess::Scan => format!("Table scan {}", object(*table)),
-            };
+            let (name, keys) = (object(*table), keys_text(keys));
+            let head = format!("Table lookup {name} constraint={space} keys={keys}");
             (read(&head, *table, mfp, names), mfp.output_arity())
         }
         SelectPath::Peek {
@@ -97,7 +93,7 @@ pub fn explain_annotated(exec: &SelectExec, names: &dyn Names, notes: &Notes<'_>
             mfp,
             ..
         } => {
-            let keys = keys.as_ref().map_or("all".to_owned(), keys_text);
+            let keys = keys_text(keys);
             let via = if export == on {
                 String::new()
             } else {

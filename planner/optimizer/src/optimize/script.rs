@@ -385,7 +385,6 @@ impl Runner {
             inline_materialized: false,
             transient: GlobalId(u64::MAX),
             rows_max: None,
-            changes_rows: false,
         };
         let exec = optimize_select(
             mir,

@@ -3,33 +3,29 @@
 //! All paths give the same rows, but they differ widely in cost. After the logical rewrites, the
 //! first case that applies is taken:
 //!
-//! 1. The plan is a constant: that is the answer. If it reads no relation but is not folded, it is
-//!    interpreted.
-//! 2. It only maps, filters and projects one table: a lookup by a stored key, else a peek by the
-//!    key of an index, else a scan. A scan that an ordered index might shorten goes on to the cases
-//!    below.
-//! 3. It does the same to a relation with an arrangement: a peek, by key if possible.
-//! 4. It reads system relations or the catalog, is recursive, or [`Execution::Interpreter`] is set:
+//! 1. The plan is a constant: that is the answer.
+//! 2. It looks up whole keys of one relation: in a table's storage, or by a peek of an arrangement.
+//! 3. It reads system relations or the catalog, is recursive, or [`Execution::Interpreter`] is set:
 //!    it is interpreted with all views inlined.
-//! 5. With [`Execution::Auto`], it reads only tables and no index on an expression finds its rows:
-//!    it is interpreted.
-//! 6. Otherwise a temporary dataflow runs in the session's CLUSTER. It cannot import from another
+//! 4. With [`Execution::Auto`], it is interpreted over tables and arrangements.
+//! 5. Otherwise a temporary dataflow runs in the session's CLUSTER. It cannot import from another
 //!    CLUSTER, so views maintained there are inlined.
 //!
 //! ```text
-//! SELECT * FROM t WHERE id = $1            Table, lookup by primary key
-//! SELECT * FROM mv WHERE k = 1             Peek
-//! SELECT k, count(*) FROM t GROUP BY k     Interpret
-//! SELECT k, count(*) FROM mv GROUP BY k    Dataflow
+//! SELECT * FROM t WHERE id = $1              Lookup
+//! SELECT * FROM mv WHERE k = 1               Peek
+//! SELECT * FROM mv ORDER BY k LIMIT 10       Interpret
+//! SELECT k, count(*) FROM t GROUP BY k       Interpret
 //! ```
 //!
-//! An interpreted plan is run by crate `batch_executor` on the session's node. Arrangements lack a
-//! transaction's uncommitted writes, so a query that must see them sets
-//! [`SelectOptions::inline_materialized`].
+//! An interpreted plan is run by crate `batch_executor` on the session's node, which chooses among
+//! the indexes of [`QueryInputs`] each time. Arrangements lack a transaction's uncommitted writes, so
+//! a query that must see them sets [`SelectOptions::inline_materialized`].
 
 use crate::access::catalog::{Arrangement, OptimizerCatalog, StoredRelation};
 use crate::access::extract::{KeyForm, lookup_keys};
 use crate::access::footprint::Footprint;
+use crate::access::inputs::{QueryInputs, query_inputs};
 use crate::access::lookup::LookupKeys;
 use crate::lower_lir::to_mfp;
 use crate::mir_mfp::MirMfp;
@@ -62,9 +58,6 @@ pub struct SelectOptions {
     /// The number of leading result rows needed, as an int8 expression without columns. Further
     /// rows are not computed in full.
     pub rows_max: Option<ScalarExpr>,
-    /// Whether the statement changes the rows that it selects. A single table is then read row by
-    /// row, whatever its size.
-    pub changes_rows: bool,
 }
 
 impl SelectOptions {
@@ -89,8 +82,7 @@ pub fn select_size(mir: &Mir, catalog: &dyn OptimizerCatalog, options: &SelectOp
 pub enum Execution {
     #[default]
     Auto,
-    /// Queries over several tables also run in a CLUSTER, which may have more memory than a query
-    /// on the gateway.
+    /// Joins and groups run in a CLUSTER, which may have more memory than a query on the gateway.
     Dataflow,
     /// No CLUSTER: everything from tables, row by row. Materialized views and views are inlined.
     Interpreter,
@@ -118,22 +110,26 @@ pub enum SelectPath {
     Constant {
         rows: Result<Vec<(Row, Diff)>, SqlError>,
     },
-    /// Optimized plan over system relations and tables, or over nothing but parameters, for crate
-    /// `batch_executor`.
-    Interpret { mir: Arc<Mir> },
-    /// One table, read from the gateway's own storage.
-    Table {
+    /// An optimized plan for crate `batch_executor`.
+    Interpret {
+        mir: Arc<Mir>,
+        inputs: Arc<QueryInputs>,
+    },
+    /// The rows of a table that have these values in the columns of key space `space`. Such a read is
+    /// checked per key in a transaction.
+    Lookup {
         table: GlobalId,
         shard: ShardId,
-        access: TableAccess,
+        space: u32,
+        keys: LookupKeys,
         mfp: Arc<Mfp>,
     },
-    /// One arrangement of a CLUSTER. `mfp` is over the columns of `on`.
+    /// Whole keys of one arrangement of a CLUSTER. `mfp` is over the columns of `on`.
     Peek {
         export: GlobalId,
         on: GlobalId,
         cluster: ClusterId,
-        keys: Option<LookupKeys>,
+        keys: LookupKeys,
         mfp: Arc<Mfp>,
     },
     /// A temporary dataflow with one export.
@@ -145,17 +141,6 @@ pub enum SelectPath {
         arity: usize,
         cluster: ClusterId,
     },
-}
-
-#[derive(Clone, Debug, PartialEq)]
-pub enum TableAccess {
-    /// Rows with these values in the columns of key space `space`. Such a read is checked per key
-    /// in a transaction.
-    Lookup {
-        space: u32,
-        keys: LookupKeys,
-    },
-    Scan,
 }
 
 /// Optimizes a query and chooses how it is executed.
@@ -188,19 +173,13 @@ fn choose(
         param_count,
     };
     let logical = chooser.logical(mir.clone(), first)?;
-    if let Some(exec) = chooser.without_dataflow(logical.clone())? {
-        return match &exec.path {
-            SelectPath::Peek { mfp, .. } if !nests_within_limit(&**mfp) => {
-                Err(SqlError::too_complex())
-            }
-            SelectPath::Constant { .. }
-            | SelectPath::Interpret { .. }
-            | SelectPath::Table { .. }
-            | SelectPath::Peek { .. }
-            | SelectPath::Dataflow { .. } => Ok(exec),
-        };
+    if let Some(exec) = chooser.without_operators(logical.clone())? {
+        return Ok(exec);
     }
     let reads = logical.depends_on();
+    if reads.is_empty() {
+        return chooser.interpret(logical);
+    }
     if reads.iter().any(|id| catalog.is_builtin(*id))
         || options.execution == Execution::Interpreter
         || reads_catalog(&logical)
@@ -209,7 +188,11 @@ fn choose(
         let mir = chooser.logical(mir, KeepViews::Nothing)?;
         return chooser.interpret(mir);
     }
-    if options.execution == Execution::Auto && chooser.reads_tables(&logical) {
+    let has_rows =
+        |id: &GlobalId| catalog.stored(*id).is_some() || !chooser.arrangements(*id).is_empty();
+    if (options.execution == Execution::Auto || is_row_by_row(&logical))
+        && reads.iter().all(has_rows)
+    {
         return chooser.interpret(logical);
     }
     let elsewhere = reads.iter().any(|id| {
@@ -272,21 +255,52 @@ impl SelectExec {
                 let rows = rows.iter().flatten();
                 rows.map(|(row, _)| row.byte_len() + size_of::<Row>()).sum()
             }
-            SelectPath::Interpret { mir } => encode(0, &**mir).len(),
-            SelectPath::Table { mfp, .. } | SelectPath::Peek { mfp, .. } => encode(0, &**mfp).len(),
+            SelectPath::Interpret { mir, .. } => encode(0, &**mir).len(),
+            SelectPath::Lookup { mfp, .. } | SelectPath::Peek { mfp, .. } => {
+                encode(0, &**mfp).len()
+            }
             SelectPath::Dataflow { dataflow, .. } => {
                 dataflow.to_bytes().map_or(0, |bytes| bytes.len())
             }
         }
     }
 
+    /// The arrangements that the plan reads by itself, without a dataflow.
+    pub fn arrangements(&self) -> Vec<(GlobalId, ClusterId)> {
+        match &self.path {
+            SelectPath::Interpret { inputs, .. } => {
+                let all = inputs.values().flat_map(|input| &input.arrangements);
+                all.map(|of| (of.export, of.cluster)).collect()
+            }
+            SelectPath::Peek {
+                export, cluster, ..
+            } => vec![(*export, *cluster)],
+            SelectPath::Constant { .. }
+            | SelectPath::Lookup { .. }
+            | SelectPath::Dataflow { .. } => {
+                vec![]
+            }
+        }
+    }
+
+    /// The table and the plan of a query that only filters and maps the rows of that table, and does
+    /// not look up whole keys.
+    pub fn filtered_table(&self) -> Option<(ShardId, &Mir)> {
+        let SelectPath::Interpret { mir, inputs } = &self.path else {
+            return None;
+        };
+        let input = inputs.values().next().filter(|_| is_row_by_row(mir))?;
+        let stored = input.stored.as_ref()?;
+        input.arrangements.is_empty().then_some((stored.shard, mir))
+    }
+
     /// Whether running the plan looks into the session's catalog by a function, rather than by
     /// reading a system relation.
     pub fn looks_into_catalog(&self) -> bool {
         match &self.path {
-            SelectPath::Interpret { mir } => reads_catalog(mir),
+            SelectPath::Interpret { mir, .. } => reads_catalog(mir),
             SelectPath::Constant { .. }
-            | SelectPath::Table { .. }
+            | SelectPath::Lookup { .. }
             | SelectPath::Peek { .. }
             | SelectPath::Dataflow { .. } => false,
         }
@@ -324,235 +338,112 @@ impl Chooser<'_> {
             .collect();
         let mut depends_on = reads;
         depends_on.extend(&self.made_from);
-        SelectExec {
+        let mut exec = SelectExec {
             path,
             finishing: Arc::new(self.finishing.clone()),
             footprint: self.footprint.clone(),
             shards,
             depends_on,
             param_count: self.param_count,
-        }
+        };
+        let arrangements = exec.arrangements();
+        exec.depends_on
+            .extend(arrangements.iter().map(|(export, _)| export));
+        exec
     }
 
-    /// Tries the paths that need no dataflow operators.
-    fn without_dataflow(&mut self, mir: Mir) -> Result<Option<SelectExec>, SqlError> {
+    /// Tries the paths that need no operators: a constant, and lookups of whole keys.
+    fn without_operators(&self, mir: Mir) -> Result<Option<SelectExec>, SqlError> {
         if let Mir::Constant { rows, .. } = mir {
             return Ok(Some(
                 self.exec(SelectPath::Constant { rows }, BTreeSet::new()),
             ));
         }
-        let reads = mir.depends_on();
-        if reads.is_empty() {
-            return self.interpret(mir).map(Some);
-        }
-        if reads_catalog(&mir) {
+        if !is_row_by_row(&mir) || reads_catalog(&mir) {
             return Ok(None);
         }
         let (mut block, inner) = MirMfp::extract(mir);
         let Mir::Get {
             id: Id::Global(id),
             types,
-            ..
+            keys,
         } = inner
         else {
             return Ok(None);
         };
         block.normalize();
-        if self.catalog.is_builtin(id) {
+        let stored = self.catalog.stored(id);
+        let path = stored.and_then(|stored| look_up(id, &stored, &block, &types));
+        let Some(path) = path.or_else(|| self.peek(id, &block, &types, &keys)) else {
             return Ok(None);
-        }
-        let path = match self.catalog.stored(id) {
-            Some(stored) => {
-                // The arrangement lacks the transaction's writes, but the node can search its own
-                // rows in the order of that index.
-                let is_indexed = self.options.inline_materialized
-                    && self.peek_by_key(id, &block, &types).is_some();
-                let (path, export) = self.read_table(id, stored, block, &types);
-                let scans = matches!(
-                    &path,
-                    SelectPath::Table {
-                        access: TableAccess::Scan,
-                        mfp,
-                        ..
-                    } if is_indexed || self.may_be_ordered(mfp)
-                );
-                (!scans).then_some((path, export))
-            }
-            None => self.peek(id, block, &types),
         };
-        Ok(path.map(|(path, export)| {
-            let mut exec = self.exec(path, reads);
-            exec.depends_on.extend(export);
-            exec
-        }))
-    }
-
-    /// Whether an ordered index may avoid a full scan. That is decided when the query runs.
-    fn may_be_ordered(&self, mfp: &Mfp) -> bool {
-        let has_first_rows = self.options.rows_max.is_some() && !self.finishing.order_by.is_empty();
-        let compares = |(_, predicate): &(usize, ScalarExpr)| {
-            let ScalarExpr::Call { func, .. } = predicate else {
-                return false;
-            };
-            ["eq", "lt", "le", "gt", "ge"]
-                .iter()
-                .any(|name| func.is(name))
-        };
-        self.options.execution == Execution::Auto
-            && !self.options.changes_rows
-            && (has_first_rows || mfp.predicates.iter().any(compares))
-    }
-
-    fn read_table(
-        &self,
-        id: GlobalId,
-        stored: StoredRelation,
-        block: MirMfp,
-        types: &[ColumnType],
-    ) -> (SelectPath, Option<GlobalId>) {
-        for (space, key) in stored.keys.iter().enumerate() {
-            let is_in_filter = |condition: &ScalarExpr| {
-                let mut predicates = block.predicates.iter();
-                predicates.any(|p| block.inlined(p).as_ref() == Some(condition))
-            };
-            if !key.conditions.iter().flatten().all(is_in_filter) {
-                continue;
-            }
-            if let Some((mut keys, rest)) = lookup_keys(&block, &key.parts, types, KeyForm::Stored)
-            {
-                if key.conditions.is_some() {
-                    keys = keys.and_true();
-                }
-                let access = TableAccess::Lookup {
-                    space: space as u32,
-                    keys,
-                };
-                return (
-                    SelectPath::Table {
-                        table: id,
-                        shard: stored.shard,
-                        access,
-                        mfp: mfp(rest),
-                    },
-                    None,
-                );
-            }
+        if matches!(&path, SelectPath::Peek { mfp, .. } if !nests_within_limit(&**mfp)) {
+            return Err(SqlError::too_complex());
         }
-        if self.options.execution != Execution::Interpreter
-            && !self.options.inline_materialized
-            && let Some((path, export)) = self.peek_by_key(id, &block, types)
-        {
-            return (path, Some(export));
-        }
-        (
-            SelectPath::Table {
-                table: id,
-                shard: stored.shard,
-                access: TableAccess::Scan,
-                mfp: mfp(block),
-            },
-            None,
-        )
+        Ok(Some(self.exec(path, BTreeSet::from([id]))))
     }
 
-    /// Whether the query reads only tables and needs no index that the gateway lacks, so that it
-    /// can run without a dataflow.
-    fn reads_tables(&self, mir: &Mir) -> bool {
-        let mut reads = mir.depends_on().into_iter();
-        reads.all(|id| self.catalog.stored(id).is_some() && !self.is_found_by_value(id, mir))
-    }
-
-    /// Whether an index on computed values finds rows of the table for the query.
-    fn is_found_by_value(&self, id: GlobalId, mir: &Mir) -> bool {
-        let is_column = |key: &ScalarExpr| matches!(key, ScalarExpr::Column(_));
-        let mut computed = self.arrangements(id);
-        computed.retain(|a| !a.key.iter().all(is_column));
-        let mut found = false;
-        if computed.is_empty() {
-            return found;
-        }
-        mir.visit(&mut |node| {
-            let (mut block, inner) = MirMfp::extract(node.clone());
-            if matches!(&inner, Mir::Get { id: Id::Global(read), .. } if *read == id) {
-                block.normalize();
-                let types = inner.types();
-                let finds = |a: &Arrangement| {
-                    lookup_keys(&block, &a.key, &types, KeyForm::Arranged).is_some()
-                };
-                found |= computed.iter().any(finds);
-            }
-        });
-        found
-    }
-
-    /// Arrangements that may be peeked: of the session's CLUSTER, and of the one that maintains the
+    /// Arrangements that may be read: of the session's CLUSTER, and of the one that maintains the
     /// relation.
     fn arrangements(&self, id: GlobalId) -> Vec<Arrangement> {
+        if self.options.keep() == KeepViews::Nothing || self.catalog.is_builtin(id) {
+            return vec![];
+        }
         let home = self.catalog.maintained_by(id);
         let mut found = self.catalog.arrangements(id);
         found.retain(|a| a.cluster == self.options.cluster || Some(a.cluster) == home);
         found
     }
 
-    fn peek_by_key(
+    /// A peek by the longest key that the block gives values for. `unique` are the relation's unique
+    /// keys.
+    fn peek(
         &self,
         id: GlobalId,
         block: &MirMfp,
         types: &[ColumnType],
-    ) -> Option<(SelectPath, GlobalId)> {
-        let mut best: Option<(usize, Arrangement, LookupKeys, MirMfp)> = None;
-        for arrangement in self.arrangements(id) {
-            if let Some((keys, rest)) =
-                lookup_keys(block, &arrangement.key, types, KeyForm::Arranged)
-                && best
-                    .as_ref()
-                    .is_none_or(|(longest, ..)| arrangement.key.len() > *longest)
-            {
-                best = Some((arrangement.key.len(), arrangement, keys, rest));
-            }
+        unique: &[Vec<usize>],
+    ) -> Option<SelectPath> {
+        let arrangements = self.arrangements(id);
+        let found = arrangements.iter().rev().filter_map(|arrangement| {
+            let (keys, rest) = lookup_keys(block, &arrangement.key, types, KeyForm::Arranged)?;
+            Some((arrangement, keys, rest))
+        });
+        let (arrangement, keys, rest) = found.max_by_key(|(of, ..)| of.key.len())?;
+        let is_in_key = |column: &usize| arrangement.key.contains(&ScalarExpr::Column(*column));
+        let is_unique = unique.iter().any(|key| key.iter().all(is_in_key));
+        // A key may have many rows. If an order or another index might spare most of them, the
+        // choice is left to each execution.
+        let has_first_rows = self.options.rows_max.is_some() && !self.finishing.order_by.is_empty();
+        if !is_unique && (has_first_rows || self.has_index_for(id, &rest, &arrangements)) {
+            return None;
         }
-        let (
-            _,
-            Arrangement {
-                export, cluster, ..
-            },
+        Some(SelectPath::Peek {
+            export: arrangement.export,
+            on: id,
+            cluster: arrangement.cluster,
             keys,
-            rest,
-        ) = best?;
-        Some((
-            SelectPath::Peek {
-                export,
-                on: id,
-                cluster,
-                keys: Some(keys),
-                mfp: mfp(rest),
-            },
-            export,
-        ))
+            mfp: mfp(rest),
+        })
     }
 
-    fn peek(
-        &self,
-        id: GlobalId,
-        block: MirMfp,
-        types: &[ColumnType],
-    ) -> Option<(SelectPath, Option<GlobalId>)> {
-        if let Some((path, export)) = self.peek_by_key(id, &block, types) {
-            return Some((path, Some(export)));
+    /// Whether a predicate of the block reads an indexed column.
+    fn has_index_for(&self, id: GlobalId, block: &MirMfp, arrangements: &[Arrangement]) -> bool {
+        let predicates = block.predicates.iter().filter_map(|p| block.inlined(p));
+        let read: BTreeSet<usize> = predicates.flat_map(|p| p.support()).collect();
+        if read.is_empty() {
+            return false;
         }
-        let Arrangement {
-            export, cluster, ..
-        } = self.arrangements(id).into_iter().next()?;
-        Some((
-            SelectPath::Peek {
-                export,
-                on: id,
-                cluster,
-                keys: None,
-                mfp: mfp(block),
-            },
-            Some(export),
-        ))
+        let constraints = self.catalog.stored(id).into_iter().flat_map(|of| of.keys);
+        // A view without a unique key is arranged by most of its columns.
+        let own_key = |of: &Arrangement| if of.export == id { 1 } else { of.key.len() };
+        let arranged = arrangements.iter();
+        let arranged = arranged.flat_map(|of| of.key.iter().take(own_key(of)).cloned());
+        let parts = constraints.flat_map(|key| key.parts).chain(arranged);
+        let of_table = self.catalog.table_indexes(id).into_iter();
+        let mut indexed =
+            (parts.flat_map(|part| part.support())).chain(of_table.flat_map(|of| of.columns));
+        indexed.any(|column| read.contains(&column))
     }
 
     fn interpret(&mut self, mir: Mir) -> Result<SelectExec, SqlError> {
@@ -563,7 +454,16 @@ impl Chooser<'_> {
         } else {
             self.first_rows(mir)?
         };
-        Ok(self.exec(SelectPath::Interpret { mir: Arc::new(mir) }, reads))
+        let arrangements = |id| {
+            // A view cannot be read without any arrangement, so the first one is waited for.
+            let mut found = self.arrangements(id);
+            let first = found.first().map(|of| of.export);
+            found.retain(|of| Some(of.export) == first || self.catalog.is_built(of.export));
+            found
+        };
+        let inputs = Arc::new(query_inputs(&mir, self.catalog, &arrangements));
+        let mir = Arc::new(mir);
+        Ok(self.exec(SelectPath::Interpret { mir, inputs }, reads))
     }
 
     /// Pushes the row limit into the plan. Expressions that ORDER BY does not need are computed
@@ -646,6 +546,35 @@ impl Chooser<'_> {
     }
 }
 
+/// A lookup by the first constraint for whose whole key the block gives values.
+fn look_up(
+    table: GlobalId,
+    stored: &StoredRelation,
+    block: &MirMfp,
+    types: &[ColumnType],
+) -> Option<SelectPath> {
+    let is_in_filter = |condition: &ScalarExpr| {
+        let mut predicates = block.predicates.iter();
+        predicates.any(|p| block.inlined(p).as_ref() == Some(condition))
+    };
+    stored.keys.iter().enumerate().find_map(|(space, key)| {
+        if !key.conditions.iter().flatten().all(is_in_filter) {
+            return None;
+        }
+        let (keys, rest) = lookup_keys(block, &key.parts, types, KeyForm::Stored)?;
+        Some(SelectPath::Lookup {
+            table,
+            shard: stored.shard,
+            space: space as u32,
+            keys: match key.conditions {
+                Some(_) => keys.and_true(),
+                None => keys,
+            },
+            mfp: mfp(rest),
+        })
+    })
+}
+
 /// Whether the plan can have more rows than are written in it.
 fn makes_rows(mir: &Mir) -> bool {
     let mut found = false;
@@ -671,7 +600,7 @@ pub fn row_by_row(mir: &Mir) -> Option<Arc<Mfp>> {
     })
 }
 
-pub fn is_row_by_row(mir: &Mir) -> bool {
+fn is_row_by_row(mir: &Mir) -> bool {
     match mir {
         Mir::Project { input, .. } | Mir::Map { input, .. } | Mir::Filter { input, .. } => {
             is_row_by_row(input)

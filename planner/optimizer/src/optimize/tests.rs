@@ -4,8 +4,8 @@ use crate::access::extract::KeyForm;
 use crate::lower_lir::Lowered;
 use crate::lower_lir::reference::rows_of;
 use crate::optimize::{
-    Arrangement, BoundAccess, BoundPath, BoundSelect, Execution, OptimizerCatalog, SelectOptions,
-    SelectPath, StoredKey, StoredRelation, optimize_select,
+    Arrangement, BoundPath, BoundSelect, Execution, OptimizerCatalog, SelectOptions, SelectPath,
+    StoredKey, StoredRelation, optimize_select,
 };
 use crate::transform::random::{Dice, Relation, Relations, random_plan};
 use lir_interpreter::{Rows, consolidated};
@@ -171,47 +171,41 @@ impl TestCatalog {
         let stored = |id: &GlobalId| self.relations.0[id].rows.to_vec();
         match &bound.path {
             BoundPath::Constant { rows } => rows.clone().unwrap(),
-            BoundPath::Interpret { mir } => {
-                assert!(
-                    mir.depends_on().iter().all(|id| *id < VIEW),
-                    "the interpreter reads tables only"
-                );
+            BoundPath::Interpret { mir, inputs } => {
+                let is_readable = |id: &GlobalId| {
+                    inputs[id].stored.is_some() || !inputs[id].arrangements.is_empty()
+                };
+                assert!(mir.depends_on().iter().all(is_readable));
                 self.relations.eval(mir).unwrap()
             }
-            BoundPath::Table {
-                table, access, mfp, ..
+            BoundPath::Lookup {
+                shard,
+                space,
+                keys,
+                mfp,
             } => {
+                let is_table =
+                    |id: &&GlobalId| self.stored(**id).is_some_and(|of| of.shard == *shard);
+                let table = self.relations.0.keys().find(is_table).unwrap();
+                let columns = self.relations.0[table].keys[*space as usize].iter();
+                let key: Vec<_> = columns.map(|c| ScalarExpr::Column(*c)).collect();
                 let mut rows = stored(table);
-                if let BoundAccess::Lookup { space, keys } = access {
-                    let key = self.relations.0[table].keys[*space as usize]
-                        .iter()
-                        .map(|c| ScalarExpr::Column(*c));
-                    self.key_matches(
-                        *table,
-                        &key.collect::<Vec<_>>(),
-                        keys,
-                        KeyForm::Stored,
-                        &mut rows,
-                    );
-                }
+                self.key_matches(*table, &key, keys, KeyForm::Stored, &mut rows);
                 through(mfp, rows)
             }
             BoundPath::Peek {
                 export,
-                on,
                 keys,
                 mfp,
                 cluster,
             } => {
-                let arrangement = self.arrangements[on]
-                    .iter()
-                    .find(|a| a.export == *export)
+                let mut all = self.arrangements.iter();
+                let (on, arrangement) = all
+                    .find_map(|(on, all)| Some((on, all.iter().find(|a| a.export == *export)?)))
                     .unwrap();
                 assert_eq!(arrangement.cluster, *cluster);
                 let mut rows = stored(on);
-                if let Some(keys) = keys {
-                    self.key_matches(*on, &arrangement.key, keys, KeyForm::Arranged, &mut rows);
-                }
+                self.key_matches(*on, &arrangement.key, keys, KeyForm::Arranged, &mut rows);
                 through(mfp, rows)
             }
             BoundPath::Dataflow { dataflow, .. } => self.run_dataflow(dataflow),
@@ -363,15 +357,15 @@ fn every_path_answers_as_the_interpreter() {
         let params = parametrized(&mut mir, &mut dice);
         let options = SelectOptions {
             cluster: HERE,
-            execution: if dice.chance(30) {
-                Execution::Interpreter
-            } else {
-                Execution::Auto
-            },
+            execution: dice.pick(&[
+                Execution::Interpreter,
+                Execution::Dataflow,
+                Execution::Auto,
+                Execution::Auto,
+            ]),
             inline_materialized: dice.chance(20),
             transient: GlobalId(99_999),
             rows_max: None,
-            changes_rows: false,
         };
         let finishing = Finishing::trivial(mir.arity());
         let text = format!("seed {seed}, {options:?}:\n{}", explain_mir(&mir, &NoNames));
@@ -397,22 +391,14 @@ fn every_path_answers_as_the_interpreter() {
         let name = match &bound.path {
             BoundPath::Constant { .. } => "constant",
             BoundPath::Interpret { .. } => "interpret",
-            BoundPath::Table {
-                access: BoundAccess::Lookup { .. },
-                ..
-            } => "table lookup",
-            BoundPath::Table {
-                access: BoundAccess::Scan,
-                ..
-            } => "table scan",
-            BoundPath::Peek { keys: Some(_), .. } => "peek by key",
-            BoundPath::Peek { keys: None, .. } => "peek",
+            BoundPath::Lookup { .. } => "lookup",
+            BoundPath::Peek { .. } => "peek",
             BoundPath::Dataflow { .. } => "dataflow",
         };
         *paths.entry(name).or_default() += 1;
     }
     assert!(
-        late >= 2 && paths.len() == 7 && paths.values().all(|n| *n >= 5),
+        late >= 2 && paths.len() == 5 && paths.values().all(|n| *n >= 5),
         "each path is taken: {paths:?}, late lookups: {late}"
     );
 }
@@ -430,7 +416,6 @@ fn a_table_is_looked_up_by_a_whole_key() {
         inline_materialized: false,
         transient: GlobalId(99_999),
         rows_max: None,
-        changes_rows: true,
     };
     let access = |predicates: Vec<ScalarExpr>| {
         let input = Box::new(catalog.relations.get(table));
@@ -441,7 +426,10 @@ fn a_table_is_looked_up_by_a_whole_key() {
             &EvalCtx::default(),
         );
         match bound.unwrap().path {
-            BoundPath::Table { access, mfp, .. } => (access, mfp.predicates.len()),
+            BoundPath::Lookup {
+                space, keys, mfp, ..
+            } => Some((space, keys, mfp.predicates.len())),
+            BoundPath::Interpret { .. } => None,
             other => panic!("{other:?}"),
         }
     };
@@ -458,32 +446,14 @@ fn a_table_is_looked_up_by_a_whole_key() {
         let n = repr::Numeric::from_parts(cents, scale).unwrap();
         ScalarExpr::literal(repr::Datum::Numeric(n), SqlType::Numeric(None))
     };
-    assert_eq!(access(vec![eq(0, one())]), (BoundAccess::Scan, 1));
+    assert_eq!(access(vec![eq(0, one())]), None);
     // A stored numeric(10,2) has two digits after the point.
     let stored = repr::Numeric::from_parts(150, 2).unwrap();
     let key = Row::pack_slice(&[repr::Datum::Int32(7), repr::Datum::Numeric(stored)]);
     let found = access(vec![eq(1, half(15, 1)), eq(0, param())]);
-    assert_eq!(
-        found,
-        (
-            BoundAccess::Lookup {
-                space: 0,
-                keys: vec![key]
-            },
-            0
-        )
-    );
+    assert_eq!(found, Some((0, vec![key], 0)));
     let none = access(vec![eq(1, half(1555, 3)), eq(0, param())]);
-    assert_eq!(
-        none,
-        (
-            BoundAccess::Lookup {
-                space: 0,
-                keys: vec![]
-            },
-            0
-        )
-    );
+    assert_eq!(none, Some((0, vec![], 0)));
 }
 
 /// Workers know no session. A view shows what its reader's settings say; a materialized view shows
@@ -515,7 +485,6 @@ fn settings_are_part_of_what_a_cluster_runs() {
         inline_materialized: true,
         transient: GlobalId(99_999),
         rows_max: None,
-        changes_rows: false,
     };
     let tokyo = EvalCtx::new(FormatCtx {
         timezone: TimeZone::parse("Asia/Tokyo").unwrap(),

@@ -1,20 +1,21 @@
 //! Random plans over random relations, for tests: what the optimizer does must not change what the
 //! interpreter answers.
 
+mod stored;
 mod window;
 
+pub use stored::Stored;
 pub use window::random_window;
 
-use batch_executor::Next;
+use batch_executor::{OutputSpec, PathChoice};
 use plan::agg::AggregateFunc;
 use plan::eval::{Collections, Env, Limits};
+use plan::explain::{NoNames, explain_mir};
 use plan::mir::{ColumnOrder, Id, JoinImplementation};
 use plan::scalar::EvalCtx;
 use plan::{AggregateExpr, Func, Mir, ScalarExpr, TableFunc};
-use repr::{ColumnType, Datum, Diff, GlobalId, Numeric, Row, RowRef, SqlError, SqlState, SqlType};
-use std::cmp::Ordering;
+use repr::{ColumnType, Datum, Diff, GlobalId, Numeric, Row, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
 
 /// A small generator of numbers; the same seed gives the same plan everywhere.
@@ -63,106 +64,6 @@ impl Collections for Relations {
                 format!("no relation {id}"),
             )),
         }
-    }
-}
-
-/// As they would be stored: large, so that indexes are worth it and orders are searched for, and
-/// with an index on every key and on the first column.
-pub struct Stored<'a>(pub &'a Relations);
-
-impl batch_executor::Relations for Stored<'_> {
-    fn size(&self, id: GlobalId) -> Result<u64, SqlError> {
-        Ok(self.0.rows(id)?.len() as u64 * 1_000)
-    }
-
-    fn scan(&self, id: GlobalId, sink: batch_executor::RowSink<'_>) -> Result<Next, SqlError> {
-        for (row, diff) in self.0.rows(id)?.iter() {
-            if sink(row.as_ref(), *diff)? == Next::Enough {
-                return Ok(Next::Enough);
-            }
-        }
-        Ok(Next::More)
-    }
-
-    fn indexes(&self, id: GlobalId) -> Vec<batch_executor::Index> {
-        let keys = self.0.0[&id].keys.iter().map(|key| (key.clone(), true));
-        keys.chain([(vec![0], false), (vec![1, 0], false)])
-            .map(|(columns, is_unique)| batch_executor::Index { columns, is_unique })
-            .collect()
-    }
-
-    fn open<'a>(
-        &'a self,
-        id: GlobalId,
-        index: &batch_executor::Index,
-    ) -> Result<Box<dyn batch_executor::OpenIndex + 'a>, SqlError> {
-        let mut rows = self.0.rows(id)?.to_vec();
-        let columns = index.columns.clone();
-        let key = |row: &Row| Row::pack(columns.iter().map(|c| row.column(*c)));
-        rows.sort_by(|(l, _), (r, _)| key(l).iter().cmp(key(r).iter()).then_with(|| l.cmp(r)));
-        Ok(Box::new(Sorted { rows, columns }))
-    }
-}
-
-struct Sorted {
-    rows: Vec<(Row, Diff)>,
-    columns: Vec<usize>,
-}
-
-impl Sorted {
-    fn compare(&self, row: &Row, key: RowRef<'_>) -> Ordering {
-        let columns = self.columns.iter().zip(key);
-        let mut orders = columns.map(|(column, value)| row.column(*column).cmp(&value));
-        orders
-            .find(|order| order.is_ne())
-            .unwrap_or(Ordering::Equal)
-    }
-
-    fn is_between(&self, row: &Row, between: &batch_executor::KeyRange) -> bool {
-        let from = match &between.from {
-            Bound::Included(key) => self.compare(row, key.as_ref()).is_ge(),
-            Bound::Excluded(key) => self.compare(row, key.as_ref()).is_gt(),
-            Bound::Unbounded => true,
-        };
-        from && match &between.to {
-            Bound::Included(key) => self.compare(row, key.as_ref()).is_le(),
-            Bound::Excluded(key) => self.compare(row, key.as_ref()).is_lt(),
-            Bound::Unbounded => true,
-        }
-    }
-}
-
-impl batch_executor::OpenIndex for Sorted {
-    fn find(&self, key: RowRef<'_>, sink: batch_executor::RowSink<'_>) -> Result<Next, SqlError> {
-        self.scan(&batch_executor::KeyRange::equal(&key.to_row()), false, sink)
-    }
-
-    fn count(&self, between: &batch_executor::KeyRange) -> Result<u64, SqlError> {
-        let rows = self.rows.iter();
-        Ok(rows
-            .filter(|(row, _)| self.is_between(row, between))
-            .count() as u64)
-    }
-
-    fn scan(
-        &self,
-        between: &batch_executor::KeyRange,
-        backwards: bool,
-        sink: batch_executor::RowSink<'_>,
-    ) -> Result<Next, SqlError> {
-        let mut rows: Vec<&(Row, Diff)> = self.rows.iter().collect();
-        if backwards {
-            rows.reverse();
-        }
-        for (row, diff) in rows
-            .into_iter()
-            .filter(|(row, _)| self.is_between(row, between))
-        {
-            if sink(row.as_ref(), *diff)? == Next::Enough {
-                return Ok(Next::Enough);
-            }
-        }
-        Ok(Next::More)
     }
 }
 
@@ -221,33 +122,42 @@ impl Relations {
         plan::eval::eval(mir, &env)
     }
 
-    /// The same by [`plan::once`].
+    /// The same by the batch executor.
+    ///
+    /// # Panics
+    /// If the rows depend on the access paths, or on whether the relations are on this node.
     pub fn run_once(&self, mir: &Mir) -> Result<Vec<(Row, Diff)>, SqlError> {
-        let mut rows = self
-            .answer(mir, batch_executor::OutputSpec::default(), None)?
-            .in_memory()?;
-        plan::eval::consolidate(&mut rows)?;
+        let run = |paths, is_remote| {
+            let stored = Stored {
+                relations: self,
+                paths,
+                is_remote,
+            };
+            let mut rows = stored.run(mir, OutputSpec::default(), None)?.in_memory()?;
+            plan::eval::consolidate(&mut rows)?;
+            Ok::<_, SqlError>(rows)
+        };
+        let rows = run(PathChoice::Cheapest, false)?;
+        for (paths, is_remote) in [
+            (PathChoice::Indexes, false),
+            (PathChoice::Scans, false),
+            (PathChoice::Cheapest, true),
+            (PathChoice::Indexes, true),
+        ] {
+            let other = run(paths, is_remote)?;
+            let plan = || explain_mir(mir, &NoNames);
+            assert_eq!(other, rows, "{paths:?}, remote: {is_remote}\n{}", plan());
+        }
         Ok(rows)
     }
 
     pub fn answer(
         &self,
         mir: &Mir,
-        demand: batch_executor::OutputSpec<'_>,
+        output: OutputSpec<'_>,
         spill: Option<&batch_executor::Spill>,
     ) -> Result<batch_executor::Answer, SqlError> {
-        let env = batch_executor::Env {
-            relations: &Stored(self),
-            ctx: &EvalCtx::default(),
-            limits: batch_executor::Limits {
-                bytes_max: 1 << 24,
-                spill,
-                ..batch_executor::Limits::NONE
-            },
-            threads: &batch_executor::Alone,
-            time: None,
-        };
-        batch_executor::run(mir, demand, &env)
+        Stored::new(self).run(mir, output, spill)
     }
 }
 

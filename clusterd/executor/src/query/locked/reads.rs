@@ -12,7 +12,7 @@
 use super::{Table, locks_of};
 use catalog::Catalog;
 use catalog::lock_mode::RowLockMode;
-use optimizer::optimize::{SelectExec, SelectPath, TableAccess};
+use optimizer::optimize::{SelectExec, SelectPath, row_by_row};
 use plan::Finishing;
 use planner::statement::is_session_relation;
 use repr::{GlobalId, Row, ShardId};
@@ -64,7 +64,7 @@ impl<'a> LockingQuery<'a> {
             };
         }
         let catalog = txn.view(point).0.catalog();
-        let is_lookup = matches!(&exec.path, SelectPath::Table { access, .. } if !matches!(access, TableAccess::Scan));
+        let is_lookup = matches!(&exec.path, SelectPath::Lookup { .. });
         let takes_first_rows = !is_lookup && (fills_limit || fault_injection::is("h71"));
         let is_queue = |table: &&Table<'_>| {
             (skips || takes_first_rows && table.mode >= RowLockMode::NoKeyUpdate)
@@ -167,9 +167,11 @@ impl<'a> LockingQuery<'a> {
 
 /// Whether the query locks FOR KEY SHARE, and uses no other columns than those of the locked key.
 fn uses_only_key(catalog: &Catalog, exec: &SelectExec, table: &Table<'_>) -> bool {
-    let (SelectPath::Table { mfp, .. }, Some((key, _)), RowLockMode::KeyShare) =
-        (&exec.path, &table.key, table.mode)
-    else {
+    let mfp = match &exec.path {
+        SelectPath::Lookup { mfp, .. } => Some(mfp.clone()),
+        _ => exec.filtered_table().and_then(|(_, mir)| row_by_row(mir)),
+    };
+    let (Some(mfp), Some((key, _)), RowLockMode::KeyShare) = (mfp, &table.key, table.mode) else {
         return false;
     };
     let constraint = catalog

@@ -56,6 +56,7 @@ pub(super) async fn analyze(
         operator: &operator,
     };
     let mut text = explain_annotated(&analysis.exec, &CatalogNames(&catalog), &notes);
+    text += &super::paths::lines(&catalog, &analysis.reads);
     match analysis.replica {
         Some(replica) => text += &summary(&catalog, replica, &analysis.workers, options),
         None if matches!(analysis.exec.path, SelectPath::Dataflow { .. }) => text += NO_FIGURES,

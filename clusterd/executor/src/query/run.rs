@@ -1,0 +1,179 @@
+//! Runs a plan on this node, with crate `batch_executor`.
+//!
+//! To hand the thread's other tasks over takes longer than to read a hundred rows, and whether indexes
+//! make a query short shows only when it runs. So a query is first tried with little work, and starts
+//! again in `block_in_place` if that is not enough.
+
+use super::Budget;
+use super::arranged::{ArrangedInputs, ArrangementError};
+use super::index_reads::IndexReads;
+use super::relations::GatewayRelations;
+use super::view::TableView;
+use batch_executor::{Answer, OutputSpec};
+use catalog::Catalog;
+use optimizer::optimize::{Execution, QueryInputs};
+use plan::mir::Id;
+use plan::{Mir, eval};
+use repr::error::{ErrorKind, Result};
+use repr::{SqlError, SqlState};
+use session::Attempt;
+use session::statement::cost::{is_cheap, is_small};
+
+/// Rows that a query may read, join or sort without `block_in_place`: about a millisecond of work.
+pub(super) const INLINE_ROWS: u64 = 10_000;
+/// Larger plans take too long to build.
+const INLINE_OPERATORS_MAX: usize = 64;
+/// The most times that a query waits for other nodes. Each page and each view of a join takes one.
+const FETCHES_MAX: usize = 64;
+
+/// A plan with all that it is run with.
+#[derive(Clone, Copy)]
+pub(super) struct QueryRun<'a> {
+    pub mir: &'a Mir,
+    pub inputs: &'a QueryInputs,
+    pub view: &'a TableView,
+    pub budget: &'a Budget,
+    pub demand: OutputSpec<'a>,
+    pub visits: Option<&'a IndexReads>,
+}
+
+pub(super) enum RunError {
+    Here(SqlError),
+    /// The query needs more rows or more answers from other nodes than it may fetch.
+    Network(SqlError),
+    InCluster(ArrangementError),
+}
+
+impl QueryRun<'_> {
+    /// `catalog` is that of the read point.
+    pub async fn rows(&self, attempt: &Attempt<'_>, catalog: &Catalog) -> Result<Answer, RunError> {
+        let ts = self.view.ts;
+        let arranged = ArrangedInputs::open(attempt, self.inputs, catalog, ts).await;
+        let mut arranged = arranged.map_err(RunError::InCluster)?;
+        let (mut is_inline, mut _lease) = (self.may_be_short(), None);
+        for _ in 0..FETCHES_MAX {
+            let rows = self.attempt(attempt, &arranged, &mut is_inline);
+            if rows.is_ok() {
+                arranged.ask_unread(self.inputs, self.mir);
+            }
+            if !arranged.has_pending() {
+                return rows.map_err(RunError::Here);
+            }
+            // Several fetches may take longer than history is kept for a single statement.
+            _lease = Some(attempt.adapter.leases.subscribe(ts));
+            let fetched = arranged.fetch(attempt, catalog, ts).await;
+            fetched.map_err(|failure| match failure.error.kind() {
+                ErrorKind::LimitExceeded => RunError::Network(failure.error),
+                _ => RunError::InCluster(failure),
+            })?;
+            if let Ok(rows) = rows {
+                return Ok(rows);
+            }
+        }
+        Err(RunError::Network(SqlError::new(
+            SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+            format!("the query needs more than {FETCHES_MAX} rounds of reads from other nodes"),
+        )))
+    }
+
+    /// Whether the time of the plan follows from the rows that it handles.
+    fn may_be_short(&self) -> bool {
+        let (mut operators, mut is_bounded) = (0, self.budget.recorder.is_none());
+        self.mir.visit(&mut |node| {
+            operators += 1;
+            planner::mir::visit_scalars(node, &mut |scalar| is_bounded &= is_cheap(scalar));
+            is_bounded &= match node {
+                Mir::Get {
+                    id: Id::Global(id), ..
+                } => !id.is_system(),
+                Mir::Constant { rows, .. } => rows.as_ref().is_ok_and(|rows| rows.len() <= 1),
+                Mir::FlatMap { .. } | Mir::Recursive { .. } | Mir::Window { .. } => false,
+                Mir::Get { .. }
+                | Mir::Let { .. }
+                | Mir::Project { .. }
+                | Mir::Map { .. }
+                | Mir::Filter { .. }
+                | Mir::Join { .. }
+                | Mir::Reduce { .. }
+                | Mir::TopK { .. }
+                | Mir::Negate { .. }
+                | Mir::Threshold { .. }
+                | Mir::Union { .. }
+                | Mir::ArrangeBy { .. } => true,
+            };
+        });
+        is_bounded && operators <= INLINE_OPERATORS_MAX
+    }
+
+    /// Runs the plan with the answers of other nodes that there are so far.
+    fn attempt(
+        &self,
+        attempt: &Attempt<'_>,
+        arranged: &ArrangedInputs,
+        is_inline: &mut bool,
+    ) -> Result<Answer> {
+        // `block_in_place` costs more than most INSERTs.
+        if is_small(self.mir) {
+            return self.evaluate(attempt, arranged, false);
+        }
+        if *is_inline && attempt.context.execution() != Execution::Interpreter {
+            match self.evaluate(attempt, arranged, true) {
+                Err(error) if batch_executor::is_out_of_work(&error) => *is_inline = false,
+                rows => return rows,
+            }
+        }
+        host::block_in_place(|| self.evaluate(attempt, arranged, false))
+    }
+
+    fn evaluate(
+        &self,
+        attempt: &Attempt<'_>,
+        arranged: &ArrangedInputs,
+        is_inline: bool,
+    ) -> Result<Answer> {
+        let QueryRun { mir, budget, .. } = *self;
+        let ctx = attempt.context.eval_context(self.view.state.catalog());
+        let check = || attempt.cancel.check();
+        let relations =
+            GatewayRelations::new(attempt, self.view, self.inputs, arranged, budget, &check);
+        let relations = relations.watched(self.visits, is_inline);
+        let (pool, time) = (
+            (!is_small(mir)).then_some(attempt.memory),
+            Some(self.view.ts),
+        );
+        if attempt.context.execution() == Execution::Interpreter {
+            let limits = eval::Limits {
+                rows_max: budget.rows_max,
+                bytes_max: budget.bytes_max,
+                pool,
+                check: &check,
+            };
+            let env = eval::Env {
+                collections: &relations,
+                ctx: &ctx,
+                limits,
+                time,
+            };
+            return eval::eval_in_order(mir, &env).map(Answer::Memory);
+        }
+        let spill = pool.and_then(|_| budget.spill(attempt));
+        let env = batch_executor::Env {
+            relations: &relations,
+            ctx: &ctx,
+            limits: batch_executor::Limits {
+                spill: spill.as_ref(),
+                bytes_max: budget.bytes_max,
+                pool,
+                work_rows_max: if is_inline { INLINE_ROWS } else { u64::MAX },
+                check: &check,
+            },
+            threads: &attempt.adapter.helpers,
+            time,
+            paths: attempt.context.settings.path_choice(),
+        };
+        match &budget.recorder {
+            Some(recorder) => recorder.run_once(mir, self.demand, &env, &relations),
+            None => batch_executor::run(mir, self.demand, &env),
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Reads a table through one of its indexes, and records the keys that the query has visited.
+
+use super::index_reads::IndexReads;
+use super::run::INLINE_ROWS;
+use batch_executor::{Next, OpenIndex, RowSink, Search, Span, feed};
+use repr::error::Result;
+use repr::{Row, RowRef, SqlError, Timestamp};
+use session::registry::CancelHandle;
+use session::transaction::row_access::{CoveredBy, RowAccess};
+use std::sync::OnceLock;
+use table_engine::shard::Shard;
+use table_engine::table::{self, IndexReader, Table, TableIndex};
+
+/// What the readers of a query's tables share.
+#[derive(Clone, Copy)]
+pub(super) struct TableReads<'a> {
+    pub ts: Timestamp,
+    pub cancel: &'a CancelHandle,
+    pub visits: Option<&'a IndexReads>,
+    /// The query runs on a thread that must not block for long.
+    pub is_inline: bool,
+}
+
+impl TableReads<'_> {
+    /// Announces work on so many rows that the executor cannot interrupt.
+    pub fn spend(&self, rows: u64) -> Result<()> {
+        if self.is_inline && rows > INLINE_ROWS {
+            return Err(batch_executor::out_of_work());
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct TableIndexReader<'a> {
+    shard: &'a Shard,
+    index: &'a TableIndex,
+    /// The key space of exactly these columns, if there is one.
+    space: Option<usize>,
+    /// Created on demand, because lookups of whole keys do not need it.
+    reader: OnceLock<IndexReader>,
+    reads: TableReads<'a>,
+    /// Whether the commit's checks can compare the keys.
+    has_plain_keys: bool,
+}
+
+impl<'a> TableIndexReader<'a> {
+    pub fn new(
+        shard: &'a Shard,
+        index: &'a TableIndex,
+        space: Option<usize>,
+        reads: TableReads<'a>,
+        has_plain_keys: bool,
+    ) -> Self {
+        TableIndexReader {
+            shard,
+            index,
+            space,
+            reader: OnceLock::new(),
+            reads,
+            has_plain_keys,
+        }
+    }
+
+    fn table(&self) -> Table<'a> {
+        self.shard.read(CoveredBy::QueryPlan)
+    }
+
+    fn columns(&self) -> &[usize] {
+        match self.index {
+            TableIndex::Ordered { columns, .. } => columns,
+            TableIndex::Inverted { .. } => &[],
+        }
+    }
+
+    /// The recorder for a visit of some keys. Any other visit is noted here as a scan.
+    fn visits(&self) -> Option<&IndexReads> {
+        let visits = self.reads.visits?;
+        if !self.has_plain_keys {
+            visits.note_scan(self.shard.id());
+            return None;
+        }
+        Some(visits)
+    }
+
+    /// Rows in memory may have to be sorted first.
+    fn reader(&self) -> Result<&IndexReader> {
+        if let Some(reader) = self.reader.get() {
+            return Ok(reader);
+        }
+        if self.reads.is_inline {
+            self.reads
+                .spend(self.table().unindexed_rows(self.index) as u64)?;
+        }
+        let (ts, cancel) = (self.reads.ts, self.reads.cancel);
+        match self
+            .table()
+            .index(self.index, ts, &|| cancel.check().is_ok())?
+        {
+            Some(reader) => Ok(self.reader.get_or_init(|| reader)),
+            None => Err(cancel.check().err().unwrap_or_else(SqlError::cancelled)),
+        }
+    }
+}
+
+impl OpenIndex for TableIndexReader<'_> {
+    fn count(&self, span: &Span) -> Result<u64> {
+        span.with_bounds(|bounds| self.reader()?.estimate(bounds))
+    }
+
+    fn scan(&self, span: &Span, backwards: bool, sink: RowSink<'_>) -> Result<Next> {
+        let (reader, cancel) = (self.reader()?, self.reads.cancel);
+        let (visits, mut stopped_at) = (self.visits(), None);
+        let mut noting = |row: RowRef<'_>, diff| {
+            let next = sink(row, diff);
+            if visits.is_some() && next != Ok(Next::More) {
+                stopped_at = Some(Row::pack_slice(&[row.column(self.columns()[0])]));
+            }
+            next
+        };
+        let go_on = || cancel.check().is_ok();
+        let next = span.with_bounds(|bounds| {
+            feed(&mut noting, |see| {
+                reader.scan(bounds, backwards, &go_on, see)
+            })
+        });
+        if let Some(visits) = visits {
+            let stopped_at = stopped_at.as_ref().map(|at| (at.column(0), backwards));
+            span.with_bounds(|of| {
+                visits.note_span(self.shard.id(), self.columns(), of, stopped_at)
+            });
+        }
+        cancel.check()?;
+        next
+    }
+
+    fn find(&self, key: RowRef<'_>, sink: RowSink<'_>) -> Result<Next> {
+        if let Some(visits) = self.visits() {
+            visits.note_key(self.shard.id(), self.columns(), key);
+        }
+        feed(sink, |see| match self.space {
+            Some(space) if key.arity() == self.columns().len() => {
+                let mut wants_more = true;
+                self.table().lookup(space, key, self.reads.ts, |row, diff| {
+                    wants_more = wants_more && see(row, diff);
+                })
+            }
+            Some(_) | None => self.reader()?.find(&key.unpack(), see),
+        })
+    }
+
+    fn is_clustered(&self) -> bool {
+        let stored_by = self.shard.forest().row_key().columns();
+        matches!(self.index, TableIndex::Ordered { columns, filter: None } if stored_by.starts_with(columns))
+    }
+
+    fn count_search(&self, search: Search<'_>) -> Result<Option<u64>> {
+        self.reader()?.estimate_search(&of_engine(search))
+    }
+
+    fn search(&self, search: Search<'_>, sink: RowSink<'_>) -> Result<Next> {
+        if let Some(visits) = self.reads.visits {
+            visits.note_scan(self.shard.id());
+        }
+        let (reader, cancel) = (self.reader()?, self.reads.cancel);
+        let go_on = || cancel.check().is_ok();
+        let next = feed(sink, |see| reader.search(&of_engine(search), &go_on, see));
+        cancel.check()?;
+        next
+    }
+}
+
+fn of_engine(search: Search<'_>) -> table::Search<'_> {
+    match search {
+        Search::Contains(value) => table::Search::Contains(value),
+        Search::Overlaps(value) => table::Search::Overlaps(value),
+        Search::HasKey(key) => table::Search::HasKey(key),
+    }
+}

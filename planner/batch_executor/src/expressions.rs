@@ -1,0 +1,125 @@
+//! Small questions about scalar expressions, which several parts of the executor ask.
+
+use plan::mfp::Mfp;
+use plan::scalar::{Func, ScalarExpr};
+use repr::SqlType;
+
+/// Inlining an expression may add so many nodes. Mapped expressions that read each other twice
+/// would otherwise double its size with each of them.
+const INLINED_NODES_MAX: usize = 256;
+
+/// The name and the arguments of a call.
+pub(super) fn as_call(e: &ScalarExpr) -> Option<(&'static str, &[ScalarExpr])> {
+    let ScalarExpr::Call { func, args, .. } = e else {
+        return None;
+    };
+    Some((func.name(), args))
+}
+
+/// A call of a function that returns a boolean.
+pub(super) fn test(name: &str, args: Vec<ScalarExpr>) -> ScalarExpr {
+    ScalarExpr::call(Func::get(name), args, SqlType::Bool)
+}
+
+/// The expression without the outer calls that change neither equality nor order.
+pub(super) fn peeled(e: &ScalarExpr) -> &ScalarExpr {
+    let ScalarExpr::Call { func, args, ty } = e else {
+        return e;
+    };
+    let keeps_order = func.is("relabel") || func.is("key_canonical") && !has_padding(ty);
+    match &args[..] {
+        [arg] if keeps_order => peeled(arg),
+        _ => e,
+    }
+}
+
+/// Whether values of the type contain `char(n)`, whose trailing blanks SQL ignores and the
+/// comparison of datums does not.
+pub(super) fn has_padding(ty: &SqlType) -> bool {
+    ty.without_padding().is_some()
+}
+
+/// Whether equal values of the type are identical, whatever their modifiers.
+pub(super) fn is_exact(ty: &SqlType) -> bool {
+    !ty.without_typmod().needs_key_canonical()
+}
+
+/// The representative of all values that equal the expression's, which is of this type.
+pub(super) fn canonical(of: ScalarExpr, ty: &SqlType) -> ScalarExpr {
+    if ty.needs_key_canonical() {
+        ScalarExpr::call(Func::get("key_canonical"), vec![of], ty.clone())
+    } else {
+        of
+    }
+}
+
+pub(super) fn can_fail(e: &ScalarExpr) -> bool {
+    let mut found = false;
+    e.visit(&mut |e| {
+        found |= matches!(e, ScalarExpr::Literal(Err(_), _))
+            || matches!(e, ScalarExpr::Call { func, .. } if func.def().can_error);
+    });
+    found
+}
+
+/// Whether all columns that the expression reads, if any, are among these.
+pub(super) fn reads_only(e: &ScalarExpr, columns: &dyn Fn(usize) -> bool) -> bool {
+    let mut is_within = true;
+    e.visit(&mut |e| is_within &= e.as_column().is_none_or(columns));
+    is_within
+}
+
+pub(super) fn is_constant(e: &ScalarExpr) -> bool {
+    reads_only(e, &|_| false)
+}
+
+pub(super) fn permuted(e: &ScalarExpr, map: &dyn Fn(usize) -> usize) -> ScalarExpr {
+    let mut e = e.clone();
+    e.permute(map);
+    e
+}
+
+/// The expression with each column replaced by the expression at its position.
+pub(super) fn substituted(e: &ScalarExpr, columns: &[ScalarExpr]) -> ScalarExpr {
+    let mut e = e.clone();
+    e.visit_mut_post(&mut |e| {
+        if let ScalarExpr::Column(column) = e {
+            *e = columns[*column].clone();
+        }
+    });
+    e
+}
+
+/// Rewrites an expression over the output of a block as one over its input.
+pub(super) fn over_input(block: &Mfp, e: &ScalarExpr) -> Option<ScalarExpr> {
+    inlined(block, permuted(e, &|column| block.projection[column]))
+}
+
+/// Rewrites an expression over the input and the mapped columns of a block as one over its input.
+/// `None` if that would be too large.
+pub(super) fn inlined(block: &Mfp, mut e: ScalarExpr) -> Option<ScalarExpr> {
+    let mut added = 0;
+    while added <= INLINED_NODES_MAX {
+        if reads_only(&e, &|column| column < block.input_arity) {
+            return Some(e);
+        }
+        e.visit_mut_post(&mut |e| {
+            let mapped = e.as_column().and_then(|c| c.checked_sub(block.input_arity));
+            if let Some(mapped) = mapped.filter(|_| added <= INLINED_NODES_MAX) {
+                *e = block.expressions[mapped].clone();
+                e.visit(&mut |_| added += 1);
+            }
+        });
+    }
+    None
+}
+
+/// The predicates of a block over its input. Those that would be too large are left out.
+pub(super) fn conditions(block: &Mfp) -> Vec<ScalarExpr> {
+    let predicates = block.predicates.iter();
+    let predicates = predicates.filter_map(|(_, predicate)| {
+        let mut predicate = inlined(block, predicate.clone())?;
+        predicate.copy_operands().then_some(predicate)
+    });
+    predicates.flat_map(ScalarExpr::into_conjuncts).collect()
+}

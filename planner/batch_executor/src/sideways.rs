@@ -1,0 +1,245 @@
+//! Sideways information passing: the inputs of a join that have few rows restrict the others.
+//!
+//! Subqueries, groups and remote relations are built last, and only for the keys that the inputs
+//! before them have. A stored relation in between passes the keys on if few of its rows match.
+//!
+//! ```text
+//! Join on c.region = r.id, c.id = s.customer
+//!   Filter name = 'north' (r)        one row
+//!   c                                region IN (3): twenty rows
+//!   s: Reduce by customer (orders)   customer IN (these twenty)
+//! ```
+//!
+//! The join drops all rows with other keys anyway, so its result is the same.
+
+use super::Query;
+use super::access::Stored;
+use super::anti::unarranged;
+use super::expressions::{as_call, conditions, is_constant, over_input, peeled};
+use super::join::Classes;
+use super::keyed::KeyTable;
+use super::pipeline::RowBuffer;
+use super::restriction::{KeyOrigin, Restriction};
+use super::side::{From, Input};
+use plan::mfp::Mfp;
+use plan::mir::{Id, Mir};
+use plan::scalar::ScalarExpr;
+use repr::{ColumnType, RowArena, RowPacker, SqlError, SqlType};
+
+/// An input with more rows restricts nothing.
+pub(super) const KEYS_MAX: usize = 10_000;
+/// The same for the bytes of its keys. They may be sent to another node.
+const KEY_BYTES_MAX: usize = 1 << 20;
+/// A list of `char(n)` values is not hashed, so each row is compared with all of them.
+const PADDED_KEYS_MAX: usize = 64;
+
+/// Two expressions that a join makes equal: over rows that are known, and over those to be restricted.
+pub(super) struct KeyPair {
+    known: ScalarExpr,
+    restricted: ScalarExpr,
+    /// Whether NULL equals NULL.
+    is_null_safe: bool,
+}
+
+impl KeyPair {
+    pub fn new(known: &ScalarExpr, restricted: &ScalarExpr) -> KeyPair {
+        // The test for `char(n)` ignores trailing blanks by itself.
+        let plain = |e: &ScalarExpr| match peeled(e) {
+            ScalarExpr::Call {
+                func,
+                args,
+                ty: SqlType::Char(_),
+            } if func.is("key_canonical") => args[0].clone(),
+            e => e.clone(),
+        };
+        let (known, restricted, is_null_safe) = match (as_call(known), as_call(restricted)) {
+            (Some(("make_record", [known])), Some(("make_record", [restricted]))) => {
+                (known, restricted, true)
+            }
+            _ => (known, restricted, false),
+        };
+        KeyPair {
+            known: plain(known),
+            restricted: plain(restricted),
+            is_null_safe,
+        }
+    }
+}
+
+impl<'q> Query<'q> {
+    /// The inputs of a join, each under its restriction. `None` if one of them has no rows.
+    pub fn inputs(
+        &mut self,
+        plans: &'q [Mir],
+        only: &[Restriction],
+        classes: &Classes<'_>,
+    ) -> Result<Option<Vec<Input<'q>>>, SqlError> {
+        let mut read = Vec::with_capacity(plans.len());
+        for (at, plan) in plans.iter().enumerate() {
+            let input = (!self.is_computed(plan)).then(|| self.input(plan, at, &only[at], classes));
+            read.push(input.transpose()?);
+        }
+        loop {
+            if read.iter().flatten().any(Input::is_empty) {
+                return Ok(None);
+            }
+            let waiting = Vec::from_iter((0..plans.len()).filter(|at| read[*at].is_none()));
+            if waiting.is_empty() {
+                return Ok(Some(read.into_iter().flatten().collect()));
+            }
+            let has_keys = |at: usize| self.key_sources(at, &read, classes).next().is_some();
+            let unrestricted = waiting.iter().filter(|at| !has_keys(**at));
+            let unrestricted: Vec<usize> = unrestricted.copied().collect();
+            if !unrestricted.is_empty() && self.gather_one(&mut read, &unrestricted, classes)? {
+                continue;
+            }
+            let rank = |at: &usize| {
+                let is_filtered = !Mfp::extract_from(&plans[*at]).0.predicates.is_empty();
+                (
+                    unrestricted.contains(at),
+                    only[*at].is_empty(),
+                    !is_filtered,
+                )
+            };
+            let next = waiting.into_iter().min_by_key(rank).expect("one waits");
+            let mut restriction = only[next].clone();
+            restriction.extend(self.keys_for(next, &read, classes));
+            read[next] = Some(self.input(&plans[next], next, &restriction, classes)?);
+        }
+    }
+
+    /// Whether the rows of a plan have to be computed or fetched, so that a restriction saves work.
+    pub fn is_computed(&self, plan: &Mir) -> bool {
+        match unarranged(Mfp::extract_from(unarranged(plan)).1) {
+            Mir::Constant { .. } => false,
+            Mir::Get { id, .. } => match id {
+                Id::Global(id) => self.env.relations.is_remote(*id),
+                Id::Local(id) => self.scope.pending(*id).is_some(),
+            },
+            _ => true,
+        }
+    }
+
+    /// Gathers a stored relation of which few rows are left, and returns whether there was one. It is
+    /// scanned for that only if it can then restrict an input that has no keys yet.
+    fn gather_one(
+        &mut self,
+        read: &mut [Option<Input<'q>>],
+        unrestricted: &[usize],
+        classes: &Classes<'_>,
+    ) -> Result<bool, SqlError> {
+        for at in 0..read.len() {
+            let Some(From::Relation { stored, block, .. }) = read[at].as_ref().map(|of| &of.from)
+            else {
+                continue;
+            };
+            let (stored, keys) = (*stored, self.keys_for(at, read, classes));
+            let block = keys.filter(block.clone());
+            let access = self.access(stored, &conditions(&block))?;
+            let is_tied = |other: &usize| classes.pairs(at, *other).next().is_some();
+            if access.rows <= KEYS_MAX as u64
+                || unrestricted.iter().any(is_tied) && self.keeps_few(stored, &block)?
+            {
+                let rows = self.read_by(stored, access, block)?;
+                let rows = self.gather(&rows)?;
+                let input = read[at].as_mut().expect("it has been read");
+                input.replace(From::Rows(rows));
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn keeps_few(&self, stored: Stored<'q>, block: &Mfp) -> Result<bool, SqlError> {
+        if block.predicates.is_empty() {
+            return Ok(false);
+        }
+        let sample = self.sample_stored(stored.id, block, super::side::SAMPLED_ROWS)?;
+        Ok(sample.rows.is_empty() || sample.of <= KEYS_MAX as f64)
+    }
+
+    /// The inputs with few rows that the join ties to this one.
+    fn key_sources<'r>(
+        &'r self,
+        of: usize,
+        read: &'r [Option<Input<'q>>],
+        classes: &'r Classes<'_>,
+    ) -> impl Iterator<Item = (usize, &'q Mir, &'r RowBuffer)> {
+        read.iter().enumerate().filter_map(move |(at, input)| {
+            let input = input.as_ref()?;
+            let rows = self.inspectable(&input.from)?;
+            let is_source = rows.rows.len() <= KEYS_MAX && classes.pairs(at, of).next().is_some();
+            is_source.then_some((at, input.plan, rows))
+        })
+    }
+
+    fn keys_for(
+        &self,
+        of: usize,
+        read: &[Option<Input<'q>>],
+        classes: &Classes<'_>,
+    ) -> Restriction {
+        let mut only = Restriction::NONE;
+        for (at, plan, rows) in self.key_sources(of, read, classes) {
+            let pairs = classes.pairs(at, of);
+            let pairs = pairs.map(|(known, restricted)| KeyPair::new(&known, &restricted));
+            let (block, base) = Mfp::extract_from(plan);
+            let origin = (base, &self.at_this_time(block));
+            let types = &classes.types[classes.columns[of].clone()];
+            only.extend(self.keys_of(rows, origin, pairs.collect(), types));
+        }
+        only
+    }
+
+    /// Restricts a plan with these column types to the keys of some rows, which have come out of a
+    /// block over `base`.
+    pub fn keys_of(
+        &self,
+        rows: &RowBuffer,
+        (base, block): (&Mir, &Mfp),
+        mut pairs: Vec<KeyPair>,
+        types: &[ColumnType],
+    ) -> Restriction {
+        let is_padded = |pair: &KeyPair| matches!(pair.restricted.typ(types).ty, SqlType::Char(_));
+        pairs.retain(|pair| rows.rows.len() <= PADDED_KEYS_MAX || !is_padded(pair));
+        pairs.retain(|pair| !is_constant(&pair.restricted));
+        let (mut keys, mut packer, mut bytes) = (KeyTable::default(), RowPacker::new(), 0);
+        for row in rows.rows.iter() {
+            let (columns, arena) = (row.unpack(), RowArena::new());
+            let mut can_match = true;
+            packer.clear();
+            for pair in &pairs {
+                // The join raises the error if it needs the row.
+                let Ok(value) = pair.known.eval(self.env.ctx, &columns, &arena) else {
+                    return Restriction::NONE;
+                };
+                can_match &= pair.is_null_safe || !value.is_null();
+                packer.push(value);
+            }
+            if can_match && keys.number(packer.as_row_ref()).1 {
+                bytes += packer.byte_len();
+            }
+            if bytes > KEY_BYTES_MAX {
+                return Restriction::NONE;
+            }
+        }
+        let mut keys: Vec<_> = keys.rows.iter().map(|key| key.to_row()).collect();
+        keys.sort_unstable();
+        let origin = || {
+            let Mir::Get { id, .. } = unarranged(base) else {
+                return None;
+            };
+            let parts = pairs.iter().map(|pair| over_input(block, &pair.known));
+            Some(KeyOrigin {
+                relation: *id,
+                conditions: conditions(block),
+                parts: parts.collect::<Option<_>>()?,
+            })
+        };
+        let parts = pairs.iter().map(|pair| &pair.restricted);
+        let parts = parts.map(|part| (part.clone(), part.typ(types).ty));
+        let mut only = Restriction::NONE;
+        only.push_keys(parts.collect(), keys, origin());
+        only
+    }
+}

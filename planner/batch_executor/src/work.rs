@@ -1,0 +1,116 @@
+//! Counts the rows that a query has handled. The count says when to ask whether the query is to go
+//! on, and lets the query try a method and give it up when it costs more than another would.
+
+use super::{Check, Query};
+use plan::scalar::eval::EvalCtx;
+use repr::{SqlError, SqlState};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// How many rows a pipeline handles between two checks. No attempt is given less work than this.
+pub(super) const CHECK_ROWS: u64 = 1024;
+
+const OUT_OF_WORK: &str = "the query has handled more rows than its attempt may";
+
+/// The error of a query that exceeds [`Limits::work_rows_max`](crate::Limits::work_rows_max).
+pub fn out_of_work() -> SqlError {
+    SqlError::new(SqlState::INTERNAL_ERROR, OUT_OF_WORK)
+}
+
+pub fn is_out_of_work(error: &SqlError) -> bool {
+    error.sqlstate == SqlState::INTERNAL_ERROR && error.message == OUT_OF_WORK
+}
+
+pub(super) struct Work {
+    rows: AtomicU64,
+    /// The count at which the current attempt is given up.
+    rows_max: AtomicU64,
+}
+
+impl Work {
+    pub fn new(rows_max: u64) -> Work {
+        Work {
+            rows: AtomicU64::new(0),
+            rows_max: AtomicU64::new(rows_max),
+        }
+    }
+}
+
+/// What steps need, on whatever thread.
+#[derive(Clone, Copy)]
+pub(super) struct Runner<'q> {
+    pub ctx: &'q EvalCtx,
+    check: Check<'q>,
+    work: &'q Work,
+}
+
+impl<'q> Runner<'q> {
+    pub fn new(ctx: &'q EvalCtx, check: Check<'q>, work: &'q Work) -> Runner<'q> {
+        Runner { ctx, check, work }
+    }
+
+    /// The rows that have been handled so far.
+    pub fn work(&self) -> u64 {
+        self.work.rows.load(Relaxed)
+    }
+
+    /// Counts rows. Fails if the query or the current attempt is not to go on.
+    pub fn spend(&self, rows: u64) -> Result<(), SqlError> {
+        if self.work.rows.fetch_add(rows, Relaxed) + rows > self.work.rows_max.load(Relaxed) {
+            return Err(out_of_work());
+        }
+        (self.check)()
+    }
+
+    pub fn ticks(&self) -> Ticks<'q> {
+        Ticks {
+            runner: *self,
+            rows: 0,
+        }
+    }
+}
+
+/// Counts the rows of one thread, and adds them to the query's work now and then.
+pub(super) struct Ticks<'q> {
+    runner: Runner<'q>,
+    rows: u64,
+}
+
+impl Ticks<'_> {
+    #[inline]
+    pub fn tick(&mut self) -> Result<(), SqlError> {
+        self.rows += 1;
+        if self.rows < CHECK_ROWS {
+            return Ok(());
+        }
+        self.runner.spend(std::mem::take(&mut self.rows))
+    }
+}
+
+impl Drop for Ticks<'_> {
+    fn drop(&mut self) {
+        self.runner.work.rows.fetch_add(self.rows, Relaxed);
+    }
+}
+
+impl Query<'_> {
+    /// The result of an attempt, unless it handles more than about so many rows.
+    ///
+    /// An attempt has no effects, so it can be given up anywhere. If it has also met a real error,
+    /// the method that replaces it meets that error again or does not need those rows.
+    pub fn within_work<T>(
+        &mut self,
+        rows: u64,
+        attempt: impl FnOnce(&mut Self) -> Result<T, SqlError>,
+    ) -> Result<Option<T>, SqlError> {
+        let work = self.runner.work;
+        let rows_max = self.runner.work().saturating_add(rows.max(CHECK_ROWS));
+        let outer = work.rows_max.fetch_min(rows_max, Relaxed);
+        let result = attempt(self);
+        work.rows_max.store(outer, Relaxed);
+        match result {
+            Err(_) if self.runner.work() > rows_max => self.runner.spend(0).map(|()| None),
+            result => result.map(Some),
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! A query with a fitting index reads about as many rows as it returns: from tables and views, on
+//! any node. The reference interpreter, which reads no index and no view, gives the expected rows.
+
+use harness::Sql;
+
+use crate::support::mesh::form;
+use crate::support::node::{Node, all, column, refusal, run};
+use crate::support::wait::{soon, until};
+
+const SETUP: &[&str] = &[
+    "create table customers (id int primary key, name text not null, code char(6), doc jsonb, tags int[])",
+    "create table orders (id int primary key, customer int not null, at timestamp, amount float8, status text)",
+    "insert into customers
+     select i, 'n' || md5(i::text), case when i % 100 > 0 then i::text end,
+            jsonb_build_object('tag', 't' || i, 'k' || i, true), array[i, i + 1]
+     from generate_series(1, 1000) i",
+    "insert into orders
+     select i, i * 7919 % 1000 + 1, timestamp '2026-01-01' + i * interval '1 min',
+            case i when 1 then 'NaN' when 2 then 'Infinity' when 3 then null else i * 1047 % 9973 / 10.0::float8 end,
+            case when i % 100 = 0 then 'open' else 'done' end
+     from generate_series(1, 4000) i",
+    "create index on orders (customer, at)",
+    "create index on orders (at)",
+    "create index on orders (amount)",
+    "create index on orders (id) where status = 'open'",
+    "create index on customers (code)",
+    "create index on customers (upper(name))",
+    "create index on customers using gin (doc)",
+    "create index on customers using gin (tags)",
+    "create materialized view spend as select customer, sum(id) total, count(*) n from orders group by 1",
+    "create index on spend (total)",
+    "create materialized view wide as
+     select o.id, o.customer, o.at, o.amount, c.name from orders o join customers c on c.id = o.customer",
+    "create index on wide (customer, at)",
+    "create index on wide (at)",
+    "create index on wide (name)",
+    "create index on wide (amount)",
+];
+
+/// No query of [`SELECTIVE`] reads more rows. The smallest relation has five times as many.
+const ROWS_READ_MAX: u64 = 200;
+
+const SELECTIVE: &[&str] = &[
+    "select total from spend order by total desc limit 10",
+    "select min(at), max(at) from wide",
+    "select * from wide where id > 700 order by id limit 20",
+    "select id from wide where at between '2026-01-02 10:00' and '2026-01-02 10:30' order by 1",
+    "select id from wide where customer = 7 order by at desc limit 3",
+    "select id from wide where (customer, at) > (7, '2026-01-02') order by customer, at limit 9",
+    "select id from wide where name like 'nab%' order by 1",
+    "select amount from wide order by amount nulls first limit 3",
+    "select amount from wide order by amount desc nulls last limit 3",
+    "select id from wide where amount >= 'Infinity' order by 1",
+    "select id from wide where amount is null",
+    "select id from wide where customer in (3, 5, null) order by 1",
+    "select exists (select from wide where customer > 500)",
+    "select c.name, s.total from customers c join spend s on s.customer = c.id where c.id = 7",
+    "select c.id, s.total from customers c left join spend s on s.customer = c.id
+     where c.id > 300 order by c.id limit 20",
+    "select id from orders where status = 'open' and id > 300 order by id limit 20",
+    "select id from orders where id = 7 or customer = 7 order by 1",
+    "select id from orders where amount < '-Infinity' or amount = 'NaN'",
+    "select id from customers where code is null order by 1",
+    "select id from customers where code between '17 ' and '171' order by 1",
+    "select id from customers where upper(name) like 'NAB%' order by 1",
+    r#"select id from customers where doc @> '{"tag": "t7"}'"#,
+    "select id from customers where doc ? 'k7'",
+    "select id from customers where tags && array[7, 70] order by 1",
+    "select o.id, c.name from orders o join customers c on c.id = o.customer order by o.at desc limit 10",
+    "select id, (select count(*) from orders where customer = c.id) from customers c
+     where id > 300 order by id limit 10",
+    "select id, (select o.id from orders o where o.id <= c.id * 3 order by o.id desc limit 1)
+     from customers c where id between 900 and 910 order by 1",
+];
+
+const UNSELECTIVE: &[&str] = &[
+    "select customer % 3, count(*), sum(id), max(at), avg(id), count(distinct name) from wide group by 1 order by 1",
+    "select count(*), max(id) from wide where id % 7 = 8",
+    "select count(*) from wide w join spend s using (customer) where s.total > w.id * 3",
+    "select id from wide where id % 1000 = 0 order by at desc limit 3",
+    "select customer from spend order by n, customer desc limit 2 offset 5",
+];
+
+/// The rows that the query reads of all its relations.
+async fn rows_read(sql: &Sql, query: &str) -> (u64, String) {
+    let plan = column(sql, &format!("explain analyze {query}")).await;
+    let figures = plan.split("read=").skip(1);
+    let number = |text: &str| text[..text.find(')').expect("the end")].parse::<u64>();
+    let rows: Vec<u64> = figures.map(|text| number(text).expect("rows")).collect();
+    assert!(!rows.is_empty(), "no access path in {plan}");
+    (rows.iter().sum(), plan)
+}
+
+/// Returns the plans of the selective queries.
+async fn check_queries(sql: &Sql) -> String {
+    let (mut plans, mut wasteful) = (String::new(), vec![]);
+    for query in SELECTIVE.iter().chain(UNSELECTIVE) {
+        all(sql, &["set clusterd.execution = 'interpreter'"]).await;
+        let expected = column(sql, query).await;
+        all(sql, &["reset clusterd.execution"]).await;
+        for setting in ["enable_seqscan", "enable_indexscan"] {
+            all(sql, &[&format!("set {setting} = off")]).await;
+            assert_eq!(column(sql, query).await, expected, "{setting}: {query}");
+            all(sql, &[&format!("reset {setting}")]).await;
+        }
+        assert_eq!(column(sql, query).await, expected, "{query}");
+        if SELECTIVE.contains(query) {
+            let (rows, plan) = rows_read(sql, query).await;
+            if rows > ROWS_READ_MAX {
+                wasteful.push(format!("{query}\n{plan}"));
+            }
+            plans += &plan;
+        }
+    }
+    assert!(wasteful.is_empty(), "{}", wasteful.join("\n\n"));
+    plans
+}
+
+#[test]
+fn queries_read_what_they_return() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        all(&sql, SETUP).await;
+        assert!(!check_queries(&sql).await.contains("Fetch"));
+
+        all(&sql, &["set enable_indexscan = off"]).await;
+        let (rows, plan) = rows_read(&sql, "select id from wide where customer = 7").await;
+        assert_eq!(rows, 4000, "{plan}");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn views_on_other_nodes_send_only_the_rows_that_are_needed() {
+    for cluster in ["placement (2)", "placement (2, 3), processes 2"] {
+        run(async {
+            let (mesh, _dir) = form(3).await;
+            let sql = mesh.sql(mesh.place(1).expect("a node")).await;
+            let sql = sql.expect("a session");
+            soon(&sql, &format!("create cluster far ({cluster})"), "").await;
+            all(&sql, &["set cluster = far"]).await;
+            all(&sql, SETUP).await;
+            let by_expression = "explain select from customers where upper(name) like 'NAB%'";
+            let is_built = async || column(&sql, by_expression).await.contains("Fetch");
+            until("the index is built", is_built).await;
+            assert!(check_queries(&sql).await.contains("Fetch public.wide"));
+        });
+    }
+}
+
+#[test]
+fn writes_find_their_rows_by_indexes_and_see_their_own_changes() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        all(&sql, SETUP).await;
+        let delete = r#"delete from customers where doc @> '{"tag": "t7"}'"#;
+        let plan = column(&sql, &format!("explain {delete}")).await;
+        assert!(plan.contains("Search public.customers by customers_doc_idx"), "{plan}");
+        let changes = [
+            "begin",
+            delete,
+            "update customers set tags = '{7}' where id = 500",
+            "update orders set status = 'open' where id = 1",
+            "update orders set status = 'done' where id = 100",
+        ];
+        all(&sql, &changes).await;
+        let tagged = "select id from customers where tags @> '{7}' order by 1";
+        assert_eq!(column(&sql, tagged).await, "6 500");
+        let open = "select id from orders where status = 'open' order by id limit 2";
+        assert_eq!(column(&sql, open).await, "1 200");
+        assert_eq!(column(&sql, "select id from wide where customer = 7").await, "");
+    });
+}
+
+#[test]
+fn the_error_of_a_view_reaches_a_query_that_reads_none_of_its_rows() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (id int primary key, n int); insert into t values (1, 1), (2, 0);
+             create materialized view m as select id, 1 / n as q from t";
+        let sql = node.sql_after(setup).await;
+        for query in [
+            "select * from m where id > 5",
+            "select * from m order by id limit 1",
+            "select * from t join m using (id) where t.n = 9",
+        ] {
+            assert!(refusal(&sql, query).await.starts_with("22012"), "{query}");
+        }
+    });
+}
+
+#[test]
+fn subqueries_run_only_for_the_rows_that_remain() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (id int primary key); insert into t select generate_series(0, 2000)";
+        let sql = node.sql_after(setup).await;
+        let joined = "select * from (select k, (select 1 / k) from (values (0), (1)) a (k)) x
+                      join (values (1)) b (k) using (k)";
+        assert_eq!(column(&sql, joined).await, "1|1");
+        let limited = "select id, (select count(*) from t u where u.id = 2000 / t.id)
+                       from t order by id desc limit 1";
+        assert_eq!(column(&sql, limited).await, "2000|1");
+    });
+}
+
+#[test]
+fn each_round_of_a_recursion_joins_its_own_rows() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (v int); insert into t values (1)";
+        let sql = node.sql_after(setup).await;
+        let query = "with recursive r (n) as (select 1 union select r.n + t.v from r, t where r.n < 5)
+                     select * from r order by 1";
+        assert_eq!(column(&sql, query).await, "1 2 3 4 5");
+    });
+}
