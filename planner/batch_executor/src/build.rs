@@ -196,7 +196,7 @@ impl<'q> Query<'q> {
             });
         }
         let input = self.build(base, only)?;
-        // What comes and goes has no values to fail on.
+        // Rows that cancel out have no values to fail on.
         let input = if block.expressions.is_empty() && block.predicates.is_empty() {
             input
         } else {

@@ -116,10 +116,19 @@ pub(super) fn inlined(block: &Mfp, mut e: ScalarExpr) -> Option<ScalarExpr> {
 
 /// The predicates of a block over its input. Those that would be too large are left out.
 pub(super) fn conditions(block: &Mfp) -> Vec<ScalarExpr> {
-    let predicates = block.predicates.iter();
-    let predicates = predicates.filter_map(|(_, predicate)| {
+    let predicates = predicates(block).flatten();
+    predicates.flat_map(ScalarExpr::into_conjuncts).collect()
+}
+
+/// The same, or `None` if a predicate would be left out.
+pub(super) fn all_conditions(block: &Mfp) -> Option<Vec<ScalarExpr>> {
+    let predicates = predicates(block).collect::<Option<Vec<_>>>()?.into_iter();
+    Some(predicates.flat_map(ScalarExpr::into_conjuncts).collect())
+}
+
+fn predicates(block: &Mfp) -> impl Iterator<Item = Option<ScalarExpr>> {
+    block.predicates.iter().map(|(_, predicate)| {
         let mut predicate = inlined(block, predicate.clone())?;
         predicate.copy_operands().then_some(predicate)
-    });
-    predicates.flat_map(ScalarExpr::into_conjuncts).collect()
+    })
 }

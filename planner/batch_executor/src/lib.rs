@@ -193,6 +193,8 @@ struct Query<'q> {
     /// Somebody wants any rows, but the same ones when they ask again: relations are read in their
     /// order.
     in_order: bool,
+    /// The number of pages that are being computed, one within the other.
+    page_nesting: usize,
     /// Only for EXPLAIN ANALYZE.
     profile: Option<&'q Profile<'q>>,
 }
@@ -206,6 +208,7 @@ impl<'q> Query<'q> {
             scope: Scope::default(),
             working: None,
             in_order,
+            page_nesting: 0,
             profile: None,
         }
     }

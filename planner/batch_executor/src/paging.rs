@@ -20,7 +20,7 @@
 use super::access::Stored;
 use super::anti::unarranged;
 use super::expressions::{
-    conditions, has_padding, is_constant, over_input, reads_only, substituted,
+    can_fail, conditions, has_padding, is_constant, over_input, reads_only, substituted,
 };
 use super::first::{FirstRows, Term};
 use super::join::Classes;
@@ -42,6 +42,8 @@ const GROWTH_IF_EMPTY: u64 = 16;
 const DRIVER_PART_MAX: u64 = 8;
 /// The most terms of the order that a bound has.
 const TERMS_MAX: usize = 4;
+/// Each page computes the inner plans again, so the time is exponential in the nesting of pages.
+const NESTING_MAX: usize = 2;
 /// The most operators that are visited in search of drivers.
 const VISITS_MAX: usize = 64;
 
@@ -70,7 +72,7 @@ impl<'q> DriverSearch<'q> {
         search.found
     }
 
-    fn visit(&mut self, plan: &'q Mir, terms: Vec<ScalarExpr>, scope: &Scope<'q>) {
+    fn visit(&mut self, plan: &'q Mir, mut terms: Vec<ScalarExpr>, scope: &Scope<'q>) {
         self.visits += 1;
         if terms.first().is_none_or(is_constant) || self.visits > VISITS_MAX {
             return;
@@ -78,7 +80,9 @@ impl<'q> DriverSearch<'q> {
         let (block, base) = Mfp::extract_from(plan);
         let base = unarranged(base);
         let below = terms.iter().map_while(|term| over_input(&block, term));
-        let mut below: Vec<ScalarExpr> = below.collect();
+        // The operators above may drop the rows for which a term fails.
+        let mut below: Vec<ScalarExpr> = below.take_while(|term| !can_fail(term)).collect();
+        terms.truncate(below.len());
         let keep_while = |terms: &mut Vec<ScalarExpr>, columns: &dyn Fn(usize) -> bool| {
             terms.truncate(terms.iter().take_while(|e| reads_only(e, columns)).count());
         };
@@ -187,6 +191,9 @@ impl<'q> Query<'q> {
         terms: &[Term],
         wanted: u64,
     ) -> Result<Option<Pipeline<'q>>, SqlError> {
+        if self.page_nesting == NESTING_MAX {
+            return Ok(None);
+        }
         let Some(driver) = self.driver(base, terms)? else {
             return Ok(None);
         };
@@ -206,8 +213,10 @@ impl<'q> Query<'q> {
         };
         let (only, block) = only.below(block.clone());
         let compute = |query: &mut Self, only: &Restriction| {
-            let rows = query.build_over(base, only, block.clone())?;
-            let rows = query.ensure_consolidated(rows)?;
+            query.page_nesting += 1;
+            let rows = query.build_over(base, only, block.clone());
+            query.page_nesting -= 1;
+            let rows = query.ensure_consolidated(rows?)?;
             query.gather(&rows)
         };
         let mut rows = wanted;

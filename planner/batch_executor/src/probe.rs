@@ -29,10 +29,12 @@ use super::{PathChoice, Query};
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::Mir;
 use plan::scalar::ScalarExpr;
-use repr::{ColumnType, RowRef, SqlError};
+use repr::{ColumnType, Row, RowRef, SqlError};
 
 /// A smaller relation is not probed: an index in memory would first have to be sorted.
 const SMALL_ROWS: u64 = 256;
+/// Spans are derived for each outer row, so a larger list of values only filters the rows.
+const LIST_BYTES_MAX: usize = 512;
 
 /// All expressions are over the columns of an outer row followed by those of the relation, except
 /// those of `index` and `first`, which are over the relation's alone.
@@ -140,6 +142,17 @@ impl<'q> Pairing<'q> {
 /// The last one makes values equal that an order tells apart.
 const EQUAL: [&str; 3] = ["eq", "is_not_distinct_from", "bpchareq"];
 const UNEQUAL: [&str; 4] = ["lt", "le", "gt", "ge"];
+
+fn is_long_list(condition: &ScalarExpr) -> bool {
+    let is_comparison = |(name, _)| EQUAL.contains(&name) || UNEQUAL.contains(&name);
+    let mut bytes = 0;
+    condition.visit(&mut |e| {
+        if let ScalarExpr::Literal(Ok(value), _) = e {
+            bytes += size_of::<Row>() + value.as_ref().byte_len();
+        }
+    });
+    bytes > LIST_BYTES_MAX && !as_call(condition).is_some_and(is_comparison)
+}
 
 /// The condition that two members of a class are equal, in a form from which spans follow.
 fn equality(left: &ScalarExpr, right: &ScalarExpr, types: &[ColumnType]) -> ScalarExpr {
@@ -267,7 +280,7 @@ impl<'q> Query<'q> {
                     index: indexes[at].clone(),
                     key,
                     types: pairing.types.clone(),
-                    conditions: all,
+                    conditions: all.into_iter().filter(|e| !is_long_list(e)).collect(),
                     first,
                     then: MfpPlan::with_ctx(pairing.block.clone(), self.env.ctx.clone()),
                 }));

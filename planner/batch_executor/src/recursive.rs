@@ -170,6 +170,7 @@ impl<'q> Query<'q> {
             scope,
             working: None,
             in_order: self.in_order,
+            page_nesting: self.page_nesting,
             // The steps count as the recursion itself.
             profile: None,
         };

@@ -17,7 +17,8 @@
 //! so it raises no error for rows that the plan would not have looked at.
 
 use super::expressions::{
-    can_fail, conditions, has_padding, is_exact, over_input, peeled, reads_only, substituted, test,
+    all_conditions, can_fail, has_padding, is_exact, over_input, peeled, reads_only, substituted,
+    test,
 };
 use super::first::Term;
 use plan::mfp::Mfp;
@@ -197,10 +198,7 @@ impl Restriction {
             if origin.relation != *id || !operands.zip(&origin.parts).all(is_same) {
                 return None;
             }
-            let own = conditions(block);
-            if own.len() != block.predicates.len() {
-                return None;
-            }
+            let own = all_conditions(block)?;
             let others = own.iter().filter(|e| !origin.conditions.contains(e));
             let others = others.map(|e| over_parts(e, &origin.parts));
             let outputs = (0..block.output_arity()).map(ScalarExpr::Column);

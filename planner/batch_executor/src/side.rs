@@ -309,7 +309,7 @@ impl<'q> Query<'q> {
         self.env.relations.sample(id, size, &mut |row, _| {
             seen += 1;
             packer.clear();
-            // Whoever reads all rows meets the error again.
+            // The read of all rows meets the error again.
             if matches!(
                 block.evaluate_into(row, &mut scratch, &mut packer),
                 Ok(true)

@@ -20,6 +20,7 @@ use super::join::Classes;
 use super::keyed::KeyTable;
 use super::pipeline::RowBuffer;
 use super::restriction::{KeyOrigin, Restriction};
+use super::scope::Scope;
 use super::side::{From, Input};
 use plan::mfp::Mfp;
 use plan::mir::{Id, Mir};
@@ -32,6 +33,8 @@ pub(super) const KEYS_MAX: usize = 10_000;
 const KEY_BYTES_MAX: usize = 1 << 20;
 /// A list of `char(n)` values is not hashed, so each row is compared with all of them.
 const PADDED_KEYS_MAX: usize = 64;
+/// How deep [`has_bounded_rows`] looks: an aggregate without GROUP BY is two unions around a reduction.
+const BOUND_DEPTH_MAX: usize = 6;
 
 /// Two expressions that a join makes equal: over rows that are known, and over those to be restricted.
 pub(super) struct KeyPair {
@@ -66,6 +69,29 @@ impl KeyPair {
     }
 }
 
+/// Whether the plan is a LIMIT, or an aggregate without GROUP BY. Keys save no work there, but its few
+/// rows restrict the other inputs, so it is computed first.
+fn has_bounded_rows(plan: &Mir, scope: &Scope<'_>, depth: usize) -> bool {
+    let Some(depth) = depth.checked_sub(1) else {
+        return false;
+    };
+    match unarranged(Mfp::extract_from(unarranged(plan)).1) {
+        Mir::Constant { rows, .. } => rows.as_ref().is_ok_and(|rows| rows.len() <= 1),
+        Mir::Reduce { group_key, .. } => group_key.is_empty(),
+        Mir::TopK {
+            group_key, limit, ..
+        } => group_key.is_empty() && limit.is_some(),
+        Mir::Get {
+            id: Id::Local(id), ..
+        } => {
+            (scope.pending(*id)).is_some_and(|(value, outer)| has_bounded_rows(value, outer, depth))
+        }
+        Mir::Negate { input } => has_bounded_rows(input, scope, depth),
+        Mir::Union { inputs } => inputs.iter().all(|of| has_bounded_rows(of, scope, depth)),
+        _ => false,
+    }
+}
+
 impl<'q> Query<'q> {
     /// The inputs of a join, each under its restriction. `None` if one of them has no rows.
     pub fn inputs(
@@ -86,6 +112,12 @@ impl<'q> Query<'q> {
             let waiting = Vec::from_iter((0..plans.len()).filter(|at| read[*at].is_none()));
             if waiting.is_empty() {
                 return Ok(Some(read.into_iter().flatten().collect()));
+            }
+            let is_bounded =
+                |at: &&usize| has_bounded_rows(&plans[**at], &self.scope, BOUND_DEPTH_MAX);
+            if let Some(&next) = waiting.iter().find(is_bounded) {
+                read[next] = Some(self.input(&plans[next], next, &only[next], classes)?);
+                continue;
             }
             let has_keys = |at: usize| self.key_sources(at, &read, classes).next().is_some();
             let unrestricted = waiting.iter().filter(|at| !has_keys(**at));

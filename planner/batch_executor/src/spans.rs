@@ -127,6 +127,9 @@ impl Span {
     }
 }
 
+/// A condition is left out if combining it with the others would copy more intervals.
+const COPIED_INTERVALS_MAX: usize = 1 << 16;
+
 /// A set of values for each part of a key; `None` allows any value.
 type Region<'a> = Vec<Option<ValueSet<'a>>>;
 
@@ -163,7 +166,9 @@ impl<'k> SpanFinder<'k> {
         };
         let narrows = |region: &Region<'_>| region[0].as_ref().is_some_and(ValueSet::narrows);
         let mut spans = vec![];
-        regions.iter().for_each(|of| push_spans(of, &mut spans));
+        for region in &regions {
+            push_spans(region, COMBINATIONS_MAX / regions.len(), &mut spans);
+        }
         if regions.len() > 1 {
             spans.sort_by(|l, r| l.start.compare(&r.start));
             spans.dedup_by(|next, kept| {
@@ -190,8 +195,9 @@ impl<'k> SpanFinder<'k> {
         let each = conditions.iter();
         let each = each.filter_map(|condition| self.regions(condition, outer, arena));
         each.reduce(|left, right| {
-            if left.len().min(right.len()) > 1 && left.len() * right.len() > COMBINATIONS_MAX {
-                return left;
+            if are_too_many_to_intersect(&left, &right) {
+                let has_first_part = left.iter().all(|region| region[0].is_some());
+                return if has_first_part { left } else { right };
             }
             let pairs = left.iter().flat_map(|l| right.iter().map(move |r| (l, r)));
             pairs.filter_map(|(l, r)| intersect(l, r)).collect()
@@ -259,6 +265,18 @@ pub(super) fn implies(
         || matches!(as_call(wanted), Some(("or", arms)) if arms.iter().any(|arm| implies(conditions, arm, types)))
 }
 
+/// Each region of one side is paired with each of the other, and every pair copies their values.
+fn are_too_many_to_intersect(left: &[Region<'_>], right: &[Region<'_>]) -> bool {
+    let intervals = |regions: &[Region<'_>]| -> usize {
+        let sets = regions.iter().flatten().flatten();
+        sets.map(|set| set.intervals().len()).sum()
+    };
+    let (of_left, of_right) = (intervals(left), intervals(right));
+    let copies = of_left * right.len() + of_right * left.len();
+    left.len().min(right.len()) > 1 && left.len() * right.len() > COMBINATIONS_MAX
+        || copies > COPIED_INTERVALS_MAX.max(of_left + of_right)
+}
+
 fn intersect<'a>(left: &Region<'a>, right: &Region<'a>) -> Option<Region<'a>> {
     let part = |pair: (&Option<ValueSet<'a>>, &Option<ValueSet<'a>>)| match pair {
         (Some(left), Some(right)) => {
@@ -271,11 +289,11 @@ fn intersect<'a>(left: &Region<'a>, right: &Region<'a>) -> Option<Region<'a>> {
 }
 
 /// Appends the spans of a region, in ascending order.
-fn push_spans(region: &Region<'_>, spans: &mut Vec<Span>) {
+fn push_spans(region: &Region<'_>, combinations_max: usize, spans: &mut Vec<Span>) {
     let mut prefixes: Vec<Vec<Datum<'_>>> = vec![vec![]];
     for values in region.iter().map_while(Option::as_ref) {
         let intervals = values.intervals();
-        if prefixes.len() > 1 && intervals.len() > 1.max(COMBINATIONS_MAX / prefixes.len()) {
+        if prefixes.len() > 1 && intervals.len() > 1.max(combinations_max / prefixes.len()) {
             break;
         }
         let pairs = prefixes.iter();

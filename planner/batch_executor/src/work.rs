@@ -36,7 +36,7 @@ impl Work {
     }
 }
 
-/// What steps need, on whatever thread.
+/// The context of a pipeline's steps, on any thread.
 #[derive(Clone, Copy)]
 pub(super) struct Runner<'q> {
     pub ctx: &'q EvalCtx,

@@ -4,7 +4,6 @@
 pub mod catalog;
 pub mod extract;
 pub mod footprint;
-pub mod inputs;
 pub mod lookup;
 
 use repr::{Row, SqlType};

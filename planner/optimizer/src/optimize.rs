@@ -9,6 +9,7 @@
 pub mod bind;
 pub mod dataflow;
 pub mod explain;
+mod inputs;
 pub mod known_plan_bugs;
 pub mod select;
 pub mod shared_indexes;
@@ -19,12 +20,12 @@ pub use crate::access::catalog::{
     TableIndexDef,
 };
 pub use crate::access::footprint::Footprint;
-pub use crate::access::inputs::{QueryInput, QueryInputs};
 pub use crate::access::lookup::{KeyColumn, KeyExpr, LookupKeys, key_datum};
 pub use crate::transform::Zone;
 pub use bind::{BoundPath, BoundSelect, bind_block, bind_dataflow_settings, bind_mir, reads_time};
 pub use dataflow::{DataflowExec, ExportSpec, optimize_dataflow};
 pub use explain::{Notes, explain_annotated, explain_optimized, explain_physical};
+pub use inputs::{QueryInput, QueryInputs};
 pub use known_plan_bugs::mistake_of;
 pub use select::{
     Execution, SelectExec, SelectOptions, SelectPath, looks_into_catalog, optimize_select,

@@ -211,6 +211,8 @@ fn a_query_that_runs_when_its_node_is_left_alone_ends_as_soon_as_a_new_one() {
         let alone = (leader.expect("a leader of the cluster") + 1) % 3;
         let sql = mesh.sql(alone).await.expect("a session");
         soon(&sql, "select sum(k) from m", "3").await;
+        // A replica on this node would otherwise answer without the leader.
+        soon(&sql, "set clusterd.execution = 'dataflow'", "").await;
         let read_points = || mesh.metric(alone, "clusterd_read_point_batch_size_count");
         let before = read_points();
         let cut = async {

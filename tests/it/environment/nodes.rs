@@ -256,7 +256,7 @@ fn explain_timestamp_tells_who_would_answer_and_when() {
         }
 
         let table = explain("select * from t").await;
-        assert_eq!(value(&table, "served by"), "scan of the gateway's storage");
+        assert_eq!(value(&table, "served by"), "the gateway's storage");
         let past = explain(&format!("select * from t as of {ts}")).await;
         assert_eq!(value(&past, "how it was determined"), "AS OF");
         assert_eq!(number(value(&past, "query timestamp")), ts);

@@ -13,7 +13,7 @@ const SETUP: &[&str] = &[
     "insert into customers
      select i, 'n' || md5(i::text), case when i % 100 > 0 then i::text end,
             jsonb_build_object('tag', 't' || i, 'k' || i, true), array[i, i + 1]
-     from generate_series(1, 1000) i",
+     from generate_series(1, 1200) i",
     "insert into orders
      select i, i * 7919 % 1000 + 1, timestamp '2026-01-01' + i * interval '1 min',
             case i when 1 then 'NaN' when 2 then 'Infinity' when 3 then null else i * 1047 % 9973 / 10.0::float8 end,
@@ -37,7 +37,7 @@ const SETUP: &[&str] = &[
     "create index on wide (amount)",
 ];
 
-/// No query of [`SELECTIVE`] reads more rows. The smallest relation has five times as many.
+/// No query of [`SELECTIVE`] reads more rows. The smallest relation has six times as many.
 const ROWS_READ_MAX: u64 = 200;
 
 const SELECTIVE: &[&str] = &[
@@ -91,8 +91,24 @@ async fn rows_read(sql: &Sql, query: &str) -> (u64, String) {
     (rows.iter().sum(), plan)
 }
 
+/// Queries do not wait for an arrangement if they have another way.
+async fn until_indexes_are_built(sql: &Sql) {
+    for (rows, index) in [
+        ("customers where upper(name) < 'A'", "customers_upper_idx"),
+        ("spend where total < 0", "spend_total_idx"),
+        ("wide where customer < 0", "wide_customer_at_idx"),
+        ("wide where at < '2000-01-01'", "wide_at_idx"),
+        ("wide where name < 'a'", "wide_name_idx"),
+        ("wide where amount < 0", "wide_amount_idx"),
+    ] {
+        let explain = format!("explain select * from {rows}");
+        until(index, async || column(sql, &explain).await.contains(index)).await;
+    }
+}
+
 /// Returns the plans of the selective queries.
 async fn check_queries(sql: &Sql) -> String {
+    until_indexes_are_built(sql).await;
     let (mut plans, mut wasteful) = (String::new(), vec![]);
     for query in SELECTIVE.iter().chain(UNSELECTIVE) {
         all(sql, &["set clusterd.execution = 'interpreter'"]).await;
@@ -141,9 +157,6 @@ fn views_on_other_nodes_send_only_the_rows_that_are_needed() {
             soon(&sql, &format!("create cluster far ({cluster})"), "").await;
             all(&sql, &["set cluster = far"]).await;
             all(&sql, SETUP).await;
-            let by_expression = "explain select from customers where upper(name) like 'NAB%'";
-            let is_built = async || column(&sql, by_expression).await.contains("Fetch");
-            until("the index is built", is_built).await;
             assert!(check_queries(&sql).await.contains("Fetch public.wide"));
         });
     }
@@ -157,7 +170,10 @@ fn writes_find_their_rows_by_indexes_and_see_their_own_changes() {
         all(&sql, SETUP).await;
         let delete = r#"delete from customers where doc @> '{"tag": "t7"}'"#;
         let plan = column(&sql, &format!("explain {delete}")).await;
-        assert!(plan.contains("Search public.customers by customers_doc_idx"), "{plan}");
+        assert!(
+            plan.contains("Search public.customers by customers_doc_idx"),
+            "{plan}"
+        );
         let changes = [
             "begin",
             delete,
@@ -170,7 +186,10 @@ fn writes_find_their_rows_by_indexes_and_see_their_own_changes() {
         assert_eq!(column(&sql, tagged).await, "6 500");
         let open = "select id from orders where status = 'open' order by id limit 2";
         assert_eq!(column(&sql, open).await, "1 200");
-        assert_eq!(column(&sql, "select id from wide where customer = 7").await, "");
+        assert_eq!(
+            column(&sql, "select id from wide where customer = 7").await,
+            ""
+        );
     });
 }
 
@@ -178,7 +197,8 @@ fn writes_find_their_rows_by_indexes_and_see_their_own_changes() {
 fn the_error_of_a_view_reaches_a_query_that_reads_none_of_its_rows() {
     run(async {
         let node = Node::start();
-        let setup = "create table t (id int primary key, n int); insert into t values (1, 1), (2, 0);
+        let setup =
+            "create table t (id int primary key, n int); insert into t values (1, 1), (2, 0);
              create materialized view m as select id, 1 / n as q from t";
         let sql = node.sql_after(setup).await;
         for query in [
@@ -195,10 +215,12 @@ fn the_error_of_a_view_reaches_a_query_that_reads_none_of_its_rows() {
 fn subqueries_run_only_for_the_rows_that_remain() {
     run(async {
         let node = Node::start();
-        let setup = "create table t (id int primary key); insert into t select generate_series(0, 2000)";
+        let setup =
+            "create table t (id int primary key); insert into t select generate_series(0, 2000)";
         let sql = node.sql_after(setup).await;
-        let joined = "select * from (select k, (select 1 / k) from (values (0), (1)) a (k)) x
-                      join (values (1)) b (k) using (k)";
+        let joined =
+            "select * from (select id, (select count(*) from t u where u.id = 1 / t.id) from t) x
+                      join (select min(id) + 1 from t) b (id) using (id)";
         assert_eq!(column(&sql, joined).await, "1|1");
         let limited = "select id, (select count(*) from t u where u.id = 2000 / t.id)
                        from t order by id desc limit 1";
@@ -212,8 +234,67 @@ fn each_round_of_a_recursion_joins_its_own_rows() {
         let node = Node::start();
         let setup = "create table t (v int); insert into t values (1)";
         let sql = node.sql_after(setup).await;
-        let query = "with recursive r (n) as (select 1 union select r.n + t.v from r, t where r.n < 5)
+        let query =
+            "with recursive r (n) as (select 1 union select r.n + t.v from r, t where r.n < 5)
                      select * from r order by 1";
         assert_eq!(column(&sql, query).await, "1 2 3 4 5");
+    });
+}
+
+#[test]
+fn a_page_evaluates_no_expression_for_rows_that_a_join_drops() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table a (id int primary key, s text); create table b (id int primary key);
+             insert into a select g, case when g % 50 = 0 then 'hidden' else g::text end from generate_series(1, 600) g;
+             insert into b select g from generate_series(1, 600) g where g % 50 > 0";
+        let sql = node.sql_after(setup).await;
+        let from = "from a join b using (id) left join b c on c.id = a.id + 1";
+        for (query, expected) in [
+            (
+                format!("select max(s::int) {from} where c.id is null"),
+                "599",
+            ),
+            (
+                format!("select a.id {from} order by s::int desc limit 2"),
+                "599 598",
+            ),
+            (
+                format!("select count(n) from (select s::int n, c.id {from} limit 2) x"),
+                "2",
+            ),
+        ] {
+            assert_eq!(column(&sql, &query).await, expected, "{query}");
+        }
+    });
+}
+
+#[test]
+fn long_lists_and_nested_limits_take_no_product_of_their_sizes() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (a int, b int, c int); create index on t (a, b, c);
+             insert into t select g, g, g from generate_series(1, 600) g; set statement_timeout = '20s'";
+        let sql = node.sql_after(setup).await;
+        let list = |count, item: fn(u32) -> String| Vec::from_iter((1..=count).map(item)).join(",");
+        let (pairs, values) = (
+            list(300, |i| format!("({i},{i})")),
+            list(100_000, |i| i.to_string()),
+        );
+        let listed = format!(
+            "select count(*) from t where (a, b) in ({pairs}) and c = any('{{{values}}}'::int[])"
+        );
+        assert_eq!(column(&sql, &listed).await, "300");
+
+        let probed = format!(
+            "select sum(m) from (select t.c, max(u.b) m from t join t u on u.a = t.c
+             where u.b = any('{{{values}}}'::int[]) group by 1) x"
+        );
+        assert_eq!(column(&sql, &probed).await, "180300");
+
+        let nested = (0..16).fold("select a from t".to_owned(), |inner, _| {
+            format!("select t.a from t join ({inner}) s on t.b % 50 = s.a % 50 and t.a <= s.a order by 1 limit 3")
+        });
+        assert_eq!(column(&sql, &nested).await, "1 1 1");
     });
 }

@@ -257,7 +257,8 @@ fn every_node_reports_the_skew_of_a_replica_on_another() {
             );
             assert_eq!(column(sql, &by_worker).await, "0 500");
 
-            all(sql, &["set cluster = two"]).await;
+            let in_cluster = ["set cluster = two", "set clusterd.execution = 'dataflow'"];
+            all(sql, &in_cluster).await;
             let query = "explain analyze select v % 10, count(*) from m group by 1";
             let plan = lines(sql, query).await;
             assert_eq!(figure(&plan, "GetArrangement", "(rows="), 500.0);

@@ -7,7 +7,7 @@ use plan::ScalarExpr;
 use repr::GlobalId;
 use table_engine::table::TableIndex;
 
-/// What has the entries of an index.
+/// The place of the entries of an index.
 pub(super) enum IndexSource<'p> {
     Table {
         /// The constraint or the index.

@@ -9,7 +9,7 @@ use session::Attempt;
 use session::statement::output::{CHECK_BYTES, result_too_large};
 use session::transaction::row_access::{CoveredBy, RowAccess};
 
-/// What a row of the answer takes beyond its bytes.
+/// The memory that a row of the answer takes beyond its bytes.
 const ROW_BYTES: u64 = 32;
 
 /// The rows with these keys of a key space, after a block.

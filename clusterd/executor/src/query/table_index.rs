@@ -11,7 +11,7 @@ use std::sync::OnceLock;
 use table_engine::shard::Shard;
 use table_engine::table::{self, IndexReader, Table, TableIndex};
 
-/// What the readers of a query's tables share.
+/// The state that the readers of a query's tables share.
 #[derive(Clone, Copy)]
 pub(super) struct TableReads<'a> {
     pub ts: Timestamp,

@@ -25,7 +25,7 @@ use tokio::sync::oneshot;
 /// How long a peek may delay the other tasks of its thread.
 const INLINE_MAX: Duration = Duration::from_micros(250);
 
-/// What is to be evaluated.
+/// A peek with the rows that it reads.
 struct Evaluation {
     snapshot: Snapshot,
     peek: Peek,

@@ -2,9 +2,9 @@
 //! plan.
 //!
 //! Literals are replaced by typed parameters where this cannot change the meaning of the statement:
-//! after a comparison operator or BETWEEN, in the tuples of `INSERT ... VALUES`, and where UPDATE
-//! adds or subtracts them. All others remain part of the key. Statements with comments, parameters
-//! or other forms of strings are not cached.
+//! after a comparison operator, LIKE, `@>` or BETWEEN, in the tuples of `INSERT ... VALUES`, and
+//! where UPDATE adds or subtracts them. All others remain part of the key. Statements with comments,
+//! parameters or other forms of strings are not cached.
 
 use crate::statement::prepared::Prepared;
 use parking_lot::RwLock;
@@ -195,7 +195,8 @@ impl<'a> Lifter<'a> {
         let Some(literal) = literal.filter(|_| !is_attached) else {
             return;
         };
-        let compared = matches!(previous.text, "=" | "<" | ">" | "<=" | ">=" | "<>" | "!=");
+        let compared = matches!(previous.text, "=" | "<" | ">" | "<=" | ">=" | "<>" | "!=")
+            || current.kind == Kind::String && previous.is_any(&["like", "@>"]);
         // A word after the literal must not change its meaning, as in `5 second` or `'x' collate`.
         let ends = matches!(next.text, "" | ";" | ")" | ",") || is_clause_word(next.text);
         let in_tuple =
@@ -274,6 +275,17 @@ mod tests {
             (
                 "update t set v = v + $1 where k between $2 and $3 and v = k + 1".into(),
                 3
+            )
+        );
+    }
+
+    #[test]
+    fn patterns_and_contained_values_are_lifted() {
+        assert_eq!(
+            lifted("select from t where s like 'a%' and j @> '{}' and s like 'b' escape '!'"),
+            (
+                "select from t where s like $1 and j @> $2 and s like 'b' escape '!'".into(),
+                2
             )
         );
     }

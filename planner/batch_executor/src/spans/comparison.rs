@@ -85,6 +85,9 @@ impl<'k> KeyPart<'k> {
         if self.is(condition) {
             return exactly(ValueSet::point(Datum::TRUE));
         }
+        if matches!(condition.as_literal(), Some(value) if value != Datum::TRUE) {
+            return exactly(ValueSet::default());
+        }
         let ScalarExpr::Call { func, args, .. } = condition else {
             return None;
         };

@@ -4,10 +4,10 @@
 //! A point lookup shares the plan's map-filter-project block and allocates only its keys.
 
 use crate::access::Params;
-use crate::access::inputs::QueryInputs;
 use crate::access::lookup::LookupKeys;
 use crate::lower_lir::late_lookup;
 use crate::lower_lir::sources::children_mut;
+use crate::optimize::inputs::QueryInputs;
 use crate::optimize::select::{SelectExec, SelectPath};
 use plan::lir::{Dataflow, JoinPlan, Node};
 use plan::scalar::EvalCtx;

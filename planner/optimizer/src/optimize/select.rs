@@ -25,11 +25,11 @@
 use crate::access::catalog::{Arrangement, OptimizerCatalog, StoredRelation};
 use crate::access::extract::{KeyForm, lookup_keys};
 use crate::access::footprint::Footprint;
-use crate::access::inputs::{QueryInputs, query_inputs};
 use crate::access::lookup::LookupKeys;
 use crate::lower_lir::to_mfp;
 use crate::mir_mfp::MirMfp;
 use crate::optimize::dataflow::{ExportSpec, build};
+use crate::optimize::inputs::{QueryInputs, query_inputs};
 use crate::transform::inline_views::{KeepViews, expanded_size, inline_views};
 use crate::transform::pipeline::optimize_while;
 use plan::guard::without_panic;

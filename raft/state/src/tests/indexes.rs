@@ -184,7 +184,11 @@ fn flushes_loads_and_own_writes_keep_the_trees() {
         assert_eq!(read(state, state.last_ts()), [vec![3], vec![3, 7, 11]]);
         let shard = state.shard(TAGGED).unwrap();
         assert_eq!(shard.forest().keys(), state.wanted_trees(shard));
-        assert!(!shard.table().has_order(&[0], state.last_ts()));
+        assert!(
+            !shard
+                .table()
+                .has_index(&TableIndex::ordered_by(&[0]), state.last_ts())
+        );
     }
 
     let mut own = txn(token(4, 1, 0));

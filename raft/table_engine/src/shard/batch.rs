@@ -1,6 +1,8 @@
 //! Batches: immutable sets of updates, sorted by row and time.
 
 use std::cmp::Ordering;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use repr::{Diff, RowRef, Timestamp};
@@ -61,6 +63,8 @@ struct Contents {
     prepared: Mutex<Vec<(KeySpace, LazyIndex)>>,
     orders: IndexCache<Order>,
     postings: IndexCache<Postings>,
+    /// Deleted rows that scans in the order of an index have passed over, on this node.
+    skipped: AtomicUsize,
     /// Rows whose count in this batch is negative at some time, because the batch deletes copies
     /// that are in other batches.
     falls: OnceLock<Box<[u32]>>,
@@ -145,6 +149,14 @@ impl Batch {
 
     pub(super) fn orders(&self) -> &IndexCache<Order> {
         &self.contents.orders
+    }
+
+    pub(super) fn skipped(&self) -> usize {
+        self.contents.skipped.load(Relaxed)
+    }
+
+    pub(super) fn add_skipped(&self, rows: usize) {
+        self.contents.skipped.fetch_add(rows, Relaxed);
     }
 
     pub(super) fn postings(&self) -> &IndexCache<Postings> {
@@ -552,6 +564,7 @@ impl BatchBuilder {
             prepared: Mutex::default(),
             orders: IndexCache::default(),
             postings: IndexCache::default(),
+            skipped: AtomicUsize::new(0),
             falls: OnceLock::new(),
         };
         let mut batch = Batch {

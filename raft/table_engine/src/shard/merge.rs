@@ -195,7 +195,8 @@ impl Shard {
             .or_else(|| self.full_tier())
             .or_else(|| self.crowded())
             .or_else(|| self.worn(since))
-            .or_else(|| self.cancelled(since))?;
+            .or_else(|| self.cancelled(since))
+            .or_else(|| self.skipped(since))?;
         assert!(!range.is_empty(), "a merge has at least one input");
         Some(MergeJob {
             staged_by: None,
@@ -310,6 +311,18 @@ impl Shard {
         (count > 1 && !half_is_left).then(|| self.frozen()..self.frozen() + count)
     }
 
+    /// The batches whose history no one can read, once scans have passed over as many deleted rows as
+    /// the batches have updates. The merge then costs about what those scans have wasted. This
+    /// happens to a queue, whose oldest rows are deleted and whose first row is read.
+    fn skipped(&self, since: Timestamp) -> Option<std::ops::Range<usize>> {
+        let is_old = |batch: &&Arc<Batch>| batch.time_max() <= since;
+        let old = self.mergeable().iter().take_while(is_old);
+        let skipped: usize = old.clone().map(|batch| batch.skipped()).sum();
+        let updates: usize = old.clone().map(|batch| batch.updates()).sum();
+        let has_deletions = old.clone().any(|batch| !batch.only_adds());
+        (has_deletions && skipped >= updates).then(|| self.frozen()..self.frozen() + old.count())
+    }
+
     /// Replaces the inputs of a merge with its result. Returns false if the inputs no longer exist.
     /// If the result is small, it is merged with the newest batches: without another write, nothing
     /// else would notice that they cancel out.
@@ -333,9 +346,12 @@ impl Shard {
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Bound::Unbounded;
+
     use repr::{Datum, Diff, Row};
 
     use super::*;
+    use crate::shard::TreeKey;
 
     const WIDE_TIER_BATCHES: usize = Thresholds::SMALL.wide_tier_batches;
 
@@ -393,6 +409,33 @@ mod tests {
             (merged.rows(), copies),
             (16, 17 * WIDE_TIER_BATCHES as Diff)
         );
+    }
+
+    #[test]
+    fn deleted_rows_are_merged_away_once_scans_keep_passing_them() {
+        let row = |i| Row::pack_slice(&[Datum::Int32(i)]);
+        let mut queue = shard();
+        push(&mut queue, (0..1000).map(|i| (row(i), 1)).collect());
+        push(&mut queue, (0..100).map(|i| (row(i), -1)).collect());
+        let read_first = |queue: &Shard| {
+            let key = TreeKey::ordered_by(&[0], &queue.layout);
+            let (ordered, mut first) = (queue.ordered(&key, 1, &|| true).unwrap(), None);
+            ordered.scan(&(Unbounded, Unbounded), false, &|| true, |row, _| {
+                first = Some(row.to_row());
+                false
+            });
+            assert_eq!(first, Some(row(100)));
+        };
+        for _ in 0..11 {
+            assert_eq!(next_inputs(&queue), 0);
+            read_first(&queue);
+        }
+        assert!(queue.install(&queue.merge_job(1).unwrap().run()));
+        read_first(&queue);
+        let [merged] = &queue.batches[..] else {
+            panic!("{} batches", queue.batches.len());
+        };
+        assert_eq!((merged.rows(), merged.skipped()), (900, 0));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! sorts the row numbers, which the batch then [keeps](super::index_cache). The order of a partial
 //! index has only the rows that pass its filter. All updates of a row pass or fail together.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -290,6 +291,9 @@ impl Shard {
     }
 }
 
+/// A scan that passes fewer deleted rows does not count them: they cost less than the shared counter.
+const SKIPPED_MIN: usize = 16;
+
 /// Rows of a batch that an estimate looks at.
 const SAMPLED_ROWS: usize = 64;
 
@@ -322,6 +326,21 @@ impl Ordered {
         range: &Range<'_>,
         backwards: bool,
         go_on: KeepRunning<'_>,
+        see: impl FnMut(RowRef<'_>, Diff) -> bool,
+    ) {
+        let skipped = Cell::new(0);
+        self.merge_runs(range, backwards, go_on, &skipped, see);
+        if skipped.get() >= SKIPPED_MIN {
+            self.runs[0].batch.add_skipped(skipped.get());
+        }
+    }
+
+    fn merge_runs(
+        &self,
+        range: &Range<'_>,
+        backwards: bool,
+        go_on: KeepRunning<'_>,
+        skipped: &Cell<usize>,
         mut see: impl FnMut(RowRef<'_>, Diff) -> bool,
     ) {
         let next = |places: &std::ops::Range<usize>| {
@@ -342,6 +361,7 @@ impl Ordered {
         let pass_invisible = |run: &Run, places: &mut std::ops::Range<usize>| {
             while places.start < places.end && !self.is_visible(run, next(places)) {
                 pass(places);
+                skipped.update(|rows| rows + 1);
             }
         };
         let bounds = bounds(range);
@@ -381,7 +401,9 @@ impl Ordered {
                 }
             }
             left.retain(|(_, places)| places.start < places.end);
-            if count != 0 && !see(self.layout.whole(row, &mut buffer), count) {
+            if count == 0 {
+                skipped.update(|rows| rows + 1);
+            } else if !see(self.layout.whole(row, &mut buffer), count) {
                 return;
             }
         }

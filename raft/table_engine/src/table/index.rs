@@ -44,16 +44,6 @@ fn other_kind() -> SqlError {
 }
 
 impl Table<'_> {
-    /// [`Table::has_index`] for all rows in the order of these columns.
-    pub fn has_order(self, columns: &[usize], ts: Timestamp) -> bool {
-        self.has_index(&TableIndex::ordered_by(columns), ts)
-    }
-
-    /// [`Table::unindexed_rows`] for all rows in the order of these columns.
-    pub fn unsorted_rows(self, columns: &[usize]) -> usize {
-        self.unindexed_rows(&TableIndex::ordered_by(columns))
-    }
-
     /// [`Table::index`] for all rows in the order of these columns.
     pub fn ordered(
         self,
