@@ -347,7 +347,7 @@ impl<'q> Query<'q> {
             });
             let own: Vec<ScalarExpr> = own.collect();
             if !own.is_empty() {
-                let from = self.from_stored(input.plan, *stored, block.clone().filter(own))?;
+                let from = self.stored_input(input.plan, *stored, block.clone().filter(own))?;
                 input.replace(from);
             }
         }

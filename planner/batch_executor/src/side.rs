@@ -253,7 +253,7 @@ impl<'q> Query<'q> {
     fn from(&mut self, plan: &'q Mir, only: &Restriction) -> Result<From<'q>, SqlError> {
         let (block, base) = Mfp::extract_from(plan);
         if let Some(stored) = Stored::of(base) {
-            return self.from_stored(plan, stored, only.filter(self.at_this_time(block)));
+            return self.stored_input(plan, stored, only.filter(self.at_this_time(block)));
         }
         let rows = self.build(plan, only)?;
         let rows = self.ensure_consolidated(rows)?;
@@ -261,7 +261,7 @@ impl<'q> Query<'q> {
     }
 
     /// `plan` is the input that reads the relation.
-    pub fn from_stored(
+    pub fn stored_input(
         &mut self,
         plan: &'q Mir,
         stored: Stored<'q>,
