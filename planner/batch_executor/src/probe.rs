@@ -24,6 +24,7 @@ use super::pipeline::{Pipeline, Step};
 use super::relations::{Index, IndexKind, Next, OpenIndex, OpenedIndex};
 use super::restriction::Restriction;
 use super::spans::{OuterRow, SpanFinder};
+use super::spill::spool::Materialized;
 use super::work::Runner;
 use super::{PathChoice, Query};
 use plan::mfp::{Mfp, MfpPlan};
@@ -33,6 +34,8 @@ use repr::{ColumnType, Row, RowRef, SqlError};
 
 /// A smaller relation is not probed: an index in memory would first have to be sorted.
 const SMALL_ROWS: u64 = 256;
+/// A probe costs as much as so many rows of a hash join.
+const PROBE_ROWS: u64 = 16;
 /// Spans are derived for each outer row, so a larger list of values only filters the rows.
 const LIST_BYTES_MAX: usize = 512;
 
@@ -195,18 +198,48 @@ impl<'q> Query<'q> {
         };
         let (only, block) = only.below(block.clone());
         let classes = Classes::new(inputs, equivalences);
+        let is_of_one_input =
+            |e: &ScalarExpr| (0..inputs.len()).any(|at| classes.over_input(e, at).is_some());
+        let can_hash = self.env.paths != PathChoice::Indexes
+            && !equivalences.is_empty()
+            && conditions(&block).iter().all(is_of_one_input);
         for inner in (0..inputs.len()).rev().filter(|_| inputs.len() == 2) {
             let (of_outer, others) = only.split(&|e| classes.over_input(e, 1 - inner));
             let then = others.filter(Mfp::identity(block.input_arity));
             let then = then.compose(block.clone());
             if let Some(probe) = self.probe(inputs, &classes, inner, then, Some(first))? {
-                let outer = self.build(&inputs[1 - inner], &of_outer)?;
-                let mut outer = self.ensure_consolidated(outer)?;
-                outer.steps.push(probe);
-                return Ok(Some(outer));
+                let rival = can_hash.then_some(&inputs[inner]);
+                if let Some(mut outer) = self.outer_rows(&inputs[1 - inner], &of_outer, rival)? {
+                    outer.steps.push(probe);
+                    return Ok(Some(outer));
+                }
             }
         }
         Ok(None)
+    }
+
+    /// The rows to probe with. `None` if they are so many that a hash join with `hashed` is cheaper.
+    fn outer_rows(
+        &mut self,
+        plan: &'q Mir,
+        only: &Restriction,
+        hashed: Option<&'q Mir>,
+    ) -> Result<Option<Pipeline<'q>>, SqlError> {
+        let build = |query: &mut Self| {
+            let rows = query.build(plan, only)?;
+            query.ensure_consolidated(rows)
+        };
+        let Some(hashed) = hashed.and_then(|of| Stored::of(Mfp::extract_from(unarranged(of)).1))
+        else {
+            return build(self).map(Some);
+        };
+        let size = self.env.relations.size(hashed.id)?;
+        let rows = self.within_work(size, |query| {
+            let rows = build(query)?;
+            query.gather(&rows)
+        })?;
+        let few = rows.filter(|rows| rows.row_count() as u64 <= size / PROBE_ROWS);
+        Ok(few.map(Materialized::into_pipeline))
     }
 
     /// The step that joins rows of one of two inputs with the `inner` one and applies a block, if an

@@ -140,6 +140,13 @@ fn queries_read_what_they_return() {
         all(&sql, SETUP).await;
         assert!(!check_queries(&sql).await.contains("Fetch"));
 
+        let most = "select distinct o.status from orders o join customers c on c.id = o.customer where c.code > ''";
+        let (_, plan) = rows_read(&sql, most).await;
+        assert!(!plan.contains("Search"), "a hash join is cheaper: {plan}");
+        let few = "select c.id, max(o.at) from customers c join orders o on o.customer = c.id where c.id < 11 group by 1";
+        let (rows, plan) = rows_read(&sql, few).await;
+        assert_eq!(rows, 20, "{plan}");
+
         all(&sql, &["set enable_indexscan = off"]).await;
         let (rows, plan) = rows_read(&sql, "select id from wide where customer = 7").await;
         assert_eq!(rows, 4000, "{plan}");

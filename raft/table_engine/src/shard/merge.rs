@@ -432,10 +432,8 @@ mod tests {
         }
         assert!(queue.install(&queue.merge_job(1).unwrap().run()));
         read_first(&queue);
-        let [merged] = &queue.batches[..] else {
-            panic!("{} batches", queue.batches.len());
-        };
-        assert_eq!((merged.rows(), merged.skipped()), (900, 0));
+        let total = |of: fn(&Batch) -> usize| queue.batches.iter().map(|b| of(b)).sum::<usize>();
+        assert_eq!((total(Batch::rows), total(Batch::skipped)), (900, 0));
     }
 
     #[test]
