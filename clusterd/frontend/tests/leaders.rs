@@ -768,8 +768,8 @@ async fn a_relaxed_read_needs_neither_the_environment_nor_a_leader() {
     assert_eq!(rows(read.expect("read")).len(), 2);
 }
 
-/// Aggregates and joins normally run on a CLUSTER. Without a leader, this node computes them from
-/// its own tables.
+/// A node without a replica asks the CLUSTER's leader for views. Without a leader, it computes them
+/// from its own tables.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_relaxed_query_without_a_leader_is_computed_on_the_node_itself() {
@@ -785,28 +785,22 @@ async fn a_relaxed_query_without_a_leader_is_computed_on_the_node_itself() {
     sql(first, "insert into u values (1, 'one'), (2, 'two')").await;
     let wide = "insert into u select n, n || repeat('x', 100000) from generate_series(100, 160) n";
     sql(first, wide).await;
+    let far = format!("create cluster far (placement ({}))", first.id.0);
+    sql(first, &far).await;
     sql(
         first,
-        "create materialized view sums as select v, sum(k) as s from t group by v",
+        "create materialized view sums in cluster far as select v, sum(k) as s from t group by v",
     )
     .await;
     sql(
         first,
-        "create materialized view names as select k, name from u",
+        "create materialized view names in cluster far as select k, name from u",
     )
     .await;
     for reader in &nodes.nodes {
         assert_eq!(number(reader, "select count(*) from names").await, 63);
     }
-    let mut info = None;
-    until("it is led", async || {
-        info = first.clusters.info(DEFAULT_CLUSTER).await;
-        info.is_some()
-    })
-    .await;
-    let leader = info.expect("just seen").leader;
-    let gateway = nodes.nodes.iter().find(|node| node.id != leader);
-    let gateway = gateway.expect("three nodes");
+    let gateway = &nodes.nodes[1];
     let mut session = Session::start(Arc::clone(&gateway.adapter), start())
         .await
         .expect("a session");
