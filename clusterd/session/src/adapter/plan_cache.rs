@@ -2,9 +2,10 @@
 //! plan.
 //!
 //! Literals are replaced by typed parameters where this cannot change the meaning of the statement:
-//! after a comparison operator, LIKE, `@>` or BETWEEN, in the tuples of `INSERT ... VALUES`, and
-//! where UPDATE adds or subtracts them. All others remain part of the key. Statements with comments,
-//! parameters or other forms of strings are not cached.
+//! after a comparison operator, LIKE, `@>`, `&&`, `?` or BETWEEN, in the lists, rows and arrays that
+//! are compared, in the tuples of `INSERT ... VALUES`, and where UPDATE adds or subtracts them. All
+//! others remain part of the key. Statements with comments, parameters or other forms of strings are
+//! not cached.
 
 use crate::statement::prepared::Prepared;
 use parking_lot::RwLock;
@@ -21,6 +22,8 @@ const PLANS_MAX: usize = 4096;
 const PLAN_BYTES_MAX: usize = 16 << 10;
 /// Maximum number of literals that are replaced in one statement.
 const LITERALS_MAX: usize = 256;
+/// A longer list keeps its literals: the planner turns only constants into a set.
+const LIST_LITERALS_MAX: usize = 64;
 
 /// A statement with its literals replaced by parameters.
 #[derive(Debug, PartialEq)]
@@ -137,6 +140,7 @@ pub fn lift(sql: &str) -> Option<ParameterizedSql<'_>> {
         values: false,
         assignments: first.is("update"),
         between: false,
+        list: ListPosition::Outside,
     };
     let (mut previous, mut current) = (Token::NONE, first);
     while !current.is_any(&["", ";"]) {
@@ -171,6 +175,48 @@ struct Lifter<'a> {
     assignments: bool,
     /// After BETWEEN, up to the token behind its AND.
     between: bool,
+    list: ListPosition,
+}
+
+/// The position of a token relative to a list of literals with which something is compared.
+#[derive(Clone, Copy, PartialEq)]
+enum ListPosition {
+    Outside,
+    /// At IN, at the operator of a row comparison, or at ARRAY after an operator of arrays.
+    Before,
+    InParentheses,
+    /// Strings stay there: as parameters they would not get their type from a cast of the array.
+    InBrackets,
+}
+
+impl ListPosition {
+    fn advance(self, previous: &Token<'_>, current: &Token<'_>) -> ListPosition {
+        let begins = current.is("in")
+            || previous.is(")") && is_comparison(current)
+            || current.is("array") && previous.is_any(&["@>", "&&"]);
+        match (self, current.text) {
+            _ if begins => ListPosition::Before,
+            (ListPosition::Before, "(") => ListPosition::InParentheses,
+            (ListPosition::Before, "[") => ListPosition::InBrackets,
+            (ListPosition::InParentheses | ListPosition::InBrackets, _) if is_in_list(current) => {
+                self
+            }
+            (_, _) => ListPosition::Outside,
+        }
+    }
+}
+
+fn is_in_list(token: &Token<'_>) -> bool {
+    matches!(token.kind, Kind::Number | Kind::String) || token.is(",")
+}
+
+/// `sql` begins at the opening bracket.
+fn is_long_list(sql: &str) -> bool {
+    Tokens::new(sql).skip(1).take_while(is_in_list).count() > 2 * LIST_LITERALS_MAX
+}
+
+fn is_comparison(token: &Token<'_>) -> bool {
+    matches!(token.text, "=" | "<" | ">" | "<=" | ">=" | "<>" | "!=")
 }
 
 impl<'a> Lifter<'a> {
@@ -183,6 +229,10 @@ impl<'a> Lifter<'a> {
         self.assignments = self.assignments && !current.is_any(&["select", "from", "where"]);
         let is_bound = previous.is("between") || self.between && previous.is("and");
         self.between = current.is("between") || self.between && !previous.is("and");
+        self.list = self.list.advance(previous, current);
+        if self.list == ListPosition::Before && is_long_list(&self.sql[current.end()..]) {
+            self.list = ListPosition::Outside;
+        }
         let literal = match current.kind {
             // `- 2147483648` is an integer, although the number alone is a bigint.
             Kind::Number => number(current.text).filter(|n| *n != Literal::Int8(1 << 31)),
@@ -195,12 +245,16 @@ impl<'a> Lifter<'a> {
         let Some(literal) = literal.filter(|_| !is_attached) else {
             return;
         };
-        let compared = matches!(previous.text, "=" | "<" | ">" | "<=" | ">=" | "<>" | "!=")
-            || current.kind == Kind::String && previous.is_any(&["like", "@>"]);
+        let compared = is_comparison(previous)
+            || current.kind == Kind::String && previous.is_any(&["like", "@>", "&&", "?"]);
         // A word after the literal must not change its meaning, as in `5 second` or `'x' collate`.
         let ends = matches!(next.text, "" | ";" | ")" | ",") || is_clause_word(next.text);
-        let in_tuple =
-            self.values && matches!(previous.text, "(" | ",") && matches!(next.text, ")" | ",");
+        let is_between = |open, close| previous.is_any(&[open, ","]) && next.is_any(&[close, ","]);
+        let in_tuple = (self.values || self.list == ListPosition::InParentheses)
+            && is_between("(", ")")
+            || self.list == ListPosition::InBrackets
+                && current.kind == Kind::Number
+                && is_between("[", "]");
         let is_added =
             self.assignments && current.kind == Kind::Number && matches!(previous.text, "+" | "-");
         if !(in_tuple || (compared || is_bound || is_added) && ends)
@@ -291,6 +345,16 @@ mod tests {
     }
 
     #[test]
+    fn compared_lists_rows_and_arrays_are_lifted() {
+        assert_eq!(
+            lifted("select f(1, 2) where k in (3, 4) and (a, b) > (5, 'x') and c && array[6] and j ? 'y'").0,
+            "select f(1, 2) where k in ($1, $2) and (a, b) > ($3, $4) and c && array[$5] and j ? $6"
+        );
+        let list = |values| format!("select k in ({})", vec!["1"; values].join(", "));
+        assert_eq!((lifted(&list(64)).1, lifted(&list(65)).1), (64, 0));
+    }
+
+    #[test]
     fn literals_that_decide_types_or_shape_stay() {
         for sql in [
             "select 1",
@@ -305,7 +369,8 @@ mod tests {
             "select x from t where s = 'open",
             "select x from t where s between'a' and'b'",
             "update t set v = 1e-5",
-            "select x from t where k in (1, 2)",
+            "select x from t where k in (select 1, 2)",
+            "select x from t where a && array['1', '2']::int[]",
             "insert into t select 5, 'a'",
             "select x from t where k = 5 + 1",
         ] {
