@@ -1,8 +1,8 @@
 //! Recursive WITH queries.
 //!
 //! A recursive query that reads enclosing rows is computed for all of them at once, like any
-//! relation. Each row carries its outer key through every step, and the step joins the working
-//! table by that key, so the recursions of different keys never mix.
+//! relation. Each row carries its outer key through every step, and the step's joins match
+//! that key, so the recursions of different keys never mix.
 //!
 //! ```text
 //! base (n), step (n) -> (n + 1) while n < t.max
@@ -39,6 +39,8 @@ pub(super) struct WorkingTable {
     /// The key that each parameter is.
     keys: Vec<usize>,
     width: usize,
+    /// The keys for which the recursion runs, if its rows carry them unchanged.
+    carried: Option<Mir>,
 }
 
 fn references(params: &[HirScalar]) -> impl Iterator<Item = ColumnRef> {
@@ -142,7 +144,9 @@ impl Lower {
         let base = self.relation(base, outer)?;
         let base = canonical_rows(base, distinct);
         let local = self.fresh();
+        let are_exact = outer.types.iter().all(|of| !of.ty.needs_key_canonical());
         let working = WorkingTable {
+            carried: are_exact.then(|| outer.keys.clone()),
             local,
             types: types.clone(),
             keys: references(params).map(|c| outer.columns[&c]).collect(),
@@ -182,10 +186,16 @@ impl Lower {
             types,
             keys,
             width,
+            carried,
         } = working;
         let get = get_local(*local, types);
         if *width == 0 {
             return Ok(for_each_key(outer, get, types.clone()));
+        }
+        // Outside of the step's subqueries, each row has one of the keys already.
+        if carried.as_ref() == Some(&outer.keys) {
+            let (mir, types) = (get, types.clone());
+            return Ok(Lowered { mir, types });
         }
         let (arity, own) = (outer.arity(), &types[*width..]);
         let mut equivalences = vec![];

@@ -14,12 +14,13 @@
 //! UNION all steps have the number 1, so that equal rows stay equal.
 
 use super::input::any_observes_order;
+use crate::func::is_aggregate;
 use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::query::with::recursive::mentions;
 use crate::scope::{Scope, ScopeColumn, ascending};
 use plan::mir::RecursionKind;
 use repr::{Datum, Row, SqlType};
-use syntax::ast::sql::Query;
+use syntax::ast::sql::{Expr, Query, SelectItem};
 
 /// How a reader depends on the row order of a WITH RECURSIVE query.
 #[derive(Clone, Copy)]
@@ -37,12 +38,27 @@ impl OrderDemand {
         let collects = any_observes_order(query);
         if collects && !mentions(query, "limit") && !mentions(query, "fetch") {
             OrderDemand::Complete
-        } else if collects || in_order {
+        } else if collects || in_order && !is_aggregation(query) {
             OrderDemand::Partial
         } else {
             OrderDemand::None
         }
     }
+}
+
+/// Whether the select list has a plain call of an aggregate. The rows of such a query do not follow
+/// the order of its input.
+fn is_aggregation(query: &Query) -> bool {
+    let mut items = query
+        .body
+        .as_select()
+        .into_iter()
+        .flat_map(|of| &of.projection);
+    items.any(|item| {
+        matches!(item, SelectItem::UnnamedExpr(Expr::Function(call))
+            | SelectItem::ExprWithAlias { expr: Expr::Function(call), .. }
+            if call.over.is_none() && is_aggregate(&call.name.to_string().to_lowercase()))
+    })
 }
 
 /// Numbers the steps of a recursive query if that is needed and possible.
