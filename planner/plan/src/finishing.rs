@@ -214,11 +214,19 @@ impl ColumnOrder {
 
 /// The positions of the rows in order; if only the first `wanted` count, maybe only those.
 pub fn sorted(rows: &[(Row, Diff)], order: &[ColumnOrder], wanted: Option<u64>) -> Vec<usize> {
-    let keys: Vec<Datum<'_>> = rows
-        .iter()
-        .flat_map(|(row, _)| order.iter().map(|term| row.column(term.column)))
-        .collect();
     let width = order.len();
+    let mut keys: Vec<Datum<'_>> = Vec::with_capacity(rows.len() * width);
+    let decoded = order.iter().map(|term| term.column + 1).max().unwrap_or(0);
+    let mut columns = Vec::with_capacity(decoded);
+    for (row, _) in rows {
+        if let [only] = order {
+            keys.push(row.column(only.column));
+        } else {
+            columns.clear();
+            columns.extend(row.iter().take(decoded));
+            keys.extend(order.iter().map(|term| columns[term.column]));
+        }
+    }
     let compare = |l: &usize, r: &usize| {
         let (left, right) = (
             &keys[l * width..(l + 1) * width],

@@ -158,15 +158,30 @@ impl ScalarExpr {
     /// Visits every node, parents first.
     pub fn visit<'a>(&'a self, f: &mut dyn FnMut(&'a ScalarExpr)) {
         f(self);
-        for child in self.children() {
-            child.visit(f);
+        // Each execution of a query visits its calls often, so they make no list of children.
+        if let ScalarExpr::Call { args, .. } = self {
+            checkpoint();
+            for arg in args {
+                arg.visit(f);
+            }
+        } else {
+            for child in self.children() {
+                child.visit(f);
+            }
         }
     }
 
     /// Rewrites every node, children first.
     pub fn visit_mut_post(&mut self, f: &mut dyn FnMut(&mut ScalarExpr)) {
-        for child in self.children_mut() {
-            child.visit_mut_post(f);
+        if let ScalarExpr::Call { args, .. } = self {
+            checkpoint();
+            for arg in args {
+                arg.visit_mut_post(f);
+            }
+        } else {
+            for child in self.children_mut() {
+                child.visit_mut_post(f);
+            }
         }
         f(self);
     }

@@ -66,7 +66,14 @@ pub fn is_cheap(expr: &ScalarExpr) -> bool {
         "float4",
         "float8",
     ];
-    const OTHERS: [&str; 19] = [
+    const OTHERS: [&str; 26] = [
+        "bpchareq",
+        "key_canonical",
+        "make_record",
+        "lower",
+        "upper",
+        "jsonb_object_field",
+        "jsonb_object_field_text",
         "eq",
         "ne",
         "lt",

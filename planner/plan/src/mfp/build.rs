@@ -41,11 +41,8 @@ impl Mfp {
 
     /// Adds a predicate over input and mapped columns, behind those that need as few of them.
     pub(super) fn push_predicate(&mut self, predicate: ScalarExpr) {
-        let known = predicate
-            .support()
-            .last()
-            .map_or(0, |c| c + 1)
-            .max(self.input_arity);
+        let mut known = self.input_arity;
+        predicate.visit(&mut |e| known = known.max(e.as_column().map_or(0, |c| c + 1)));
         let at = self.predicates.partition_point(|(n, _)| *n <= known);
         self.predicates.insert(at, (known, predicate));
     }
@@ -124,6 +121,16 @@ impl Mfp {
             | Mir::Recursive { .. }
             | Mir::Window { .. } => (Mfp::identity(mir.arity()), mir),
         }
+    }
+
+    /// The plan that [`Mfp::extract_from`] leaves, without building the block.
+    pub fn base_of(mut mir: &Mir) -> &Mir {
+        while let Mir::Map { input, .. } | Mir::Filter { input, .. } | Mir::Project { input, .. } =
+            mir
+        {
+            mir = input;
+        }
+        mir
     }
 
     /// As [`Mfp::extract_from`], taking the plan apart.

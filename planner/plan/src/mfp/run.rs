@@ -133,7 +133,7 @@ type Slots<'a> = SmallVec<[Datum<'a>; 16]>;
 impl MfpPlan {
     /// Prepares a block whose output is read value by value, with [`MfpPlan::with_values`].
     pub fn of_values(mfp: Mfp, ctx: EvalCtx) -> MfpPlan {
-        prepare::prepare_values(&mfp, ctx)
+        prepare::prepare_values(mfp, ctx)
     }
 
     /// Prepares a block for dataflows, which evaluate with the default settings.
@@ -142,7 +142,7 @@ impl MfpPlan {
     }
 
     pub fn with_ctx(mfp: Mfp, ctx: EvalCtx) -> MfpPlan {
-        prepare::prepare(&mfp, ctx)
+        prepare::prepare(mfp, ctx)
     }
 
     pub fn mfp(&self) -> &Mfp {

@@ -7,17 +7,18 @@ use crate::scalar::ScalarExpr;
 use crate::scalar::eval::EvalCtx;
 use std::collections::BTreeSet;
 
-pub(super) fn prepare(mfp: &Mfp, ctx: EvalCtx) -> MfpPlan {
+pub(super) fn prepare(mfp: Mfp, ctx: EvalCtx) -> MfpPlan {
     plan(mfp, ctx, false)
 }
 
 /// As [`prepare`]; each output has a slot.
-pub(super) fn prepare_values(mfp: &Mfp, ctx: EvalCtx) -> MfpPlan {
+pub(super) fn prepare_values(mfp: Mfp, ctx: EvalCtx) -> MfpPlan {
     plan(mfp, ctx, true)
 }
 
-fn plan(mfp: &Mfp, ctx: EvalCtx, values: bool) -> MfpPlan {
-    Planner::new(&members::apart(mfp)).plan(mfp, ctx, values)
+fn plan(mfp: Mfp, ctx: EvalCtx, values: bool) -> MfpPlan {
+    let plan = Planner::new(&members::apart(&mfp)).plan(ctx, values);
+    MfpPlan { mfp, ..plan }
 }
 
 /// Decides what is done when.
@@ -77,8 +78,8 @@ impl<'m> Planner<'m> {
         computed
     }
 
-    /// The plan of `original`, which this block means.
-    fn plan(mut self, original: &Mfp, ctx: EvalCtx, values: bool) -> MfpPlan {
+    /// The caller puts the block itself into the plan.
+    fn plan(mut self, ctx: EvalCtx, values: bool) -> MfpPlan {
         let mfp = self.mfp;
         let mut tested = BTreeSet::new();
         mfp.predicates
@@ -89,8 +90,10 @@ impl<'m> Planner<'m> {
         early.iter().for_each(|c| self.give_slot(*c));
         let mut tests = vec![];
         for (_, predicate) in &mfp.predicates {
-            let needed = self.closure(predicate.support());
-            tests.extend(self.compute(&needed).into_iter().map(Step::Compute));
+            if !mfp.expressions.is_empty() {
+                let needed = self.closure(predicate.support());
+                tests.extend(self.compute(&needed).into_iter().map(Step::Compute));
+            }
             tests.push(Step::Test(Value::new(self.over_slots(predicate))));
         }
 
@@ -140,8 +143,9 @@ impl<'m> Planner<'m> {
             temporal,
             output,
             passes_through: !values && mfp.projection.iter().copied().eq(0..mfp.input_arity),
-            repeats: BTreeSet::from_iter(&mfp.projection).len() < mfp.projection.len(),
-            mfp: original.clone(),
+            repeats: !mfp.projection.is_sorted_by(|l, r| l < r)
+                && BTreeSet::from_iter(&mfp.projection).len() < mfp.projection.len(),
+            mfp: Mfp::identity(0),
         }
     }
 
