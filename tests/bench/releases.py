@@ -22,6 +22,13 @@ create table numbered (id bigserial primary key, v text);
 create table counter (id int primary key, n bigint);
 insert into counter values (1, 0)
 """
+KEYED = """
+create table keyed (id int primary key, k int, v text);
+insert into keyed select g, -g, md5(g::text) from generate_series(1, 100000) g;
+create index on keyed (k);
+create materialized view keyed_view as select id, v from keyed
+"""
+LOOKUPS = {"primary key": "keyed where id = ", "index": "keyed where k = -", "key of a view": "keyed_view where id = "}
 INSERT = "insert into plain values (:client_id, 'text');"
 SERIAL = "insert into numbered (v) values ('text');"
 INCREMENT = "update counter set n = n + 1 where id = 1;"
@@ -41,10 +48,16 @@ class Workload:
     script: str = ""
     # Without a script, pgbench runs its own at this scale.
     scale: int = 0
+    setup: str = SETUP
 
 
 WORKLOADS = [
     Workload("SELECT by key", 1, 64, LOOKUP),
+    *(
+        Workload(f"lookup by {name}", 1, clients, f"\\set n random(1, 100000)\nselect v from {rows}:n;", setup=KEYED)
+        for name, rows in LOOKUPS.items()
+        for clients in (1, 128)
+    ),
     Workload("INSERT", 1, 1, INSERT),
     Workload("INSERT", 1, 128, INSERT),
     Workload("INSERT with a serial key", 1, 1, SERIAL),
@@ -89,7 +102,7 @@ def environment(binary: Path, network: int, workload: Workload) -> Iterator[list
         for host in hosts:
             wait_until_ready(host)
         if workload.script:
-            subprocess.run(client("psql", hosts[0], "-qXc", SETUP), check=True)
+            subprocess.run(client("psql", hosts[0], "-qXc", workload.setup), check=True)
         else:
             subprocess.run(client("pgbench", hosts[0], "-i", f"-s{workload.scale}"), capture_output=True, check=True)
         yield hosts

@@ -28,6 +28,10 @@ const RATIO_MAX: f64 = 2.0;
 const MEAN_RATIO_MAX: f64 = 1.0;
 /// Clusterd's time with the most orders, divided by its time with the fewest.
 const GROWTH_MAX: f64 = 1.5;
+/// A query may read twice the blocks that it needs from the disk, and so many more.
+const EXTRA_BLOCKS_MAX: u32 = 20;
+/// No query reads more than one view.
+const PEEKS_MAX: f64 = 1.0;
 /// A query that has used this much time gets no more than `ROUNDS_MIN` rounds.
 const QUERY_TIME_MAX: Duration = Duration::from_secs(3);
 const ROUNDS_MIN: usize = 3;
@@ -49,7 +53,8 @@ pub struct Options {
     /// Asks only the queries whose names contain one of these texts, separated by commas.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Where the views are. The times have goals only with `local`.
+    /// Where the data is. `local` has goals for the times, `disk` for the blocks, and the others for
+    /// the peeks.
     #[arg(long, value_enum, default_value_t = Topology::Local)]
     topology: Topology,
     /// How often each query is timed. A slow query gets fewer rounds.
@@ -61,8 +66,8 @@ pub struct Options {
 struct Timing {
     postgres_ms: f64,
     clusterd_ms: f64,
-    /// The mean number of blocks of parts that the gateway has read, from its cache or its disk.
-    blocks: f64,
+    /// The means of [`Servers::counters`].
+    counters: [f64; 3],
 }
 
 pub async fn run(options: &Options) -> Result<()> {
@@ -97,39 +102,48 @@ async fn measure_size(
     queries: &[&Query],
     goals: &mut Goals,
 ) -> Result<Vec<Timing>> {
-    let servers = Servers::start(options).await?;
-    for sql in servers.sessions() {
-        schema::create(sql, orders).await?;
-    }
-    let mut judge = |what: &str, ratio, ratio_max| match options.topology {
-        Topology::Local => {
-            goals.at_most(&format!("{what}, {orders} orders"), ratio, ratio_max, "x")
-        }
-        Topology::Remote | Topology::Processes => String::new(),
+    let servers = Servers::start(options, orders).await?;
+    let [postgres, clusterd] = servers.sessions();
+    tokio::try_join!(
+        schema::create(postgres, orders),
+        schema::create(clusterd, orders)
+    )?;
+    schema::wait_for_indexes(clusterd).await?;
+    let mut judge = |what: &str, figure, max, unit| {
+        goals.at_most(&format!("{what}, {orders} orders"), figure, max, unit)
     };
     println!(
-        "| {orders} orders, medians in ms | PostgreSQL 15 | clusterd | ratio | blocks | goal |"
+        "| {orders} orders, medians in ms | PostgreSQL 15 | clusterd | ratio | blocks | from disk | \
+         peeks | goal |"
     );
-    println!("|---|--:|--:|--:|--:|---|");
+    println!("|---|--:|--:|--:|--:|--:|--:|---|");
     let (mut timings, mut logarithms) = (Vec::new(), 0.0);
     for query in queries {
         let name = query.name();
         let timing = measure_query(&servers, query, orders, options.rounds).await;
         let timing = timing.context(name)?;
         let ratio = timing.clusterd_ms / timing.postgres_ms;
+        let [blocks, from_disk, peeks] = timing.counters;
+        let blocks_max = f64::from(2 * query.blocks() + EXTRA_BLOCKS_MAX);
+        let goal = match options.topology {
+            Topology::Local => judge(name, ratio, RATIO_MAX, "x"),
+            Topology::Disk => judge(name, from_disk, blocks_max, " blocks"),
+            Topology::Remote | Topology::Processes => {
+                judge(name, peeks.round(), PEEKS_MAX, " peek")
+            }
+        };
         println!(
-            "| {name} | {:.2} | {:.2} | {ratio:.2}x | {:.0} | {} |",
-            timing.postgres_ms,
-            timing.clusterd_ms,
-            timing.blocks,
-            judge(name, ratio, RATIO_MAX)
+            "| {name} | {:.2} | {:.2} | {ratio:.2}x | {blocks:.0} | {from_disk:.0} | {peeks:.1} | {goal} |",
+            timing.postgres_ms, timing.clusterd_ms,
         );
         logarithms += ratio.ln();
         timings.push(timing);
     }
     let mean = (logarithms / queries.len() as f64).exp();
-    let goal = judge("geometric mean", mean, MEAN_RATIO_MAX);
-    println!("| geometric mean | | | {mean:.2}x | | {goal} |");
+    let goal = (options.topology == Topology::Local)
+        .then(|| judge("geometric mean", mean, MEAN_RATIO_MAX, "x"));
+    let goal = goal.unwrap_or_default();
+    println!("| geometric mean | | | {mean:.2}x | | | | {goal} |");
     println!("\nload average {}\n", load_average());
     Ok(timings)
 }
@@ -143,7 +157,7 @@ async fn measure_query(
     let text = |round| query.text(&Literals::new(orders, round));
     // The first execution plans the query and fills caches, so it is not counted.
     compare(servers, &text(0)).await?;
-    let (started, blocks_before) = (Instant::now(), servers.blocks_read()?);
+    let (started, before) = (Instant::now(), servers.counters()?);
     let (mut postgres_ms, mut clusterd_ms) = (Vec::new(), Vec::new());
     for round in 1..=rounds {
         let [postgres, clusterd] = compare(servers, &text(round)).await?;
@@ -153,8 +167,9 @@ async fn measure_query(
             break;
         }
     }
+    let after = servers.counters()?;
     Ok(Timing {
-        blocks: (servers.blocks_read()? - blocks_before) / clusterd_ms.len() as f64,
+        counters: std::array::from_fn(|at| (after[at] - before[at]) / clusterd_ms.len() as f64),
         postgres_ms: median(&mut postgres_ms),
         clusterd_ms: median(&mut clusterd_ms),
     })

@@ -7,6 +7,8 @@ pub struct Query {
     /// Has the placeholders of [`Literals::fill_in`].
     text: &'static str,
     needs_more_rows_of_more_data: bool,
+    /// The blocks on disk that have the index entries and rows which decide the answer.
+    blocks: u32,
 }
 
 impl Query {
@@ -16,15 +18,24 @@ impl Query {
             name,
             text,
             needs_more_rows_of_more_data: false,
+            blocks: 2,
         }
     }
 
     const fn growing(name: &'static str, text: &'static str) -> Query {
         Query {
-            name,
-            text,
             needs_more_rows_of_more_data: true,
+            ..Query::bounded(name, text)
         }
+    }
+
+    /// For a query whose rows lie in more places than one block of an index and one of its table.
+    const fn in_blocks(self, blocks: u32) -> Query {
+        Query { blocks, ..self }
+    }
+
+    pub fn blocks(&self) -> u32 {
+        self.blocks
     }
 
     pub fn name(&self) -> &'static str {
@@ -131,7 +142,8 @@ pub const QUERIES: &[Query] = &[
         "table: newest with parents",
         "select o.id, c.name from orders o join customers c on c.id = o.customer order by o.at \
          desc limit 10",
-    ),
+    )
+    .in_blocks(12),
     Query::bounded(
         "table: page with counts",
         "select id, (select count(*) from orders where customer = c.id) from customers c where id \
@@ -161,7 +173,8 @@ pub const QUERIES: &[Query] = &[
     Query::bounded(
         "table: list of keys",
         "select id from orders where customer in (:list) order by 1",
-    ),
+    )
+    .in_blocks(20),
     Query::bounded(
         "table: min and max of a prefix",
         "select min(at), max(at) from orders where customer = :key",
@@ -178,12 +191,14 @@ pub const QUERIES: &[Query] = &[
         "table: page with EXISTS",
         "select id from customers c where id > :key and exists (select from orders where customer \
          = c.id and amount > 800) order by id limit 20",
-    ),
+    )
+    .in_blocks(82),
     Query::bounded(
         "table: page with NOT EXISTS",
         "select id from customers c where id > :key and not exists (select from orders where \
          customer = c.id and amount > 800) order by id limit 20",
-    ),
+    )
+    .in_blocks(82),
     Query::bounded(
         "table: page with the top three",
         "select c.id, o.id from (select id from customers where id > :key order by id limit 20) \

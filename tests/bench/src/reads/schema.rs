@@ -1,6 +1,8 @@
 //! The tables, views and indexes of a shop. Both servers get the same statements.
 
-use anyhow::Result;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
 use harness::Sql;
 
 use crate::measure::{fill, must};
@@ -54,16 +56,16 @@ const INDEXES_AND_VIEWS: [&str; 21] = [
     "vacuum analyze",
 ];
 
-/// A lookup of a whole key waits until its index is built.
-const LOOKUPS: [&str; 7] = [
-    "select from spend where customer = 1",
-    "select from spend where total = 1",
-    "select from wide where id = 1",
-    "select from wide where customer = 1 and at = '2026-01-02'",
-    "select from wide where at = '2026-01-02'",
-    "select from wide where name = ''",
-    "select from ranking where rank = 1",
+/// Rows of each view, with the index that finds them.
+const INDEXED_ROWS: [(&str, &str); 5] = [
+    ("spend where total < 0", "spend_total_idx"),
+    ("wide where customer < 0", "wide_customer_at_idx"),
+    ("wide where at < '2000-01-01'", "wide_at_idx"),
+    ("wide where name < 'a'", "wide_name_idx"),
+    ("ranking where rank < 0", "ranking_rank_idx"),
 ];
+const BUILT_WITHIN: Duration = Duration::from_secs(1800);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// There are as many products.
 pub fn customers(orders: usize) -> usize {
@@ -79,8 +81,21 @@ pub async fn create(sql: &Sql, orders: usize) -> Result<()> {
     let trade = format!("x, x * 7919 % {}", PRICES * 10);
     fill(sql, "trades", &trade, AS_OF_LOOKUPS).await?;
     fill_queue(sql, orders).await?;
-    for statement in INDEXES_AND_VIEWS.into_iter().chain(LOOKUPS) {
+    for statement in INDEXES_AND_VIEWS {
         must(sql, statement).await?;
+    }
+    Ok(())
+}
+
+/// CREATE INDEX returns at once in clusterd, and queries do without the index until it is built.
+pub async fn wait_for_indexes(sql: &Sql) -> Result<()> {
+    let started = Instant::now();
+    for (rows, index) in INDEXED_ROWS {
+        let explain = format!("explain select * from {rows}");
+        while !sql.rows(&explain).await?.line().contains(index) {
+            ensure!(started.elapsed() < BUILT_WITHIN, "{index} is not used");
+            tokio::time::sleep(POLL_EVERY).await;
+        }
     }
     Ok(())
 }

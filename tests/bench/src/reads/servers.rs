@@ -15,11 +15,16 @@ use crate::postgres::Postgres;
 use crate::scale::Cluster;
 
 const BLOCK_READS: &str = "clusterd_part_block_reads_total";
+const REQUESTS: &str = "clusterd_mesh_requests_sent_total";
+/// The tables have about ten times as many bytes for each order, without their indexes.
+const SMALL_CACHE_BYTES_PER_ORDER: usize = 8;
 
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
 pub enum Topology {
     /// One node.
     Local,
+    /// One node whose tables are on disk, and ten times as large as its cache.
+    Disk,
     /// Three nodes; the gateway has no replica of the views.
     Remote,
     /// Three nodes; the gateway has one of the two processes of the replica.
@@ -40,7 +45,7 @@ enum Nodes {
 }
 
 impl Servers {
-    pub async fn start(options: &Options) -> Result<Servers> {
+    pub async fn start(options: &Options, orders: usize) -> Result<Servers> {
         let directory = match &options.dir {
             Some(dir) => tempfile::tempdir_in(dir)?,
             None => tempfile::tempdir()?,
@@ -50,7 +55,7 @@ impl Servers {
         let postgres = Postgres::start(&options.pg_bin, &directory.path().join("pg"))?;
         let data = directory.path().join("clusterd");
         let replica_places = match options.topology {
-            Topology::Local => None,
+            Topology::Local | Topology::Disk => None,
             Topology::Remote => Some(1..2),
             Topology::Processes => Some(0..2),
         };
@@ -61,7 +66,12 @@ impl Servers {
             must(&sql, "reset statement_timeout").await?;
             (Nodes::Three(Box::new(mesh)), sql)
         } else {
-            let server = Launch::new(&options.binary, data).alone().start()?;
+            let mut launch = Launch::new(&options.binary, data).alone();
+            if options.topology == Topology::Disk {
+                let bytes = (orders * SMALL_CACHE_BYTES_PER_ORDER).to_string();
+                launch = launch.args(&["--tail-bytes", &bytes, "--cache-bytes", &bytes]);
+            }
+            let server = launch.start()?;
             let sql = server.target().connect().await?;
             (Nodes::One(Box::new(server)), sql)
         };
@@ -78,14 +88,23 @@ impl Servers {
         &self.sessions
     }
 
-    /// The blocks of parts that the gateway has read since it started.
-    pub fn blocks_read(&self) -> Result<f64> {
+    /// Since the gateway started: the blocks of parts that it has used, those of them that its cache
+    /// lacked, and the peeks that it has sent to other nodes.
+    pub fn counters(&self) -> Result<[f64; 3]> {
         let gateway = match &self.nodes {
             Nodes::One(server) => server,
             Nodes::Three(mesh) => mesh.node(0),
         };
-        let series = gateway.metrics()?.into_iter();
-        let reads = series.filter(|(name, _)| name.starts_with(BLOCK_READS));
-        Ok(reads.map(|(_, count)| count).sum())
+        let series = gateway.metrics()?;
+        let counters = [
+            (BLOCK_READS, ""),
+            (BLOCK_READS, "\"disk\""),
+            (REQUESTS, "\"peek\""),
+        ];
+        Ok(counters.map(|(metric, label)| {
+            let all = series.iter();
+            let own = all.filter(|(name, _)| name.starts_with(metric) && name.contains(label));
+            own.fold(0.0, |sum, (_, count)| sum + count)
+        }))
     }
 }
