@@ -32,7 +32,7 @@ pub use ddl::sequence::{AlterSequencePlan, check_restart};
 pub use ddl::temporary::TemporaryPlan;
 pub use ddl::types::{AlterTypePlan, DomainRule, DomainScan, TypePlan, TypeStep, broken_rule};
 pub use definition::stored::{
-    calls_user_function, plan_ordered_query, plan_stored_expr, plan_stored_query, stable_query,
+    plan_ordered_query, plan_stored_expr, plan_stored_query, stable_query,
 };
 pub use dml::locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use dml::random_defaults::{RandomDefault, with_random_defaults};

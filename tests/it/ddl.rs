@@ -5,6 +5,7 @@ mod columns;
 mod constraints_in_time;
 mod create_as;
 mod foreign_keys;
+mod indexes;
 mod overlapping_ddl;
 mod rules;
 mod sequences;

@@ -21,6 +21,8 @@ mod ingestion;
 mod maintenance;
 mod manual;
 mod operations;
+#[cfg(debug_assertions)]
+mod planted;
 mod resources;
 mod statements;
 mod support;

@@ -1,6 +1,7 @@
 //! Queries and statements that change rows.
 
 mod access_paths;
+mod cursors;
 mod do_blocks;
 mod errors;
 mod explain;

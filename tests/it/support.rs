@@ -5,6 +5,7 @@ pub mod copy_checks;
 pub mod mesh;
 pub mod node;
 pub mod part_checks;
+pub mod plans;
 pub mod small_disk;
 pub mod source_checks;
 pub mod wait;

@@ -14,7 +14,7 @@
 
 use crate::rows::Item;
 use compact_bytes::CompactBytes;
-use repr::{RowPacker, RowRef};
+use repr::{Row, RowPacker, RowRef};
 use std::cmp::Ordering;
 
 /// The last byte of a key whose packed columns have this many bytes or more. Their length is in the
@@ -43,6 +43,8 @@ impl<'a> KeyRef<'a> {
             sort_key::push(datum, out);
         }
         if !is_decodable {
+            let merged = fault_injection::is("h90k").then(|| without_scales(columns));
+            let columns = merged.as_ref().map_or(columns, Row::as_ref);
             out.extend_from_slice(columns.as_bytes());
             let length = u32::try_from(columns.byte_len()).expect("a row is smaller than 4 GiB");
             if length >= u32::from(LONG) {
@@ -86,9 +88,15 @@ impl<'a> KeyRef<'a> {
     }
 
     #[cfg(test)]
-    pub fn to_row(self) -> repr::Row {
+    pub fn to_row(self) -> Row {
         self.decode(&mut RowPacker::new()).to_row()
     }
+}
+
+/// The planted bug `h90k`.
+fn without_scales(columns: RowRef<'_>) -> Row {
+    let (ty, arena) = (repr::SqlType::Numeric(None), repr::RowArena::new());
+    Row::pack(columns.iter().map(|datum| datum.key_canonical(&ty, &arena)))
 }
 
 impl Key {
@@ -155,7 +163,7 @@ impl Eq for Key {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use repr::{Datum, Numeric, Row};
+    use repr::{Datum, Numeric};
 
     #[test]
     fn keys_keep_their_identity_and_sort_in_sql_order() {
@@ -183,5 +191,14 @@ mod tests {
             assert!(a <= b, "{a:?} and {b:?}");
             assert!(!b_key.0.starts_with(&a_key.0), "{a:?} and {b:?}");
         }
+    }
+
+    #[cfg(debug_assertions)]
+    #[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
+    #[test]
+    fn planted_merge_of_equal_keys_is_noticed() {
+        let planted = fault_injection::switch();
+        planted.choose(Some("h90k"));
+        assert!(std::panic::catch_unwind(keys_keep_their_identity_and_sort_in_sql_order).is_err());
     }
 }

@@ -4,8 +4,8 @@
 //! hands out its batches. The reader merges those of all workers. It needs no hold from then on, and
 //! delays no dataflow however long it reads.
 //!
-//! A snapshot keeps its batches in memory even after the workers have merged them. No limit counts
-//! that memory, so a snapshot should not outlive its statement.
+//! A snapshot keeps its batches in memory even after the workers have merged them. A reader
+//! that keeps one beyond its statement has to count [`Snapshot::heap_bytes`].
 
 mod answer;
 mod layout;
@@ -79,6 +79,12 @@ impl Snapshot {
         self.layout().arity()
     }
 
+    /// The memory that the snapshot keeps alone once the workers have replaced all its batches.
+    pub fn heap_bytes(&self) -> usize {
+        let batches = self.workers.iter().flat_map(|of| &of.batches);
+        batches.map(|batch| batch.heap_bytes()).sum()
+    }
+
     /// Estimates the number of distinct rows. It is 0 only if there is none.
     pub fn rows(&self) -> u64 {
         let (mut updates, mut retractions) = (0, 0);
@@ -133,7 +139,12 @@ impl Snapshot {
         let has_one_owner = self.workers.len() > 1
             && key.len() == self.key().len()
             && key.iter().all(|datum| sort_key::is_decodable(*datum));
-        let owner = has_one_owner.then(|| self.shape.local_worker_of(Row::pack(key).as_ref()));
+        let hashed = if fault_injection::is("h90h") {
+            &[]
+        } else {
+            key
+        };
+        let owner = has_one_owner.then(|| self.shape.local_worker_of(Row::pack(hashed).as_ref()));
         let span = Span::equal(key);
         let runs = self
             .batches_of(owner)

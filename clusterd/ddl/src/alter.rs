@@ -8,7 +8,7 @@ mod concurrent;
 mod references;
 mod rewrite;
 
-use super::index_filter::with_filters;
+use super::computed_index::planned_rules;
 use super::readers::{importing, is_planned_otherwise, update_ops, with_old_dataflow};
 use super::replace::{update_with_dependents, updated_item};
 use super::{PlanOptions, alter_sequence_ops, check_level, drop_ops};
@@ -391,7 +391,7 @@ fn alter_ops(
     if !columns.added.is_empty() {
         ops.extend(widen_indexes(&before, plan.id, &updates)?);
     }
-    if let Some(rules) = new_rules(catalog, plan) {
+    if let Some(rules) = new_rules(&before, plan) {
         ops.push(CatalogOp::SetRules {
             table: plan.id,
             rules,
@@ -412,8 +412,8 @@ fn alter_ops(
     Ok(ops)
 }
 
-/// The rules of the relation if they change. A WHERE clause has another meaning over columns of other
-/// types, so the filters of partial indexes follow it.
+/// The rules of the relation if they change. An expression has another meaning over columns of other
+/// types, so those of indexes are planned again.
 fn new_rules(catalog: &Catalog, plan: &AlterPlan) -> Option<Vec<Rule>> {
     let table = plan.updates.iter().find(|item| item.id == plan.id);
     let old_columns = catalog.item(plan.id).and_then(|item| item.columns());
@@ -428,10 +428,12 @@ fn new_rules(catalog: &Catalog, plan: &AlterPlan) -> Option<Vec<Rule>> {
     let mut after = catalog.clone();
     after.items.put(Arc::new(table.clone()));
     let old = catalog.rules.of(plan.id);
-    let rules = plan.rules.clone().unwrap_or_else(|| old.to_vec());
-    let indexes = catalog.indexes_on(plan.id).map(|(index, _)| index.id);
-    let filtered = indexes.filter(|index| catalog.rules.filter_of(plan.id, *index).is_some());
-    let rules = with_filters(&after, plan.id, rules, filtered);
+    if let Some(rules) = &plan.rules {
+        Arc::make_mut(&mut after.rules).set(plan.id, rules.clone());
+    }
+    let mut rules = planned_rules(&after, plan.id);
+    let is_dropped = |index| plan.drop.iter().any(|drop| drop.ids.contains(&index));
+    rules.retain(|rule| !rule.index().is_some_and(is_dropped));
     (rules != old).then_some(rules)
 }
 
@@ -491,7 +493,8 @@ fn widen_indexes(
         let is_new = updates
             .get(&index.id)
             .is_some_and(|new| is_planned_otherwise(catalog, new));
-        if !is_new && importing(catalog, &BTreeSet::from([index.id]))?.is_empty() {
+        let is_copy = !optimizer::access::catalog::is_unarranged(catalog, index);
+        if is_copy && !is_new && importing(catalog, &BTreeSet::from([index.id]))?.is_empty() {
             let why = format!("ALTER TABLE ... ADD COLUMN{BY_STATEMENT}");
             items.insert(index.id, catalog.replans.reason_to_record(index.id, &why));
         }

@@ -161,6 +161,38 @@ pub(super) fn keep_callers(
     )
 }
 
+/// After a statement that has changed a function or a type: plans the expressions of indexes again.
+pub(super) fn replan_index_expressions(
+    attempt: &mut Attempt<'_>,
+    start: &StatementStart,
+    point: &ReadPoint,
+) -> Result<()> {
+    let ops = attempt
+        .txn
+        .catalog_ops()
+        .get(start.ops..)
+        .unwrap_or_default();
+    let redefines = |op: &CatalogOp| match op {
+        CatalogOp::PutFunction(new) => start.catalog.functions.with_signature_of(new).is_some(),
+        op => matches!(op, CatalogOp::ChangeType(_)),
+    };
+    if !ops.iter().any(redefines) {
+        return Ok(());
+    }
+    let (after, cancel) = (
+        with_definitions(&start.catalog, ops),
+        Arc::clone(attempt.cancel),
+    );
+    let update = || crate::computed_index::replan_ops(&after);
+    let (ops, _) = host::block_in_place(|| plan::budget::within(cancel, update))?;
+    // If the evaluation of a constant was cancelled, the expression has an error in its place.
+    attempt.cancel.check()?;
+    match ops.is_empty() {
+        true => Ok(()),
+        false => add_ops(attempt, ops, point, |_| false),
+    }
+}
+
 /// The object that a statement may give texts with another meaning.
 fn redefined(plan: &DdlPlan, before: &Catalog) -> Option<GlobalId> {
     match plan {
@@ -180,7 +212,7 @@ fn redefined(plan: &DdlPlan, before: &Catalog) -> Option<GlobalId> {
 
 /// The catalog after these operations, as far as names can tell. The state machine would also
 /// change rows.
-fn with_definitions(before: &Catalog, ops: &[CatalogOp]) -> Catalog {
+pub(super) fn with_definitions(before: &Catalog, ops: &[CatalogOp]) -> Catalog {
     let mut after = before.clone();
     let remove = |catalog: &mut Catalog, id: &GlobalId| {
         if let Some(old) = catalog.items.remove(id) {

@@ -12,13 +12,14 @@
 
 pub mod admin;
 mod alter;
+pub mod arrangement;
 mod cluster;
+pub mod computed_index;
 mod create_as;
 mod external;
 mod function;
-mod index_filter;
 mod ingest;
-pub mod large_index;
+mod maintained;
 mod readers;
 mod replace;
 mod replacement;
@@ -35,7 +36,6 @@ use catalog::{
     Subject,
 };
 use create_as::{create_table_as, create_table_from_prepared};
-use executor::dataflows::cost_notices;
 use executor::prepare::compile::{ViewDefinitions, plan_check};
 use executor::query::check_queues;
 use executor::sequence::sequence_position;
@@ -146,6 +146,7 @@ async fn change_catalog(
     let before = function::StatementStart::of(attempt, point);
     let output = add_changes(attempt, plan, point).await?;
     function::keep_callers(attempt, plan, &before, point)?;
+    function::replan_index_expressions(attempt, &before, point)?;
     Ok(output)
 }
 
@@ -243,7 +244,8 @@ async fn add_changes(
     let replaces_view = matches!(plan, DdlPlan::CreateView(_));
     add_ops(attempt, ops, point, |item| {
         replaces_view && item.plan().is_some()
-            || matches!(plan, DdlPlan::Function(_)) && has_other_dataflow(&catalog, item)
+            || matches!(plan, DdlPlan::Function(_) | DdlPlan::Retain { .. })
+                && has_other_dataflow(&catalog, item)
     })?;
     Ok(Output::Complete(tag.to_owned()))
 }
@@ -317,59 +319,9 @@ fn catalog_ops(
         DdlPlan::CreateTableAs(create) => Ok(create_ops(attempt.context, &create.create)),
         DdlPlan::DiscardTemp(drop) => drop_ops(catalog, drop, attempt.cancel),
         DdlPlan::CreateMaterializedView(create) => {
-            let types = create.desc.types.clone();
-            let item = plan_materialized_view(
-                catalog,
-                create.item.clone(),
-                create.mir.clone(),
-                types,
-                &PlanOptions::new(attempt.cancel),
-            )?;
-            attempt
-                .messages
-                .planner_notices(&cost_notices(catalog, &item));
-            Ok(vec![CatalogOp::CreateItem(Arc::new(item))])
+            maintained::create_view(attempt, create, catalog)
         }
-        DdlPlan::CreateIndex(create) => {
-            attempt.messages.planner_notices(&create.notices);
-            let maker = PlanOptions {
-                again: true,
-                ..PlanOptions::new(attempt.cancel)
-            };
-            let view = Vec::from_iter(unique::view_with_check(catalog, create, &maker)?);
-            let mut after = Catalog::clone(catalog);
-            after.items.extend(view.iter().cloned());
-            let with_filter =
-                |rules| index_filter::with_filters(catalog, create.on, rules, [create.item.id]);
-            let rules = create.rules.clone().map(with_filter);
-            if let Some(rules) = &rules {
-                Arc::make_mut(&mut after.rules).set(create.on, rules.clone());
-            }
-            let mut ops = readers::update_ops(catalog, view, &BTreeSet::new(), &maker)?;
-            let mut item = plan_index(
-                &after,
-                create.item.clone(),
-                &PlanOptions::new(attempt.cancel),
-            )?;
-            let point = executor::transaction::snapshot::known_point(attempt.adapter, attempt.txn);
-            let adapted = large_index::adapt_new(
-                attempt.adapter,
-                attempt.txn.view(&point).0,
-                &after,
-                &mut item,
-                create.wants_arrangement,
-            )?;
-            attempt.messages.planner_notices(adapted.as_slice());
-            attempt
-                .messages
-                .planner_notices(&cost_notices(catalog, &item));
-            ops.push(CatalogOp::CreateItem(Arc::new(item)));
-            ops.extend(rules.map(|rules| CatalogOp::SetRules {
-                table: create.on,
-                rules,
-            }));
-            Ok(ops)
-        }
+        DdlPlan::CreateIndex(create) => maintained::create_index(attempt, create, catalog),
         DdlPlan::Function(plan) => function::function_ops(attempt, plan, catalog),
         DdlPlan::Role(plan) => role::role_ops(attempt, plan, catalog),
         DdlPlan::CreateSchema {
@@ -433,7 +385,11 @@ fn catalog_ops(
             } else {
                 check_databases_unused(attempt.adapter, catalog, &drop.databases)?;
             }
-            drop_ops(catalog, drop, attempt.cancel)
+            let mut ops = drop_ops(catalog, drop, attempt.cancel)?;
+            ops.extend(arrangement::drop_unused(&function::with_definitions(
+                catalog, &ops,
+            ))?);
+            Ok(ops)
         }
         DdlPlan::AlterSchema { schema, updates } => {
             check_level(catalog, "ALTER SCHEMA")?;
@@ -462,19 +418,14 @@ fn catalog_ops(
         } => {
             let mut after = Catalog::clone(catalog);
             after.items.put(Arc::new(table.item.clone()));
-            let (mut table, copied) = (table.clone(), indexes.iter().map(|index| index.item.id));
-            table.rules = index_filter::with_filters(&after, table.item.id, table.rules, copied);
             Arc::make_mut(&mut after.rules).set(table.item.id, table.rules.clone());
-            let mut ops = create_ops(attempt.context, &table);
+            let (mut table, mut of_indexes) = (table.clone(), vec![]);
             for create in indexes {
-                let maker = PlanOptions::new(attempt.cancel);
-                let item = create.item.clone();
-                let mut index = plan_index(&after, item, &maker)?;
-                if large_index::is_inverted(&after, &index) {
-                    index = large_index::without_arrangement(&after, &index)?;
-                }
-                ops.push(CatalogOp::CreateItem(Arc::new(index)));
+                of_indexes.extend(maintained::add_index(attempt, create, &mut after)?);
             }
+            table.rules = after.rules.of(table.item.id).to_vec();
+            let mut ops = create_ops(attempt.context, &table);
+            ops.extend(of_indexes);
             if !comments.is_empty() {
                 check_level(catalog, "LIKE ... INCLUDING COMMENTS")?;
             }
@@ -484,10 +435,15 @@ fn catalog_ops(
             }));
             Ok(ops)
         }
-        DdlPlan::Retain { id, for_us, .. } => Ok(vec![CatalogOp::Retain {
-            item: *id,
-            for_us: *for_us,
-        }]),
+        DdlPlan::Retain { id, for_us, .. } => {
+            let mut ops = match for_us {
+                Some(_) => maintained::policy(attempt).arrange_for_history(catalog, *id)?,
+                None => vec![],
+            };
+            let (item, for_us) = (*id, *for_us);
+            ops.push(CatalogOp::Retain { item, for_us });
+            Ok(ops)
+        }
         DdlPlan::Replan { id, kind } => want_replan(catalog, *id, *kind),
         DdlPlan::AlterSequence(alter) => Ok(alter_sequence_ops(alter)),
         // `run_ddl` and `add_changes` have done these.
@@ -600,6 +556,15 @@ impl<'a> PlanOptions<'a> {
             cancel: Some(cancel),
         }
     }
+
+    /// For an existing object, without a statement that could be cancelled.
+    fn replanning() -> Self {
+        PlanOptions {
+            hidden: BTreeSet::new(),
+            again: true,
+            cancel: None,
+        }
+    }
 }
 
 /// Optimizes a materialized view's query and stores the plan in the item.
@@ -653,7 +618,7 @@ fn plan_index(catalog: &Catalog, mut item: Item, maker: &PlanOptions<'_>) -> Res
     let mir = if is_unarranged {
         let error = SqlError::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            "the index is kept only on disk",
+            "the index has no arrangement",
         );
         Mir::Constant {
             rows: Err(error),
@@ -699,6 +664,7 @@ fn optimize(
     let mut oracle = CatalogOracle::new(catalog, &definitions);
     oracle.hidden.clone_from(&maker.hidden);
     oracle.with_outdated = maker.again;
+    oracle.is_for_stored_plan = true;
     let check = maker.cancel.map(plan_check);
     if let Some(check) = &check {
         oracle.check = check;
@@ -797,12 +763,7 @@ fn want_replan(catalog: &Catalog, id: GlobalId, kind: ObjectKind) -> Result<Vec<
 
 /// The item with the plan that it would get if it were created now.
 pub fn planned_now(catalog: &Catalog, item: &Item) -> Result<Item> {
-    let maker = PlanOptions {
-        hidden: BTreeSet::new(),
-        again: true,
-        cancel: None,
-    };
-    plan_again(catalog, item, &maker)
+    plan_again(catalog, item, &PlanOptions::replanning())
 }
 
 /// Plans the item again, without the hidden arrangements. The name in the plan is kept, because a

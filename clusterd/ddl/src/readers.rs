@@ -102,10 +102,13 @@ pub(super) fn with_old_dataflow(
     Ok(new)
 }
 
+pub(super) fn dataflow_of(plan: &Plan) -> Result<Dataflow> {
+    Dataflow::from_bytes(&plan.bytes).map_err(|error| SqlError::internal(error.to_string()))
+}
+
 /// Encodes a dataflow without its column types, which do not affect what it computes.
 fn work_of(plan: &Plan) -> Result<Vec<u8>> {
-    let dataflow = Dataflow::from_bytes(&plan.bytes);
-    let mut dataflow = dataflow.map_err(|e| SqlError::internal(e.to_string()))?;
+    let mut dataflow = dataflow_of(plan)?;
     let forget = |types: &mut Vec<ColumnType>| {
         let unknown = ColumnType::new(SqlType::Unknown, true);
         types.iter_mut().for_each(|ty| ty.clone_from(&unknown));
@@ -152,8 +155,7 @@ pub(super) fn importing<'a>(
         .filter(|_| !arrangements.is_empty())
     {
         let Some(plan) = item.plan() else { continue };
-        let dataflow =
-            Dataflow::from_bytes(&plan.bytes).map_err(|e| SqlError::internal(e.to_string()))?;
+        let dataflow = dataflow_of(plan)?;
         if dataflow.indexes.keys().any(|id| arrangements.contains(id)) {
             found.push(item);
         }

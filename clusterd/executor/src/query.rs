@@ -4,6 +4,7 @@
 pub mod advance;
 pub mod analyze;
 mod arranged;
+mod cursor;
 mod index_reads;
 mod indexes;
 mod locked;
@@ -77,6 +78,8 @@ pub(crate) struct Budget {
     pub spill_scope: SpillScope,
     /// Takes the measurements of EXPLAIN ANALYZE.
     pub recorder: Option<Arc<Recorder>>,
+    /// See [`Params::fetch_rows`].
+    pub fetch_rows: Option<u64>,
 }
 
 /// When the rows of a query are computed while they are sent.
@@ -93,6 +96,7 @@ const ANY_ANSWER: Budget = Budget {
     has_clusters: true,
     spill_scope: SpillScope::Operators,
     recorder: None,
+    fetch_rows: None,
 };
 
 /// For the rows of a table that could as well be computed while they are sent.
@@ -102,6 +106,7 @@ const BEFORE_STREAMING: Budget = Budget {
     has_clusters: false,
     spill_scope: SpillScope::Nothing,
     recorder: None,
+    fetch_rows: None,
 };
 
 /// Limits for queries that are computed here because their CLUSTER is unreachable. The interpreter
@@ -113,6 +118,7 @@ const WITHOUT_CLUSTER: Budget = Budget {
     has_clusters: false,
     spill_scope: SpillScope::Nothing,
     recorder: None,
+    fetch_rows: None,
 };
 
 /// For an answer that need not be in memory, unless locks or calls work on its rows.
@@ -150,9 +156,15 @@ pub async fn select_set(
     let desc = Arc::clone(&select.desc);
     let rows = match one_by_one(attempt.txn, select, point) {
         None => {
-            match budgeted_answer(attempt, select, params, point, &sent_row_by_row(select)).await? {
+            let budget = Budget {
+                fetch_rows: params
+                    .fetch_rows
+                    .filter(|_| !select.exec.looks_into_catalog()),
+                ..sent_row_by_row(select)
+            };
+            match budgeted_answer(attempt, select, params, point, &budget).await? {
                 Answer::Memory(rows) => rows,
-                Answer::Disk(rows) => return Ok(RowSet::scanned(desc, *rows, tag)),
+                Answer::Streamed(rows) => return Ok(RowSet::scanned(desc, rows, tag)),
             }
         }
         Some(OneByOne::Now) => {
@@ -461,7 +473,7 @@ fn finish(
 ) -> Result<Answer<Vec<Row>>> {
     let rows = match rows {
         Answer::Memory(rows) => rows,
-        Answer::Disk(finished) => return Ok(Answer::Disk(finished)),
+        Answer::Streamed(finished) => return Ok(Answer::Streamed(finished)),
     };
     let finished = match exec.path {
         SelectPath::Constant { .. } | SelectPath::Lookup { .. } | SelectPath::Interpret { .. } => {
@@ -702,6 +714,7 @@ async fn rows_within(
                 budget,
                 demand: budget.demand(wanted, finishing),
                 visits: visits.as_ref(),
+                work_rows_max: u64::MAX,
             };
             let rows = run.rows(attempt, point.state.catalog()).await;
             *attempt.reports_mut() = Reports::default();
@@ -716,6 +729,7 @@ async fn rows_within(
                 Err(RunError::Here(error)) if error.kind() == ErrorKind::OutOfMemory => error,
                 Err(RunError::Here(error)) => return Err(error.into()),
                 Err(RunError::Network(error)) => error,
+                Err(RunError::InCluster(failure)) if mir.is_recursive() => failure.error,
                 Err(RunError::InCluster(ArrangementError { arrangement, error })) => {
                     let (export, cluster) = (arrangement.export, arrangement.cluster);
                     let failure =
@@ -727,7 +741,15 @@ async fn rows_within(
             if !(may_retry && may_fit_a_cluster(attempt.context, attempt.txn, exec, point)) {
                 return Err(too_large.into());
             }
-            Box::pin(rows_in_cluster(attempt, &mir, point, budget, too_large)).await
+            Box::pin(rows_in_cluster(
+                attempt,
+                (exec, finishing),
+                &mir,
+                point,
+                budget,
+                too_large,
+            ))
+            .await
         }
         BoundPath::Peek { keys, .. } if keys.is_empty() => Ok(Answer::Memory(vec![])),
         BoundPath::Peek {
@@ -826,9 +848,11 @@ fn may_fit_a_cluster(
         && !txn.has_own(&exec.shards, point)
 }
 
-/// Computes a plan in a temporary dataflow.
+/// Computes the plan of a query that has `failed` in a temporary dataflow. A recursion gets none,
+/// and computes its views from their tables instead.
 async fn rows_in_cluster(
     attempt: &mut Attempt<'_>,
+    (failed, finishing): (&SelectExec, &Finishing),
     mir: &plan::Mir,
     point: &ReadPoint,
     budget: &Budget,
@@ -839,18 +863,14 @@ async fn rows_in_cluster(
     let (planned, _) = with_values(attempt, &catalog, |values| {
         compile_dataflow(mir.clone(), values, transient)
     });
+    let is_alternative = |exec: &SelectExec| {
+        matches!(&exec.path, SelectPath::Dataflow { .. })
+            || exec.arrangements().is_empty() && !failed.arrangements().is_empty()
+    };
     match planned {
-        Ok(exec) if matches!(&exec.path, SelectPath::Dataflow { .. }) => {
+        Ok(exec) if is_alternative(&exec) => {
             let params = Params::default();
-            let rows = rows_within(
-                attempt,
-                &exec,
-                &exec.finishing,
-                &params,
-                point,
-                None,
-                budget,
-            );
+            let rows = rows_within(attempt, &exec, finishing, &params, point, None, budget);
             match rows.await {
                 // The attempt on this node has outlasted the read window, and a retry would, too.
                 Err(Failure::SnapshotTooOld(_)) => Err(too_large.into()),

@@ -857,6 +857,7 @@ impl Connection {
             // Each Execute has the full `statement_timeout`, as in PostgreSQL.
             start_clock(&mut self.session);
         } else {
+            portal.params.fetch_rows = (max < usize::MAX).then_some(max as u64);
             let gone = client_closed(&mut self.reader, &mut self.input);
             let cancel = Arc::clone(self.session.cancel());
             let done =

@@ -14,7 +14,8 @@
 use catalog::replan::{BY_STATEMENT, NextPlan};
 use catalog::session::Session;
 use catalog::{Catalog, Item, Plan};
-use ddl::planned_now;
+use ddl::arrangement::{ArrangementPolicy, drop_unused};
+use ddl::{computed_index, planned_now};
 use host::Instant;
 use node::named;
 use optimizer::optimize::mistake_of;
@@ -149,21 +150,18 @@ impl Leader {
     }
 
     /// The next operations on the catalog.
-    async fn next_ops(&mut self, state: &State) -> Vec<CatalogOp> {
+    async fn next_ops(&mut self, state: &Arc<State>) -> Vec<CatalogOp> {
         let catalog = state.catalog();
         let replans = &catalog.replans;
         let now = (catalog.version, catalog.level);
-        let mistakes = match self.seen.catalog.replace(now) {
-            Some(before) if before == now => BTreeMap::new(),
-            Some(_) | None => host::block_in_place(|| self.seen.mistakes(catalog)),
-        };
-        if !mistakes.is_empty() || replans.examined < catalog.level {
-            return vec![CatalogOp::WantReplans {
-                items: mistakes,
-                examined: catalog.level,
-            }];
+        if self.seen.catalog.replace(now) != Some(now) {
+            let ops = host::block_in_place(|| self.seen.examine(catalog));
+            if !ops.is_empty() {
+                return ops;
+            }
         }
-        let outgrown = ddl::large_index::drop_outgrown_arrangements(&self.adapter, state);
+        let outgrown = ArrangementPolicy::new(&self.adapter, state).drop_outgrown();
+        let outgrown = logged_drops(outgrown, "their tables have outgrown memory");
         if !outgrown.is_empty() {
             return outgrown;
         }
@@ -375,7 +373,30 @@ impl Leader {
     }
 }
 
+fn logged_drops(ops: repr::error::Result<Vec<CatalogOp>>, reason: &str) -> Vec<CatalogOp> {
+    match &ops {
+        Ok(ops) if ops.is_empty() => {}
+        Ok(_) => tracing::info!(reason, "dropping the arrangements of indexes"),
+        Err(error) => tracing::warn!(reason, %error, "cannot drop the arrangements of indexes"),
+    }
+    ops.unwrap_or_default()
+}
+
 impl ReplanProgress {
+    /// The operations that a new version of the catalog calls for.
+    fn examine(&mut self, catalog: &Catalog) -> Vec<CatalogOp> {
+        let (items, examined) = (self.mistakes(catalog), catalog.level);
+        let is_new_level = catalog.replans.examined < examined;
+        if items.is_empty() && !is_new_level {
+            return logged_drops(drop_unused(catalog), "no view reads them");
+        }
+        let mut ops = vec![CatalogOp::WantReplans { items, examined }];
+        if is_new_level {
+            ops.extend(computed_index::replan_ops(catalog));
+        }
+        ops
+    }
+
     /// Objects whose plans are known to be wrong, with the reason. Each plan is examined once at
     /// each feature level, which may rise while this node leads.
     fn mistakes(&mut self, catalog: &Catalog) -> BTreeMap<GlobalId, String> {

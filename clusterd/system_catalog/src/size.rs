@@ -70,6 +70,8 @@ fn stored_sizes(ctx: &BuiltinCtx<'_>, item: &Item) -> Option<Vec<(GlobalId, u64)
     };
     // The hash table of a key is built when it is first used, with 8.5 bytes per row.
     let hash_bytes = tail_rows.max(0) as u64 * 17 / 2;
+    // So is the order of an index, with 12. Computed keys and terms are not counted.
+    let order_bytes = tail_rows.max(0) as u64 * 12;
     let mut sizes = vec![];
     for key in keys_of(item) {
         let is_own = |tree: &TreeKey| !tree.is_sparse() && tree.columns() == key.columns;
@@ -78,7 +80,7 @@ fn stored_sizes(ctx: &BuiltinCtx<'_>, item: &Item) -> Option<Vec<(GlobalId, u64)
     for (index, _) in ctx.catalog.indexes_on(item.id) {
         let served = TableIndex::all_of(ctx.catalog, index.id);
         let keys = served.iter().map(|served| served.tree_key(shard.layout()));
-        let bytes = keys.map(|key| take_tree(&|tree| *tree == key));
+        let bytes = keys.map(|key| order_bytes + take_tree(&|tree| *tree == key));
         sizes.push((index.id, bytes.sum()));
     }
     let disk_bytes: u64 = trees.into_iter().map(Tree::bytes).sum();

@@ -30,7 +30,7 @@ const CLUSTERED_COST: u64 = 2;
 /// The cost of starting a further span.
 const SEEK_COST: u64 = 6;
 /// Of a long list of spans, so many are counted.
-const COUNTED_SPANS: usize = 16;
+const COUNTED_SPANS: usize = 4;
 /// After a path with so few rows, no further index is opened.
 const FEW_ROWS: u64 = 16;
 /// An OR with more arms is not read as a union: each row is tested against all of them.
@@ -122,7 +122,24 @@ impl OwnedSearch {
     }
 }
 
+impl Access<'_> {
+    /// Reads only the columns that a block needs. The path must be for conditions of that block.
+    pub fn select_columns(&mut self, block: &Mfp) {
+        if let Path::Local(path) = &mut self.path {
+            path.select_columns(block);
+        }
+    }
+}
+
 impl LocalPath<'_> {
+    fn select_columns(&mut self, block: &Mfp) {
+        match self {
+            LocalPath::Spans(spans) => spans.by.select_columns(&|| block.demand()),
+            LocalPath::Search { .. } => {}
+            LocalPath::Union(arms) => arms.iter_mut().for_each(|(_, of)| of.select_columns(block)),
+        }
+    }
+
     /// Shows each row once.
     pub fn read(&self, sink: RowSink<'_>) -> Result<Next, SqlError> {
         match self {
@@ -258,13 +275,14 @@ impl<'q> Query<'q> {
             let plan = block.into_mir(stored.get.clone());
             return self.fetch(stored.id, index, plan, None, access.rows);
         }
-        let rows = self.source(stored.id, access);
+        let rows = self.source(stored.id, access, &block);
         let rows = self.measured(stored.get, |_| Ok(rows))?;
         Ok(self.then(rows, block))
     }
 
-    /// The rows that a path on this node reads.
-    pub fn source(&self, id: GlobalId, access: Access<'q>) -> Pipeline<'q> {
+    /// The rows that a path on this node reads for a block.
+    pub fn source(&self, id: GlobalId, mut access: Access<'q>, block: &Mfp) -> Pipeline<'q> {
+        access.select_columns(block);
         self.note_access(id, &access);
         Pipeline::new(match access.path {
             Path::Local(path) => Source::Index {

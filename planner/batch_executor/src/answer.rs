@@ -26,24 +26,53 @@ pub struct OutputSpec<'a> {
 pub enum Answer<Rows = Vec<(Row, Diff)>> {
     Memory(Rows),
     /// [`OutputSpec::finishing`] has been applied to these.
-    Disk(Box<SpilledRows>),
+    Streamed(RowStream),
+}
+
+/// Sorted, limited and projected rows that are read or computed while they are sent.
+pub struct RowStream {
+    rows: Box<dyn Iterator<Item = Result<Row, SqlError>> + Send + Sync>,
+    plan_rows: u64,
+}
+
+impl RowStream {
+    pub fn new(
+        rows: impl Iterator<Item = Result<Row, SqlError>> + Send + Sync + 'static,
+        plan_rows: u64,
+    ) -> RowStream {
+        let rows = Box::new(rows);
+        RowStream { rows, plan_rows }
+    }
+
+    /// How many rows the plan had given when the stream began, before OFFSET and LIMIT.
+    pub fn plan_rows(&self) -> u64 {
+        self.plan_rows
+    }
+}
+
+impl Iterator for RowStream {
+    type Item = Result<Row, SqlError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.rows.next()
+    }
 }
 
 impl<Rows> Answer<Rows> {
     /// The rows of a query without [`OutputSpec::finishing`].
     ///
     /// # Errors
-    /// An internal one, if they are on disk.
+    /// An internal one, if they are streamed.
     pub fn in_memory(self) -> Result<Rows, SqlError> {
         match self {
             Answer::Memory(rows) => Ok(rows),
-            Answer::Disk(_) => Err(SqlError::internal("the rows are not in memory")),
+            Answer::Streamed(_) => Err(SqlError::internal("the rows are not in memory")),
         }
     }
 }
 
-/// Sorted, limited and projected rows. They keep the temporary file, and none of the query's memory.
-pub struct SpilledRows {
+/// The rows of an answer on disk. They keep the temporary file, and none of the query's memory.
+struct SpilledRows {
     merge: Merge,
     /// Neither sorts nor cuts.
     projection: Finishing,
@@ -52,7 +81,6 @@ pub struct SpilledRows {
     copies: u64,
     /// How many rows LIMIT still allows.
     left: u64,
-    plan_rows: u64,
 }
 
 enum Overflow<'q> {
@@ -121,7 +149,7 @@ impl<'q> Query<'q> {
         let (Some(overflow), Some(finishing)) = (overflow, demand.finishing) else {
             return Ok(Answer::Memory(rows));
         };
-        let mut rows = Box::new(SpilledRows {
+        let mut rows = SpilledRows {
             merge: overflow.finish()?,
             projection: Finishing {
                 project: finishing.project.clone(),
@@ -130,10 +158,9 @@ impl<'q> Query<'q> {
             row: Row::default(),
             copies: 0,
             left: finishing.limit.unwrap_or(u64::MAX),
-            plan_rows: count,
-        });
+        };
         rows.skip_rows(finishing.offset, self.env.limits.check)?;
-        Ok(Answer::Disk(rows))
+        Ok(Answer::Streamed(RowStream::new(rows, count)))
     }
 
     fn overflow(&self, finishing: &Finishing) -> Overflow<'q> {
@@ -146,11 +173,6 @@ impl<'q> Query<'q> {
 }
 
 impl SpilledRows {
-    /// How many rows there were before OFFSET and LIMIT.
-    pub fn plan_rows(&self) -> u64 {
-        self.plan_rows
-    }
-
     fn skip_rows(&mut self, mut offset: u64, check: Check<'_>) -> Result<(), SqlError> {
         let mut count = 0usize;
         while offset > 0 && self.load()? {

@@ -243,7 +243,7 @@ impl<'q> Query<'q> {
             order,
         } = indexed;
         let (relations, key) = (self.env.relations, order.len());
-        let OpenedIndex::Local(from) = relations.open(id, index)? else {
+        let OpenedIndex::Local(mut from) = relations.open(id, index)? else {
             return Ok(None);
         };
         let (size, row_cost) = (relations.size(id)?, WORTH * relations.random_cost(id));
@@ -256,6 +256,7 @@ impl<'q> Query<'q> {
             return Ok(None);
         }
         let found = self.at_this_time(block).project([]);
+        from.select_columns(&|| found.demand());
         let found = MfpPlan::with_ctx(found, self.env.ctx.clone());
         Ok(Some(Step::IndexAntiJoin { key, from, found }))
     }

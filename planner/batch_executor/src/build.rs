@@ -157,6 +157,9 @@ impl<'q> Query<'q> {
         only: &Restriction,
     ) -> Result<Pipeline<'q>, SqlError> {
         if let Some(stored) = Stored::of(base) {
+            if let Some(rows) = self.known_rows(stored, &block, only)? {
+                return Ok(rows);
+            }
             return self.read(stored, only.filter(block));
         }
         let (only, block) = only.below(block);
@@ -207,10 +210,10 @@ impl<'q> Query<'q> {
 
     /// The pipeline with one more block, unless that does nothing.
     pub fn then(&self, mut input: Pipeline<'q>, mfp: Mfp) -> Pipeline<'q> {
-        let block = MfpPlan::with_ctx(mfp, self.env.ctx.clone());
-        if !block.is_identity() {
-            input.steps.push(Step::Block(block));
-        }
+        let block = (!mfp.is_identity()).then(|| MfpPlan::with_ctx(mfp, self.env.ctx.clone()));
+        input
+            .steps
+            .extend(block.filter(|block| !block.is_identity()).map(Step::Block));
         input
     }
 

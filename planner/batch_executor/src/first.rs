@@ -136,10 +136,13 @@ impl<'q> Query<'q> {
         let conditions = conditions(&block);
         let unordered = self.access(stored, &conditions)?;
         let over_relation = first.over_relation(&block, &conditions);
-        let ordered = match &over_relation {
+        let mut ordered = match &over_relation {
             Some(first) => self.ordered_if_cheaper(stored, &conditions, first, &unordered)?,
             None => None,
         };
+        ordered
+            .iter_mut()
+            .for_each(|of| of.access.select_columns(&block));
         let chosen = ordered.as_ref().map_or(&unordered, |of| &of.access);
         if let Path::Remote(index) = chosen.path {
             let plan = block.into_mir(stored.get.clone());

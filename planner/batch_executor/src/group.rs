@@ -25,7 +25,7 @@ use super::expressions::{canonical, has_padding, is_exact};
 use super::first::{FirstRows, Term};
 use super::keyed::KeyTable;
 use super::memory::Reservation;
-use super::pipeline::{Pipeline, RowBuffer, Source, Step};
+use super::pipeline::{Pipeline, Source, Step};
 use super::restriction::Restriction;
 use super::running::PartialAggregate;
 use super::spill::sort::{SortOrder, Sorter};
@@ -178,11 +178,9 @@ impl<'q> Query<'q> {
         } = input;
         let block = self.at_this_time(block);
         if aggregates.is_empty()
-            && let Some((known, then)) = only.known_keys(base, &block)
+            && let Some(keys) = self.known_distinct_rows(base, &block, only)?
         {
-            let mut keys = RowBuffer::new(&self.memory);
-            (known.keys.iter()).try_for_each(|key| keys.push(key.as_ref(), 1))?;
-            return Ok(self.then(Pipeline::of_rows(keys), then));
+            return Ok(keys);
         }
         if let Some(stored) = Stored::of(base).filter(|of| self.env.relations.is_remote(of.id))
             && let block = only.filter(block.clone())

@@ -5,10 +5,13 @@
 //! ```
 //!
 //! Both are NULL if `f(a)` is, and fail if it fails. The optimizer keeps the first form, whose arms
-//! it can reason about. A plain column stays in that form, too: reading it again costs nothing.
+//! it can reason about. So does a short list for a plain column, which costs nothing to read again.
 
 use plan::scalar::{Func, ScalarExpr};
 use repr::SqlType;
+
+/// A list with so many values is hashed.
+const LONG_LIST: usize = 8;
 
 /// The test of a list that a disjunction amounts to. Its array is still to be folded.
 pub(super) fn in_list(expr: &ScalarExpr) -> Option<ScalarExpr> {
@@ -23,8 +26,9 @@ pub(super) fn in_list(expr: &ScalarExpr) -> Option<ScalarExpr> {
     tested.visit(&mut |part| {
         asks_session |= matches!(part, ScalarExpr::Call { func, .. } if func.def().asks_session);
     });
+    let is_cheap = tested.as_column().is_some() && args.len() < LONG_LIST;
     // Arrays in an array would be another dimension.
-    if matches!(tested, ScalarExpr::Column(_)) || asks_session || ty.element().is_some() {
+    if is_cheap || asks_session || ty.element().is_some() {
         return None;
     }
     let element = |arm: &ScalarExpr| {

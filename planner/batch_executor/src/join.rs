@@ -388,11 +388,12 @@ impl<'q> Query<'q> {
         match (from, way) {
             (From::Relation { stored, block, .. }, Some(AccessMethod::Find { index, .. })) => {
                 let found = block.project(own);
-                let OpenedIndex::Local(with) =
+                let OpenedIndex::Local(mut with) =
                     self.env.relations.open(stored.id, indexes[index].0)?
                 else {
                     return Err(SqlError::internal("an index of a join is gone"));
                 };
+                with.select_columns(&|| found.demand());
                 joined.steps.push(Step::Find {
                     key,
                     with,

@@ -57,7 +57,7 @@ mod top;
 mod window;
 mod work;
 
-pub use answer::{Answer, OutputSpec, SpilledRows};
+pub use answer::{Answer, OutputSpec, RowStream};
 pub use estimate::estimate;
 use memory::QueryMemory;
 use pipeline::RowBuffer;

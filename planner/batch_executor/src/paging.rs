@@ -81,7 +81,8 @@ impl<'q> DriverSearch<'q> {
         let base = unarranged(base);
         let below = terms.iter().map_while(|term| over_input(&block, term));
         // The operators above may drop the rows for which a term fails.
-        let mut below: Vec<ScalarExpr> = below.take_while(|term| !can_fail(term)).collect();
+        let is_safe = |term: &ScalarExpr| !can_fail(term) || fault_injection::is("h90e");
+        let mut below: Vec<ScalarExpr> = below.take_while(is_safe).collect();
         terms.truncate(below.len());
         let keep_while = |terms: &mut Vec<ScalarExpr>, columns: &dyn Fn(usize) -> bool| {
             terms.truncate(terms.iter().take_while(|e| reads_only(e, columns)).count());

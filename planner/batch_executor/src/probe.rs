@@ -229,8 +229,7 @@ impl<'q> Query<'q> {
             let rows = query.build(plan, only)?;
             query.ensure_consolidated(rows)
         };
-        let Some(hashed) = hashed.and_then(|of| Stored::of(Mfp::extract_from(unarranged(of)).1))
-        else {
+        let Some(hashed) = hashed.and_then(|of| Stored::of(Mfp::base_of(unarranged(of)))) else {
             return build(self).map(Some);
         };
         let size = self.env.relations.size(hashed.id)?;
@@ -307,7 +306,9 @@ impl<'q> Query<'q> {
         }
         candidates.sort_by_key(|(equal, is_bounded, ..)| std::cmp::Reverse((*equal, *is_bounded)));
         for (.., at, key) in candidates {
-            if let OpenedIndex::Local(by) = relations.open(stored.id, at)? {
+            if let OpenedIndex::Local(mut by) = relations.open(stored.id, at)? {
+                let read = || pairing.block.demand().into_iter();
+                by.select_columns(&|| read().filter_map(|c| c.checked_sub(width)).collect());
                 return Ok(Some(Probe {
                     by,
                     index: indexes[at].clone(),

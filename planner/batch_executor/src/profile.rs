@@ -243,7 +243,7 @@ impl<'q> Query<'q> {
 
     pub fn scan_operators(&self, input: &Mir) -> Option<ScanOperators> {
         let (_, block) = self.operator_of(input)?;
-        let (_, relation) = self.operator_of(unarranged(Mfp::extract_from(input).1))?;
+        let (_, relation) = self.operator_of(unarranged(Mfp::base_of(input)))?;
         Some(ScanOperators { relation, block })
     }
 

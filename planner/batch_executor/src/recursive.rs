@@ -267,7 +267,7 @@ fn keep_apart(
         depends |= matches!(node, Mir::Get { id: Id::Local(id), .. } if changing.contains(id));
     });
     if !depends {
-        let (_, base) = Mfp::extract_from(plan);
+        let base = Mfp::base_of(plan);
         if !matches!(base, Mir::Get { .. } | Mir::Constant { .. }) {
             let id = *next_local;
             *next_local += 1;

@@ -9,6 +9,7 @@ use plan::mir::Mir;
 use plan::scalar::ScalarExpr;
 use repr::{Datum, Diff, GlobalId, Row, RowRef, SqlError};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -128,9 +129,11 @@ pub struct Index {
     /// Expressions over the relation's columns. Keys ascend in SQL's order, with NULLs last. The key
     /// of a view with one row may be empty.
     pub key: Vec<ScalarExpr>,
-    /// The conditions of a partial index. Rows that fail them may be missing, or have NULL in
-    /// place of a computed part of their key.
+    /// The conditions of a partial index.
     pub filter: Vec<ScalarExpr>,
+    /// Rows that fail the filter are missing. Otherwise they may have NULL in place of a computed
+    /// part of their key.
+    pub is_sparse: bool,
     pub kind: IndexKind,
 }
 
@@ -148,6 +151,7 @@ impl Index {
         Index {
             key: columns.iter().copied().map(ScalarExpr::Column).collect(),
             filter: vec![],
+            is_sparse: false,
             kind,
         }
     }
@@ -158,6 +162,7 @@ impl Index {
         let whole = Index {
             key: key.to_vec(),
             filter: vec![],
+            is_sparse: false,
             kind: IndexKind::Ordered,
         };
         let mut partial = whole.clone();
@@ -198,8 +203,12 @@ pub enum Search<'a> {
     HasKey(&'a str),
 }
 
-/// An index to be read. It shows whole rows of the relation, each distinct row once.
+/// An index to be read. It shows rows of the relation, each distinct row once.
 pub trait OpenIndex: Sync {
+    /// Tells the index that only these columns and those of its key will be read. If its entries
+    /// have them all, it need not fetch the rows, and shows NULL in the other columns.
+    fn select_columns(&mut self, _columns: &dyn Fn() -> BTreeSet<usize>) {}
+
     /// About how many rows the span has.
     fn count(&self, span: &Span) -> Result<u64, SqlError>;
 

@@ -119,7 +119,15 @@ impl Restriction {
                 let value = ScalarExpr::literal(value, types[at].clone());
                 test(name, vec![column.clone(), value])
             };
-            let before = if term.desc { "gt" } else { "lt" };
+            let (before, up_to) = if term.desc {
+                ("gt", "ge")
+            } else {
+                ("lt", "le")
+            };
+            if is_wanted.is_none() && !value.is_null() && term.nulls_last {
+                is_wanted = Some(compare(up_to));
+                continue;
+            }
             let (mut arms, is_equal) = match (value.is_null(), term.nulls_last) {
                 (true, true) => (vec![test("is_not_null", vec![column.clone()])], is_null),
                 (true, false) => (vec![], is_null),
@@ -139,7 +147,12 @@ impl Restriction {
     }
 
     pub fn extend(&mut self, more: Restriction) {
-        self.0.extend(more.0);
+        for condition in more.0 {
+            // Nested subqueries find the same keys again.
+            if !self.0.contains(&condition) {
+                self.0.push(condition);
+            }
+        }
     }
 
     /// The block, whose output these conditions are over, followed by them.
@@ -209,7 +222,11 @@ impl Restriction {
                 outputs.filter(|of| (0..origin.parts.len()).all(|at| of.contains(&at)))?;
             let then = Mfp::identity(origin.parts.len());
             let then = then.filter(others.collect::<Option<Vec<_>>>()?);
-            Some((Rc::clone(known), self.filter(then.project(outputs))))
+            let others = self.0.iter().filter(|of| !std::ptr::eq(*of, condition));
+            let then = then
+                .project(outputs)
+                .filter(others.map(Condition::predicate));
+            Some((Rc::clone(known), then))
         })
     }
 }

@@ -128,7 +128,7 @@ impl<'q> Query<'q> {
             let member = classes.member(*class, &|c| columns.contains(&c));
             matches!(member, Some(ScalarExpr::Column(c)) if keys.contains(&vec![c - columns.start]))
         };
-        let stored = Stored::of(Mfp::extract_from(plan).1);
+        let stored = Stored::of(Mfp::base_of(plan));
         let stored = stored.map(|stored| self.env.relations.size(stored.id));
         let stored = stored.transpose()?.map(|size| size as f64);
         let side = Side {
@@ -163,7 +163,7 @@ impl<'q> Query<'q> {
                 stored,
                 block,
                 access,
-            } => (self.source(stored.id, access), block),
+            } => (self.source(stored.id, access, &block), block),
             From::Rows(rows) => (Pipeline::of_shared(rows), Mfp::identity(arity)),
         }
     }
@@ -253,7 +253,12 @@ impl<'q> Query<'q> {
     fn from(&mut self, plan: &'q Mir, only: &Restriction) -> Result<From<'q>, SqlError> {
         let (block, base) = Mfp::extract_from(plan);
         if let Some(stored) = Stored::of(base) {
-            return self.stored_input(plan, stored, only.filter(self.at_this_time(block)));
+            let block = self.at_this_time(block);
+            let Some(rows) = self.known_rows(stored, &block, only)? else {
+                return self.stored_input(plan, stored, only.filter(block));
+            };
+            let rows = self.measured(plan, |_| Ok(rows))?;
+            return self.gathered(rows).map(From::Rows);
         }
         let rows = self.build(plan, only)?;
         let rows = self.ensure_consolidated(rows)?;

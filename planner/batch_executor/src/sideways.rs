@@ -18,7 +18,7 @@ use super::anti::unarranged;
 use super::expressions::{as_call, conditions, is_constant, over_input, peeled};
 use super::join::Classes;
 use super::keyed::KeyTable;
-use super::pipeline::RowBuffer;
+use super::pipeline::{Pipeline, RowBuffer};
 use super::restriction::{KeyOrigin, Restriction};
 use super::scope::Scope;
 use super::side::{From, Input};
@@ -75,7 +75,7 @@ fn has_bounded_rows(plan: &Mir, scope: &Scope<'_>, depth: usize) -> bool {
     let Some(depth) = depth.checked_sub(1) else {
         return false;
     };
-    match unarranged(Mfp::extract_from(unarranged(plan)).1) {
+    match unarranged(Mfp::base_of(unarranged(plan))) {
         Mir::Constant { rows, .. } => rows.as_ref().is_ok_and(|rows| rows.len() <= 1),
         Mir::Reduce { group_key, .. } => group_key.is_empty(),
         Mir::TopK {
@@ -140,9 +140,41 @@ impl<'q> Query<'q> {
         }
     }
 
+    /// See [`Restriction::known_keys`].
+    pub fn known_distinct_rows(
+        &self,
+        base: &Mir,
+        block: &Mfp,
+        only: &Restriction,
+    ) -> Result<Option<Pipeline<'q>>, SqlError> {
+        let Some((known, then)) = only.known_keys(base, block) else {
+            return Ok(None);
+        };
+        let mut keys = RowBuffer::new(&self.memory);
+        (known.keys.iter()).try_for_each(|key| keys.push(key.as_ref(), 1))?;
+        Ok(Some(self.then(Pipeline::of_rows(keys), then)))
+    }
+
+    /// As [`Query::known_distinct_rows`], for a block whose rows are distinct because it keeps a
+    /// unique key of its relation.
+    pub fn known_rows(
+        &self,
+        stored: Stored<'q>,
+        block: &Mfp,
+        only: &Restriction,
+    ) -> Result<Option<Pipeline<'q>>, SqlError> {
+        let is_kept = |key: &Vec<usize>| key.iter().all(|c| block.projection.contains(c));
+        match stored.get {
+            Mir::Get { keys, .. } if keys.iter().any(is_kept) => {
+                self.known_distinct_rows(stored.get, block, only)
+            }
+            _ => Ok(None),
+        }
+    }
+
     /// Whether the rows of a plan have to be computed or fetched, so that a restriction saves work.
     pub fn is_computed(&self, plan: &Mir) -> bool {
-        match unarranged(Mfp::extract_from(unarranged(plan)).1) {
+        match unarranged(Mfp::base_of(unarranged(plan))) {
             Mir::Constant { .. } => false,
             Mir::Get { id, .. } => match id {
                 Id::Global(id) => self.env.relations.is_remote(*id),

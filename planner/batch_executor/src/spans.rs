@@ -169,6 +169,9 @@ impl<'k> SpanFinder<'k> {
         for region in &regions {
             push_spans(region, COMBINATIONS_MAX / regions.len(), &mut spans);
         }
+        if regions.len() > 1 && fault_injection::is("h90n") {
+            spans.retain(|span| !span.start.prefix.iter().any(|value| value.is_null()));
+        }
         if regions.len() > 1 {
             spans.sort_by(|l, r| l.start.compare(&r.start));
             spans.dedup_by(|next, kept| {
@@ -243,7 +246,7 @@ pub(super) fn implies(
     wanted: &ScalarExpr,
     types: &[ColumnType],
 ) -> bool {
-    if conditions.contains(wanted) {
+    if conditions.contains(wanted) || fault_injection::is("h90i") {
         return true;
     }
     let (arena, mut found) = (RowArena::new(), false);

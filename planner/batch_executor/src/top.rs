@@ -3,7 +3,7 @@
 //! Each group keeps its candidates in memory. If they do not fit, all rows are sorted on disk by
 //! group and order instead, and cut while they are merged.
 
-use super::expressions::is_constant;
+use super::expressions::{is_constant, is_exact};
 use super::first::{FirstRows, Term};
 use super::keyed::KeyTable;
 use super::memory::Reservation;
@@ -66,7 +66,7 @@ impl<'q> Query<'q> {
             order_key,
             limit,
             offset,
-            ..
+            input,
         } = plan
         else {
             return None;
@@ -74,11 +74,17 @@ impl<'q> Query<'q> {
         let limit = limit.as_ref().filter(|limit| is_constant(limit));
         // A limit that is not valid raises its error with the first group.
         let limit = self.limit_of(Row::empty().as_ref(), limit).ok()??;
+        // If the order has all columns, rows that it does not tell apart are identical.
+        let is_sorted = |column| {
+            group_key.contains(&column) || order_key.iter().any(|term| term.column == column)
+        };
+        let are_ties_equal =
+            (0..input.arity()).all(is_sorted) && input.types().iter().all(|of| is_exact(&of.ty));
         Some(FirstRows {
             group: group_key.iter().copied().map(ScalarExpr::Column).collect(),
             order: order_key.iter().map(Term::of).collect(),
             rows: limit.saturating_add(*offset).max(1),
-            with_ties: true,
+            with_ties: !are_ties_equal,
         })
     }
 

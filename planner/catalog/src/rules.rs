@@ -5,9 +5,9 @@
 //! applies them. To be sure that every writer knows them, a change of the rules raises the version
 //! of the table, and of every table that a changed foreign key refers to.
 
-use super::predicate::Predicate;
 use super::source::UpstreamTable;
 use imbl::{OrdMap, OrdSet};
+use plan::ComputedIndex;
 use repr::GlobalId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -19,8 +19,8 @@ pub enum Rule {
     Check(CheckRule),
     Generated(GeneratedColumn),
     ForeignKey(ForeignKey),
-    /// The WHERE clause of an index. Its arrangement holds all rows, and its tree those that pass
-    /// [`Attribute::Filter`].
+    /// The WHERE clause of an index. Its arrangement holds all rows, and its tree those that
+    /// [`Attribute::Computed`] selects.
     IndexPredicate {
         index: GlobalId,
         sql: String,
@@ -69,9 +69,12 @@ pub enum Attribute {
     /// The table has the rows of another system. Only its source writes it. From feature
     /// level 1 on.
     Upstream(UpstreamTable),
-    /// A condition that the WHERE clause of an index implies, in the form that the table engine
-    /// evaluates. From feature level 3 on.
-    Filter(Predicate),
+    /// The expressions and the WHERE clause of an index, in the form that the table engine
+    /// evaluates. A GIN index has one for each of its arrays and `jsonb` values. From feature level
+    /// 3 on.
+    Computed(Arc<ComputedIndex>),
+    /// An index has an arrangement only while a maintained view reads that. From feature level 3 on.
+    ArrangedOnDemand,
 }
 
 /// A CHECK constraint.
@@ -140,6 +143,12 @@ pub enum Deferral {
 }
 
 impl Rule {
+    /// An attribute of an index.
+    pub fn of_index(index: GlobalId, with: Attribute) -> Rule {
+        let part = Part::Index(index);
+        Rule::Declared(DeclaredAttribute { part, with })
+    }
+
     /// The OID and the name of a constraint.
     pub fn constraint(&self) -> Option<(GlobalId, &str)> {
         match self {
@@ -203,9 +212,9 @@ impl Rule {
             | Rule::Generated(GeneratedColumn { sql, .. })
             | Rule::IndexPredicate { sql, .. } => sql.len(),
             Rule::Declared(DeclaredAttribute {
-                with: Attribute::Filter(filter),
+                with: Attribute::Computed(index),
                 ..
-            }) => filter.comparisons().map(|c| c.value.byte_len() + 8).sum(),
+            }) => repr::codec::encode(0, index).len(),
             Rule::ForeignKey(_)
             | Rule::Domain { .. }
             | Rule::IndexOrder { .. }
@@ -278,13 +287,23 @@ impl Rules {
             .any(|with| matches!(with, Attribute::Method(method) if method == "gin"))
     }
 
-    /// The [filter](Attribute::Filter) of an index of a table.
-    pub fn filter_of(&self, table: GlobalId, index: GlobalId) -> Option<&Predicate> {
+    /// The [planned expressions](Attribute::Computed) of an index of a table.
+    pub fn computed_of(
+        &self,
+        table: GlobalId,
+        index: GlobalId,
+    ) -> impl Iterator<Item = &Arc<ComputedIndex>> {
         self.index_attributes(table, index)
-            .find_map(|with| match with {
-                Attribute::Filter(filter) => Some(filter),
+            .filter_map(|with| match with {
+                Attribute::Computed(computed) => Some(computed),
                 _ => None,
             })
+    }
+
+    /// See [`Attribute::ArrangedOnDemand`].
+    pub fn is_arranged_on_demand(&self, table: GlobalId, index: GlobalId) -> bool {
+        self.index_attributes(table, index)
+            .any(|with| *with == Attribute::ArrangedOnDemand)
     }
 
     fn index_attributes(

@@ -18,5 +18,5 @@ pub mod access;
 pub mod lower_lir;
 pub mod mir_mfp;
 pub mod optimize;
-mod simplify;
+pub mod simplify;
 pub mod transform;

@@ -57,6 +57,8 @@ thread_local! {
     static INTERRUPT: RefCell<Option<Arc<dyn Interrupt>>> = const { RefCell::new(None) };
     /// The reservation in the interrupt's pool for the largest row so far.
     static ROW: RefCell<Option<Reservation>> = const { RefCell::new(None) };
+    /// Replaces all other limits of memory inside [`detached`].
+    static DETACHED_BYTES_MAX: Cell<Option<usize>> = const { Cell::new(None) };
     /// Steps since the evaluation began.
     static STEPS: Cell<u64> = const { Cell::new(0) };
     /// Steps of all evaluations since [`take_spent`].
@@ -79,6 +81,31 @@ impl Drop for RestoreInterrupt {
 /// evaluation: the caller asks `interrupt` once more before it uses or keeps that.
 pub fn interruptible<R>(interrupt: Arc<dyn Interrupt>, work: impl FnOnce() -> R) -> R {
     let _before = RestoreInterrupt(INTERRUPT.replace(Some(interrupt)));
+    work()
+}
+
+/// Puts back the state that [`detached`] has replaced, also after a panic.
+struct Reattach {
+    interrupt: Option<Arc<dyn Interrupt>>,
+    steps: u64,
+}
+
+impl Drop for Reattach {
+    fn drop(&mut self) {
+        INTERRUPT.set(self.interrupt.take());
+        STEPS.set(self.steps);
+        DETACHED_BYTES_MAX.set(None);
+    }
+}
+
+/// Evaluates one row within these limits alone. The result outlives the statement that this thread
+/// runs, so it must not depend on that statement's cancellation or on the memory of this node.
+pub(crate) fn detached<R>(steps_max: usize, bytes_max: usize, work: impl FnOnce() -> R) -> R {
+    let _before = Reattach {
+        interrupt: INTERRUPT.take(),
+        steps: STEPS.replace(STEPS_MAX.saturating_sub(steps_max as u64)),
+    };
+    DETACHED_BYTES_MAX.set(Some(bytes_max));
     work()
 }
 
@@ -158,6 +185,9 @@ pub(crate) fn hold_row(bytes: usize) -> Result<(), SqlError> {
 
 #[cold]
 fn hold_large_row(bytes: usize) -> Result<(), SqlError> {
+    if let Some(max) = DETACHED_BYTES_MAX.get() {
+        return check_row_bytes(bytes, max);
+    }
     // An error must not become a constant of a plan: there may be room when the plan runs.
     if let Some(checked) = crate::budget::check(bytes) {
         checked?;
@@ -167,7 +197,10 @@ fn hold_large_row(bytes: usize) -> Result<(), SqlError> {
         interrupt.check()?;
         ROW.with_borrow_mut(|reservation| pool.hold(reservation, bytes))?;
     }
-    let max = ROW_BYTES_MAX.load(Ordering::Relaxed);
+    check_row_bytes(bytes, ROW_BYTES_MAX.load(Ordering::Relaxed))
+}
+
+fn check_row_bytes(bytes: usize, max: usize) -> Result<(), SqlError> {
     if bytes <= max {
         Ok(())
     } else {

@@ -16,6 +16,7 @@
 
 pub mod agg;
 pub mod budget;
+mod computed_index;
 pub mod effort;
 pub mod eval;
 pub mod explain;
@@ -32,6 +33,7 @@ pub mod table_func;
 pub mod window;
 
 pub use agg::{AggregateExpr, AggregateFunc};
+pub use computed_index::{ComputedIndex, KeyOutcome};
 pub use effort::{Interrupt, interruptible};
 pub use finishing::Finishing;
 pub use guard::{guarded, is_guarded};

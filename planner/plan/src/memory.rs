@@ -56,6 +56,14 @@ impl Pool {
         own.min(whole.unwrap_or(usize::MAX))
     }
 
+    /// Whether half of this pool, and of the one that it is a part of, would stay free if somebody
+    /// held so much more. Less than a piece is not counted.
+    pub fn can_spare(&self, bytes: usize) -> bool {
+        let held = self.held.load(Ordering::Relaxed).saturating_add(bytes);
+        (bytes < PIECE || held <= self.bytes_max.load(Ordering::Relaxed) / 2)
+            && self.part_of.as_ref().is_none_or(|of| of.can_spare(bytes))
+    }
+
     /// Counts what somebody holds, who has so much of it now. Less than a piece is not counted.
     ///
     /// # Errors

@@ -8,6 +8,7 @@
 
 mod batch;
 mod changes;
+mod covering;
 mod cursor;
 mod forest;
 mod index;
@@ -32,6 +33,7 @@ use repr::{Diff, Row, RowPacker, RowRef, ShardId, Timestamp};
 
 pub use batch::Batch;
 pub use batch::{BatchBuilder, Entry, consolidate, hash_row_key};
+pub(crate) use covering::{Covering, CoveringBuffers};
 pub use cursor::Cursor;
 pub use cursor::Place;
 pub use forest::{Forest, Tree};
@@ -52,7 +54,9 @@ pub(crate) use terms::OVERSIZED;
 pub use terms::Search;
 pub(crate) use terms::{Term, Terms};
 pub use thresholds::Thresholds;
-pub(crate) use tree_key::{EntryBuffers, Projection, ROW_KEY_BYTES_MAX, encode_values};
+pub(crate) use tree_key::{
+    AFTER_ALL_VALUES, EntryBuffers, KeyBuffers, Projection, ROW_KEY_BYTES_MAX, encode_values,
+};
 pub use tree_key::{RowSplits, TreeKey};
 
 /// Counted for each row in addition to its packed bytes.

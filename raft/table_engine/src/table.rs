@@ -30,7 +30,7 @@ pub(crate) use tail::SortedTails;
 pub use validate::{Validation, Violation};
 
 pub use crate::shard::Search;
-use crate::shard::{Projection, Shard, TreeKey, encode_values};
+use crate::shard::{KeyBuffers, Projection, Shard, TreeKey, encode_values};
 
 /// A reader of one shard. The caller has checked that the requested times are readable.
 #[derive(Clone, Copy)]
@@ -240,9 +240,11 @@ impl TreeReader {
         ts: Timestamp,
     ) -> Result<Vec<(Vec<u8>, Diff)>> {
         let mut rows = self.values(row_key, ts)?;
-        if rows.len() > 1 {
+        // New Unicode or time zone data may have left an entry that its row no longer has.
+        if rows.len() > 1 || tree.is_computed() {
+            let mut buffers = KeyBuffers::default();
             rows.retain(|(row, _)| {
-                !as_row(row).is_ok_and(|row| !tree.includes(row) || tree.of_row(row) != key)
+                !as_row(row).is_ok_and(|row| tree.entry_key(row, &mut buffers) != Some(key))
             });
         }
         Ok(rows)

@@ -120,9 +120,14 @@ fn materialized_views_and_indexes_have_sizes() {
     run(async {
         let node = Node::start();
         let setup = "create table t as select md5(g::text) as v from generate_series(1, 1000) g;
-            create materialized view m as select * from t; create index on t (v)";
+            create materialized view m as select * from t; create index in cluster quickstart on t (v);
+            create index unarranged on t (v)";
         let sql = node.sql_after(setup).await;
         let sizes = "select least(pg_table_size('m'), pg_indexes_size('t')) > 32000";
         crate::support::wait::soon(&sql, sizes, "t").await;
+        assert_eq!(
+            column(&sql, "select pg_relation_size('unarranged')").await,
+            "12000"
+        );
     });
 }

@@ -5,6 +5,7 @@ use harness::Sql;
 
 use crate::support::mesh::form;
 use crate::support::node::{Node, all, column, refusal, run};
+use crate::support::plans::rows_read;
 use crate::support::wait::{soon, until};
 
 const SETUP: &[&str] = &[
@@ -25,10 +26,15 @@ const SETUP: &[&str] = &[
     "create index on orders (id) where status = 'open'",
     "create index on customers (code)",
     "create index on customers (upper(name))",
+    "create index on customers ((doc ->> 'tag'), id)",
+    "create index on customers (name) where id % 100 = 7",
+    "create index on customers ((id / 100), code)",
+    "create index on customers using gin ((doc - 'tag')) where id > 5",
     "create index on customers using gin (doc)",
     "create index on customers using gin (tags)",
     "create materialized view spend as select customer, sum(id) total, count(*) n from orders group by 1",
     "create index on spend (total)",
+    "create index on spend (n)",
     "create materialized view wide as
      select o.id, o.customer, o.at, o.amount, c.name from orders o join customers c on c.id = o.customer",
     "create index on wide (customer, at)",
@@ -65,6 +71,16 @@ const SELECTIVE: &[&str] = &[
     "select id from customers where upper(name) like 'NAB%' order by 1",
     r#"select id from customers where doc @> '{"tag": "t7"}'"#,
     "select id from customers where doc ? 'k7'",
+    "select id from customers where doc ->> 'tag' = 't7'",
+    "select id from customers order by doc ->> 'tag' desc limit 3",
+    "select id from customers where id % 100 = 7 order by name",
+    "select id from customers where doc - 'tag' ? 'k70' and id > 9",
+    "select id from customers where code = '17'",
+    "select id from customers where (id / 100, code) > (11, '1190') or id / 100 = 3 and code is null order by 1",
+    "select o.id from orders o join customers c on upper(c.name) = 'N' || upper(md5(o.id::text)) where o.id < 4 order by 1",
+    "select (select n from spend order by n limit 1)",
+    "select id from wide where customer > 6 order by customer, id desc limit 1",
+    "select id from orders where customer > 6 order by customer, id desc limit 1",
     "select id from customers where tags && array[7, 70] order by 1",
     "select o.id, c.name from orders o join customers c on c.id = o.customer order by o.at desc limit 10",
     "select id, (select count(*) from orders where customer = c.id) from customers c
@@ -79,23 +95,16 @@ const UNSELECTIVE: &[&str] = &[
     "select count(*) from wide w join spend s using (customer) where s.total > w.id * 3",
     "select id from wide where id % 1000 = 0 order by at desc limit 3",
     "select customer from spend order by n, customer desc limit 2 offset 5",
+    "select count(*) from customers where doc @> '{}'",
+    "select count(*) from orders where status = 'done'",
+    "with recursive r (id) as (select 7 union select w.customer from r join wide w using (id)) select count(*) from r",
 ];
-
-/// The rows that the query reads of all its relations.
-async fn rows_read(sql: &Sql, query: &str) -> (u64, String) {
-    let plan = column(sql, &format!("explain analyze {query}")).await;
-    let figures = plan.split("read=").skip(1);
-    let number = |text: &str| text[..text.find(')').expect("the end")].parse::<u64>();
-    let rows: Vec<u64> = figures.map(|text| number(text).expect("rows")).collect();
-    assert!(!rows.is_empty(), "no access path in {plan}");
-    (rows.iter().sum(), plan)
-}
 
 /// Queries do not wait for an arrangement if they have another way.
 async fn until_indexes_are_built(sql: &Sql) {
     for (rows, index) in [
-        ("customers where upper(name) < 'A'", "customers_upper_idx"),
         ("spend where total < 0", "spend_total_idx"),
+        ("spend where n < 0", "spend_n_idx"),
         ("wide where customer < 0", "wide_customer_at_idx"),
         ("wide where at < '2000-01-01'", "wide_at_idx"),
         ("wide where name < 'a'", "wide_name_idx"),
@@ -155,6 +164,71 @@ fn queries_read_what_they_return() {
 
 #[test]
 #[ignore = "slow"]
+fn tables_on_disk_and_several_workers_read_as_little() {
+    run(async {
+        let node = Node::start_with(|launch| launch.args(&["--tail-bytes", "16kB"]));
+        let sql = node
+            .sql_after("create cluster two (workers 2); set cluster = two")
+            .await;
+        all(&sql, SETUP).await;
+        check_queries(&sql).await;
+    });
+}
+
+/// The rows that match are at the far end of the order, where an even spread would not put them.
+#[test]
+fn a_misleading_estimate_costs_at_most_a_second_scan() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (id int primary key, late bool);
+             insert into t select g, g > 19990 from generate_series(1, 20000) g";
+        let sql = node.sql_after(setup).await;
+        let query = "select id from t where late order by id limit 2";
+        assert_eq!(column(&sql, query).await, "19991 19992");
+        let (rows, plan) = rows_read(&sql, query).await;
+        assert!(rows <= 40_000, "{plan}");
+    });
+}
+
+#[test]
+fn a_recursion_reads_a_view_and_not_its_tables() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (k int, v int); insert into t select g % 2000, g from generate_series(1, 4000) g;
+             create materialized view m as select k, min(v) / 2 as parent from t group by k";
+        let sql = node.sql_after(setup).await;
+        let query = "with recursive r (k) as (select 64 union select parent from r join m using (k) where k > 1)
+                     select sum(k) from r";
+        assert_eq!(column(&sql, query).await, "127");
+        let (rows, plan) = rows_read(&sql, query).await;
+        assert!(rows < 20 && !plan.contains("public.t"), "{plan}");
+    });
+}
+
+#[test]
+fn a_lookup_that_finds_no_row_conflicts_with_its_insertion() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (k int); insert into t select generate_series(2, 4000, 2); create index on t (k);
+             create table wanted (k int); insert into wanted values (2), (3)";
+        let (sql, other) = (node.sql_after(setup).await, node.sql().await);
+        for (inserted, state) in [(5, "00000"), (3, "40001")] {
+            all(&sql, &["begin"]).await;
+            assert_eq!(
+                column(&sql, "select k from wanted join t using (k)").await,
+                "2"
+            );
+            all(&other, &[&format!("insert into t values ({inserted})")]).await;
+            assert_eq!(
+                sql.state("insert into wanted values (0); commit").await,
+                state
+            );
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn views_on_other_nodes_send_only_the_rows_that_are_needed() {
     for cluster in ["placement (2)", "placement (2, 3), processes 2"] {
         run(async {
@@ -165,6 +239,14 @@ fn views_on_other_nodes_send_only_the_rows_that_are_needed() {
             all(&sql, &["set cluster = far"]).await;
             all(&sql, SETUP).await;
             assert!(check_queries(&sql).await.contains("Fetch public.wide"));
+
+            all(
+                &sql,
+                &["create materialized view broken as select id, 1 / (id - 7) q from customers"],
+            )
+            .await;
+            let unread = "select * from customers c join broken using (id) where c.code = 'none'";
+            assert_eq!(sql.state(unread).await, "22012");
         });
     }
 }

@@ -59,3 +59,30 @@ fn a_full_cache_stops_neither_writes_nor_views() {
         soon(&sql, &cache(&format!("cache_limit_bytes > {shrunk}")), "t").await;
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn eleven_indexes_are_no_copies_of_their_table() {
+    run(async {
+        let flags = ["--memory-limit", "512MB", "--tail-bytes", "4MB"];
+        let node = Node::start_with(|launch| launch.args(&flags));
+        let setup = "create table t (k int primary key, v text);
+            insert into t select g, repeat('x', 20000) from generate_series(1, 4000) g";
+        let sql = node.sql_after(setup).await;
+        for n in 1..=11 {
+            all(
+                &sql,
+                &[
+                    &format!("create index on t ((k + {n}))"),
+                    "set enable_seqscan = off",
+                ],
+            )
+            .await;
+            let read = format!("select sum(octet_length(v)) from t where k + {n} > 0");
+            assert_eq!(column(&sql, &read).await, "80000000");
+            all(&sql, &[&format!("insert into t values (-{n}, '')")]).await;
+        }
+        assert_eq!(column(&sql, "select pg_indexes_size('t') < 8e6").await, "t");
+        assert!(!node.server.output().contains("memory is short"));
+    });
+}

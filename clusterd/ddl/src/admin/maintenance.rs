@@ -35,6 +35,11 @@ pub(super) async fn reindex(attempt: &mut Attempt<'_>, shards: &[ShardId]) -> Re
             error = attempt.cancel.ended_early() => return Err(error),
             }
         }
+        tokio::select! {
+        biased;
+        built = maintenance::build_trees(env, *id) => built?,
+        error = attempt.cancel.ended_early() => return Err(error),
+        }
     }
     Ok(Output::Complete("REINDEX".to_owned()))
 }

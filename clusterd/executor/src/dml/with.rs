@@ -72,7 +72,12 @@ async fn run_parts(
                 "INSERT" => "INSERT 0",
                 tag => tag,
             };
-            let rows = select_set(attempt, select, params, point, tag).await?;
+            // The error of any row has to undo the writes, so no row is left for a later fetch.
+            let params = Params {
+                fetch_rows: None,
+                ..params.clone()
+            };
+            let rows = select_set(attempt, select, &params, point, tag).await?;
             Output::Rows(rows.returned())
         }
         write @ (Compiled::Dml(_) | Compiled::With(_)) => {

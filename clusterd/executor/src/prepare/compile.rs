@@ -402,6 +402,7 @@ impl Compiler<'_> {
             cluster: cluster.as_ref().copied().unwrap_or(repr::ClusterId(0)),
             execution: self.options.execution,
             inline_materialized: self.options.inline_materialized,
+            reads_past: self.any_time,
             transient: self.options.transient,
             rows_max,
         };

@@ -73,7 +73,7 @@ pub async fn analyze(
     let written_before = attempt.temp_space().written_bytes();
     let rows = match budgeted_answer(attempt, select, params, point, &budget).await? {
         Answer::Memory(rows) => rows.len() as u64,
-        Answer::Disk(mut rows) => host::block_in_place(|| {
+        Answer::Streamed(mut rows) => host::block_in_place(|| {
             rows.try_fold(0, |count, row| {
                 attempt.cancel.check().and(row).map(|_| count + 1)
             })
@@ -164,7 +164,7 @@ impl Recorder {
                 let bytes = rows.iter().map(|(row, _)| row.byte_len() as u64);
                 (copies.fold(0, u64::saturating_add), bytes.sum())
             }
-            Answer::Disk(rows) => (rows.plan_rows(), 0),
+            Answer::Streamed(rows) => (rows.plan_rows(), 0),
         };
         analysis.path = OperatorFigures {
             rows: Some(rows),

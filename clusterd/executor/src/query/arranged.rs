@@ -131,6 +131,15 @@ impl ArrangedInputs {
         }
     }
 
+    /// The memory of the snapshots; `None` if an arrangement is on another node.
+    pub fn snapshot_bytes(&self) -> Option<usize> {
+        let bytes = |location: &Location| match location {
+            Location::Local(snapshot) => Some(snapshot.heap_bytes()),
+            Location::Remote => None,
+        };
+        self.locations.values().map(bytes).sum()
+    }
+
     pub fn location(&self, export: GlobalId) -> Option<&Location> {
         self.locations.get(&export)
     }

@@ -27,6 +27,14 @@ impl IndexReads {
         self.note(shard, Vec::new);
     }
 
+    /// The query goes on later, so its visits say nothing about any table.
+    pub fn note_unfinished(&self) {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clear();
+    }
+
     pub fn note_key(&self, shard: ShardId, columns: &[usize], key: RowRef<'_>) {
         let equal = |(column, value): (&usize, _)| vec![compare(*column, Operator::Equal, value)];
         self.note(shard, || {

@@ -3,7 +3,6 @@
 use batch_executor::{Index, IndexKind};
 use catalog::Catalog;
 use optimizer::optimize::{Arrangement, QueryInput};
-use plan::ScalarExpr;
 use repr::GlobalId;
 use table_engine::table::TableIndex;
 
@@ -41,6 +40,7 @@ impl<'p> RelationIndexes<'p> {
             let index = Index {
                 key: key.parts.clone(),
                 filter: key.conditions.clone().unwrap_or_default(),
+                is_sparse: false,
                 kind: match constraint.kind.is_deferrable() {
                     true => IndexKind::Ordered,
                     false => IndexKind::Unique,
@@ -57,28 +57,7 @@ impl<'p> RelationIndexes<'p> {
         }
         for planned in &input.table_indexes {
             for index in TableIndex::all_of(catalog, planned.id) {
-                let (columns, kind) = match &index {
-                    TableIndex::Ordered { columns, .. } => (&columns[..], IndexKind::Ordered),
-                    TableIndex::Inverted { column } => {
-                        (std::slice::from_ref(column), IndexKind::Inverted)
-                    }
-                };
-                let has_all_rows = !matches!(
-                    index,
-                    TableIndex::Ordered {
-                        filter: Some(_),
-                        ..
-                    }
-                );
-                let described = Index {
-                    key: columns.iter().copied().map(ScalarExpr::Column).collect(),
-                    filter: if has_all_rows {
-                        vec![]
-                    } else {
-                        planned.filter.clone()
-                    },
-                    kind,
-                };
+                let described = describe(&index);
                 let (id, space) = (planned.id, None);
                 all.push(described, IndexSource::Table { id, index, space });
             }
@@ -117,5 +96,21 @@ impl<'p> RelationIndexes<'p> {
             Some(constraint) => Some(&constraint.name),
             None => Some(&catalog.item(id).filter(|_| id != of)?.name),
         }
+    }
+}
+
+fn describe(index: &TableIndex) -> Index {
+    match index {
+        TableIndex::Ordered { columns } => Index::of_columns(columns, IndexKind::Ordered),
+        TableIndex::Inverted { column } => Index::of_columns(&[*column], IndexKind::Inverted),
+        TableIndex::Computed(computed) => Index {
+            key: computed.key().to_vec(),
+            filter: computed.filter().to_vec(),
+            is_sparse: true,
+            kind: match computed.is_inverted() {
+                true => IndexKind::Inverted,
+                false => IndexKind::Ordered,
+            },
+        },
     }
 }

@@ -1,7 +1,7 @@
 //! The paths by which a query reads its relations, for EXPLAIN.
 
 use super::arranged::ArrangedInputs;
-use super::relations::GatewayRelations;
+use super::relations::{GatewayRelations, ReadingSession};
 use super::{ANY_ANSWER, own_view};
 use batch_executor::Relations;
 use optimizer::optimize::{BoundPath, SelectExec};
@@ -62,7 +62,14 @@ pub async fn estimated_paths(
     };
     let arranged = opened.unwrap_or_else(|| ArrangedInputs::unopened(inputs));
     let (view, check) = (own_view(attempt.txn, point), || attempt.cancel.check());
-    let relations = GatewayRelations::new(attempt, &view, inputs, &arranged, &ANY_ANSWER, &check);
+    let relations = GatewayRelations::new(
+        ReadingSession::of(attempt),
+        &view,
+        inputs,
+        &arranged,
+        &ANY_ANSWER,
+        &check,
+    );
     let env = batch_executor::Env {
         relations: &relations as &dyn Relations,
         ctx: &attempt.context.eval_context(view.state.catalog()),

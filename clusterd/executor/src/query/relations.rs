@@ -19,8 +19,10 @@ use plan::eval::Collections;
 use repr::error::Result;
 use repr::{Diff, GlobalId, Row, RowRef, ShardId, SqlError, SqlState};
 use session::Attempt;
+use session::adapter::Adapter;
 use session::adapter::system_relations;
 use session::adapter::system_relations::{SystemIndex, SystemRelation};
+use session::registry::CancelHandle;
 use session::transaction::row_access::{CoveredBy, RowAccess};
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -28,7 +30,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use table_engine::shard::Shard;
-use table_engine::table::{Pieces, TableIndex};
+use table_engine::table::Pieces;
 
 type Rows = Vec<(Row, Diff)>;
 
@@ -39,7 +41,7 @@ const COLD_RANDOM_COST: u64 = 16;
 const REMOTE_ROWS: u64 = 1 << 20;
 
 pub(crate) struct GatewayRelations<'a> {
-    attempt: &'a Attempt<'a>,
+    session: ReadingSession<'a>,
     view: &'a TableView,
     catalog: &'a Arc<Catalog>,
     budget: &'a Budget,
@@ -52,6 +54,25 @@ pub(crate) struct GatewayRelations<'a> {
     reads: TableReads<'a>,
 }
 
+/// The session for which relations are read.
+#[derive(Clone, Copy)]
+pub(super) struct ReadingSession<'a> {
+    pub adapter: &'a Adapter,
+    pub cancel: &'a CancelHandle,
+    /// Only system relations need it. A cursor has none after its DECLARE.
+    pub attempt: Option<&'a Attempt<'a>>,
+}
+
+impl<'a> ReadingSession<'a> {
+    pub fn of(attempt: &'a Attempt<'_>) -> ReadingSession<'a> {
+        ReadingSession {
+            adapter: attempt.adapter,
+            cancel: attempt.cancel,
+            attempt: Some(attempt),
+        }
+    }
+}
+
 /// Where all rows of a relation are.
 enum Storage<'a> {
     System,
@@ -62,7 +83,7 @@ enum Storage<'a> {
 
 impl<'a> GatewayRelations<'a> {
     pub(super) fn new(
-        attempt: &'a Attempt<'_>,
+        session: ReadingSession<'a>,
         view: &'a TableView,
         inputs: &'a QueryInputs,
         arranged: &'a ArrangedInputs,
@@ -73,7 +94,7 @@ impl<'a> GatewayRelations<'a> {
         let indexes = inputs.iter();
         let indexes = indexes.map(|(id, input)| (*id, RelationIndexes::new(*id, input, catalog)));
         GatewayRelations {
-            attempt,
+            session,
             view,
             catalog,
             budget,
@@ -84,7 +105,7 @@ impl<'a> GatewayRelations<'a> {
             made: RefCell::default(),
             reads: TableReads {
                 ts: view.ts,
-                cancel: attempt.cancel,
+                cancel: session.cancel,
                 visits: None,
                 is_inline: false,
             },
@@ -170,9 +191,12 @@ impl<'a> GatewayRelations<'a> {
         if let Some(made) = self.made.borrow().get(&id) {
             return Ok(Arc::clone(made));
         }
-        let relation = match self.attempt.txn.computed_rows(id) {
+        let attempt = self.session.attempt;
+        let attempt =
+            attempt.ok_or_else(|| SqlError::internal("a cursor reads a system relation"))?;
+        let relation = match attempt.txn.computed_rows(id) {
             Some(given) => Arc::new(SystemRelation::new(Arc::clone(given))),
-            None => introspection::system_relation(self.attempt, id, self.catalog, self.view)?,
+            None => introspection::system_relation(attempt, id, self.catalog, self.view)?,
         };
         self.made.borrow_mut().insert(id, Arc::clone(&relation));
         Ok(relation)
@@ -186,7 +210,7 @@ impl<'a> GatewayRelations<'a> {
     /// All rows of a table.
     fn table(&self, id: GlobalId) -> Result<Rows> {
         let shard = self.whole_shard(id)?.id();
-        self.attempt.cancel.check()?;
+        self.session.cancel.check()?;
         match self.view.all(shard, self.budget.bytes_max as u64)? {
             Some(rows) => Ok(rows),
             None => Err(too_large(format!(
@@ -291,7 +315,7 @@ impl Relations for GatewayRelations<'_> {
     }
 
     fn random_cost(&self, id: GlobalId) -> u64 {
-        let cache_bytes = self.attempt.adapter.env.files().config().cache_bytes;
+        let cache_bytes = self.session.adapter.env.files().config().cache_bytes;
         match self
             .shard_of(id)
             .and_then(|shard| self.view.state.shard(shard))
@@ -322,18 +346,11 @@ impl Relations for GatewayRelations<'_> {
                 None => OpenedIndex::Unavailable,
             },
             IndexSource::Table { index, space, .. } => {
-                let shard = self.shard(id)?;
-                // A scan is faster than waiting for a tree that is being built.
-                if !(shard.read(CoveredBy::QueryPlan)).has_index(index, self.view.ts) {
-                    return Ok(OpenedIndex::Unavailable);
-                }
-                let stored = self.inputs[&id].stored.as_ref();
-                let is_plain =
-                    |c: &usize| stored.is_some_and(|of| !of.types[*c].ty.needs_key_canonical());
-                let has_plain_keys = matches!(index, TableIndex::Ordered { columns, .. } if columns.iter().all(is_plain));
-                let reader =
-                    TableIndexReader::new(shard, index, *space, self.reads, has_plain_keys);
-                OpenedIndex::Local(Box::new(reader))
+                let types = self.inputs[&id]
+                    .stored
+                    .as_ref()
+                    .map_or(&[][..], |of| &of.types);
+                TableIndexReader::open(self.shard(id)?, index, *space, self.reads, types)?
             }
         })
     }

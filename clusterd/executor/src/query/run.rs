@@ -4,11 +4,11 @@
 //! make a query short shows only when it runs. So a query is first tried with little work, and starts
 //! again in `block_in_place` if that is not enough.
 
-use super::Budget;
 use super::arranged::{ArrangedInputs, ArrangementError};
 use super::index_reads::IndexReads;
-use super::relations::GatewayRelations;
+use super::relations::{GatewayRelations, ReadingSession};
 use super::view::TableView;
+use super::{Budget, cursor};
 use batch_executor::{Answer, OutputSpec};
 use catalog::Catalog;
 use optimizer::optimize::{Execution, QueryInputs};
@@ -35,6 +35,8 @@ pub(super) struct QueryRun<'a> {
     pub budget: &'a Budget,
     pub demand: OutputSpec<'a>,
     pub visits: Option<&'a IndexReads>,
+    /// See [`batch_executor::Limits::work_rows_max`].
+    pub work_rows_max: u64,
 }
 
 pub(super) enum RunError {
@@ -51,9 +53,12 @@ impl QueryRun<'_> {
         let arranged = ArrangedInputs::open(attempt, self.inputs, catalog, ts).await;
         let mut arranged = arranged.map_err(RunError::InCluster)?;
         let (mut is_inline, mut _lease) = (self.may_be_short(), None);
+        if let Some(rows) = cursor::open(self, attempt, &mut arranged, &mut is_inline) {
+            return Ok(rows);
+        }
         for _ in 0..FETCHES_MAX {
             let rows = self.attempt(attempt, &arranged, &mut is_inline);
-            if rows.is_ok() {
+            if rows.is_ok() && !fault_injection::is("h91") {
                 arranged.ask_unread(self.inputs, self.mir);
             }
             if !arranged.has_pending() {
@@ -106,7 +111,7 @@ impl QueryRun<'_> {
     }
 
     /// Runs the plan with the answers of other nodes that there are so far.
-    fn attempt(
+    pub fn attempt(
         &self,
         attempt: &Attempt<'_>,
         arranged: &ArrangedInputs,
@@ -134,8 +139,14 @@ impl QueryRun<'_> {
         let QueryRun { mir, budget, .. } = *self;
         let ctx = attempt.context.eval_context(self.view.state.catalog());
         let check = || attempt.cancel.check();
-        let relations =
-            GatewayRelations::new(attempt, self.view, self.inputs, arranged, budget, &check);
+        let relations = GatewayRelations::new(
+            ReadingSession::of(attempt),
+            self.view,
+            self.inputs,
+            arranged,
+            budget,
+            &check,
+        );
         let relations = relations.watched(self.visits, is_inline);
         let (pool, time) = (
             (!is_small(mir)).then_some(attempt.memory),
@@ -164,7 +175,11 @@ impl QueryRun<'_> {
                 spill: spill.as_ref(),
                 bytes_max: budget.bytes_max,
                 pool,
-                work_rows_max: if is_inline { INLINE_ROWS } else { u64::MAX },
+                work_rows_max: if is_inline {
+                    INLINE_ROWS
+                } else {
+                    self.work_rows_max
+                },
                 check: &check,
             },
             threads: &attempt.adapter.helpers,

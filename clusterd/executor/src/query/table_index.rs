@@ -2,11 +2,12 @@
 
 use super::index_reads::IndexReads;
 use super::run::INLINE_ROWS;
-use batch_executor::{Next, OpenIndex, RowSink, Search, Span, feed};
+use batch_executor::{Next, OpenIndex, OpenedIndex, RowSink, Search, Span, feed};
 use repr::error::Result;
-use repr::{Row, RowRef, SqlError, Timestamp};
+use repr::{ColumnType, Row, RowRef, SqlError, Timestamp};
 use session::registry::CancelHandle;
 use session::transaction::row_access::{CoveredBy, RowAccess};
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
 use table_engine::shard::Shard;
 use table_engine::table::{self, IndexReader, Table, TableIndex};
@@ -34,42 +35,52 @@ impl TableReads<'_> {
 pub(super) struct TableIndexReader<'a> {
     shard: &'a Shard,
     index: &'a TableIndex,
+    /// See [`TableIndex::leading_columns`].
+    columns: Vec<usize>,
     /// The key space of exactly these columns, if there is one.
     space: Option<usize>,
     /// Created on demand, because lookups of whole keys do not need it.
     reader: OnceLock<IndexReader>,
+    /// The only columns that the query needs, if that can spare it blocks.
+    selected: Option<BTreeSet<usize>>,
     reads: TableReads<'a>,
     /// Whether the commit's checks can compare the keys.
     has_plain_keys: bool,
 }
 
 impl<'a> TableIndexReader<'a> {
-    pub fn new(
+    /// `types` are those of the table's columns.
+    pub fn open(
         shard: &'a Shard,
         index: &'a TableIndex,
         space: Option<usize>,
         reads: TableReads<'a>,
-        has_plain_keys: bool,
-    ) -> Self {
-        TableIndexReader {
+        types: &[ColumnType],
+    ) -> Result<OpenedIndex<'a>> {
+        let columns = index.leading_columns();
+        let is_plain = |column: &usize| !types[*column].ty.needs_key_canonical();
+        let opened = TableIndexReader {
             shard,
             index,
+            has_plain_keys: !columns.is_empty() && columns.iter().all(is_plain),
+            columns,
             space,
             reader: OnceLock::new(),
+            selected: None,
             reads,
-            has_plain_keys,
+        };
+        // A scan is faster than waiting for a tree that is being built. It also finds the rows for
+        // which the index's expressions fail.
+        if !opened.table().has_index(index, reads.ts)
+            || matches!(index, TableIndex::Computed(_)) && opened.reader()?.has_failed_rows()?
+        {
+            return Ok(OpenedIndex::Unavailable);
         }
+        Ok(OpenedIndex::Local(Box::new(opened)))
     }
 
     fn table(&self) -> Table<'a> {
         self.shard.read(CoveredBy::QueryPlan)
-    }
-
-    fn columns(&self) -> &[usize] {
-        match self.index {
-            TableIndex::Ordered { columns, .. } => columns,
-            TableIndex::Inverted { .. } => &[],
-        }
     }
 
     /// The recorder for a visit of some keys. Any other visit is noted here as a scan.
@@ -96,13 +107,28 @@ impl<'a> TableIndexReader<'a> {
             .table()
             .index(self.index, ts, &|| cancel.check().is_ok())?
         {
-            Some(reader) => Ok(self.reader.get_or_init(|| reader)),
+            Some(mut reader) => {
+                self.selected
+                    .iter()
+                    .for_each(|of| reader.select_columns(of));
+                Ok(self.reader.get_or_init(|| reader))
+            }
             None => Err(cancel.check().err().unwrap_or_else(SqlError::cancelled)),
         }
     }
 }
 
 impl OpenIndex for TableIndexReader<'_> {
+    fn select_columns(&mut self, columns: &dyn Fn() -> BTreeSet<usize>) {
+        if self.shard.has_parts() {
+            let selected = self.selected.insert(columns());
+            selected.extend(&self.columns);
+            if let Some(reader) = self.reader.get_mut() {
+                reader.select_columns(selected);
+            }
+        }
+    }
+
     fn count(&self, span: &Span) -> Result<u64> {
         span.with_bounds(|bounds| self.reader()?.estimate(bounds))
     }
@@ -113,7 +139,7 @@ impl OpenIndex for TableIndexReader<'_> {
         let mut noting = |row: RowRef<'_>, diff| {
             let next = sink(row, diff);
             if visits.is_some() && next != Ok(Next::More) {
-                stopped_at = Some(Row::pack_slice(&[row.column(self.columns()[0])]));
+                stopped_at = Some(Row::pack_slice(&[row.column(self.columns[0])]));
             }
             next
         };
@@ -125,20 +151,21 @@ impl OpenIndex for TableIndexReader<'_> {
         });
         if let Some(visits) = visits {
             let stopped_at = stopped_at.as_ref().map(|at| (at.column(0), backwards));
-            span.with_bounds(|of| {
-                visits.note_span(self.shard.id(), self.columns(), of, stopped_at)
-            });
+            span.with_bounds(|of| visits.note_span(self.shard.id(), &self.columns, of, stopped_at));
         }
         cancel.check()?;
         next
     }
 
     fn find(&self, key: RowRef<'_>, sink: RowSink<'_>) -> Result<Next> {
-        if let Some(visits) = self.visits() {
-            visits.note_key(self.shard.id(), self.columns(), key);
+        let is_empty = || self.count(&Span::equal(key.to_row())) == Ok(0);
+        if let Some(visits) = self.visits()
+            && !(fault_injection::is("h31e") && is_empty())
+        {
+            visits.note_key(self.shard.id(), &self.columns, key);
         }
         feed(sink, |see| match self.space {
-            Some(space) if key.arity() == self.columns().len() => {
+            Some(space) if key.arity() == self.columns.len() => {
                 let mut wants_more = true;
                 self.table().lookup(space, key, self.reads.ts, |row, diff| {
                     wants_more = wants_more && see(row, diff);
@@ -150,7 +177,7 @@ impl OpenIndex for TableIndexReader<'_> {
 
     fn is_clustered(&self) -> bool {
         let stored_by = self.shard.forest().row_key().columns();
-        matches!(self.index, TableIndex::Ordered { columns, filter: None } if stored_by.starts_with(columns))
+        matches!(self.index, TableIndex::Ordered { columns } if stored_by.starts_with(columns))
     }
 
     fn count_search(&self, search: Search<'_>) -> Result<Option<u64>> {

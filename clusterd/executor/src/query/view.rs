@@ -7,6 +7,7 @@ use state::State;
 use std::sync::Arc;
 
 /// All tables at one timestamp, in one state.
+#[derive(Clone)]
 pub struct TableView {
     pub state: Arc<State>,
     pub ts: Timestamp,

@@ -61,7 +61,7 @@ pub async fn read_written(
     };
     match rows_within(attempt, exec, &finishing, params, point, None, &budget).await {
         Ok(Answer::Memory(rows)) => Ok(WrittenRows::Few(rows)),
-        Ok(Answer::Disk(rows)) => Ok(WrittenRows::Many(rows)),
+        Ok(Answer::Streamed(rows)) => Ok(WrittenRows::Many(Box::new(rows))),
         Err(Failure::Sql(error))
             if is_streamed
                 && matches!(

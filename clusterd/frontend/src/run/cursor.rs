@@ -65,7 +65,12 @@ pub(crate) async fn declare(
             let Compiled::Select(select) = compiled else {
                 return Err(SqlError::internal("a cursor's query was not compiled").into());
             };
-            let mut rows = select_set(attempt, &select, params, point, "FETCH").await?;
+            // WITH HOLD would keep the snapshots of all tables for as long as the session lasts.
+            let params = Params {
+                fetch_rows: (!declare.hold && declare.scroll != Some(true)).then_some(1),
+                ..params.clone()
+            };
+            let mut rows = select_set(attempt, &select, &params, point, "FETCH").await?;
             rows.names = attempt
                 .context
                 .names_for(&rows.desc, attempt.txn.view(point).0.catalog());

@@ -60,6 +60,9 @@ pub(super) async fn peek_processes(
         && let Some(share) = asked.next().await
     {
         answer.add(share);
+        if fault_injection::is("h90p") {
+            break;
+        }
     }
     answer.finish()
 }

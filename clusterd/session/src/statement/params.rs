@@ -16,6 +16,8 @@ pub struct Params {
     pub names: Vec<(usize, String)>,
     /// Index and text of the quoted literals of a simple query, unless the value is that text.
     pub literals: Vec<(usize, String)>,
+    /// The client fetches so many rows first, and may never ask for the others.
+    pub fetch_rows: Option<u64>,
 }
 
 impl From<Vec<(Row, SqlType)>> for Params {
@@ -35,6 +37,7 @@ impl Params {
             values: own.chain([(Row::pack_slice(&[value]), ty)]).collect(),
             names: self.names.clone(),
             literals: vec![],
+            fetch_rows: self.fetch_rows,
         }
     }
 

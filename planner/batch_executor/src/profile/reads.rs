@@ -6,7 +6,7 @@ use crate::relations::{
 use crate::spans::Span;
 use repr::{Diff, GlobalId, Row, RowRef, SqlError};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -150,6 +150,10 @@ impl Parts for CountedReader<'_, Box<dyn Parts + '_>> {
 }
 
 impl OpenIndex for CountedReader<'_, Box<dyn OpenIndex + '_>> {
+    fn select_columns(&mut self, columns: &dyn Fn() -> BTreeSet<usize>) {
+        self.inner.select_columns(columns);
+    }
+
     fn count(&self, span: &Span) -> Result<u64, SqlError> {
         self.inner.count(span)
     }

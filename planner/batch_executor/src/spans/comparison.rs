@@ -217,7 +217,7 @@ impl<'k> KeyPart<'k> {
             return (is_trimmed || self.is(side)).then(|| exactly(comparison(name, value)?))?;
         };
         let text = text.trim_end_matches(' ');
-        if is_trimmed {
+        if is_trimmed || self.is(side) && fault_injection::is("h90c") {
             return exactly(comparison(name, Datum::String(text))?);
         }
         if !self.is(side) {

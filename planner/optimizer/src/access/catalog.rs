@@ -1,6 +1,5 @@
 //! The optimizer's interface to the objects that a plan reads.
 
-use crate::simplify::simplify_predicates;
 use catalog::Index;
 use catalog::{Catalog, Column, ItemKind, KeyConstraint};
 use plan::Dataflow;
@@ -58,10 +57,10 @@ impl StoredKey {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableIndexDef {
     pub id: GlobalId,
-    /// The parts of its key that are plain columns.
+    /// The columns that its key reads.
     pub columns: Vec<usize>,
-    /// The conditions of its WHERE clause.
-    pub filter: Vec<ScalarExpr>,
+    /// Whether the table's storage has the expressions of its key, too.
+    pub is_computed: bool,
 }
 
 /// The optimizer's view of one version of the catalog. Equal answers give equal plans.
@@ -161,6 +160,9 @@ pub struct CatalogOracle<'a> {
     /// Whether indexes count that may hold what an older release computed, and differently: for
     /// whoever plans stored plans again. A query would get an old answer.
     pub with_outdated: bool,
+    /// Whether arrangements count that exist only while a stored plan imports them. A query or a
+    /// subscription could lose one at any time.
+    pub is_for_stored_plan: bool,
     /// Indexes that do not exist but count, each with its relation: to see what they would change.
     pub assumed: Vec<(GlobalId, Arrangement)>,
     pub check: Check<'a>,
@@ -177,6 +179,7 @@ impl<'a> CatalogOracle<'a> {
             built: None,
             skipped: BTreeSet::new(),
             with_outdated: false,
+            is_for_stored_plan: false,
             assumed: vec![],
             check: &|| Ok(()),
             queries: RefCell::default(),
@@ -219,23 +222,6 @@ impl<'a> CatalogOracle<'a> {
         };
         // As with indexes: nothing finds rows by a key that cannot be planned any more.
         planned().unwrap_or(by_columns)
-    }
-
-    /// The conditions of a WHERE clause over a table, in the form that they have in queries.
-    fn conditions(
-        &self,
-        table: GlobalId,
-        sql: &str,
-        columns: &[Column],
-    ) -> Result<Vec<ScalarExpr>, SqlError> {
-        let mut predicate = self.definitions.index_key(self.catalog, table, sql)?;
-        scalar_at_level(&mut predicate, self.catalog.level)?;
-        // A read of the past may meet NULL in a column that is NOT NULL by now.
-        let types = columns
-            .iter()
-            .map(|column| column.ty.clone().nullable(true));
-        let types: Vec<ColumnType> = types.collect();
-        Ok(simplify_predicates(predicate.into_conjuncts(), &types))
     }
 
     /// The key of an index's arrangement.
@@ -310,8 +296,7 @@ impl<'a> CatalogOracle<'a> {
     }
 }
 
-/// Whether this is an index on a table whose stored plan does not read the table, because that is too
-/// large for an arrangement.
+/// Whether this is an index on a table whose stored plan does not read the table.
 pub fn is_unarranged(catalog: &Catalog, item: &catalog::Item) -> bool {
     matches!(&item.kind, ItemKind::Index(index) if index.plan.shards.is_empty() && !index.plan.bytes.is_empty()
     && catalog.item(index.on).is_some_and(|on| on.shard().is_some()))
@@ -395,6 +380,8 @@ impl OptimizerCatalog for CatalogOracle<'_> {
                 .item(a.export)
                 .is_some_and(|item| is_unarranged(self.catalog, item))
         });
+        let rules = &self.catalog.rules;
+        found.retain(|a| self.is_for_stored_plan || !rules.is_arranged_on_demand(id, a.export));
         let assumed = self.assumed.iter().filter(|(on, _)| *on == id);
         found.extend(assumed.map(|(_, index)| index.clone()));
         found
@@ -429,25 +416,26 @@ impl OptimizerCatalog for CatalogOracle<'_> {
     }
 
     fn table_indexes(&self, id: GlobalId) -> Vec<TableIndexDef> {
-        let Some(ItemKind::Table(table)) = self.kind(id) else {
+        let Some(ItemKind::Table(_)) = self.kind(id) else {
             return vec![];
         };
-        let planned = |(item, index): (&catalog::Item, &Index)| {
-            // An index whose condition cannot be planned any more is of no use to a query.
-            let filter = match predicate_of(self.catalog.rules.of(id), item.id) {
-                Some(sql) => self.conditions(id, sql, &table.columns).ok()?,
-                None => vec![],
-            };
-            Some(TableIndexDef {
+        let indexes = self.catalog.indexes_on(id).map(|(item, index)| {
+            let computed = || self.catalog.rules.computed_of(id, item.id);
+            let read = computed()
+                .flat_map(|of| of.key())
+                .flat_map(ScalarExpr::support);
+            TableIndexDef {
                 id: item.id,
-                columns: index.keys.iter().filter_map(|key| key.column).collect(),
-                filter,
-            })
-        };
-        let indexes = self.catalog.indexes_on(id);
-        indexes
-            .filter_map(|(item, index)| planned((item, index)))
-            .collect()
+                columns: index
+                    .keys
+                    .iter()
+                    .filter_map(|key| key.column)
+                    .chain(read)
+                    .collect(),
+                is_computed: computed().next().is_some(),
+            }
+        });
+        indexes.collect()
     }
 
     fn is_built(&self, export: GlobalId) -> bool {

@@ -45,10 +45,10 @@ pub(crate) fn query_inputs(
         let mut arrangements = arrangements(id);
         // The query waits for each arrangement, so a table's are left out unless they add something.
         arrangements.retain(|of| {
-            let is_in_table = table_indexes.iter().any(|index| index.id == of.export);
+            let in_table = table_indexes.iter().find(|index| index.id == of.export);
             let is_used = |part: &ScalarExpr| match part.as_column() {
-                Some(_) => !is_in_table && !matches!(mir, Mir::Get { .. }),
-                None => computes(mir, part),
+                Some(_) => in_table.is_none() && !matches!(mir, Mir::Get { .. }),
+                None => in_table.is_none_or(|index| !index.is_computed) && computes(mir, part),
             };
             stored.is_none() || of.key.iter().any(is_used)
         });

@@ -383,6 +383,7 @@ impl Runner {
             cluster: CLUSTER,
             execution,
             inline_materialized: false,
+            reads_past: false,
             transient: GlobalId(u64::MAX),
             rows_max: None,
         };

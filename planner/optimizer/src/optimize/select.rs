@@ -5,11 +5,11 @@
 //!
 //! 1. The plan is a constant: that is the answer.
 //! 2. It looks up whole keys of one relation: in a table's storage, or by a peek of an arrangement.
-//! 3. It reads system relations or the catalog, is recursive, or [`Execution::Interpreter`] is set:
-//!    it is interpreted with all views inlined.
+//! 3. It reads system relations or the catalog, or [`Execution::Interpreter`] is set: it is
+//!    interpreted with all views inlined.
 //! 4. With [`Execution::Auto`], it is interpreted over tables and arrangements.
 //! 5. Otherwise a temporary dataflow runs in the session's CLUSTER. It cannot import from another
-//!    CLUSTER, so views maintained there are inlined.
+//!    CLUSTER, so views maintained there are inlined. A recursion is interpreted as in case 3.
 //!
 //! ```text
 //! SELECT * FROM t WHERE id = $1              Lookup
@@ -53,6 +53,8 @@ pub struct SelectOptions {
     /// Reads materialized views through their definitions down to tables: for transactions that
     /// must see their own writes.
     pub inline_materialized: bool,
+    /// The query has AS OF. A recursion then computes its views, whose tables may have more history.
+    pub reads_past: bool,
     /// The id a temporary dataflow is exported under.
     pub transient: GlobalId,
     /// The number of leading result rows needed, as an int8 expression without columns. Further
@@ -180,19 +182,19 @@ fn choose(
     if reads.is_empty() {
         return chooser.interpret(logical);
     }
+    let has_rows =
+        |id: &GlobalId| catalog.stored(*id).is_some() || !chooser.arrangements(*id).is_empty();
+    let reads_arrangements = (options.execution == Execution::Auto || is_row_by_row(&logical))
+        && reads.iter().all(has_rows);
     if reads.iter().any(|id| catalog.is_builtin(*id))
         || options.execution == Execution::Interpreter
         || reads_catalog(&logical)
-        || logical.is_recursive()
+        || logical.is_recursive() && (options.reads_past || !reads_arrangements)
     {
         let mir = chooser.logical(mir, KeepViews::Nothing)?;
         return chooser.interpret(mir);
     }
-    let has_rows =
-        |id: &GlobalId| catalog.stored(*id).is_some() || !chooser.arrangements(*id).is_empty();
-    if (options.execution == Execution::Auto || is_row_by_row(&logical))
-        && reads.iter().all(has_rows)
-    {
+    if reads_arrangements {
         return chooser.interpret(logical);
     }
     let elsewhere = reads.iter().any(|id| {

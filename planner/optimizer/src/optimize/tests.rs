@@ -364,6 +364,7 @@ fn every_path_answers_as_the_interpreter() {
                 Execution::Auto,
             ]),
             inline_materialized: dice.chance(20),
+            reads_past: false,
             transient: GlobalId(99_999),
             rows_max: None,
         };
@@ -414,6 +415,7 @@ fn a_table_is_looked_up_by_a_whole_key() {
         cluster: HERE,
         execution: Execution::Auto,
         inline_materialized: false,
+        reads_past: false,
         transient: GlobalId(99_999),
         rows_max: None,
     };
@@ -483,6 +485,7 @@ fn settings_are_part_of_what_a_cluster_runs() {
         cluster: HERE,
         execution: Execution::Dataflow,
         inline_materialized: true,
+        reads_past: false,
         transient: GlobalId(99_999),
         rows_max: None,
     };

@@ -164,7 +164,7 @@ pub(crate) fn create_index(
         on: on.id,
         keys: exprs,
         rules,
-        wants_arrangement: create.cluster.is_some(),
+        wants_arrangement: create.cluster.is_some() || create.keys.is_none(),
         notices: vec![],
     })))
 }

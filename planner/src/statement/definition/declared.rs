@@ -379,7 +379,10 @@ pub fn index_form(rules: &[Rule], index: GlobalId) -> IndexForm<'_> {
             Attribute::Included(included) => form.included = included,
             Attribute::Parameters(parameters) => form.parameters = parameters,
             Attribute::Unique => form.is_unique = true,
-            Attribute::Collation(_) | Attribute::Upstream(_) | Attribute::Filter(_) => {}
+            Attribute::Collation(_)
+            | Attribute::Upstream(_)
+            | Attribute::Computed(_)
+            | Attribute::ArrangedOnDemand => {}
         }
     }
     form

@@ -325,15 +325,6 @@ pub fn plan_stored_expr(
     stored_planner(catalog, on, |planner| plan_over(planner, on, sql))
 }
 
-/// Whether an expression over the columns of a relation calls a function that a user has created.
-pub fn calls_user_function(catalog: &Catalog, on: GlobalId, sql: &str) -> Result<bool, SqlError> {
-    stored_planner(catalog, on, |planner| {
-        let planner = QueryContext::of_stored(planner.session).with_mentions();
-        plan_over(&planner, on, sql)?;
-        Ok(!planner.take_mentions().calls.is_empty())
-    })
-}
-
 fn plan_over(planner: &QueryContext<'_>, on: GlobalId, sql: &str) -> Result<ScalarExpr, SqlError> {
     let expr = syntax::parse::parse_expr(sql)?;
     let Some(item) = planner.session.catalog.item(on) else {

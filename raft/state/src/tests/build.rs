@@ -218,3 +218,19 @@ pub fn with_tables() -> State {
     assert!(state.catalog().clusters.contains_key(&DEFAULT_CLUSTER));
     state
 }
+
+/// An index on a column of [`table`], for the rows whose first column is below a bound.
+pub fn partial_index(column: usize, bound: i32) -> Arc<plan::ComputedIndex> {
+    use plan::{ComputedIndex, Func, ScalarExpr};
+    let bound = ScalarExpr::literal(Datum::Int32(bound), SqlType::Int32);
+    let args = vec![ScalarExpr::Column(0), bound];
+    let filter = vec![ScalarExpr::call(Func::get("lt"), args, SqlType::Bool)];
+    let table = table(0, "", &[]);
+    let columns = table.columns().into_iter().flatten();
+    let types = Vec::from_iter(columns.map(|of| of.ty.clone().nullable(true)));
+    Arc::new(ComputedIndex::ordered(
+        vec![ScalarExpr::Column(column)],
+        filter,
+        &types,
+    ))
+}

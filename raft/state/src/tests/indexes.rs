@@ -3,8 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use catalog::predicate::{Comparison, Operator, Predicate};
-use catalog::rules::{Attribute, DeclaredAttribute, Part, Rule};
+use catalog::rules::{Attribute, Rule};
 use catalog::{DEFAULT_CLUSTER, IndexKey, Item, ItemKind};
 use parts::MemoryStore;
 use repr::{
@@ -14,7 +13,7 @@ use repr::{
 use table_engine::shard::{Forest, TreeKey};
 use table_engine::table::{Search, TableIndex};
 
-use super::build::{admit, batch, index, key, table, token, txn, with_tables, write};
+use super::build::{admit, batch, index, partial_index, table, token, txn, with_tables, write};
 use crate::command::{CatalogOp, Check, Holders, Load, PartOp};
 use crate::{Command, NodeOp, Outcome, State, Txn};
 
@@ -36,18 +35,8 @@ fn commit(state: &mut State, fill: impl FnOnce(&mut Txn)) {
     apply(state, &batch(state.last_ts() + 1000, vec![txn]));
 }
 
-fn declared(index: GlobalId, with: Attribute) -> Rule {
-    let part = Part::Index(index);
-    Rule::Declared(DeclaredAttribute { part, with })
-}
-
 fn below_five() -> Attribute {
-    let clauses = vec![vec![Comparison {
-        column: 0,
-        operator: Operator::Less,
-        value: key(5),
-    }]];
-    Attribute::Filter(Predicate { clauses })
+    Attribute::Computed(partial_index(0, 5))
 }
 
 /// A table (a int4, b int4[]) with a GIN index on b, and an index on a. At level 3, that one has
@@ -80,8 +69,8 @@ fn with_indexes(level: Level) -> State {
         item
     };
     let items = [tagged, on(GIN, "b", 1), on(PARTIAL, "a", 0)];
-    let mut rules = vec![declared(GIN, Attribute::Method("gin".into()))];
-    rules.extend((level >= Level(3)).then(|| declared(PARTIAL, below_five())));
+    let mut rules = vec![Rule::of_index(GIN, Attribute::Method("gin".into()))];
+    rules.extend((level >= Level(3)).then(|| Rule::of_index(PARTIAL, below_five())));
     let version = state.catalog().version;
     commit(&mut state, |txn| {
         txn.checks = vec![Check::CatalogUnchanged { version }];
@@ -213,8 +202,13 @@ fn a_gin_index_is_an_order_until_level_3() {
 }
 
 #[test]
-fn a_filter_keeps_its_bytes() {
-    let bytes = repr::codec::encode(1, &declared(PARTIAL, below_five()));
+fn the_attributes_of_level_3_keep_their_bytes() {
+    let rules =
+        [below_five(), Attribute::ArrangedOnDemand].map(|with| Rule::of_index(PARTIAL, with));
+    let bytes = repr::codec::encode(1, &rules);
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex, "010602fb76400701010002020705");
+    assert_eq!(
+        hex,
+        "010602fb7640070100000104026c740200000100020705020000000100020602fb764008"
+    );
 }

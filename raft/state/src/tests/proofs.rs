@@ -49,15 +49,7 @@ fn rows(shard: &Shard, ts: Timestamp) -> Vec<(Row, Diff)> {
 
 /// The rows with a < 10, by b.
 fn partial() -> TableIndex {
-    let clauses = vec![vec![Comparison {
-        column: 0,
-        operator: Operator::Less,
-        value: key(10),
-    }]];
-    TableIndex::Ordered {
-        columns: vec![1],
-        filter: Some(Predicate { clauses }),
-    }
+    TableIndex::Computed(partial_index(1, 10))
 }
 
 fn snapshot(state: &State) -> Vec<u8> {

@@ -1,18 +1,19 @@
-//! Rows in SQL order by some columns.
+//! Rows in SQL order by some columns or expressions.
 //!
 //! A batch stores its rows sorted by their bytes. The first query that needs the order of an index
-//! sorts the row numbers, which the batch then [keeps](super::index_cache). The order of a partial
-//! index has only the rows that pass its filter. All updates of a row pass or fail together.
+//! sorts the row numbers, which the batch then [keeps](super::index_cache). The order of a computed
+//! index has only the rows that pass its filter, and keeps the values of their keys.
 
 use std::cell::Cell;
 use std::cmp::Ordering;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use repr::{Datum, Diff, RowPacker, RowRef, Timestamp, order_prefix, prefix_is_exact};
+use plan::KeyOutcome;
+use repr::{Datum, Diff, RowList, RowPacker, RowRef, Timestamp, order_prefix, prefix_is_exact};
 
 use super::batch::Batch;
-use super::tree_key::KeyColumn;
+use super::tree_key::{ComputedKey, KeyColumn};
 use super::{Layout, Shard, TreeKey};
 
 /// Larger batches are sorted in parts, and sorting stops between parts if the query no longer
@@ -33,6 +34,12 @@ pub(super) struct Order {
     prefixes: Box<[u64]>,
     /// The sorted row numbers.
     rows: Box<[u32]>,
+    /// The keys of a computed index, in the same order.
+    keys: Option<RowList>,
+    /// The numbers of the rows whose keys cannot be computed.
+    failed: Box<[u32]>,
+    /// Where the values of a key are: in a row of `keys`, or else in one of the batch.
+    columns: Box<[KeyColumn]>,
 }
 
 impl Order {
@@ -43,17 +50,62 @@ impl Order {
         key: &TreeKey,
         go_on: KeepRunning<'_>,
     ) -> Option<Order> {
-        let (columns, mut buffer) = (key.key_columns(), vec![]);
-        let first = |row: u32| columns[0].value(batch.row(row as usize));
-        let capacity = if key.is_sparse() { 0 } else { batch.rows() };
-        let mut sorted: Vec<(u64, u32)> = Vec::with_capacity(capacity);
-        for row in 0..batch.rows() {
-            if row.is_multiple_of(CHECK_ROWS) && !go_on() {
+        if let TreeKey::Computed(key) = key {
+            return Order::computed(batch, key, go_on);
+        }
+        let row = |number| batch.row(number as usize);
+        Order::sorted(batch.rows(), row, key.key_columns(), layout, go_on)
+    }
+
+    fn computed(batch: &Batch, key: &ComputedKey, go_on: KeepRunning<'_>) -> Option<Order> {
+        let (mut keys, mut numbers, mut failed) = (RowList::new(), vec![], vec![]);
+        let mut values = RowPacker::new();
+        for number in 0..batch.rows() {
+            go_on().then_some(())?;
+            match key.evaluate(batch.row(number), &mut values) {
+                KeyOutcome::Key => {
+                    keys.push(values.as_row_ref());
+                    numbers.push(number as u32);
+                }
+                KeyOutcome::FilteredOut => {}
+                KeyOutcome::Error => failed.push(number as u32),
+            }
+        }
+        let (parts, plain) = (
+            Vec::from_iter(0..key.index().key().len()),
+            Layout::default(),
+        );
+        let (parts, row) = (TreeKey::ordered_by(&parts, &plain), |at| {
+            keys.get(at as usize)
+        });
+        let mut order = Order::sorted(keys.len(), row, parts.key_columns(), &plain, go_on)?;
+        let sorted_keys = order.keys.insert(RowList::new());
+        for at in &mut order.rows {
+            sorted_keys.push(row(*at));
+            *at = numbers[*at as usize];
+        }
+        order.failed = failed.into();
+        Some(order)
+    }
+
+    /// Sorts the numbers below `count` by some columns of their rows.
+    fn sorted<'a>(
+        count: usize,
+        row: impl Fn(u32) -> RowRef<'a>,
+        columns: &'a [KeyColumn],
+        layout: &Layout,
+        go_on: KeepRunning<'_>,
+    ) -> Option<Order> {
+        let first = |number: u32| columns[0].value(row(number));
+        let (mut sorted, mut buffer) = (Vec::with_capacity(count), vec![]);
+        for number in 0..count {
+            if number.is_multiple_of(CHECK_ROWS) && !go_on() {
                 return None;
             }
-            if key.includes(batch.row(row)) {
-                sorted.push((sort_prefix(first(row as u32), &mut buffer), row as u32));
-            }
+            sorted.push((
+                sort_prefix(first(number as u32), &mut buffer),
+                number as u32,
+            ));
         }
         let is_exact =
             |row: u32| columns.len() == 1 && layout.has_one_type() && prefix_is_exact(first(row));
@@ -62,8 +114,7 @@ impl Order {
                 let order = if *left != u64::MAX && is_exact(*l) {
                     Ordering::Equal
                 } else {
-                    let (l, r) = (batch.row(*l as usize), batch.row(*r as usize));
-                    compare_columns(columns, l, r)
+                    compare_columns(columns, row(*l), row(*r))
                 };
                 order.then(l.cmp(r))
             })
@@ -86,11 +137,15 @@ impl Order {
         Some(Order {
             prefixes: prefixes.into(),
             rows: rows.into(),
+            keys: None,
+            failed: Box::default(),
+            columns: columns.into(),
         })
     }
 
     pub fn heap_bytes(&self) -> usize {
-        size_of_val(&*self.prefixes) + size_of_val(&*self.rows)
+        let keys = self.keys.as_ref().map_or(0, RowList::heap_bytes);
+        size_of_val(&*self.prefixes) + size_of_val(&*self.rows) + size_of_val(&*self.failed) + keys
     }
 }
 
@@ -156,7 +211,6 @@ fn compare_columns(columns: &[KeyColumn], left: RowRef<'_>, right: RowRef<'_>) -
 struct Run {
     batch: Arc<Batch>,
     order: Arc<Order>,
-    key: TreeKey,
     /// See [`Layout::has_one_type`].
     has_one_type: bool,
 }
@@ -166,6 +220,14 @@ impl Run {
         self.order.rows[at] as usize
     }
 
+    /// The row that has the values of the key at position `at`.
+    fn key_row(&self, at: usize) -> RowRef<'_> {
+        match &self.order.keys {
+            Some(keys) => keys.get(at),
+            None => self.batch.row(self.row(at)),
+        }
+    }
+
     /// Compares the first columns of the row at position `at` with a key.
     fn compare(&self, at: usize, key: &Key<'_>) -> Ordering {
         if key.values.is_empty() {
@@ -173,8 +235,8 @@ impl Run {
         }
         self.order.prefixes[at].cmp(&key.prefix).then_with(|| {
             let skipped = usize::from(key.is_exact && self.has_one_type);
-            let row = self.batch.row(self.row(at));
-            let columns = self.key.key_columns().iter().zip(key.values).skip(skipped);
+            let row = self.key_row(at);
+            let columns = self.order.columns.iter().zip(key.values).skip(skipped);
             let mut orders = columns.map(|(column, value)| column.value(row).cmp(value));
             orders
                 .find(|order| order.is_ne())
@@ -271,14 +333,13 @@ impl Shard {
         ts: Timestamp,
         go_on: KeepRunning<'_>,
     ) -> Option<Ordered> {
-        assert!(!key.key_columns().is_empty(), "an order has columns");
+        assert!(*key != TreeKey::Hashed, "an order has columns");
         let visible = |batch: &&Arc<Batch>| batch.time_min() <= ts && !batch.has_ended(ts);
         let runs = self.batches().iter().filter(visible).map(|batch| {
             let sort = || Order::new(batch, &self.layout, key, go_on);
             Some(Run {
                 order: batch.orders().get(key, sort)?,
                 batch: Arc::clone(batch),
-                key: key.clone(),
                 has_one_type: self.layout.has_one_type(),
             })
         });
@@ -298,13 +359,23 @@ const SKIPPED_MIN: usize = 16;
 const SAMPLED_ROWS: usize = 64;
 
 impl Ordered {
+    /// Whether a row whose key cannot be computed has been inserted and not deleted.
+    pub fn has_failed_rows(&self) -> bool {
+        let counts = self.runs.iter().flat_map(|run| {
+            let failed = run.order.failed.iter();
+            failed.map(|row| run.batch.count_at(*row as usize, self.ts))
+        });
+        counts.fold(0, Diff::wrapping_add) != 0
+    }
+
     /// About how many rows lie between two keys; 0 only if there is none. It leaves out old versions,
     /// of which a range that is often updated has many.
     pub fn estimate(&self, range: &Range<'_>) -> usize {
         let bounds = bounds(range);
         let of_run = |run: &Run| {
             let places = run.between(&bounds);
-            if places.len() <= 2 * SAMPLED_ROWS {
+            let has_no_old_versions = run.batch.only_adds() && run.batch.time_max() <= self.ts;
+            if has_no_old_versions || places.len() <= 2 * SAMPLED_ROWS {
                 return places.len();
             }
             let sample = places.clone().step_by(places.len() / SAMPLED_ROWS);
@@ -414,7 +485,7 @@ impl Ordered {
 fn compare(left: &Run, l: usize, right: &Run, r: usize) -> Ordering {
     let (first, second) = (left.order.prefixes[l], right.order.prefixes[r]);
     first.cmp(&second).then_with(|| {
-        let (l, r) = (left.batch.row(left.row(l)), right.batch.row(right.row(r)));
-        compare_columns(left.key.key_columns(), l, r).then_with(|| l.cmp(&r))
+        compare_columns(&left.order.columns, left.key_row(l), right.key_row(r))
+            .then_with(|| (left.batch.row(left.row(l))).cmp(&right.batch.row(right.row(r))))
     })
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use repr::{Diff, RowRef, Timestamp};
 
 use super::order::{CHECK_ROWS, KeepRunning};
-use super::{Batch, Shard, Term, Terms, TreeKey};
+use super::{Batch, KeyBuffers, Shard, Term, TreeKey};
 
 /// Sorting stops between pieces of this number of entries if the query no longer waits.
 const SORTED_AT_ONCE: usize = 1 << 18;
@@ -26,10 +26,10 @@ pub(super) struct Postings(Box<[u64]>);
 impl Postings {
     /// Returns `None` if the query no longer waits.
     pub fn new(batch: &Batch, key: &TreeKey, go_on: KeepRunning<'_>) -> Option<Postings> {
-        let (mut entries, mut terms) = (vec![], Terms::default());
+        let (mut entries, mut terms) = (vec![], KeyBuffers::default());
         let mut next_check = 0;
         for row in 0..batch.rows() {
-            if row + entries.len() >= next_check {
+            if row + entries.len() >= next_check || key.is_computed() {
                 go_on().then_some(())?;
                 next_check = row + entries.len() + CHECK_ROWS;
             }

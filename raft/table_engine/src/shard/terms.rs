@@ -77,6 +77,9 @@ impl Search<'_> {
                         break;
                     }
                 }
+                if rarest.is_none() && fault_injection::is("h90g") {
+                    return Ok(Some(vec![OVERSIZED]));
+                }
                 return Ok(rarest.map(|(_, term)| vec![OVERSIZED, term]));
             }
         }

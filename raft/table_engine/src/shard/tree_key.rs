@@ -1,13 +1,13 @@
 //! The sort keys of the trees of a table. These encodings are part of the format of parts.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use catalog::predicate::Predicate;
 use parts::Entry;
-use repr::{Datum, Diff, Row, RowArena, RowRef, SqlType, Timestamp};
+use plan::{ComputedIndex, KeyOutcome};
+use repr::{Datum, Diff, Row, RowArena, RowPacker, RowRef, SqlType, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use super::terms::OVERSIZED;
 use super::{Layout, Term, Terms};
 
 /// Number of bytes of leading columns before the hash. This prefix keeps ascending values together.
@@ -16,24 +16,25 @@ const LEADING_BYTES: usize = 24;
 const LEADING_VALUE_BYTES_MAX: usize = 256;
 /// An inverted tree repeats a row's key for each term, so it keeps only this many of its bytes.
 pub(crate) const ROW_KEY_BYTES_MAX: usize = 256;
+/// No value's encoding starts with this byte. Alone, it is the key of a row whose expressions fail.
+pub(crate) const AFTER_ALL_VALUES: u8 = 0xff;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TreeKey {
     /// For rows without a primary key: their first values, and a hash.
     Hashed,
     Columns(Arc<[KeyColumn]>),
-    /// Only the rows that pass a filter have an entry. From feature level 3 on.
-    Partial(Arc<[KeyColumn]>, Arc<RowFilter>),
+    /// Expressions give the key or the terms, and select the rows. From feature level 3 on.
+    Computed(ComputedKey),
     /// A row has an entry for each term of a column. From feature level 3 on.
     Inverted(Arc<KeyColumn>),
 }
 
-/// A predicate over stored rows.
+/// The expressions of an index, over stored rows.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct RowFilter {
-    predicate: Predicate,
-    /// The columns of the predicate that stored rows may lack.
-    added: Vec<KeyColumn>,
+pub struct ComputedKey {
+    index: Arc<ComputedIndex>,
+    inputs: Arc<[KeyColumn]>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -70,14 +71,15 @@ fn stored_value(row: RowRef<'_>, column: usize) -> Option<Datum<'_>> {
     datums.next()
 }
 
-impl RowFilter {
-    fn passes(&self, row: RowRef<'_>) -> bool {
-        self.predicate.matches(|column| {
-            match self.added.iter().find(|added| added.column == column) {
-                Some(added) => added.value(row),
-                None => stored_value(row, column).unwrap_or(Datum::Null),
-            }
-        })
+impl ComputedKey {
+    pub(super) fn index(&self) -> &ComputedIndex {
+        &self.index
+    }
+
+    /// Replaces `key` by the values of a stored row's key.
+    pub(super) fn evaluate(&self, row: RowRef<'_>, key: &mut RowPacker) -> KeyOutcome {
+        let values = self.inputs.iter().map(|column| column.value(row));
+        self.index.evaluate(values, key)
     }
 }
 
@@ -102,39 +104,56 @@ impl TreeKey {
         TreeKey::Columns(key_columns(columns, layout))
     }
 
-    /// The same order of the rows that pass a filter.
-    pub(crate) fn partial(columns: &[usize], filter: &Predicate, layout: &Layout) -> TreeKey {
-        let compared = filter.comparisons().map(|comparison| comparison.column);
-        let added: BTreeSet<_> = compared.filter(|c| layout.value(*c).is_some()).collect();
-        let filter = RowFilter {
-            predicate: filter.clone(),
-            added: Vec::from_iter(added.into_iter().map(|c| KeyColumn::new(c, layout))),
-        };
-        TreeKey::Partial(key_columns(columns, layout), Arc::new(filter))
+    pub(crate) fn computed(index: &Arc<ComputedIndex>, layout: &Layout) -> TreeKey {
+        let inputs = index.input_columns().map(|at| KeyColumn::new(at, layout));
+        TreeKey::Computed(ComputedKey {
+            inputs: inputs.collect(),
+            index: Arc::clone(index),
+        })
     }
 
     pub(crate) fn inverted(column: usize, layout: &Layout) -> TreeKey {
         TreeKey::Inverted(Arc::new(KeyColumn::new(column, layout)))
     }
 
-    /// None if it is hashed.
+    /// The columns that the key reads; none if it is hashed.
     pub fn columns(&self) -> Vec<usize> {
-        self.key_columns().iter().map(|of| of.column).collect()
+        match self {
+            TreeKey::Computed(ComputedKey { index, .. }) => {
+                index.key().iter().flat_map(|part| part.support()).collect()
+            }
+            TreeKey::Hashed | TreeKey::Columns(_) | TreeKey::Inverted(_) => {
+                self.key_columns().iter().map(|of| of.column).collect()
+            }
+        }
     }
 
+    /// The columns that are the key; none if it is hashed or computed.
     pub(super) fn key_columns(&self) -> &[KeyColumn] {
         match self {
-            TreeKey::Hashed => &[],
-            TreeKey::Columns(columns) | TreeKey::Partial(columns, _) => columns,
+            TreeKey::Hashed | TreeKey::Computed(_) => &[],
+            TreeKey::Columns(columns) => columns,
             TreeKey::Inverted(column) => std::slice::from_ref(column),
         }
+    }
+
+    pub(crate) fn is_inverted(&self) -> bool {
+        match self {
+            TreeKey::Hashed | TreeKey::Columns(_) => false,
+            TreeKey::Computed(key) => key.index.is_inverted(),
+            TreeKey::Inverted(_) => true,
+        }
+    }
+
+    pub fn is_computed(&self) -> bool {
+        matches!(self, TreeKey::Computed(_))
     }
 
     /// Whether a row may have another number of entries than one.
     pub fn is_sparse(&self) -> bool {
         match self {
             TreeKey::Hashed | TreeKey::Columns(_) => false,
-            TreeKey::Partial(..) | TreeKey::Inverted(_) => true,
+            TreeKey::Computed(_) | TreeKey::Inverted(_) => true,
         }
     }
 
@@ -142,35 +161,47 @@ impl TreeKey {
     pub fn starts_with(&self, other: &TreeKey) -> bool {
         match (self, other) {
             (TreeKey::Columns(all), TreeKey::Columns(first)) => all.starts_with(first),
-            (TreeKey::Partial(all, filter), TreeKey::Partial(first, wanted)) => {
-                all.starts_with(first) && filter == wanted
-            }
-            (TreeKey::Inverted(column), TreeKey::Inverted(wanted)) => column == wanted,
-            (
-                TreeKey::Hashed | TreeKey::Columns(_) | TreeKey::Partial(..) | TreeKey::Inverted(_),
-                _,
-            ) => false,
-        }
-    }
-
-    /// False if the filter of a partial tree leaves a stored row out.
-    #[inline]
-    pub(crate) fn includes(&self, row: RowRef<'_>) -> bool {
-        match self {
-            TreeKey::Partial(_, filter) => filter.passes(row),
-            TreeKey::Hashed | TreeKey::Columns(_) | TreeKey::Inverted(_) => true,
+            (TreeKey::Computed(_) | TreeKey::Inverted(_), _) => self == other,
+            (TreeKey::Hashed | TreeKey::Columns(_), _) => false,
         }
     }
 
     /// The terms of a stored row, ascending. Only an inverted tree has some.
-    pub(crate) fn terms<'a>(&self, row: RowRef<'_>, terms: &'a mut Terms) -> &'a [Term] {
+    pub(crate) fn terms<'a>(&self, row: RowRef<'_>, buffers: &'a mut KeyBuffers) -> &'a [Term] {
         match self {
-            TreeKey::Inverted(column) => terms.of(column.value(row)),
-            TreeKey::Hashed | TreeKey::Columns(_) | TreeKey::Partial(..) => &[],
+            TreeKey::Inverted(column) => buffers.terms.of(column.value(row)),
+            TreeKey::Computed(key) => match key.evaluate(row, &mut buffers.values) {
+                KeyOutcome::Key => buffers.terms.of(buffers.values.as_row_ref().column(0)),
+                KeyOutcome::FilteredOut => &[],
+                // Every search then reads the row, and meets its error.
+                KeyOutcome::Error => &[OVERSIZED],
+            },
+            TreeKey::Hashed | TreeKey::Columns(_) => &[],
         }
     }
 
-    /// Replaces `out` by the key of a stored row in a tree that is not inverted.
+    /// The key of a stored row's entry in a tree that is not inverted, if it has an entry.
+    #[inline]
+    pub(crate) fn entry_key<'a>(
+        &self,
+        row: RowRef<'_>,
+        buffers: &'a mut KeyBuffers,
+    ) -> Option<&'a [u8]> {
+        let KeyBuffers { key, values, .. } = buffers;
+        let TreeKey::Computed(computed) = self else {
+            self.encode(row, key);
+            return Some(key);
+        };
+        key.clear();
+        match computed.evaluate(row, values) {
+            KeyOutcome::Key => (values.as_row_ref().iter()).for_each(|v| sort_key::push(v, key)),
+            KeyOutcome::FilteredOut => return None,
+            KeyOutcome::Error => key.push(AFTER_ALL_VALUES),
+        }
+        Some(key)
+    }
+
+    /// Replaces `out` by the key of a stored row in a tree that is not [sparse](TreeKey::is_sparse).
     fn encode(&self, row: RowRef<'_>, out: &mut Vec<u8>) {
         out.clear();
         if matches!(self, TreeKey::Hashed) {
@@ -255,9 +286,6 @@ impl Projection {
         buffers: &mut EntryBuffers,
         mut push: impl FnMut(Entry<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        if !self.key.includes(row) {
-            return Ok(());
-        }
         let value = self.value(row, &mut buffers.value);
         let mut push = |key: &[u8]| {
             push(Entry {
@@ -267,12 +295,11 @@ impl Projection {
                 diff,
             })
         };
-        if matches!(self.key, TreeKey::Inverted(_)) {
-            let mut terms = self.key.terms(row, &mut buffers.terms).iter();
+        if self.key.is_inverted() {
+            let mut terms = self.key.terms(row, &mut buffers.key).iter();
             return terms.try_for_each(|term| push(&term.to_be_bytes()));
         }
-        self.key.encode(row, &mut buffers.key);
-        push(&buffers.key)
+        (self.key.entry_key(row, &mut buffers.key)).map_or(Ok(()), push)
     }
 
     /// The value of a stored row's entries.
@@ -282,7 +309,7 @@ impl Projection {
             return row.as_bytes();
         };
         row_key.encode(row, buffer);
-        if matches!(self.key, TreeKey::Inverted(_)) {
+        if self.key.is_inverted() {
             buffer.truncate(ROW_KEY_BYTES_MAX);
         }
         buffer
@@ -292,7 +319,14 @@ impl Projection {
 /// Memory that [`Projection::entries`] uses again for each row.
 #[derive(Default)]
 pub(crate) struct EntryBuffers {
-    key: Vec<u8>,
+    key: KeyBuffers,
     value: Vec<u8>,
+}
+
+/// Memory for the key or the terms of one row after another.
+#[derive(Default)]
+pub(crate) struct KeyBuffers {
+    key: Vec<u8>,
+    values: RowPacker,
     terms: Terms,
 }

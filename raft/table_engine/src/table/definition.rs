@@ -1,25 +1,25 @@
 //! What the table engine keeps for an index of the catalog.
 
-use catalog::predicate::Predicate;
+use std::sync::Arc;
+
 use catalog::{Catalog, ItemKind};
+use plan::ComputedIndex;
 use repr::{GlobalId, Level, SqlType};
 
 use crate::shard::{Layout, TreeKey};
 
-/// From this feature level on, trees can be partial or inverted.
+/// From this feature level on, trees can be computed or inverted.
 pub const SPARSE_TREES_LEVEL: Level = Level(3);
 
 /// A way to find the rows of a table.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TableIndex {
-    /// The rows that pass the filter, in SQL's order of at least one column. The filter of a partial
-    /// index may pass more rows than its WHERE clause.
-    Ordered {
-        columns: Vec<usize>,
-        filter: Option<Predicate>,
-    },
+    /// All rows, in SQL's order of at least one column.
+    Ordered { columns: Vec<usize> },
     /// The rows by the parts of an array or a `jsonb` value; see [`super::Search`].
     Inverted { column: usize },
+    /// One of these with expressions in place of columns, or for a part of the rows.
+    Computed(Arc<ComputedIndex>),
 }
 
 impl TableIndex {
@@ -28,9 +28,9 @@ impl TableIndex {
         TableIndex::all_of(catalog, index).into_iter().next()
     }
 
-    /// Everything that serves an index. That is nothing if the index is not on a table or starts
-    /// with an expression. Only a GIN index has several: one for each array or `jsonb` column, and
-    /// then the order of the columns before the first of these.
+    /// Everything that serves an index. That is nothing if the index is not on a table. Only a GIN
+    /// index has several: one for each array or `jsonb` value, and then the order of the parts before
+    /// the first of these. Without planned expressions, only the index's plain columns count.
     pub fn all_of(catalog: &Catalog, id: GlobalId) -> Vec<TableIndex> {
         let Some(ItemKind::Index(index)) = catalog.item(id).map(|item| &item.kind) else {
             return vec![];
@@ -38,6 +38,11 @@ impl TableIndex {
         let Some(ItemKind::Table(table)) = catalog.item(index.on).map(|item| &item.kind) else {
             return vec![];
         };
+        let computed = catalog.rules.computed_of(index.on, id).cloned();
+        let computed = Vec::from_iter(computed.map(TableIndex::Computed));
+        if !computed.is_empty() {
+            return computed;
+        }
         let is_gin = catalog.level >= SPARSE_TREES_LEVEL && catalog.rules.is_gin(index.on, id);
         let is_inverted = |column: &usize| {
             let ty = table.columns.get(*column).map(|column| &column.ty);
@@ -48,8 +53,7 @@ impl TableIndex {
         let mut all = Vec::from_iter(inverted.map(|column| TableIndex::Inverted { column }));
         let columns = Vec::from_iter(keys.map_while(|key| key.filter(|key| !is_inverted(key))));
         if !columns.is_empty() {
-            let filter = catalog.rules.filter_of(index.on, id).cloned();
-            all.push(TableIndex::Ordered { columns, filter });
+            all.push(TableIndex::Ordered { columns });
         }
         all
     }
@@ -58,17 +62,23 @@ impl TableIndex {
     pub fn ordered_by(columns: &[usize]) -> TableIndex {
         TableIndex::Ordered {
             columns: columns.to_vec(),
-            filter: None,
+        }
+    }
+
+    /// The columns by which the rows are sorted before any expression; none in an inverted index.
+    pub fn leading_columns(&self) -> Vec<usize> {
+        match self {
+            TableIndex::Ordered { columns } => columns.clone(),
+            TableIndex::Computed(index) if !index.is_inverted() => index.leading_columns(),
+            TableIndex::Computed(_) | TableIndex::Inverted { .. } => vec![],
         }
     }
 
     /// The key of the index's tree in a table with this layout.
     pub fn tree_key(&self, layout: &Layout) -> TreeKey {
         match self {
-            TableIndex::Ordered { columns, filter } => match filter {
-                None => TreeKey::ordered_by(columns, layout),
-                Some(filter) => TreeKey::partial(columns, filter, layout),
-            },
+            TableIndex::Ordered { columns } => TreeKey::ordered_by(columns, layout),
+            TableIndex::Computed(index) => TreeKey::computed(index, layout),
             TableIndex::Inverted { column } => TreeKey::inverted(*column, layout),
         }
     }

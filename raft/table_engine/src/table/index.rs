@@ -1,5 +1,6 @@
 //! The reader of an index: rows in SQL's order of some columns, or by the parts of a value.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use parts::{KeyRange, Result, Scan};
@@ -7,10 +8,13 @@ use repr::{Datum, Diff, RowPacker, RowRef, SqlError, Timestamp};
 
 use super::inverted::InvertedIndex;
 use super::{Search, Table, TableIndex, TreeReader, as_row};
-use crate::shard::{KeepRunning, Layout, Ordered, Range, Shard, TreeKey, encode_values};
+use crate::shard::{
+    AFTER_ALL_VALUES, Covering, CoveringBuffers, KeepRunning, Layout, Ordered, Range, Shard,
+    TreeKey, encode_values,
+};
 
-/// No value's encoding starts with it.
-const AFTER_ALL_VALUES: u8 = 0xff;
+/// Computing the key of a row takes about as long as sorting so many rows by their columns.
+const COMPUTED_ROW_WEIGHT: usize = 16;
 
 /// The rows at one time. The reader owns the data that it reads.
 ///
@@ -20,7 +24,7 @@ pub struct IndexReader(Source);
 
 enum Source {
     Memory(Ordered),
-    Parts(TreeIndex),
+    Parts(Box<TreeIndex>),
     Inverted(Box<InvertedIndex>),
 }
 
@@ -29,6 +33,9 @@ struct TreeIndex {
     tree: TreeReader,
     /// `None` if `tree` has the rows itself.
     rows: Option<TreeReader>,
+    row_key: TreeKey,
+    covering: Option<Covering>,
+    arity: usize,
     layout: Layout,
     ts: Timestamp,
 }
@@ -61,14 +68,19 @@ impl Table<'_> {
     }
 
     /// How many rows [`Table::index`] would sort without giving up its thread. A large row counts
-    /// several times for an inverted index.
+    /// several times for an inverted index, and so does any row whose key is computed.
     pub fn unindexed_rows(self, index: &TableIndex) -> usize {
         let key = index.tree_key(&self.0.layout);
-        match index {
-            TableIndex::Ordered { .. } if self.0.has_parts() => 0,
-            TableIndex::Ordered { .. } => self.0.unsorted_rows(&key),
-            TableIndex::Inverted { .. } => self.0.uninverted_rows(&key),
-        }
+        let rows = match key.is_inverted() {
+            true => self.0.uninverted_rows(&key),
+            false if self.0.has_parts() => 0,
+            false => self.0.unsorted_rows(&key),
+        };
+        rows.saturating_mul(if key.is_computed() {
+            COMPUTED_ROW_WEIGHT
+        } else {
+            1
+        })
     }
 
     /// `None` if the query no longer waits.
@@ -80,7 +92,7 @@ impl Table<'_> {
     ) -> Result<Option<IndexReader>> {
         let shard = self.at(ts);
         let key = index.tree_key(&shard.layout);
-        if matches!(index, TableIndex::Inverted { .. }) {
+        if key.is_inverted() {
             let inverted = InvertedIndex::open(shard, &key, ts, go_on)?;
             return Ok(inverted.map(|index| IndexReader(Source::Inverted(Box::new(index)))));
         }
@@ -89,25 +101,55 @@ impl Table<'_> {
             return Ok(ordered.map(|ordered| IndexReader(Source::Memory(ordered))));
         }
         let key = tree_for(shard, &key).cloned().unwrap_or(key);
-        Ok(Some(IndexReader(Source::Parts(TreeIndex {
+        Ok(Some(IndexReader(Source::Parts(Box::new(TreeIndex {
             tree: TreeReader::new(shard, &key)?,
             rows: (key != *shard.forest().row_key())
                 .then(|| TreeReader::of_rows(shard))
                 .transpose()?,
             key,
+            row_key: shard.forest().row_key().clone(),
+            covering: None,
+            arity: shard.arity(),
             layout: shard.layout.clone(),
             ts,
-        }))))
+        })))))
     }
 }
 
 impl IndexReader {
+    /// Lets later reads show NULL in all other columns, so that they may not have to fetch rows.
+    pub fn select_columns(&mut self, columns: &BTreeSet<usize>) {
+        if let Source::Parts(index) = &mut self.0
+            && index.rows.is_some()
+        {
+            index.covering = Covering::new(&index.key, &index.row_key, columns, index.arity);
+        }
+    }
+
+    /// Whether the index's expressions fail for a row, which then has no place in the order.
+    pub fn has_failed_rows(&self) -> Result<bool> {
+        match &self.0 {
+            _ if fault_injection::is("h93") => Ok(false),
+            Source::Memory(ordered) => Ok(ordered.has_failed_rows()),
+            Source::Parts(index) => {
+                let TreeIndex { tree, ts, .. } = &**index;
+                let (start, end) = (vec![AFTER_ALL_VALUES], None);
+                let mut failed = tree.scan(Scan {
+                    range: KeyRange { start, end },
+                    ..Scan::at(*ts)
+                });
+                Ok(failed.next_group()?.is_some())
+            }
+            Source::Inverted(_) => Ok(false),
+        }
+    }
+
     /// About how many rows lie between two keys; 0 only if there is none.
     pub fn estimate(&self, range: &Range<'_>) -> Result<u64> {
         match &self.0 {
             Source::Memory(ordered) => Ok(ordered.estimate(range) as u64),
-            Source::Parts(TreeIndex { tree, .. }) => {
-                let range = key_range(range);
+            Source::Parts(index) => {
+                let (tree, range) = (&index.tree, key_range(range));
                 let in_tail = tree
                     .tail
                     .iter()
@@ -185,12 +227,18 @@ impl TreeIndex {
             backwards,
             ..Scan::at(self.ts)
         });
-        let mut buffer = RowPacker::new();
-        let mut see = |row: &[u8], diff| {
-            as_row(row).map(|row| see(self.layout.whole(row, &mut buffer), diff))
-        };
+        let (mut buffer, mut decoded) = (RowPacker::new(), CoveringBuffers::default());
         let mut wants_more = true;
         while wants_more && let Some(group) = merge.next_group()? {
+            if let Some(covering) = &self.covering
+                && let Some(row) = covering.row([group.key, group.value], &mut decoded)
+            {
+                wants_more = see(row, group.count());
+                continue;
+            }
+            let mut see = |row: &[u8], diff| {
+                as_row(row).map(|row| see(self.layout.whole(row, &mut buffer), diff))
+            };
             let Some(rows) = &self.rows else {
                 wants_more = see(group.value, group.count())?;
                 continue;

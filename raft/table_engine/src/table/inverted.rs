@@ -13,7 +13,7 @@ use repr::{Diff, RowPacker, RowRef, Timestamp};
 use super::tail::BlockList;
 use super::{TreeReader, as_row, build};
 use crate::shard::{
-    InvertedBatches, KeepRunning, Projection, ROW_KEY_BYTES_MAX, Search, Shard, Term, Terms,
+    InvertedBatches, KeepRunning, KeyBuffers, Projection, ROW_KEY_BYTES_MAX, Search, Shard, Term,
     TreeKey,
 };
 
@@ -83,7 +83,7 @@ impl InvertedIndex {
             self.batches.scan(&terms, go_on, see);
             return Ok(());
         };
-        let mut of_row = Terms::default();
+        let mut of_row = KeyBuffers::default();
         for &term in &terms {
             let mut see_once = |row: RowRef<'_>, diff| {
                 let mut own = tree.projection.key.terms(row, &mut of_row).iter();

@@ -61,7 +61,8 @@ pub(super) fn sorted(
     for batch in batches {
         let lazy = batch.sorted.get(projection);
         let mut add = || blocks.extend_from_slice(lazy.get_or_init(|| sort(batch, projection)));
-        if lazy.get().is_none() && batch.updates() > INLINE_UPDATES_MAX {
+        let may_take_long = batch.updates() > INLINE_UPDATES_MAX || projection.key.is_computed();
+        if lazy.get().is_none() && may_take_long {
             store.blocking(&mut add);
         } else {
             add();

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use catalog::predicate::{Comparison, Operator, Predicate};
 use parts::{Compaction, MemoryStore, Store};
+use plan::{ComputedIndex, Func, ScalarExpr};
 use repr::json::{JsonValue, parse_jsonb};
-use repr::{ArrayDim, Datum, Diff, JsonbRef, Row, RowArena, RowRef, ShardId, Timestamp};
+use repr::{ArrayDim, Datum, Diff, JsonbRef, Row, RowArena, RowRef, ShardId, SqlType, Timestamp};
 
 use super::{IndexReader, Search, TableIndex};
 use crate::shard::{
@@ -132,13 +132,27 @@ fn is_match(value: Datum<'_>, search: &Search<'_>) -> bool {
     }
 }
 
-fn compare(column: usize, operator: Operator, value: Datum<'_>) -> Comparison {
-    let value = Row::pack_slice(&[value]);
-    Comparison {
-        column,
-        operator,
-        value,
-    }
+fn call(name: &str, args: &[ScalarExpr], ty: SqlType) -> ScalarExpr {
+    ScalarExpr::call(Func::get(name), args.to_vec(), ty)
+}
+
+fn is_below(column: usize, bound: i32) -> ScalarExpr {
+    let bound = ScalarExpr::literal(Datum::Int32(bound), SqlType::Int32);
+    call("lt", &[ScalarExpr::Column(column), bound], SqlType::Bool)
+}
+
+fn computed(key: Vec<ScalarExpr>, filter: Vec<ScalarExpr>, types: &[SqlType]) -> TableIndex {
+    let types = Vec::from_iter(types.iter().map(|ty| ty.clone().nullable(true)));
+    TableIndex::Computed(Arc::new(ComputedIndex::ordered(key, filter, &types)))
+}
+
+fn evaluated(exprs: &[ScalarExpr], row: &Row) -> Row {
+    let (ctx, columns, arena) = (Default::default(), row.unpack(), RowArena::new());
+    Row::pack(
+        exprs
+            .iter()
+            .map(|e| e.eval(&ctx, &columns, &arena).unwrap()),
+    )
 }
 
 /// A shard, and all its updates with whole rows.
@@ -246,45 +260,67 @@ fn found(reader: &IndexReader, search: &Search<'_>) -> Vec<(Row, Diff)> {
 }
 
 fn indexes(arity: usize) -> Vec<TableIndex> {
-    let partial = |columns: &[usize], clauses| TableIndex::Ordered {
-        columns: columns.to_vec(),
-        filter: Some(Predicate { clauses }),
+    use ScalarExpr::Column;
+    use SqlType::{Bool, Int32, Jsonb, Numeric, Text};
+    let types = [
+        Text,
+        Numeric(None),
+        Text,
+        Jsonb,
+        Numeric(None).array_of(),
+        Int32,
+    ];
+    let partial = |columns: &[usize], filter| {
+        computed(
+            columns.iter().copied().map(Column).collect(),
+            filter,
+            &types,
+        )
     };
-    let is_code = |code| compare(CODE, Operator::Equal, Datum::String(code));
-    let has_list = compare(LIST, Operator::NotEqual, Datum::Null);
+    let text = |code| ScalarExpr::literal(Datum::String(code), Text);
+    let is_code = |code| call("eq", &[Column(CODE), text(code)], Bool);
+    let has_list = call("is_not_null", &[Column(LIST)], Bool);
+    let code_or_name = call("coalesce", &[Column(CODE), Column(NAME)], Text);
     let mut all = vec![
         TableIndex::Inverted { column: DOCUMENT },
         TableIndex::Inverted { column: LIST },
         TableIndex::ordered_by(&[CODE, NUMBER]),
         TableIndex::ordered_by(&[NUMBER]),
-        partial(&[NUMBER, CODE], vec![vec![is_code("a  "), is_code("ab ")]]),
-        partial(&[NUMBER], vec![vec![is_code("a  ")], vec![has_list]]),
-        partial(&[NAME], vec![vec![is_code("no ")]]),
+        partial(
+            &[NUMBER, CODE],
+            vec![call("or", &[is_code("a  "), is_code("ab ")], Bool)],
+        ),
+        partial(&[NUMBER], vec![is_code("a  "), has_list.clone()]),
+        partial(&[NAME], vec![is_code("no ")]),
+        partial(&[NAME], vec![is_code("a b")]),
+        computed(vec![code_or_name.clone()], vec![], &types),
+        computed(vec![Column(NUMBER), code_or_name], vec![has_list], &types),
     ];
     if arity > ADDED {
-        let is_small = compare(ADDED, Operator::Less, Datum::Int64(2));
-        all.push(partial(&[ADDED, CODE], vec![vec![is_small]]));
+        all.push(partial(&[ADDED, CODE], vec![is_below(ADDED, 2)]));
     }
     all
 }
 
 fn check_range(model: &Model, index: &TableIndex, ts: Timestamp, random: &mut Random) {
-    let TableIndex::Ordered { columns, filter } = index else {
-        unreachable!()
+    let (parts, filter) = match index {
+        TableIndex::Computed(index) => (index.key().to_vec(), index.filter()),
+        _ => (
+            Vec::from_iter(index.leading_columns().into_iter().map(ScalarExpr::Column)),
+            &[][..],
+        ),
     };
     let arena = RowArena::new();
     let mut key = || {
-        let first = columns[..random.below(columns.len() + 1)].iter();
-        Vec::from_iter(first.map(|column| random.value(*column, &arena)))
+        let first = parts[..random.below(parts.len() + 1)].iter();
+        Vec::from_iter(first.map(|part| random.value(part.as_column().unwrap_or(CODE), &arena)))
     };
     let (from, to) = (key(), key());
     let mut bound =
         |key| random.pick(&[Bound::Included(key), Bound::Excluded(key), Bound::Unbounded]);
     let (range, point) = ((bound(&from[..]), bound(&to[..])), Bound::Included(&to[..]));
-    let order = |row: &Row, key: &[Datum<'_>]| {
-        let values = columns.iter().map(|column| row.column(*column));
-        Vec::from_iter(values.take(key.len()))[..].cmp(key)
-    };
+    let order =
+        |row: &Row, key: &[Datum<'_>]| evaluated(&parts[..key.len()], row).unpack()[..].cmp(key);
     let expected = |(from, to): crate::shard::Range<'_>| {
         let mut rows = model.rows(ts);
         rows.retain(|row, _| {
@@ -293,9 +329,7 @@ fn check_range(model: &Model, index: &TableIndex, ts: Timestamp, random: &mut Ra
                 Bound::Excluded(key) => order(row, key) != std::cmp::Ordering::reverse(side),
                 Bound::Unbounded => false,
             };
-            filter
-                .iter()
-                .all(|filter| filter.matches(|c| row.column(c)))
+            evaluated(filter, row).iter().all(|passes| passes.is_true())
                 && !is_beyond(from, std::cmp::Ordering::Less)
                 && !is_beyond(to, std::cmp::Ordering::Greater)
         });
@@ -307,10 +341,9 @@ fn check_range(model: &Model, index: &TableIndex, ts: Timestamp, random: &mut Ra
     if backwards {
         rows.reverse();
     }
-    let keys = rows
-        .iter()
-        .map(|(row, _)| columns.iter().map(|c| row.column(*c)));
-    assert!(keys.map(Vec::from_iter).is_sorted(), "{index:?}");
+    let keys = Vec::from_iter(rows.iter().map(|(row, _)| evaluated(&parts, row)));
+    assert!(keys.iter().map(|key| key.unpack()).is_sorted(), "{index:?}");
+    assert_eq!(reader.has_failed_rows(), Ok(false));
     rows.sort();
     assert_eq!(rows, expected(range), "{index:?} {range:?}");
     assert!(rows.is_empty() || reader.estimate(&range).unwrap() > 0);
@@ -319,6 +352,22 @@ fn check_range(model: &Model, index: &TableIndex, ts: Timestamp, random: &mut Ra
     reader.find(&to, collect(&mut rows)).unwrap();
     rows.sort();
     assert_eq!(rows, expected((point, point)), "{index:?} {to:?}");
+
+    let columns = [
+        NAME,
+        random.pick(&[NUMBER, CODE, CODE, model.shard.arity() - 1]),
+    ];
+    let selected = |rows: &[(Row, Diff)]| {
+        let of_row =
+            |(row, count): &(Row, Diff)| (Row::pack(columns.map(|c| row.column(c))), *count);
+        let mut selected = Vec::from_iter(rows.iter().map(of_row));
+        parts::consolidate(&mut selected);
+        selected
+    };
+    let (mut reader, mut narrow) = (reader, vec![]);
+    reader.select_columns(&columns.into());
+    reader.find(&to, collect(&mut narrow)).unwrap();
+    assert_eq!(selected(&narrow), selected(&rows), "{index:?} {columns:?}");
 }
 
 /// Returns the numbers of rows that were found, and that match.
@@ -479,17 +528,32 @@ fn readers_stop_when_they_have_enough_or_are_cancelled() {
 }
 
 #[test]
+fn an_index_that_has_all_selected_columns_fetches_no_row() {
+    let mut model = documents(500);
+    model.add_column(Datum::Int32(1));
+    flush_documents(&mut model);
+    let blocks = [[0, 2], [1, 2]].map(|columns| {
+        let mut reader = model.open(&TableIndex::ordered_by(&[2]), 1);
+        reader.select_columns(&columns.into());
+        let (before, mut rows) = (model.memory.reads(), vec![]);
+        reader.find(&[Datum::Int32(1)], collect(&mut rows)).unwrap();
+        assert_eq!((rows.len(), rows[7].0.column(0)), (500, Datum::Int32(7)));
+        model.memory.reads() - before
+    });
+    assert!(blocks[0] + 500 <= blocks[1], "{blocks:?}");
+}
+
+#[test]
 fn a_merge_keeps_the_indexes_that_were_used() {
     let mut model = documents(4096);
     model.shard.thresholds = &Thresholds::PRODUCTION;
     let rows = Vec::from_iter(model.rows(1));
     (0..3).for_each(|_| model.write(rows.clone()));
-    let partial = TableIndex::Ordered {
-        columns: vec![0],
-        filter: Some(Predicate {
-            clauses: vec![vec![compare(0, Operator::Less, Datum::Int32(3))]],
-        }),
-    };
+    let partial = computed(
+        vec![ScalarExpr::Column(0)],
+        vec![is_below(0, 3)],
+        &[SqlType::Int32],
+    );
     let indexes = [BY_DOCUMENT, partial, TableIndex::ordered_by(&[0])];
     indexes[..2].iter().for_each(|i| drop(model.open(i, 4)));
     model.merge();
@@ -517,7 +581,7 @@ fn golden_keys_and_terms() {
     let arena = RowArena::new();
     let layout = Layout::default().with(ADDED, &Row::pack_slice(&[Datum::Int32(1)]), None);
     let all = indexes(ADDED + 1);
-    let keys = [&all[0], &all[7]].map(|index| index.tree_key(&layout));
+    let keys = [&all[0], &all[10]].map(|index| index.tree_key(&layout));
     let bytes = repr::codec::encode(1, &keys);
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let document = json(r#"{"a": [1.50, {"b": null}, true], "c": "d"}"#, &arena);
@@ -525,7 +589,7 @@ fn golden_keys_and_terms() {
     let terms = [document, list].map(|value| Terms::default().of(value).to_vec());
     assert_eq!(
         hex,
-        "0103030000020205010207010002000001010502020c0201050102070100"
+        "01030300000202000500020104026c74020005010002070202000000020207050202020000050102070100"
     );
     assert_eq!(
         terms[0],

@@ -2,6 +2,7 @@
 //! would share its arrangements.
 
 use catalog::{Catalog, Item};
+use ddl::arrangement::ArrangementPolicy;
 use executor::dataflows::{CatalogNames, costs, stored_dataflow};
 use executor::prepare::compile::{ViewDefinitions, plan_check};
 use node::cost::Cost;
@@ -60,17 +61,20 @@ impl<'p> DataflowObject<'p> {
         let cluster = item.cluster();
         let cluster = cluster.ok_or_else(|| SqlError::internal("the object has no cluster"))?;
         let (definitions, check) = (ViewDefinitions::default(), plan_check(attempt.cancel));
-        let mut oracle = CatalogOracle::new(catalog, &definitions);
-        oracle.check = &check;
-        oracle.hidden.insert(item.id);
         let (mir, export) = self.query(catalog);
-        let dataflow = stored_dataflow(item).map_or_else(
-            || {
-                optimize_dataflow(&item.name, mir.clone(), &export, &oracle, cluster)
-                    .map(|e| e.dataflow)
-            },
-            Ok,
-        );
+        let plan = |catalog: &Catalog| {
+            let oracle = oracle_for(item, catalog, &definitions, &check);
+            optimize_dataflow(&item.name, mir.clone(), &export, &oracle, cluster)
+                .map(|e| e.dataflow)
+        };
+        let (mut catalog, stored) = (catalog.clone(), stored_dataflow(item));
+        if stored.is_none() {
+            let policy = ArrangementPolicy::new(attempt.adapter, attempt.txn.view(point).0);
+            policy.arrange_for(&mut catalog, item, &plan)?;
+        }
+        let catalog = &catalog;
+        let oracle = oracle_for(item, catalog, &definitions, &check);
+        let dataflow = stored.map_or_else(|| plan(catalog), Ok);
         let mut text = if stage == ExplainStage::Physical {
             physical(catalog, &dataflow?, &|_| String::new())
         } else {
@@ -163,4 +167,17 @@ fn create_index(catalog: &Catalog, index: &SharedIndex, cluster: ClusterId) -> O
         quote(&on.name),
         key.join(", ")
     ))
+}
+
+/// The catalog as the stored plan of an object sees it.
+fn oracle_for<'a>(
+    item: &Item,
+    catalog: &'a Catalog,
+    definitions: &'a ViewDefinitions<'_>,
+    check: optimizer::optimize::Check<'a>,
+) -> CatalogOracle<'a> {
+    let mut oracle = CatalogOracle::new(catalog, definitions);
+    (oracle.check, oracle.is_for_stored_plan) = (check, true);
+    oracle.hidden.insert(item.id);
+    oracle
 }

@@ -294,8 +294,8 @@ impl<'c> Link<'c> {
         let indexes = self.catalog.indexes_on(self.child.id);
         let indexes =
             indexes.filter_map(|(item, _)| match TableIndex::of(self.catalog, item.id)? {
-                TableIndex::Ordered { columns, filter } => filter.is_none().then_some(columns),
-                TableIndex::Inverted { .. } => None,
+                TableIndex::Ordered { columns } => Some(columns),
+                TableIndex::Inverted { .. } | TableIndex::Computed(_) => None,
             });
         let mut orders = keys.chain(indexes);
         let found = orders.find(|columns| columns.starts_with(wanted));

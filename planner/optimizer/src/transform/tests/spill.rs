@@ -74,7 +74,7 @@ impl MemoryFile {
         };
         match relations.answer(plan, demand, Some(&spill))? {
             Answer::Memory(rows) => Ok(finishing.finish(rows)?.collect()),
-            Answer::Disk(rows) => rows.collect(),
+            Answer::Streamed(rows) => rows.collect(),
         }
     }
 }

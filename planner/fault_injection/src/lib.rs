@@ -211,6 +211,72 @@ pub const BUGS: &[(&str, &str)] = &[
         "SERIALIZABLE keeps reading the local state after an outage has ended",
     ),
     ("h84", "a single node takes a RESTART for a setval"),
+    (
+        "h31e",
+        "a lookup in an index that finds no row is not checked at commit",
+    ),
+    (
+        "h90c",
+        "the spans of char(n) ignore the padding of stored values",
+    ),
+    (
+        "h90e",
+        "a page computes its order for rows that the query drops",
+    ),
+    (
+        "h90g",
+        "a GIN index finds no row that contains an empty object",
+    ),
+    (
+        "h90h",
+        "a reader finds the owner of a key by another hash than the workers do",
+    ),
+    (
+        "h90i",
+        "a partial index is used whatever the parameters are",
+    ),
+    (
+        "h90k",
+        "the key of an arrangement keeps only one of 1.0 and 1.00",
+    ),
+    (
+        "h90n",
+        "a comparison of several columns loses the spans of NULL",
+    ),
+    (
+        "h90p",
+        "a peek does not wait for all processes of a replica",
+    ),
+    ("h90t", "LIMIT stops in the middle of the rows with one key"),
+    (
+        "h91",
+        "a view of which a query reads no row is not asked for its error",
+    ),
+    (
+        "h92",
+        "a page of a cursor repeats the rows of the page before",
+    ),
+    (
+        "h92d",
+        "a page of a cursor drops all copies of a row that was sent once",
+    ),
+    (
+        "h92m",
+        "the snapshots of an idle cursor count towards no limit",
+    ),
+    (
+        "h92r",
+        "only the first page of a cursor is checked at commit",
+    ),
+    ("h92w", "later pages of a cursor see later writes"),
+    (
+        "h93",
+        "an index is read although its expression fails for a row",
+    ),
+    (
+        "h94",
+        "an index loses its arrangement although a view imports it",
+    ),
 ];
 
 /// The active bug. Always none in release builds.

@@ -1,0 +1,92 @@
+//! Plans the expressions and WHERE clauses of indexes for the table engine.
+//!
+//! The planned form names columns by position, and has the bodies of users' functions. So it is
+//! planned again when the index is copied to another table, when a column, a type or a function
+//! changes, and at each new feature level. Queries compare their own expressions with the planned
+//! ones, so an outdated form leaves the index unused and gives no wrong rows.
+
+use std::sync::Arc;
+
+use catalog::rules::{Attribute, Rule};
+use catalog::{Catalog, Index, ItemKind};
+use optimizer::optimize::looks_into_catalog;
+use optimizer::simplify::{simplify, simplify_predicates};
+use plan::{ComputedIndex, ScalarExpr};
+use planner::mir::level::scalar_at_level;
+use planner::statement::ddl::rules::predicate_of;
+use planner::statement::plan_stored_expr;
+use repr::{GlobalId, SqlType};
+use state::command::CatalogOp;
+use table_engine::table::SPARSE_TREES_LEVEL;
+
+/// Each log entry that names the tree of an index repeats its expressions.
+const ENCODED_BYTES_MAX: usize = 64 << 10;
+/// The levels that log entries and snapshots may nest around the key of a tree.
+const LEVELS_AROUND: u32 = 64;
+
+/// The rules of a relation, with the planned expressions that its indexes get in this catalog.
+pub(super) fn planned_rules(catalog: &Catalog, table: GlobalId) -> Vec<Rule> {
+    let mut rules = catalog.rules.of(table).to_vec();
+    for (item, index) in catalog.indexes_on(table) {
+        let rule = |computed| Rule::of_index(item.id, Attribute::Computed(computed));
+        let old = Vec::from_iter(catalog.rules.computed_of(table, item.id).cloned().map(rule));
+        let new = plan(catalog, item.id, index).into_iter().flatten();
+        let new = Vec::from_iter(new.map(Arc::new).map(rule));
+        if new != old {
+            rules.retain(|rule| !old.contains(rule));
+            rules.extend(new);
+        }
+    }
+    rules
+}
+
+/// The operations that bring the planned expressions of all indexes up to date.
+pub fn replan_ops(catalog: &Catalog) -> Vec<CatalogOp> {
+    let update = |table| {
+        let rules = planned_rules(catalog, table);
+        (rules != catalog.rules.of(table)).then_some(CatalogOp::SetRules { table, rules })
+    };
+    (catalog.items.values())
+        .filter_map(|item| update(item.id))
+        .collect()
+}
+
+/// `None` if the index has nothing to compute, or the table engine cannot compute it.
+fn plan(catalog: &Catalog, id: GlobalId, index: &Index) -> Option<Vec<ComputedIndex>> {
+    let ItemKind::Table(table) = &catalog.item(index.on)?.kind else {
+        return None;
+    };
+    let predicate = predicate_of(catalog.rules.of(index.on), id);
+    let is_plain = predicate.is_none() && index.keys.iter().all(|key| key.column.is_some());
+    if is_plain || catalog.level < SPARSE_TREES_LEVEL {
+        return None;
+    }
+    // A read of the past may meet NULL in a column that is NOT NULL by now.
+    let types = Vec::from_iter(table.columns.iter().map(|of| of.ty.clone().nullable(true)));
+    let plan_expr = |sql: &str| {
+        let mut expr = plan_stored_expr(catalog, index.on, sql).ok()?;
+        scalar_at_level(&mut expr, catalog.level).ok()?;
+        simplify(&mut expr, &types);
+        (!looks_into_catalog(&expr) && expr.copy_operands()).then_some(expr)
+    };
+    let filter = match predicate {
+        Some(sql) => simplify_predicates(plan_expr(sql)?.into_conjuncts(), &types),
+        None => vec![],
+    };
+    let key = index.keys.iter().map(|key| match key.column {
+        Some(column) => Some(ScalarExpr::Column(column)),
+        None => plan_expr(&key.sql),
+    });
+    let key: Vec<ScalarExpr> = key.collect::<Option<_>>()?;
+    let is_inverted = |part: &ScalarExpr| {
+        catalog.rules.is_gin(index.on, id)
+            && matches!(part.typ(&types).ty, SqlType::Jsonb | SqlType::Array(_))
+    };
+    let inverted = key.iter().filter(|part| is_inverted(part));
+    let inverted = inverted.map(|of| ComputedIndex::inverted(of.clone(), filter.clone(), &types));
+    let mut all = Vec::from_iter(inverted);
+    let ordered = Vec::from_iter(key.into_iter().take_while(|part| !is_inverted(part)));
+    all.extend((!ordered.is_empty()).then(|| ComputedIndex::ordered(ordered, filter, &types)));
+    let is_small = repr::codec::encode(0, &all).len() <= ENCODED_BYTES_MAX;
+    (is_small && repr::codec::decodes_within(LEVELS_AROUND, &all)).then_some(all)
+}

@@ -1,0 +1,173 @@
+//! Each planted bug makes the test of its hazard fail, in a process of its own whose servers have
+//! the bug.
+
+use std::collections::BTreeSet;
+
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
+#[test]
+fn planted_bugs_are_caught() {
+    let bugs = [
+        (
+            "h70",
+            "concurrency::locking_reads::a_failed_statement_is_a_read",
+        ),
+        (
+            "h71",
+            "concurrency::locking_reads::a_locking_query_sees_phantoms",
+        ),
+        (
+            "h71v",
+            "concurrency::locking_reads::the_inputs_of_views_are_checked_in_full",
+        ),
+        (
+            "h72",
+            "concurrency::locking_reads::a_query_with_a_coarse_predicate_is_repeated",
+        ),
+        (
+            "h74",
+            "concurrency::locking_reads::a_child_waits_for_the_lock_on_its_parent",
+        ),
+        (
+            "h75",
+            "concurrency::locking_reads::key_share_allows_updates_of_other_columns",
+        ),
+        ("h73", "concurrency::write_locks::a_retry_repeats_no_notice"),
+        (
+            "h76",
+            "concurrency::write_locks::a_deadlock_with_an_advisory_lock_is_found",
+        ),
+        (
+            "h77",
+            "concurrency::table_locks::ddl_collects_the_locks_that_other_nodes_have_granted",
+        ),
+        (
+            "h77c",
+            "concurrency::table_locks::new_writers_do_not_pass_ddl_that_waits",
+        ),
+        (
+            "h78",
+            "concurrency::table_locks::the_last_pass_finds_a_duplicate_that_was_committed_while_it_waited",
+        ),
+        (
+            "h79",
+            "concurrency::table_locks::a_lock_without_a_majority_is_no_commit_of_unknown_outcome",
+        ),
+        (
+            "h31r",
+            "concurrency::read_checks::only_changes_of_what_was_read_conflict",
+        ),
+        (
+            "h55",
+            "concurrency::write_locks::a_writer_waits_and_then_changes_the_newest_version",
+        ),
+        (
+            "h84",
+            "ddl::sequences::one_node_rejects_numbers_from_before_a_restart_but_not_a_setval",
+        ),
+        (
+            "h31v",
+            "concurrency::transactions::write_skew_through_a_materialized_view_is_refused",
+        ),
+        (
+            "h12b",
+            "concurrency::transactions::names_that_a_block_has_used_must_mean_the_same_when_it_commits",
+        ),
+    ];
+    assert_noticed(&bugs);
+}
+
+#[ignore = "a bug on purpose, for the whole process: see the crate `fault_injection`"]
+#[test]
+fn planted_bugs_of_reads_are_noticed() {
+    assert_noticed(&[
+        (
+            "h31e",
+            "statements::access_paths::a_lookup_that_finds_no_row_conflicts_with_its_insertion",
+        ),
+        (
+            "h90c",
+            "statements::access_paths::queries_read_what_they_return",
+        ),
+        (
+            "h90g",
+            "statements::access_paths::queries_read_what_they_return",
+        ),
+        (
+            "h90i",
+            "statements::access_paths::queries_read_what_they_return",
+        ),
+        (
+            "h90n",
+            "statements::access_paths::queries_read_what_they_return",
+        ),
+        (
+            "h90t",
+            "statements::access_paths::queries_read_what_they_return",
+        ),
+        (
+            "h90e",
+            "statements::access_paths::a_page_evaluates_no_expression_for_rows_that_a_join_drops",
+        ),
+        (
+            "h90h",
+            "statements::access_paths::tables_on_disk_and_several_workers_read_as_little",
+        ),
+        (
+            "h90p",
+            "statements::access_paths::views_on_other_nodes_send_only_the_rows_that_are_needed",
+        ),
+        (
+            "h91",
+            "statements::access_paths::views_on_other_nodes_send_only_the_rows_that_are_needed",
+        ),
+        (
+            "h92",
+            "statements::cursors::pages_have_each_row_once_and_in_order",
+        ),
+        (
+            "h92d",
+            "statements::cursors::pages_have_each_row_once_and_in_order",
+        ),
+        (
+            "h92m",
+            "statements::cursors::snapshots_that_do_not_fit_are_not_kept",
+        ),
+        (
+            "h92r",
+            "statements::cursors::the_rows_of_later_pages_are_checked_at_commit",
+        ),
+        (
+            "h92w",
+            "statements::cursors::a_cursor_keeps_its_rows_when_its_tables_change_and_its_view_is_replaced",
+        ),
+        (
+            "h93",
+            "ddl::indexes::an_index_is_unused_while_its_expression_fails_for_a_row",
+        ),
+        (
+            "h94",
+            "ddl::indexes::an_index_has_an_arrangement_while_a_view_joins_by_it",
+        ),
+    ]);
+}
+
+/// Each pair is a bug and the test that must fail with it.
+fn assert_noticed(bugs: &[(&str, &str)]) {
+    let passes = |test: &str, bug: Option<&str>| {
+        let mut process = std::process::Command::new(std::env::current_exe().expect("this test"));
+        process.args(["--include-ignored", "--exact", test]);
+        process.envs(bug.map(|bug| ("CLUSTERD_PLANTED", bug)));
+        let ended = process.output().expect("the test");
+        let printed = String::from_utf8_lossy(&ended.stdout).into_owned();
+        assert!(printed.contains("running 1 test"), "{printed}");
+        ended.status.success()
+    };
+    let unnoticed = Vec::from_iter(bugs.iter().filter(|(bug, test)| passes(test, Some(bug))));
+    assert!(
+        unnoticed.is_empty(),
+        "nothing notices these bugs: {unnoticed:?}"
+    );
+    for test in BTreeSet::from_iter(bugs.iter().map(|(_, test)| test)) {
+        assert!(passes(test, None), "{test} without a bug");
+    }
+}
