@@ -181,13 +181,21 @@ impl Controller {
     /// dataflow is new, or the group's log was lost) it is the dataflow's creation time, or the
     /// time from which its inputs can be read if that is later.
     pub(crate) fn readable_from(&self, id: GlobalId, desired: &Desired) -> Timestamp {
-        let held = || {
-            shards(&desired.dataflow)
-                .filter_map(|shard| self.inputs.get(&shard).copied())
-                .max()
-        };
+        let held = || self.inputs_readable_from(desired);
         let granted = self.granted.get(&id).copied().or_else(held).unwrap_or(0);
         granted.max(desired.as_of)
+    }
+
+    /// The latest of the holds on the shards that a dataflow reads, also through imported indexes.
+    fn inputs_readable_from(&self, desired: &Desired) -> Option<Timestamp> {
+        let (mut pending, mut seen, mut latest) = (vec![desired], BTreeSet::new(), None);
+        while let Some(Desired { dataflow, .. }) = pending.pop() {
+            latest = latest.max(shards(dataflow).filter_map(|of| self.inputs.get(&of)).max());
+            let imports = dataflow.indexes.keys();
+            let imports = imports.filter(|id| seen.insert(*id));
+            pending.extend(imports.filter_map(|id| self.desired.get(id)));
+        }
+        latest.copied()
     }
 
     fn catalog_changed(

@@ -132,6 +132,8 @@ fn an_environment_comes_back_while_the_old_one_is_written_to() {
         for (query, before) in QUERIES.into_iter().zip(&before) {
             soon(&there, query, before).await;
         }
+        // Dataflows that read only other dataflows start at the first attempt, too.
+        assert!(!new.output().contains("is readable from"));
         // All that was acknowledged when it began, nothing of later, no half of a transaction.
         let last = number(&there, "select max(n) from one").await;
         assert!((least..=most).contains(&last), "{least} {last} {most}");
