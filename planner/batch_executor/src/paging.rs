@@ -15,7 +15,7 @@
 //! geometrically, so together they cost a small multiple of the last.
 //!
 //! A selective condition on another relation leaves the pages nearly empty, but makes the whole plan
-//! cheap. So before each further page the whole plan is tried, with as much work as that page needs.
+//! cheap. So before each large page the whole plan is tried, with as much work as that page needs.
 
 use super::access::Stored;
 use super::anti::unarranged;
@@ -35,9 +35,13 @@ use plan::scalar::ScalarExpr;
 use repr::{Row, SqlError, SqlType};
 
 /// A page has at least so many times the rows of the one before.
-const GROWTH_MIN: u64 = 4;
+const GROWTH_MIN: u64 = 2;
 /// The same after a page that gave no row.
 const GROWTH_IF_EMPTY: u64 = 16;
+/// A page that handles more rows than this for each of its driver's has scanned a relation.
+const WORK_PER_ROW_MAX: u64 = 32;
+/// The whole plan is tried before a page with so many times the wanted rows.
+const SPARSE_FACTOR: u64 = 8;
 /// A page has at most the driver's rows divided by this. Beyond that the whole plan is as cheap.
 const DRIVER_PART_MAX: u64 = 8;
 /// The most terms of the order that a bound has.
@@ -222,7 +226,7 @@ impl<'q> Query<'q> {
         };
         let mut rows = wanted;
         while rows <= rows_max {
-            if rows > wanted
+            if rows / SPARSE_FACTOR >= wanted
                 && self.env.paths != PathChoice::Indexes
                 && let Some(all) = self.within_work(rows, |query| compute(query, &only))?
             {
@@ -238,10 +242,14 @@ impl<'q> Query<'q> {
             let growth = match count(&page) {
                 found if found >= wanted => return Ok(Some(page.into_pipeline())),
                 0 => GROWTH_IF_EMPTY,
-                found => GROWTH_MIN.max(wanted.saturating_mul(2) / found),
+                found => GROWTH_MIN.max((wanted.saturating_mul(3) / 2).div_ceil(found)),
             };
             // A page that has scanned a relation must not be followed by many more.
-            rows = rows.saturating_mul(growth).max(self.runner.work() - before);
+            let work = self.runner.work() - before;
+            let has_scanned = work / WORK_PER_ROW_MAX > rows;
+            rows = rows
+                .saturating_mul(growth)
+                .max(if has_scanned { work } else { 0 });
         }
         Ok(None)
     }
