@@ -119,6 +119,7 @@ impl SessionStart {
 }
 
 pub struct Metrics {
+    pub fetch_rounds: IntCounter,
     pub plans: IntCounter,
     pub retries: IntCounter,
     pub statements: IntCounter,
@@ -258,6 +259,10 @@ impl Adapter {
             backups: Backups::default(),
             monitor: Monitor::default(),
             metrics: Metrics {
+                fetch_rounds: counter(
+                    "clusterd_query_fetch_rounds_total",
+                    "Round trips in which queries have read views on other nodes, except lookups of whole keys.",
+                ),
                 plans: counter("clusterd_statements_planned_total", "Statements planned."),
                 retries: counter(
                     "clusterd_statement_retries_total",

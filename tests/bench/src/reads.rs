@@ -31,7 +31,7 @@ const GROWTH_MAX: f64 = 1.5;
 /// A query may read twice the blocks that it needs from the disk, and so many more.
 const EXTRA_BLOCKS_MAX: u32 = 20;
 /// No query reads more than one view.
-const PEEKS_MAX: f64 = 1.0;
+const ROUNDS_MAX: f64 = 1.0;
 /// A query that has used this much time gets no more than `ROUNDS_MIN` rounds.
 const QUERY_TIME_MAX: Duration = Duration::from_secs(3);
 const ROUNDS_MIN: usize = 3;
@@ -54,7 +54,7 @@ pub struct Options {
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Where the data is. `local` has goals for the times, `disk` for the blocks, and the others for
-    /// the peeks.
+    /// the round trips.
     #[arg(long, value_enum, default_value_t = Topology::Local)]
     topology: Topology,
     /// How often each query is timed. A slow query gets fewer rounds.
@@ -114,7 +114,7 @@ async fn measure_size(
     };
     println!(
         "| {orders} orders, medians in ms | PostgreSQL 15 | clusterd | ratio | blocks | from disk | \
-         peeks | goal |"
+         round trips | goal |"
     );
     println!("|---|--:|--:|--:|--:|--:|--:|---|");
     let (mut timings, mut logarithms) = (Vec::new(), 0.0);
@@ -123,17 +123,17 @@ async fn measure_size(
         let timing = measure_query(&servers, query, orders, options.rounds).await;
         let timing = timing.context(name)?;
         let ratio = timing.clusterd_ms / timing.postgres_ms;
-        let [blocks, from_disk, peeks] = timing.counters;
+        let [blocks, from_disk, rounds] = timing.counters;
         let blocks_max = f64::from(2 * query.blocks() + EXTRA_BLOCKS_MAX);
         let goal = match options.topology {
             Topology::Local => judge(name, ratio, RATIO_MAX, "x"),
             Topology::Disk => judge(name, from_disk, blocks_max, " blocks"),
             Topology::Remote | Topology::Processes => {
-                judge(name, peeks.round(), PEEKS_MAX, " peek")
+                judge(name, rounds, ROUNDS_MAX, " round trip")
             }
         };
         println!(
-            "| {name} | {:.2} | {:.2} | {ratio:.2}x | {blocks:.0} | {from_disk:.0} | {peeks:.1} | {goal} |",
+            "| {name} | {:.2} | {:.2} | {ratio:.2}x | {blocks:.0} | {from_disk:.0} | {rounds:.1} | {goal} |",
             timing.postgres_ms, timing.clusterd_ms,
         );
         logarithms += ratio.ln();

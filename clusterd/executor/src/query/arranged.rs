@@ -216,6 +216,7 @@ impl ArrangedInputs {
             return Ok(());
         };
         let _waiting = attempt.activity().waiting(Wait::Peek(first.export));
+        attempt.adapter.metrics.fetch_rounds.inc();
         let fetch = |(of, query): &(Arrangement, RemoteQuery)| {
             let (request, cluster) = (remote_request(attempt, catalog, of, query, ts), of.cluster);
             let clusters = &attempt.adapter.clusters;

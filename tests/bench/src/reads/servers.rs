@@ -15,7 +15,7 @@ use crate::postgres::Postgres;
 use crate::scale::Cluster;
 
 const BLOCK_READS: &str = "clusterd_part_block_reads_total";
-const REQUESTS: &str = "clusterd_mesh_requests_sent_total";
+const FETCH_ROUNDS: &str = "clusterd_query_fetch_rounds_total";
 /// The tables have about ten times as many bytes for each order, without their indexes.
 const SMALL_CACHE_BYTES_PER_ORDER: usize = 8;
 
@@ -89,7 +89,7 @@ impl Servers {
     }
 
     /// Since the gateway started: the blocks of parts that it has used, those of them that its cache
-    /// lacked, and the peeks that it has sent to other nodes.
+    /// lacked, and its round trips to views on other nodes.
     pub fn counters(&self) -> Result<[f64; 3]> {
         let gateway = match &self.nodes {
             Nodes::One(server) => server,
@@ -99,7 +99,7 @@ impl Servers {
         let counters = [
             (BLOCK_READS, ""),
             (BLOCK_READS, "\"disk\""),
-            (REQUESTS, "\"peek\""),
+            (FETCH_ROUNDS, ""),
         ];
         Ok(counters.map(|(metric, label)| {
             let all = series.iter();
