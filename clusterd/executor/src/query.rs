@@ -219,14 +219,15 @@ fn one_by_one(txn: &Transaction, select: &CompiledSelect, point: &ReadPoint) -> 
     if !(effects.is_empty() && in_any_order && is_large) {
         return None;
     }
-    let (block, _) = Mfp::extract_from(mir);
-    Some(
-        if block.expressions.is_empty() && block.predicates.is_empty() {
-            OneByOne::Now
-        } else {
-            OneByOne::IfLarge
-        },
-    )
+    let mut can_fail = false;
+    mir.visit(&mut |node| {
+        can_fail |= matches!(node, plan::Mir::Map { .. } | plan::Mir::Filter { .. })
+    });
+    Some(if can_fail {
+        OneByOne::IfLarge
+    } else {
+        OneByOne::Now
+    })
 }
 
 /// The rows of a query for which [`one_by_one`] holds.
@@ -707,6 +708,12 @@ async fn rows_within(
             let wanted = finishing.wanted().or(skips).filter(|_| unordered);
             let visits = read_set::watch_indexes(attempt.txn, exec, &read_before, point)
                 .filter(|_| as_of.is_none());
+            if visits.is_none()
+                && budget.recorder.is_none()
+                && let Some(rows) = lookup::look_up_in_index(attempt, &view, &inputs, params)
+            {
+                return Ok(Answer::Memory(rows));
+            }
             let run = QueryRun {
                 mir: &mir,
                 inputs: &inputs,

@@ -11,6 +11,7 @@ pub mod dataflow;
 pub mod explain;
 mod inputs;
 pub mod known_plan_bugs;
+mod row_limit;
 pub mod select;
 pub mod shared_indexes;
 
@@ -25,7 +26,7 @@ pub use crate::transform::Zone;
 pub use bind::{BoundPath, BoundSelect, bind_block, bind_dataflow_settings, bind_mir, reads_time};
 pub use dataflow::{DataflowExec, ExportSpec, optimize_dataflow};
 pub use explain::{Notes, explain_annotated, explain_optimized, explain_physical};
-pub use inputs::{QueryInput, QueryInputs};
+pub use inputs::{IndexLookup, QueryInput, QueryInputs};
 pub use known_plan_bugs::mistake_of;
 pub use select::{
     Execution, SelectExec, SelectOptions, SelectPath, looks_into_catalog, optimize_select,

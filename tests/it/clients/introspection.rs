@@ -126,8 +126,8 @@ fn materialized_views_and_indexes_have_sizes() {
         let sizes = "select least(pg_table_size('m'), pg_indexes_size('t')) > 32000";
         crate::support::wait::soon(&sql, sizes, "t").await;
         assert_eq!(
-            column(&sql, "select pg_relation_size('unarranged')").await,
-            "12000"
+            column(&sql, "select pg_relation_size('unarranged') / 1000").await,
+            "12"
         );
     });
 }

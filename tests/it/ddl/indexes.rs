@@ -206,3 +206,60 @@ fn an_index_of_level_2_keeps_its_arrangement_and_gets_its_expressions() {
         assert_eq!(column(&sql, ARRANGED).await, "old");
     });
 }
+
+#[test]
+fn a_page_on_disk_fetches_no_rows_if_the_index_has_its_columns() {
+    run(async {
+        let node = Node::start_with(|launch| launch.args(&["--tail-bytes", "16kB"]));
+        let sql = node.sql_after(SETUP).await;
+        all(
+            &sql,
+            &[
+                "create index on t (k)",
+                "reindex table t",
+                "set enable_seqscan = off",
+            ],
+        )
+        .await;
+        let settled = "select parts > 0 and pending_trees + pending_merge_bytes = 0 from mz_internal.mz_table_storage";
+        soon(&sql, settled, "t").await;
+        let blocks = async || {
+            let query = "select cache_hits + disk_reads from mz_internal.mz_node_storage";
+            column(&sql, query).await.parse::<u64>().expect("a number")
+        };
+        for (output, expected) in [("id", 1..100), ("s", 200..u64::MAX)] {
+            let before = blocks().await;
+            let page = format!("select {output} from t where k > 7 order by k limit 1 offset 200");
+            assert_eq!(column(&sql, &page).await, "208");
+            let read = blocks().await - before;
+            assert!(expected.contains(&read), "{page}: {read} blocks");
+        }
+    });
+}
+
+#[test]
+fn a_lookup_gives_all_rows_of_its_key_however_many_they_are() {
+    for node in in_memory_and_on_disk() {
+        run(async {
+            let sql = node.sql_after(SETUP).await;
+            let indexes = "create index on t (k, s) where id > 9; create index on t (k)";
+            all(&sql, &[indexes]).await;
+            for count in [0, 1, 32, 33, 100] {
+                all(
+                    &sql,
+                    &[&format!("update t set k = 0, s = '' where id <= {count}")],
+                )
+                .await;
+                let ids = Vec::from_iter((1..=count).map(|id| id.to_string())).join(" ");
+                for filter in ["k = 0", "k = 0 and s = ''", "k = 0::int8 and id < 999"] {
+                    let query = format!("select id from t where {filter} order by 1");
+                    assert_eq!(column(&sql, &query).await, ids, "{query}");
+                }
+            }
+            assert_eq!(
+                sql.state("select 1 / (id - k) from t where k = 500").await,
+                "22012"
+            );
+        });
+    }
+}

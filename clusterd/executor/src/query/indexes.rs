@@ -99,7 +99,7 @@ impl<'p> RelationIndexes<'p> {
     }
 }
 
-fn describe(index: &TableIndex) -> Index {
+pub(super) fn describe(index: &TableIndex) -> Index {
     match index {
         TableIndex::Ordered { columns } => Index::of_columns(columns, IndexKind::Ordered),
         TableIndex::Inverted { column } => Index::of_columns(&[*column], IndexKind::Inverted),

@@ -1,16 +1,25 @@
 //! Lookups of whole keys in a table. They need neither a choice of path nor operators.
 
 use crate::query::Rows;
+use crate::query::indexes::describe;
+use crate::query::table_index::{TableIndexReader, TableReads};
 use crate::query::view::TableView;
+use batch_executor::{IndexKind, Next, OpenedIndex, PathChoice};
+use optimizer::optimize::{Execution, QueryInputs, bind_block};
 use plan::mfp::{MfpPlan, MfpScratch};
 use repr::error::Result;
 use repr::{Row, ShardId};
 use session::Attempt;
+use session::statement::cost::is_cheap;
 use session::statement::output::{CHECK_BYTES, result_too_large};
+use session::statement::params::Params;
 use session::transaction::row_access::{CoveredBy, RowAccess};
+use table_engine::table::TableIndex;
 
 /// The memory that a row of the answer takes beyond its bytes.
 const ROW_BYTES: u64 = 32;
+/// If a key of an index has more rows, another path may be cheaper.
+const INDEX_ROWS_MAX: usize = 32;
 
 /// The rows with these keys of a key space, after a block.
 pub(super) fn look_up(
@@ -51,4 +60,49 @@ pub(super) fn look_up(
         }
     }
     Ok(rows)
+}
+
+/// The rows of a query that is an [`IndexLookup`](optimizer::optimize::IndexLookup). `None` leaves
+/// the query to the executor: if the work is not small, and after any error.
+pub(super) fn look_up_in_index(
+    attempt: &mut Attempt<'_>,
+    view: &TableView,
+    inputs: &QueryInputs,
+    params: &Params,
+) -> Option<Rows> {
+    let input = inputs.values().next()?;
+    let (lookup, stored) = (input.lookup.as_ref()?, input.stored.as_ref()?);
+    let index = TableIndex::of(view.state.catalog(), lookup.index.id)?;
+    let (served, mfp) = (describe(&index), bind_block(&lookup.mfp, params, view.ts));
+    let predicates = mfp.predicates.iter().map(|(_, predicate)| predicate);
+    let applies = served.key == lookup.index.key
+        && served.kind == IndexKind::Ordered
+        && served.filter.is_empty()
+        && predicates.chain(&mfp.expressions).all(is_cheap)
+        && attempt.context.execution() != Execution::Interpreter
+        && attempt.context.settings.path_choice() != PathChoice::Scans;
+    let block = applies.then(|| attempt.prepared_block(&mfp))?;
+    let key = lookup.key.bind(params, &attempt.context.eval).ok()?.pop()?;
+    let reads = TableReads {
+        ts: view.ts,
+        cancel: attempt.cancel,
+        visits: None,
+        is_inline: true,
+    };
+    let shard = view.check(stored.shard).ok()?;
+    let opened = TableIndexReader::open(shard, &index, None, reads, &stored.types);
+    let Ok(OpenedIndex::Local(mut reader)) = opened else {
+        return None;
+    };
+    reader.select_columns(&|| mfp.demand());
+    let (mut rows, mut scratch, mut read, mut bytes) = (vec![], MfpScratch::new(), 0, 0);
+    let next = reader.find(key.as_ref(), &mut |row, diff| {
+        let result = block.evaluate(row, &mut scratch)?;
+        read += 1;
+        bytes += result.as_ref().map_or(0, |row| row.byte_len() as u64);
+        rows.extend(result.map(|row| (row, diff)));
+        let is_small = read <= INDEX_ROWS_MAX && bytes <= CHECK_BYTES;
+        Ok(if is_small { Next::More } else { Next::Enough })
+    });
+    (next == Ok(Next::More)).then_some(rows)
 }

@@ -61,6 +61,8 @@ pub struct TableIndexDef {
     pub columns: Vec<usize>,
     /// Whether the table's storage has the expressions of its key, too.
     pub is_computed: bool,
+    /// The parts of its key that the table's storage has.
+    pub key: Vec<ScalarExpr>,
 }
 
 /// The optimizer's view of one version of the catalog. Equal answers give equal plans.
@@ -424,8 +426,13 @@ impl OptimizerCatalog for CatalogOracle<'_> {
             let read = computed()
                 .flat_map(|of| of.key())
                 .flat_map(ScalarExpr::support);
+            let plain = index.keys.iter().map_while(|key| key.column);
             TableIndexDef {
                 id: item.id,
+                key: match computed().next() {
+                    Some(computed) => computed.key().to_vec(),
+                    None => plain.map(ScalarExpr::Column).collect(),
+                },
                 columns: index
                     .keys
                     .iter()

@@ -2,12 +2,17 @@
 //! each execution chooses among them by cost.
 
 use crate::access::catalog::{Arrangement, OptimizerCatalog, StoredRelation, TableIndexDef};
+use crate::access::extract::{KeyForm, lookup_keys};
+use crate::access::lookup::LookupKeys;
 use crate::lower_lir::canonical_key;
+use crate::mir_mfp::MirMfp;
+use crate::optimize::reads_time;
 use plan::mir::Id;
-use plan::{Mir, ScalarExpr};
+use plan::{Mfp, Mir, ScalarExpr};
 use planner::mir::visit_scalars;
 use repr::{ColumnType, GlobalId};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The tables, sources and maintained views that a query reads.
 pub type QueryInputs = BTreeMap<GlobalId, QueryInput>;
@@ -20,6 +25,37 @@ pub struct QueryInput {
     pub table_indexes: Vec<TableIndexDef>,
     /// Their keys are in canonical form, as they are arranged.
     pub arrangements: Vec<Arrangement>,
+    pub lookup: Option<IndexLookup>,
+}
+
+/// The whole query as a lookup of one key in an index of its table. If that key has few rows, a
+/// choice by cost would take longer than reading them.
+#[derive(Clone, Debug, PartialEq)]
+pub struct IndexLookup {
+    pub index: TableIndexDef,
+    pub key: LookupKeys,
+    pub mfp: Arc<Mfp>,
+}
+
+impl IndexLookup {
+    /// By the longest key that the query gives values for.
+    fn of(mir: &Mir, indexes: &[TableIndexDef], types: &[ColumnType]) -> Option<IndexLookup> {
+        if indexes.is_empty() || !matches!(Mfp::base_of(mir), Mir::Get { .. }) || reads_time(mir) {
+            return None;
+        }
+        let (mut block, _) = MirMfp::extract(mir.clone());
+        block.normalize();
+        let is_exact =
+            |part: &ScalarExpr| !part.typ(types).ty.without_typmod().needs_key_canonical();
+        let exact = indexes.iter().filter(|of| of.key.iter().all(is_exact));
+        let found = exact.filter_map(|index| {
+            let (key, rest) = lookup_keys(&block, &index.key, types, KeyForm::Arranged)?;
+            (key.count() == Some(1)).then_some((index, key, rest))
+        });
+        let (index, key, rest) = found.max_by_key(|(index, ..)| index.key.len())?;
+        let (index, mfp) = (index.clone(), super::select::mfp(rest));
+        Some(IndexLookup { index, key, mfp })
+    }
 }
 
 /// `arrangements` gives those of a relation that the query may read.
@@ -56,6 +92,7 @@ pub(crate) fn query_inputs(
             arrangement.key = canonical_key(&arrangement.key, types);
         }
         let input = QueryInput {
+            lookup: IndexLookup::of(mir, &table_indexes, types),
             stored,
             table_indexes,
             arrangements,

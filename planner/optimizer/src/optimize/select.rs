@@ -30,11 +30,12 @@ use crate::lower_lir::to_mfp;
 use crate::mir_mfp::MirMfp;
 use crate::optimize::dataflow::{ExportSpec, build};
 use crate::optimize::inputs::{QueryInputs, query_inputs};
+use crate::optimize::row_limit::push_limit;
 use crate::transform::inline_views::{KeepViews, expanded_size, inline_views};
 use crate::transform::pipeline::optimize_while;
 use plan::guard::without_panic;
 use plan::lir::{Dataflow, nests_within_limit};
-use plan::mir::{ColumnOrder, Id};
+use plan::mir::Id;
 use plan::{Finishing, Mfp, Mir, ScalarExpr};
 use planner::mir::level::scalar_at_level;
 use planner::mir::visit_scalars;
@@ -468,59 +469,14 @@ impl Chooser<'_> {
         Ok(self.exec(SelectPath::Interpret { mir, inputs }, reads))
     }
 
-    /// Pushes the row limit into the plan. Expressions that ORDER BY does not need are computed
-    /// only for the remaining rows.
-    ///
-    /// Ties are broken by the input columns, here and in the finishing. Otherwise pagination would
-    /// repeat some rows and skip others.
+    /// Pushes the row limit into the plan, if there is one.
     fn first_rows(&mut self, mir: Mir) -> Result<Mir, SqlError> {
         let rows_max = self.options.rows_max.clone();
         let Some(mut rows_max) = rows_max.filter(|_| makes_rows(&mir)) else {
             return Ok(mir);
         };
         scalar_at_level(&mut rows_max, self.catalog.level())?;
-        let (mut outputs, mir) = match mir {
-            Mir::Project { input, outputs } => (outputs, *input),
-            mir => ((0..mir.arity()).collect::<Vec<_>>(), mir),
-        };
-        let mut order_key = self.finishing.order_by.clone();
-        for term in &mut order_key {
-            term.column = outputs[term.column];
-        }
-        let (scalars, mir) = match mir {
-            Mir::Map { input, scalars } if order_key.iter().all(|o| o.column < input.arity()) => {
-                (scalars, *input)
-            }
-            mir => (vec![], mir),
-        };
-        let (below, answer) = (mir.arity(), outputs.len());
-        let ascending = |column| ColumnOrder {
-            column,
-            desc: false,
-            nulls_last: true,
-        };
-        order_key.extend((0..below).map(ascending));
-        let in_answer = (answer..answer + below).map(ascending);
-        self.finishing.order_by.extend(in_answer);
-        // The finishing projects these tie-breaking columns away.
-        outputs.extend(0..below);
-        let first = Mir::TopK {
-            input: Box::new(mir),
-            group_key: vec![],
-            order_key,
-            limit: Some(rows_max),
-            offset: 0,
-        };
-        let input = if scalars.is_empty() {
-            first
-        } else {
-            Mir::Map {
-                input: Box::new(first),
-                scalars,
-            }
-        };
-        let input = Box::new(input);
-        Ok(Mir::Project { input, outputs })
+        Ok(push_limit(mir, &mut self.finishing, rows_max))
     }
 
     fn dataflow(&mut self, mir: Mir) -> Result<SelectExec, SqlError> {
@@ -617,7 +573,7 @@ fn is_row_by_row(mir: &Mir) -> bool {
     }
 }
 
-fn mfp(block: MirMfp) -> Arc<Mfp> {
+pub(super) fn mfp(block: MirMfp) -> Arc<Mfp> {
     let mut mfp = to_mfp(block);
     mfp.optimize();
     Arc::new(mfp)
