@@ -442,13 +442,18 @@ impl Ordered {
             (places.start < places.end).then_some((run, places))
         });
         let mut left: Vec<_> = with_rows.collect();
+        // The rows of one whole key differ only in their bytes, so their keys are not decoded.
+        let is_one_key = matches!((range, &left[..]),
+            ((Bound::Included(from), Bound::Included(to)), [(run, _), _, ..])
+            if from == to && from.len() == run.order.columns.len());
+        let compare = if is_one_key { compare_bytes } else { compare };
         let (mut passed, mut buffer) = (0usize, RowPacker::new());
         while !left.is_empty() {
             passed += 1;
             if passed.is_multiple_of(CHECK_ROWS) && !go_on() {
                 return;
             }
-            let mut least = 0;
+            let (mut least, mut has_equals) = (0, false);
             for i in 1..left.len() {
                 let order = compare(
                     left[i].0,
@@ -456,15 +461,19 @@ impl Ordered {
                     left[least].0,
                     next(&left[least].1),
                 );
-                if (if backwards { order.reverse() } else { order }).is_lt() {
-                    least = i;
+                match if backwards { order.reverse() } else { order } {
+                    Ordering::Less => (least, has_equals) = (i, false),
+                    Ordering::Equal => has_equals = true,
+                    Ordering::Greater => {}
                 }
             }
             let (run, at) = (left[least].0, next(&left[least].1));
             let row = run.batch.row(run.row(at));
             let mut count: Diff = 0;
             for (other, places) in &mut left {
-                if std::ptr::eq(*other, run) || compare(other, next(places), run, at).is_eq() {
+                if std::ptr::eq(*other, run)
+                    || has_equals && compare(other, next(places), run, at).is_eq()
+                {
                     let here = other.row(next(places));
                     count = count.wrapping_add(other.batch.count_at(here, self.ts));
                     pass(places);
@@ -486,6 +495,10 @@ fn compare(left: &Run, l: usize, right: &Run, r: usize) -> Ordering {
     let (first, second) = (left.order.prefixes[l], right.order.prefixes[r]);
     first.cmp(&second).then_with(|| {
         compare_columns(&left.order.columns, left.key_row(l), right.key_row(r))
-            .then_with(|| (left.batch.row(left.row(l))).cmp(&right.batch.row(right.row(r))))
+            .then_with(|| compare_bytes(left, l, right, r))
     })
+}
+
+fn compare_bytes(left: &Run, l: usize, right: &Run, r: usize) -> Ordering {
+    (left.batch.row(left.row(l))).cmp(&right.batch.row(right.row(r)))
 }
