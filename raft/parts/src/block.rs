@@ -183,16 +183,17 @@ impl Block {
         let mut rest = body.get(data as usize..)?;
         let (mut slots, mut end, mut time) = (Vec::with_capacity(rest.len() / 4), 0u32, 0u64);
         while !rest.is_empty() {
+            let [key_len, value_len, time_delta, diff] = take_numbers(&mut rest)?;
             let key = end;
-            let value = key.checked_add(take_varint(&mut rest)?.try_into().ok()?)?;
-            end = value.checked_add(take_varint(&mut rest)?.try_into().ok()?)?;
-            time = time.wrapping_add_signed(unzigzag(take_varint(&mut rest)?));
+            let value = key.checked_add(key_len.try_into().ok()?)?;
+            end = value.checked_add(value_len.try_into().ok()?)?;
+            time = time.wrapping_add_signed(unzigzag(time_delta));
             slots.push(Slot {
                 key,
                 value,
                 end,
                 time,
-                diff: unzigzag(take_varint(&mut rest)?),
+                diff: unzigzag(diff),
             });
         }
         (end == data && !slots.is_empty()).then_some(Block { bytes, slots })
@@ -237,6 +238,18 @@ fn put_varint(mut number: u64, out: &mut Vec<u8>) {
         number >>= 7;
     }
     out.push(number as u8);
+}
+
+/// The four numbers of an entry. Mostly each has one byte.
+#[inline(always)]
+fn take_numbers(bytes: &mut &[u8]) -> Option<[u64; 4]> {
+    let (&[a, b, c, d], rest) = bytes.split_first_chunk()?;
+    if a | b | c | d < 0x80 {
+        *bytes = rest;
+        return Some([a.into(), b.into(), c.into(), d.into()]);
+    }
+    let mut next = || take_varint(bytes);
+    Some([next()?, next()?, next()?, next()?])
 }
 
 #[inline]

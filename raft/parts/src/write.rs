@@ -13,6 +13,9 @@ use crate::{
 /// A section ends when its index fills a block, or its filter two. The fewer there are, the sooner
 /// the cache has them all.
 const FILTER_BLOCKS: usize = 2;
+/// A read that misses the cache decodes every entry of a block. The entries of an index are so short
+/// that this would take several times as long as decompressing them.
+const BLOCK_ENTRIES_MAX: usize = 384;
 const BUFFER_BYTES: usize = 1 << 20;
 /// A part also ends when its entries have this many times its size before compression.
 const COMPRESSION_MAX: usize = 8;
@@ -69,7 +72,9 @@ impl RunWriter {
                 order.is_eq(),
             );
             key.clone_into(self.last_key.get_or_insert_default());
-            if open.data.data_bytes() >= self.sizes.block_bytes {
+            if open.data.data_bytes() >= self.sizes.block_bytes
+                || open.data.len() >= BLOCK_ENTRIES_MAX
+            {
                 open.end_block()?;
                 // A filter takes about a byte for each key.
                 let section_bytes = open
