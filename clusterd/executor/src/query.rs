@@ -675,6 +675,13 @@ async fn rows_within(
     as_of: Option<Timestamp>,
     budget: &Budget,
 ) -> Result<Answer, Failure> {
+    if as_of.is_none()
+        && budget.recorder.is_none()
+        && !read_set::checks_reads(attempt.txn)
+        && let Some(rows) = lookup::look_up_in_index(attempt, exec, params, point)
+    {
+        return Ok(Answer::Memory(rows));
+    }
     let read_before = read_set::whole_tables(attempt.txn, exec);
     let bound = bind_reads(attempt, exec, params, point, as_of)?;
     let view = match as_of {
@@ -708,12 +715,6 @@ async fn rows_within(
             let wanted = finishing.wanted().or(skips).filter(|_| unordered);
             let visits = read_set::watch_indexes(attempt.txn, exec, &read_before, point)
                 .filter(|_| as_of.is_none());
-            if visits.is_none()
-                && budget.recorder.is_none()
-                && let Some(rows) = lookup::look_up_in_index(attempt, &view, &inputs, params)
-            {
-                return Ok(Answer::Memory(rows));
-            }
             let run = QueryRun {
                 mir: &mir,
                 inputs: &inputs,

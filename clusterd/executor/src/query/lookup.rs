@@ -1,15 +1,16 @@
 //! Lookups of whole keys in a table. They need neither a choice of path nor operators.
 
-use crate::query::Rows;
 use crate::query::indexes::describe;
 use crate::query::table_index::{TableIndexReader, TableReads};
 use crate::query::view::TableView;
+use crate::query::{Rows, own_view};
 use batch_executor::{IndexKind, Next, OpenedIndex, PathChoice};
-use optimizer::optimize::{Execution, QueryInputs, bind_block};
+use optimizer::optimize::{Execution, SelectExec, SelectPath, bind_block};
 use plan::mfp::{MfpPlan, MfpScratch};
 use repr::error::Result;
 use repr::{Row, ShardId};
 use session::Attempt;
+use session::adapter::read_point::ReadPoint;
 use session::statement::cost::is_cheap;
 use session::statement::output::{CHECK_BYTES, result_too_large};
 use session::statement::params::Params;
@@ -63,15 +64,19 @@ pub(super) fn look_up(
 }
 
 /// The rows of a query that is an [`IndexLookup`](optimizer::optimize::IndexLookup). `None` leaves
-/// the query to the executor: if the work is not small, and after any error.
+/// the query to the executor: if the work is not small, and after any error. It records no reads.
 pub(super) fn look_up_in_index(
     attempt: &mut Attempt<'_>,
-    view: &TableView,
-    inputs: &QueryInputs,
+    exec: &SelectExec,
     params: &Params,
+    point: &ReadPoint,
 ) -> Option<Rows> {
+    let SelectPath::Interpret { inputs, .. } = &exec.path else {
+        return None;
+    };
     let input = inputs.values().next()?;
     let (lookup, stored) = (input.lookup.as_ref()?, input.stored.as_ref()?);
+    let view = (params.len() >= exec.param_count).then(|| own_view(attempt.txn, point))?;
     let index = TableIndex::of(view.state.catalog(), lookup.index.id)?;
     let (served, mfp) = (describe(&index), bind_block(&lookup.mfp, params, view.ts));
     let predicates = mfp.predicates.iter().map(|(_, predicate)| predicate);

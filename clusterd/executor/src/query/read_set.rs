@@ -19,8 +19,7 @@ pub(super) fn remember_reads(
     params: &Params,
     point: &ReadPoint,
 ) {
-    // A single SELECT commits nothing, so there is nothing to check at commit.
-    if txn.is_read_committed() || !txn.may_write() || txn.is_single() && !txn.is_writing() {
+    if !checks_reads(txn) {
         return;
     }
     txn.read_catalog_if(exec.depends_on.iter().any(|id| id.is_system()));
@@ -94,6 +93,11 @@ pub(super) fn whole_tables(txn: &Transaction, exec: &SelectExec) -> BTreeSet<Sha
         .copied()
         .filter(|shard| txn.reads().has_table(*shard))
         .collect()
+}
+
+/// Whether the commit checks the reads of queries. A single SELECT commits nothing.
+pub(super) fn checks_reads(txn: &Transaction) -> bool {
+    !txn.is_read_committed() && txn.may_write() && (!txn.is_single() || txn.is_writing())
 }
 
 /// Watches the tables that count as read whole because of this query, and did not `before`.
