@@ -15,7 +15,7 @@
 
 mod fan_out;
 
-use crate::render::{reduce, top_k, window};
+use crate::operator::{reduce, top_k, window};
 use fan_out::{FanOut, Tables};
 use plan::lir::{Dataflow, JoinPlan, JoinStage, Node, ReducePlan};
 use plan::mir::Id;

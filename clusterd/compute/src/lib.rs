@@ -20,7 +20,7 @@
 //! [`Snapshot`], which the caller reads on its own thread: workers evaluate no reads. A worker whose
 //! export has not changed since the last peek is not asked, see `published.rs`.
 //!
-//! A dataflow that is behind skips the times that can no longer be read, see `floor.rs`.
+//! A dataflow that is behind skips the times that can no longer be read, see `operator/floor.rs`.
 //!
 //! No operator blocks the others or the reads: each works in small pieces and takes turns, see
 //! `pace.rs`.
@@ -42,27 +42,16 @@
 //! * Operator state is in memory like the arrangements, and counts towards the same limit.
 
 mod account;
-mod activity;
-mod batch;
-mod batcher;
 mod broadcast;
-mod chunked_vec;
+mod config;
 pub mod cost;
-mod diff;
-mod error_row;
-mod event_log;
-mod exert;
+mod data;
 mod feed;
-mod floor;
-mod footprint;
-mod inbox;
-mod key;
 mod mailbox;
 mod measure;
-mod meters;
 mod network;
+mod operator;
 mod pace;
-mod packed;
 mod partial_answer;
 mod peek;
 mod published;
@@ -70,18 +59,15 @@ mod published;
 mod random;
 mod render;
 mod replica;
-mod rows;
-mod shape;
 mod snapshot;
-mod sorted_rows;
-mod spine;
+mod sync;
 mod tables;
-mod traces;
-mod types;
+mod trace;
 mod worker;
 
 pub use account::{DataflowUse, to_give_up};
-pub use exert::Exertion;
+pub use config::{ProcessConfig, ReplicaConfig, ResponseSink};
+pub use data::shape::Shape;
 pub use feed::{
     FeedError, TableChanges, TableFeed, TableScan, TableSnapshot, TableUpdates, TableWrite, Written,
 };
@@ -89,7 +75,7 @@ pub use network::{Halt, Incoming, Link, MalformedMessage, Outgoing};
 pub use partial_answer::PartialAnswer;
 pub use peek::{PendingPeek, Reply, SnapshotError};
 pub use protocol::instance::BuildPolicy;
-pub use replica::{ProcessConfig, Replica, ReplicaConfig, ReplicaHandle, ResponseSink};
-pub use shape::Shape;
+pub use replica::{Replica, ReplicaHandle};
 pub use snapshot::{Range, Snapshot};
+pub use trace::exert::Exertion;
 pub use worker::is_temporary;

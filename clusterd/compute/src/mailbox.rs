@@ -1,18 +1,20 @@
 //! The queues of one worker: commands and table changes in order, and peeks separately.
 
 use crate::feed::{TableChanges, TableSnapshot};
+use crate::snapshot::BatchOwner;
+use crate::sync::lock;
 use protocol::instance::{BuildPolicy, DataflowFailure, Splits};
 
-use crate::batch::SortedBatch;
 use crate::measure::Measurement;
 use crate::peek::PeekTask;
 use crate::published::PublishedTraces;
+use crate::trace::batch::SortedBatch;
 use protocol::compute::{Numbered, PeekId};
 use repr::{GlobalId, ShardId, SqlError};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Waker;
 
 /// What all workers receive in the same order.
@@ -175,15 +177,10 @@ pub struct Mailbox {
     /// Whether the worker sleeps or is about to.
     parked: AtomicBool,
     /// Whether a peek has arrived since the worker last began a round.
-    has_peek: AtomicBool,
+    has_peek: Arc<AtomicBool>,
     /// Commits that the worker has taken but not yet fed to all dataflows.
     unfed: AtomicUsize,
     waker: OnceLock<Waker>,
-}
-
-/// Locks a mutex whose data stays valid if a holder panics.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Mailbox {
@@ -244,16 +241,6 @@ impl Mailbox {
         lock(&self.orders).pop_front()
     }
 
-    /// Leaves it to the worker to free these batches, unless it has ended.
-    pub fn return_batches(&self, mut batches: Vec<SortedBatch>) {
-        let mut peeks = lock(&self.peeks);
-        if !peeks.closed {
-            peeks.returned.append(&mut batches);
-        }
-        drop(peeks);
-        self.unpark();
-    }
-
     /// Moves all waiting peeks to `into`, and returns the batches that are to be freed.
     pub fn take_peeks(&self, into: &mut Vec<PeekTask>) -> Vec<SortedBatch> {
         let mut peeks = lock(&self.peeks);
@@ -281,9 +268,9 @@ impl Mailbox {
         empty
     }
 
-    /// Whether a peek may be waiting, so that other work should be interrupted.
-    pub fn has_peek(&self) -> bool {
-        self.has_peek.load(Ordering::Relaxed)
+    /// The flag that is set while a peek may be waiting.
+    pub fn peek_flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.has_peek)
     }
 
     pub fn set_unfed(&self, commits: usize) {
@@ -294,6 +281,17 @@ impl Mailbox {
     pub fn unparked(&self) {
         self.has_peek.store(false, Ordering::Relaxed);
         self.parked.store(false, Ordering::SeqCst);
+    }
+}
+
+impl BatchOwner for Mailbox {
+    fn return_batches(&self, mut batches: Vec<SortedBatch>) {
+        let mut peeks = lock(&self.peeks);
+        if !peeks.closed {
+            peeks.returned.append(&mut batches);
+        }
+        drop(peeks);
+        self.unpark();
     }
 }
 

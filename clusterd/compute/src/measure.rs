@@ -1,6 +1,6 @@
 //! A request for the figures of dataflows, which collects the answers of all workers.
 
-use crate::mailbox::lock;
+use crate::sync::lock;
 use protocol::operators::{DataflowReport, OperatorFigures};
 use repr::GlobalId;
 use std::collections::BTreeMap;

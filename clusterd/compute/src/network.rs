@@ -11,8 +11,9 @@
 pub mod allocator;
 mod framing;
 
-use crate::mailbox::{Mailboxes, Order, lock};
-use crate::shape::Shape;
+use crate::data::shape::Shape;
+use crate::mailbox::{Mailboxes, Order};
+use crate::sync::lock;
 use framing::Deframer;
 pub use framing::MalformedMessage;
 use std::collections::VecDeque;

@@ -37,13 +37,13 @@
 //! operator must not block or do unbounded work in one piece, and must report with
 //! [`SchedulerHandle::end`] whether it has work left; otherwise it gets no turn for it.
 
-use crate::mailbox::Mailbox;
 use host::{Clock, Instant};
 use plan::effort;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use timely::scheduling::Activator;
 
@@ -111,7 +111,8 @@ pub struct Pace(Rc<Inner>);
 
 struct Inner {
     clock: Arc<dyn Clock>,
-    mailbox: Arc<Mailbox>,
+    /// Whether a peek may be waiting, so that other work should be interrupted.
+    has_peek: Arc<AtomicBool>,
     round_ends: Cell<Instant>,
     /// Counts steps.
     step: Cell<u64>,
@@ -181,10 +182,10 @@ thread_local! {
 }
 
 impl Pace {
-    pub fn new(clock: Arc<dyn Clock>, mailbox: Arc<Mailbox>) -> Pace {
+    pub fn new(clock: Arc<dyn Clock>, has_peek: Arc<AtomicBool>) -> Pace {
         Pace(Rc::new(Inner {
             clock,
-            mailbox,
+            has_peek,
             round_ends: Cell::default(),
             step: Cell::default(),
             step_ends: Cell::default(),
@@ -620,7 +621,7 @@ impl Slice<'_> {
     }
 
     fn has_time_at(&self, pace: &Inner, now: Instant) -> bool {
-        let has_read = || now < pace.read_until.get() || pace.mailbox.has_peek();
+        let has_read = || now < pace.read_until.get() || pace.has_peek.load(Ordering::Relaxed);
         now < self.until && (now < self.least || !has_read())
     }
 }
@@ -628,8 +629,6 @@ impl Slice<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peek::{PeekTask, PendingPeeks};
-    use protocol::compute::{Epoch, Peek, PeekId, PeekTarget};
     use std::sync::atomic::{AtomicU64, Ordering};
     use timely::scheduling::Activations;
 
@@ -735,38 +734,18 @@ mod tests {
 
     #[test]
     fn a_turn_ends_when_a_read_arrives() {
-        let mailbox: Arc<Mailbox> = Arc::default();
-        let pace = Pace::new(Arc::new(Ticking::default()), Arc::clone(&mailbox));
+        let has_peek: Arc<AtomicBool> = Arc::default();
+        let pace = Pace::new(Arc::new(Ticking::default()), Arc::clone(&has_peek));
         pace.begin_round();
         let turns = operator(1, 1);
         turns.end(true);
         pace.begin_step();
-        let peek = Peek {
-            id: PeekId(1),
-            epoch: Epoch::default(),
-            after: 0,
-            target: PeekTarget {
-                id: repr::GlobalId(1),
-                keys: None,
-            },
-            ts: 0,
-            mfp: Arc::new(plan::Mfp::identity(1)),
-            limit: None,
-            bytes_max: 0,
-        };
-        let pending = PendingPeeks::default();
-        let shape = crate::Shape {
-            processes: 1,
-            workers: 1,
-        };
-        let reply: crate::Reply = Box::new(drop);
-        PeekTask::split(&peek, shape, 1, Default::default(), (reply, pending.add()))
-            .for_each(|task| mailbox.push_peek(task));
+        has_peek.store(true, Ordering::Relaxed);
         assert!(
             (1..5).contains(&pieces(&turns)),
             "but not before it has begun"
         );
-        mailbox.unparked();
+        has_peek.store(false, Ordering::Relaxed);
         pace.begin_round();
         pace.begin_step();
         assert!(pieces(&turns) > 12);

@@ -1,10 +1,10 @@
 //! Peeks on their way through the workers: each worker checks that the export can be read, and
 //! contributes its batches to the reader's snapshot.
 
-use crate::mailbox::lock;
-use crate::shape::Shape;
+use crate::data::shape::Shape;
+use crate::data::types::T;
 use crate::snapshot::{Snapshot, WorkerBatches};
-use crate::types::T;
+use crate::sync::lock;
 use protocol::compute::{Epoch, Peek, PeekId, PeekResponse, Refusal};
 use repr::{GlobalId, SqlError};
 use smallvec::SmallVec;

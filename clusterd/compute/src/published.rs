@@ -5,8 +5,8 @@
 //! that it checks before it hands them out. Later readers make those checks themselves. The worker
 //! withdraws all at its next order, which may change any of that.
 
+use crate::data::types::T;
 use crate::snapshot::WorkerBatches;
-use crate::types::T;
 use protocol::compute::{Epoch, Peek};
 use repr::GlobalId;
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,53 +4,39 @@
 //! errors met while computing them. Rendering depends on nothing but the plan, so that all workers
 //! build the same operators in the same order.
 
-pub mod accum;
-pub mod arrange;
-pub mod delay;
-pub mod exchange;
-pub mod flat_map;
-pub mod groups;
-pub mod half_join;
-pub mod import;
+pub mod event_log;
 pub mod join;
-pub mod ok_err;
-pub mod packed_table;
-pub mod pieces;
-pub mod range_join;
+pub mod meters;
 pub mod recursion;
-pub mod reduce;
-pub mod row_mfp;
-pub mod source;
-pub mod subexpressions;
-pub mod subscribe;
-pub mod threshold;
-pub mod top_k;
-pub mod window;
+pub mod traces;
 
-use crate::activity::Activity;
-use crate::event_log::EventLog;
-use crate::footprint::Footprint;
-use crate::meters::Meters;
-use crate::traces::{TraceEntry, TraceManager};
-use crate::types::*;
-use arrange::{Arrangement, arrange, arrange_errors, arrange_keyed, flatten};
+use crate::data::types::*;
+use crate::operator::activity::Activity;
+use crate::operator::arrange::{Arrangement, arrange, arrange_errors, arrange_keyed, flatten};
+use crate::operator::import::{Gate, ImportPort};
+use crate::operator::ok_err::{Changes, row_by_row, union};
+use crate::operator::row_mfp::RowMfp;
+use crate::operator::source::{KeyedRowMfp, SourceInput, SourcePort, count_uses, import_below};
+use crate::operator::subexpressions::shared;
+use crate::operator::subscribe::SubscribeSink;
+use crate::operator::{
+    delay, flat_map, groups, import, ok_err, reduce, subscribe, threshold, top_k, window,
+};
+use crate::render::event_log::EventLog;
+use crate::render::meters::Meters;
+use crate::render::traces::{TraceEntry, TraceManager};
+use crate::trace::footprint::Footprint;
 use differential_dataflow::operators::arrange::ShutdownButton;
 use differential_dataflow::trace::TraceReader;
-use import::{Gate, ImportPort};
-use ok_err::{Changes, row_by_row, union};
 use plan::lir::{
     Dataflow, Export, ExportKind, IndexImport, KeyValPermutation, Node, SourceImport, WindowPlan,
 };
 use plan::mir::Id;
 use plan::{Mfp, ScalarExpr};
 use repr::{Diff, GlobalId, Row, ShardId, SqlError};
-use row_mfp::RowMfp;
-use source::{KeyedRowMfp, SourceInput, SourcePort, count_uses, import_below};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use subexpressions::shared;
-use subscribe::SubscribeSink;
 use timely::dataflow::Stream;
 use timely::dataflow::operators::core::input::Input;
 use timely::dataflow::operators::vec::Broadcast;
@@ -702,7 +688,9 @@ impl<'s> Context<'s> {
                     rows.iter()
                         .map(|(row, diff)| (row.clone(), as_of, (*diff).into())),
                 ),
-                Err(error) => errs.push((crate::error_row::to_row(error), as_of, WideDiff::ONE)),
+                Err(error) => {
+                    errs.push((crate::data::error_row::to_row(error), as_of, WideDiff::ONE))
+                }
             }
         }
         Bundle::from_rows(oks.to_stream(self.scope), errs.to_stream(self.scope))

@@ -1,84 +1,25 @@
 //! A replica's worker threads, and the handle that other parts of the process use.
 
 use crate::account::DataflowUse;
-use crate::exert::{Exertion, worker_config};
+use crate::config::{MEMORY_BYTES, ProcessConfig, ReplicaConfig, ResponseSink};
+use crate::data::shape::{SHAPE, Shape};
 use crate::feed::{FeedError, TableChanges, TableFeed};
-use crate::mailbox::{
-    DataflowLiveness, Mailboxes, Order, RoutedCommand, Shortage, Snapshots, lock,
-};
+use crate::mailbox::{DataflowLiveness, Mailboxes, Order, RoutedCommand, Shortage, Snapshots};
 use crate::measure::{self, Measurement};
 use crate::network::{Halt, Link, Network};
 use crate::peek::{GatheredBatches, PeekTask, PendingPeek, PendingPeeks, Reply, SnapshotError};
-use crate::shape::{SHAPE, Shape};
 use crate::snapshot::Snapshot;
+use crate::sync::lock;
+use crate::trace::exert::worker_config;
 use crate::worker::{WorkerShared, spawn_workers};
 use host::{Clock, Spawn, ThreadHandle};
-use protocol::compute::{Command, Numbered, Peek, PeekId, Refusal, Response};
+use protocol::compute::{Command, Numbered, Peek, PeekId, Refusal};
 use protocol::instance::{BuildPolicy, ProcessOrder, Splits};
 use repr::{GlobalId, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
-
-/// The key in timely's configuration for the memory of all processes of the replica.
-pub(crate) const MEMORY_BYTES: &str = "compute/memory_bytes";
-
-/// How a replica runs.
-#[derive(Clone, Debug)]
-pub struct ReplicaConfig {
-    /// Number of threads; at least one.
-    pub workers: usize,
-    /// When idle arrangements are merged.
-    pub exertion: Exertion,
-    /// Limit for the bytes of all arrangements. If it is exceeded, the youngest dataflow fails.
-    pub memory_bytes_max: Option<u64>,
-    /// The memory that the node has for dataflows, which bounds recursions; 0 if it is unknown.
-    pub node_memory_bytes: u64,
-    /// Maximum number of waiting peeks per worker.
-    pub peeks_max: usize,
-}
-
-impl Default for ReplicaConfig {
-    fn default() -> Self {
-        ReplicaConfig {
-            workers: 1,
-            exertion: Exertion::default(),
-            memory_bytes_max: None,
-            node_memory_bytes: 0,
-            peeks_max: 100_000,
-        }
-    }
-}
-
-/// One process's place among those of its replica.
-pub struct ProcessConfig {
-    pub index: usize,
-    pub processes: usize,
-    /// Names its node in errors.
-    pub name: String,
-    /// Least time between two advances of the inputs. Each costs messages between all processes.
-    pub advance_every: Duration,
-    /// On process 0: passes an order to [`ReplicaHandle::obey`] of all others. It must not block.
-    pub forward: Box<dyn Fn(&ProcessOrder) + Send + Sync>,
-}
-
-/// The only process.
-impl Default for ProcessConfig {
-    fn default() -> Self {
-        ProcessConfig {
-            index: 0,
-            processes: 1,
-            name: String::new(),
-            advance_every: Duration::ZERO,
-            forward: Box::new(|_| {}),
-        }
-    }
-}
-
-/// Receives responses on a worker's thread, so it must not block.
-pub type ResponseSink = Arc<dyn Fn(Response) + Send + Sync>;
 
 /// Number of commands given to all replicas of this process.
 static COMMANDS: AtomicU64 = AtomicU64::new(0);

@@ -15,10 +15,10 @@ mod span;
 #[cfg(test)]
 mod tests;
 
-use crate::batch::SortedBatch;
-use crate::mailbox::Mailbox;
-use crate::shape::Shape;
-use crate::types::{RowBatch, T};
+use crate::data::shape::Shape;
+use crate::data::types::T;
+use crate::trace::RowBatch;
+use crate::trace::batch::SortedBatch;
 use differential_dataflow::trace::BatchReader;
 pub use layout::RowLayout;
 use merge::{Merge, Run};
@@ -55,7 +55,13 @@ pub struct WorkerBatches {
     worker: usize,
     layout: Arc<RowLayout>,
     batches: Vec<RowBatch>,
-    mailbox: Weak<Mailbox>,
+    owner: Weak<dyn BatchOwner>,
+}
+
+/// The worker whose batches a snapshot has.
+pub trait BatchOwner: Send + Sync {
+    /// Leaves it to the worker to free these batches, unless it has ended.
+    fn return_batches(&self, batches: Vec<SortedBatch>);
 }
 
 /// Workers or batches; mostly few.
@@ -184,13 +190,13 @@ impl WorkerBatches {
         worker: usize,
         layout: Arc<RowLayout>,
         batches: Vec<RowBatch>,
-        mailbox: Weak<Mailbox>,
+        owner: Weak<dyn BatchOwner>,
     ) -> WorkerBatches {
         WorkerBatches {
             worker,
             layout,
             batches,
-            mailbox,
+            owner,
         }
     }
 
@@ -209,9 +215,9 @@ impl Drop for WorkerBatches {
         let large: Vec<_> =
             (unused.filter(|batch| batch.heap_bytes() >= LARGE_BATCH_BYTES)).collect();
         if !large.is_empty()
-            && let Some(mailbox) = self.mailbox.upgrade()
+            && let Some(owner) = self.owner.upgrade()
         {
-            mailbox.return_batches(large);
+            owner.return_batches(large);
         }
     }
 }

@@ -37,22 +37,23 @@ mod spawn;
 mod tables;
 
 use crate::account::DataflowUse;
-use crate::activity::{Activity, TablesUpper};
-use crate::event_log::EventLog;
-use crate::floor::{Floor, ImporterFloors};
-use crate::footprint::Footprint;
-use crate::mailbox::{DataflowLiveness, Mailbox, Mailboxes, Order, lock};
-use crate::meters::Meters;
+use crate::config::{ProcessConfig, ReplicaConfig, ResponseSink};
+use crate::data::types::T;
+use crate::mailbox::{DataflowLiveness, Mailbox, Mailboxes, Order};
 use crate::network::{Halt, Network};
+use crate::operator::activity::{Activity, TablesUpper};
+use crate::operator::floor::{Floor, ImporterFloors};
+use crate::operator::import::{Gate, ImportPort};
+use crate::operator::source::SourcePort;
+use crate::operator::subscribe::SubscribeSink;
 use crate::pace::{Pace, SchedulerHandle, StepOwner};
 use crate::published::Publisher;
 use crate::render::DataflowToken;
-use crate::render::import::{Gate, ImportPort};
-use crate::render::source::SourcePort;
-use crate::render::subscribe::SubscribeSink;
-use crate::replica::{ProcessConfig, ReplicaConfig, ResponseSink};
-use crate::traces::TraceManager;
-use crate::types::T;
+use crate::render::event_log::EventLog;
+use crate::render::meters::Meters;
+use crate::render::traces::TraceManager;
+use crate::sync::lock;
+use crate::trace::footprint::Footprint;
 use host::metrics::{IntCounter, counter};
 use host::{Clock, Instant, Next};
 use plan::Dataflow;
@@ -190,7 +191,7 @@ impl ComputeWorker {
     ) -> Self {
         let mailbox = Arc::clone(&shared.mailboxes[local_index]);
         mailbox.attach(waker);
-        let pace = Pace::new(Arc::clone(&shared.clock), Arc::clone(&mailbox));
+        let pace = Pace::new(Arc::clone(&shared.clock), mailbox.peek_flag());
         ComputeWorker {
             event_log: EventLog::new(&timely),
             peers: (shared.process.processes > 1).then(|| peers::Peers::new(&timely)),

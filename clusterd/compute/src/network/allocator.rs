@@ -11,7 +11,7 @@
 
 use super::Network;
 use super::framing::HEADER_BYTES;
-use crate::mailbox::lock;
+use crate::sync::lock;
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;

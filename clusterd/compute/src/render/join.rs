@@ -43,24 +43,16 @@
 //! optimizer chooses it only where these exist already. Both kinds rely on the total order of time,
 //! and must not be used in a scope with partially ordered times.
 
-mod pieces;
-mod unread;
-
-use crate::pace::SchedulerHandle;
-use crate::render::arrange::{Arrangement, arrange_keyed, flatten, split_rows};
-use crate::render::half_join::{Ties, half_join};
-use crate::render::ok_err::{demux, union};
-use crate::render::row_mfp::RowMfp;
+use crate::data::types::*;
+use crate::operator::arrange::{Arrangement, arrange_keyed, flatten, split_rows};
+use crate::operator::half_join::{Ties, half_join};
+use crate::operator::join::{compile_stage, join_stage};
+use crate::operator::ok_err::union;
+use crate::operator::range_join::range_join;
 use crate::render::{Bundle, Context, RenderError};
-use crate::types::*;
-use differential_dataflow::operators::join::join_with_tactic;
-use pieces::{JoinSchedulerHandle, Matching, Pieces};
 use plan::Mfp;
 use plan::lir::{DeltaPath, JoinPlan, JoinStage, KeyValPermutation, Node};
-use repr::RowRef;
-use std::cell::Cell;
 use std::rc::Rc;
-use unread::ReadColumns;
 
 pub fn render<'s>(
     cx: &mut Context<'s>,
@@ -83,7 +75,16 @@ pub fn render<'s>(
             initial,
             stages,
         } => linear(cx, &inputs, *start, initial, stages, &mut errs)?,
-        JoinPlan::Range(join) => super::range_join::render(cx, &inputs, join, &mut errs)?,
+        JoinPlan::Range(join) => {
+            let name = cx.operator_name("range join");
+            let mut sides = vec![];
+            for (input, arity) in inputs.iter().zip(join.arities) {
+                let all = Mfp::identity(arity);
+                sides.push(cx.rows_through(input, &all, "range join input", &mut errs)?);
+            }
+            let rows = range_join(sides, join, &cx.footprint, &name, &mut errs);
+            cx.delayed(rows, &join.closure)
+        }
         JoinPlan::Delta { paths } => {
             let mut parts = vec![];
             for path in paths {
@@ -181,69 +182,6 @@ fn linear<'s>(
         Stream::Rows(rows) => Ok(rows),
         Stream::Arranged(_) => unreachable!("an arranged stream has a first stage, which reads it"),
     }
-}
-
-/// Rows with NULL in the key do not join. Keys are compared as bytes, where NULL would equal NULL.
-fn has_null(key: RowRef<'_>) -> bool {
-    key.iter().any(|d| d.is_null())
-}
-
-fn join_stage<'s>(
-    stream: &Arrangement<'s>,
-    lookup: &Arrangement<'s>,
-    stage: &JoinStage,
-    name: &str,
-    shared: bool,
-    dropped: Rc<Cell<bool>>,
-) -> (Rows<'s>, Rows<'s>) {
-    let mut read = stage.closure.demand();
-    // An expression that nothing needs may still raise an error.
-    for expression in &stage.closure.expressions {
-        expression.support_into(&mut read);
-    }
-    let matching = Matching {
-        left_read: ReadColumns::new(&stream.split, |c| read.contains(&c)),
-        right_read: ReadColumns::new(&lookup.split, |c| read.contains(&(stage.stream_arity + c))),
-        closure: compile_stage(&stream.split, &lookup.split, stage),
-        advance: stream.advance.max(lookup.advance),
-        // A stream that was split for this join has no NULL keys, but a shared arrangement may.
-        skip_null_keys: shared,
-    };
-    let scheduler = Rc::new(JoinSchedulerHandle::default());
-    let changes = join_with_tactic(
-        stream.arranged.clone(),
-        lookup.arranged.clone(),
-        Pieces::new(matching, dropped, Rc::clone(&scheduler)),
-    );
-    let scope = changes.scope();
-    let mut address = scope.addr().to_vec();
-    address.push(changes.name().node);
-    let activator = scope.activator_for(address.as_slice().into());
-    scheduler.set(SchedulerHandle::new(&address, activator));
-    demux(changes, name)
-}
-
-/// Compiles the stage's MFP for (key, rest of the stream's row, rest of the row looked up).
-fn compile_stage(
-    stream: &KeyValPermutation,
-    lookup: &KeyValPermutation,
-    stage: &JoinStage,
-) -> RowMfp {
-    let keys = stream.key.len();
-    let stream_values = stream.value.len();
-    let map = |c: usize| {
-        if c < stage.stream_arity {
-            stream.permutation[c]
-        } else {
-            let c = lookup.permutation[c - stage.stream_arity];
-            if c < keys { c } else { c + stream_values }
-        }
-    };
-    RowMfp::permuted(
-        &stage.closure,
-        &[keys, stream_values, lookup.value.len()],
-        &map,
-    )
 }
 
 /// One path of a delta join: changes of one input are joined with the arrangements of all others.

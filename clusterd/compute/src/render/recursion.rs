@@ -39,10 +39,10 @@ mod limit;
 mod operator;
 mod rows;
 
-use crate::render::ok_err::union;
+use crate::config::MEMORY_BYTES;
+use crate::data::types::Rows;
+use crate::operator::ok_err::union;
 use crate::render::{Bundle, Context, RenderError};
-use crate::replica::MEMORY_BYTES;
-use crate::types::Rows;
 use egress::Egress;
 use groups::Groups;
 use join::Join;

@@ -3,9 +3,9 @@
 use super::Snapshot;
 use super::merge::Run;
 use super::span::Span;
+use crate::data::types::T;
+use crate::operator::row_mfp::RowMfp;
 use crate::partial_answer::{cut, row_bytes, too_large};
-use crate::render::row_mfp::RowMfp;
-use crate::types::T;
 use differential_dataflow::trace::implementations::BatchContainer;
 use plan::Mfp;
 use protocol::compute::{Peek, PeekResponse, PeekRows, Refusal};

@@ -1,6 +1,6 @@
 //! Restores a relation's rows from the keys and values into which an arrangement splits them.
 
-use crate::key::KeyRef;
+use crate::data::key::KeyRef;
 use plan::ScalarExpr;
 use plan::lir::KeyValPermutation;
 use repr::{RowPacker, RowRef};

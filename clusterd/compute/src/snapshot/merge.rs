@@ -6,9 +6,9 @@
 
 use super::ShortList;
 use super::layout::{RowBuilder, RowLayout};
-use crate::batch::SortedBatch;
-use crate::rows::PrefixedBytes;
-use crate::types::{T, WideDiff};
+use crate::data::rows::PrefixedBytes;
+use crate::data::types::{T, WideDiff};
+use crate::trace::batch::SortedBatch;
 use differential_dataflow::trace::implementations::BatchContainer;
 use repr::{Diff, RowRef, SqlError};
 use std::cmp::Ordering;

@@ -12,8 +12,8 @@
 use super::layout::RowBuilder;
 use super::merge::Run;
 use super::{ShortList, Snapshot};
-use crate::batch::SortedBatch;
-use crate::types::WideDiff;
+use crate::data::types::WideDiff;
+use crate::trace::batch::SortedBatch;
 use differential_dataflow::trace::implementations::BatchContainer;
 use repr::{Diff, RowRef, SqlError};
 use std::ops::Range;

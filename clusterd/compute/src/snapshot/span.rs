@@ -2,9 +2,9 @@
 
 use super::Range;
 use super::merge::Run;
-use crate::batch::SortedBatch;
-use crate::key::KeyRef;
-use crate::rows::PrefixedBytes;
+use crate::data::key::KeyRef;
+use crate::data::rows::PrefixedBytes;
+use crate::trace::batch::SortedBatch;
 use differential_dataflow::trace::implementations::BatchContainer;
 use repr::{Datum, RowRef};
 use std::ops::Bound;

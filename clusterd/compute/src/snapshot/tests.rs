@@ -1,10 +1,11 @@
 //! Compares snapshots of random updates with a sorted list of their rows.
 
 use super::*;
-use crate::batch::batch_of;
+use crate::data::types::KeyedUpdate;
+use crate::mailbox::Mailbox;
+use crate::operator::arrange::Splitter;
 use crate::random::Random;
-use crate::render::arrange::Splitter;
-use crate::types::KeyedUpdate;
+use crate::trace::batch::batch_of;
 use plan::lir::KeyValPermutation;
 use repr::{Numeric, SqlState};
 use std::collections::BTreeMap;
@@ -45,7 +46,12 @@ fn snapshot_of(key: &[usize], workers: usize, updates: &[Rows], ts: T) -> Snapsh
         };
         let batches = updates.iter().zip(0..).map(batch).collect();
         let layout = Arc::new(RowLayout::new(&split));
-        Arc::new(WorkerBatches::new(worker, layout, batches, Weak::new()))
+        Arc::new(WorkerBatches::new(
+            worker,
+            layout,
+            batches,
+            Weak::<Mailbox>::new(),
+        ))
     };
     Snapshot::new(
         ts,
@@ -224,7 +230,7 @@ fn the_last_reader_returns_large_batches_to_the_worker() {
             0,
             Arc::clone(&layout),
             vec![batch],
-            Arc::downgrade(&mailbox),
+            Arc::<Mailbox>::downgrade(&mailbox),
         )
     };
     drop(read(batch.clone()));

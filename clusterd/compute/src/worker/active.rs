@@ -10,7 +10,7 @@
 //! the same order: it knows all writes before its own upper of the tables, and a frontier covers
 //! the work of all workers. No worker waits for an idle one, because the frontier that made that
 //! one idle is all that the others need, too. An active dataflow does not wait for an idle one that
-//! it imports either: the import advances without it (see `render::import`). Workers of several
+//! it imports either: the import advances without it (see `operator::import`). Workers of several
 //! processes have to agree on the last write first: see `peers`.
 //!
 //! Some dataflows are never idle:
@@ -19,8 +19,8 @@
 //! * dropped ones that still run, because their frontiers are no longer known.
 
 use super::{ComputeWorker, Running};
-use crate::traces::TraceManager;
-use crate::types::T;
+use crate::data::types::T;
+use crate::render::traces::TraceManager;
 use repr::{GlobalId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -15,7 +15,7 @@
 
 use super::ComputeWorker;
 use super::last::is_complete;
-use crate::types::T;
+use crate::data::types::T;
 
 impl ComputeWorker {
     /// Applies the grants as far as waiting peeks permit, and lets the floors follow.

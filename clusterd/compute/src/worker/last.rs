@@ -5,7 +5,7 @@
 //! held back.
 
 use super::{ComputeWorker, Running};
-use crate::traces::TraceManager;
+use crate::render::traces::TraceManager;
 use plan::Dataflow;
 use plan::lir::ExportKind;
 use repr::GlobalId;

@@ -2,12 +2,12 @@
 //! complete.
 
 use super::ComputeWorker;
+use crate::data::types::T;
 use crate::mailbox::Mailbox;
 use crate::pace;
 use crate::peek::PeekTask;
 use crate::published::PublishedTrace;
 use crate::snapshot::WorkerBatches;
-use crate::types::T;
 use protocol::compute::{Epoch, PeekId, Refusal};
 use repr::GlobalId;
 use std::collections::BTreeMap;
@@ -184,7 +184,7 @@ impl ComputeWorker {
             self.timely.index() % self.shared.mailboxes.len(),
             Arc::clone(&trace.layout),
             trace.batches(),
-            Arc::downgrade(&self.mailbox),
+            Arc::<Mailbox>::downgrade(&self.mailbox),
         ));
         let may_fail = trace.holds_errors();
         // An arrangement that is behind the tables would be of no use to the next reader.

@@ -25,7 +25,7 @@
 use super::last::is_complete;
 use super::{ComputeWorker, Running, WorkerShared};
 use crate::broadcast::Broadcast;
-use crate::types::T;
+use crate::data::types::T;
 use host::Instant;
 use protocol::instance::DataflowFailure;
 use repr::{GlobalId, SqlError};

@@ -2,13 +2,13 @@
 
 use super::last::{is_complete, is_temporary};
 use super::{ComputeWorker, Running};
+use crate::data::types::T;
 use crate::feed::Written;
 use crate::feed::{TableChanges, TableScan, TableSnapshot, TableUpdates};
 use crate::network::Halt;
+use crate::operator::import::ImportPort;
+use crate::operator::source::SourcePort;
 use crate::pace::is_piece_spent;
-use crate::render::import::ImportPort;
-use crate::render::source::SourcePort;
-use crate::types::T;
 use plan::lir::ExportKind;
 use repr::Row;
 use repr::{Diff, GlobalId, RowRef, ShardId, SqlError};

@@ -11,7 +11,7 @@
 use super::history::{History, Place, RoundQueue};
 use super::limit::{SizeBroadcast, size_of_row};
 use super::operator::{Change, Logic, Output, Round, Time};
-use crate::types::WideDiff;
+use crate::data::types::WideDiff;
 use repr::Row;
 
 /// The input with the errors of the limit. The other one has the changes to keep.

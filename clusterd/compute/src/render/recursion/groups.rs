@@ -20,10 +20,10 @@
 use super::history::{History, Part, Place, RoundQueue};
 use super::operator::{Change, ERRORS, Logic, Output, PIECE, ROWS, Round, Time};
 use super::rows::KeyBy;
-use crate::footprint::Footprint;
-use crate::render::groups::GroupLogic;
-use crate::render::ok_err::Changes;
-use crate::types::WideDiff;
+use crate::data::types::WideDiff;
+use crate::operator::groups::GroupLogic;
+use crate::operator::ok_err::Changes;
+use crate::trace::footprint::Footprint;
 use plan::lir::{ReducePlan, TopKPlan, WindowPlan};
 use plan::{Mfp, ScalarExpr};
 use repr::{Row, RowRef};
@@ -68,23 +68,23 @@ pub fn reduce(plan: &ReducePlan, footprint: &Footprint) -> (KeyBy, Groups) {
         mfp: Mfp::identity(arguments.len()),
     };
     let keyed = KeyBy::new(&plan.group_key, Some(&arguments), plan.input_arity);
-    let logic = crate::render::reduce::logic_of_rows(&keyless, footprint);
+    let logic = crate::operator::reduce::logic_of_rows(&keyless, footprint);
     (keyed, Groups::new(logic, true))
 }
 
 pub fn threshold(arity: usize) -> (KeyBy, Groups) {
     let key: Vec<ScalarExpr> = (0..arity).map(ScalarExpr::Column).collect();
-    let logic = crate::render::threshold::logic();
+    let logic = crate::operator::threshold::logic();
     (KeyBy::new(&key, Some(&[]), arity), Groups::new(logic, true))
 }
 
 pub fn top_k(plan: &TopKPlan) -> (KeyBy, Groups) {
-    let logic = crate::render::top_k::logic(plan);
+    let logic = crate::operator::top_k::logic(plan);
     (by(&plan.group_key, plan.arity), Groups::new(logic, false))
 }
 
 pub fn window(plan: &WindowPlan, footprint: &Footprint) -> (KeyBy, Groups) {
-    let logic = crate::render::window::logic(plan, footprint);
+    let logic = crate::operator::window::logic(plan, footprint);
     let keyed = by(&plan.partition_key, plan.arity);
     (keyed, Groups::new(logic, false))
 }

@@ -1,8 +1,8 @@
 //! The state of the operators of a loop: sums of changes, in ordered maps without zeros.
 
 use super::operator::{PIECE, Round};
+use crate::data::types::WideDiff;
 use crate::pace;
-use crate::types::WideDiff;
 use repr::Row;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -12,8 +12,8 @@
 use super::history::{History, Place};
 use super::operator::{Change, Logic, Output};
 use super::rows::evaluate;
-use crate::render::row_mfp::RowMfp;
-use crate::types::WideDiff;
+use crate::data::types::WideDiff;
+use crate::operator::row_mfp::RowMfp;
 use plan::lir::JoinStage;
 
 pub struct Join {

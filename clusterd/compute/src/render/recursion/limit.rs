@@ -24,8 +24,8 @@
 
 use super::history::RoundQueue;
 use super::operator::{Change, Logic, Output, Round, Time};
-use crate::error_row;
-use crate::types::{T, WideDiff};
+use crate::data::error_row;
+use crate::data::types::{T, WideDiff};
 use plan::mir::RecursionLimit;
 use repr::{Row, SqlError};
 use std::collections::BTreeMap;

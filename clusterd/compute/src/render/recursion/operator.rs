@@ -5,14 +5,14 @@
 //! time, all rounds of earlier times are complete, and the changes of this time may be taken, in
 //! any order of their rounds.
 
-use crate::chunked_vec::{ChunkedVec, Items};
-use crate::error_row;
-use crate::footprint::Footprint;
+use crate::data::chunked_vec::{ChunkedVec, Items};
+use crate::data::error_row;
+use crate::data::shape::key_hash;
+use crate::data::types::{T, WideDiff};
+use crate::operator::ok_err::CONTAINER_LEN;
+use crate::operator::pieces::BYTES_PER_ROW;
 use crate::pace::{self, SchedulerHandle};
-use crate::render::arrange::key_hash;
-use crate::render::ok_err::CONTAINER_LEN;
-use crate::render::pieces::BYTES_PER_ROW;
-use crate::types::{T, WideDiff};
+use crate::trace::footprint::Footprint;
 use repr::{Datum, Row, SqlError};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,10 +1,10 @@
 //! The operators of a loop that work on each row by itself.
 
 use super::operator::{Change, ERRORS, Logic, Output, ROWS, Round};
-use crate::render::flat_map::{Calls, Work};
-use crate::render::ok_err::OkErr;
-use crate::render::reduce::compose;
-use crate::render::row_mfp::RowMfp;
+use crate::operator::flat_map::{Calls, Work};
+use crate::operator::ok_err::OkErr;
+use crate::operator::reduce::compose;
+use crate::operator::row_mfp::RowMfp;
 use plan::{Mfp, ScalarExpr, TableFunc};
 use repr::{Diff, Row, RowRef, SqlError};
 

@@ -1,0 +1,28 @@
+//! The operators of dataflows. Each is built from streams or arrangements, and knows only its own part
+//! of a plan.
+
+pub mod accum;
+pub mod activity;
+pub mod arrange;
+pub mod delay;
+pub mod exchange;
+pub mod flat_map;
+pub mod floor;
+pub mod groups;
+pub mod half_join;
+pub mod import;
+pub mod inbox;
+pub mod join;
+pub mod ok_err;
+pub mod packed_table;
+pub mod pieces;
+pub mod range_join;
+pub mod reduce;
+pub mod row_mfp;
+pub mod sorted_rows;
+pub mod source;
+pub mod subexpressions;
+pub mod subscribe;
+pub mod threshold;
+pub mod top_k;
+pub mod window;

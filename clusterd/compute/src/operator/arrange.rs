@@ -1,0 +1,496 @@
+//! Arrangements: rows split into key and value, sorted and shared.
+
+use super::exchange::Exchange;
+use crate::data::key::Key;
+use crate::data::shape::key_hash;
+use crate::data::types::*;
+use crate::operator::inbox::Inbox;
+use crate::operator::ok_err::{Changes, row_by_row};
+use crate::operator::pieces::{BYTES_PER_ROW, ROWS_PER_PIECE, in_pieces};
+use crate::operator::row_mfp::RowMfp;
+use crate::pace::{SchedulerHandle, Slice};
+use crate::trace::batcher::Batcher;
+use crate::trace::exert::{EXERTION, Exertion, Urgency};
+use crate::trace::footprint::Footprint;
+use crate::trace::{RowArranged, RowBatch, RowSpine};
+use differential_dataflow::operators::arrange::agent::trace_box::TraceBox;
+use differential_dataflow::operators::arrange::{Arranged, TraceAgent, TraceWriter};
+use differential_dataflow::trace::{Cursor, Navigable};
+use plan::lir::KeyValPermutation;
+use plan::{Mfp, ScalarExpr};
+use repr::{Row, RowPacker, RowRef, SqlError};
+use smallvec::SmallVec;
+use std::cell::RefCell;
+use std::rc::{Rc, Weak};
+use timely::container::CapacityContainerBuilder;
+use timely::dataflow::operators::Capability;
+use timely::dataflow::operators::generic::Operator;
+use timely::progress::Timestamp;
+
+/// An arrangement available to operators of the dataflow.
+#[derive(Clone)]
+pub struct Arrangement<'s> {
+    pub split: Rc<KeyValPermutation>,
+    pub arranged: RowArranged<'s>,
+    /// Earlier times are advanced to this one. For imported arrangements, which keep their own
+    /// history, it is the dataflow's `as_of`.
+    pub advance: T,
+}
+
+impl<'s> Arrangement<'s> {
+    pub fn arity(&self) -> usize {
+        self.split.permutation.len()
+    }
+
+    /// Compiles an MFP over the arranged rows for (key, value).
+    pub fn compile(&self, mfp: &Mfp) -> RowMfp {
+        let split = &self.split;
+        RowMfp::permuted(mfp, &[split.key.len(), split.value.len()], &|c| {
+            split.permutation[c]
+        })
+    }
+}
+
+/// Splits rows into key and value.
+pub struct Splitter {
+    arity: usize,
+    key: KeyPart,
+    value: Vec<usize>,
+    /// Drop rows with NULL in their key: they never join.
+    skip_null_keys: bool,
+    packer: RowPacker,
+}
+
+enum KeyPart {
+    Columns(Vec<usize>),
+    Computed(Box<RowMfp>),
+}
+
+impl Splitter {
+    pub fn new(split: &KeyValPermutation, skip_null_keys: bool) -> Self {
+        let arity = split.permutation.len();
+        let columns: Option<Vec<usize>> = split
+            .key
+            .iter()
+            .map(|e| match e {
+                ScalarExpr::Column(c) => Some(*c),
+                ScalarExpr::Literal(..)
+                | ScalarExpr::Param(..)
+                | ScalarExpr::Unmaterializable(_)
+                | ScalarExpr::Call { .. }
+                | ScalarExpr::If { .. } => None,
+            })
+            .collect();
+        let key = match columns {
+            Some(columns) => KeyPart::Columns(columns),
+            None => KeyPart::Computed(Box::new(RowMfp::new(&map_to(&split.key, arity), &[arity]))),
+        };
+        Splitter {
+            arity,
+            key,
+            value: split.value.clone(),
+            skip_null_keys,
+            packer: RowPacker::new(),
+        }
+    }
+
+    /// Key and value of the row; `None` if the row is dropped.
+    pub fn split(&mut self, row: RowRef<'_>) -> Result<Option<(Row, Row)>, SqlError> {
+        let mut columns: SmallVec<[RowRef<'_>; 24]> = SmallVec::new();
+        let mut datums = row.iter();
+        for _ in 0..self.arity {
+            columns.push(datums.take_packed(1));
+        }
+        let key = match &mut self.key {
+            KeyPart::Columns(key) => {
+                for c in key.iter() {
+                    if self.skip_null_keys && is_null(columns[*c]) {
+                        self.packer.clear();
+                        return Ok(None);
+                    }
+                    self.packer.push_packed(columns[*c]);
+                }
+                self.packer.finish_row()
+            }
+            KeyPart::Computed(mfp) => match mfp.evaluate(&[row], 0)? {
+                Some((key, _)) => key,
+                None => return Ok(None),
+            },
+        };
+        if self.skip_null_keys && key.iter().any(|d| d.is_null()) {
+            return Ok(None);
+        }
+        for c in &self.value {
+            self.packer.push_packed(columns[*c]);
+        }
+        Ok(Some((key, self.packer.finish_row())))
+    }
+}
+
+fn is_null(packed: RowRef<'_>) -> bool {
+    packed.iter().next().is_some_and(|d| d.is_null())
+}
+
+/// An MFP whose output is these expressions.
+pub fn map_to(exprs: &[ScalarExpr], arity: usize) -> Mfp {
+    Mfp {
+        expressions: exprs.to_vec(),
+        projection: (arity..arity + exprs.len()).collect(),
+        ..Mfp::identity(arity)
+    }
+}
+
+/// Splits every row of a collection.
+pub fn split_rows<'s>(
+    rows: Rows<'s>,
+    split: &KeyValPermutation,
+    skip_null_keys: bool,
+    name: &str,
+) -> (KeyedRows<'s>, Rows<'s>) {
+    let mut splitter = Splitter::new(split, skip_null_keys);
+    row_by_row(
+        rows,
+        &format!("Split {name}"),
+        move |(row, time, diff), out| match splitter.split(row.as_ref()) {
+            Ok(Some((key, value))) => {
+                let bytes = key.byte_len() + value.byte_len();
+                out.oks.push(((key, value), time, diff));
+                bytes
+            }
+            Ok(None) => 0,
+            Err(error) => {
+                out.push_err(&error, time, diff);
+                0
+            }
+        },
+    )
+}
+
+/// Sends every key to the worker that owns it, and arranges it there.
+pub fn arrange_keyed<'s>(
+    keyed: KeyedRows<'s>,
+    footprint: &Footprint,
+    name: &str,
+) -> RowArranged<'s> {
+    arrange_at(keyed, None, footprint, name)
+}
+
+/// Arranges all rows on one worker, or each key on its owner.
+fn arrange_at<'s>(
+    keyed: KeyedRows<'s>,
+    worker: Option<u64>,
+    footprint: &Footprint,
+    name: &str,
+) -> RowArranged<'s> {
+    let exchange = Exchange(move |update: &KeyedUpdate| {
+        worker.unwrap_or_else(|| key_hash(update.0.0.as_ref()))
+    });
+    let name = format!("Arrange {name}");
+    let scope = keyed.scope();
+    let mut agent = None;
+    let stream = keyed.unary_frontier::<CapacityContainerBuilder<Vec<RowBatch>>, _, _, _>(
+        exchange,
+        &name,
+        |capability, info| {
+            drop(capability);
+            let activator = || scope.activator_for(Rc::clone(&info.address));
+            let scheduler = SchedulerHandle::new(&info.address, activator());
+            let merges = scheduler.background();
+            let exertion = scope.worker().config().get::<Exertion>(EXERTION).copied();
+            let spine = RowSpine::with_exertion(exertion.unwrap_or_default(), Some(activator()));
+            let (reader, writer) = TraceAgent::new(spine, info, None);
+            let mut arranging = Arranging {
+                inbox: Inbox::default(),
+                batcher: Batcher::new(footprint),
+                trace: Rc::downgrade(&reader.trace_box_unstable()),
+                writer,
+                upper: Some(T::minimum()),
+                held: None,
+            };
+            agent = Some(reader);
+            move |(input, frontier), output| {
+                arranging.inbox.receive(input);
+                let frontier = frontier.frontier().first().copied();
+                let mut slice = scheduler.begin();
+                let is_behind = arranging.resume_work(frontier, &mut slice, |capability, batch| {
+                    output.session(capability).give(batch);
+                });
+                scheduler.end(is_behind);
+                let mut slice = merges.begin();
+                let is_merging = arranging.merge(&mut slice);
+                merges.end(is_merging);
+                if !is_behind && !is_merging && arranging.merge_a_little(&slice) {
+                    scheduler.reactivate();
+                }
+                arranging.batcher.report_memory(arranging.inbox.len());
+            }
+        },
+    );
+    let trace = agent.expect("the operator was built");
+    footprint.add_trace(&trace);
+    Arranged { stream, trace }
+}
+
+/// Turns updates into the batches of a trace.
+struct Arranging {
+    inbox: Inbox<Vec<KeyedUpdate>>,
+    batcher: Batcher,
+    trace: Weak<RefCell<TraceBox<RowSpine>>>,
+    writer: TraceWriter<RowSpine>,
+    /// The upper of the last batch, or of the one under construction. None: it is the last.
+    upper: Option<T>,
+    /// The capability for the earliest waiting update.
+    held: Option<Capability<T>>,
+}
+
+impl Arranging {
+    /// Does the work that downstream operators wait for, within the slice; returns whether there is
+    /// more.
+    fn resume_work(
+        &mut self,
+        frontier: Option<T>,
+        slice: &mut Slice<'_>,
+        mut send: impl FnMut(&Capability<T>, RowBatch),
+    ) -> bool {
+        while !self.inbox.is_empty() && slice.may_continue() {
+            if let Some((capability, updates)) = self.inbox.next() {
+                if self
+                    .held
+                    .as_ref()
+                    .is_none_or(|h| capability.time() < h.time())
+                {
+                    self.held = Some(capability.retain(0));
+                }
+                self.batcher.push(updates);
+            }
+        }
+        while self.batcher.is_sealing() || self.upper != frontier {
+            if !self.batcher.is_sealing() {
+                self.upper = frontier;
+                let has_passed = |held: &Capability<T>| frontier.is_none_or(|f| *held.time() < f);
+                if !self.held.as_ref().is_some_and(has_passed) {
+                    self.batcher.skip_to(frontier);
+                    self.writer.seal(frontier.into_iter().collect());
+                    break;
+                }
+                self.batcher.seal(frontier);
+            }
+            let Some(batch) = self.batcher.resume_work(slice) else {
+                return true;
+            };
+            let capability = self.held.as_mut().expect("held while updates wait");
+            let time = *capability.time();
+            self.writer.insert(batch.clone(), Some(time));
+            send(capability, batch);
+            match self.batcher.earliest() {
+                Some(time) => capability.downgrade(&time),
+                None => self.held = None,
+            }
+        }
+        !self.inbox.is_empty() || self.batcher.tidy(slice)
+    }
+
+    fn merging(&self) -> Urgency {
+        let trace = self.trace.upgrade();
+        trace.map_or(Urgency::Never, |trace| trace.borrow().trace().urgency())
+    }
+
+    /// Does the urgent merges; returns whether there are more.
+    fn merge(&mut self, slice: &mut Slice<'_>) -> bool {
+        while self.merging() == Urgency::Now {
+            if !slice.may_continue() {
+                return true;
+            }
+            self.writer.exert();
+        }
+        false
+    }
+
+    /// Continues merges that can wait, if there is time; returns whether there are more.
+    fn merge_a_little(&mut self, slice: &Slice<'_>) -> bool {
+        if self.merging() == Urgency::Never {
+            return false;
+        }
+        if slice.has_time() {
+            self.writer.exert();
+        }
+        true
+    }
+}
+
+/// Arranges a collection by a key; also returns errors of the key expressions.
+pub fn arrange<'s>(
+    rows: Rows<'s>,
+    key: &[ScalarExpr],
+    arity: usize,
+    footprint: &Footprint,
+    name: &str,
+) -> (Arrangement<'s>, Rows<'s>) {
+    let split = KeyValPermutation::new(key, arity);
+    let (keyed, errs) = split_rows(rows, &split, false, name);
+    let arranged = arrange_keyed(keyed, footprint, name);
+    (
+        Arrangement {
+            split: Rc::new(split),
+            arranged,
+            advance: 0,
+        },
+        errs,
+    )
+}
+
+/// Arranges errors on each worker: the key is the error, the value is empty.
+pub fn arrange_errors<'s>(errs: Rows<'s>, footprint: &Footprint, name: &str) -> RowArranged<'s> {
+    let split = KeyValPermutation {
+        key: error_columns(),
+        value: vec![],
+        permutation: vec![0, 1, 2, 3],
+    };
+    let name = format!("{name} errors");
+    let (keyed, _) = split_rows(errs, &split, false, &name);
+    let here = keyed.scope().index() as u64;
+    arrange_at(keyed, Some(here), footprint, &name)
+}
+
+fn error_columns() -> Vec<ScalarExpr> {
+    (0..4).map(ScalarExpr::Column).collect()
+}
+
+/// Applies an MFP to the arranged rows and returns them as a collection; with `lookup`, only rows
+/// with these keys.
+pub fn flatten<'s>(
+    arrangement: &Arrangement<'s>,
+    mfp: &Mfp,
+    lookup: Option<&[Row]>,
+    name: &str,
+) -> (Rows<'s>, Rows<'s>) {
+    let mut flattening = Flattening {
+        mfp: arrangement.compile(mfp),
+        advance: arrangement.advance,
+        lookup: lookup.map(|keys| {
+            let mut scratch = vec![];
+            let keys = keys.iter().map(|key| Key::new(key.as_ref(), &mut scratch));
+            let mut keys: Vec<Key> = keys.collect();
+            keys.sort();
+            keys.dedup();
+            keys
+        }),
+    };
+    let dropped = Footprint::building().dropped();
+    let stream = arrangement.arranged.stream.clone();
+    in_pieces(stream, name, dropped, Reading::new, move |reading, out| {
+        reading.resume_work(&mut flattening, out)
+    })
+}
+
+/// How arranged rows are transformed.
+struct Flattening {
+    mfp: RowMfp,
+    advance: T,
+    /// Sorted, because a cursor only moves forward.
+    lookup: Option<Vec<Key>>,
+}
+
+/// Batches that are being read.
+struct Reading {
+    batches: std::vec::IntoIter<RowBatch>,
+    current: Option<(RowBatch, <RowBatch as Navigable>::Cursor)>,
+    /// Whether the cursor's current key is to be read.
+    is_wanted: bool,
+    /// The columns of that key, if it is to be read.
+    key: RowPacker,
+    /// For lookups: keys already searched for in the current batch.
+    looked_up: usize,
+}
+
+impl Reading {
+    fn new(batches: Vec<RowBatch>) -> Reading {
+        Reading {
+            batches: batches.into_iter(),
+            current: None,
+            is_wanted: false,
+            key: RowPacker::new(),
+            looked_up: 0,
+        }
+    }
+
+    /// Reads a piece; returns the cost in rows, or None if nothing was left.
+    fn resume_work(&mut self, flattening: &mut Flattening, out: &mut Changes) -> Option<usize> {
+        if self.current.is_none() {
+            (self.is_wanted, self.looked_up) = (flattening.lookup.is_none(), 0);
+            self.current = self.batches.next().map(|batch| {
+                let cursor = batch.cursor();
+                if let Some(key) = cursor.get_key(&batch).filter(|_| self.is_wanted) {
+                    key.decode(&mut self.key);
+                }
+                (batch, cursor)
+            });
+        }
+        let Some((batch, cursor)) = &mut self.current else {
+            return None;
+        };
+        let mut left = ROWS_PER_PIECE;
+        while left > 0 && !out.ends_piece() {
+            if self.is_wanted && cursor.val_valid(batch) {
+                let key = self.key.as_row_ref();
+                left = left.saturating_sub(flatten_value(key, cursor, batch, flattening, out));
+                continue;
+            }
+            left -= 1;
+            let is_over = match &flattening.lookup {
+                None => {
+                    cursor.step_key(batch);
+                    !cursor.key_valid(batch)
+                }
+                Some(keys) => match keys.get(self.looked_up) {
+                    None => true,
+                    Some(key) => {
+                        self.looked_up += 1;
+                        cursor.seek_key(batch, key.as_ref());
+                        self.is_wanted = cursor.get_key(batch) == Some(key.as_ref());
+                        false
+                    }
+                },
+            };
+            if is_over {
+                self.current = None;
+                break;
+            }
+            if self.is_wanted {
+                cursor.key(batch).decode(&mut self.key);
+            }
+        }
+        Some(ROWS_PER_PIECE - left)
+    }
+}
+
+/// Reads the cursor's value and steps to the next one; returns the cost.
+fn flatten_value(
+    key: RowRef<'_>,
+    cursor: &mut <RowBatch as Navigable>::Cursor,
+    batch: &RowBatch,
+    flattening: &mut Flattening,
+    out: &mut Changes,
+) -> usize {
+    let Flattening { mfp, advance, .. } = flattening;
+    let parts = [key, cursor.val(batch)];
+    // Differences at times that are advanced to the same one are added up, so that all history
+    // before `advance` costs one evaluation.
+    let mut advanced = WideDiff::ZERO;
+    cursor.map_times(batch, |time, diff| {
+        if *time <= *advance {
+            advanced += *diff;
+        }
+    });
+    if advanced != WideDiff::ZERO {
+        mfp.apply(&parts, *advance, advanced, out);
+    }
+    cursor.map_times(batch, |time, diff| {
+        if *time > *advance {
+            mfp.apply(&parts, *time, *diff, out);
+        }
+    });
+    cursor.step_val(batch);
+    let last = out.oks.last();
+    1 + last.map_or(0, |(row, _, _)| row.byte_len() / BYTES_PER_ROW)
+}

@@ -1,0 +1,83 @@
+//! Operators whose output may be much larger than their input. They work in pieces, so that other
+//! operators get their turns and downstream operators consume the output.
+
+use crate::data::types::{Rows, T};
+use crate::operator::inbox::Inbox;
+use crate::operator::ok_err::{Changes, demux};
+use crate::pace::SchedulerHandle;
+use std::cell::Cell;
+use std::rc::Rc;
+use timely::Container;
+use timely::container::NoopBuilder;
+use timely::dataflow::Stream;
+use timely::dataflow::channels::pact::Pipeline;
+use timely::dataflow::operators::InputCapability;
+use timely::dataflow::operators::generic::Operator;
+
+/// Rows produced between two clock checks.
+pub const ROWS_PER_PIECE: usize = 1 << 8;
+/// Rows produced per activation.
+pub const ROWS_PER_ACTIVATION: usize = 1 << 16;
+/// Bytes of output that count as one row.
+pub const BYTES_PER_ROW: usize = 256;
+
+/// `begin` turns a message into work. `resume_work` does a piece of it and returns its cost in
+/// rows, or None if nothing was left. When `dropped` is set, all work is discarded.
+pub fn in_pieces<'s, C, W, G>(
+    stream: Stream<'s, T, C>,
+    name: &str,
+    dropped: Rc<Cell<bool>>,
+    begin: impl Fn(C) -> W + 'static,
+    mut resume_work: G,
+) -> (Rows<'s>, Rows<'s>)
+where
+    C: Container,
+    W: 'static,
+    G: FnMut(&mut W, &mut Changes) -> Option<usize> + 'static,
+{
+    let scope = stream.scope();
+    let changes = stream.unary::<NoopBuilder<Changes>, _, _, _>(Pipeline, name, move |_, info| {
+        let scheduler =
+            SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
+        let mut inbox = Inbox::default();
+        let mut current: Option<(InputCapability<T>, W)> = None;
+        move |input, output| {
+            inbox.receive(input);
+            if dropped.get() {
+                inbox.clear();
+                current = None;
+            }
+            let mut slice = scheduler.begin();
+            let mut out = Changes::default();
+            let mut rows = 0;
+            let is_behind = loop {
+                let next = || inbox.next().map(|(held, data)| (held, begin(data)));
+                current = current.take().or_else(next);
+                let Some((capability, work)) = &mut current else {
+                    break false;
+                };
+                let has_time = rows < ROWS_PER_ACTIVATION && slice.may_continue();
+                let made = if has_time {
+                    resume_work(work, &mut out)
+                } else {
+                    Some(0)
+                };
+                rows += made.unwrap_or(0);
+                if (out.is_full() || !has_time || made.is_none()) && !out.is_empty() {
+                    output
+                        .session_with_builder(&*capability)
+                        .give_container(&mut out);
+                    out = Changes::default();
+                }
+                if made.is_none() {
+                    current = None;
+                }
+                if !has_time {
+                    break true;
+                }
+            };
+            scheduler.end(is_behind);
+        }
+    });
+    demux(changes, name)
+}

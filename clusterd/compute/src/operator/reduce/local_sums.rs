@@ -1,0 +1,167 @@
+//! Sums a worker's own rows per group before they are exchanged.
+
+use super::AccumUpdate;
+use crate::data::types::{T, WideDiff};
+use crate::operator::accum::{Accum, AccumPlan, Sparse};
+use crate::operator::row_mfp::View;
+use crate::trace::footprint::Footprint;
+use hashbrown::HashTable;
+use repr::{Row, RowPacker};
+use std::cell::Cell;
+use std::rc::Rc;
+
+/// Sums per key at one time. If most rows have distinct keys, it passes them on without summing.
+pub struct LocalSums {
+    plan: AccumPlan,
+    /// Number of key columns; the arguments follow.
+    key_arity: usize,
+    time: T,
+    rows: usize,
+    keys: Vec<Row>,
+    slots: Vec<i128>,
+    sparse: Vec<Sparse>,
+    /// The index of each group. A key can have two groups, one by each kind of fingerprint.
+    table: HashTable<(Fingerprint, u32)>,
+    packer: RowPacker,
+    /// Rows to pass on individually before summing is tried again.
+    bypass: usize,
+    scratch: Vec<i128>,
+    /// Reports the buffers, which keep their capacity.
+    gauge: Rc<Cell<usize>>,
+}
+
+/// With fewer rows than this, the share of distinct keys says little.
+const SAMPLE_ROWS_MIN: usize = 512;
+/// Rows passed on individually after a sample with hardly any repeated keys.
+const BYPASS_ROWS: usize = 1 << 16;
+/// Maximum number of groups summed together: more would not fit the cache, and take long to emit.
+const LOCAL_GROUPS_MAX: usize = 1 << 12;
+
+impl LocalSums {
+    pub fn new(plan: AccumPlan, key_arity: usize) -> Self {
+        LocalSums {
+            key_arity,
+            scratch: vec![0; plan.slots()],
+            plan,
+            time: 0,
+            rows: 0,
+            keys: vec![],
+            slots: vec![],
+            sparse: vec![],
+            table: HashTable::new(),
+            packer: RowPacker::new(),
+            bypass: 0,
+            gauge: Footprint::building().new_gauge(),
+        }
+    }
+
+    /// Adds a row of key and arguments.
+    #[inline]
+    pub fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<AccumUpdate>) {
+        if self.bypass > 0 {
+            row.pack(0..self.key_arity, &mut self.packer);
+            self.bypass -= 1;
+            self.scratch.fill(0);
+            let args = |i| row.value(self.key_arity + i);
+            let mut sparse = Sparse::default();
+            (self.plan).accumulate(args, diff, &mut self.scratch, &mut sparse);
+            let accum = Accum::new(&self.scratch, sparse);
+            out.push((self.packer.finish_row(), time, accum));
+            return;
+        }
+        if time != self.time || self.keys.len() >= LOCAL_GROUPS_MAX {
+            self.flush(out);
+            self.time = time;
+        }
+        self.rows += 1;
+        let short = Fingerprint::short(row, self.key_arity);
+        let known = short.and_then(|short| self.table.find(short.hash(), |(of, _)| *of == short));
+        let group = match known {
+            Some((_, group)) => *group as usize,
+            None => self.group_by_packed_key(row, short),
+        };
+        let width = self.plan.slots();
+        let slots = &mut self.slots[group * width..(group + 1) * width];
+        let args = |i| row.value(self.key_arity + i);
+        (self.plan).accumulate(args, diff, slots, &mut self.sparse[group]);
+    }
+
+    /// The index of the row's group, which is added if it is new.
+    fn group_by_packed_key(&mut self, row: &View<'_, '_>, short: Option<Fingerprint>) -> usize {
+        row.pack(0..self.key_arity, &mut self.packer);
+        let key = self.packer.as_row_ref();
+        let print = short.unwrap_or_else(|| Fingerprint::Long(key.hash64()));
+        let is_same = |(of, group): &(Fingerprint, u32)| {
+            *of == print && self.keys[*group as usize].as_ref() == key
+        };
+        if let Some((_, group)) = self.table.find(print.hash(), is_same) {
+            self.packer.clear();
+            return *group as usize;
+        }
+        let group = self.keys.len();
+        self.keys.push(self.packer.finish_row());
+        self.slots.resize(self.slots.len() + self.plan.slots(), 0);
+        self.sparse.push(Sparse::default());
+        (self.table).insert_unique(print.hash(), (print, group as u32), |(of, _)| of.hash());
+        group
+    }
+
+    /// Emits the sums and clears them.
+    pub fn flush(&mut self, out: &mut Vec<AccumUpdate>) {
+        if self.rows >= SAMPLE_ROWS_MIN && self.keys.len() > self.rows / 2 {
+            self.bypass = BYPASS_ROWS;
+        }
+        let counters = self.slots.chunks_exact(self.plan.slots());
+        for (key, (slots, sparse)) in self.keys.drain(..).zip(counters.zip(self.sparse.drain(..))) {
+            let accum = Accum::new(slots, sparse);
+            if !accum.is_zero() {
+                out.push((key, self.time, accum));
+            }
+        }
+        self.slots.clear();
+        self.table.clear();
+        self.rows = 0;
+        self.gauge.set(
+            self.keys.capacity() * size_of::<Row>()
+                + self.slots.capacity() * size_of::<i128>()
+                + self.sparse.capacity() * size_of::<Sparse>()
+                + self.table.allocation_size(),
+        );
+    }
+}
+
+/// What a group is found by: the bytes of a short key, or the hash of a long one.
+#[derive(Clone, Copy, PartialEq)]
+enum Fingerprint {
+    /// The columns' bytes, and their number.
+    Short(u64, u8),
+    Long(u64),
+}
+
+impl Fingerprint {
+    /// For a key of at most eight bytes that is copied from the input: it need not be packed.
+    #[inline]
+    fn short(row: &View<'_, '_>, key_arity: usize) -> Option<Fingerprint> {
+        let (mut word, mut len) = (0, 0);
+        for column in 0..key_arity {
+            let bytes = row.copied(column)?.as_bytes();
+            len += bytes.len();
+            if len > size_of::<u64>() {
+                return None;
+            }
+            word = (bytes.iter()).fold(word, |word, byte| word << 8 | u64::from(*byte));
+        }
+        Some(Fingerprint::Short(word, len as u8))
+    }
+
+    #[inline]
+    fn hash(self) -> u64 {
+        match self {
+            Fingerprint::Short(word, _) => {
+                let product = u128::from(word) * 0x9e37_79b9_7f4a_7c15;
+                product as u64 ^ (product >> 64) as u64
+            }
+            Fingerprint::Long(hash) => hash,
+        }
+    }
+}

@@ -1,0 +1,505 @@
+//! Groups that keep individual values: for min, max and order statistics in their order, for
+//! DISTINCT each value once, for lists all of them.
+//!
+//! A value is kept with its multiplicity, and is removed when that reaches zero. So the aggregate
+//! can be computed again after any deletion. Memory grows with the number of distinct values, which
+//! is why plans with only accumulable aggregates do not use this. An accumulable aggregate with
+//! DISTINCT adds a value to its counters when it appears, and takes it away when it disappears (see
+//! `distinct`). Only lists are computed from all values after each change.
+//!
+//! ```text
+//! min(v) of one group
+//!
+//! time  input       values          output
+//! 1     +3 +3 +7    {3: 2, 7: 1}    +3
+//! 2     -3          {3: 1, 7: 1}
+//! 3     -3          {7: 1}          -3 +7
+//! ```
+
+use super::distinct::DistinctValues;
+use super::extremes::Extremes;
+use super::statistics::{Frequencies, Ranking};
+use super::values::{Values, datum};
+use super::{GroupOutput, LastOutput, compose, negative_group};
+use crate::data::packed::{COUNTS_MAX, CountMask, selected};
+use crate::data::types::*;
+use crate::operator::accum::{Accum, AccumPlan};
+use crate::operator::groups::{GroupLogic, maintain};
+use crate::operator::ok_err::{Changes, row_by_row};
+use crate::operator::row_mfp::RowMfp;
+use crate::trace::footprint::{Footprint, NegativeCounter};
+use plan::agg::{AggregateFunc, ReductionKind, Statistic};
+use plan::lir::ReducePlan;
+use plan::{AggregateExpr, Mfp, ScalarExpr, guarded};
+use repr::{Datum, Row, RowArena, RowPacker, RowRef, SqlError, SqlType};
+use smallvec::SmallVec;
+
+pub fn reduce<'s>(
+    rows: Rows<'s>,
+    input: &Mfp,
+    plan: &ReducePlan,
+    footprint: &Footprint,
+    name: &str,
+) -> (Rows<'s>, Vec<Rows<'s>>) {
+    let key_arity = plan.group_key.len();
+    let mut evaluate = RowMfp::new(&key_and_arguments(input, plan), &[input.input_arity]);
+    let mut packer = RowPacker::new();
+    let name_of_keys = format!("{name} (keys)");
+    let (keyed, row_errs) = row_by_row(rows, &name_of_keys, move |(row, time, diff), out| {
+        let shown = evaluate.view(&[row.as_ref()], |row| {
+            row.pack(0..key_arity, &mut packer);
+            let key = packer.finish_row();
+            row.pack(key_arity..row.arity(), &mut packer);
+            (key, packer.finish_row())
+        });
+        match shown {
+            Ok(Some(keyed)) => {
+                let bytes = keyed.0.byte_len() + keyed.1.byte_len();
+                out.oks.push((keyed, time, diff));
+                bytes
+            }
+            Ok(None) => 0,
+            Err(error) => {
+                out.push_err(&error, time, diff);
+                0
+            }
+        }
+    });
+    let (oks, errs) = maintain(keyed, logic_of_rows(plan, footprint), footprint, name);
+    (oks, vec![row_errs, errs])
+}
+
+/// An MFP that evaluates the key and then each aggregate's argument over the output of `input`.
+pub fn key_and_arguments(input: &Mfp, plan: &ReducePlan) -> Mfp {
+    let args = plan.aggregates.iter().map(|aggregate| &aggregate.expr);
+    let exprs: Vec<ScalarExpr> = plan.group_key.iter().chain(args).cloned().collect();
+    compose(input, &exprs)
+}
+
+/// Computes any aggregates from updates that have the group's key, and a row of their arguments.
+pub fn logic_of_rows(
+    plan: &ReducePlan,
+    footprint: &Footprint,
+) -> impl GroupLogic<Update = KeyedUpdate> + use<> {
+    let aggregates = &plan.aggregates;
+    let parts = (0..aggregates.len()).map(|i| Part::new(&aggregates[i], &aggregates[..i]));
+    let parts: Vec<Part> = parts.collect();
+    Sets {
+        distinct: sharing_distinct_values(aggregates, &parts),
+        parts,
+        output: GroupOutput::new(plan),
+        negative_counter: footprint.negative_counter(),
+        list_bytes_max: if footprint.is_of_query() {
+            QUERY_LIST_BYTES_MAX
+        } else {
+            usize::MAX
+        },
+    }
+}
+
+/// Divides the parts with DISTINCT into those that keep their values together: they have the same
+/// argument, but for a FILTER.
+fn sharing_distinct_values(aggregates: &[AggregateExpr], parts: &[Part]) -> Vec<Vec<usize>> {
+    let argument = |i: usize| unfiltered(&aggregates[i].expr);
+    let mut all: Vec<Vec<usize>> = vec![];
+    for i in (0..parts.len()).filter(|i| matches!(parts[*i], Part::Distinct(_))) {
+        let fits =
+            |sharing: &[usize]| sharing.len() < COUNTS_MAX && argument(sharing[0]) == argument(i);
+        match all.iter_mut().find(|sharing| fits(sharing)) {
+            Some(sharing) => sharing.push(i),
+            None => all.push(vec![i]),
+        }
+    }
+    all
+}
+
+/// `x` of `case when c then x else null end`, which is how FILTER is planned.
+fn unfiltered(mut expr: &ScalarExpr) -> &ScalarExpr {
+    while let ScalarExpr::If { then, els, .. } = expr
+        && els.as_literal() == Some(Datum::Null)
+    {
+        expr = then;
+    }
+    expr
+}
+
+/// Whether the aggregate is computed from all values of a group after each change.
+pub fn reads_all_values(aggregate: &AggregateExpr) -> bool {
+    matches!(Part::new(aggregate, &[]), Part::List(_))
+}
+
+/// How one aggregate is maintained.
+enum Part {
+    /// The number of values that are not NULL.
+    Count,
+    Sum(AccumPlan),
+    /// A count or sum of the distinct values.
+    Distinct(Box<Part>),
+    Extreme {
+        is_greatest: bool,
+        /// The earlier aggregate that has the values, if there is one.
+        shared: Option<usize>,
+    },
+    /// A percentile, or the value at a place.
+    Ranked {
+        statistic: Statistic,
+        /// The aggregate that has the sorted records: this one, or an earlier one.
+        ranking: usize,
+        is_shared: bool,
+    },
+    Mode(Statistic),
+    List(AggregateExpr),
+}
+
+impl Part {
+    fn new(aggregate: &AggregateExpr, earlier: &[AggregateExpr]) -> Part {
+        match (&aggregate.func, aggregate.distinct) {
+            // Padded text is compared without its padding, unlike the kept values.
+            (AggregateFunc::Min(SqlType::Char(_)) | AggregateFunc::Max(SqlType::Char(_)), _) => {
+                Part::List(aggregate.clone())
+            }
+            (AggregateFunc::Count, false) => Part::Count,
+            (AggregateFunc::Count, true) => Part::Distinct(Box::new(Part::Count)),
+            (func @ (AggregateFunc::Min(_) | AggregateFunc::Max(_)), _) => Part::Extreme {
+                is_greatest: matches!(func, AggregateFunc::Max(_)),
+                shared: earlier.iter().position(|e| {
+                    e.expr == aggregate.expr && matches!(Part::new(e, &[]), Part::Extreme { .. })
+                }),
+            },
+            (AggregateFunc::OrderStatistic(mode @ Statistic::Mode { .. }, _), false) => {
+                Part::Mode(mode.clone())
+            }
+            (AggregateFunc::OrderStatistic(statistic, _), false) => {
+                let shared = earlier.iter().position(|e| sort_alike(e, aggregate));
+                Part::Ranked {
+                    statistic: statistic.clone(),
+                    ranking: shared.unwrap_or(earlier.len()),
+                    is_shared: shared.is_some(),
+                }
+            }
+            (func, distinct) if func.kind() == ReductionKind::Accumulable => {
+                let plan = AccumPlan::new(std::slice::from_ref(aggregate));
+                if distinct {
+                    Part::Distinct(Box::new(Part::Sum(plan)))
+                } else {
+                    Part::Sum(plan)
+                }
+            }
+            _ => Part::List(aggregate.clone()),
+        }
+    }
+
+    /// Of a group without rows.
+    fn state(&self) -> AggregateState {
+        match self {
+            Part::Count => AggregateState::Count(WideDiff::ZERO),
+            Part::Sum(_) => AggregateState::Sum(Accum::default()),
+            Part::Distinct(part) => part.state(),
+            Part::Extreme { .. } => AggregateState::Extremes(Extremes::default()),
+            Part::Ranked { .. } => AggregateState::Ranking(Ranking::default()),
+            Part::Mode(_) => AggregateState::Frequencies(Frequencies::default()),
+            Part::List(_) => AggregateState::List(Values::default(), 0),
+        }
+    }
+
+    /// `value`: the argument, packed; with DISTINCT, a value that appears or disappears. `bytes`
+    /// follows the heap bytes of `kept`.
+    #[inline]
+    fn apply(
+        &self,
+        kept: &mut AggregateState,
+        value: RowRef<'_>,
+        diff: WideDiff,
+        bytes: &mut usize,
+    ) {
+        if value.starts_with_null() && !matches!(self, Part::List(_)) {
+            return;
+        }
+        if let AggregateState::Count(count) = kept {
+            *count += diff;
+        } else {
+            *bytes -= kept.heap_bytes();
+            self.keep(kept, value, diff);
+            *bytes += kept.heap_bytes();
+        }
+    }
+
+    /// What `apply` does to all states but counts.
+    fn keep(&self, kept: &mut AggregateState, value: RowRef<'_>, diff: WideDiff) {
+        match (self, kept) {
+            (Part::List(_), AggregateState::List(values, bytes)) => {
+                let before = values.len();
+                values.change(value, diff);
+                *bytes = *bytes + values.len() * value.byte_len() - before * value.byte_len();
+            }
+            (Part::List(_), AggregateState::TooMuch) => {}
+            (Part::Sum(plan), AggregateState::Sum(accum)) => add(plan, accum, datum(value), diff),
+            (Part::Distinct(part), kept) => part.keep(kept, value, diff),
+            (Part::Extreme { shared, .. }, AggregateState::Extremes(extremes)) => {
+                if shared.is_none() {
+                    extremes.change(value, diff);
+                }
+            }
+            (
+                Part::Ranked {
+                    statistic,
+                    is_shared,
+                    ..
+                },
+                AggregateState::Ranking(ranking),
+            ) => {
+                if !is_shared && statistic.value_in(datum(value)).is_some() {
+                    ranking.change(statistic, value, diff);
+                }
+            }
+            (Part::Mode(mode), AggregateState::Frequencies(frequencies)) => {
+                if mode.value_in(datum(value)).is_some() {
+                    frequencies.change(value, diff);
+                }
+            }
+            _ => unreachable!("parts and what they keep are made together"),
+        }
+    }
+
+    /// Appends the value of aggregate number `own`.
+    fn finish(
+        &self,
+        own: usize,
+        states: &mut [AggregateState],
+        packer: &mut RowPacker,
+    ) -> Result<(), SqlError> {
+        let holder = match self {
+            Part::Ranked { ranking, .. } => *ranking,
+            Part::Extreme { shared, .. } => shared.unwrap_or(own),
+            Part::Distinct(part) => return part.finish(own, states, packer),
+            Part::Count | Part::Sum(_) | Part::Mode(_) | Part::List(_) => own,
+        };
+        match (self, &mut states[holder]) {
+            (Part::Count, AggregateState::Count(count)) => {
+                packer.push(Datum::Int64(count.count()?))
+            }
+            (Part::Sum(plan), AggregateState::Sum(accum)) => plan.finish(accum, packer)?,
+            (Part::Extreme { is_greatest, .. }, AggregateState::Extremes(extremes)) => {
+                let value = if *is_greatest {
+                    extremes.greatest()
+                } else {
+                    extremes.least()
+                };
+                packer.push(value.into())
+            }
+            (Part::Ranked { statistic, .. }, AggregateState::Ranking(ranking)) => {
+                packer.push(ranking.value(own, statistic)?)
+            }
+            (Part::Mode(mode), AggregateState::Frequencies(frequencies)) => {
+                let record = frequencies.mode(*mode == Statistic::Mode { backwards: true });
+                packer.push(record.and_then(|record| mode.value_in(record)).into())
+            }
+            (Part::List(aggregate), AggregateState::List(values, _)) => {
+                let arena = RowArena::new();
+                let values = values.iter();
+                let values: Vec<(Datum<'_>, repr::Diff)> = values
+                    .map(|value| Ok((datum(value.row), value.count.count()?)))
+                    .collect::<Result<_, SqlError>>()?;
+                packer.push(guarded(|| aggregate.eval(values, &arena))?);
+            }
+            (Part::List(_), AggregateState::TooMuch) => return Err(plan::agg::too_large()),
+            _ => unreachable!("parts and what they keep are made together"),
+        }
+        Ok(())
+    }
+}
+
+/// Whether two aggregates keep the same records in the same order.
+fn sort_alike(one: &AggregateExpr, other: &AggregateExpr) -> bool {
+    let (AggregateFunc::OrderStatistic(a, _), AggregateFunc::OrderStatistic(b, _)) =
+        (&one.func, &other.func)
+    else {
+        return false;
+    };
+    let is_same_order = match (a, b) {
+        (Statistic::Percentile(_), Statistic::Percentile(_)) => true,
+        (Statistic::Nth { order: a, .. }, Statistic::Nth { order: b, .. }) => a == b,
+        _ => false,
+    };
+    is_same_order && one.expr == other.expr && one.distinct == other.distinct
+}
+
+/// Adds a value to counters. Counters that are zero give their memory back.
+fn add(plan: &AccumPlan, accum: &mut Accum, value: Datum<'_>, diff: WideDiff) {
+    plan.add_row(&[value], diff, accum);
+    if accum.is_zero() {
+        *accum = Accum::default();
+    }
+}
+
+struct Sets {
+    parts: Vec<Part>,
+    /// For each set of distinct values, the parts that it is for.
+    distinct: Vec<Vec<usize>>,
+    output: GroupOutput,
+    negative_counter: NegativeCounter,
+    /// Size in bytes beyond which a list cannot become a value any more.
+    list_bytes_max: usize,
+}
+
+/// The limit for a query's lists: twice the maximum size of a value, because outer joins retract
+/// some rows later.
+const QUERY_LIST_BYTES_MAX: usize = 2 * plan::agg::COLLECTED_BYTES_MAX;
+
+#[derive(Default)]
+struct State {
+    rows: WideDiff,
+    /// That of each part, and then each set of distinct values.
+    parts: Box<[AggregateState]>,
+    /// The sum of their heap bytes.
+    bytes: usize,
+    last_output: LastOutput,
+}
+
+enum AggregateState {
+    Count(WideDiff),
+    Sum(Accum),
+    Distinct(DistinctValues),
+    Extremes(Extremes),
+    Ranking(Ranking),
+    Frequencies(Frequencies),
+    /// With the bytes used by the values.
+    List(Values, usize),
+    /// More than fits in one value of the aggregate. Used only where values are not removed later.
+    TooMuch,
+}
+
+impl AggregateState {
+    fn heap_bytes(&self) -> usize {
+        match self {
+            AggregateState::Sum(accum) => accum.heap_bytes(),
+            AggregateState::Distinct(distinct) => distinct.heap_bytes(),
+            AggregateState::Extremes(extremes) => extremes.heap_bytes(),
+            AggregateState::List(values, _) => values.heap_bytes(),
+            AggregateState::Ranking(ranking) => ranking.heap_bytes(),
+            AggregateState::Frequencies(frequencies) => frequencies.heap_bytes(),
+            AggregateState::Count(_) | AggregateState::TooMuch => 0,
+        }
+    }
+}
+
+impl Sets {
+    fn finish(&mut self, state: &mut State) -> Result<Row, SqlError> {
+        let packer = &mut self.output.packer;
+        packer.clear();
+        let parts = self.parts.iter().enumerate();
+        let errors = parts.filter_map(|(i, part)| part.finish(i, &mut state.parts, packer).err());
+        let error = errors.min();
+        // Cursors have moved.
+        state.bytes = state.parts.iter().map(AggregateState::heap_bytes).sum();
+        error.map_or_else(|| Ok(packer.finish_row()), Err)
+    }
+
+    /// Applies a row to the parts with DISTINCT. `args` has a value for every part.
+    fn apply_distinct(&self, state: &mut State, args: &[RowRef<'_>], diff: WideDiff) {
+        let (kept, sets) = state.parts.split_at_mut(self.parts.len());
+        for (sharing, set) in self.distinct.iter().zip(sets) {
+            let AggregateState::Distinct(set) = set else {
+                unreachable!("sets of distinct values follow the parts")
+            };
+            let mut which: CountMask = 0;
+            for (index, part) in sharing.iter().enumerate() {
+                which |= CountMask::from(!args[*part].starts_with_null()) << index;
+            }
+            let Some(first) = selected(which).next() else {
+                continue;
+            };
+            // The arguments differ only in their filters, so all that are not NULL are the same.
+            let value = args[sharing[first]];
+            debug_assert!(selected(which).all(|index| args[sharing[index]] == value));
+            state.bytes -= set.heap_bytes();
+            set.change(value, which, diff, |index, value, diff| {
+                let part = sharing[index];
+                self.parts[part].apply(&mut kept[part], value, diff, &mut state.bytes);
+            });
+            state.bytes += set.heap_bytes();
+        }
+    }
+}
+
+impl GroupLogic for Sets {
+    type Update = KeyedUpdate;
+    type State = State;
+
+    fn key(update: &KeyedUpdate) -> &Row {
+        &update.0.0
+    }
+
+    fn time(update: &KeyedUpdate) -> T {
+        update.1
+    }
+
+    fn apply(&mut self, state: &mut State, ((_, args), _, diff): KeyedUpdate) {
+        self.apply_row(state, args.as_ref(), diff);
+    }
+
+    fn as_row<'a>(&self, ((_, args), _, diff): &'a KeyedUpdate) -> Option<(RowRef<'a>, WideDiff)> {
+        Some((args.as_ref(), *diff))
+    }
+
+    fn apply_row(&mut self, state: &mut State, args: RowRef<'_>, diff: WideDiff) {
+        state.rows += diff;
+        if state.parts.is_empty() {
+            let sets = self
+                .distinct
+                .iter()
+                .map(|_| AggregateState::Distinct(DistinctValues::default()));
+            state.parts = self.parts.iter().map(Part::state).chain(sets).collect();
+            state.bytes = state.parts.iter().map(AggregateState::heap_bytes).sum();
+        }
+        let mut args = args.iter();
+        let mut values = SmallVec::<[RowRef<'_>; 16]>::new();
+        for (part, kept) in self.parts.iter().zip(&mut state.parts) {
+            let value = args.take_packed(1);
+            if !self.distinct.is_empty() {
+                values.push(value);
+            }
+            if !matches!(part, Part::Distinct(_)) {
+                part.apply(kept, value, diff, &mut state.bytes);
+            }
+            // The limit applies to the value that is built from the list.
+            if let (Part::List(aggregate), AggregateState::List(_, bytes)) = (part, &*kept)
+                && *bytes > self.list_bytes_max
+                && aggregate.func.collects()
+            {
+                state.bytes -= kept.heap_bytes();
+                *kept = AggregateState::TooMuch;
+            }
+        }
+        self.apply_distinct(state, &values, diff);
+    }
+
+    fn emit(&mut self, key: &Row, state: &mut State, time: T, out: &mut Changes) {
+        let now = match state.rows.count() {
+            Ok(0) => LastOutput::Nothing,
+            Ok(1..) => self.finish(state).into(),
+            Ok(..0) => LastOutput::Error(Box::new(negative_group(&self.negative_counter))),
+            Err(too_many) => LastOutput::Error(Box::new(too_many)),
+        };
+        self.output
+            .change(key, &mut state.last_output, now, time, out);
+    }
+
+    fn heap_bytes(state: &State) -> usize {
+        size_of_val(&*state.parts) + state.bytes + state.last_output.heap_bytes()
+    }
+
+    fn is_removable(state: &State) -> bool {
+        state.rows == WideDiff::ZERO
+            && state.parts.iter().all(|kept| match kept {
+                AggregateState::Count(count) => *count == WideDiff::ZERO,
+                AggregateState::Sum(accum) => accum.is_zero(),
+                AggregateState::List(values, _) => values.is_empty(),
+                AggregateState::Extremes(extremes) => extremes.is_empty(),
+                AggregateState::Distinct(distinct) => distinct.is_empty(),
+                AggregateState::Ranking(ranking) => ranking.is_empty(),
+                AggregateState::Frequencies(frequencies) => frequencies.is_empty(),
+                AggregateState::TooMuch => false,
+            })
+    }
+}

@@ -1,0 +1,465 @@
+//! Map, filter and project (MFP), compiled for rows that consist of one or more packed parts.
+//!
+//! Parts are, for example, the key and the value of an arrangement. Each part is scanned once:
+//! columns used by expressions are decoded, columns that are only output are copied as bytes, and
+//! the others are skipped.
+
+mod arithmetic;
+mod comparisons;
+mod program;
+mod slots;
+#[cfg(test)]
+mod tests;
+
+use crate::data::types::{T, WideDiff};
+use crate::operator::ok_err::Changes;
+use plan::mfp::TemporalBound;
+use plan::scalar::EvalCtx;
+use plan::{Mfp, ScalarExpr, guarded};
+use program::Program;
+use repr::{ColumnUse, Datum, Row, RowArena, RowPacker, RowRef, Selection, SqlError};
+use slots::Slots;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A compiled [`Mfp`].
+pub struct RowMfp {
+    slots: Slots,
+    /// The slot of the first column that is decoded.
+    first_load: usize,
+    /// The columns to read of each part.
+    selections: Vec<Selection>,
+    program: Program,
+    output: Vec<Output>,
+    temporal: Vec<TemporalBound>,
+    identity: bool,
+    /// The same MFP over all columns of the parts. If the fast evaluation of a row fails, this one
+    /// decides the result.
+    reference: Mfp,
+    ctx: EvalCtx,
+    arena: RowArena,
+    packer: RowPacker,
+}
+
+#[derive(Clone, Copy)]
+enum Output {
+    Slot(usize),
+    Slice(usize),
+}
+
+/// The times at which a row is present: from `from` on, before `until`.
+pub struct Presence {
+    pub from: T,
+    pub until: Option<T>,
+}
+
+impl Presence {
+    fn is_empty(&self) -> bool {
+        self.from == T::MAX || self.until.is_some_and(|until| until <= self.from)
+    }
+}
+
+/// An output row that is not packed yet.
+pub struct View<'v, 'a> {
+    slots: &'v [Datum<'a>],
+    slices: &'v [RowRef<'a>],
+    output: &'v [Output],
+}
+
+impl<'a> View<'_, 'a> {
+    pub fn arity(&self) -> usize {
+        self.output.len()
+    }
+
+    #[inline]
+    pub fn datum(&self, column: usize) -> Datum<'a> {
+        match self.output[column] {
+            Output::Slot(slot) => self.slots[slot],
+            Output::Slice(slice) => self.slices[slice]
+                .iter()
+                .next()
+                .expect("a slice holds one datum"),
+        }
+    }
+
+    /// A column that was compiled as a value: see [`RowMfp::with_values`].
+    #[inline]
+    pub fn value(&self, column: usize) -> &Datum<'a> {
+        match self.output[column] {
+            Output::Slot(slot) => &self.slots[slot],
+            Output::Slice(_) => unreachable!("values are decoded"),
+        }
+    }
+
+    #[inline]
+    pub fn is_null(&self, column: usize) -> bool {
+        match self.output[column] {
+            Output::Slot(slot) => self.slots[slot].is_null(),
+            Output::Slice(slice) => self.slices[slice].starts_with_null(),
+        }
+    }
+
+    /// The packed bytes of a column, if it is copied from the input.
+    #[inline]
+    pub fn copied(&self, column: usize) -> Option<RowRef<'a>> {
+        match self.output[column] {
+            Output::Slot(_) => None,
+            Output::Slice(slice) => Some(self.slices[slice]),
+        }
+    }
+
+    #[inline]
+    pub fn pack(&self, columns: std::ops::Range<usize>, packer: &mut RowPacker) {
+        for output in &self.output[columns] {
+            match output {
+                Output::Slot(slot) => packer.push(self.slots[*slot]),
+                Output::Slice(slice) => packer.push_packed(self.slices[*slice]),
+            }
+        }
+    }
+}
+
+impl RowMfp {
+    /// For rows whose columns are those of the parts, concatenated.
+    pub fn new(mfp: &Mfp, part_arities: &[usize]) -> Self {
+        Self::permuted(mfp, part_arities, &|c| c)
+    }
+
+    /// Like [`RowMfp::new`], for callers that pack only the first `packed` output columns: the
+    /// others are available as values.
+    pub fn with_values(mfp: &Mfp, part_arities: &[usize], packed: usize) -> Self {
+        Self::compile(mfp, part_arities, &|c| c, packed)
+    }
+
+    /// Column `c` of the MFP's input is column `map(c)` of the parts.
+    pub fn permuted(mfp: &Mfp, part_arities: &[usize], map: &dyn Fn(usize) -> usize) -> Self {
+        Self::compile(mfp, part_arities, map, usize::MAX)
+    }
+
+    fn compile(
+        mfp: &Mfp,
+        part_arities: &[usize],
+        map: &dyn Fn(usize) -> usize,
+        packed: usize,
+    ) -> Self {
+        let reference = renumbered(mfp, part_arities.iter().sum(), map);
+        let (decoded, copied) = demand(&reference, packed);
+
+        let literals = literals(&reference);
+        let first = literals.len();
+        let arity = reference.input_arity;
+        let mut slots: BTreeMap<usize, usize> =
+            decoded.range(..arity).copied().zip(first..).collect();
+        let slices: BTreeMap<usize, usize> = copied.iter().copied().zip(0..).collect();
+        let mut uses = (0..arity).map(|c| ColumnUse {
+            decode: decoded.contains(&c),
+            copy: copied.contains(&c),
+        });
+        let of_part = |arity: &usize| Selection::new(uses.by_ref().take(*arity));
+        let selections = part_arities.iter().map(of_part).collect();
+
+        let mut program = Program::new(first + slots.len());
+        let to_slots = |expr: &ScalarExpr, slots: &BTreeMap<usize, usize>| {
+            let mut expr = expr.clone();
+            expr.permute(&|c| slots[&c]);
+            replace_literals(&mut expr, &literals);
+            expr
+        };
+        let mut filters = reference.predicates.iter().peekable();
+        for (i, expr) in reference.expressions.iter().enumerate() {
+            while let Some((_, p)) = filters.next_if(|(n, _)| *n <= reference.input_arity + i) {
+                program.filter(to_slots(p, &slots));
+            }
+            if decoded.contains(&(reference.input_arity + i)) {
+                let slot = program.map(to_slots(expr, &slots));
+                slots.insert(reference.input_arity + i, slot);
+            }
+        }
+        filters.for_each(|(_, p)| program.filter(to_slots(p, &slots)));
+        let temporal = reference.temporal.iter().map(|bound| {
+            let mut bound = bound.clone();
+            *bound.expression_mut() = to_slots(bound.expression(), &slots);
+            bound
+        });
+        let output = reference
+            .projection
+            .iter()
+            .enumerate()
+            .map(|(i, c)| match slices.get(c) {
+                Some(slice) if i < packed => Output::Slice(*slice),
+                Some(_) | None => Output::Slot(slots[c]),
+            });
+        RowMfp {
+            temporal: temporal.collect(),
+            output: output.collect(),
+            slots: Slots::new(literals, program.slots(), slices.len()),
+            first_load: first,
+            selections,
+            program,
+            identity: part_arities.len() == 1 && reference.is_identity(),
+            reference,
+            ctx: EvalCtx::default(),
+            arena: RowArena::new(),
+            packer: RowPacker::new(),
+        }
+    }
+
+    /// The number of columns of all parts together.
+    pub fn input_arity(&self) -> usize {
+        self.reference.input_arity
+    }
+
+    /// Evaluates the row and adds the result to `out`, including errors.
+    #[inline]
+    pub fn apply(&mut self, parts: &[RowRef<'_>], time: T, diff: WideDiff, out: &mut Changes) {
+        if self.identity {
+            out.oks.push((parts[0].to_row(), time, diff));
+            return;
+        }
+        match self.evaluate(parts, time) {
+            Ok(None) => {}
+            Ok(Some((row, presence))) => {
+                if let Some(until) = presence.until {
+                    out.oks.push((row.clone(), until, -diff));
+                }
+                out.oks.push((row, presence.from, diff));
+            }
+            Err(error) => out.push_err(&error, time, diff),
+        }
+    }
+
+    /// The output row, if any, and when it is present from `time` on.
+    #[inline]
+    pub fn evaluate(
+        &mut self,
+        parts: &[RowRef<'_>],
+        time: T,
+    ) -> Result<Option<(Row, Presence)>, SqlError> {
+        // SAFETY: `load` writes all slices and the slots of the columns, or panics. Each step of
+        // the program writes the next slot and reads only earlier ones. Bounds and output are read
+        // only after all steps. Nothing writes the literals, which are before `first_load`.
+        let (slots, slices) = unsafe { self.slots.for_row() };
+        load(
+            &self.selections,
+            parts,
+            &mut slots[self.first_load..],
+            slices,
+        );
+        let arena = &self.arena;
+        let result = match self.program.run(&self.ctx, slots, arena) {
+            Some(false) => Some(None),
+            Some(true) => presence(&self.ctx, &self.temporal, slots, arena, time).ok(),
+            None => None,
+        };
+        let result = result.map(|presence| {
+            presence.map(|presence| {
+                let view = View {
+                    slots,
+                    slices,
+                    output: &self.output,
+                };
+                view.pack(0..self.output.len(), &mut self.packer);
+                (self.packer.finish_row(), presence)
+            })
+        });
+        self.arena.clear();
+        result.map_or_else(|| self.evaluate_by_reference(parts, time), Ok)
+    }
+
+    #[cold]
+    fn evaluate_by_reference(
+        &self,
+        parts: &[RowRef<'_>],
+        time: T,
+    ) -> Result<Option<(Row, Presence)>, SqlError> {
+        let datums: Vec<Datum<'_>> = parts.iter().flat_map(|p| p.iter()).collect();
+        let result = self.reference.eval_temporal(&self.ctx, &datums)?;
+        Ok(result.and_then(|(row, interval)| {
+            let presence = Presence {
+                from: interval.lower.max(time),
+                until: interval.upper,
+            };
+            (!presence.is_empty()).then_some((row, presence))
+        }))
+    }
+
+    /// Evaluates the row and passes the result to `show` instead of packing it. Must not be called
+    /// if there are temporal bounds.
+    #[inline]
+    pub fn view<R>(
+        &mut self,
+        parts: &[RowRef<'_>],
+        show: impl FnOnce(View<'_, '_>) -> R,
+    ) -> Result<Option<R>, SqlError> {
+        assert!(self.temporal.is_empty(), "temporal filters need whole rows");
+        // SAFETY: as in `evaluate`.
+        let (slots, slices) = unsafe { self.slots.for_row() };
+        load(
+            &self.selections,
+            parts,
+            &mut slots[self.first_load..],
+            slices,
+        );
+        let Some(passes) = self.program.run(&self.ctx, slots, &self.arena) else {
+            self.arena.clear();
+            return self.view_by_reference(parts, show);
+        };
+        let shown = passes.then(|| {
+            show(View {
+                slots,
+                slices,
+                output: &self.output,
+            })
+        });
+        self.arena.clear();
+        Ok(shown)
+    }
+
+    #[cold]
+    fn view_by_reference<R>(
+        &self,
+        parts: &[RowRef<'_>],
+        show: impl FnOnce(View<'_, '_>) -> R,
+    ) -> Result<Option<R>, SqlError> {
+        let output: Vec<Output> = (0..self.output.len()).map(Output::Slot).collect();
+        Ok(self.evaluate_by_reference(parts, 0)?.map(|(row, _)| {
+            show(View {
+                slots: &row.unpack(),
+                slices: &[],
+                output: &output,
+            })
+        }))
+    }
+}
+
+/// The MFP over the columns of the parts.
+fn renumbered(mfp: &Mfp, parts_arity: usize, map: &dyn Fn(usize) -> usize) -> Mfp {
+    let map = |c: usize| {
+        if c < mfp.input_arity {
+            map(c)
+        } else {
+            parts_arity + (c - mfp.input_arity)
+        }
+    };
+    let remapped = |expr: &ScalarExpr| {
+        let mut expr = expr.clone();
+        expr.permute(&map);
+        expr
+    };
+    Mfp {
+        input_arity: parts_arity,
+        expressions: mfp.expressions.iter().map(&remapped).collect(),
+        predicates: mfp
+            .predicates
+            .iter()
+            .map(|(n, p)| (n.saturating_sub(mfp.input_arity) + parts_arity, remapped(p)))
+            .collect(),
+        projection: mfp.projection.iter().map(|c| map(*c)).collect(),
+        temporal: mfp
+            .temporal
+            .iter()
+            .map(|bound| {
+                let mut bound = bound.clone();
+                *bound.expression_mut() = remapped(bound.expression());
+                bound
+            })
+            .collect(),
+    }
+}
+
+/// The columns whose values are needed (including mapped ones), and those of the first `packed`
+/// output columns, whose bytes are copied.
+fn demand(mfp: &Mfp, packed: usize) -> (BTreeSet<usize>, BTreeSet<usize>) {
+    let (mut decoded, mut copied) = (BTreeSet::new(), BTreeSet::new());
+    for (_, predicate) in &mfp.predicates {
+        predicate.support_into(&mut decoded);
+    }
+    for bound in &mfp.temporal {
+        bound.expression().support_into(&mut decoded);
+    }
+    for (i, c) in mfp.projection.iter().enumerate() {
+        if *c < mfp.input_arity && i < packed {
+            copied.insert(*c);
+        } else {
+            decoded.insert(*c);
+        }
+    }
+    for (i, expr) in mfp.expressions.iter().enumerate().rev() {
+        if decoded.contains(&(mfp.input_arity + i)) {
+            expr.support_into(&mut decoded);
+        }
+    }
+    (decoded, copied)
+}
+
+/// The distinct literals of the MFP, sorted.
+fn literals(mfp: &Mfp) -> Vec<Row> {
+    let mut literals = BTreeSet::new();
+    let predicates = mfp.predicates.iter().map(|(_, p)| p);
+    let temporal = mfp.temporal.iter().map(|bound| bound.expression());
+    for expr in mfp.expressions.iter().chain(predicates).chain(temporal) {
+        expr.visit(&mut |e| {
+            if let ScalarExpr::Literal(Ok(row), _) = e
+                && !row.is_empty()
+            {
+                literals.insert(row.clone());
+            }
+        });
+    }
+    literals.into_iter().collect()
+}
+
+/// Replaces literals by their slots. The number of an operand stays: it is read as a literal.
+fn replace_literals(expr: &mut ScalarExpr, literals: &[Row]) {
+    if let ScalarExpr::Literal(Ok(row), _) = &*expr {
+        if let Ok(slot) = literals.binary_search(row) {
+            *expr = ScalarExpr::Column(slot);
+        }
+    } else if expr.as_operand().is_none() {
+        for child in expr.children_mut() {
+            replace_literals(child, literals);
+        }
+    }
+}
+
+fn load<'a>(
+    selections: &[Selection],
+    parts: &[RowRef<'a>],
+    slots: &mut [Datum<'a>],
+    slices: &mut [RowRef<'a>],
+) {
+    assert_eq!(selections.len(), parts.len());
+    let (mut slots, mut slices) = (slots.iter_mut(), slices.iter_mut());
+    for (selection, part) in selections.iter().zip(parts) {
+        selection.read(*part, &mut slots, &mut slices);
+    }
+}
+
+/// The times at or after `time` at which the row is present.
+#[inline]
+fn presence<'a>(
+    ctx: &EvalCtx,
+    temporal: &'a [TemporalBound],
+    slots: &[Datum<'a>],
+    arena: &'a RowArena,
+    time: T,
+) -> Result<Option<Presence>, SqlError> {
+    let mut presence = Presence {
+        from: time,
+        until: None,
+    };
+    for bound in temporal {
+        let at = guarded(|| bound.expression().eval(ctx, slots, arena))?;
+        let Datum::MzTimestamp(at) = at else {
+            return Ok(None);
+        };
+        match bound {
+            TemporalBound::From(_) => presence.from = presence.from.max(at),
+            // The greatest timestamp stands for "never".
+            TemporalBound::Until(_) if at == T::MAX => {}
+            TemporalBound::Until(_) => {
+                presence.until = Some(presence.until.map_or(at, |u| u.min(at)))
+            }
+        }
+    }
+    Ok((temporal.is_empty() || !presence.is_empty()).then_some(presence))
+}

@@ -1,0 +1,244 @@
+//! The arrangements that dataflows export, by id.
+
+use crate::data::error_row;
+use crate::data::types::*;
+use crate::operator::activity::Activity;
+use crate::render::{DataflowToken, RenderError};
+use crate::snapshot::RowLayout;
+use crate::trace::{RowBatch, RowTrace};
+use differential_dataflow::trace::{BatchReader, Cursor, TraceReader};
+use plan::ScalarExpr;
+use plan::lir::{Dataflow, KeyValPermutation};
+use repr::{GlobalId, RowPacker, SqlError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use timely::progress::Antichain;
+
+/// An exported arrangement and the arrangement of its collection's errors.
+pub struct TraceEntry {
+    pub split: Rc<KeyValPermutation>,
+    /// The same as `split`, for readers on other threads.
+    pub layout: Arc<RowLayout>,
+    pub oks: RowTrace,
+    /// Of the dataflow that writes `oks`: another one, if an import is exported as it is.
+    pub oks_writer: Activity,
+    pub err_split: Rc<KeyValPermutation>,
+    pub errs: RowTrace,
+    pub errs_writer: Activity,
+}
+
+impl TraceEntry {
+    pub fn new(
+        split: Rc<KeyValPermutation>,
+        (oks, oks_writer): (RowTrace, Activity),
+        (errs, errs_writer): (RowTrace, Activity),
+    ) -> Self {
+        let key = (0..4).map(ScalarExpr::Column).collect();
+        let err_split = Rc::new(KeyValPermutation {
+            key,
+            value: vec![],
+            permutation: vec![0, 1, 2, 3],
+        });
+        TraceEntry {
+            layout: Arc::new(RowLayout::new(&split)),
+            split,
+            oks,
+            oks_writer,
+            err_split,
+            errs,
+            errs_writer,
+        }
+    }
+
+    /// The arrangement and its errors are complete before this time; `None`: they will not change
+    /// any more.
+    pub fn upper(&mut self) -> Option<T> {
+        self.upper_with(Activity::complete_before)
+    }
+
+    /// The same, without what follows from `own` having been idle: the inputs of all workers have really
+    /// come this far.
+    pub fn computed_upper(&mut self, own: &Activity) -> Option<T> {
+        self.upper_with(|writer| {
+            if writer.is_same(own) {
+                0
+            } else {
+                writer.complete_before()
+            }
+        })
+    }
+
+    fn upper_with(&mut self, complete_before: impl Fn(&Activity) -> T) -> Option<T> {
+        let upper_of = |trace: &mut RowTrace, writer: &Activity| {
+            let mut upper = Antichain::new();
+            trace.read_upper(&mut upper);
+            let upper = upper.first().copied();
+            upper.map(|upper| upper.max(complete_before(writer)))
+        };
+        let oks = upper_of(&mut self.oks, &self.oks_writer);
+        let errs = upper_of(&mut self.errs, &self.errs_writer);
+        [oks, errs].into_iter().flatten().min()
+    }
+
+    fn allow_merging(&mut self) {
+        let mut upper = Antichain::new();
+        self.oks.read_upper(&mut upper);
+        self.oks.set_physical_compaction(upper.borrow());
+        self.errs.read_upper(&mut upper);
+        self.errs.set_physical_compaction(upper.borrow());
+    }
+
+    fn compact_to(&mut self, frontier: T) {
+        let frontier = Antichain::from_elem(frontier);
+        self.oks.set_logical_compaction(frontier.borrow());
+        self.errs.set_logical_compaction(frontier.borrow());
+    }
+
+    /// The batches of the arrangement that have updates.
+    pub fn batches(&self) -> Vec<RowBatch> {
+        let mut batches = vec![];
+        self.oks.map_batches(|batch| {
+            if !batch.is_empty() {
+                batches.push(batch.clone());
+            }
+        });
+        batches
+    }
+
+    /// Whether the collection has, or had, any error.
+    pub fn holds_errors(&mut self) -> bool {
+        let (cursor, storage) = self.errs.cursor();
+        cursor.key_valid(&storage)
+    }
+
+    /// The least error of the collection at a time.
+    pub fn error_at(&mut self, time: T) -> Option<SqlError> {
+        let (mut cursor, storage) = self.errs.cursor();
+        let mut least: Option<SqlError> = None;
+        while let Some(key) = cursor.get_key(&storage) {
+            let mut count = WideDiff::ZERO;
+            while cursor.val_valid(&storage) {
+                cursor.map_times(&storage, |t, d| {
+                    if *t <= time {
+                        count += *d;
+                    }
+                });
+                cursor.step_val(&storage);
+            }
+            if count.is_present() {
+                let error = error_row::from_row(key.decode(&mut RowPacker::new()));
+                if least.as_ref().is_none_or(|l| error < *l) {
+                    least = Some(error);
+                }
+            }
+            cursor.step_key(&storage);
+        }
+        least
+    }
+}
+
+/// An exported arrangement, with the token that keeps its dataflow alive.
+pub struct Managed {
+    pub trace: TraceEntry,
+    /// The dataflow that exports it.
+    pub dataflow: GlobalId,
+    pub token: Rc<DataflowToken>,
+    /// The applied compaction frontier: the export can be read from this time on.
+    pub since: T,
+    /// The granted compaction frontier, which is the same on all workers after the same command. It
+    /// is applied when no peek needs an earlier time.
+    pub granted: T,
+}
+
+/// All exports of this worker.
+#[derive(Default)]
+pub struct TraceManager {
+    traces: BTreeMap<GlobalId, Managed>,
+    /// Exports whose grant may not have been applied yet.
+    uncompacted: BTreeSet<GlobalId>,
+}
+
+impl TraceManager {
+    pub fn insert(
+        &mut self,
+        id: GlobalId,
+        dataflow: GlobalId,
+        trace: TraceEntry,
+        token: Rc<DataflowToken>,
+        as_of: T,
+    ) {
+        let mut managed = Managed {
+            trace,
+            dataflow,
+            token,
+            since: as_of,
+            granted: as_of,
+        };
+        managed.trace.compact_to(as_of);
+        self.traces.insert(id, managed);
+    }
+
+    pub fn remove(&mut self, id: GlobalId) {
+        self.traces.remove(&id);
+    }
+
+    pub fn get_mut(&mut self, id: GlobalId) -> Option<&mut Managed> {
+        self.traces.get_mut(&id)
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = GlobalId> {
+        self.traces.keys().copied()
+    }
+
+    /// Records that history before `frontier` may be compacted. The frontier never moves back.
+    pub fn grant(&mut self, id: GlobalId, frontier: T) {
+        if let Some(managed) = self.traces.get_mut(&id) {
+            managed.granted = managed.granted.max(frontier);
+            self.uncompacted.insert(id);
+        }
+    }
+
+    /// Checks that every arrangement that the dataflow reads exists and is readable at `as_of`.
+    ///
+    /// It compares with the granted frontier, not with the applied one, because only the former is
+    /// the same on all workers.
+    pub fn check_imports(&self, dataflow: &Dataflow, as_of: T) -> Result<(), RenderError> {
+        for id in dataflow.indexes.keys() {
+            let managed = self.traces.get(id).ok_or(RenderError::UnknownIndex(*id))?;
+            if as_of < managed.granted {
+                return Err(RenderError::IndexNotReadable {
+                    index: *id,
+                    since: managed.granted,
+                    as_of,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Allows merges of all complete batches of these exports. Otherwise they are never merged.
+    pub fn allow_merging(&mut self, exports: &[GlobalId]) {
+        for id in exports {
+            if let Some(managed) = self.traces.get_mut(id) {
+                managed.trace.allow_merging();
+            }
+        }
+    }
+
+    /// Compacts to the granted frontiers, but not beyond `owed(id)`, the earliest time that a
+    /// waiting peek needs.
+    pub fn compact(&mut self, owed: impl Fn(GlobalId) -> Option<T>) {
+        self.uncompacted.retain(|id| {
+            let Some(managed) = self.traces.get_mut(id) else {
+                return false;
+            };
+            let frontier = owed(*id).map_or(managed.granted, |ts| managed.granted.min(ts));
+            if frontier > managed.since {
+                managed.since = frontier;
+                managed.trace.compact_to(frontier);
+            }
+            managed.since < managed.granted
+        });
+    }
+}

@@ -1,0 +1,58 @@
+//! Random access to a batch, for readers of snapshots. Keys and values are numbered from 0, in the
+//! batch's order.
+
+use super::SortedBatch;
+use crate::data::rows::{PrefixedBytes, partition_point};
+use crate::data::types::{T, WideDiff};
+use differential_dataflow::trace::implementations::BatchContainer;
+use std::ops::Range;
+
+impl SortedBatch {
+    /// The number of a key's first value. For the number after the last key, that of all values.
+    #[inline]
+    pub fn first_value(&self, key: usize) -> usize {
+        self.val_ends.start(key)
+    }
+
+    /// The number of the key that has this value.
+    pub fn key_of(&self, value: usize) -> usize {
+        partition_point(0..self.keys.len(), |key| self.first_value(key + 1) <= value)
+    }
+
+    /// The key and the value that have this number.
+    pub fn pair(&self, value: usize) -> (PrefixedBytes<'_>, PrefixedBytes<'_>) {
+        let key = self.keys.prefixed(self.key_of(value));
+        (key, self.vals.prefixed(value))
+    }
+
+    /// The number of this pair of key and value. If the batch lacks the pair, the range is empty
+    /// and lies where the pair would be.
+    pub fn locate(&self, (key, value): (PrefixedBytes<'_>, PrefixedBytes<'_>)) -> Range<usize> {
+        let at = self.keys.search(0..self.keys.len(), key);
+        let start = self.first_value(at);
+        if at == self.keys.len() || self.keys.prefixed(at).compare(key).is_ne() {
+            return start..start;
+        }
+        let end = self.first_value(at + 1);
+        let at = self.vals.search(start..end, value);
+        at..at + usize::from(at < end && self.vals.prefixed(at).compare(value).is_eq())
+    }
+
+    /// The sum of a value's updates up to `ts`.
+    #[inline]
+    pub fn count_at(&self, value: usize, ts: T) -> WideDiff {
+        let (start, end) = self.updates.bounds(value);
+        let mut count = WideDiff::ZERO;
+        for update in start..end {
+            if self.updates.times[update] <= ts {
+                count += self.updates.diffs[update];
+            }
+        }
+        count
+    }
+
+    /// The number of updates with a negative difference.
+    pub fn retractions(&self) -> usize {
+        self.updates.retractions
+    }
+}

@@ -1,0 +1,61 @@
+//! A batch that traces, operators and readers on other threads share.
+
+use super::{SortedBatch, SortedCursor, SortedMerger};
+use crate::data::types::T;
+use differential_dataflow::trace::{Batch, BatchReader, Description, Navigable};
+use std::ops::Deref;
+use std::sync::Arc;
+use timely::progress::Antichain;
+
+/// A type of its own, because differential implements its traits for `Rc` but not for `Arc`.
+#[derive(Clone)]
+pub struct RowBatch(Arc<SortedBatch>);
+
+impl RowBatch {
+    pub fn new(batch: SortedBatch) -> RowBatch {
+        RowBatch(Arc::new(batch))
+    }
+
+    /// The batch, if this was the last reference to it.
+    pub fn into_inner(self) -> Option<SortedBatch> {
+        Arc::into_inner(self.0)
+    }
+}
+
+impl Deref for RowBatch {
+    type Target = SortedBatch;
+
+    #[inline(always)]
+    fn deref(&self) -> &SortedBatch {
+        &self.0
+    }
+}
+
+impl BatchReader for RowBatch {
+    type Time = T;
+
+    fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    fn description(&self) -> &Description<T> {
+        self.0.description()
+    }
+}
+
+impl Navigable for RowBatch {
+    type Cursor = SortedCursor;
+
+    fn cursor(&self) -> SortedCursor {
+        SortedCursor { key: 0, val: 0 }
+    }
+}
+
+impl Batch for RowBatch {
+    type Merger = SortedMerger;
+
+    fn empty(lower: Antichain<T>, upper: Antichain<T>) -> Self {
+        let description = Description::new(lower, upper, Antichain::from_elem(0));
+        RowBatch::new(SortedBatch::new(Default::default(), description))
+    }
+}

@@ -1,0 +1,425 @@
+//! An arrangement's trace: batches in order of time, merged in the background.
+//!
+//! Differential's own spine merges while a batch is inserted, in proportion to the size of the
+//! batch, so a large commit would block the worker. This one merges only when told to, and in
+//! pieces.
+//!
+//! Neighbouring batches are merged until each is much larger than all newer ones together: see
+//! [`Exertion`]. Merges of the newest batches come first, because they are small and an old large
+//! merge can wait. Batches that end after the physical compaction frontier are not merged, because
+//! readers may still need to distinguish them.
+
+use crate::data::types::T;
+use crate::pace;
+use crate::trace::RowBatch;
+use crate::trace::batch::{SortedMerger, at_once};
+use crate::trace::exert::{Exertion, Urgency};
+use differential_dataflow::logging::Logger;
+use differential_dataflow::trace::{Batch, BatchReader, ExertionLogic, Merger, Trace, TraceReader};
+use timely::PartialOrder;
+use timely::dataflow::operators::generic::OperatorInfo;
+use timely::progress::Timestamp;
+use timely::progress::frontier::{Antichain, AntichainRef};
+use timely::scheduling::Activator;
+
+pub struct RowSpine {
+    /// Ordered from oldest to newest.
+    layers: Vec<Layer>,
+    exertion: Exertion,
+    /// The logical compaction frontier: earlier times need not be distinguished.
+    logical: Antichain<T>,
+    /// The physical compaction frontier: batches that end at or before it may be merged.
+    physical: Antichain<T>,
+    upper: Antichain<T>,
+    /// For the operator that drives the merges.
+    activator: Option<Activator>,
+}
+
+enum Layer {
+    Whole(RowBatch),
+    Merging(Box<Merging>),
+}
+
+/// Two neighbouring batches that are being merged.
+struct Merging {
+    older: RowBatch,
+    newer: RowBatch,
+    merger: SortedMerger,
+}
+
+/// A merge to start or to continue.
+#[derive(Clone, Copy)]
+struct Job {
+    layer: usize,
+    /// The layer to merge it with. None: a merge is in progress at `layer`.
+    with: Option<usize>,
+    urgency: Urgency,
+}
+
+impl Layer {
+    fn len(&self) -> usize {
+        match self {
+            Layer::Whole(batch) => batch.len(),
+            Layer::Merging(merging) => merging.older.len() + merging.newer.len(),
+        }
+    }
+
+    fn retracts(&self) -> bool {
+        match self {
+            Layer::Whole(batch) => batch.retracts(),
+            Layer::Merging(merging) => merging.older.retracts() || merging.newer.retracts(),
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        matches!(self, Layer::Whole(batch) if batch.is_empty())
+    }
+
+    fn upper(&self) -> &Antichain<T> {
+        match self {
+            Layer::Whole(batch) => batch.upper(),
+            Layer::Merging(merging) => merging.newer.upper(),
+        }
+    }
+}
+
+impl RowSpine {
+    pub fn with_exertion(exertion: Exertion, activator: Option<Activator>) -> RowSpine {
+        let minimum = Antichain::from_elem(T::minimum());
+        RowSpine {
+            layers: vec![],
+            exertion,
+            logical: minimum.clone(),
+            physical: minimum.clone(),
+            upper: minimum,
+            activator,
+        }
+    }
+
+    /// Bytes used by all batches, including those under construction.
+    pub fn heap_bytes(&self) -> usize {
+        let of = |layer: &Layer| match layer {
+            Layer::Whole(batch) => batch.heap_bytes(),
+            Layer::Merging(merging) => {
+                let Merging {
+                    older,
+                    newer,
+                    merger,
+                } = &**merging;
+                older.heap_bytes() + newer.heap_bytes() + merger.heap_bytes()
+            }
+        };
+        self.layers.iter().map(of).sum()
+    }
+
+    /// Number of layers that may be merged.
+    fn settled(&self) -> usize {
+        let settled = |layer: &Layer| PartialOrder::less_equal(layer.upper(), &self.physical);
+        self.layers.partition_point(settled)
+    }
+
+    /// The next merge: the newest urgent one, otherwise the newest one that can wait.
+    fn next_job(&self) -> Option<Job> {
+        let layers = &self.layers[..self.settled()];
+        let mut older = layers.iter().filter(|layer| !layer.is_empty()).count();
+        let (mut newer_updates, mut newer_retract) = (0, false);
+        let mut newer = None;
+        let mut idle = None;
+        for (at, layer) in layers.iter().enumerate().rev() {
+            if layer.is_empty() {
+                continue;
+            }
+            older -= 1;
+            let urgency = match self.exertion.urgency(older, layer.len(), newer_updates) {
+                Urgency::WhenIdle if !newer_retract => Urgency::Never,
+                urgency => urgency,
+            };
+            let is_whole = matches!(layer, Layer::Whole(_));
+            let job = match newer {
+                // A merge that has begun is always finished.
+                _ if !is_whole => Some((at, None, urgency.max(Urgency::WhenIdle))),
+                Some((newer, true)) => Some((at, Some(newer), urgency)),
+                // The merge in the newer layer has to finish first.
+                Some((newer, false)) => Some((newer, None, urgency)),
+                None => None,
+            };
+            let job = job.map(|(layer, with, urgency)| Job {
+                layer,
+                with,
+                urgency,
+            });
+            match job {
+                Some(job) if job.urgency == Urgency::Now => return Some(job),
+                Some(job) if job.urgency == Urgency::WhenIdle => idle = idle.or(Some(job)),
+                Some(_) | None => {}
+            }
+            newer_updates += layer.len();
+            newer_retract |= layer.retracts();
+            newer = Some((at, is_whole));
+        }
+        idle
+    }
+
+    /// The urgency of the next merge.
+    pub fn urgency(&self) -> Urgency {
+        self.next_job().map_or(Urgency::Never, |job| job.urgency)
+    }
+
+    /// Merges approximately this many updates.
+    fn work(&mut self, updates: usize) {
+        let Some(Job { layer, with, .. }) = self.next_job() else {
+            return;
+        };
+        if let Some(newer) = with {
+            self.begin_merge(layer, newer);
+        }
+        let Layer::Merging(merging) = &mut self.layers[layer] else {
+            unreachable!("a merge is under way here")
+        };
+        let Merging {
+            older,
+            newer,
+            merger,
+        } = &mut **merging;
+        let bytes = older.heap_bytes() + newer.heap_bytes();
+        let at_once = 2 * at_once(older.len() + newer.len(), bytes);
+        let mut fuel = updates.min(at_once) as isize;
+        merger.work(older, newer, &mut fuel);
+        if fuel > 0 {
+            self.end_merge(layer);
+        }
+    }
+
+    fn begin_merge(&mut self, older: usize, newer: usize) {
+        let (Layer::Whole(first), Layer::Whole(second)) =
+            (&self.layers[older], &self.layers[newer])
+        else {
+            unreachable!("only whole ones are merged")
+        };
+        let merging = Merging {
+            older: first.clone(),
+            newer: second.clone(),
+            merger: SortedMerger::across(first, second, self.logical.borrow()),
+        };
+        // Only empty batches lie between the two.
+        let merging = Layer::Merging(Box::new(merging));
+        self.layers.splice(older..=newer, [merging]);
+    }
+
+    fn end_merge(&mut self, at: usize) {
+        let layer = self.layers.remove(at);
+        if let Layer::Merging(merging) = layer {
+            let Merging {
+                older,
+                newer,
+                merger,
+            } = *merging;
+            pace::discard([older, newer]);
+            let batch = merger.done();
+            self.layers.insert(at, Layer::Whole(batch));
+        }
+        self.join_empty();
+    }
+
+    /// Joins neighbouring empty batches.
+    fn join_empty(&mut self) {
+        let mut settled = self.settled();
+        let mut at = 1;
+        while at < settled {
+            let (before, layer) = (&self.layers[at - 1], &self.layers[at]);
+            if let (Layer::Whole(first), Layer::Whole(second)) = (before, layer)
+                && first.is_empty()
+                && second.is_empty()
+            {
+                let both = RowBatch::empty(first.lower().clone(), second.upper().clone());
+                self.layers.splice(at - 1..=at, [Layer::Whole(both)]);
+                settled -= 1;
+            } else {
+                at += 1;
+            }
+        }
+    }
+
+    fn activate_if_needed(&self) {
+        if self.urgency() > Urgency::Never
+            && let Some(activator) = &self.activator
+        {
+            activator.activate();
+        }
+    }
+}
+
+impl TraceReader for RowSpine {
+    type Time = T;
+    type Batch = RowBatch;
+
+    fn batches_through(&mut self, upper: AntichainRef<'_, T>) -> Option<Vec<RowBatch>> {
+        if upper.less_equal(&T::minimum()) {
+            return Some(vec![]);
+        }
+        assert!(
+            PartialOrder::less_equal(&self.physical.borrow(), &upper),
+            "batches before the physical frontier may have been merged"
+        );
+        let mut through = vec![];
+        self.map_batches(|batch| {
+            if batch.is_empty() {
+                return;
+            }
+            if PartialOrder::less_equal(&batch.upper().borrow(), &upper) {
+                through.push(batch.clone());
+            } else {
+                assert!(
+                    PartialOrder::less_equal(&upper, &batch.lower().borrow()),
+                    "a batch lies on both sides of the frontier"
+                );
+            }
+        });
+        Some(through)
+    }
+
+    fn set_logical_compaction(&mut self, frontier: AntichainRef<'_, T>) {
+        self.logical = frontier.to_owned();
+    }
+
+    fn get_logical_compaction(&mut self) -> AntichainRef<'_, T> {
+        self.logical.borrow()
+    }
+
+    fn set_physical_compaction(&mut self, frontier: AntichainRef<'_, T>) {
+        if self.physical.borrow() != frontier {
+            self.physical = frontier.to_owned();
+            self.join_empty();
+            self.activate_if_needed();
+        }
+    }
+
+    fn get_physical_compaction(&mut self) -> AntichainRef<'_, T> {
+        self.physical.borrow()
+    }
+
+    fn map_batches<F: FnMut(&RowBatch)>(&self, mut f: F) {
+        for layer in &self.layers {
+            match layer {
+                Layer::Whole(batch) => f(batch),
+                Layer::Merging(merging) => {
+                    f(&merging.older);
+                    f(&merging.newer);
+                }
+            }
+        }
+    }
+}
+
+impl Trace for RowSpine {
+    fn new(_: OperatorInfo, _: Option<Logger>, activator: Option<Activator>) -> Self {
+        RowSpine::with_exertion(Exertion::default(), activator)
+    }
+
+    /// Continues the next merge by one piece.
+    fn exert(&mut self) {
+        self.work(self.exertion.effort);
+    }
+
+    fn set_exert_logic(&mut self, _: ExertionLogic) {}
+
+    fn insert(&mut self, batch: RowBatch) {
+        assert!(batch.lower() != batch.upper(), "a batch covers some time");
+        assert_eq!(
+            batch.lower(),
+            &self.upper,
+            "batches come without gap or overlap"
+        );
+        self.upper.clone_from(batch.upper());
+        self.layers.push(Layer::Whole(batch));
+        self.join_empty();
+        self.activate_if_needed();
+    }
+
+    fn close(&mut self) {
+        if !self.upper.borrow().is_empty() {
+            self.insert(RowBatch::empty(self.upper.clone(), Antichain::new()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::types::{KeyedUpdate, WideDiff};
+    use crate::random::Random;
+    use crate::trace::batch::batch_of;
+    use differential_dataflow::consolidation::consolidate_updates;
+    use differential_dataflow::trace::Cursor;
+    use repr::{Datum, Row};
+
+    /// All updates before `upper`, with times advanced to `since`.
+    fn contents(spine: &mut RowSpine, upper: AntichainRef<'_, T>, since: T) -> Vec<KeyedUpdate> {
+        let (mut cursor, storage) = spine.cursor_through(upper).unwrap();
+        let mut found = vec![];
+        while let Some(key) = cursor.get_key(&storage) {
+            while let Some(value) = cursor.get_val(&storage) {
+                cursor.map_times(&storage, |time, diff| {
+                    found.push(((key.to_row(), value.to_row()), (*time).max(since), *diff));
+                });
+                cursor.step_val(&storage);
+            }
+            cursor.step_key(&storage);
+        }
+        consolidate_updates(&mut found);
+        found
+    }
+
+    #[test]
+    fn merging_changes_nothing_that_can_still_be_told_apart() {
+        let mut numbers = Random(5);
+        let mut next = |n: u64| numbers.below(n as usize) as u64;
+        let expected = |all: &[KeyedUpdate], upper: T, since: T| {
+            let before = all.iter().filter(|(_, time, _)| *time < upper);
+            let advanced = before.map(|(row, time, diff)| (row.clone(), (*time).max(since), *diff));
+            let mut advanced: Vec<KeyedUpdate> = advanced.collect();
+            consolidate_updates(&mut advanced);
+            advanced
+        };
+        const END: T = 200;
+        for round in 0..12 {
+            let mut spine = RowSpine::with_exertion(Exertion::default(), None);
+            let (mut all, mut since, mut through): (Vec<KeyedUpdate>, _, _) = (vec![], 0, 0);
+            for time in 0..END {
+                let count = [0, 0, 1, 3, 100][next(5) as usize];
+                let one = |n: u64| Row::pack_slice(&[Datum::Int64(n as i64)]);
+                let updates = (0..count).map(|_| {
+                    let diff: WideDiff = (next(3) as i64 - 1).into();
+                    ((one(next(50)), one(next(3))), time, diff)
+                });
+                let updates: Vec<KeyedUpdate> = updates.collect();
+                all.extend(updates.iter().cloned());
+                spine.insert(batch_of(&updates, time, time + 1));
+                if next(4) == 0 {
+                    since = time.saturating_sub(next(9)).max(since);
+                    through = (time + 1 - next(2)).max(through);
+                    spine.set_logical_compaction(AntichainRef::new(&[since]));
+                    spine.set_physical_compaction(AntichainRef::new(&[through]));
+                }
+                (0..next(4)).for_each(|_| spine.work(20));
+                if next(20) == 0 {
+                    let upper = through + next(time + 2 - through);
+                    let found = contents(&mut spine, AntichainRef::new(&[upper]), since);
+                    let expected = expected(&all, upper, since);
+                    assert!(found == expected, "round {round}, before {upper} at {time}");
+                }
+            }
+            let expected = expected(&all, END, since);
+            assert!(contents(&mut spine, AntichainRef::new(&[]), since) == expected);
+            spine.set_physical_compaction(AntichainRef::new(&[END]));
+            while spine.urgency() > Urgency::Never {
+                spine.work(20);
+            }
+            assert!(contents(&mut spine, AntichainRef::new(&[]), since) == expected);
+            assert!(spine.layers.len() < 16, "{} layers", spine.layers.len());
+            let mut upper = Antichain::new();
+            spine.read_upper(&mut upper);
+            assert_eq!(upper, Antichain::from_elem(END));
+        }
+    }
+}
