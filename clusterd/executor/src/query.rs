@@ -679,6 +679,8 @@ async fn rows_within(
         && budget.recorder.is_none()
         && !read_set::checks_reads(attempt.txn)
         && let Some(rows) = lookup::look_up_in_index(attempt, exec, params, point)
+// The executor may choose another index, and the pages of a query must have one order.
+&& (rows.len() <= 1 || !finishing.order_by.is_empty() || finishing.limit.is_none() && finishing.offset == 0)
     {
         return Ok(Answer::Memory(rows));
     }

@@ -30,7 +30,7 @@ pub fn lookup_keys(
     if key.is_empty() {
         return None;
     }
-    let predicates: Vec<Option<ScalarExpr>> =
+    let mut predicates: Vec<Option<ScalarExpr>> =
         block.predicates.iter().map(|p| block.inlined(p)).collect();
     let key_types: Vec<SqlType> = key
         .iter()
@@ -43,6 +43,9 @@ pub fn lookup_keys(
         .iter()
         .map(|part| given(part, &predicates, types).clone())
         .collect();
+    for predicate in &mut predicates {
+        predicate.take_if(|predicate| ignores_stored_spaces(predicate, types));
+    }
     let (keys, used) =
         product(&predicates, key, &key_types).or_else(|| tuples(&predicates, key, &key_types))?;
     if keys.count().is_some_and(|n| n > KEYS_MAX) {
@@ -56,6 +59,21 @@ pub fn lookup_keys(
     });
     rest.normalize();
     Some((keys, rest))
+}
+
+/// Whether the predicate compares a text of the row as `char(n)`. It then equals a value with any
+/// number of trailing spaces, and so has no single key.
+fn ignores_stored_spaces(predicate: &ScalarExpr, types: &[ColumnType]) -> bool {
+    let is_text = |arg| {
+        !expr::is_row_independent(arg) && !matches!(peeled(arg).typ(types).ty, SqlType::Char(_))
+    };
+    match predicate {
+        ScalarExpr::Call { func, args, .. } if func.is("bpchareq") || func.is("any_bpchareq") => {
+            args.iter().any(is_text)
+        }
+        ScalarExpr::Call { args, .. } => args.iter().any(|arg| ignores_stored_spaces(arg, types)),
+        _ => false,
+    }
 }
 
 /// The value of a part of a key in rows that satisfy the predicates. The expressions of a partial
