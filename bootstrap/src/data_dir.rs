@@ -340,6 +340,11 @@ impl DataDir {
     pub fn parts(&self) -> PathBuf {
         self.path().join(PARTS)
     }
+
+    /// The directory for the state of dataflows that is not in memory.
+    pub fn views(&self) -> PathBuf {
+        self.path().join("views")
+    }
 }
 
 /// Whether there is a directory of ours: `Disk::list` returns files only.

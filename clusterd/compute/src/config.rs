@@ -1,5 +1,6 @@
 //! The settings of a replica and of its processes.
 
+use crate::trace::budget::ViewStorage;
 use crate::trace::exert::Exertion;
 use protocol::compute::Response;
 use protocol::instance::ProcessOrder;
@@ -16,12 +17,15 @@ pub struct ReplicaConfig {
     pub workers: usize,
     /// When idle arrangements are merged.
     pub exertion: Exertion,
-    /// Limit for the bytes of all arrangements. If it is exceeded, the youngest dataflow fails.
+    /// Limit for the memory of all dataflows. State moves to disk before it is reached; if that does
+    /// not suffice, the youngest dataflow fails.
     pub memory_bytes_max: Option<u64>,
     /// The memory that the node has for dataflows, which bounds recursions; 0 if it is unknown.
     pub node_memory_bytes: u64,
     /// Maximum number of waiting peeks per worker.
     pub peeks_max: usize,
+    /// `None`: all state stays in memory.
+    pub storage: Option<Arc<ViewStorage>>,
 }
 
 impl Default for ReplicaConfig {
@@ -32,6 +36,7 @@ impl Default for ReplicaConfig {
             memory_bytes_max: None,
             node_memory_bytes: 0,
             peeks_max: 100_000,
+            storage: None,
         }
     }
 }

@@ -77,5 +77,6 @@ pub use peek::{PendingPeek, Reply, SnapshotError};
 pub use protocol::instance::BuildPolicy;
 pub use replica::{Replica, ReplicaHandle};
 pub use snapshot::{Range, Snapshot};
+pub use trace::budget::ViewStorage;
 pub use trace::exert::Exertion;
 pub use worker::is_temporary;

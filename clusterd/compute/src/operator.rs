@@ -19,6 +19,7 @@ pub mod pieces;
 pub mod range_join;
 pub mod reduce;
 pub mod row_mfp;
+pub mod sorted_input;
 pub mod sorted_rows;
 pub mod source;
 pub mod subexpressions;

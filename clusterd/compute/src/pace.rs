@@ -105,6 +105,15 @@ impl Rest {
     }
 }
 
+/// Why an operator stops although it has work left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stall {
+    /// It needs another turn.
+    OutOfTime,
+    /// It waits for another thread, which will activate it.
+    Disk,
+}
+
 /// The scheduler of one worker.
 #[derive(Clone)]
 pub struct Pace(Rc<Inner>);
@@ -139,6 +148,8 @@ struct Inner {
     hurry_until: Cell<Instant>,
     /// Backlogs get no turns.
     is_paused: Cell<bool>,
+    /// The same for single dataflows.
+    paused_dataflows: RefCell<Vec<usize>>,
 }
 
 /// Values to drop: each call of `next` drops one.
@@ -201,6 +212,7 @@ impl Pace {
             garbage: RefCell::default(),
             hurry_until: Cell::default(),
             is_paused: Cell::default(),
+            paused_dataflows: RefCell::default(),
         }))
     }
 
@@ -223,6 +235,11 @@ impl Pace {
     /// While paused, only small work is done and memory is freed.
     pub fn set_paused(&self, is_paused: bool) {
         self.0.is_paused.set(is_paused);
+    }
+
+    /// Pauses these dataflows, and no others.
+    pub fn set_paused_dataflows(&self, dataflows: Vec<usize>) {
+        self.0.paused_dataflows.replace(dataflows);
     }
 
     /// Called when reads have arrived.
@@ -263,14 +280,14 @@ impl Pace {
         }
         let backlogs = self.0.backlogs.borrow();
         let last = self.0.turn.get().unwrap_or_default().dataflow;
-        let next = next_backlog(&backlogs, last.saturating_add(1));
+        let next = self.0.next_backlog(&backlogs, last.saturating_add(1));
         if next.is_none() && last != CLEANING.dataflow && !self.0.garbage.borrow().is_empty() {
             self.0.turn.set(Some(CLEANING));
             return Some(StepOwner::Cleaning);
         }
-        let first = next.or_else(|| next_backlog(&backlogs, 0));
+        let first = next.or_else(|| self.0.next_backlog(&backlogs, 0));
         let in_order = std::iter::successors(first, |(place, _)| {
-            next_backlog(&backlogs, place.dataflow + 1)
+            self.0.next_backlog(&backlogs, place.dataflow + 1)
         });
         for (place, backlog) in in_order.take(1 + lined_up) {
             successors.push_back(*place);
@@ -285,7 +302,7 @@ impl Pace {
 
     /// Whether any operator or input needs more turns, and can have them.
     pub fn has_backlog(&self) -> bool {
-        !self.0.is_paused.get() && !self.0.backlogs.borrow().is_empty()
+        !self.0.is_paused.get() && self.0.next_backlog(&self.0.backlogs.borrow(), 0).is_some()
     }
 
     /// Whether there is memory to be freed.
@@ -339,23 +356,27 @@ impl Pace {
     }
 }
 
-/// The backlog furthest from the inputs in the first dataflow from `dataflow` on that has one.
-fn next_backlog(
-    backlogs: &BTreeMap<Place, Backlog>,
-    dataflow: usize,
-) -> Option<(&Place, &Backlog)> {
-    let inputs_of = |dataflow| Place {
-        dataflow,
-        ..Place::default()
-    };
-    let (first, _) = backlogs.range(inputs_of(dataflow)..).next()?;
-    backlogs.range(..inputs_of(first.dataflow + 1)).next_back()
-}
-
 /// Values freed between two clock checks.
 const FREED_AT_ONCE: usize = 256;
 
 impl Inner {
+    /// The backlog furthest from the inputs in the first dataflow from `dataflow` on that has one and is
+    /// not paused.
+    fn next_backlog<'a>(
+        &self,
+        backlogs: &'a BTreeMap<Place, Backlog>,
+        dataflow: usize,
+    ) -> Option<(&'a Place, &'a Backlog)> {
+        let inputs_of = |dataflow| Place {
+            dataflow,
+            ..Place::default()
+        };
+        let paused = self.paused_dataflows.borrow();
+        let mut later = backlogs.range(inputs_of(dataflow)..);
+        let (first, _) = later.find(|(place, _)| !paused.contains(&place.dataflow))?;
+        backlogs.range(..inputs_of(first.dataflow + 1)).next_back()
+    }
+
     fn turn_slice(&self, least: Instant, next: Piece) -> Slice<'_> {
         Slice {
             pace: Some(self),
@@ -612,6 +633,11 @@ impl Slice<'_> {
             effort::take_spent();
         }
         may_continue
+    }
+
+    /// As [`Slice::may_continue`].
+    pub fn next_piece(&mut self) -> Result<(), Stall> {
+        self.may_continue().then_some(()).ok_or(Stall::OutOfTime)
     }
 
     /// Whether there is time for work that could be done later.

@@ -25,6 +25,7 @@ use crate::operator::{
 use crate::render::event_log::EventLog;
 use crate::render::meters::Meters;
 use crate::render::traces::{TraceEntry, TraceManager};
+use crate::trace::files::DataflowFiles;
 use crate::trace::footprint::Footprint;
 use differential_dataflow::operators::arrange::ShutdownButton;
 use differential_dataflow::trace::TraceReader;
@@ -37,6 +38,7 @@ use repr::{Diff, GlobalId, Row, ShardId, SqlError};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use timely::dataflow::Stream;
 use timely::dataflow::operators::core::input::Input;
 use timely::dataflow::operators::vec::Broadcast;
@@ -113,12 +115,41 @@ pub struct DataflowToken {
     buttons: Vec<ShutdownButton<CapabilitySet<T>>>,
     /// Dataflows whose arrangements this one reads: they must not shut down before it.
     _imported: Vec<Rc<DataflowToken>>,
-    dropped: Rc<Cell<bool>>,
+    footprint: Footprint,
+    /// The files of this dataflow, and of all that it imports directly or indirectly.
+    files: Vec<Arc<DataflowFiles>>,
+}
+
+impl DataflowToken {
+    fn new(
+        buttons: Vec<ShutdownButton<CapabilitySet<T>>>,
+        imported: Vec<Rc<DataflowToken>>,
+        footprint: Footprint,
+    ) -> DataflowToken {
+        let files = imported.iter().flat_map(|token| &token.files);
+        let mut files: Vec<_> = files.chain(footprint.files()).cloned().collect();
+        files.sort_by_key(Arc::as_ptr);
+        files.dedup_by(|a, b| Arc::ptr_eq(a, b));
+        DataflowToken {
+            buttons,
+            _imported: imported,
+            footprint,
+            files,
+        }
+    }
+
+    /// An error of the disk that keeps the dataflow from advancing.
+    pub fn disk_failure(&self) -> Option<&SqlError> {
+        self.files.iter().filter_map(|files| files.failure()).min()
+    }
 }
 
 impl Drop for DataflowToken {
     fn drop(&mut self) {
-        self.dropped.set(true);
+        self.footprint.dropped().set(true);
+        if let Some(files) = self.footprint.files() {
+            files.close();
+        }
         for button in &mut self.buttons {
             button.press();
         }
@@ -156,7 +187,7 @@ pub fn build(
     log: &EventLog,
 ) -> Result<Built, RenderError> {
     traces.check_imports(dataflow, as_of)?;
-    let footprint = Footprint::new(is_query(dataflow, as_of));
+    let footprint = Footprint::new(is_query(dataflow, as_of), traces.budget());
     footprint.build(|| build_in(worker, traces, dataflow, as_of, gate, activity, log))
 }
 
@@ -211,11 +242,7 @@ fn build_in(
         for export in &dataflow.exports {
             exports.push((export.id, cx.export(export, dataflow.until)?));
         }
-        let token = Rc::new(DataflowToken {
-            buttons,
-            _imported: imported,
-            dropped: cx.footprint.dropped(),
-        });
+        let token = Rc::new(DataflowToken::new(buttons, imported, cx.footprint.clone()));
         Ok(Built {
             index: cx.scope.addr().first().copied().unwrap_or_default(),
             sources: cx.sources,
@@ -498,8 +525,7 @@ impl<'s> Context<'s> {
             } => {
                 let (rows, mut errs) = self.rows(input)?;
                 let name = self.operator_name("table function");
-                let dropped = self.footprint.dropped();
-                let (rows, func_errs) = flat_map::flat_map(rows, func, args, mfp, dropped, &name);
+                let (rows, func_errs) = flat_map::flat_map(rows, func, args, mfp, &name);
                 errs.push(func_errs);
                 let rows = self.delayed(rows, mfp);
                 Ok(Bundle::from_rows(rows, union(self.scope, errs)))

@@ -10,6 +10,7 @@ use crate::network::{Halt, Link, Network};
 use crate::peek::{GatheredBatches, PeekTask, PendingPeek, PendingPeeks, Reply, SnapshotError};
 use crate::snapshot::Snapshot;
 use crate::sync::lock;
+use crate::trace::budget::Backpressure;
 use crate::trace::exert::worker_config;
 use crate::worker::{WorkerShared, spawn_workers};
 use host::{Clock, Spawn, ThreadHandle};
@@ -56,7 +57,11 @@ impl Replica {
             MEMORY_BYTES.to_owned(),
             memory.saturating_mul(process.processes as u64),
         );
+        let woken = Arc::clone(&mailboxes);
         let shared = Arc::new(WorkerShared {
+            backpressure: Backpressure::new(move || {
+                woken.iter().for_each(|mailbox| mailbox.unpark())
+            }),
             bytes: (0..workers).map(|_| AtomicU64::new(0)).collect(),
             bytes_max: AtomicU64::new(as_limit(config.memory_bytes_max)),
             uses: (0..workers).map(|_| Mutex::default()).collect(),

@@ -8,6 +8,7 @@
 //! that keeps one beyond its statement has to count [`Snapshot::heap_bytes`].
 
 mod answer;
+mod disk;
 mod layout;
 mod merge;
 mod pieces;
@@ -17,8 +18,8 @@ mod tests;
 
 use crate::data::shape::Shape;
 use crate::data::types::T;
-use crate::trace::RowBatch;
 use crate::trace::batch::SortedBatch;
+use crate::trace::{RowBatch, TraceBatch};
 use differential_dataflow::trace::BatchReader;
 pub use layout::RowLayout;
 use merge::{Merge, Run};
@@ -40,7 +41,7 @@ pub type Range<'a> = (Bound<&'a [Datum<'a>]>, Bound<&'a [Datum<'a>]>);
 ///
 /// Readers pass a function `see`. It gets each distinct row once, in the relation's own column order
 /// and with its positive multiplicity, and returns false to stop. A read fails if it meets a row
-/// whose multiplicity is negative or too large.
+/// whose multiplicity is negative or too large, or a file that cannot be read.
 #[derive(Clone)]
 pub struct Snapshot {
     ts: T,
@@ -54,7 +55,7 @@ pub struct WorkerBatches {
     /// The worker's number within its process.
     worker: usize,
     layout: Arc<RowLayout>,
-    batches: Vec<RowBatch>,
+    batches: Vec<TraceBatch>,
     owner: Weak<dyn BatchOwner>,
 }
 
@@ -94,22 +95,25 @@ impl Snapshot {
     /// Estimates the number of distinct rows. It is 0 only if there is none.
     pub fn rows(&self) -> u64 {
         let (mut updates, mut retractions) = (0, 0);
-        for batch in self.batches() {
+        for batch in self.trace_batches(None) {
             updates += batch.len();
             retractions += batch.retractions();
         }
         // Most retractions cancel one insertion, but perhaps after the timestamp.
         let rows = updates.saturating_sub(2 * retractions).max(1);
-        rows.min(self.piece_count()) as u64
+        rows.min(self.stored_values()) as u64
     }
 
     /// Estimates the number of distinct rows in a range. It is 0 only if there is none.
-    pub fn estimate(&self, range: &Range<'_>) -> u64 {
+    ///
+    /// # Errors
+    /// If a file cannot be read.
+    pub fn estimate(&self, range: &Range<'_>) -> Result<u64, SqlError> {
         let span = Span::new(range);
         let runs = self.batches().filter_map(|batch| span.run_in(batch));
-        let stored: usize = runs.map(|run| run.len()).sum();
-        let all = self.piece_count().max(1);
-        (stored as u128 * u128::from(self.rows())).div_ceil(all as u128) as u64
+        let stored = runs.map(|run| run.len() as u64).sum::<u64>() + self.count_on_disk(&span)?;
+        let all = self.stored_values().max(1);
+        Ok((u128::from(stored) * u128::from(self.rows())).div_ceil(all as u128) as u64)
     }
 
     /// Shows the rows of a range in the order of their keys, and those of one key in the order of
@@ -127,9 +131,8 @@ impl Snapshot {
         go_on: &dyn Fn() -> bool,
         mut see: impl FnMut(RowRef<'_>, Diff) -> bool,
     ) -> Result<(), SqlError> {
-        let span = Span::new(range);
-        let runs = self.batches().filter_map(|batch| span.run_in(batch));
-        self.show(runs, backwards, go_on, &mut see).map(drop)
+        self.show_span(None, &Span::new(range), backwards, go_on, &mut see)
+            .map(drop)
     }
 
     /// Shows the rows whose first key columns equal these values, in the order of a scan.
@@ -142,20 +145,44 @@ impl Snapshot {
         mut see: impl FnMut(RowRef<'_>, Diff) -> bool,
     ) -> Result<(), SqlError> {
         // Values that are equal but not identical, such as 1.0 and 1.00, have different owners.
-        let has_one_owner = self.workers.len() > 1
-            && key.len() == self.key().len()
-            && key.iter().all(|datum| sort_key::is_decodable(*datum));
+        let is_one_key =
+            key.len() == self.key().len() && key.iter().all(|datum| sort_key::is_decodable(*datum));
+        let has_one_owner = self.workers.len() > 1 && is_one_key;
         let hashed = if fault_injection::is("h90h") {
             &[]
         } else {
             key
         };
         let owner = has_one_owner.then(|| self.shape.local_worker_of(Row::pack(hashed).as_ref()));
-        let span = Span::equal(key);
-        let runs = self
-            .batches_of(owner)
-            .filter_map(|batch| span.run_in(batch));
-        self.show(runs, false, &|| true, &mut see).map(drop)
+        self.show_span(
+            owner,
+            &Span::equal(key, is_one_key),
+            false,
+            &|| true,
+            &mut see,
+        )
+        .map(drop)
+    }
+
+    /// Shows the rows that one worker or all have in a span; returns whether it has reached their end.
+    fn show_span(
+        &self,
+        worker: Option<usize>,
+        span: &Span,
+        backwards: bool,
+        go_on: &dyn Fn() -> bool,
+        see: &mut dyn FnMut(RowRef<'_>, Diff) -> bool,
+    ) -> Result<bool, SqlError> {
+        if self.is_on_disk() {
+            return self.show_from_disk(worker, span, backwards, go_on, see);
+        }
+        let batches = self.trace_batches(worker).filter_map(TraceBatch::in_memory);
+        self.show(
+            batches.filter_map(|batch| span.run_in(batch)),
+            backwards,
+            go_on,
+            see,
+        )
     }
 
     /// Shows the rows of the runs; returns whether it has reached their end.
@@ -173,12 +200,13 @@ impl Snapshot {
         &self.workers[0].layout
     }
 
+    /// The batches that are in memory.
     fn batches(&self) -> impl Iterator<Item = &SortedBatch> {
-        self.batches_of(None)
+        self.workers.iter().flat_map(|of| of.in_memory(self.ts))
     }
 
     /// The batches of one worker, or of all.
-    fn batches_of(&self, worker: Option<usize>) -> impl Iterator<Item = &SortedBatch> {
+    fn trace_batches(&self, worker: Option<usize>) -> impl Iterator<Item = &TraceBatch> {
         let workers = self.workers.iter();
         let workers = workers.filter(move |of| worker.is_none_or(|worker| worker == of.worker));
         workers.flat_map(|of| of.up_to(self.ts))
@@ -189,7 +217,7 @@ impl WorkerBatches {
     pub fn new(
         worker: usize,
         layout: Arc<RowLayout>,
-        batches: Vec<RowBatch>,
+        batches: Vec<TraceBatch>,
         owner: Weak<dyn BatchOwner>,
     ) -> WorkerBatches {
         WorkerBatches {
@@ -201,9 +229,16 @@ impl WorkerBatches {
     }
 
     /// The batches that may have updates up to `ts`.
-    fn up_to(&self, ts: T) -> impl Iterator<Item = &SortedBatch> {
-        let batches = self.batches.iter().map(|batch| &**batch);
-        batches.filter(move |batch| batch.lower().less_equal(&ts))
+    fn up_to(&self, ts: T) -> impl Iterator<Item = &TraceBatch> {
+        self.batches
+            .iter()
+            .filter(move |batch| batch.lower().less_equal(&ts))
+    }
+
+    /// Those of them that are in memory.
+    fn in_memory(&self, ts: T) -> impl Iterator<Item = &SortedBatch> {
+        self.up_to(ts)
+            .filter_map(|batch| Some(&**batch.in_memory()?))
     }
 }
 
@@ -211,7 +246,11 @@ impl WorkerBatches {
 /// turns.
 impl Drop for WorkerBatches {
     fn drop(&mut self) {
-        let unused = self.batches.drain(..).filter_map(RowBatch::into_inner);
+        let unused = self
+            .batches
+            .drain(..)
+            .filter_map(TraceBatch::into_memory)
+            .filter_map(RowBatch::into_inner);
         let large: Vec<_> =
             (unused.filter(|batch| batch.heap_bytes() >= LARGE_BATCH_BYTES)).collect();
         if !large.is_empty()

@@ -1,14 +1,35 @@
-//! Batches and traces: the sorted updates that dataflows keep.
+//! Batches and traces: the sorted updates that dataflows keep, in memory or on disk.
+//!
+//! A [`batcher::Batcher`] sorts updates into a [`TraceBatch`], and a [`RowSpine`] keeps and merges such
+//! batches. Both move their updates to disk when the worker exceeds its [`budget`]. Cursors exist only
+//! for batches in memory, because they can neither wait nor fail: an operator gets the part of a trace
+//! that it needs as [`chunks`], which another thread reads.
 
 pub mod batch;
 pub mod batcher;
+pub mod budget;
+pub mod chunks;
 pub mod exert;
+pub mod files;
 pub mod footprint;
+mod form;
+pub mod merged;
+pub mod resources;
 pub mod spine;
+pub mod stored;
 
 pub use batch::RowBatch;
 use differential_dataflow::operators::arrange::{Arranged, TraceAgent};
+use differential_dataflow::trace::{BatchReader, TraceReader};
+pub use form::TraceBatch;
 pub use spine::RowSpine;
 
 pub type RowTrace = TraceAgent<RowSpine>;
 pub type RowArranged<'s> = Arranged<'s, RowTrace>;
+
+/// The batches of a trace that have updates.
+pub fn batches_of(trace: &impl TraceReader<Batch = TraceBatch>) -> Vec<TraceBatch> {
+    let mut batches = vec![];
+    trace.map_batches(|batch| batches.extend((!batch.is_empty()).then(|| batch.clone())));
+    batches
+}

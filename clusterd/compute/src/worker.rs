@@ -28,6 +28,7 @@
 mod active;
 mod catch_up;
 mod commands;
+mod disk;
 mod last;
 mod peeks;
 mod peers;
@@ -53,6 +54,7 @@ use crate::render::event_log::EventLog;
 use crate::render::meters::Meters;
 use crate::render::traces::TraceManager;
 use crate::sync::lock;
+use crate::trace::budget::{Backpressure, WorkerBudget};
 use crate::trace::footprint::Footprint;
 use host::metrics::{IntCounter, counter};
 use host::{Clock, Instant, Next};
@@ -76,6 +78,7 @@ pub struct WorkerShared {
     pub config: ReplicaConfig,
     pub process: ProcessConfig,
     pub network: Arc<Network>,
+    pub backpressure: Arc<Backpressure>,
     pub mailboxes: Arc<Mailboxes>,
     pub responses: ResponseSink,
     pub clock: Arc<dyn Clock>,
@@ -192,6 +195,8 @@ impl ComputeWorker {
         let mailbox = Arc::clone(&shared.mailboxes[local_index]);
         mailbox.attach(waker);
         let pace = Pace::new(Arc::clone(&shared.clock), mailbox.peek_flag());
+        let storage = shared.config.storage.as_ref();
+        let budget = storage.map(|storage| WorkerBudget::new(storage, &shared.backpressure));
         ComputeWorker {
             event_log: EventLog::new(&timely),
             peers: (shared.process.processes > 1).then(|| peers::Peers::new(&timely)),
@@ -201,7 +206,7 @@ impl ComputeWorker {
             publisher: Publisher::new(Arc::clone(&mailbox.published)),
             mailbox,
             shared,
-            traces: TraceManager::default(),
+            traces: TraceManager::new(budget),
             dataflows: BTreeMap::new(),
             active: active::ActiveSet::default(),
             retired: vec![],
@@ -288,6 +293,8 @@ impl ComputeWorker {
             self.pace
                 .set_paused(self.shared.network.is_congested() || peers.awaits_failure());
         }
+        self.pace
+            .set_paused_dataflows(self.shared.backpressure.dataflows());
         self.pace.begin_step()
     }
 
@@ -359,8 +366,14 @@ impl ComputeWorker {
         }
         self.end_retired();
         self.admit_last();
+        self.enforce_budget();
         if self.report.accounting_due(now) {
             self.account_memory();
+            if let Some(budget) = self.traces.budget() {
+                // Published batches may have moved to or from the disk since.
+                self.publisher.withdraw_all();
+                budget.revisit();
+            }
             if !self.retired.is_empty() {
                 // A dropped dataflow is never idle, so its idle importers collect empty batches.
                 for running in self.dataflows.values() {

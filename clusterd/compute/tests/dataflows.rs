@@ -3,6 +3,8 @@
 
 #[path = "support/aggregates.rs"]
 mod aggregates;
+#[path = "support/disk.rs"]
+mod disk;
 #[path = "support/engine.rs"]
 mod engine;
 #[path = "support/lir.rs"]
@@ -755,6 +757,15 @@ fn replicas_agree_at_every_time() {
 fn planted_bugs_are_caught() {
     engine::check_planted_bugs(&[
         ("h25", replicas_agree_at_every_time),
+        ("h100", disk::a_damaged_block_ends_the_dataflow),
+        (
+            "h101",
+            disk::state_on_disk_gives_the_same_rows_at_every_time,
+        ),
+        (
+            "h102",
+            disk::state_on_disk_gives_the_same_rows_at_every_time,
+        ),
         (
             "h59",
             processes::a_later_snapshot_or_a_jump_does_not_wait_for_idle_processes,
@@ -799,6 +810,7 @@ fn results_do_not_depend_on_the_size_of_pieces() {
         let (processes, workers) = shape_for(seed);
         let config = ReplicaConfig {
             workers,
+            storage: (n % 3 == 0).then(|| disk::TestDisk::default().storage()),
             ..ReplicaConfig::default()
         };
         let mut hasty = Engine::start(processes, clock, config, |spawner| Box::new(spawner));
@@ -836,14 +848,12 @@ fn results_do_not_depend_on_the_size_of_pieces() {
 /// A view over an index, and a join of indexes, have the content that the indexes have.
 #[test]
 fn dataflows_read_indexes_of_others() {
-    for seed in 1..=6 {
-        let (processes, workers) = shape_for(seed);
+    for seed in 1..=12 {
         let mut random = Random(seed);
-        let mut engine = Engine::spread(processes, workers);
+        let storage = disk::TestDisk::default().storage();
+        storage.set_budget((seed > 6).then_some(0));
+        let mut engine = disk::replica_on(&storage, shape_for(seed));
         let mut tables: Tables = (1..=3).map(|shard| (shard, vec![])).collect();
-        for shard in 1..=3 {
-            engine.create_table(shard, vec![]);
-        }
         for shard in 1..=3u64 {
             let copy = |key: &[usize], export: u64| {
                 let mut d = dataflow(

@@ -142,7 +142,8 @@ pub struct StartArgs {
     /// group; several nodes on one machine should get a share each.
     #[arg(long, env = "CLUSTERD_MEMORY_LIMIT")]
     pub memory_limit: Option<String>,
-    /// Memory for blocks of tables on disk, such as 1GB. By default, a quarter of the memory limit.
+    /// Memory for blocks of tables and views on disk, such as 1GB. By default, a quarter of the memory
+    /// limit.
     #[arg(long, env = "CLUSTERD_CACHE_BYTES")]
     pub cache_bytes: Option<String>,
     /// Size at which a table moves from memory to disk. By default, a sixteenth of the memory limit,
@@ -153,6 +154,14 @@ pub struct StartArgs {
     /// three. By default, 4GB. The value of ENV's leader counts.
     #[arg(long, env = "CLUSTERD_EVERYWHERE_BYTES")]
     pub everywhere_bytes: Option<String>,
+    /// Memory for the state of views, beyond which it moves to disk. By default, between a quarter and
+    /// half of the memory limit, as far as it is free.
+    #[arg(long, env = "CLUSTERD_VIEW_MEMORY_BYTES")]
+    pub view_memory_bytes: Option<String>,
+    /// Disk space for the state of views; 0 keeps it in memory. By default, half of the space that
+    /// other files leave.
+    #[arg(long, env = "CLUSTERD_VIEW_DISK_BYTES")]
+    pub view_disk_bytes: Option<String>,
     /// Election time-outs: lan, dev or wan.
     #[arg(long, env = "CLUSTERD_ELECTION")]
     pub election: Option<String>,
@@ -287,6 +296,10 @@ pub struct Config {
     pub tail_bytes: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub everywhere_bytes: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub view_memory_bytes: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub view_disk_bytes: Option<String>,
     pub election: String,
     pub drain_seconds: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -397,6 +410,8 @@ impl StartArgs {
             cache_bytes: self.cache_bytes.or(file.cache_bytes),
             tail_bytes: self.tail_bytes.or(file.tail_bytes),
             everywhere_bytes: self.everywhere_bytes.or(file.everywhere_bytes),
+            view_memory_bytes: self.view_memory_bytes.or(file.view_memory_bytes),
+            view_disk_bytes: self.view_disk_bytes.or(file.view_disk_bytes),
             election: self
                 .election
                 .or(file.election)
@@ -419,6 +434,15 @@ impl StartArgs {
         config.check()?;
         Ok(config)
     }
+}
+
+fn size_flag(flag: &str, text: &Option<String>) -> Result<Option<u64>> {
+    let size = text.as_deref().map(planner::bytes_of);
+    ensure!(
+        size.is_none_or(|size| size.is_some_and(|size| size < 1 << 60)),
+        "--{flag} must be a size such as 64MB"
+    );
+    Ok(size.flatten())
 }
 
 impl Config {
@@ -446,18 +470,18 @@ impl Config {
 
     /// The values of `--cache-bytes`, `--tail-bytes` and `--everywhere-bytes`.
     pub fn storage_bytes(&self) -> Result<[Option<u64>; 3]> {
-        let size = |flag, text: &Option<String>| {
-            let size = text.as_deref().map(planner::bytes_of);
-            ensure!(
-                size.is_none_or(|size| size.is_some_and(|size| size < 1 << 60)),
-                "--{flag} must be a size such as 64MB"
-            );
-            Ok(size.flatten())
-        };
         Ok([
-            size("cache-bytes", &self.cache_bytes)?,
-            size("tail-bytes", &self.tail_bytes)?,
-            size("everywhere-bytes", &self.everywhere_bytes)?,
+            size_flag("cache-bytes", &self.cache_bytes)?,
+            size_flag("tail-bytes", &self.tail_bytes)?,
+            size_flag("everywhere-bytes", &self.everywhere_bytes)?,
+        ])
+    }
+
+    /// The values of `--view-memory-bytes` and `--view-disk-bytes`.
+    pub fn view_bytes(&self) -> Result<[Option<u64>; 2]> {
+        Ok([
+            size_flag("view-memory-bytes", &self.view_memory_bytes)?,
+            size_flag("view-disk-bytes", &self.view_disk_bytes)?,
         ])
     }
 
@@ -600,6 +624,7 @@ impl Config {
             "--workers must be between 1 and {WORKERS_MAX}"
         );
         let limit = self.memory_limit_bytes();
+        self.view_bytes()?;
         let [cache, tail, _] = self.storage_bytes()?;
         ensure!(
             limit.is_none() || cache.max(tail) < limit,

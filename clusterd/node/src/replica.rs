@@ -7,11 +7,12 @@ mod health;
 pub mod instance;
 pub mod memory;
 pub mod process;
+pub mod view_space;
 
 use crate::env::Env;
 use arc_swap::ArcSwapOption;
 use catalog::Cluster;
-use compute::{ProcessConfig, Shape};
+use compute::{ProcessConfig, Shape, ViewStorage};
 use health::Health;
 use host::Host;
 use instance::Supervisor;
@@ -64,6 +65,7 @@ struct ReplicaContext {
     host: Host,
     transport: Arc<dyn Transport>,
     node_memory_bytes: u64,
+    view_storage: Option<Arc<ViewStorage>>,
     standings: BuildAdmission,
     process: ArcSwapOption<Process>,
     health: Health,
@@ -117,6 +119,7 @@ impl HostedReplica {
         let context = Arc::new(ReplicaContext {
             index: topology.process_on(env.node()).expect("it is placed here"),
             node_memory_bytes: memory.as_ref().map_or(0, |memory| memory.cluster_limit()),
+            view_storage: memory.as_ref().map(|memory| memory.views().storage()),
             standings: BuildAdmission::new(
                 memory,
                 storage.clone(),

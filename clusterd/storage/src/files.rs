@@ -6,6 +6,7 @@
 mod new;
 mod pins;
 mod read;
+mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -21,6 +22,7 @@ use repr::{NodeId, SqlError, SqlState};
 pub use new::IncomingCopy;
 pub use pins::Pins;
 pub use read::{CacheStats, RemoteParts};
+pub use views::ViewFiles;
 
 use crate::listen::lock;
 
@@ -87,7 +89,7 @@ pub struct PartFiles {
     dir: PathBuf,
     config: StorageConfig,
     pins: Pins,
-    caches: read::Caches,
+    caches: Arc<read::Caches>,
     remote: OnceLock<Box<dyn RemoteParts>>,
     /// Local files that have failed a read, and have not been replaced since.
     damaged: Mutex<BTreeSet<PartId>>,
@@ -103,22 +105,34 @@ pub struct PartFiles {
 impl PartFiles {
     /// Reads no part. The directory is made with the first one.
     pub fn open(host: &Host, dir: PathBuf, config: StorageConfig) -> io::Result<Arc<PartFiles>> {
+        let caches = Arc::new(read::Caches::new(config.cache_bytes, config.open_files));
+        let written_bytes = counter(
+            "clusterd_part_written_bytes_total",
+            "Bytes written to parts, including copies from other nodes.",
+        );
+        PartFiles::with_caches(host, dir, config, caches, written_bytes)
+    }
+
+    fn with_caches(
+        host: &Host,
+        dir: PathBuf,
+        config: StorageConfig,
+        caches: Arc<read::Caches>,
+        written_bytes: IntCounter,
+    ) -> io::Result<Arc<PartFiles>> {
         let files = Arc::new_cyclic(|this| PartFiles {
             this: this.clone(),
             host: host.clone(),
             dir,
             config,
             pins: Pins::default(),
-            caches: read::Caches::new(config.cache_bytes, config.open_files),
+            caches,
             remote: OnceLock::new(),
             damaged: Mutex::default(),
             missing: Mutex::default(),
             remote_damage: Mutex::default(),
             skipped: Mutex::default(),
-            written_bytes: counter(
-                "clusterd_part_written_bytes_total",
-                "Bytes written to parts, including copies from other nodes.",
-            ),
+            written_bytes,
         });
         for name in files
             .names()?
@@ -254,7 +268,9 @@ pub fn pieces(part: &Part) -> impl Iterator<Item = Extent> + use<> {
 
 impl Store for PartFiles {
     fn block(&self, part: &Part, extent: Extent, caching: Caching) -> Result<Arc<Block>> {
-        self.read_block(part, extent, caching)
+        self.cached_block(part, extent, caching, || {
+            self.read_any_copy(part, extent, caching)
+        })
     }
 
     fn create(&self) -> Result<Box<dyn NewFile>> {

@@ -37,7 +37,9 @@ pub use state::ReadError;
 use state::{Changes, State};
 use tokio::sync::watch;
 
-pub use files::{CacheStats, IncomingCopy, PartFiles, Pins, RemoteParts, StorageConfig, pieces};
+pub use files::{
+    CacheStats, IncomingCopy, PartFiles, Pins, RemoteParts, StorageConfig, ViewFiles, pieces,
+};
 pub use history::{History, HistoryScan, history};
 pub use jump::{Jump, ShardJump};
 use listen::Listeners;

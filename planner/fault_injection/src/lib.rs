@@ -277,6 +277,15 @@ pub const BUGS: &[(&str, &str)] = &[
         "h94",
         "an index loses its arrangement although a view imports it",
     ),
+    (
+        "h100",
+        "a block of a view that cannot be read counts as no rows",
+    ),
+    (
+        "h101",
+        "an operator does not wait for the rows that are being fetched",
+    ),
+    ("h102", "a batch loses its history when it moves to disk"),
 ];
 
 /// The active bug. Always none in release builds.

@@ -132,6 +132,11 @@ impl Block {
             .partition_point(|slot| slot.pair(&self.bytes).0 < key)
     }
 
+    /// Whether the block has both a lesser and a greater key.
+    pub(crate) fn surrounds(&self, key: &[u8]) -> bool {
+        !self.is_empty() && self.pair(0).0 < key && key < self.pair(self.len() - 1).0
+    }
+
     pub fn within(&self, range: &KeyRange) -> Range<usize> {
         let end = range.end.as_ref().map_or(self.len(), |end| self.seek(end));
         self.seek(&range.start).min(end)..end

@@ -164,6 +164,28 @@ impl Merge {
         }
     }
 
+    /// Starts again with the entries of one key. Neighbouring keys share their blocks, so looking up
+    /// many in order costs little more than a scan.
+    pub fn restart_at(&mut self, key: &[u8]) -> Result<()> {
+        self.scan.range.set_key(key);
+        self.order.clear();
+        self.unopened = 0..self.inputs.len();
+        for input in &mut self.inputs {
+            match &mut input.blocks {
+                Some(blocks) if !input.block.surrounds(key) => {
+                    input.left = 0..0;
+                    let restarted = blocks.restart_at(&*self.store, key);
+                    restarted.inspect_err(|error| self.failure = Some(error.clone()))?;
+                }
+                blocks => {
+                    blocks.iter_mut().for_each(Blocks::clear);
+                    input.left = input.block.within(&self.scan.range);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Moves to the next group, which may have no updates. Returns false at the end.
     #[inline]
     pub fn advance(&mut self) -> Result<bool> {

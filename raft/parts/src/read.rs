@@ -20,6 +20,14 @@ pub struct KeyRange {
 }
 
 impl KeyRange {
+    /// Makes this the range of one key.
+    pub fn set_key(&mut self, key: &[u8]) {
+        key.clone_into(&mut self.start);
+        let end = self.end.get_or_insert_default();
+        key.clone_into(end);
+        end.push(0);
+    }
+
     /// Range `number` of those that ascending keys divide all keys into.
     pub fn between(splits: &[Vec<u8>], number: usize) -> KeyRange {
         KeyRange {
@@ -169,6 +177,28 @@ impl Blocks {
 
     pub fn run(&self) -> &Run {
         &self.run
+    }
+
+    /// Leaves no block to read.
+    pub fn clear(&mut self) {
+        self.parts = 0..0;
+        self.path.clear();
+    }
+
+    /// Starts again with the blocks of one key, unless the filters show that the run lacks it.
+    pub fn restart_at(&mut self, store: &dyn Store, key: &[u8]) -> Result<()> {
+        self.clear();
+        let parts = parts_within(&self.run, key, Some(key));
+        for PartRef { part, .. } in &self.run.0[parts.clone()] {
+            let read = |extent| store.block(part, extent, Caching::Keep);
+            for section in children_with(&*read(part.root)?, key) {
+                if index::may_contain(&*read(index::filter(part, section)?)?, key) {
+                    self.parts = parts;
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
     }
 
     /// With its [`PartRef::at`].

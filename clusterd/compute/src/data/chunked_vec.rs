@@ -40,10 +40,6 @@ impl<I> ChunkedVec<I> {
     pub fn len(&self) -> usize {
         self.len
     }
-
-    pub fn iter(&self) -> impl Iterator<Item = &I> {
-        self.chunks.iter().flatten()
-    }
 }
 
 /// Iterates over all items.

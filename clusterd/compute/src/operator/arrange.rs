@@ -8,10 +8,14 @@ use crate::operator::inbox::Inbox;
 use crate::operator::ok_err::{Changes, row_by_row};
 use crate::operator::pieces::{BYTES_PER_ROW, ROWS_PER_PIECE, in_pieces};
 use crate::operator::row_mfp::RowMfp;
+use crate::pace::Stall;
 use crate::pace::{SchedulerHandle, Slice};
+use crate::trace::TraceBatch;
 use crate::trace::batcher::Batcher;
+use crate::trace::chunks::{Chunks, Selection};
 use crate::trace::exert::{EXERTION, Exertion, Urgency};
 use crate::trace::footprint::Footprint;
+use crate::trace::resources::Resources;
 use crate::trace::{RowArranged, RowBatch, RowSpine};
 use differential_dataflow::operators::arrange::agent::trace_box::TraceBox;
 use differential_dataflow::operators::arrange::{Arranged, TraceAgent, TraceWriter};
@@ -22,6 +26,7 @@ use repr::{Row, RowPacker, RowRef, SqlError};
 use smallvec::SmallVec;
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use timely::container::CapacityContainerBuilder;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
@@ -175,7 +180,7 @@ pub fn arrange_keyed<'s>(
     arrange_at(keyed, None, footprint, name)
 }
 
-/// Arranges all rows on one worker, or each key on its owner.
+/// Arranges each key on its owner; or all rows on one worker, where they stay in memory.
 fn arrange_at<'s>(
     keyed: KeyedRows<'s>,
     worker: Option<u64>,
@@ -188,7 +193,7 @@ fn arrange_at<'s>(
     let name = format!("Arrange {name}");
     let scope = keyed.scope();
     let mut agent = None;
-    let stream = keyed.unary_frontier::<CapacityContainerBuilder<Vec<RowBatch>>, _, _, _>(
+    let stream = keyed.unary_frontier::<CapacityContainerBuilder<Vec<TraceBatch>>, _, _, _>(
         exchange,
         &name,
         |capability, info| {
@@ -197,11 +202,19 @@ fn arrange_at<'s>(
             let scheduler = SchedulerHandle::new(&info.address, activator());
             let merges = scheduler.background();
             let exertion = scope.worker().config().get::<Exertion>(EXERTION).copied();
-            let spine = RowSpine::with_exertion(exertion.unwrap_or_default(), Some(activator()));
+            let resources = match worker {
+                Some(_) => Resources::in_memory(footprint),
+                None => Resources::new(footprint, scope, &info.address),
+            };
+            let spine = RowSpine::with_exertion(
+                exertion.unwrap_or_default(),
+                Some(activator()),
+                &resources,
+            );
             let (reader, writer) = TraceAgent::new(spine, info, None);
             let mut arranging = Arranging {
                 inbox: Inbox::default(),
-                batcher: Batcher::new(footprint),
+                batcher: Batcher::new(&resources),
                 trace: Rc::downgrade(&reader.trace_box_unstable()),
                 writer,
                 upper: Some(T::minimum()),
@@ -222,12 +235,11 @@ fn arrange_at<'s>(
                 if !is_behind && !is_merging && arranging.merge_a_little(&slice) {
                     scheduler.reactivate();
                 }
-                arranging.batcher.report_memory(arranging.inbox.len());
+                arranging.batcher.account_memory(arranging.inbox.len());
             }
         },
     );
     let trace = agent.expect("the operator was built");
-    footprint.add_trace(&trace);
     Arranged { stream, trace }
 }
 
@@ -250,7 +262,7 @@ impl Arranging {
         &mut self,
         frontier: Option<T>,
         slice: &mut Slice<'_>,
-        mut send: impl FnMut(&Capability<T>, RowBatch),
+        mut send: impl FnMut(&Capability<T>, TraceBatch),
     ) -> bool {
         while !self.inbox.is_empty() && slice.may_continue() {
             if let Some((capability, updates)) = self.inbox.next() {
@@ -275,8 +287,9 @@ impl Arranging {
                 }
                 self.batcher.seal(frontier);
             }
-            let Some(batch) = self.batcher.resume_work(slice) else {
-                return true;
+            let batch = match self.batcher.resume_work(slice) {
+                Ok(batch) => batch,
+                Err(stall) => return stall == Stall::OutOfTime || !self.inbox.is_empty(),
             };
             let capability = self.held.as_mut().expect("held while updates wait");
             let time = *capability.time();
@@ -287,7 +300,7 @@ impl Arranging {
                 None => self.held = None,
             }
         }
-        !self.inbox.is_empty() || self.batcher.tidy(slice)
+        !self.inbox.is_empty() || self.batcher.tidy(slice).is_err()
     }
 
     fn merging(&self) -> Urgency {
@@ -373,12 +386,16 @@ pub fn flatten<'s>(
             let mut keys: Vec<Key> = keys.collect();
             keys.sort();
             keys.dedup();
-            keys
+            keys.into()
         }),
     };
-    let dropped = Footprint::building().dropped();
+    let lookup = flattening.lookup.clone();
+    let begin = move |batches, resources: &Resources| {
+        let selection = || lookup.clone().map_or(Selection::All, Selection::Keys);
+        Reading::new(Chunks::new(batches, selection, resources))
+    };
     let stream = arrangement.arranged.stream.clone();
-    in_pieces(stream, name, dropped, Reading::new, move |reading, out| {
+    in_pieces(stream, name, begin, move |reading, out| {
         reading.resume_work(&mut flattening, out)
     })
 }
@@ -388,11 +405,13 @@ struct Flattening {
     mfp: RowMfp,
     advance: T,
     /// Sorted, because a cursor only moves forward.
-    lookup: Option<Vec<Key>>,
+    lookup: Option<Arc<[Key]>>,
 }
 
 /// Batches that are being read.
 struct Reading {
+    chunks: Chunks,
+    /// The rest of the current chunk.
     batches: std::vec::IntoIter<RowBatch>,
     current: Option<(RowBatch, <RowBatch as Navigable>::Cursor)>,
     /// Whether the cursor's current key is to be read.
@@ -404,9 +423,10 @@ struct Reading {
 }
 
 impl Reading {
-    fn new(batches: Vec<RowBatch>) -> Reading {
+    fn new(chunks: Chunks) -> Reading {
         Reading {
-            batches: batches.into_iter(),
+            chunks,
+            batches: vec![].into_iter(),
             current: None,
             is_wanted: false,
             key: RowPacker::new(),
@@ -415,8 +435,15 @@ impl Reading {
     }
 
     /// Reads a piece; returns the cost in rows, or None if nothing was left.
-    fn resume_work(&mut self, flattening: &mut Flattening, out: &mut Changes) -> Option<usize> {
+    fn resume_work(
+        &mut self,
+        flattening: &mut Flattening,
+        out: &mut Changes,
+    ) -> Result<Option<usize>, Stall> {
         if self.current.is_none() {
+            if self.batches.len() == 0 {
+                self.batches = self.chunks.next_chunk()?.unwrap_or_default().into_iter();
+            }
             (self.is_wanted, self.looked_up) = (flattening.lookup.is_none(), 0);
             self.current = self.batches.next().map(|batch| {
                 let cursor = batch.cursor();
@@ -427,7 +454,7 @@ impl Reading {
             });
         }
         let Some((batch, cursor)) = &mut self.current else {
-            return None;
+            return Ok(None);
         };
         let mut left = ROWS_PER_PIECE;
         while left > 0 && !out.ends_piece() {
@@ -460,7 +487,7 @@ impl Reading {
                 cursor.key(batch).decode(&mut self.key);
             }
         }
-        Some(ROWS_PER_PIECE - left)
+        Ok(Some(ROWS_PER_PIECE - left))
     }
 }
 

@@ -9,26 +9,25 @@ use plan::scalar::EvalCtx;
 use plan::table_func::TableRows;
 use plan::{Mfp, ScalarExpr, TableFunc, guarded};
 use repr::{Datum, Row, SqlError, SqlState};
-use std::cell::Cell;
-use std::rc::Rc;
 
 /// Maximum number of rows that one call may return.
 const ROWS_PER_CALL_MAX: usize = 10_000_000;
 
-/// Joins each input row with every row that the function returns for it, and applies an MFP. When
-/// `dropped` is set, the remaining rows are not produced.
+/// Joins each input row with every row that the function returns for it, and applies an MFP.
 pub fn flat_map<'s>(
     rows: Rows<'s>,
     func: &TableFunc,
     args: &[ScalarExpr],
     mfp: &Mfp,
-    dropped: Rc<Cell<bool>>,
     name: &str,
 ) -> (Rows<'s>, Rows<'s>) {
     let mut calls = Calls::new(func.clone(), args, mfp);
-    in_pieces(rows, name, dropped, Work::new, move |work, out| {
-        calls.resume_work(work, out)
-    })
+    in_pieces(
+        rows,
+        name,
+        |updates, _| Work::new(updates),
+        move |work, out| Ok(calls.resume_work(work, out)),
+    )
 }
 
 /// How the function is called for a row, and how the returned rows are transformed.
@@ -146,6 +145,8 @@ mod tests {
     use super::*;
     use crate::operator::pieces::ROWS_PER_ACTIVATION;
     use repr::SqlType;
+    use std::cell::Cell;
+    use std::rc::Rc;
     use timely::dataflow::operators::{Input, Inspect};
 
     #[test]
@@ -161,7 +162,7 @@ mod tests {
                 let args = [int(1), int(ROWS)];
                 let func = TableFunc::GenerateSeriesInt64;
                 let mfp = Mfp::identity(2);
-                let (rows, _) = flat_map(rows, &func, &args, &mfp, Rc::default(), "wide");
+                let (rows, _) = flat_map(rows, &func, &args, &mfp, "wide");
                 rows.inspect(move |(row, _, _)| count.set(count.get() + row.byte_len()));
                 input
             });

@@ -1,5 +1,6 @@
 //! One stage of a linear join: the changes of two arrangements are matched with each other.
 
+mod driver;
 mod pieces;
 mod unread;
 
@@ -7,13 +8,9 @@ use crate::data::types::*;
 use crate::operator::arrange::Arrangement;
 use crate::operator::ok_err::demux;
 use crate::operator::row_mfp::RowMfp;
-use crate::pace::SchedulerHandle;
-use differential_dataflow::operators::join::join_with_tactic;
-use pieces::{JoinSchedulerHandle, Matching, Pieces};
+use pieces::Matching;
 use plan::lir::{JoinStage, KeyValPermutation};
 use repr::RowRef;
-use std::cell::Cell;
-use std::rc::Rc;
 use unread::ReadColumns;
 
 /// Rows with NULL in the key do not join. Keys are compared as bytes, where NULL would equal NULL.
@@ -27,7 +24,6 @@ pub fn join_stage<'s>(
     stage: &JoinStage,
     name: &str,
     shared: bool,
-    dropped: Rc<Cell<bool>>,
 ) -> (Rows<'s>, Rows<'s>) {
     let mut read = stage.closure.demand();
     // An expression that nothing needs may still raise an error.
@@ -42,17 +38,7 @@ pub fn join_stage<'s>(
         // A stream that was split for this join has no NULL keys, but a shared arrangement may.
         skip_null_keys: shared,
     };
-    let scheduler = Rc::new(JoinSchedulerHandle::default());
-    let changes = join_with_tactic(
-        stream.arranged.clone(),
-        lookup.arranged.clone(),
-        Pieces::new(matching, dropped, Rc::clone(&scheduler)),
-    );
-    let scope = changes.scope();
-    let mut address = scope.addr().to_vec();
-    address.push(changes.name().node);
-    let activator = scope.activator_for(address.as_slice().into());
-    scheduler.set(SchedulerHandle::new(&address, activator));
+    let changes = driver::join(stream.arranged.clone(), lookup.arranged.clone(), matching);
     demux(changes, name)
 }
 

@@ -24,8 +24,7 @@ pub const CONTAINER_LEN: usize = 1024;
 pub struct OkErr<D> {
     pub oks: Vec<D>,
     pub errs: Vec<Update>,
-    /// Cost beyond the number of entries. It is included in the record count, because some
-    /// operators end their turn after a number of records.
+    /// The cost of producing the entries, for operators that end their pieces by it.
     pub effort: usize,
 }
 
@@ -62,7 +61,7 @@ impl<D> OkErr<D> {
 
 impl<D> Accountable for OkErr<D> {
     fn record_count(&self) -> i64 {
-        (self.oks.len() + self.errs.len() + self.effort) as i64
+        (self.oks.len() + self.errs.len()) as i64
     }
 }
 

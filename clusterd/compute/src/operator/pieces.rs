@@ -5,7 +5,9 @@ use crate::data::types::{Rows, T};
 use crate::operator::inbox::Inbox;
 use crate::operator::ok_err::{Changes, demux};
 use crate::pace::SchedulerHandle;
-use std::cell::Cell;
+use crate::pace::Stall;
+use crate::trace::footprint::Footprint;
+use crate::trace::resources::Resources;
 use std::rc::Rc;
 use timely::Container;
 use timely::container::NoopBuilder;
@@ -22,28 +24,28 @@ pub const ROWS_PER_ACTIVATION: usize = 1 << 16;
 pub const BYTES_PER_ROW: usize = 256;
 
 /// `begin` turns a message into work. `resume_work` does a piece of it and returns its cost in
-/// rows, or None if nothing was left. When `dropped` is set, all work is discarded.
+/// rows, or None if nothing was left. When the dataflow is dropped, all work is discarded.
 pub fn in_pieces<'s, C, W, G>(
     stream: Stream<'s, T, C>,
     name: &str,
-    dropped: Rc<Cell<bool>>,
-    begin: impl Fn(C) -> W + 'static,
+    begin: impl Fn(C, &Resources) -> W + 'static,
     mut resume_work: G,
 ) -> (Rows<'s>, Rows<'s>)
 where
     C: Container,
     W: 'static,
-    G: FnMut(&mut W, &mut Changes) -> Option<usize> + 'static,
+    G: FnMut(&mut W, &mut Changes) -> Result<Option<usize>, Stall> + 'static,
 {
     let scope = stream.scope();
     let changes = stream.unary::<NoopBuilder<Changes>, _, _, _>(Pipeline, name, move |_, info| {
         let scheduler =
             SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
+        let resources = Resources::new(&Footprint::building(), scope, &info.address);
         let mut inbox = Inbox::default();
         let mut current: Option<(InputCapability<T>, W)> = None;
         move |input, output| {
             inbox.receive(input);
-            if dropped.get() {
+            if resources.is_dropped() {
                 inbox.clear();
                 current = None;
             }
@@ -51,7 +53,11 @@ where
             let mut out = Changes::default();
             let mut rows = 0;
             let is_behind = loop {
-                let next = || inbox.next().map(|(held, data)| (held, begin(data)));
+                let next = || {
+                    inbox
+                        .next()
+                        .map(|(held, data)| (held, begin(data, &resources)))
+                };
                 current = current.take().or_else(next);
                 let Some((capability, work)) = &mut current else {
                     break false;
@@ -60,20 +66,18 @@ where
                 let made = if has_time {
                     resume_work(work, &mut out)
                 } else {
-                    Some(0)
+                    Err(Stall::OutOfTime)
                 };
-                rows += made.unwrap_or(0);
-                if (out.is_full() || !has_time || made.is_none()) && !out.is_empty() {
+                if (out.is_full() || !matches!(made, Ok(Some(_)))) && !out.is_empty() {
                     output
                         .session_with_builder(&*capability)
                         .give_container(&mut out);
                     out = Changes::default();
                 }
-                if made.is_none() {
-                    current = None;
-                }
-                if !has_time {
-                    break true;
+                match made {
+                    Ok(Some(made)) => rows += made,
+                    Ok(None) => current = None,
+                    Err(stall) => break stall == Stall::OutOfTime,
                 }
             };
             scheduler.end(is_behind);

@@ -9,6 +9,7 @@ use crate::pace::{SchedulerHandle, Slice};
 use crate::trace::RowBatch;
 use crate::trace::batcher::Batcher;
 use crate::trace::footprint::Footprint;
+use crate::trace::resources::Resources;
 use differential_dataflow::consolidation::consolidate_updates;
 use differential_dataflow::trace::{BatchReader, Cursor, Navigable};
 use protocol::compute::SubscribeBatch;
@@ -113,7 +114,7 @@ impl Collector {
         let wanted = updates.into_iter().filter(|(_, time, _)| wanted(*time));
         // The rows are values, which a batch sorts by their packed bytes and need not encode.
         let keyed = wanted.map(|(row, time, diff)| ((Row::empty(), row), time, diff));
-        self.batcher.push(keyed.collect());
+        self.batcher.push(keyed);
     }
 
     /// Builds and sends the batch up to a frontier (`None`: to the end) if the frontier is new, as
@@ -135,9 +136,10 @@ impl Collector {
                     send(self.end_batch(building));
                 }
             } else if self.batcher.is_sealing() {
-                let Some(batch) = self.batcher.resume_work(slice) else {
+                let Ok(batch) = self.batcher.resume_work(slice) else {
                     return true;
                 };
+                let batch = batch.into_memory().expect("the batcher has no files");
                 self.building = Some(Building::new(batch));
             } else {
                 let end = match (frontier, self.until) {
@@ -145,7 +147,7 @@ impl Collector {
                     (f, u) => f.or(u),
                 };
                 if self.done || end.is_some_and(|end| end <= self.lower) {
-                    return self.batcher.tidy(slice);
+                    return self.batcher.tidy(slice).is_err();
                 }
                 self.batcher.seal(end);
             }
@@ -228,7 +230,7 @@ pub fn sink<'s>(
         let mut collector = Collector {
             lower: as_of,
             done: !collects,
-            batcher: Batcher::new(&footprint),
+            batcher: Batcher::new(&Resources::in_memory(&footprint)),
             building: None,
             errs: vec![],
             standing: BTreeMap::new(),
@@ -258,7 +260,7 @@ pub fn sink<'s>(
                 batches.borrow_mut().push_back(batch);
             });
             let is_behind = is_behind || !inbox.is_empty();
-            collector.batcher.report_memory(inbox.len());
+            collector.batcher.account_memory(inbox.len());
             scheduler.end(is_behind);
             // Without further input, the operator must stay alive until the last batch is sent.
             is_behind

@@ -173,8 +173,7 @@ fn linear<'s>(
                 }
             }
         };
-        let dropped = cx.footprint.dropped();
-        let (rows, stage_errs) = join_stage(&streamed, lookup, stage, &name, shared, dropped);
+        let (rows, stage_errs) = join_stage(&streamed, lookup, stage, &name, shared);
         errs.push(stage_errs);
         stream = Stream::Rows(cx.delayed(rows, &stage.closure));
     }
@@ -215,15 +214,8 @@ fn delta_path<'s>(
             Ties::Excluded
         };
         let closure = compile_stage(&split, &lookup.split, stage);
-        let (joined, stage_errs) = half_join(
-            keyed,
-            lookup,
-            ties,
-            closure,
-            cx.as_of,
-            cx.footprint.dropped(),
-            &name,
-        );
+        let (joined, stage_errs) =
+            half_join(keyed, lookup, ties, closure, cx.as_of, &cx.footprint, &name);
         errs.push(stage_errs);
         rows = cx.delayed(joined, &stage.closure);
     }

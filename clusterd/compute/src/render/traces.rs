@@ -5,8 +5,11 @@ use crate::data::types::*;
 use crate::operator::activity::Activity;
 use crate::render::{DataflowToken, RenderError};
 use crate::snapshot::RowLayout;
-use crate::trace::{RowBatch, RowTrace};
-use differential_dataflow::trace::{BatchReader, Cursor, TraceReader};
+use crate::trace::batch::SortedCursor;
+use crate::trace::budget::WorkerBudget;
+use crate::trace::{RowBatch, RowTrace, TraceBatch, batches_of};
+use differential_dataflow::trace::TraceReader;
+use differential_dataflow::trace::cursor::{Cursor, CursorList, cursor_list};
 use plan::ScalarExpr;
 use plan::lir::{Dataflow, KeyValPermutation};
 use repr::{GlobalId, RowPacker, SqlError};
@@ -95,26 +98,19 @@ impl TraceEntry {
         self.errs.set_logical_compaction(frontier.borrow());
     }
 
-    /// The batches of the arrangement that have updates.
-    pub fn batches(&self) -> Vec<RowBatch> {
-        let mut batches = vec![];
-        self.oks.map_batches(|batch| {
-            if !batch.is_empty() {
-                batches.push(batch.clone());
-            }
-        });
-        batches
+    /// Whether the collection has, or had, any error.
+    pub fn holds_errors(&self) -> bool {
+        !batches_of(&self.errs).is_empty()
     }
 
-    /// Whether the collection has, or had, any error.
-    pub fn holds_errors(&mut self) -> bool {
-        let (cursor, storage) = self.errs.cursor();
-        cursor.key_valid(&storage)
+    fn error_cursor(&self) -> (CursorList<SortedCursor>, Vec<RowBatch>) {
+        let in_memory = |batch: TraceBatch| batch.into_memory().expect("errors stay in memory");
+        cursor_list(batches_of(&self.errs).into_iter().map(in_memory).collect())
     }
 
     /// The least error of the collection at a time.
-    pub fn error_at(&mut self, time: T) -> Option<SqlError> {
-        let (mut cursor, storage) = self.errs.cursor();
+    pub fn error_at(&self, time: T) -> Option<SqlError> {
+        let (mut cursor, storage) = self.error_cursor();
         let mut least: Option<SqlError> = None;
         while let Some(key) = cursor.get_key(&storage) {
             let mut count = WideDiff::ZERO;
@@ -154,12 +150,25 @@ pub struct Managed {
 /// All exports of this worker.
 #[derive(Default)]
 pub struct TraceManager {
+    /// `None`: all traces stay in memory.
+    budget: Option<Rc<WorkerBudget>>,
     traces: BTreeMap<GlobalId, Managed>,
     /// Exports whose grant may not have been applied yet.
     uncompacted: BTreeSet<GlobalId>,
 }
 
 impl TraceManager {
+    pub fn new(budget: Option<Rc<WorkerBudget>>) -> TraceManager {
+        TraceManager {
+            budget,
+            ..TraceManager::default()
+        }
+    }
+
+    pub fn budget(&self) -> Option<&Rc<WorkerBudget>> {
+        self.budget.as_ref()
+    }
+
     pub fn insert(
         &mut self,
         id: GlobalId,

@@ -1,12 +1,10 @@
 //! Answers a peek from a snapshot: finds its keys or scans, and applies its MFP and its limits.
 
 use super::Snapshot;
-use super::merge::Run;
 use super::span::Span;
 use crate::data::types::T;
 use crate::operator::row_mfp::RowMfp;
 use crate::partial_answer::{cut, row_bytes, too_large};
-use differential_dataflow::trace::implementations::BatchContainer;
 use plan::Mfp;
 use protocol::compute::{Peek, PeekResponse, PeekRows, Refusal};
 use repr::{Diff, Row, RowPacker, RowRef, SqlError};
@@ -75,10 +73,9 @@ impl Snapshot {
         for (key, number) in keys.into_iter().zip(1..) {
             let owner = (self.workers.len() > 1).then(|| self.shape.local_worker_of(key.as_ref()));
             let span = Span::identical(key.as_ref());
-            let runs = self
-                .batches_of(owner)
-                .filter_map(|batch| span.run_in(batch));
-            if !self.show(runs, false, go_on, see)? || (number % CHECK_EVERY == 0 && !go_on()) {
+            if !self.show_span(owner, &span, false, go_on, see)?
+                || (number % CHECK_EVERY == 0 && !go_on())
+            {
                 return Ok(false);
             }
         }
@@ -92,9 +89,7 @@ impl Snapshot {
         see: &mut dyn FnMut(RowRef<'_>, Diff) -> bool,
     ) -> Result<bool, SqlError> {
         for worker in self.workers.iter() {
-            let batches = worker.up_to(self.ts);
-            let runs = batches.filter_map(|batch| Run::of_keys(batch, 0..batch.keys.len()));
-            if !self.show(runs, false, go_on, see)? {
+            if !self.show_span(Some(worker.worker), &Span::all(), false, go_on, see)? {
                 return Ok(false);
             }
         }

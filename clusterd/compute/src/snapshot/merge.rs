@@ -15,7 +15,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 /// The bytes that are read between two calls of `go_on`.
-const CHECK_BYTES: usize = 32 << 10;
+pub const CHECK_BYTES: usize = 32 << 10;
 /// What a row counts towards that besides its own bytes.
 const ROW_OVERHEAD_BYTES: usize = 128;
 
@@ -191,7 +191,7 @@ fn directed(order: Ordering, backwards: bool) -> Ordering {
 }
 
 #[inline]
-fn multiplicity(count: WideDiff) -> Result<Diff, SqlError> {
+pub fn multiplicity(count: WideDiff) -> Result<Diff, SqlError> {
     let count = count.count()?;
     if count < 0 {
         tracing::error!(count, "a row of an arrangement has a negative multiplicity");

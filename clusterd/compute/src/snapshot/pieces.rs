@@ -22,7 +22,8 @@ use std::ops::Range;
 const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
 
 impl Snapshot {
-    /// The number of pieces for [`Snapshot::scan_pieces`]. Each has one row at most.
+    /// The number of pieces for [`Snapshot::scan_pieces`]. Each has one row at most. A snapshot
+    /// that [is on disk](Snapshot::is_on_disk) cannot be divided.
     pub fn piece_count(&self) -> usize {
         self.batches().map(|batch| batch.vals.len()).sum()
     }
@@ -36,9 +37,10 @@ impl Snapshot {
         numbers: Range<usize>,
         mut see: impl FnMut(RowRef<'_>, Diff) -> bool,
     ) -> Result<(), SqlError> {
+        assert!(!self.is_on_disk(), "only batches in memory have pieces");
         let mut first = 0;
         for worker in self.workers.iter() {
-            let batches: ShortList<_> = worker.up_to(self.ts).collect();
+            let batches: ShortList<_> = worker.in_memory(self.ts).collect();
             let end = first + batches.iter().map(|batch| batch.vals.len()).sum::<usize>();
             let own = numbers.start.max(first)..numbers.end.min(end);
             if !own.is_empty() {
@@ -59,6 +61,9 @@ impl Snapshot {
     pub fn sample(&self, rows: usize, mut see: impl FnMut(RowRef<'_>, Diff)) {
         /// The most stored values that are tried for each row of the sample.
         const TRIES_PER_ROW_MAX: usize = 4;
+        if self.is_on_disk() {
+            return self.sample_from_disk(rows, &mut see);
+        }
         let stored = self.piece_count();
         let stored_per_row = stored as f64 / self.rows().max(1) as f64;
         let tries = (rows as f64 * stored_per_row.min(TRIES_PER_ROW_MAX as f64)) as usize;
@@ -66,7 +71,7 @@ impl Snapshot {
         let mut builder = RowBuilder::new(self.layout());
         let mut first = 0;
         for worker in self.workers.iter() {
-            let batches: ShortList<_> = worker.up_to(self.ts).collect();
+            let batches: ShortList<_> = worker.in_memory(self.ts).collect();
             for (at, batch) in batches.iter().enumerate() {
                 let end = first + batch.vals.len();
                 while let Some(number) = numbers.next_if(|number| *number < end) {

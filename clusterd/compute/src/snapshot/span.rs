@@ -6,6 +6,7 @@ use crate::data::key::KeyRef;
 use crate::data::rows::PrefixedBytes;
 use crate::trace::batch::SortedBatch;
 use differential_dataflow::trace::implementations::BatchContainer;
+use parts::KeyRange;
 use repr::{Datum, RowRef};
 use std::ops::Bound;
 
@@ -17,6 +18,8 @@ pub struct Span {
     /// The lower bound, then the upper one.
     bytes: Vec<u8>,
     lower_bytes: usize,
+    /// Whether no key but the lower bound can be in the span.
+    is_one_key: bool,
 }
 
 impl Span {
@@ -33,12 +36,44 @@ impl Span {
             Bound::Excluded(values) => push_before(values, &mut bytes),
             Bound::Unbounded => push_after(&[], &mut bytes),
         }
-        Span { bytes, lower_bytes }
+        Span {
+            bytes,
+            lower_bytes,
+            is_one_key: false,
+        }
+    }
+
+    pub fn all() -> Span {
+        Span::new(&(Bound::Unbounded, Bound::Unbounded))
+    }
+
+    /// The keys from these bytes on, and before those.
+    pub fn between(lower: &[u8], upper: &[u8]) -> Span {
+        Span {
+            bytes: [lower, upper].concat(),
+            lower_bytes: lower.len(),
+            is_one_key: false,
+        }
     }
 
     /// The keys whose first columns equal these values.
-    pub fn equal(values: &[Datum<'_>]) -> Span {
-        Span::new(&(Bound::Included(values), Bound::Included(values)))
+    pub fn equal(values: &[Datum<'_>], is_one_key: bool) -> Span {
+        Span {
+            is_one_key,
+            ..Span::new(&(Bound::Included(values), Bound::Included(values)))
+        }
+    }
+
+    pub fn only_key(&self) -> Option<&[u8]> {
+        self.is_one_key.then(|| &self.bytes[..self.lower_bytes])
+    }
+
+    pub fn to_range(&self) -> KeyRange {
+        let (lower, upper) = self.bytes.split_at(self.lower_bytes);
+        KeyRange {
+            start: lower.to_vec(),
+            end: Some(upper.max(lower).to_vec()),
+        }
     }
 
     /// The one key whose columns are identical to these.
@@ -47,7 +82,11 @@ impl Span {
         let lower_bytes = KeyRef::encode(columns, &mut bytes).as_bytes().len();
         bytes.extend_from_within(..);
         bytes.push(0);
-        Span { bytes, lower_bytes }
+        Span {
+            bytes,
+            lower_bytes,
+            is_one_key: true,
+        }
     }
 
     /// `None` if the batch has no key in the span.

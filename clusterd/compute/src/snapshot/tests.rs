@@ -6,6 +6,7 @@ use crate::mailbox::Mailbox;
 use crate::operator::arrange::Splitter;
 use crate::random::Random;
 use crate::trace::batch::batch_of;
+use crate::trace::stored;
 use plan::lir::KeyValPermutation;
 use repr::{Numeric, SqlState};
 use std::collections::BTreeMap;
@@ -26,8 +27,19 @@ fn random_datum(column: usize, random: &mut Random) -> Datum<'static> {
     }
 }
 
-/// `updates` has those of each time.
 fn snapshot_of(key: &[usize], workers: usize, updates: &[Rows], ts: T) -> Snapshot {
+    partly_on_disk(key, workers, updates, ts, 0)
+}
+
+/// `updates` has those of each time. The batches before `memory_from` are on disk.
+fn partly_on_disk(
+    key: &[usize],
+    workers: usize,
+    updates: &[Rows],
+    ts: T,
+    memory_from: T,
+) -> Snapshot {
+    let store: Arc<dyn parts::Store> = Arc::new(parts::MemoryStore::default());
     let key: Vec<_> = key.iter().copied().map(ScalarExpr::Column).collect();
     let split = KeyValPermutation::new(&key, ARITY);
     let shape = Shape {
@@ -42,7 +54,11 @@ fn snapshot_of(key: &[usize], workers: usize, updates: &[Rows], ts: T) -> Snapsh
                 (pair, time, (*diff).into())
             });
             let own = keyed.filter(|((key, _), ..)| shape.local_worker_of(key.as_ref()) == worker);
-            batch_of(&own.collect::<Vec<_>>(), time, time + 1)
+            let batch = TraceBatch::Memory(batch_of(&own.collect::<Vec<_>>(), time, time + 1));
+            if time >= memory_from {
+                return batch;
+            }
+            stored::write(&store, vec![batch.clone()], batch.description().clone()).unwrap()
         };
         let batches = updates.iter().zip(0..).map(batch).collect();
         let layout = Arc::new(RowLayout::new(&split));
@@ -93,8 +109,10 @@ fn for_random_snapshots(check: impl Fn(&Snapshot, &[usize], &Rows, &mut Random))
             let (a, b) = (key_of(a, key), key_of(b, key));
             a.cmp(&b).then_with(|| Row::pack(a).cmp(&Row::pack(b)))
         });
-        let snapshot = snapshot_of(key, 1 + random.below(3), &updates, ts as T);
-        check(&snapshot, key, &rows, random);
+        for memory_from in [0, 1 + random.below(times) as T] {
+            let snapshot = partly_on_disk(key, 1 + random.below(3), &updates, ts as T, memory_from);
+            check(&snapshot, key, &rows, random);
+        }
     }
 }
 
@@ -128,7 +146,7 @@ fn scans_show_their_range_in_both_directions() {
                     && (Bound::Unbounded, upper).contains(&&key[..values[1].len()])
             };
             let mut expected: Rows = rows.iter().filter(is_within).cloned().collect();
-            assert!(expected.is_empty() || snapshot.estimate(&(lower, upper)) > 0);
+            assert!(expected.is_empty() || snapshot.estimate(&(lower, upper)).unwrap() > 0);
             for backwards in [false, true] {
                 let mut found = vec![];
                 (snapshot.scan(&(lower, upper), backwards, &|| true, collect(&mut found))).unwrap();
@@ -156,6 +174,9 @@ fn equal_values_are_found_on_all_workers() {
 #[test]
 fn pieces_show_every_row_once_and_none_has_more_than_its_share() {
     for_random_snapshots(|snapshot, _, rows, random| {
+        if snapshot.is_on_disk() {
+            return;
+        }
         let (mut found, mut start) = (vec![], 0);
         while start < snapshot.piece_count() {
             let (before, len) = (found.len(), random.pick(&[1, 7, 200]));
@@ -196,9 +217,12 @@ const ALL: Range<'static> = (Bound::Unbounded, Bound::Unbounded);
 #[test]
 fn estimates_subtract_deleted_rows() {
     let snapshot = snapshot_of(&[0], 2, &[numbered(0..1000, 1), numbered(0..200, -1)], 1);
-    assert_eq!((snapshot.rows(), snapshot.estimate(&ALL)), (800, 800));
+    assert_eq!(
+        (snapshot.rows(), snapshot.estimate(&ALL).unwrap()),
+        (800, 800)
+    );
     let beyond = (Bound::Included(&[Datum::Int64(1000)][..]), Bound::Unbounded);
-    assert_eq!(snapshot.estimate(&beyond), 0);
+    assert_eq!(snapshot.estimate(&beyond).unwrap(), 0);
 }
 
 #[test]
@@ -229,7 +253,7 @@ fn the_last_reader_returns_large_batches_to_the_worker() {
         WorkerBatches::new(
             0,
             Arc::clone(&layout),
-            vec![batch],
+            vec![TraceBatch::Memory(batch)],
             Arc::<Mailbox>::downgrade(&mailbox),
         )
     };

@@ -5,6 +5,7 @@
 //! bytes are copied at once, and only times and differences are processed one by one.
 
 mod buffer;
+mod builder;
 mod positions;
 mod runs;
 mod shared;
@@ -15,9 +16,10 @@ use crate::data::types::{T, WideDiff};
 pub use buffer::UpdateBuffer;
 #[cfg(test)]
 pub use buffer::batch_of;
+pub use builder::{BatchBuilder, span};
 use differential_dataflow::consolidation::consolidate;
 use differential_dataflow::trace::implementations::BatchContainer;
-use differential_dataflow::trace::{BatchReader, Cursor, Description, Merger};
+use differential_dataflow::trace::{BatchReader, Cursor, Description};
 use repr::{Row, RowRef};
 pub use runs::{RunMerger, at_once};
 pub use shared::RowBatch;
@@ -236,11 +238,6 @@ impl SortedBatch {
         rows + self.val_ends.heap_bytes() + self.updates.heap_bytes()
     }
 
-    /// Whether it may cancel updates of other batches.
-    pub fn retracts(&self) -> bool {
-        self.updates.retractions > 0
-    }
-
     /// Whether the key has too many values to copy in one piece.
     fn has_large_key(&self, key: usize) -> bool {
         let (start, end) = self.val_ends.bounds(key);
@@ -412,12 +409,9 @@ struct Within {
 /// A key with more values than this is copied in several pieces.
 const VALUES_AT_ONCE: usize = 1 << 10;
 
-impl Merger<RowBatch> for SortedMerger {
-    fn new(first: &RowBatch, second: &RowBatch, compaction_frontier: AntichainRef<'_, T>) -> Self {
-        SortedMerger::across(first, second, compaction_frontier)
-    }
-
-    fn work(&mut self, first: &RowBatch, second: &RowBatch, fuel: &mut isize) {
+impl SortedMerger {
+    /// Merges about `fuel` updates, and takes them off it. If any fuel is left, the merge is complete.
+    pub fn work(&mut self, first: &RowBatch, second: &RowBatch, fuel: &mut isize) {
         if self.wanted.get(&mut self.parts) {
             // An allocation is enough work for this call.
             *fuel = 0;
@@ -431,12 +425,10 @@ impl Merger<RowBatch> for SortedMerger {
         *fuel = left;
     }
 
-    fn done(self) -> RowBatch {
+    pub fn done(self) -> RowBatch {
         RowBatch::new(SortedBatch::new(self.parts, self.description))
     }
-}
 
-impl SortedMerger {
     /// Merges two adjacent batches.
     pub fn across(
         first: &SortedBatch,
@@ -808,7 +800,7 @@ mod tests {
             let since = 3 * (round % 3);
             let (a, b) = (batch_of(&first, 0, 4), batch_of(&second, 4, 8));
             let frontier = Antichain::from_elem(since);
-            let mut merger = SortedMerger::new(&a, &b, frontier.borrow());
+            let mut merger = SortedMerger::across(&a, &b, frontier.borrow());
             let mut fuel = 0;
             while fuel <= 0 {
                 fuel = 7;

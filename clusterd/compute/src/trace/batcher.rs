@@ -3,21 +3,26 @@
 //! Updates are sorted and packed as they arrive, in *runs*. When the frontier has passed
 //! them, the runs are merged in one pass. So no single step is long, and waiting updates take
 //! little more memory than the batch that they become.
+//!
+//! When memory is short, runs move to disk, and so does their batch. If updates arrive faster than they
+//! are written, the dataflow is paused.
 
+mod runs;
+
+use super::TraceBatch;
+use super::batch::span;
+use super::budget::{Account, PauseGuard, Usage};
+use super::resources::Resources;
 use crate::data::chunked_vec::ChunkedVec;
 use crate::data::types::{KeyedUpdate, T};
-use crate::pace::{self, Slice};
-use crate::trace::RowBatch;
-use crate::trace::batch::{RunMerger, SortedBatch, UpdateBuffer};
-use crate::trace::footprint::Footprint;
-use differential_dataflow::trace::{BatchReader, Description};
-use std::cell::Cell;
+use crate::pace::{self, Slice, Stall};
+use runs::Runs;
+use std::collections::BTreeMap;
+use std::mem::take;
 use std::rc::Rc;
-use timely::progress::Timestamp;
-use timely::progress::frontier::Antichain;
 
-/// With fewer waiting updates than this, consolidation is not worth the effort.
-const CONSOLIDATE_MIN: usize = 1 << 16;
+/// A time with this many updates gets runs of its own.
+const SORTED_TIME_UPDATES: usize = 1 << 10;
 
 /// Collects updates until the frontier has passed them.
 pub struct Batcher {
@@ -25,30 +30,31 @@ pub struct Batcher {
     lower: T,
     waiting: Waiting,
     sealing: Option<Sealing>,
-    /// Reports the memory of the waiting updates.
-    gauge: Rc<Cell<usize>>,
-    /// Set when the arrangement is no longer needed: further updates are discarded.
-    dropped: Rc<Cell<bool>>,
+    account: Rc<Account>,
+    pause: Option<PauseGuard>,
+    resources: Resources,
 }
 
-/// Waiting updates. Most have the same time, so those are sorted on arrival.
+/// Waiting updates. Most have one of a few times, so those are sorted on arrival.
 #[derive(Default)]
 struct Waiting {
-    /// The time of the updates in `runs`, if there are any.
-    time: Option<T>,
-    runs: Runs,
-    /// Updates of other times.
+    /// Ordered by time.
+    sorted: Vec<(T, Runs)>,
+    /// Updates of other times, and their number at each.
     others: Unsorted,
+    counts: BTreeMap<T, usize>,
 }
 
 /// A batch under construction.
+#[derive(Default)]
 struct Sealing {
     /// None: the batch is the last one.
     upper: Option<T>,
     /// Updates whose times still have to be compared with `upper`.
     sifted: Unsorted,
+    /// Runs that are still to be appended to `runs`.
+    further: Vec<Runs>,
     runs: Runs,
-    merger: Option<RunMerger>,
 }
 
 #[derive(Default)]
@@ -56,19 +62,6 @@ struct Unsorted {
     updates: ChunkedVec<KeyedUpdate>,
     /// Heap bytes of the rows, without the updates themselves.
     bytes: usize,
-}
-
-/// Updates in sorted runs.
-#[derive(Default)]
-struct Runs {
-    /// Updates that are not sorted yet.
-    recent: UpdateBuffer,
-    runs: Vec<SortedBatch>,
-    /// Updates in `runs`.
-    len: usize,
-    /// The runs are merged when they hold this many updates, because some may cancel out.
-    merge_at: usize,
-    merger: Option<RunMerger>,
 }
 
 /// Heap bytes of the update's rows.
@@ -94,111 +87,75 @@ impl Unsorted {
 }
 
 impl Waiting {
-    fn push(&mut self, update: KeyedUpdate) {
-        if *self.time.get_or_insert(update.1) == update.1 {
-            self.runs.push(&update);
-        } else {
-            self.others.push(update);
-        }
-    }
-
-    fn earliest(&self) -> Option<T> {
-        let others = self.others.updates.iter().map(|(_, time, _)| *time);
-        others.chain(self.time).min()
-    }
-}
-
-impl Runs {
     #[inline]
-    fn push(&mut self, ((key, value), time, diff): &KeyedUpdate) {
-        self.recent.push(key.as_ref(), value.as_ref(), *time, *diff);
-        if self.recent.is_full() {
-            self.end_run();
-        }
-    }
-
-    fn end_run(&mut self) {
-        if !self.recent.is_empty() {
-            let run = std::mem::take(&mut self.recent).into_batch(span(0, None));
-            // Empty runs would pile up: they bring no merge nearer.
-            if !run.is_empty() {
-                self.len += run.len();
-                self.runs.push(run);
+    fn push(&mut self, update: KeyedUpdate) {
+        let at = match self
+            .sorted
+            .binary_search_by_key(&update.1, |(time, _)| *time)
+        {
+            Ok(at) => at,
+            Err(_) if !self.sorted.is_empty() && self.count(update.1) < SORTED_TIME_UPDATES => {
+                return self.others.push(update);
             }
-        }
-    }
-
-    /// Consolidates if there are many updates; returns whether there is more to do.
-    fn consolidate(&mut self, slice: &mut Slice<'_>) -> bool {
-        if self.merger.is_none() && self.len > self.merge_at.max(CONSOLIDATE_MIN) {
-            self.merger = Some(RunMerger::new(std::mem::take(&mut self.runs)));
-        }
-        while self.merger.is_some() {
-            if !slice.may_continue() {
-                return true;
+            Err(at) => {
+                self.sorted.insert(at, (update.1, Runs::default()));
+                at
             }
-            self.merge();
-        }
-        false
-    }
-
-    /// Continues the merge in progress.
-    fn merge(&mut self) {
-        let is_done = self.merger.as_mut().is_some_and(RunMerger::work);
-        let Some(merger) = self.merger.take_if(|_| is_done) else {
-            return;
         };
-        let before = self.len;
-        let merged = merger.done(span(0, None));
-        let since: usize = self.runs.iter().map(SortedBatch::len).sum();
-        self.len = merged.len() + since;
-        // If few updates cancelled out, wait longer before the next attempt.
-        let factor = if merged.len() < before / 4 * 3 { 2 } else { 16 };
-        self.merge_at = factor * merged.len();
-        self.runs.push(merged);
+        self.sorted[at].1.push(&update);
     }
 
-    fn heap_bytes(&self) -> usize {
-        let runs: usize = self.runs.iter().map(SortedBatch::heap_bytes).sum();
-        let merging = self.merger.as_ref().map_or(0, RunMerger::heap_bytes);
-        runs + merging + self.recent.heap_bytes()
+    /// Counts one more unsorted update at this time, and returns their number.
+    fn count(&mut self, time: T) -> usize {
+        let count = self.counts.entry(time).or_default();
+        *count += 1;
+        *count
     }
-}
 
-/// The description of a batch from a time to a frontier.
-fn span(lower: T, upper: Option<T>) -> Description<T> {
-    let upper = upper.into_iter().collect();
-    let since = Antichain::from_elem(T::minimum());
-    Description::new(Antichain::from_elem(lower), upper, since)
+    fn runs(&mut self) -> impl Iterator<Item = &mut Runs> {
+        self.sorted.iter_mut().map(|(_, runs)| runs)
+    }
 }
 
 impl Batcher {
-    pub fn new(footprint: &Footprint) -> Batcher {
+    pub fn new(resources: &Resources) -> Batcher {
         Batcher {
-            lower: T::minimum(),
+            lower: 0,
             waiting: Waiting::default(),
             sealing: None,
-            gauge: footprint.new_gauge(),
-            dropped: footprint.dropped(),
+            account: resources.new_account(),
+            pause: None,
+            resources: resources.clone(),
         }
     }
 
-    pub fn push(&mut self, updates: Vec<KeyedUpdate>) {
-        if !self.dropped.get() {
+    /// The updates of a dropped dataflow are discarded.
+    pub fn push(&mut self, updates: impl IntoIterator<Item = KeyedUpdate>) {
+        if !self.resources.is_dropped() {
             updates
                 .into_iter()
                 .for_each(|update| self.waiting.push(update));
         }
     }
 
-    /// Consolidates if many updates wait; returns whether there is more to do.
-    pub fn tidy(&mut self, slice: &mut Slice<'_>) -> bool {
-        if self.dropped.get() {
-            // A large merge would hold up the end of the dataflow, and need more memory.
-            pace::discard([std::mem::take(&mut self.waiting)]);
-            return false;
+    /// Consolidates if many updates wait.
+    pub fn tidy(&mut self, slice: &mut Slice<'_>) -> Result<(), Stall> {
+        self.discard_if_dropped();
+        self.waiting
+            .runs()
+            .try_for_each(|runs| runs.consolidate(slice))
+    }
+
+    /// A large merge would hold up the end of the dataflow, and need more memory.
+    fn discard_if_dropped(&mut self) {
+        if self.resources.is_dropped() {
+            let upper = self.sealing.as_ref().map(|sealing| sealing.upper);
+            pace::discard([(take(&mut self.waiting), self.sealing.take())]);
+            self.sealing = upper.map(|upper| Sealing {
+                upper,
+                ..Sealing::default()
+            });
         }
-        self.waiting.runs.consolidate(slice)
     }
 
     pub fn is_sealing(&self) -> bool {
@@ -208,16 +165,19 @@ impl Batcher {
     /// Starts the batch of all updates before `upper`.
     pub fn seal(&mut self, upper: Option<T>) {
         assert!(self.sealing.is_none(), "one batch at a time");
-        let is_early = |time: &mut T| upper.is_none_or(|upper| *time < upper);
-        let runs = match self.waiting.time.take_if(is_early) {
-            Some(_) => std::mem::take(&mut self.waiting.runs),
-            None => Runs::default(),
-        };
+        let Waiting {
+            sorted,
+            others,
+            counts,
+        } = &mut self.waiting;
+        let early = sorted.partition_point(|(time, _)| upper.is_none_or(|upper| *time < upper));
+        let mut early = sorted.drain(..early).map(|(_, runs)| runs);
+        counts.clear();
         self.sealing = Some(Sealing {
             upper,
-            sifted: std::mem::take(&mut self.waiting.others),
-            runs,
-            merger: None,
+            sifted: take(others),
+            runs: early.next().unwrap_or_default(),
+            further: early.collect(),
         });
     }
 
@@ -226,88 +186,117 @@ impl Batcher {
         self.lower = upper.unwrap_or(T::MAX);
     }
 
-    /// Continues the batch under construction; returns it when complete.
-    pub fn resume_work(&mut self, slice: &mut Slice<'_>) -> Option<RowBatch> {
-        let sealing = self.sealing.as_mut()?;
-        if self.dropped.get() {
-            pace::discard([std::mem::take(&mut self.waiting)]);
-            let rest = Sealing {
-                upper: sealing.upper,
-                sifted: Unsorted::default(),
-                runs: Runs::default(),
-                merger: None,
-            };
-            pace::discard([std::mem::replace(sealing, rest)]);
-        }
-        let batch = loop {
-            if !slice.may_continue() {
-                return None;
-            }
-            if let Some(batch) = sealing.step(self.lower, &mut self.waiting) {
-                break RowBatch::new(batch);
-            }
-        };
-        self.lower = sealing.upper.unwrap_or(T::MAX);
-        self.sealing = None;
-        Some(batch)
-    }
-
-    /// The earliest time of the updates that are not in the batch under construction.
-    pub fn earliest(&self) -> Option<T> {
-        self.waiting.earliest()
-    }
-
-    /// Reports the memory in use, including `coming` updates that are still in the operator's
-    /// inbox.
-    pub fn report_memory(&self, coming: usize) {
-        let waiting = self.waiting.runs.heap_bytes() + self.waiting.others.heap_bytes();
-        let sealing = self.sealing.as_ref().map_or(0, |sealing| {
-            let merging = sealing.merger.as_ref().map_or(0, RunMerger::heap_bytes);
-            sealing.sifted.heap_bytes() + merging + sealing.runs.heap_bytes()
-        });
-        self.gauge
-            .set(waiting + sealing + coming * size_of::<KeyedUpdate>());
-    }
-}
-
-impl Sealing {
-    /// Does one piece of work; returns the batch if that completed it.
-    fn step(&mut self, lower: T, waiting: &mut Waiting) -> Option<SortedBatch> {
-        if let Some(chunk) = self.sifted.take_chunk() {
-            for update in chunk {
-                if self.upper.is_none_or(|upper| update.1 < upper) {
-                    self.runs.push(&update);
+    /// Continues the batch under construction until it is complete.
+    pub fn resume_work(&mut self, slice: &mut Slice<'_>) -> Result<TraceBatch, Stall> {
+        self.discard_if_dropped();
+        let sealing = self.sealing.as_mut().expect("a batch has been started");
+        while sealing.sifted.updates.len() > 0 {
+            slice.next_piece()?;
+            for update in sealing.sifted.take_chunk().into_iter().flatten() {
+                if sealing.upper.is_none_or(|upper| update.1 < upper) {
+                    sealing.runs.push(&update);
                 } else {
-                    waiting.push(update);
+                    self.waiting.push(update);
                 }
             }
-            return None;
         }
-        if self.runs.merger.is_some() {
-            self.runs.merge();
-            return None;
+        while let Some(further) = sealing.further.last_mut() {
+            sealing.runs.append(further, slice)?;
+            sealing.further.pop();
         }
-        let Some(merger) = &mut self.merger else {
-            if self.runs.runs.is_empty() {
-                let recent = std::mem::take(&mut self.runs.recent);
-                return Some(recent.into_batch(span(lower, self.upper)));
-            }
-            self.runs.end_run();
-            let runs = std::mem::take(&mut self.runs.runs);
-            self.merger = Some(RunMerger::new(runs));
-            return None;
+        let description = span(self.lower, sealing.upper);
+        let batch = sealing.runs.finish(description, &self.resources, slice)?;
+        self.lower = sealing.upper.unwrap_or(T::MAX);
+        self.sealing = None;
+        Ok(batch)
+    }
+
+    /// The earliest time of the waiting updates. It is known only while no batch is under construction.
+    pub fn earliest(&self) -> Option<T> {
+        let sorted = self.waiting.sorted.first().map(|(time, _)| time);
+        sorted
+            .into_iter()
+            .chain(self.waiting.counts.keys().next())
+            .min()
+            .copied()
+    }
+
+    /// Moves runs to disk if memory is short, and reports the memory in use, including `coming` updates
+    /// that are still in the operator's inbox. It must end every activation of the operator.
+    pub fn account_memory(&mut self, coming: usize) {
+        self.discard_if_dropped();
+        self.waiting.runs().for_each(Runs::collect_writes);
+        self.account.set(self.usage(coming));
+        let is_due = self.account.take_eviction()
+            || self.account.usage().evictable_bytes > self.account.run_bytes()
+                && (self.account.is_short() || self.waiting.runs().any(|runs| runs.has_spilled()));
+        let is_congested = is_due
+            && self
+                .waiting
+                .runs()
+                .any(|runs| runs.usage().writing_bytes > 0);
+        if is_congested {
+            self.pause = self.pause.take().or_else(|| self.resources.pause());
+            // Another request would only activate the operator in vain.
+            self.account.set(Usage {
+                evictable_bytes: 0,
+                ..self.account.usage()
+            });
+            return;
+        }
+        self.pause = None;
+        if is_due {
+            let in_memory = self
+                .waiting
+                .runs()
+                .filter(|runs| runs.usage().evictable_bytes > 0);
+            in_memory.for_each(|runs| runs.spill(&self.resources));
+            self.account.set(self.usage(coming));
+        }
+    }
+
+    fn usage(&self, coming: usize) -> Usage {
+        let mut total = Usage {
+            memory_bytes: coming * size_of::<KeyedUpdate>(),
+            ..Usage::default()
         };
-        let is_done = merger.work();
-        let merged = self.merger.take_if(|_| is_done)?;
-        Some(merged.done(span(lower, self.upper)))
+        let mut add = |unsorted: &Unsorted, runs: &mut dyn Iterator<Item = &Runs>, is_evictable| {
+            total.memory_bytes += unsorted.heap_bytes();
+            for usage in runs.map(Runs::usage) {
+                total.memory_bytes += usage.memory_bytes;
+                total.evictable_bytes += if is_evictable {
+                    usage.evictable_bytes
+                } else {
+                    0
+                };
+                total.writing_bytes += usage.writing_bytes;
+                total.disk_bytes += usage.disk_bytes;
+            }
+        };
+        add(
+            &self.waiting.others,
+            &mut self.waiting.sorted.iter().map(|(_, runs)| runs),
+            true,
+        );
+        if let Some(sealing) = &self.sealing {
+            add(
+                &sealing.sifted,
+                &mut sealing.further.iter().chain([&sealing.runs]),
+                false,
+            );
+        }
+        total
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::runs::CONSOLIDATE_MIN;
     use super::*;
     use crate::data::types::WideDiff;
     use crate::random::Random;
+    use crate::trace::footprint::Footprint;
+    use differential_dataflow::trace::BatchReader;
     use differential_dataflow::trace::{Cursor, Navigable};
     use repr::{Datum, Row};
 
@@ -315,30 +304,26 @@ mod tests {
     const CHUNK: usize = 1 << 11;
 
     #[test]
-    fn updates_that_cancel_leave_no_run() {
-        let mut runs = Runs::default();
-        for diff in [WideDiff::ONE, -WideDiff::ONE] {
-            runs.push(&((Row::empty(), Row::empty()), 0, diff));
-        }
-        runs.end_run();
-        assert!(runs.runs.is_empty());
-    }
-
-    #[test]
     fn nothing_is_merged_for_a_dropped_dataflow() {
         let footprint = Footprint::default();
-        let mut batcher = Batcher::new(&footprint);
+        let mut batcher = Batcher::new(&Resources::in_memory(&footprint));
         let update = |n: usize| {
             let key = Row::pack_slice(&[Datum::Int64(n as i64)]);
             ((key, Row::empty()), 0, WideDiff::ONE)
         };
         for first in (0..2 * CONSOLIDATE_MIN).step_by(CHUNK) {
-            batcher.push((first..first + CHUNK).map(update).collect());
+            batcher.push((first..first + CHUNK).map(update));
         }
-        assert!(batcher.tidy(&mut Slice::of_pieces(3)), "a merge has begun");
+        assert!(
+            batcher.tidy(&mut Slice::of_pieces(3)).is_err(),
+            "a merge has begun"
+        );
         footprint.dropped().set(true);
-        assert!(!batcher.tidy(&mut Slice::of_pieces(3)), "it is given up");
-        batcher.report_memory(0);
+        assert!(
+            batcher.tidy(&mut Slice::of_pieces(3)).is_ok(),
+            "it is given up"
+        );
+        batcher.account_memory(0);
         assert_eq!(footprint.bytes(), 0);
     }
 
@@ -350,7 +335,7 @@ mod tests {
         // Many equal rows, hardly any equal rows, and a key without columns.
         for (keys, vals) in [(7, 9), (1 << 30, 1), (0, 1 << 20)] {
             let key = |n| if keys == 0 { Row::empty() } else { one(n) };
-            let mut batcher = Batcher::new(&Footprint::default());
+            let mut batcher = Batcher::new(&Resources::in_memory(&Footprint::default()));
             let (mut lower, mut all, mut found): (T, Vec<KeyedUpdate>, Vec<KeyedUpdate>) =
                 (0, vec![], vec![]);
             for round in 0..4 {
@@ -368,7 +353,7 @@ mod tests {
                 all.extend(updates.iter().cloned());
                 for chunk in updates.chunks(1000) {
                     batcher.push(chunk.to_vec());
-                    batcher.tidy(&mut Slice::of_pieces(1));
+                    let _ = batcher.tidy(&mut Slice::of_pieces(1));
                 }
                 let upper = (round < 3).then_some(lower + 1 + next(4));
                 batcher.seal(upper);
@@ -379,7 +364,9 @@ mod tests {
                         all.push(update.clone());
                         batcher.push(vec![update]);
                     }
-                    if let Some(batch) = batcher.resume_work(&mut Slice::of_pieces(1 + next(3))) {
+                    if let Ok(TraceBatch::Memory(batch)) =
+                        batcher.resume_work(&mut Slice::of_pieces(1 + next(3)))
+                    {
                         break batch;
                     }
                 };

@@ -2,11 +2,11 @@
 //! waiting to be arranged or for their time, and of group states; and inconsistent input. The
 //! worker tells them in turn when the dataflow is dropped.
 
-use crate::trace::{RowSpine, RowTrace};
-use differential_dataflow::operators::arrange::agent::trace_box::TraceBox;
-use differential_dataflow::trace::{BatchReader, TraceReader};
+use super::budget::{Account, Usage, WorkerBudget};
+use super::files::DataflowFiles;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
 /// Tracks the memory of a dataflow's operators without keeping it alive.
 #[derive(Clone, Default)]
@@ -14,6 +14,8 @@ pub struct Footprint {
     inner: Rc<RefCell<Inner>>,
     dropped: Rc<Cell<bool>>,
     of_query: bool,
+    budget: Option<Rc<WorkerBudget>>,
+    files: Option<Arc<DataflowFiles>>,
 }
 
 thread_local! {
@@ -23,15 +25,15 @@ thread_local! {
 
 #[derive(Default)]
 struct Inner {
-    traces: Vec<Weak<RefCell<TraceBox<RowSpine>>>>,
+    accounts: Vec<Weak<Account>>,
     gauges: Vec<Weak<Cell<usize>>>,
     negative_counter: NegativeCounter,
 }
 
-/// How many traces and gauges a footprint had at some moment.
+/// How many accounts and gauges a footprint had at some moment.
 #[derive(Clone, Copy, Default)]
 pub struct Mark {
-    traces: usize,
+    accounts: usize,
     gauges: usize,
 }
 
@@ -46,23 +48,34 @@ impl NegativeCounter {
 }
 
 impl Footprint {
-    /// `of_query`: the dataflow answers a single query at a single time.
-    pub fn new(of_query: bool) -> Footprint {
+    /// `of_query`: the dataflow answers a single query at a single time. Its own state stays in
+    /// memory, where it is limited.
+    pub fn new(of_query: bool, budget: Option<&Rc<WorkerBudget>>) -> Footprint {
         Footprint {
             of_query,
+            budget: budget.filter(|_| !of_query).cloned(),
+            files: budget.map(|budget| budget.new_files()),
             ..Footprint::default()
         }
+    }
+
+    pub(super) fn budget(&self) -> Option<&Rc<WorkerBudget>> {
+        self.budget.as_ref()
+    }
+
+    pub fn files(&self) -> Option<&Arc<DataflowFiles>> {
+        self.files.as_ref()
     }
 
     pub fn is_of_query(&self) -> bool {
         self.of_query
     }
 
-    pub fn add_trace(&self, trace: &RowTrace) {
+    pub(super) fn add_account(&self, account: &Rc<Account>) {
         self.inner
             .borrow_mut()
-            .traces
-            .push(Rc::downgrade(&trace.trace_box_unstable()));
+            .accounts
+            .push(Rc::downgrade(account));
     }
 
     /// Set when the dataflow is dropped: operators may then discard remaining work and data.
@@ -110,37 +123,33 @@ impl Footprint {
     pub fn mark(&self) -> Mark {
         let inner = self.inner.borrow();
         Mark {
-            traces: inner.traces.len(),
+            accounts: inner.accounts.len(),
             gauges: inner.gauges.len(),
         }
     }
 
     /// The updates in the traces that were added between two marks.
     pub fn arranged_rows_between(&self, from: Mark, to: Mark) -> u64 {
-        let (inner, mut rows) = (self.inner.borrow(), 0);
-        let traces = inner.traces[from.traces..to.traces].iter();
-        for trace in traces.filter_map(Weak::upgrade) {
-            trace
-                .borrow()
-                .trace()
-                .map_batches(|batch| rows += batch.len());
-        }
-        rows as u64
+        self.sum_between(from, to, |usage| usage.updates as u64)
     }
 
-    /// The bytes of the traces and gauges that were added between two marks.
+    fn sum_between(&self, from: Mark, to: Mark, figure: fn(Usage) -> u64) -> u64 {
+        let inner = self.inner.borrow();
+        let accounts = inner.accounts[from.accounts..to.accounts].iter();
+        accounts
+            .filter_map(Weak::upgrade)
+            .map(|account| figure(account.usage()))
+            .sum()
+    }
+
+    /// The bytes of the accounts and gauges that were added between two marks.
     pub fn bytes_between(&self, from: Mark, to: Mark) -> u64 {
         let inner = self.inner.borrow();
-        let traces = inner.traces[from.traces..to.traces].iter();
-        let traces = traces.filter_map(Weak::upgrade);
-        let bytes: usize = traces
-            .map(|trace| trace.borrow().trace().heap_bytes())
-            .sum();
         let states: usize = inner.gauges[from.gauges..to.gauges]
             .iter()
             .filter_map(Weak::upgrade)
             .map(|gauge| gauge.get())
             .sum();
-        (bytes + states) as u64
+        self.sum_between(from, to, |usage| usage.memory_bytes as u64) + states as u64
     }
 }

@@ -8,14 +8,23 @@
 //! [`Exertion`]. Merges of the newest batches come first, because they are small and an old large
 //! merge can wait. Batches that end after the physical compaction frontier are not merged, because
 //! readers may still need to distinguish them.
+//!
+//! When the worker's budget asks for it, all batches that may be merged move to disk: see `disk`.
+
+mod disk;
 
 use crate::data::types::T;
 use crate::pace;
-use crate::trace::RowBatch;
+use crate::trace::TraceBatch;
 use crate::trace::batch::{SortedMerger, at_once};
+use crate::trace::budget::{Account, Usage};
 use crate::trace::exert::{Exertion, Urgency};
+use crate::trace::footprint::Footprint;
+use crate::trace::resources::Resources;
 use differential_dataflow::logging::Logger;
 use differential_dataflow::trace::{Batch, BatchReader, ExertionLogic, Merger, Trace, TraceReader};
+use disk::DiskLayers;
+use std::rc::Rc;
 use timely::PartialOrder;
 use timely::dataflow::operators::generic::OperatorInfo;
 use timely::progress::Timestamp;
@@ -23,7 +32,9 @@ use timely::progress::frontier::{Antichain, AntichainRef};
 use timely::scheduling::Activator;
 
 pub struct RowSpine {
-    /// Ordered from oldest to newest.
+    disk: DiskLayers,
+    account: Rc<Account>,
+    /// The batches after those of `disk`, ordered from oldest to newest.
     layers: Vec<Layer>,
     exertion: Exertion,
     /// The logical compaction frontier: earlier times need not be distinguished.
@@ -36,14 +47,14 @@ pub struct RowSpine {
 }
 
 enum Layer {
-    Whole(RowBatch),
+    Whole(TraceBatch),
     Merging(Box<Merging>),
 }
 
 /// Two neighbouring batches that are being merged.
 struct Merging {
-    older: RowBatch,
-    newer: RowBatch,
+    older: TraceBatch,
+    newer: TraceBatch,
     merger: SortedMerger,
 }
 
@@ -64,10 +75,27 @@ impl Layer {
         }
     }
 
-    fn retracts(&self) -> bool {
+    fn batches(&self) -> impl Iterator<Item = &TraceBatch> {
+        let (first, second) = match self {
+            Layer::Whole(batch) => (batch, None),
+            Layer::Merging(merging) => (&merging.older, Some(&merging.newer)),
+        };
+        std::iter::once(first).chain(second)
+    }
+
+    fn retractions(&self) -> usize {
+        self.batches().map(TraceBatch::retractions).sum()
+    }
+
+    /// Including the batch under construction.
+    fn heap_bytes(&self) -> usize {
         match self {
-            Layer::Whole(batch) => batch.retracts(),
-            Layer::Merging(merging) => merging.older.retracts() || merging.newer.retracts(),
+            Layer::Whole(batch) => batch.heap_bytes(),
+            Layer::Merging(merging) => {
+                merging.older.heap_bytes()
+                    + merging.newer.heap_bytes()
+                    + merging.merger.heap_bytes()
+            }
         }
     }
 
@@ -84,9 +112,15 @@ impl Layer {
 }
 
 impl RowSpine {
-    pub fn with_exertion(exertion: Exertion, activator: Option<Activator>) -> RowSpine {
+    pub fn with_exertion(
+        exertion: Exertion,
+        activator: Option<Activator>,
+        resources: &Resources,
+    ) -> RowSpine {
         let minimum = Antichain::from_elem(T::minimum());
         RowSpine {
+            disk: DiskLayers::new(resources),
+            account: resources.new_account(),
             layers: vec![],
             exertion,
             logical: minimum.clone(),
@@ -96,20 +130,47 @@ impl RowSpine {
         }
     }
 
-    /// Bytes used by all batches, including those under construction.
-    pub fn heap_bytes(&self) -> usize {
-        let of = |layer: &Layer| match layer {
-            Layer::Whole(batch) => batch.heap_bytes(),
-            Layer::Merging(merging) => {
-                let Merging {
-                    older,
-                    newer,
-                    merger,
-                } = &**merging;
-                older.heap_bytes() + newer.heap_bytes() + merger.heap_bytes()
-            }
+    fn report_usage(&self) {
+        let bytes = |layers: &[Layer]| layers.iter().map(Layer::heap_bytes).sum::<usize>();
+        let (settled, unsettled) = self.layers.split_at(self.settled());
+        let (evictable_bytes, writing_bytes) =
+            (bytes(settled), self.disk.sum(TraceBatch::heap_bytes));
+        self.account.set(Usage {
+            memory_bytes: evictable_bytes
+                + bytes(unsettled)
+                + writing_bytes
+                + self.disk.loading_bytes(),
+            evictable_bytes,
+            writing_bytes,
+            disk_bytes: self.disk.disk_bytes(),
+            updates: self.disk.sum(TraceBatch::len)
+                + self.layers.iter().map(Layer::len).sum::<usize>(),
+        });
+    }
+
+    /// The number of layers that have to move to `disk`, if any. A batch that was on disk when it was
+    /// inserted takes the older ones along.
+    fn layers_to_move(&self) -> Option<usize> {
+        let settled = &self.layers[..self.settled()];
+        let frees_disk = || {
+            self.disk
+                .is_mostly_cancelled_by(settled.iter().map(Layer::retractions).sum())
         };
-        self.layers.iter().map(of).sum()
+        if self.account.must_evict() || self.disk.disk_bytes() > 0 && frees_disk() {
+            return Some(settled.len());
+        }
+        let last = settled
+            .iter()
+            .rposition(|layer| matches!(layer, Layer::Whole(TraceBatch::Disk(_))));
+        last.map(|last| last + 1)
+    }
+
+    fn move_to_disk(&mut self, layers: usize) {
+        self.account.take_eviction();
+        let layers: Vec<Layer> = self.layers.drain(..layers).collect();
+        let batches: Vec<_> = layers.iter().flat_map(Layer::batches).cloned().collect();
+        self.disk.extend(&batches, &self.logical);
+        pace::discard(layers);
     }
 
     /// Number of layers that may be merged.
@@ -154,14 +215,19 @@ impl RowSpine {
                 Some(_) | None => {}
             }
             newer_updates += layer.len();
-            newer_retract |= layer.retracts();
+            newer_retract |= layer.retractions() > 0;
             newer = Some((at, is_whole));
         }
         idle
     }
 
-    /// The urgency of the next merge.
+    /// The urgency of the next merge, or of the next step on disk.
     pub fn urgency(&self) -> Urgency {
+        if self.layers_to_move().is_some()
+            || self.disk.next_step(&self.logical, &self.account).is_some()
+        {
+            return Urgency::Now;
+        }
         self.next_job().map_or(Urgency::Never, |job| job.urgency)
     }
 
@@ -184,7 +250,7 @@ impl RowSpine {
         let bytes = older.heap_bytes() + newer.heap_bytes();
         let at_once = 2 * at_once(older.len() + newer.len(), bytes);
         let mut fuel = updates.min(at_once) as isize;
-        merger.work(older, newer, &mut fuel);
+        Merger::work(merger, older, newer, &mut fuel);
         if fuel > 0 {
             self.end_merge(layer);
         }
@@ -199,7 +265,7 @@ impl RowSpine {
         let merging = Merging {
             older: first.clone(),
             newer: second.clone(),
-            merger: SortedMerger::across(first, second, self.logical.borrow()),
+            merger: SortedMerger::new(first, second, self.logical.borrow()),
         };
         // Only empty batches lie between the two.
         let merging = Layer::Merging(Box::new(merging));
@@ -215,7 +281,7 @@ impl RowSpine {
                 merger,
             } = *merging;
             pace::discard([older, newer]);
-            let batch = merger.done();
+            let batch = TraceBatch::Memory(merger.done());
             self.layers.insert(at, Layer::Whole(batch));
         }
         self.join_empty();
@@ -231,7 +297,7 @@ impl RowSpine {
                 && first.is_empty()
                 && second.is_empty()
             {
-                let both = RowBatch::empty(first.lower().clone(), second.upper().clone());
+                let both = TraceBatch::empty(first.lower().clone(), second.upper().clone());
                 self.layers.splice(at - 1..=at, [Layer::Whole(both)]);
                 settled -= 1;
             } else {
@@ -251,9 +317,9 @@ impl RowSpine {
 
 impl TraceReader for RowSpine {
     type Time = T;
-    type Batch = RowBatch;
+    type Batch = TraceBatch;
 
-    fn batches_through(&mut self, upper: AntichainRef<'_, T>) -> Option<Vec<RowBatch>> {
+    fn batches_through(&mut self, upper: AntichainRef<'_, T>) -> Option<Vec<TraceBatch>> {
         if upper.less_equal(&T::minimum()) {
             return Some(vec![]);
         }
@@ -290,6 +356,7 @@ impl TraceReader for RowSpine {
         if self.physical.borrow() != frontier {
             self.physical = frontier.to_owned();
             self.join_empty();
+            self.report_usage();
             self.activate_if_needed();
         }
     }
@@ -298,32 +365,39 @@ impl TraceReader for RowSpine {
         self.physical.borrow()
     }
 
-    fn map_batches<F: FnMut(&RowBatch)>(&self, mut f: F) {
-        for layer in &self.layers {
-            match layer {
-                Layer::Whole(batch) => f(batch),
-                Layer::Merging(merging) => {
-                    f(&merging.older);
-                    f(&merging.newer);
-                }
-            }
-        }
+    fn map_batches<F: FnMut(&TraceBatch)>(&self, f: F) {
+        self.disk
+            .batches()
+            .chain(self.layers.iter().flat_map(Layer::batches))
+            .for_each(f);
     }
 }
 
 impl Trace for RowSpine {
     fn new(_: OperatorInfo, _: Option<Logger>, activator: Option<Activator>) -> Self {
-        RowSpine::with_exertion(Exertion::default(), activator)
+        RowSpine::with_exertion(
+            Exertion::default(),
+            activator,
+            &Resources::in_memory(&Footprint::building()),
+        )
     }
 
-    /// Continues the next merge by one piece.
+    /// Takes the next step on disk, or continues the next merge by one piece.
     fn exert(&mut self) {
-        self.work(self.exertion.effort);
+        if let Some(layers) = self.layers_to_move() {
+            self.move_to_disk(layers);
+        } else if let Some(step) = self.disk.next_step(&self.logical, &self.account) {
+            let loaded = self.disk.take_step(step, &self.logical);
+            self.layers.splice(..0, loaded.map(Layer::Whole));
+        } else {
+            self.work(self.exertion.effort);
+        }
+        self.report_usage();
     }
 
     fn set_exert_logic(&mut self, _: ExertionLogic) {}
 
-    fn insert(&mut self, batch: RowBatch) {
+    fn insert(&mut self, batch: TraceBatch) {
         assert!(batch.lower() != batch.upper(), "a batch covers some time");
         assert_eq!(
             batch.lower(),
@@ -333,12 +407,13 @@ impl Trace for RowSpine {
         self.upper.clone_from(batch.upper());
         self.layers.push(Layer::Whole(batch));
         self.join_empty();
+        self.report_usage();
         self.activate_if_needed();
     }
 
     fn close(&mut self) {
         if !self.upper.borrow().is_empty() {
-            self.insert(RowBatch::empty(self.upper.clone(), Antichain::new()));
+            self.insert(TraceBatch::empty(self.upper.clone(), Antichain::new()));
         }
     }
 }
@@ -350,12 +425,14 @@ mod tests {
     use crate::random::Random;
     use crate::trace::batch::batch_of;
     use differential_dataflow::consolidation::consolidate_updates;
-    use differential_dataflow::trace::Cursor;
+    use differential_dataflow::trace::cursor::{Cursor, cursor_list};
     use repr::{Datum, Row};
 
     /// All updates before `upper`, with times advanced to `since`.
     fn contents(spine: &mut RowSpine, upper: AntichainRef<'_, T>, since: T) -> Vec<KeyedUpdate> {
-        let (mut cursor, storage) = spine.cursor_through(upper).unwrap();
+        let batches = spine.batches_through(upper).unwrap().into_iter();
+        let (mut cursor, storage) =
+            cursor_list(batches.filter_map(TraceBatch::into_memory).collect());
         let mut found = vec![];
         while let Some(key) = cursor.get_key(&storage) {
             while let Some(value) = cursor.get_val(&storage) {
@@ -383,7 +460,11 @@ mod tests {
         };
         const END: T = 200;
         for round in 0..12 {
-            let mut spine = RowSpine::with_exertion(Exertion::default(), None);
+            let mut spine = RowSpine::with_exertion(
+                Exertion::default(),
+                None,
+                &Resources::in_memory(&Footprint::default()),
+            );
             let (mut all, mut since, mut through): (Vec<KeyedUpdate>, _, _) = (vec![], 0, 0);
             for time in 0..END {
                 let count = [0, 0, 1, 3, 100][next(5) as usize];
@@ -394,7 +475,7 @@ mod tests {
                 });
                 let updates: Vec<KeyedUpdate> = updates.collect();
                 all.extend(updates.iter().cloned());
-                spine.insert(batch_of(&updates, time, time + 1));
+                spine.insert(TraceBatch::Memory(batch_of(&updates, time, time + 1)));
                 if next(4) == 0 {
                     since = time.saturating_sub(next(9)).max(since);
                     through = (time + 1 - next(2)).max(through);

@@ -300,6 +300,19 @@ impl ComputeWorker {
         }
     }
 
+    /// Has all workers end a dataflow for an error that only this one knows of.
+    pub(super) fn fail_everywhere(&mut self, id: GlobalId, error: SqlError) {
+        match (self.dataflows.get(&id), &mut self.peers) {
+            (None, _) => {}
+            (Some(running), Some(peers)) => peers.request_failure(running, error),
+            (Some(running), None) => self.shared.order_failure(DataflowFailure {
+                id,
+                dataflow: running.dataflow as u64,
+                error,
+            }),
+        }
+    }
+
     pub(super) fn fail_as_ordered(&mut self, failure: &DataflowFailure) {
         let running = self.dataflows.get(&failure.id);
         if running.is_some_and(|running| running.dataflow as u64 == failure.dataflow) {

@@ -8,6 +8,7 @@ use crate::pace;
 use crate::peek::PeekTask;
 use crate::published::PublishedTrace;
 use crate::snapshot::WorkerBatches;
+use crate::trace::batches_of;
 use protocol::compute::{Epoch, PeekId, Refusal};
 use repr::GlobalId;
 use std::collections::BTreeMap;
@@ -183,7 +184,7 @@ impl ComputeWorker {
         let batches = Arc::new(WorkerBatches::new(
             self.timely.index() % self.shared.mailboxes.len(),
             Arc::clone(&trace.layout),
-            trace.batches(),
+            batches_of(&trace.oks),
             Arc::<Mailbox>::downgrade(&self.mailbox),
         ));
         let may_fail = trace.holds_errors();

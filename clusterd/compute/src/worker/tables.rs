@@ -301,18 +301,7 @@ impl ComputeWorker {
         self.active.for_each(&mut self.dataflows, &mut feed);
         self.retired.iter_mut().for_each(feed);
         for (id, error) in failures {
-            match (self.dataflows.get(&id), &mut self.peers) {
-                (None, _) => {}
-                (Some(running), Some(peers)) => peers.request_failure(running, error),
-                (Some(running), None) => {
-                    self.shared
-                        .order_failure(protocol::instance::DataflowFailure {
-                            id,
-                            dataflow: running.dataflow as u64,
-                            error,
-                        })
-                }
-            }
+            self.fail_everywhere(id, error);
         }
     }
 

@@ -122,6 +122,8 @@ fn too_many_rows_are_an_error_until_they_go() {
         };
         let mut random = Random(name.len() as u64);
         let (mut early, mut late) = (replica(1), replica(2));
+        let mut stored = disk::replica_on(&disk::TestDisk::default().storage(), (1, 1));
+        stored.create(dataflow.clone(), 1);
         early.create(dataflow.clone(), 1);
         let mut counts: Counts = [0; 3];
         for step in 0..40 {
@@ -134,13 +136,17 @@ fn too_many_rows_are_an_error_until_they_go() {
                 }
             }
             let ts = early.commit(writes.clone());
+            assert_eq!(stored.commit(writes.clone()), ts);
             assert_eq!(late.commit(writes), ts);
             if step == 20 {
                 late.create(dataflow.clone(), ts);
             }
             let expected = expected(holds, counts);
             failed += usize::from(expected.is_err());
-            for engine in [&mut early, &mut late].into_iter().take(1 + step / 20) {
+            for engine in [&mut stored, &mut early, &mut late]
+                .into_iter()
+                .take(2 + step / 20)
+            {
                 let found = peeked(engine, types.len(), ts).map_err(|error| error.sqlstate);
                 assert_eq!(found, expected, "{name} over {counts:?} rows, step {step}");
             }

@@ -1,5 +1,5 @@
-//! Shrinks the block cache, gives up dataflows, or refuses new rows, before the kernel kills the
-//! process for lack of memory.
+//! Moves views to disk, shrinks the block cache, gives up dataflows, or refuses new rows, before the
+//! kernel kills the process for lack of memory.
 //!
 //! Each replica keeps its arrangements within the memory limit of its CLUSTER. But only the process
 //! as a whole shows the total use, including tables and data in flight. Other processes may need
@@ -132,6 +132,10 @@ impl MemoryMonitor {
             available,
             left,
         } = self.resize_cache(usage);
+        self.memory.views().set_budget(limit_bytes, left);
+        self.memory
+            .views()
+            .remove_unused(&*self.clusters.shared.host.spawn);
         let own = limit_bytes.saturating_sub(resident);
         let replicas = self.clusters.running_processes();
         let mut running: Vec<Running> = replicas.iter().map(|process| process.running()).collect();

@@ -52,7 +52,7 @@ impl Relations for SnapshotRelation<'_> {
     }
 
     fn parts<'a>(&'a self, _: GlobalId) -> Result<Option<Box<dyn Parts + 'a>>> {
-        Ok(Some(Box::new(*self)))
+        Ok((!self.snapshot.is_on_disk()).then(|| Box::new(*self) as _))
     }
 
     fn sample(&self, _: GlobalId, rows: usize, sink: RowSink<'_>) -> Result<()> {
@@ -90,7 +90,7 @@ impl OpenIndex for SnapshotRelation<'_> {
     }
 
     fn count(&self, span: &Span) -> Result<u64> {
-        Ok(span.with_bounds(|range| self.snapshot.estimate(range)))
+        span.with_bounds(|range| self.snapshot.estimate(range))
     }
 
     fn is_clustered(&self) -> bool {

@@ -1,5 +1,6 @@
 //! The memory limit of this node's replicas, and the record of dataflows that did not fit.
 
+use super::view_space::ViewSpace;
 use compute::{BuildPolicy, DataflowUse, is_temporary};
 use controller::builds::{Build, BuildMemorySizes, BuildOrder, BuildStatus, Builds};
 use host::{Host, Instant, Memory, OpenMode};
@@ -27,6 +28,7 @@ const CLUSTER_QUARTERS: u64 = 3;
 pub struct NodeMemory {
     pub machine: Memory,
     pub limit_bytes: u64,
+    views: ViewSpace,
     host: Host,
     path: PathBuf,
     kept: Mutex<BuildRecords>,
@@ -67,7 +69,12 @@ pub fn release_free_memory() {
 
 impl NodeMemory {
     /// Reads the record that earlier processes left in the data directory.
-    pub fn open(host: &Host, dir: &std::path::Path, limit_bytes: Option<u64>) -> Arc<NodeMemory> {
+    pub fn open(
+        host: &Host,
+        dir: &std::path::Path,
+        limit_bytes: Option<u64>,
+        views: ViewSpace,
+    ) -> Arc<NodeMemory> {
         let machine = Memory::of_this_machine();
         let path = dir.join(FILE);
         let written = read(host, &path).unwrap_or_else(|error| {
@@ -78,7 +85,9 @@ impl NodeMemory {
             .or_else(|| default_limit(&machine))
             .unwrap_or(u64::MAX);
         tracing::info!(limit_mb = limit_bytes >> 20, "memory limit of this process");
+        views.set_budget(limit_bytes, limit_bytes);
         Arc::new(NodeMemory {
+            views,
             machine,
             limit_bytes,
             host: host.clone(),
@@ -94,6 +103,10 @@ impl NodeMemory {
                 settled: BTreeSet::new(),
             }),
         })
+    }
+
+    pub fn views(&self) -> &ViewSpace {
+        &self.views
     }
 
     /// The limit of a CLUSTER without a MEMORY LIMIT.

@@ -53,6 +53,7 @@ impl Process {
             workers: topology.workers as usize,
             memory_bytes_max: standings.limit_bytes(),
             node_memory_bytes: context.node_memory_bytes,
+            storage: context.view_storage.clone(),
             ..ReplicaConfig::default()
         };
         let (state, listener) = storage.listen();

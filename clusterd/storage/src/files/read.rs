@@ -125,7 +125,7 @@ impl PartFiles {
             disk_reads,
             remote_reads,
             ..
-        } = &self.caches;
+        } = &*self.caches;
         CacheStats {
             bytes: blocks.weight(),
             limit_bytes: self.caches.limit_bytes(),
@@ -162,11 +162,12 @@ impl PartFiles {
         Ok(bytes)
     }
 
-    pub(super) fn read_block(
+    pub(super) fn cached_block(
         &self,
         part: &Part,
         extent: Extent,
         caching: Caching,
+        read: impl FnOnce() -> Result<Block>,
     ) -> Result<Arc<Block>> {
         let key = (part.id, extent.offset);
         if let Some(block) = self.caches.blocks.get(&key) {
@@ -174,14 +175,19 @@ impl PartFiles {
             return Ok(block);
         }
         (self.config.interrupt)()?;
-        let block = Arc::new(self.read_any_copy(part, extent, caching)?);
+        let block = Arc::new(read()?);
         if caching == Caching::Keep {
             self.caches.blocks.insert(key, Arc::clone(&block));
         }
         Ok(block)
     }
 
-    fn read_any_copy(&self, part: &Part, extent: Extent, caching: Caching) -> Result<Block> {
+    pub(super) fn read_any_copy(
+        &self,
+        part: &Part,
+        extent: Extent,
+        caching: Caching,
+    ) -> Result<Block> {
         let decode = |bytes: Vec<u8>| Block::decode(part, extent, &bytes);
         let local = self.read(part.id, extent).and_then(decode);
         let Err(mut error) = local else {

@@ -14,21 +14,15 @@ use crate::data::rows::RowContainer;
 use crate::data::types::*;
 use crate::operator::ok_err::Changes;
 use crate::operator::row_mfp::RowMfp;
-use crate::pace::SchedulerHandle;
 use crate::pace::is_piece_spent;
 use crate::trace::RowBatch;
-use differential_dataflow::operators::join::{Fresh, JoinTactic};
 use differential_dataflow::trace::cursor::{CursorList, cursor_list};
 use differential_dataflow::trace::implementations::BatchContainer;
 use differential_dataflow::trace::{Cursor, Navigable};
 use repr::{Row, RowPacker, RowRef};
-use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
-use std::rc::Rc;
 
-/// Differential's join operator ends a turn after an effort of a million per input.
-const EFFORT_PER_TURN: usize = 1_000_001;
-/// Effort counted per match: that allows 60,000 matches in a turn.
+/// Effort counted per match.
 const MATCH_EFFORT: usize = 16;
 /// Effort counted per key visited.
 const KEY_EFFORT: usize = 4;
@@ -70,99 +64,6 @@ impl Matching {
 
 fn piece_is_done(out: &Changes) -> bool {
     out.ends_piece() || out.effort >= PIECE_EFFORT
-}
-
-/// Differential's join tactic that works in pieces.
-pub struct Pieces {
-    matching: Rc<RefCell<Matching>>,
-    dropped: Rc<Cell<bool>>,
-    scheduler: Rc<JoinSchedulerHandle>,
-}
-
-/// The scheduler handle of the join operator, shared by all its walks.
-#[derive(Default)]
-pub struct JoinSchedulerHandle {
-    /// Set when the operator has been built.
-    scheduler: OnceCell<SchedulerHandle>,
-    /// Number of unfinished walks.
-    walks: Cell<usize>,
-}
-
-impl JoinSchedulerHandle {
-    pub fn set(&self, scheduler: SchedulerHandle) {
-        self.scheduler.get_or_init(|| scheduler);
-    }
-
-    /// Whether there is time for another piece.
-    fn may_continue(&self) -> bool {
-        let Some(scheduler) = self.scheduler.get() else {
-            return true;
-        };
-        let has_time = scheduler.begin().may_continue();
-        if !has_time {
-            scheduler.end(true);
-        }
-        has_time
-    }
-
-    fn begin_walk(&self) {
-        self.walks.update(|walks| walks + 1);
-    }
-
-    fn end_walk(&self) {
-        self.walks.update(|walks| walks - 1);
-        if self.walks.get() == 0
-            && let Some(scheduler) = self.scheduler.get()
-        {
-            scheduler.end(false);
-        }
-    }
-}
-
-impl Pieces {
-    /// When `dropped` is set, the remaining matches are not produced.
-    pub fn new(
-        matching: Matching,
-        dropped: Rc<Cell<bool>>,
-        scheduler: Rc<JoinSchedulerHandle>,
-    ) -> Self {
-        Pieces {
-            matching: Rc::new(RefCell::new(matching)),
-            dropped,
-            scheduler,
-        }
-    }
-}
-
-impl JoinTactic<RowBatch, RowBatch, Changes> for Pieces {
-    fn prep(
-        &mut self,
-        left: Vec<RowBatch>,
-        right: Vec<RowBatch>,
-        fresh: Fresh,
-        meet: T,
-    ) -> Box<dyn Iterator<Item = Changes>> {
-        self.scheduler.begin_walk();
-        let advance = self.matching.borrow().advance;
-        // The old side may be advanced to `meet`, because all updates of the fresh side are at that
-        // time or later.
-        let (meet_left, meet_right) = match fresh {
-            Fresh::Input0 => (advance, advance.max(meet)),
-            Fresh::Input1 => (advance.max(meet), advance),
-        };
-        Box::new(Walk {
-            left: Side::new(left, meet_left),
-            right: Side::new(right, meet_right),
-            is_left_fresh: matches!(fresh, Fresh::Input0),
-            matching: Rc::clone(&self.matching),
-            dropped: Rc::clone(&self.dropped),
-            scheduler: Rc::clone(&self.scheduler),
-            ready: VecDeque::new(),
-            crossing: None,
-            matched: 0,
-            key: RowPacker::new(),
-        })
-    }
 }
 
 /// One side of the join: batches, and where in them the walk is.
@@ -262,14 +163,11 @@ fn consolidate_from(edits: &mut Vec<Edit<'_>>, start: usize) {
 }
 
 /// The rest of a join of two lists of batches.
-struct Walk {
+pub struct Walk {
     left: Side,
     right: Side,
     /// Which side has the new changes; the other one has the contents that they are joined with.
     is_left_fresh: bool,
-    matching: Rc<RefCell<Matching>>,
-    dropped: Rc<Cell<bool>>,
-    scheduler: Rc<JoinSchedulerHandle>,
     /// Finished pieces.
     ready: VecDeque<Changes>,
     /// The current key, if it has many matches.
@@ -281,37 +179,31 @@ struct Walk {
     key: RowPacker,
 }
 
-impl Iterator for Walk {
-    type Item = Changes;
-
-    fn next(&mut self) -> Option<Changes> {
-        if self.dropped.get() {
-            return None;
-        }
-        if !self.scheduler.may_continue() {
-            // An empty result with enough effort to end this turn.
-            return Some(Changes {
-                effort: EFFORT_PER_TURN,
-                ..Changes::default()
-            });
-        }
-        self.next_piece()
-    }
-}
-
-impl Drop for Walk {
-    fn drop(&mut self) {
-        self.scheduler.end_walk();
-    }
-}
-
 impl Walk {
-    fn next_piece(&mut self) -> Option<Changes> {
+    /// No update of the fresh side is before `fresh_from`, so the other may be advanced to that time.
+    pub fn new(
+        [left, right]: [Vec<RowBatch>; 2],
+        is_left_fresh: bool,
+        fresh_from: T,
+        matching: &Matching,
+    ) -> Walk {
+        let meet = |is_fresh| matching.advance.max(if is_fresh { 0 } else { fresh_from });
+        Walk {
+            left: Side::new(left, meet(is_left_fresh)),
+            right: Side::new(right, meet(!is_left_fresh)),
+            is_left_fresh,
+            ready: VecDeque::new(),
+            crossing: None,
+            matched: 0,
+            key: RowPacker::new(),
+        }
+    }
+
+    pub fn next_piece(&mut self, matching: &mut Matching) -> Option<Changes> {
         if let Some(piece) = self.ready.pop_front() {
             return Some(piece);
         }
         let mut out = Changes::default();
-        let matching = &mut *self.matching.borrow_mut();
         let (left, right) = (&mut self.left, &mut self.right);
         let (mut lefts, mut rights) = (vec![], vec![]);
         loop {

@@ -1,11 +1,10 @@
 //! A batch that traces, operators and readers on other threads share.
 
-use super::{SortedBatch, SortedCursor, SortedMerger};
+use super::{SortedBatch, SortedCursor};
 use crate::data::types::T;
-use differential_dataflow::trace::{Batch, BatchReader, Description, Navigable};
+use differential_dataflow::trace::{BatchReader, Description, Navigable};
 use std::ops::Deref;
 use std::sync::Arc;
-use timely::progress::Antichain;
 
 /// A type of its own, because differential implements its traits for `Rc` but not for `Arc`.
 #[derive(Clone)]
@@ -48,14 +47,5 @@ impl Navigable for RowBatch {
 
     fn cursor(&self) -> SortedCursor {
         SortedCursor { key: 0, val: 0 }
-    }
-}
-
-impl Batch for RowBatch {
-    type Merger = SortedMerger;
-
-    fn empty(lower: Antichain<T>, upper: Antichain<T>) -> Self {
-        let description = Description::new(lower, upper, Antichain::from_elem(0));
-        RowBatch::new(SortedBatch::new(Default::default(), description))
     }
 }

@@ -1,0 +1,200 @@
+//! Gives an operator the rows of some batches without making its worker wait for a disk.
+//!
+//! If all batches are in memory, they are the only *chunk*. Otherwise another thread merges the selected
+//! rows into small batches in memory, one ahead of the operator. These chunks ascend, and each has all
+//! updates of its values. A key may continue in the next chunk, so no key has to fit into memory.
+
+use super::batch::{BatchBuilder, span};
+use super::merged::MergedRows;
+use super::resources::{Job, Resources};
+use super::{RowBatch, TraceBatch};
+use crate::data::key::Key;
+use crate::pace::Stall;
+use differential_dataflow::trace::BatchReader;
+use differential_dataflow::trace::implementations::BatchContainer;
+use parts::{Caching, Scan};
+use std::sync::Arc;
+
+/// Chunks double from one block to this many, because some readers need only the first rows.
+const CHUNK_BLOCKS_MAX: usize = 64;
+
+/// The keys that chunks must have. They may have others, too.
+pub enum Selection {
+    All,
+    /// Ascending, and without duplicates.
+    Keys(Arc<[Key]>),
+    KeysOf(RowBatch),
+}
+
+pub enum Chunks {
+    InMemory(Vec<RowBatch>),
+    /// The job returns its reader unless that was the last chunk.
+    Fetching(Resources, Job<(RowBatch, Option<Box<ChunkReader>>)>),
+    Done,
+}
+
+impl Chunks {
+    /// `selection` is called only if some batch is on disk.
+    pub fn new(
+        batches: Vec<TraceBatch>,
+        selection: impl FnOnce() -> Selection,
+        resources: &Resources,
+    ) -> Chunks {
+        if batches.iter().any(TraceBatch::is_on_disk) {
+            return Chunks::fetch(&batches, selection(), resources);
+        }
+        Chunks::InMemory(
+            batches
+                .into_iter()
+                .filter_map(TraceBatch::into_memory)
+                .collect(),
+        )
+    }
+
+    fn fetch(batches: &[TraceBatch], selection: Selection, resources: &Resources) -> Chunks {
+        let mut scan = Scan::all();
+        match &selection {
+            Selection::All => {}
+            Selection::Keys(keys) if keys.is_empty() => return Chunks::Done,
+            // The scan has no rows until it restarts at the first key.
+            Selection::Keys(_) | Selection::KeysOf(_) => {
+                (scan.range.end, scan.caching) = (Some(vec![]), Caching::Keep)
+            }
+        }
+        let rows = MergedRows::new(batches.iter(), scan);
+        Box::new(ChunkReader {
+            rows,
+            selection,
+            next_key: 0,
+            blocks: 1,
+        })
+        .start(resources)
+    }
+
+    pub fn next_chunk(&mut self) -> Result<Option<Vec<RowBatch>>, Stall> {
+        let (chunk, rest) = match self {
+            Chunks::Done => return Ok(None),
+            Chunks::InMemory(batches) => (std::mem::take(batches), Chunks::Done),
+            Chunks::Fetching(_, job) if fault_injection::is("h101") && !job.is_done() => {
+                return Ok(None);
+            }
+            Chunks::Fetching(resources, job) => {
+                let (chunk, reader) = job.take()?;
+                (
+                    vec![chunk],
+                    reader.map_or(Chunks::Done, |reader| reader.start(resources)),
+                )
+            }
+        };
+        *self = rest;
+        Ok(Some(chunk))
+    }
+}
+
+pub struct ChunkReader {
+    rows: MergedRows,
+    selection: Selection,
+    next_key: usize,
+    /// The size of the next chunk.
+    blocks: usize,
+}
+
+impl ChunkReader {
+    fn start(mut self: Box<Self>, resources: &Resources) -> Chunks {
+        let job = resources.spawn(move |store| {
+            let mut chunk = BatchBuilder::default();
+            let read = self.read(self.blocks * store.sizes().block_bytes, &mut chunk);
+            let has_more = if fault_injection::is("h100") {
+                read == Ok(true)
+            } else {
+                read?
+            };
+            self.blocks = CHUNK_BLOCKS_MAX.min(2 * self.blocks);
+            Ok((chunk.done(span(0, None)), has_more.then_some(self)))
+        });
+        Chunks::Fetching(resources.clone(), job)
+    }
+
+    /// Returns whether there may be more rows.
+    fn read(&mut self, bytes_max: usize, chunk: &mut BatchBuilder) -> parts::Result<bool> {
+        let mut bytes = 0;
+        while bytes < bytes_max {
+            if let Some(row) = self.rows.next_row()? {
+                bytes += row.weight();
+                chunk.push(row.key, row.value, row.updates);
+                continue;
+            }
+            let key = match &self.selection {
+                Selection::All => None,
+                Selection::Keys(keys) => keys.get(self.next_key).map(Key::as_ref),
+                Selection::KeysOf(batch) => batch.keys.get(self.next_key),
+            };
+            let Some(key) = key else {
+                return Ok(false);
+            };
+            self.rows.restart_at(key.as_bytes())?;
+            self.next_key += 1;
+        }
+        Ok(true)
+    }
+}
+
+/// The chunks of two lists of batches, paired so that any two values with the same key meet exactly
+/// once. The smaller list is scanned, and the keys of each of its chunks are looked up in the other.
+pub struct ChunkPairs {
+    outer: Chunks,
+    inner: Vec<TraceBatch>,
+    is_left_outer: bool,
+    /// A chunk of `outer`, and the remaining chunks of `inner` for it.
+    current: Option<(Vec<RowBatch>, Chunks)>,
+    resources: Resources,
+}
+
+impl ChunkPairs {
+    pub fn new([left, right]: [Vec<TraceBatch>; 2], resources: &Resources) -> ChunkPairs {
+        let updates = |batches: &[TraceBatch]| batches.iter().map(TraceBatch::len).sum::<usize>();
+        let is_left_outer = updates(&left) <= updates(&right);
+        let (outer, inner) = if is_left_outer {
+            (left, right)
+        } else {
+            (right, left)
+        };
+        let outer = if updates(&outer) == 0 {
+            Chunks::Done
+        } else if outer.len() > 1 && inner.iter().any(TraceBatch::is_on_disk) {
+            // The keys to look up must be in one batch.
+            Chunks::fetch(&outer, Selection::All, resources)
+        } else {
+            Chunks::new(outer, || Selection::All, resources)
+        };
+        ChunkPairs {
+            outer,
+            inner,
+            is_left_outer,
+            current: None,
+            resources: resources.clone(),
+        }
+    }
+
+    /// A left and a right chunk.
+    pub fn next_pair(&mut self) -> Result<Option<[Vec<RowBatch>; 2]>, Stall> {
+        loop {
+            if let Some((outer, inner)) = &mut self.current
+                && let Some(inner) = inner.next_chunk()?
+            {
+                let outer = outer.clone();
+                return Ok(Some(if self.is_left_outer {
+                    [outer, inner]
+                } else {
+                    [inner, outer]
+                }));
+            }
+            let Some(outer) = self.outer.next_chunk()? else {
+                return Ok(None);
+            };
+            let keys = || Selection::KeysOf(outer[0].clone());
+            let inner = Chunks::new(self.inner.clone(), keys, &self.resources);
+            self.current = Some((outer, inner));
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The files of one dataflow on one worker.
+//!
+//! An error of the disk never becomes a row or an error row. The operator that has met it waits for
+//! ever with its capability, and the worker ends the dataflow together with its importers.
+
+use parts::{Block, Caching, Extent, NewFile, Part, Result, Sizes, Store};
+use repr::{SqlError, SqlState};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+pub struct DataflowFiles {
+    store: Arc<dyn Store>,
+    failure: OnceLock<SqlError>,
+    /// Tells the worker to look for failures.
+    has_news: Arc<AtomicBool>,
+    is_closed: AtomicBool,
+}
+
+impl DataflowFiles {
+    pub(super) fn new(store: Arc<dyn Store>, has_news: Arc<AtomicBool>) -> DataflowFiles {
+        DataflowFiles {
+            store,
+            failure: OnceLock::new(),
+            has_news,
+            is_closed: AtomicBool::new(false),
+        }
+    }
+
+    /// The first error.
+    pub fn failure(&self) -> Option<&SqlError> {
+        self.failure.get()
+    }
+
+    pub(super) fn fail(&self, error: SqlError) {
+        self.failure.get_or_init(|| error);
+        self.has_news.store(true, Ordering::Release);
+    }
+
+    /// Ends all writers at their next file. Snapshots can still be read.
+    pub fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Store for DataflowFiles {
+    /// Damage ends the dataflow that owns the block, whoever has read it.
+    fn block(&self, part: &Part, extent: Extent, caching: Caching) -> Result<Arc<Block>> {
+        self.store
+            .block(part, extent, caching)
+            .inspect_err(|error| {
+                if error.sqlstate == SqlState::DATA_CORRUPTED && !fault_injection::is("h100") {
+                    self.fail(error.clone());
+                }
+            })
+    }
+
+    fn create(&self) -> Result<Box<dyn NewFile>> {
+        if self.is_closed.load(Ordering::Relaxed) {
+            return Err(SqlError::new(
+                SqlState::QUERY_CANCELED,
+                "the dataflow has been dropped",
+            ));
+        }
+        self.store.create()
+    }
+
+    fn sizes(&self) -> Sizes {
+        self.store.sizes()
+    }
+
+    fn spawn(&self, work: Box<dyn FnOnce() + Send>) {
+        self.store.spawn(work);
+    }
+}

@@ -1,0 +1,103 @@
+//! An operator's access to the budget of its worker, and to threads that read and write files for it.
+
+use super::budget::{Account, PauseGuard};
+use super::footprint::Footprint;
+use crate::data::types::ScopeT;
+use crate::pace::Stall;
+use crate::sync::lock;
+use parts::Store;
+use repr::SqlError;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use timely::scheduling::{Activator, SyncActivator};
+
+#[derive(Clone)]
+pub struct Resources {
+    footprint: Footprint,
+    /// `None`: the state stays in memory, and none on disk is read.
+    operator: Option<Rc<OperatorHandle>>,
+}
+
+struct OperatorHandle {
+    dataflow: usize,
+    activator: Activator,
+    waker: Arc<SyncActivator>,
+}
+
+/// The result of work on another thread. If the work fails, there is none, and the dataflow is ended.
+pub struct Job<R>(Arc<Mutex<Option<R>>>);
+
+impl Resources {
+    /// For the operator at this address.
+    pub fn new(footprint: &Footprint, scope: ScopeT<'_>, address: &Rc<[usize]>) -> Resources {
+        let operator = OperatorHandle {
+            dataflow: address[0],
+            activator: scope.activator_for(Rc::clone(address)),
+            waker: Arc::new(scope.worker().sync_activator_for(address.to_vec())),
+        };
+        Resources {
+            footprint: footprint.clone(),
+            operator: Some(Rc::new(operator)),
+        }
+    }
+
+    pub fn in_memory(footprint: &Footprint) -> Resources {
+        Resources {
+            footprint: footprint.clone(),
+            operator: None,
+        }
+    }
+
+    /// Whether the dataflow has been dropped, so that its remaining work may be discarded.
+    pub fn is_dropped(&self) -> bool {
+        self.footprint.dropped().get()
+    }
+
+    pub fn new_account(&self) -> Rc<Account> {
+        let activator = self.operator.as_ref().map(|of| of.activator.clone());
+        let account = Account::new(self.footprint.budget().cloned().zip(activator));
+        self.footprint.add_account(&account);
+        account
+    }
+
+    /// Pauses the backlogs of the dataflow.
+    pub fn pause(&self) -> Option<PauseGuard> {
+        Some(
+            self.footprint
+                .budget()?
+                .pause(self.operator.as_ref()?.dataflow),
+        )
+    }
+
+    /// Runs work with the dataflow's files, and then activates the operator.
+    pub fn spawn<R: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Arc<dyn Store>) -> Result<R, SqlError> + Send + 'static,
+    ) -> Job<R> {
+        let both = self.footprint.files().zip(self.operator.as_ref());
+        let (store, operator) = both.expect("only operators with files have state on disk");
+        let (files, waker) = (Arc::clone(store), Arc::clone(&operator.waker));
+        let job = Job(Arc::default());
+        let slot = Arc::clone(&job.0);
+        store.spawn(Box::new(move || {
+            let store: Arc<dyn Store> = files.clone();
+            match plan::guarded(|| work(&store)) {
+                Ok(result) => *lock(&slot) = Some(result),
+                Err(error) => files.fail(error),
+            }
+            // The worker may have ended.
+            let _ = waker.activate();
+        }));
+        job
+    }
+}
+
+impl<R> Job<R> {
+    pub fn is_done(&self) -> bool {
+        lock(&self.0).is_some()
+    }
+
+    pub fn take(&mut self) -> Result<R, Stall> {
+        lock(&self.0).take().ok_or(Stall::Disk)
+    }
+}

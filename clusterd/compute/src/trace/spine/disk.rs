@@ -1,0 +1,192 @@
+//! The oldest batches of a trace, which are on disk or on their way there.
+//!
+//! Other threads write, merge and load them. Until such a job is done, readers get its inputs. A batch
+//! is merged with all newer ones when these together have become as large, or when much of the trace
+//! would cancel out.
+
+use crate::data::types::T;
+use crate::pace;
+use crate::trace::budget::Account;
+use crate::trace::resources::{Job, Resources};
+use crate::trace::{TraceBatch, stored};
+use differential_dataflow::trace::{BatchReader, Description};
+use timely::progress::Antichain;
+
+/// All batches are merged when this fraction of their updates are retractions that can cancel.
+const RETRACTED_PART: usize = 5;
+
+pub struct DiskLayers {
+    /// Ordered from oldest to newest.
+    layers: Vec<Layer>,
+    /// Reads all layers back into memory.
+    loading: Option<Job<TraceBatch>>,
+    bytes: u64,
+    resources: Resources,
+}
+
+struct Layer {
+    /// One batch on disk, or the inputs of the job.
+    batches: Vec<TraceBatch>,
+    job: Option<Job<TraceBatch>>,
+}
+
+#[derive(Clone, Copy)]
+pub enum DiskStep {
+    /// Takes the results of jobs.
+    Finish,
+    /// Merges the layers from this one on.
+    Merge(usize),
+    Load,
+}
+
+impl DiskLayers {
+    pub fn new(resources: &Resources) -> DiskLayers {
+        DiskLayers {
+            layers: vec![],
+            loading: None,
+            bytes: 0,
+            resources: resources.clone(),
+        }
+    }
+
+    pub fn batches(&self) -> impl Iterator<Item = &TraceBatch> {
+        self.layers.iter().flat_map(|layer| &layer.batches)
+    }
+
+    pub fn disk_bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The memory that a load in progress will have taken at its end.
+    pub fn loading_bytes(&self) -> usize {
+        self.loading
+            .as_ref()
+            .map_or(0, |_| self.sum(TraceBatch::loaded_bytes))
+    }
+
+    pub fn sum(&self, figure: fn(&TraceBatch) -> usize) -> usize {
+        self.batches().map(figure).sum()
+    }
+
+    /// Whether so many retractions are worth a merge of all layers.
+    pub fn is_mostly_cancelled_by(&self, retractions: usize) -> bool {
+        (1..=retractions * RETRACTED_PART).contains(&self.sum(TraceBatch::len))
+    }
+
+    /// Appends consecutive batches, and writes those that are in memory.
+    pub fn extend(&mut self, batches: &[TraceBatch], since: &Antichain<T>) {
+        self.loading = None;
+        for batches in batches.chunk_by(|a, b| !a.is_on_disk() && !b.is_on_disk()) {
+            if batches[0].is_on_disk() {
+                self.layers.push(Layer {
+                    batches: batches.to_vec(),
+                    job: None,
+                });
+            } else {
+                self.write(batches.to_vec(), since);
+            }
+        }
+        self.measure();
+    }
+
+    pub fn next_step(&self, since: &Antichain<T>, account: &Account) -> Option<DiskStep> {
+        let jobs = self.layers.iter().flat_map(|layer| &layer.job);
+        if jobs.chain(&self.loading).any(Job::is_done) {
+            return Some(DiskStep::Finish);
+        }
+        if self.layers.is_empty() || self.loading.is_some() {
+            return None;
+        }
+        let busy = self.layers.iter().rposition(|layer| layer.job.is_some());
+        if busy.is_none() && account.may_load(self.sum(TraceBatch::loaded_bytes)) {
+            return Some(DiskStep::Load);
+        }
+        if busy.is_none() && self.is_mostly_cancelled_by(self.cancellable(since)) {
+            return Some(DiskStep::Merge(0));
+        }
+        let (mut newer_updates, mut first) = (None, None);
+        for at in (busy.map_or(0, |busy| busy + 1)..self.layers.len()).rev() {
+            let updates = self.layers[at].batches[0].len();
+            if Some(updates) <= newer_updates {
+                first = Some(at);
+            }
+            *newer_updates.get_or_insert(0) += updates;
+        }
+        first.map(DiskStep::Merge)
+    }
+
+    /// The retractions that a merge at `since` could cancel, and that no merge has tried to.
+    fn cancellable(&self, since: &Antichain<T>) -> usize {
+        let is_untried = |(at, batch): &(usize, &TraceBatch)| {
+            is_before(batch, since) && (*at > 0 || !is_before(batch, batch.description().since()))
+        };
+        let untried = self.batches().enumerate().filter(is_untried);
+        untried.map(|(_, batch)| batch.retractions()).sum()
+    }
+
+    /// Returns the content of all layers if it has moved back into memory.
+    pub fn take_step(&mut self, step: DiskStep, since: &Antichain<T>) -> Option<TraceBatch> {
+        match step {
+            DiskStep::Finish => return self.finish(),
+            DiskStep::Merge(first) => {
+                let batches = self
+                    .layers
+                    .drain(first..)
+                    .flat_map(|layer| layer.batches)
+                    .collect();
+                self.write(batches, since);
+            }
+            DiskStep::Load => {
+                let batches: Vec<_> = self.batches().cloned().collect();
+                let description = describe(&batches, since);
+                self.loading = Some(
+                    self.resources
+                        .spawn(move |_| stored::load(&batches, description)),
+                );
+            }
+        }
+        None
+    }
+
+    fn write(&mut self, batches: Vec<TraceBatch>, since: &Antichain<T>) {
+        let (inputs, description) = (batches.clone(), describe(&batches, since));
+        let job = Some(
+            self.resources
+                .spawn(|store| stored::write(store, inputs, description)),
+        );
+        self.layers.push(Layer { batches, job });
+    }
+
+    fn finish(&mut self) -> Option<TraceBatch> {
+        let result_of = |job: &mut Option<Job<_>>| job.take_if(|job| job.is_done())?.take().ok();
+        for layer in &mut self.layers {
+            if let Some(batch) = result_of(&mut layer.job) {
+                pace::discard(std::mem::replace(&mut layer.batches, vec![batch]));
+            }
+        }
+        let loaded = result_of(&mut self.loading).inspect(|_| self.layers.clear());
+        self.measure();
+        loaded
+    }
+
+    fn measure(&mut self) {
+        let on_disk = self.batches().filter_map(TraceBatch::on_disk);
+        self.bytes = on_disk.map(|batch| batch.run().bytes()).sum();
+    }
+}
+
+/// Whether compaction to `since` gives all updates of the batch the same time.
+fn is_before(batch: &TraceBatch, since: &Antichain<T>) -> bool {
+    let last = batch.upper().first().map_or(T::MAX, |upper| upper - 1);
+    since.first().is_none_or(|since| last <= *since)
+}
+
+fn describe(batches: &[TraceBatch], since: &Antichain<T>) -> Description<T> {
+    let (first, last) = (&batches[0], &batches[batches.len() - 1]);
+    let since = if fault_injection::is("h102") {
+        last.upper()
+    } else {
+        since
+    };
+    Description::new(first.lower().clone(), last.upper().clone(), since.clone())
+}

@@ -1,0 +1,274 @@
+//! Dataflows whose state is on disk have the same content, and fail rather than lose rows.
+
+use super::*;
+use compute::ViewStorage;
+use parts::{Block, Caching, Extent, MemoryStore, NewFile, Part, PartId, Sizes, Store};
+use repr::SqlState;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Mutex, Weak};
+
+/// Parts of a few rows. Each job has a thread, so jobs end in any order.
+#[derive(Clone, Default)]
+pub struct TestDisk {
+    files: MemoryStore,
+    parts: Arc<Mutex<Vec<Weak<Part>>>>,
+    is_full: Arc<AtomicBool>,
+}
+
+struct TestFile(Box<dyn NewFile>, TestDisk);
+
+impl Store for TestDisk {
+    fn block(&self, part: &Part, extent: Extent, caching: Caching) -> parts::Result<Arc<Block>> {
+        self.files.block(part, extent, caching)
+    }
+
+    fn create(&self) -> parts::Result<Box<dyn NewFile>> {
+        if self.is_full.load(Ordering::Relaxed) {
+            return Err(SqlError::new(SqlState::DISK_FULL, "the disk is full"));
+        }
+        Ok(Box::new(TestFile(self.files.create()?, self.clone())))
+    }
+
+    fn sizes(&self) -> Sizes {
+        Sizes {
+            block_bytes: 100,
+            part_bytes: 2000,
+            ..self.files.sizes()
+        }
+    }
+
+    fn spawn(&self, work: Box<dyn FnOnce() + Send>) {
+        std::thread::spawn(work);
+    }
+}
+
+impl NewFile for TestFile {
+    fn id(&self) -> PartId {
+        self.0.id()
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> parts::Result<()> {
+        self.0.append(bytes)
+    }
+
+    fn finish(self: Box<Self>, part: &Arc<Part>) -> parts::Result<()> {
+        self.1.parts.lock().unwrap().push(Arc::downgrade(part));
+        self.0.finish(part)
+    }
+}
+
+impl TestDisk {
+    /// With a budget of zero.
+    pub fn storage(&self) -> Arc<ViewStorage> {
+        ViewStorage::new(Arc::new(self.clone()), Some(0))
+    }
+
+    fn is_in_use(&self) -> bool {
+        self.parts
+            .lock()
+            .unwrap()
+            .iter()
+            .any(|part| part.strong_count() > 0)
+    }
+}
+
+pub fn replica_on(storage: &Arc<ViewStorage>, (processes, workers): (usize, usize)) -> Engine {
+    let config = ReplicaConfig {
+        workers,
+        storage: Some(Arc::clone(storage)),
+        ..ReplicaConfig::default()
+    };
+    let clock = Arc::new(host::RealClock::new());
+    with_empty_tables(Engine::start(processes, clock, config, |spawner| {
+        Box::new(spawner)
+    }))
+}
+
+/// Polls, because workers do not report their background work.
+fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = std::time::Instant::now() + Duration::from_secs(60);
+    while !holds() {
+        assert!(std::time::Instant::now() < deadline, "{what}");
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// A dataflow over random tables, whose state is on disk from the start.
+struct Scenario {
+    name: &'static str,
+    dataflow: Dataflow,
+    disk: TestDisk,
+    storage: Arc<ViewStorage>,
+    engine: Engine,
+    random: Random,
+    tables: Tables,
+    history: BTreeMap<u64, Tables>,
+}
+
+impl Scenario {
+    fn start((name, dataflow): (&'static str, Dataflow), seed: u64) -> Scenario {
+        let disk = TestDisk::default();
+        let storage = disk.storage();
+        let mut scenario = Scenario {
+            name,
+            dataflow: dataflow.clone(),
+            engine: replica_on(&storage, shape_for(seed)),
+            disk,
+            storage,
+            random: Random(seed),
+            tables: (1..=3).map(|shard| (shard, vec![])).collect(),
+            history: BTreeMap::new(),
+        };
+        let as_of = scenario.write(5);
+        scenario.engine.create(dataflow, as_of);
+        scenario.check(as_of);
+        scenario
+    }
+
+    /// A join with all its state on disk.
+    fn of_join() -> Scenario {
+        let sources = (1..=3).map(|shard| (shard, source(shard, Mfp::identity(ARITY))));
+        let mut scenario = Scenario::start(
+            (
+                "join",
+                dataflow(100, sources.collect(), linear_join(), 5, &[0]),
+            ),
+            4,
+        );
+        let ts = scenario.write(40);
+        scenario.check(ts);
+        wait_until("all state is written", || {
+            scenario.storage.used_bytes() == 0
+        });
+        assert!(scenario.disk.is_in_use());
+        scenario
+    }
+
+    /// Returns the time of the last commit.
+    fn write(&mut self, commits: u64) -> u64 {
+        for _ in 0..commits {
+            let ts = self
+                .engine
+                .commit(random_writes(&mut self.random, &mut self.tables));
+            self.history.insert(ts, self.tables.clone());
+        }
+        self.engine.upper() - 1
+    }
+
+    fn check(&mut self, ts: u64) {
+        let ExportKind::Index { types, .. } = &self.dataflow.exports[0].kind else {
+            panic!("an index")
+        };
+        let expected = lir_interpreter::content(&self.dataflow, &self.history[&ts], ts);
+        assert_eq!(
+            peeked(&mut self.engine, types.len(), ts),
+            expected,
+            "{} at {ts}",
+            self.name
+        );
+    }
+
+    fn grant(&mut self, frontier: Option<u64>) {
+        self.engine.command(Command::AllowCompaction {
+            id: GlobalId(100),
+            frontier,
+        });
+    }
+
+    /// The next writes must end the dataflow with this error, and free its files.
+    fn expect_failure(mut self, sqlstate: SqlState) {
+        self.write(10);
+        self.engine.wait(|heard| !heard.failed.is_empty());
+        assert_eq!(
+            self.engine.heard.0.lock().unwrap().failed[0].1.sqlstate,
+            sqlstate
+        );
+        wait_until("the files are freed", || !self.disk.is_in_use());
+    }
+}
+
+#[test]
+pub fn state_on_disk_gives_the_same_rows_at_every_time() {
+    let mut read_files = 0;
+    for (seed, plan) in (1..).zip(plans()) {
+        let mut scenario = Scenario::start(plan, seed);
+        for round in 0..12 {
+            // For a while, state moves back into memory.
+            scenario
+                .storage
+                .set_budget(Some(if round / 2 == 3 { 1 << 30 } else { 0 }));
+            let ts = scenario.write(1 + round % 3);
+            scenario.check(ts);
+            scenario.check(ts - 1);
+            scenario.grant(Some(ts - 1));
+        }
+        read_files += usize::from(scenario.disk.files.reads() > 0);
+        scenario.grant(None);
+        wait_until("a dropped dataflow frees its files", || {
+            !scenario.disk.is_in_use()
+        });
+    }
+    assert!(
+        read_files > plans().len() * 3 / 4,
+        "{read_files} plans read files"
+    );
+}
+
+#[test]
+fn state_returns_to_memory_when_there_is_room() {
+    let mut scenario = Scenario::of_join();
+    scenario.storage.set_budget(Some(1 << 30));
+    wait_until("the state is loaded", || !scenario.disk.is_in_use());
+    let reads = scenario.disk.files.reads();
+    let ts = scenario.write(5);
+    scenario.check(ts);
+    assert_eq!(scenario.disk.files.reads(), reads);
+}
+
+#[test]
+fn deleted_rows_leave_the_disk() {
+    let mut scenario = Scenario::of_join();
+    let tables = std::mem::take(&mut scenario.tables).into_iter();
+    let deletions = tables.map(|(shard, rows)| {
+        (
+            shard,
+            rows.into_iter().map(|(row, count)| (row, -count)).collect(),
+        )
+    });
+    let ts = scenario.engine.commit(deletions.collect());
+    scenario.grant(Some(ts));
+    assert_eq!(peeked(&mut scenario.engine, 5, ts), Ok(vec![]));
+    wait_until("all updates have cancelled", || !scenario.disk.is_in_use());
+}
+
+#[test]
+pub fn a_damaged_block_ends_the_dataflow() {
+    let mut scenario = Scenario::of_join();
+    scenario
+        .disk
+        .files
+        .files()
+        .values_mut()
+        .flatten()
+        .for_each(|byte| *byte ^= 1);
+    let ts = scenario.engine.commit(vec![(
+        1,
+        (0..3)
+            .map(|_| (random_row(&mut scenario.random), 1))
+            .collect(),
+    )]);
+    let has_advanced =
+        |heard: &engine::ReplicaReports| heard.uppers.get(&GlobalId(100)) > Some(&Some(ts));
+    scenario
+        .engine
+        .wait(|heard| has_advanced(heard) || !heard.failed.is_empty());
+    assert!(!has_advanced(&scenario.engine.heard.0.lock().unwrap()));
+    scenario.expect_failure(SqlState::DATA_CORRUPTED);
+}
+
+#[test]
+fn a_full_disk_ends_the_dataflow() {
+    let scenario = Scenario::of_join();
+    scenario.disk.is_full.store(true, Ordering::Relaxed);
+    scenario.expect_failure(SqlState::DISK_FULL);
+}

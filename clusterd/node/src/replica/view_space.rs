@@ -1,0 +1,72 @@
+//! The memory and the disk that this node gives to the state of its dataflows.
+//!
+//! The budget follows the memory that the rest of the process leaves, between a quarter and a half of
+//! the limit. State beyond it moves to disk.
+
+use compute::ViewStorage;
+use host::Spawn;
+use host::metrics::{IntGauge, gauge};
+use std::sync::Arc;
+use storage::ViewFiles;
+
+const LEAST_PART: u64 = 4;
+const MOST_PART: u64 = 2;
+/// The budget leaves this fraction of the limit free, for updates that arrive while others are written.
+const FREE_PART: u64 = 4;
+
+pub struct ViewSpace {
+    files: ViewFiles,
+    storage: Arc<ViewStorage>,
+    /// The value of `--view-memory-bytes`.
+    fixed_bytes: Option<u64>,
+    memory_gauge: IntGauge,
+    budget_gauge: IntGauge,
+    disk_gauge: IntGauge,
+}
+
+impl ViewSpace {
+    pub fn new(files: ViewFiles, fixed_bytes: Option<u64>) -> ViewSpace {
+        ViewSpace {
+            storage: ViewStorage::new(Arc::new(files.clone()), None),
+            files,
+            fixed_bytes,
+            memory_gauge: gauge(
+                "clusterd_view_memory_bytes",
+                "State of dataflows that counts towards their budget.",
+            ),
+            budget_gauge: gauge(
+                "clusterd_view_memory_budget_bytes",
+                "Memory beyond which the state of dataflows moves to disk.",
+            ),
+            disk_gauge: gauge("clusterd_view_disk_bytes", "State of dataflows on disk."),
+        }
+    }
+
+    pub fn storage(&self) -> Arc<ViewStorage> {
+        Arc::clone(&self.storage)
+    }
+
+    /// Sets the budget of a process that can still allocate `left_bytes` of its limit.
+    pub fn set_budget(&self, limit_bytes: u64, left_bytes: u64) {
+        let used = self.storage.used_bytes() as u64;
+        let affordable = used
+            .saturating_add(left_bytes)
+            .saturating_sub(limit_bytes / FREE_PART);
+        let budget = affordable.clamp(limit_bytes / LEAST_PART, limit_bytes / MOST_PART);
+        let budget = self.fixed_bytes.unwrap_or(budget);
+        // Without any room on the disk, views may still fit into the memory beyond the budget.
+        let has_disk = self.files.bytes() > 0 || self.files.has_room();
+        self.storage.set_budget(has_disk.then_some(budget as usize));
+        self.memory_gauge.set(used as i64);
+        self.budget_gauge.set(budget as i64);
+        self.disk_gauge.set(self.files.bytes() as i64);
+    }
+
+    /// Has another thread delete the files that are no longer needed.
+    pub fn remove_unused(&self, spawn: &dyn Spawn) {
+        if self.files.bytes() > 0 {
+            let files = self.files.clone();
+            drop(spawn.spawn_blocking("view-files", Box::new(move || files.remove_unused())));
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! The directory `views`: the state of this node's dataflows that does not fit into memory.
+//!
+//! Its files are parts, and share the cache with those of tables. But all of them can be computed
+//! again, so they are neither copied nor backed up, and they leave room on the disk for the tables.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+
+use host::metrics::{IntCounter, counter};
+use parts::{Block, Caching, Extent, NewFile, Part, PartId, Result, Sizes, Store};
+use repr::{NodeId, SqlError, SqlState};
+
+use super::PartFiles;
+use crate::listen::lock;
+
+/// The room that views leave for new parts of tables.
+const TABLES_RESERVE_BYTES: u64 = 1 << 30;
+/// A compaction moves whole parts instead of rewriting them, so even short runs should have several.
+const PART_BYTES_MAX: usize = 8 << 20;
+/// No process has this incarnation, so the cache tells these parts from those of tables.
+const FIRST_ID: PartId = PartId {
+    era: 0,
+    node: NodeId(0),
+    incarnation: u64::MAX,
+    number: 0,
+};
+
+/// Clones share the files.
+#[derive(Clone)]
+pub struct ViewFiles(Arc<Shared>);
+
+struct Shared {
+    files: Arc<PartFiles>,
+    /// `None`: views take at most as much as they leave free.
+    limit_bytes: Option<u64>,
+    /// The size of each complete file, and their sum.
+    sizes: Mutex<BTreeMap<PartId, u64>>,
+    bytes: AtomicU64,
+    disk_reads: IntCounter,
+}
+
+impl ViewFiles {
+    /// Removes the files of earlier processes.
+    pub fn open(
+        tables: &PartFiles,
+        dir: PathBuf,
+        limit_bytes: Option<u64>,
+    ) -> io::Result<ViewFiles> {
+        let written_bytes = counter(
+            "clusterd_view_written_bytes_total",
+            "Bytes that dataflows have written to disk.",
+        );
+        let caches = Arc::clone(&tables.caches);
+        let files =
+            PartFiles::with_caches(&tables.host, dir, tables.config, caches, written_bytes)?;
+        for id in files.names()?.iter().filter_map(|name| PartId::parse(name)) {
+            files.host.disk.remove(&files.path(id))?;
+        }
+        files.pins.start_at(FIRST_ID);
+        Ok(ViewFiles(Arc::new(Shared {
+            files,
+            limit_bytes,
+            sizes: Mutex::default(),
+            bytes: AtomicU64::new(0),
+            disk_reads: counter(
+                "clusterd_view_block_reads_total",
+                "Blocks of dataflows that were read from disk.",
+            ),
+        })))
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.0.bytes.load(Relaxed)
+    }
+
+    /// Whether more may be written.
+    pub fn has_room(&self) -> bool {
+        let (files, bytes) = (&self.0.files, self.bytes());
+        match self.0.limit_bytes {
+            Some(limit) => bytes < limit && files.has_room_for(TABLES_RESERVE_BYTES),
+            None => files.has_room_for(TABLES_RESERVE_BYTES.max(bytes)),
+        }
+    }
+
+    /// Deletes the files that no batch refers to any more. It blocks.
+    pub fn remove_unused(&self) {
+        let Shared {
+            files,
+            sizes,
+            bytes,
+            ..
+        } = &*self.0;
+        let (next, in_use) = files.pins.own().expect("the first id has been set");
+        let unused: Vec<_> = lock(sizes)
+            .extract_if(..next, |id, _| !in_use.contains(id))
+            .collect();
+        for (id, size) in unused {
+            match files.remove(id) {
+                Err(error) if error.sqlstate != SqlState::UNDEFINED_FILE => {
+                    tracing::warn!(error = %in_views(error), "a file of a view stays until the next start");
+                }
+                Ok(()) | Err(_) => {}
+            }
+            bytes.fetch_sub(size, Relaxed);
+        }
+    }
+
+    fn check_room(&self) -> Result<()> {
+        if self.has_room() {
+            return Ok(());
+        }
+        self.remove_unused();
+        if self.has_room() {
+            return Ok(());
+        }
+        Err(SqlError::new(
+            SqlState::DISK_FULL,
+            "no room on the disk for the state of views",
+        )
+        .with_detail(format!("Views occupy {} bytes of it.", self.bytes()))
+        .with_hint("Free some space, raise --view-disk-bytes, or drop views and indexes."))
+    }
+}
+
+impl Store for ViewFiles {
+    fn block(&self, part: &Part, extent: Extent, caching: Caching) -> Result<Arc<Block>> {
+        let files = &self.0.files;
+        files.cached_block(part, extent, caching, || {
+            self.0.disk_reads.inc();
+            let block = files
+                .read(part.id, extent)
+                .and_then(|bytes| Block::decode(part, extent, &bytes));
+            block.map_err(|mut error| {
+                error.sqlstate = SqlState::DATA_CORRUPTED;
+                in_views(error).with_hint("The view is built again from its tables.")
+            })
+        })
+    }
+
+    fn create(&self) -> Result<Box<dyn NewFile>> {
+        self.check_room()?;
+        let file = self.0.files.create().map_err(in_views)?;
+        Ok(Box::new(NewViewFile {
+            file,
+            views: self.clone(),
+        }))
+    }
+
+    fn sizes(&self) -> Sizes {
+        let sizes = self.0.files.sizes();
+        Sizes {
+            part_bytes: sizes.part_bytes.min(PART_BYTES_MAX),
+            ..sizes
+        }
+    }
+
+    fn spawn(&self, work: Box<dyn FnOnce() + Send>) {
+        drop(self.0.files.host.spawn.spawn_blocking("view-files", work));
+    }
+}
+
+struct NewViewFile {
+    file: Box<dyn NewFile>,
+    views: ViewFiles,
+}
+
+impl NewFile for NewViewFile {
+    fn id(&self) -> PartId {
+        self.file.id()
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Result<()> {
+        self.file.append(bytes).map_err(in_views)
+    }
+
+    fn finish(self: Box<Self>, part: &Arc<Part>) -> Result<()> {
+        // Before the rename, because the file may exist even after an error.
+        self.views.0.bytes.fetch_add(part.bytes, Relaxed);
+        lock(&self.views.0.sizes).insert(part.id, part.bytes);
+        self.file.finish(part).map_err(in_views)
+    }
+}
+
+/// The errors of parts name the directory of the tables.
+fn in_views(mut error: SqlError) -> SqlError {
+    error.message = error.message.replace("\"parts/", "\"views/");
+    error
+}
