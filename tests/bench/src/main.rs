@@ -27,6 +27,7 @@ mod reads;
 mod recovery;
 mod scale;
 mod side_by_side;
+mod state;
 mod steady;
 mod storage;
 mod views;
@@ -89,6 +90,8 @@ enum Command {
     Scale(scale::Options),
     /// Tables larger than memory: loads, reads, writes and a restart, beside PostgreSQL 15.
     Storage(storage::Options),
+    /// Views larger than memory: each kind of operator is built, updated, read and restarted.
+    State(state::Options),
 }
 
 #[tokio::main]
@@ -121,6 +124,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Mesh(options) => mesh::run(&options).await,
         Command::Views(options) => views::run(&options).await,
         Command::Scale(options) => scale::run(&options).await,
+        Command::State(options) => state::run(&options).await,
         Command::Storage(options) => storage::run(&options).await,
         Command::Nexmark(options) => nexmark::run(&options).await,
     }

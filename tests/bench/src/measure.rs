@@ -159,6 +159,18 @@ impl Load<'_> {
     }
 }
 
+/// Removes the files below a path from the page cache.
+pub fn evict(path: &Path) -> Result<()> {
+    if path.is_dir() {
+        return std::fs::read_dir(path)?.try_for_each(|entry| evict(&entry?.path()));
+    }
+    // It may be a socket, or just have been deleted.
+    if let Ok(file) = std::fs::File::open(path) {
+        rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
+    }
+    Ok(())
+}
+
 /// Runs a statement that must succeed.
 pub async fn must(sql: &Sql, text: &str) -> Result<()> {
     sql.run(text)

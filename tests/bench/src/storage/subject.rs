@@ -1,8 +1,6 @@
 //! The server that is measured, and the table of its phases.
 
-use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -10,6 +8,7 @@ use harness::{Launch, Server, Sql, Target};
 use tempfile::TempDir;
 
 use super::Options;
+use crate::measure::evict;
 use crate::postgres::Postgres;
 
 pub const PART_BYTES_WRITTEN: &str = "clusterd_part_written_bytes_total";
@@ -181,15 +180,4 @@ impl Subject {
             blocks_per_row,
         })
     }
-}
-
-fn evict(path: &Path) -> Result<()> {
-    if path.is_dir() {
-        return std::fs::read_dir(path)?.try_for_each(|entry| evict(&entry?.path()));
-    }
-    // It may be a socket, or just have been deleted.
-    if let Ok(file) = File::open(path) {
-        rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
-    }
-    Ok(())
 }
