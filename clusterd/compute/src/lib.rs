@@ -39,7 +39,8 @@
 //! * Subscriptions, dataflows with a temporal filter, dropped dataflows that are still imported,
 //!   and the importers of these run for every commit.
 //! * A group lives on one worker, so one huge group does not use several.
-//! * Operator state is in memory like the arrangements, and counts towards the same limit.
+//! * Traces move to disk when memory is short, see `trace.rs`. Recursions, errors, and a group while
+//!   it is changed must fit into memory.
 
 mod account;
 mod broadcast;

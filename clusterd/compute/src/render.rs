@@ -414,7 +414,7 @@ impl<'s> Context<'s> {
             rows
         } else {
             self.is_temporal.set(true);
-            delay::delay(rows, &self.footprint)
+            delay::delay(rows, self.activity.tables_upper(), &self.footprint)
         }
     }
 

@@ -13,6 +13,7 @@ pub mod exert;
 pub mod files;
 pub mod footprint;
 mod form;
+pub mod key_reader;
 pub mod merged;
 pub mod resources;
 pub mod spine;

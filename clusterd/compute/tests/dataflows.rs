@@ -756,6 +756,7 @@ fn replicas_agree_at_every_time() {
 #[test]
 fn planted_bugs_are_caught() {
     engine::check_planted_bugs(&[
+        ("h103", dataflows_mean_what_their_plans_mean),
         ("h25", replicas_agree_at_every_time),
         ("h100", disk::a_damaged_block_ends_the_dataflow),
         (

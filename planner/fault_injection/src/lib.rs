@@ -286,6 +286,7 @@ pub const BUGS: &[(&str, &str)] = &[
         "an operator does not wait for the rows that are being fetched",
     ),
     ("h102", "a batch loses its history when it moves to disk"),
+    ("h103", "a group emits its output again when it is loaded"),
 ];
 
 /// The active bug. Always none in release builds.

@@ -6,12 +6,15 @@
 //! last, and trailing zeros are not stored. Floats, intervals, bits, and numerics of any scale or
 //! of more than 38 digits have the sparse counters of [`plan::agg::Counter`].
 
+mod packed;
+
 use crate::data::diff::{plus, times};
 use crate::data::types::WideDiff;
+pub use packed::CounterPacker;
 use plan::agg::{AggregateFunc, Counter, Counters, ReductionKind};
 use plan::{AggregateExpr, ScalarExpr};
 use repr::{Datum, Numeric, Row, RowArena, RowPacker, SqlError, SqlState};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 /// Counters of one group, or changes to them. The first slot is the number of rows.
@@ -84,19 +87,6 @@ impl Accum {
     #[inline]
     pub fn slot(&self, index: usize) -> i128 {
         self.slots.get(index).copied().unwrap_or(0)
-    }
-}
-
-impl Serialize for Accum {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (self.slots.as_slice(), &self.sparse).serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for Accum {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (slots, sparse) = <(Vec<i128>, Sparse)>::deserialize(deserializer)?;
-        Ok(Accum::new(&slots, sparse))
     }
 }
 
@@ -281,6 +271,11 @@ impl AccumPlan {
     /// The expressions to evaluate per row, in the order that [`AccumPlan::accumulate`] expects.
     pub fn args(&self) -> impl Iterator<Item = &ScalarExpr> {
         self.args.iter().map(|(expr, _)| expr)
+    }
+
+    /// Whether the number of rows is the only counter.
+    pub fn counts_only_rows(&self) -> bool {
+        self.terms.is_empty()
     }
 
     pub fn slots(&self) -> usize {

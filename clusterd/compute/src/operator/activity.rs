@@ -50,6 +50,10 @@ impl Activity {
         }
     }
 
+    pub fn tables_upper(&self) -> TablesUpper {
+        Rc::clone(&self.0.tables_upper)
+    }
+
     pub fn is_same(&self, other: &Activity) -> bool {
         Rc::ptr_eq(&self.0, &other.0)
     }

@@ -1,6 +1,7 @@
 //! Arrangements: rows split into key and value, sorted and shared.
 
 use super::exchange::Exchange;
+use super::merging::{Mergeable, merge, new_spine};
 use crate::data::key::Key;
 use crate::data::shape::key_hash;
 use crate::data::types::*;
@@ -13,7 +14,7 @@ use crate::pace::{SchedulerHandle, Slice};
 use crate::trace::TraceBatch;
 use crate::trace::batcher::Batcher;
 use crate::trace::chunks::{Chunks, Selection};
-use crate::trace::exert::{EXERTION, Exertion, Urgency};
+use crate::trace::exert::Urgency;
 use crate::trace::footprint::Footprint;
 use crate::trace::resources::Resources;
 use crate::trace::{RowArranged, RowBatch, RowSpine};
@@ -198,19 +199,14 @@ fn arrange_at<'s>(
         &name,
         |capability, info| {
             drop(capability);
-            let activator = || scope.activator_for(Rc::clone(&info.address));
-            let scheduler = SchedulerHandle::new(&info.address, activator());
+            let activator = scope.activator_for(Rc::clone(&info.address));
+            let scheduler = SchedulerHandle::new(&info.address, activator);
             let merges = scheduler.background();
-            let exertion = scope.worker().config().get::<Exertion>(EXERTION).copied();
             let resources = match worker {
                 Some(_) => Resources::in_memory(footprint),
                 None => Resources::new(footprint, scope, &info.address),
             };
-            let spine = RowSpine::with_exertion(
-                exertion.unwrap_or_default(),
-                Some(activator()),
-                &resources,
-            );
+            let spine = new_spine(scope, &info.address, &resources);
             let (reader, writer) = TraceAgent::new(spine, info, None);
             let mut arranging = Arranging {
                 inbox: Inbox::default(),
@@ -229,12 +225,7 @@ fn arrange_at<'s>(
                     output.session(capability).give(batch);
                 });
                 scheduler.end(is_behind);
-                let mut slice = merges.begin();
-                let is_merging = arranging.merge(&mut slice);
-                merges.end(is_merging);
-                if !is_behind && !is_merging && arranging.merge_a_little(&slice) {
-                    scheduler.reactivate();
-                }
+                merge(&mut arranging, &merges, is_behind);
                 arranging.batcher.account_memory(arranging.inbox.len());
             }
         },
@@ -302,32 +293,16 @@ impl Arranging {
         }
         !self.inbox.is_empty() || self.batcher.tidy(slice).is_err()
     }
+}
 
-    fn merging(&self) -> Urgency {
+impl Mergeable for Arranging {
+    fn urgency(&self) -> Urgency {
         let trace = self.trace.upgrade();
         trace.map_or(Urgency::Never, |trace| trace.borrow().trace().urgency())
     }
 
-    /// Does the urgent merges; returns whether there are more.
-    fn merge(&mut self, slice: &mut Slice<'_>) -> bool {
-        while self.merging() == Urgency::Now {
-            if !slice.may_continue() {
-                return true;
-            }
-            self.writer.exert();
-        }
-        false
-    }
-
-    /// Continues merges that can wait, if there is time; returns whether there are more.
-    fn merge_a_little(&mut self, slice: &Slice<'_>) -> bool {
-        if self.merging() == Urgency::Never {
-            return false;
-        }
-        if slice.has_time() {
-            self.writer.exert();
-        }
-        true
+    fn exert(&mut self) {
+        self.writer.exert();
     }
 }
 

@@ -1,143 +1,205 @@
 //! Delays updates of future times until the frontier reaches them.
 //!
-//! Temporal filters schedule retractions far ahead. An arrangement would sort and scan them again
-//! at every step, so they wait here, ordered by time.
+//! Temporal filters schedule retractions far ahead. An arrangement would sort and scan them again at
+//! every step, so they wait here, in a trace whose keys are the times at which they are due. When the
+//! frontier passes a key, its rows are sent, and retracted from the trace. Reads begin after the last key
+//! that was sent, so they never go through those retractions.
 
+use super::activity::TablesUpper;
+use super::inbox::Inbox;
+use super::ok_err::CONTAINER_LEN;
+use super::state_trace::StateTrace;
+use crate::data::key::Key;
+use crate::data::rows::Item;
 use crate::data::types::{Rows, T, Update, WideDiff};
-use crate::operator::inbox::Inbox;
-use crate::operator::ok_err::CONTAINER_LEN;
-use crate::pace::{self, SchedulerHandle};
+use crate::pace::{SchedulerHandle, Slice, Stall};
+use crate::trace::batcher::Batcher;
+use crate::trace::chunks::Selection;
 use crate::trace::footprint::Footprint;
-use repr::Row;
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use crate::trace::key_reader::{KeyReader, total};
+use crate::trace::resources::Resources;
+use repr::{Datum, Row, RowPacker};
 use std::rc::Rc;
 use timely::container::NoopBuilder;
 use timely::dataflow::channels::pact::Pipeline;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
 
-/// Bytes of the B-tree per waiting update. Its nodes are a little more than half full if times
-/// arrive in order, and about two thirds otherwise; this lies in between.
-const BYTES_PER_ENTRY: usize = size_of::<Update>() * 7 / 4;
-
-/// Waiting updates in order of time, consolidated.
-#[derive(Default)]
-struct DelayedUpdates {
-    updates: BTreeMap<(T, Row), WideDiff>,
-    /// Heap bytes of the rows.
-    row_bytes: usize,
-}
-
-impl DelayedUpdates {
-    fn push(&mut self, row: Row, time: T, diff: WideDiff) {
-        match self.updates.entry((time, row)) {
-            Entry::Vacant(entry) => {
-                self.row_bytes += entry.key().1.heap_bytes();
-                entry.insert(diff);
-            }
-            Entry::Occupied(mut entry) => {
-                *entry.get_mut() += diff;
-                if *entry.get() == WideDiff::ZERO {
-                    let ((_, row), _) = entry.remove_entry();
-                    self.row_bytes -= row.heap_bytes();
-                }
-            }
-        }
-    }
-
-    fn earliest(&self) -> Option<T> {
-        self.updates.first_key_value().map(|((time, _), _)| *time)
-    }
-
-    /// Removes some of the updates whose times have passed.
-    fn take_due(&mut self, has_passed: impl Fn(T) -> bool) -> Vec<Update> {
-        let mut due = vec![];
-        while due.len() < CONTAINER_LEN
-            && self.earliest().is_some_and(&has_passed)
-            && let Some(((time, row), diff)) = self.updates.pop_first()
-        {
-            self.row_bytes -= row.heap_bytes();
-            due.push((row, time, diff));
-        }
-        due
-    }
-
-    fn heap_bytes(&self) -> usize {
-        self.updates.len() * BYTES_PER_ENTRY + self.row_bytes
-    }
-}
-
-impl Drop for DelayedUpdates {
-    fn drop(&mut self) {
-        pace::discard(std::mem::take(&mut self.updates));
-    }
-}
-
-/// The same collection, but each update is sent only when the frontier has reached its time. When
-/// the dataflow is dropped, waiting updates are discarded.
-pub fn delay<'s>(rows: Rows<'s>, footprint: &Footprint) -> Rows<'s> {
-    let (dropped, gauge) = (footprint.dropped(), footprint.new_gauge());
+/// The same collection, but an update is sent only when the tables have reached its time. When the
+/// dataflow is dropped, waiting updates are discarded.
+pub fn delay<'s>(rows: Rows<'s>, tables_upper: TablesUpper, footprint: &Footprint) -> Rows<'s> {
     let scope = rows.scope();
     rows.unary_frontier::<NoopBuilder<Vec<Update>>, _, _, _>(
         Pipeline,
         "TemporalDelay",
-        move |capability, info| {
-            drop(capability);
+        move |_, info| {
             let scheduler =
                 SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
-            let mut inbox = Inbox::default();
-            let mut waiting = DelayedUpdates::default();
-            let mut held: Option<Capability<T>> = None;
+            let resources = Resources::new(footprint, scope, &info.address);
+            let mut delay = Delay {
+                inbox: Inbox::default(),
+                tables_upper,
+                batcher: Batcher::new(&resources),
+                trace: StateTrace::new(scope, &info.address, &scheduler, &resources),
+                upper: Some(0),
+                unsealed_due: None,
+                next_due: None,
+                reader: None,
+                held: None,
+            };
             move |(input, frontier), output| {
-                inbox.receive(input);
-                if dropped.get() {
-                    inbox.clear();
-                    waiting = DelayedUpdates::default();
-                }
-                let mut slice = scheduler.begin();
-                let is_behind = loop {
-                    if !slice.may_continue() {
-                        break true;
-                    }
-                    if let Some((capability, mut updates)) = inbox.next() {
-                        let now = *capability.time();
-                        let later = updates.extract_if(.., |(_, time, _)| *time > now);
-                        for (row, time, diff) in later {
-                            if held.as_ref().is_none_or(|h| now < *h.time()) {
-                                held = Some(capability.retain(0));
-                            }
-                            waiting.push(row, time, diff);
-                        }
-                        if !updates.is_empty() {
-                            output
-                                .session_with_builder(&capability)
-                                .give_container(&mut updates);
-                        }
-                        continue;
-                    }
-                    // Updates are due when the frontier has passed their time. Those at the
-                    // frontier itself may be sent early, which does no harm.
-                    let mut due = waiting.take_due(|time| !frontier.less_equal(&time));
-                    if due.is_empty() {
-                        break false;
-                    }
-                    let capability = held.as_ref().expect("held while updates wait");
+                delay.inbox.receive(input);
+                let mut send = |capability: &Capability<T>, mut updates: Vec<Update>| {
                     output
                         .session_with_builder(capability)
-                        .give_container(&mut due);
+                        .give_container(&mut updates);
                 };
+                let progress = if resources.is_dropped() {
+                    (delay.inbox, delay.held) = Default::default();
+                    Ok(())
+                } else {
+                    delay.resume_work(
+                        frontier.frontier().first().copied(),
+                        &mut scheduler.begin(),
+                        &mut send,
+                    )
+                };
+                let is_behind = progress == Err(Stall::OutOfTime);
                 scheduler.end(is_behind);
-                gauge.set(waiting.heap_bytes() + inbox.len() * size_of::<Update>());
-                match waiting.earliest() {
-                    Some(time) => {
-                        let capability = held.as_mut().expect("held while updates wait");
-                        let time = time.max(*capability.time());
-                        capability.downgrade(&time);
-                    }
-                    None => held = None,
-                }
+                delay.downgrade();
+                delay.batcher.account_memory(delay.inbox.len());
+                delay.trace.merge(is_behind);
             }
         },
     )
+}
+
+struct Delay {
+    inbox: Inbox<Vec<Update>>,
+    tables_upper: TablesUpper,
+    /// Changes of the trace, all at the time `upper`.
+    batcher: Batcher,
+    trace: StateTrace,
+    /// The frontier when the last batch was sealed: the trace gets all updates that are due before it.
+    upper: Option<T>,
+    /// No update is due earlier: of those that have arrived since, and of the others.
+    unsealed_due: Option<T>,
+    next_due: Option<T>,
+    /// Set while the updates before `upper` are being sent.
+    reader: Option<KeyReader>,
+    held: Option<Capability<T>>,
+}
+
+type Sender<'a> = &'a mut dyn FnMut(&Capability<T>, Vec<Update>);
+
+impl Delay {
+    fn resume_work(
+        &mut self,
+        frontier: Option<T>,
+        slice: &mut Slice<'_>,
+        send: Sender<'_>,
+    ) -> Result<(), Stall> {
+        while !self.inbox.is_empty() {
+            slice.next_piece()?;
+            self.take_message(send);
+        }
+        loop {
+            if self.batcher.is_sealing() {
+                self.trace.insert(self.batcher.resume_work(slice)?);
+            } else if let Some(from) = self.next_due.filter(|due| is_before(*due, self.upper)) {
+                slice.next_piece()?;
+                let mut due = vec![];
+                let progress = self.take_due(from, &mut due);
+                send(self.held.as_ref().expect("held while updates wait"), due);
+                progress?;
+            } else if self.upper != frontier {
+                (self.upper, self.reader) = (frontier, None);
+                self.next_due = earlier(self.next_due, self.unsealed_due.take());
+                if self.batcher.earliest().is_some() {
+                    self.batcher.seal(frontier);
+                }
+            } else {
+                self.reader = None;
+                return self.batcher.tidy(slice);
+            }
+        }
+    }
+
+    fn take_message(&mut self, send: Sender<'_>) {
+        let Some((capability, mut updates)) = self.inbox.next() else {
+            return;
+        };
+        let capability = capability.retain(0);
+        // The frontier will soon pass the times of the tables, and sending early does no harm.
+        let now = self
+            .tables_upper
+            .get()
+            .saturating_sub(1)
+            .max(*capability.time());
+        let later = updates.extract_if(.., |(_, due, _)| *due > now);
+        self.batcher.push(later.map(|(row, due, diff)| {
+            self.unsealed_due = earlier(self.unsealed_due, Some(due));
+            ((key_of(due), row), self.upper.unwrap_or(T::MAX), diff)
+        }));
+        send(&capability, updates);
+        if self
+            .held
+            .as_ref()
+            .is_none_or(|held| capability.time() < held.time())
+        {
+            self.held = Some(capability);
+        }
+    }
+
+    /// Moves some of the updates that are due at `from` or later from the trace to `out`.
+    fn take_due(&mut self, from: T, out: &mut Vec<Update>) -> Result<(), Stall> {
+        let from = Key::new(key_of(from).as_ref(), &mut vec![]);
+        let open = || self.trace.read(|| Selection::From(from.clone()));
+        let reader = self.reader.get_or_insert_with(open);
+        let (mut steps, mut packer) = (CONTAINER_LEN, RowPacker::new());
+        while steps > 0 {
+            let Some((key, _)) = reader.seek(Some(from.as_ref()))? else {
+                self.next_due = None;
+                break;
+            };
+            let Datum::MzTimestamp(due) = key.decode(&mut packer).column(0) else {
+                unreachable!("a key is a time")
+            };
+            self.next_due = Some(due);
+            if !is_before(due, self.upper) {
+                break;
+            }
+            let key = Key::owned(key);
+            reader.read(key.as_ref(), &mut steps, |row, updates| {
+                let diff = total(updates);
+                if diff != WideDiff::ZERO {
+                    out.push((row.to_row(), due, diff));
+                    self.batcher.push(
+                        self.upper
+                            .map(|now| ((key_of(due), row.to_row()), now, -diff)),
+                    );
+                }
+            })?;
+        }
+        Ok(())
+    }
+
+    fn downgrade(&mut self) {
+        match earlier(self.next_due, self.unsealed_due).zip(self.held.as_mut()) {
+            Some((time, held)) => held.downgrade(&time),
+            None => self.held = None,
+        }
+    }
+}
+
+fn key_of(due: T) -> Row {
+    Row::pack([Datum::MzTimestamp(due)])
+}
+
+fn is_before(time: T, frontier: Option<T>) -> bool {
+    frontier.is_none_or(|frontier| time < frontier)
+}
+
+fn earlier(a: Option<T>, b: Option<T>) -> Option<T> {
+    a.into_iter().chain(b).min()
 }

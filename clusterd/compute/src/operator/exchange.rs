@@ -42,13 +42,13 @@ impl<D: timely::ExchangeData + Clone, R: timely::ExchangeData + Clone> Exchangea
 }
 
 #[inline]
-fn encode(value: impl Serialize, out: &mut Vec<u8>) {
+pub fn encode(value: impl Serialize, out: &mut Vec<u8>) {
     encode_into_std_write(value, out, bincode::config::standard()).expect("updates can be encoded");
 }
 
 /// Timely has no way to report an error. The panic halts the process: see `worker::routine`.
 #[inline]
-fn decode<V: DeserializeOwned>(bytes: &mut &[u8]) -> V {
+pub fn decode<V: DeserializeOwned>(bytes: &mut &[u8]) -> V {
     let (value, length) = borrow_decode_from_slice(bytes, bincode::config::standard())
         .expect("a message cannot be decoded");
     *bytes = &bytes[length..];

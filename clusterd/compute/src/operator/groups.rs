@@ -1,46 +1,57 @@
-//! The operator behind reductions, top-k, distinct and threshold: it keeps one state per key and
-//! processes one time after another.
+//! The operator behind reductions, top-k, distinct, threshold, windows and range joins.
 //!
-//! It relies on the total order of time. Updates wait until no earlier ones can arrive. From then
-//! on, updates for the earliest time are applied to the states directly, so that loading a large
-//! input does not store it twice. When the frontier has passed that time, the output changes of all
-//! touched groups are emitted. A time before the dataflow's floor is not emitted: it becomes a part
-//! of the floor's time (see `floor`).
+//! It keeps the rows of all groups in a trace. The state of a group is a function of its rows, so it is
+//! only a cache: large groups keep theirs while there is memory, and the others are loaded for each
+//! change. Changes are sorted until the frontier has passed them, and then applied group by group, each
+//! in order of time (see `pass`). So a build holds one group at a time.
 //!
-//! A group of a few rows has a state only while it is emitted: see `small`.
+//! ```text
+//! trace      changes                     state of k                       trace afterwards
+//! k: a b     k: -a at 5, +c at 6         load a b; emit b; emit b c       k: b c
+//! ```
+//!
+//! It relies on the total order of time. A time before the dataflow's floor is not emitted: it becomes a
+//! part of the floor's time (see `floor`).
 
-mod small;
+mod cache;
+mod pass;
+mod table;
 
-use super::exchange::{Exchange, Exchangeable};
-use crate::data::chunked_vec::{ChunkedVec, Items};
-use crate::data::packed::Entry;
+use super::exchange::Exchange;
+use super::floor::Floor;
+use super::ok_err::{Changes, demux};
+use super::sorted_input::SortedInput;
+use super::state_trace::StateTrace;
 use crate::data::shape::key_hash;
 use crate::data::types::*;
-use crate::operator::floor::Floor;
-use crate::operator::inbox::Inbox;
-use crate::operator::ok_err::{Changes, demux};
-use crate::pace::is_piece_spent;
-use crate::pace::{self, SchedulerHandle};
+use crate::pace::{SchedulerHandle, Slice, Stall};
+use crate::trace::TraceBatch;
+use crate::trace::batch::NewCombiner;
+use crate::trace::batcher::Batcher;
+use crate::trace::chunks::{Chunks, Selection};
 use crate::trace::footprint::Footprint;
-use hashbrown::HashTable;
+use crate::trace::resources::Resources;
+use cache::GroupCache;
+use differential_dataflow::trace::BatchReader;
+use pass::Pass;
 use repr::{Row, RowRef};
-use small::{Pushed, SmallGroup, SmallGroups};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use timely::container::NoopBuilder;
-use timely::dataflow::Stream;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
 
-/// The state of a group and how it changes.
+/// The state of a group and how it changes. The output must follow from the group's rows alone.
 pub trait GroupLogic: 'static {
-    /// A change of one group at one time.
-    type Update: Exchangeable;
     type State: Default;
 
-    fn key(update: &Self::Update) -> &Row;
-    fn time(update: &Self::Update) -> T;
-    fn apply(&mut self, state: &mut Self::State, update: Self::Update);
+    /// Changes the multiplicity of a row.
+    fn apply_row(&mut self, state: &mut Self::State, row: RowRef<'_>, diff: WideDiff);
+
+    /// As `apply_row`, for a row whose effect has been emitted before. The next output is discarded.
+    fn load_row(&mut self, state: &mut Self::State, row: RowRef<'_>, count: WideDiff) {
+        self.apply_row(state, row, count);
+    }
+
     /// Emits the difference between the group's output at `time` and the output emitted before.
     fn emit(&mut self, key: &Row, state: &mut Self::State, time: T, out: &mut Changes);
     /// As `emit`, for groups that take long: emits a part of it and takes what that cost off
@@ -58,515 +69,167 @@ pub trait GroupLogic: 'static {
         true
     }
 
-    /// The update as a row and a change of its multiplicity, if small groups are to be kept as such
-    /// rows. The output must then follow from the rows alone, and be short for a few rows.
-    fn as_row<'a>(&self, _update: &'a Self::Update) -> Option<(RowRef<'a>, WideDiff)> {
+    /// If one row can stand for many, the trace has only the `summary` of each group.
+    fn combiner(&self) -> Option<NewCombiner> {
         None
     }
-    /// As `apply`, for what `as_row` has returned or a sum of that.
-    fn apply_row(&mut self, _state: &mut Self::State, _row: RowRef<'_>, _diff: WideDiff) {
-        unreachable!("no update is a row")
+
+    /// The row that stands for all rows of the state, unless they have no effect.
+    fn summary(&mut self, _state: &Self::State) -> Option<Row> {
+        unreachable!("rows cannot be combined")
     }
 
-    /// Bytes of a state beyond the size of its type. It is asked around every change.
+    /// Bytes of a state beyond the size of its type.
     fn heap_bytes(_state: &Self::State) -> usize {
         0
     }
-    /// Bytes that `heap_bytes` does not cover. They must not include states if there is `as_row`,
-    /// because those of small groups are dropped without notice.
+
+    /// Bytes of buffers that all groups share.
     fn kept_bytes(&self) -> usize {
         0
     }
 
-    /// Whether an emitted state equals that of a group that does not exist, so that it can be
-    /// removed.
+    /// Whether an emitted state equals that of a group that does not exist.
     fn is_removable(state: &Self::State) -> bool;
-}
-
-/// Overhead of a row in an ordered map: its multiplicity and its share of the map.
-const ENTRY_BYTES: usize = 64;
-
-/// Bytes counted for a row in an ordered map.
-pub fn kept_row_bytes(row: &Row) -> usize {
-    ENTRY_BYTES + row.byte_len()
-}
-
-/// A hash table of groups.
-///
-/// A single large table takes long to rehash when it grows. So there are many small ones, and a
-/// full one is split in two (extendible hashing).
-struct Table<S> {
-    shards: Vec<Shard<S>>,
-    /// Maps the lowest bits of a hash to a shard. The number of entries is a power of two.
-    directory: Vec<u32>,
-    /// Total capacity of all shards.
-    slots: usize,
-}
-
-struct Shard<S> {
-    groups: HashTable<(Row, Group<S>)>,
-    /// Number of low bits that all hashes in the shard have in common.
-    depth: u32,
-}
-
-/// The number of groups that fills a table of 1024 slots.
-const SHARD_GROUPS: usize = 896;
-/// Maximum number of directory entries per shard. It limits the directory if someone chooses keys
-/// with equal hashes; their shard then grows large instead.
-const ENTRIES_MAX: usize = 1 << 10;
-
-#[derive(Default)]
-struct Group<S> {
-    state: S,
-    touched: bool,
-}
-
-fn hash_of<S>((key, _): &(Row, Group<S>)) -> u64 {
-    key_hash(key.as_ref())
-}
-
-/// The bits used by the directory: neither those that select the worker, nor those that the shard's
-/// own table uses.
-fn bits_of(hash: u64) -> usize {
-    (hash >> 24) as u32 as usize
-}
-
-impl<S> Table<S> {
-    fn new() -> Self {
-        let groups = HashTable::new();
-        Table {
-            slots: groups.num_buckets(),
-            shards: vec![Shard { groups, depth: 0 }],
-            directory: vec![0],
-        }
-    }
-
-    fn shard(&self, hash: u64) -> usize {
-        self.directory[bits_of(hash) & (self.directory.len() - 1)] as usize
-    }
-
-    /// Inserts a new group; returns whether that took long.
-    fn insert(&mut self, hash: u64, key: Row, group: Group<S>) -> bool {
-        let mut at = self.shard(hash);
-        let shard = &self.shards[at];
-        let may_be_divided = 1 << shard.depth < ENTRIES_MAX * self.shards.len();
-        let is_full = shard.groups.len() >= SHARD_GROUPS && may_be_divided;
-        if is_full {
-            self.divide(at);
-            at = self.shard(hash);
-        }
-        self.change(at, |groups| {
-            groups.insert_unique(hash, (key, group), hash_of);
-        });
-        is_full
-    }
-
-    /// Changes a shard's table and updates `slots`.
-    fn change<R>(
-        &mut self,
-        shard: usize,
-        change: impl FnOnce(&mut HashTable<(Row, Group<S>)>) -> R,
-    ) -> R {
-        let groups = &mut self.shards[shard].groups;
-        let before = groups.num_buckets();
-        let result = change(groups);
-        self.slots = self.slots - before + groups.num_buckets();
-        result
-    }
-
-    /// Splits a shard in two by one more bit of the hashes.
-    fn divide(&mut self, at: usize) {
-        let depth = self.shards[at].depth;
-        if 1 << depth == self.directory.len() {
-            self.directory.extend_from_within(..);
-        }
-        let bit = 1 << depth;
-        let new = self.shards.len() as u32;
-        let with_bit = self.directory.iter_mut().enumerate();
-        for (_, shard) in with_bit.filter(|(index, _)| index & bit != 0) {
-            if *shard as usize == at {
-                *shard = new;
-            }
-        }
-        let old = &mut self.shards[at];
-        old.depth += 1;
-        let mut groups = HashTable::with_capacity(SHARD_GROUPS);
-        let moves = |group: &mut (Row, Group<S>)| bits_of(hash_of(group)) & bit != 0;
-        for group in old.groups.extract_if(moves) {
-            groups.insert_unique(hash_of(&group), group, hash_of);
-        }
-        self.slots += groups.num_buckets();
-        self.shards.push(Shard {
-            groups,
-            depth: depth + 1,
-        });
-    }
-
-    fn get_mut(&mut self, hash: u64, key: &Row) -> Option<&mut (Row, Group<S>)> {
-        let at = self.shard(hash);
-        self.shards[at].groups.find_mut(hash, |(k, _)| k == key)
-    }
-
-    fn remove(&mut self, hash: u64, key: &Row) {
-        let at = self.shard(hash);
-        self.change(at, |groups| {
-            if let Ok(entry) = groups.find_entry(hash, |(k, _)| k == key) {
-                entry.remove();
-                if groups.len() < groups.capacity() / 8 {
-                    groups.shrink_to_fit(hash_of);
-                }
-            }
-        });
-    }
-
-    fn bytes(&self) -> usize {
-        self.slots * (size_of::<(Row, Group<S>)>() + 1)
-    }
-}
-
-struct Groups<L: GroupLogic> {
-    logic: L,
-    /// A key is either here or in `small`.
-    groups: Table<L::State>,
-    /// Heap bytes of the keys and states in `groups`.
-    heap_bytes: usize,
-    small: SmallGroups,
-    /// Keys with changes at the open time. One that has outgrown `small` meanwhile is listed twice.
-    touched: ChunkedVec<Row>,
-    /// Bytes of the touched keys that have not been emitted.
-    touched_bytes: usize,
-}
-
-/// By its length, because clones of a key need not have the same capacity.
-fn key_heap_bytes(key: &Row) -> usize {
-    if key.byte_len() < size_of::<Row>() {
-        0
-    } else {
-        key.byte_len()
-    }
-}
-
-fn listed_bytes(key: &Row) -> usize {
-    size_of::<Row>() + key_heap_bytes(key)
-}
-
-/// The state that a small group would have: its settled rows are emitted, its pending changes are
-/// only applied.
-fn restore<L: GroupLogic>(logic: &mut L, key: &Row, group: SmallGroup<'_>, time: T) -> L::State {
-    let mut state = L::State::default();
-    if !group.settled.is_empty() {
-        for entry in group.settled {
-            logic.apply_row(&mut state, entry.row, entry.count);
-        }
-        logic.emit(key, &mut state, time, &mut Changes::default());
-    }
-    for entry in group.pending {
-        logic.apply_row(&mut state, entry.row, entry.count);
-    }
-    state
-}
-
-impl<L: GroupLogic> Groups<L> {
-    /// Applies up to `PIECE` updates; returns whether there may be more.
-    fn apply(&mut self, updates: &mut impl Iterator<Item = L::Update>) -> bool {
-        for _ in 0..PIECE {
-            let Some(update) = updates.next() else {
-                return false;
-            };
-            if self.apply_one(update) {
-                break;
-            }
-        }
-        true
-    }
-
-    /// Applies one update; returns whether that took long.
-    fn apply_one(&mut self, update: L::Update) -> bool {
-        let key = L::key(&update);
-        let hash = key_hash(key.as_ref());
-        if let Some((_, group)) = self.groups.get_mut(hash, key) {
-            if !std::mem::replace(&mut group.touched, true) {
-                self.touched_bytes += listed_bytes(key);
-                self.touched.push(key.clone());
-            }
-            self.heap_bytes -= L::heap_bytes(&group.state);
-            self.logic.apply(&mut group.state, update);
-            self.heap_bytes += L::heap_bytes(&group.state);
-            return false;
-        }
-        let pushed = match self.logic.as_row(&update) {
-            Some((row, diff)) => self.small.push(hash, key.as_ref(), Entry::new(row, diff)),
-            None => Pushed::Refused,
-        };
-        match pushed {
-            Pushed::First => self.touch(key),
-            Pushed::Further => {}
-            Pushed::Refused => return self.insert(hash, update),
-        }
-        false
-    }
-
-    fn touch(&mut self, key: &Row) {
-        self.touched_bytes += listed_bytes(key);
-        self.touched.push(key.clone());
-    }
-
-    /// Gives a state to the update's group, and applies the update; returns whether that took long.
-    fn insert(&mut self, hash: u64, update: L::Update) -> bool {
-        let key = L::key(&update).clone();
-        self.touch(&key);
-        let small = self.small.get(hash, key.as_ref()).unwrap_or_default();
-        let mut state = restore(&mut self.logic, &key, small, L::time(&update));
-        self.small.remove(hash, key.as_ref());
-        self.logic.apply(&mut state, update);
-        self.heap_bytes += key_heap_bytes(&key) + L::heap_bytes(&state);
-        let touched = true;
-        self.groups.insert(hash, key, Group { state, touched })
-    }
-
-    fn bytes(&self) -> usize {
-        let states = self.groups.bytes() + self.heap_bytes + self.logic.kept_bytes();
-        states + self.small.heap_bytes() + self.touched_bytes
-    }
-
-    /// Emits changes of a touched group at `time`; returns whether all are emitted.
-    fn emit(&mut self, key: &Row, time: T, out: &mut Changes, steps: &mut usize) -> bool {
-        let hash = key_hash(key.as_ref());
-        match self.groups.get_mut(hash, key) {
-            Some((_, group)) if group.touched => {
-                self.heap_bytes -= L::heap_bytes(&group.state);
-                group.touched = !(self.logic).emit_part(key, &mut group.state, time, out, steps);
-                self.heap_bytes += L::heap_bytes(&group.state);
-                if group.touched {
-                    return false;
-                }
-                if L::is_removable(&group.state) {
-                    self.heap_bytes -= key_heap_bytes(key) + L::heap_bytes(&group.state);
-                    self.groups.remove(hash, key);
-                }
-            }
-            Some(_) => *steps = steps.saturating_sub(1),
-            None => {
-                let group = self.small.get(hash, key.as_ref()).unwrap_or_default();
-                let rows = group.settled.count() + group.pending.count();
-                *steps = steps.saturating_sub(rows.max(1));
-                if !group.pending.is_empty() {
-                    let mut state = restore(&mut self.logic, key, group, time);
-                    self.logic.emit(key, &mut state, time, out);
-                    self.small.settle(hash, key.as_ref());
-                }
-            }
-        }
-        self.touched_bytes -= listed_bytes(key);
-        true
-    }
-}
-
-impl<L: GroupLogic> Drop for Groups<L> {
-    fn drop(&mut self) {
-        let shards = std::mem::take(&mut self.groups.shards).into_iter();
-        pace::discard(shards.flat_map(|shard| shard.groups));
-    }
-}
-
-/// The time in progress, and updates for later times.
-struct Schedule<U> {
-    /// The time whose updates are being applied, with all earlier ones that have not been emitted.
-    open: Option<T>,
-    /// Updates that arrived before their time was opened.
-    due: Option<Items<U>>,
-    /// Set when all updates of the open time have been applied: the groups whose changes are still
-    /// to be emitted.
-    closing: Option<Items<Row>>,
-    /// The group of which only a part has been emitted.
-    unfinished: Option<Row>,
-    waiting: BTreeMap<T, ChunkedVec<U>>,
-}
-
-/// Updates or groups processed between two clock checks.
-const PIECE: usize = 128;
-
-impl<U> Default for Schedule<U> {
-    fn default() -> Self {
-        Schedule {
-            open: None,
-            due: None,
-            closing: None,
-            unfinished: None,
-            waiting: BTreeMap::new(),
-        }
-    }
-}
-
-impl<U> Schedule<U> {
-    /// Opens the earliest time with updates if no earlier ones can arrive; or closes the open time
-    /// if no more updates can arrive for it.
-    fn move_on(&mut self, lower: Option<T>, floor: T, touched: &mut ChunkedVec<Row>) -> bool {
-        let has_passed = |time: T| lower.is_none_or(|lower| time < lower);
-        match self.open {
-            Some(time) if time < floor => self.open = Some(floor),
-            Some(time) => {
-                // Updates that arrived before the time was opened belong to it, too: without them,
-                // the emitted output would be wrong.
-                if let Some(more) = self
-                    .waiting
-                    .first_entry()
-                    .filter(|more| *more.key() <= time)
-                {
-                    self.due = Some(more.remove().into_iter());
-                } else if has_passed(time) {
-                    self.closing = Some(std::mem::take(touched).into_iter());
-                } else {
-                    return false;
-                }
-            }
-            None => {
-                let first = self.waiting.first_key_value().map(|(time, _)| *time);
-                // No update before the frontier can arrive any more, so the time at the frontier
-                // may be opened.
-                let Some(time) = first.filter(|time| lower.is_none_or(|lower| *time <= lower))
-                else {
-                    return false;
-                };
-                self.open = Some(time);
-            }
-        }
-        true
-    }
-
-    fn earliest(&self) -> Option<T> {
-        self.open
-            .or_else(|| self.waiting.first_key_value().map(|(time, _)| *time))
-    }
-
-    /// Number of updates for times that are not open.
-    fn waiting(&self) -> usize {
-        self.waiting.values().map(ChunkedVec::len).sum()
-    }
 }
 
 /// Maintains the output of `logic` for all groups of the stream.
 pub fn maintain<'s, L: GroupLogic>(
-    stream: Stream<'s, T, Vec<L::Update>>,
+    stream: KeyedRows<'s>,
     logic: L,
     footprint: &Footprint,
     name: &str,
 ) -> (Rows<'s>, Rows<'s>) {
-    let gauge = footprint.new_gauge();
-    let dropped = footprint.dropped();
-    let floor = Floor::building();
     let scope = stream.scope();
-    let exchange = Exchange(|update: &L::Update| key_hash(L::key(update).as_ref()));
-    let changes = stream.unary_frontier::<NoopBuilder<Changes>, _, _, _>(
-        exchange,
-        name,
-        move |capability, info| {
-            drop(capability);
+    let exchange = Exchange(hash_of_update);
+    let changes =
+        stream.unary_frontier::<NoopBuilder<Changes>, _, _, _>(exchange, name, move |_, info| {
             let scheduler =
                 SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
-            let mut groups = Groups {
-                logic,
-                groups: Table::new(),
-                heap_bytes: 0,
-                small: SmallGroups::new(),
-                touched: ChunkedVec::default(),
-                touched_bytes: 0,
+            let resources = Resources::new(footprint, scope, &info.address);
+            let mut operator = GroupOperator {
+                input: SortedInput::new(Batcher::new(&resources).with_combiner(logic.combiner())),
+                groups: Groups {
+                    summaries: logic.combiner().map(|_| Batcher::new(&resources)),
+                    logic,
+                    trace: StateTrace::new(scope, &info.address, &scheduler, &resources),
+                    cache: GroupCache::new(&resources),
+                },
+                current: None,
+                floor: Floor::building(),
+                resources,
             };
-            let mut inbox = Inbox::default();
-            let mut current: Option<std::vec::IntoIter<L::Update>> = None;
-            let mut schedule: Schedule<L::Update> = Schedule::default();
-            let mut held: Option<Capability<T>> = None;
             move |(input, frontier), output| {
-                inbox.receive(input);
-                if dropped.get() {
-                    inbox.clear();
-                    current = None;
-                    let forgotten = std::mem::take(&mut schedule);
-                    pace::discard(forgotten.waiting.into_values().flatten());
-                }
-                let lower = frontier.frontier().first().copied();
-                let mut ship = |out: &mut Changes, held: &Option<Capability<T>>| {
-                    if !out.is_empty() {
-                        let capability = held.as_ref().expect("held while a time is open");
-                        output.session_with_builder(capability).give_container(out);
-                        *out = Changes::default();
-                    }
-                };
-                let mut out = Changes::default();
-                let mut slice = scheduler.begin();
-                let is_behind = loop {
-                    if !slice.may_continue() {
-                        break true;
-                    }
-                    if let (Some(closing), Some(time)) = (&mut schedule.closing, schedule.open) {
-                        let mut steps = PIECE;
-                        let is_closed = loop {
-                            if steps == 0 || is_piece_spent() {
-                                break false;
-                            }
-                            let next = schedule.unfinished.take().or_else(|| closing.next());
-                            let Some(key) = next else {
-                                break true;
-                            };
-                            if !groups.emit(&key, time, &mut out, &mut steps) {
-                                schedule.unfinished = Some(key);
-                            }
-                            if out.is_full() {
-                                ship(&mut out, &held);
-                            }
-                        };
-                        if is_closed {
-                            ship(&mut out, &held);
-                            (schedule.closing, schedule.open) = (None, None);
-                        }
-                    } else if let Some(due) = &mut schedule.due {
-                        if !groups.apply(due) {
-                            schedule.due = None;
-                        }
-                    } else if let Some(updates) = &mut current {
-                        // Apply updates of the open time directly, so that loading a large input
-                        // does not store it twice.
-                        let mut of_open_time = std::iter::from_fn(|| {
-                            loop {
-                                let update = updates.next()?;
-                                let time = L::time(&update);
-                                if schedule.open.is_some_and(|open| time <= open) {
-                                    return Some(update);
-                                }
-                                schedule.waiting.entry(time).or_default().push(update);
-                            }
-                        });
-                        if !groups.apply(&mut of_open_time) {
-                            current = None;
-                        }
-                    } else if let Some((capability, updates)) = inbox.next() {
-                        if held.as_ref().is_none_or(|h| capability.time() < h.time()) {
-                            held = Some(capability.retain(0));
-                        }
-                        current = Some(updates.into_iter());
-                    } else if !schedule.move_on(lower, floor.get(), &mut groups.touched) {
-                        break false;
-                    }
-                };
-                ship(&mut out, &held);
+                operator.input.inbox().receive(input);
+                let frontier = frontier.frontier().first().copied();
+                let progress = operator.resume_work(
+                    frontier,
+                    &mut scheduler.begin(),
+                    |capability, mut changes| {
+                        output
+                            .session_with_builder(capability)
+                            .give_container(&mut changes);
+                    },
+                );
+                let is_behind = progress == Err(Stall::OutOfTime);
                 scheduler.end(is_behind);
-                let waiting = schedule.waiting() + inbox.len();
-                gauge.set(groups.bytes() + waiting * size_of::<L::Update>());
-                let next = current
-                    .as_ref()
-                    .and_then(|updates| updates.as_slice().iter().map(L::time).min());
-                match (schedule.earliest().into_iter().chain(next).min(), &mut held) {
-                    (Some(time), Some(capability)) => {
-                        let time = time.max(*capability.time());
-                        capability.downgrade(&time);
-                    }
-                    (Some(_), None) => unreachable!("held while updates wait"),
-                    (None, _) => held = None,
-                }
+                operator.account_memory();
+                operator.groups.trace.merge(is_behind);
             }
-        },
-    );
+        });
     demux(changes, name)
+}
+
+/// Not a closure, of which each logic would get its own copy of the exchange.
+fn hash_of_update(((key, _), _, _): &KeyedUpdate) -> u64 {
+    key_hash(key.as_ref())
+}
+
+struct GroupOperator<L: GroupLogic> {
+    input: SortedInput,
+    groups: Groups<L>,
+    /// The batch of changes that is being applied.
+    current: Option<(Capability<T>, TraceBatch, Pass<L>)>,
+    floor: Floor,
+    resources: Resources,
+}
+
+/// The state that outlasts a pass.
+struct Groups<L: GroupLogic> {
+    logic: L,
+    trace: StateTrace,
+    /// If the trace has summaries: their changes, which it gets instead of those of the input.
+    summaries: Option<Batcher>,
+    cache: GroupCache<L>,
+}
+
+impl<L: GroupLogic> GroupOperator<L> {
+    fn resume_work(
+        &mut self,
+        frontier: Option<T>,
+        slice: &mut Slice<'_>,
+        mut send: impl FnMut(&Capability<T>, Changes),
+    ) -> Result<(), Stall> {
+        if self.resources.is_dropped() {
+            self.input.discard();
+            self.current = None;
+            return Ok(());
+        }
+        self.input.sort(0, slice)?;
+        while self.current.is_some() || self.begin_pass(frontier, slice)? {
+            let (capability, batch, pass) = self.current.as_mut().expect("a pass has begun");
+            let (mut out, mut is_done) = (Changes::default(), Ok(false));
+            while is_done == Ok(false) && !out.is_full() {
+                is_done = slice
+                    .next_piece()
+                    .and_then(|()| pass.resume_work(&mut self.groups, self.floor.get(), &mut out));
+            }
+            send(capability, out);
+            capability.downgrade(&pass.earliest().max(*capability.time()));
+            if is_done? {
+                match &mut self.groups.summaries {
+                    Some(summaries) => summaries.seal(batch.upper().first().copied()),
+                    None => self.groups.trace.insert(batch.clone()),
+                }
+                self.current = None;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if no changes are complete.
+    fn begin_pass(&mut self, frontier: Option<T>, slice: &mut Slice<'_>) -> Result<bool, Stall> {
+        if let Some(summaries) = self.groups.summaries.as_mut().filter(|of| of.is_sealing()) {
+            self.groups.trace.insert(summaries.resume_work(slice)?);
+        }
+        // Until the frontier has passed the floor, the input may be a mixture of several times.
+        let upper = frontier.map(|time| if time > self.floor.get() { time } else { 0 });
+        let Some((capability, batch)) = self.input.next_batch(upper, slice)? else {
+            return Ok(false);
+        };
+        let times = *capability.time()..=batch.upper().first().map_or(T::MAX, |upper| upper - 1);
+        let changes = Chunks::new(vec![batch.clone()], || Selection::All, &self.resources);
+        self.current = Some((capability, batch, Pass::new(changes, times)));
+        Ok(true)
+    }
+
+    fn account_memory(&mut self) {
+        let Groups {
+            logic,
+            summaries,
+            cache,
+            ..
+        } = &mut self.groups;
+        let in_pass = self
+            .current
+            .as_ref()
+            .map_or(0, |(_, batch, pass)| batch.heap_bytes() + pass.heap_bytes());
+        cache.account_memory(logic.kept_bytes() + in_pass);
+        summaries
+            .iter_mut()
+            .for_each(|summaries| summaries.account_memory(0));
+        self.input.account_memory();
+    }
 }
 
 #[cfg(test)]
@@ -574,29 +237,20 @@ mod tests {
     use super::*;
     use std::cell::RefCell;
     use std::rc::Rc;
-    use timely::dataflow::operators::{Input, Probe};
+    use timely::dataflow::operators::{Input, Inspect, Probe};
 
-    /// Records the sum of a group whenever output is requested.
-    struct Sum(Rc<RefCell<Vec<(T, i64)>>>);
+    /// Emits the sum of a group as a difference whenever output is requested.
+    struct Sum;
 
     impl GroupLogic for Sum {
-        type Update = (Row, T, i64);
         type State = i64;
 
-        fn key(update: &Self::Update) -> &Row {
-            &update.0
+        fn apply_row(&mut self, state: &mut i64, _: RowRef<'_>, diff: WideDiff) {
+            *state += diff.count().unwrap();
         }
 
-        fn time(update: &Self::Update) -> T {
-            update.1
-        }
-
-        fn apply(&mut self, state: &mut i64, update: Self::Update) {
-            *state += update.2;
-        }
-
-        fn emit(&mut self, _: &Row, state: &mut i64, time: T, _: &mut Changes) {
-            self.0.borrow_mut().push((time, *state));
+        fn emit(&mut self, _: &Row, state: &mut i64, time: T, out: &mut Changes) {
+            out.oks.push((Row::empty(), time, (*state).into()));
         }
 
         fn is_removable(state: &i64) -> bool {
@@ -605,48 +259,22 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_found_however_many_there_are() {
-        let mut table: Table<i64> = Table::new();
-        let row = |n: i64| Row::pack_slice(&[repr::Datum::Int64(n)]);
-        let hash = |key: &Row| key_hash(key.as_ref());
-        const GROUPS: i64 = 20_000;
-        for n in 0..GROUPS {
-            let group = Group {
-                state: n,
-                touched: false,
-            };
-            assert!(table.get_mut(hash(&row(n)), &row(n)).is_none());
-            table.insert(hash(&row(n)), row(n), group);
-        }
-        for n in (0..GROUPS).filter(|n| n % 10 > 0) {
-            table.remove(hash(&row(n)), &row(n));
-        }
-        for n in 0..GROUPS {
-            let found = table.get_mut(hash(&row(n)), &row(n));
-            let state = found.map(|(_, group)| group.state);
-            assert_eq!(state, (n % 10 == 0).then_some(n));
-        }
-        assert!(table.shards.len() > 20);
-        let slots = table.shards.iter().map(|shard| shard.groups.num_buckets());
-        assert_eq!(table.slots, slots.sum::<usize>());
-    }
-
-    #[test]
     fn updates_at_the_frontier_are_not_emitted_at_an_earlier_time() {
         let emitted = timely::execute_directly(|worker| {
             let emitted = Rc::new(RefCell::new(vec![]));
-            let logic = Sum(Rc::clone(&emitted));
+            let seen = Rc::clone(&emitted);
+            let see = move |(_, time, sum): &Update| seen.borrow_mut().push((*time, sum.get()));
             let (mut input, probe) = worker.dataflow::<T, _, _>(|scope| {
-                let (input, stream) = scope.new_input::<Vec<(Row, T, i64)>>();
-                let (rows, _) = maintain(stream, logic, &Footprint::default(), "sums");
-                (input, rows.probe().0)
+                let (input, stream) = scope.new_input::<Vec<KeyedUpdate>>();
+                let (rows, _) = maintain(stream, Sum, &Footprint::default(), "sums");
+                (input, rows.inspect(see).probe().0)
             });
             // The first update waits for the frontier; by then the second one has arrived, too.
-            input.send((Row::default(), 5, 1));
+            input.send((Default::default(), 5, 1.into()));
             input.flush();
             worker.step();
             input.advance_to(6);
-            input.send((Row::default(), 6, 1));
+            input.send((Default::default(), 6, 1.into()));
             input.flush();
             worker.step();
             input.advance_to(7);
@@ -660,25 +288,26 @@ mod tests {
     fn each_time_is_emitted_once_with_all_its_updates() {
         let emitted = timely::execute_directly(|worker| {
             let emitted = Rc::new(RefCell::new(vec![]));
-            let logic = Sum(Rc::clone(&emitted));
+            let seen = Rc::clone(&emitted);
+            let see = move |(_, time, sum): &Update| seen.borrow_mut().push((*time, sum.get()));
             let (mut input, probe) = worker.dataflow::<T, _, _>(|scope| {
-                let (input, stream) = scope.new_input::<Vec<(Row, T, i64)>>();
-                let (rows, _) = maintain(stream, logic, &Footprint::default(), "sums");
-                (input, rows.probe().0)
+                let (input, stream) = scope.new_input::<Vec<KeyedUpdate>>();
+                let (rows, _) = maintain(stream, Sum, &Footprint::default(), "sums");
+                (input, rows.inspect(see).probe().0)
             });
             // The first update arrives while the frontier is below its time, the second when the
             // frontier has reached it.
-            input.send((Row::default(), 5, 1));
+            input.send((Default::default(), 5, 1.into()));
             input.flush();
             worker.step();
             input.advance_to(5);
             worker.step();
-            input.send((Row::default(), 5, -1));
-            input.send((Row::default(), 6, 1));
+            input.send((Default::default(), 5, 2.into()));
+            input.send((Default::default(), 6, 1.into()));
             input.advance_to(7);
             worker.step_while(|| probe.less_than(&7));
             emitted.take()
         });
-        assert_eq!(emitted, [(5, 0), (6, 1)]);
+        assert_eq!(emitted, [(5, 3), (6, 4)]);
     }
 }

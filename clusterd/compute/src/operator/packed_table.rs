@@ -33,16 +33,15 @@ pub struct PackedTable<const BUCKET_BYTES: usize> {
 }
 
 /// A row's entry, if it has one, between the others of its bucket.
-pub struct BucketLookup<'a> {
-    pub entry: Option<Entry<'a>>,
-    pub bucket_bytes: usize,
+struct BucketLookup<'a> {
+    entry: Option<Entry<'a>>,
     at: usize,
     before: List<'a>,
     after: List<'a>,
 }
 
 /// A bucket's new contents, valid until the table changes.
-pub struct Edit {
+struct Edit {
     at: usize,
     bucket: PackedList,
     had_entry: bool,
@@ -51,7 +50,7 @@ pub struct Edit {
 
 impl BucketLookup<'_> {
     /// The edit that gives the row this entry, or none.
-    pub fn replaced_by(&self, entry: Option<Entry<'_>>) -> Edit {
+    fn replaced_by(&self, entry: Option<Entry<'_>>) -> Edit {
         Edit {
             at: self.at,
             bucket: PackedList::join(self.before, entry, self.after),
@@ -91,7 +90,7 @@ impl<const BUCKET_BYTES: usize> PackedTable<BUCKET_BYTES> {
     }
 
     /// `hash`: the row's [`key_hash`].
-    pub fn find(&self, hash: u64, row: RowRef<'_>) -> BucketLookup<'_> {
+    fn find(&self, hash: u64, row: RowRef<'_>) -> BucketLookup<'_> {
         let at = self.bucket_of(hash);
         let bucket = self.bucket(at);
         bucket.prefetch();
@@ -101,7 +100,6 @@ impl<const BUCKET_BYTES: usize> PackedTable<BUCKET_BYTES> {
             if entry.is_none_or(|entry| is_same(entry.row, row)) {
                 return BucketLookup {
                     entry,
-                    bucket_bytes: bucket.byte_len(),
                     at,
                     before: bucket.before(from),
                     after,
@@ -110,7 +108,7 @@ impl<const BUCKET_BYTES: usize> PackedTable<BUCKET_BYTES> {
         }
     }
 
-    pub fn apply(&mut self, edit: Edit) {
+    fn apply(&mut self, edit: Edit) {
         self.entries = self.entries + usize::from(edit.has_entry) - usize::from(edit.had_entry);
         self.replace(edit.at, edit.bucket);
         while self.bytes > self.buckets * BUCKET_BYTES && self.entries > self.buckets {

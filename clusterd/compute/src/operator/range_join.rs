@@ -188,6 +188,8 @@ struct Sides {
     trees: [Tree; 2],
     /// Set from the first change at a time until all are matched.
     work: Option<Box<Work>>,
+    /// Of the items in the trees and in `work`.
+    bytes: usize,
 }
 
 #[derive(Default)]
@@ -215,6 +217,44 @@ impl Matcher {
             closure: RowMfp::new(&closure, &widths),
             tally: Tally::default(),
         }
+    }
+
+    /// Has the tally count the bytes of one key during some work on it.
+    fn with_tally<R>(
+        &mut self,
+        state: &mut Sides,
+        work: impl FnOnce(&mut Matcher, &mut Sides) -> R,
+    ) -> R {
+        self.tally.bytes = state.bytes;
+        let result = work(self, state);
+        state.bytes = self.tally.bytes;
+        result
+    }
+
+    /// Returns whether all changes have been matched.
+    fn match_pending(
+        &mut self,
+        state: &mut Sides,
+        time: T,
+        out: &mut Changes,
+        steps: &mut usize,
+    ) -> bool {
+        while let Some(work) = &mut state.work {
+            if *steps == 0 {
+                return false;
+            }
+            if let Some(mut probe) = work.probes.pop() {
+                let (tree, order) = (&state.trees[1 - probe.side], self.orders[1 - probe.side]);
+                if let Some(leaf) = probe.search.next_leaf(tree, order) {
+                    self.emit_matches(&probe, leaf, time, out);
+                    work.probes.push(probe);
+                }
+            } else if !self.begin_next(&mut state.trees, work, time, out) {
+                state.work = None;
+            }
+            *steps = steps.saturating_sub(1 + std::mem::take(&mut self.tally.steps));
+        }
+        true
     }
 
     /// Enters the next change into its tree, and with it the other half of a move. Returns whether
@@ -306,26 +346,33 @@ impl Matcher {
     }
 }
 
+/// The inverse of [`Splitter`].
+fn side_and_item(value: RowRef<'_>) -> (usize, Item) {
+    let mut datums = value.iter();
+    let side = usize::from(datums.next() == Some(Datum::TRUE));
+    let operands = datums.take_packed(3).to_row();
+    let payload = datums.remainder().to_row();
+    (side, Item { payload, operands })
+}
+
 impl GroupLogic for Matcher {
-    type Update = KeyedUpdate;
     type State = Sides;
 
-    fn key(update: &KeyedUpdate) -> &Row {
-        &update.0.0
+    fn apply_row(&mut self, state: &mut Sides, value: RowRef<'_>, diff: WideDiff) {
+        self.with_tally(state, |matcher, state| {
+            let work = state.work.get_or_insert_default();
+            work.pending
+                .add(side_and_item(value), diff, &mut matcher.tally);
+        });
     }
 
-    fn time(update: &KeyedUpdate) -> T {
-        update.1
-    }
-
-    fn apply(&mut self, state: &mut Sides, ((_, value), _, diff): KeyedUpdate) {
-        let mut datums = value.iter();
-        let side = usize::from(datums.next() == Some(Datum::TRUE));
-        let operands = datums.take_packed(3).to_row();
-        let payload = datums.remainder().to_row();
-        let item = Item { payload, operands };
-        let work = state.work.get_or_insert_default();
-        work.pending.add((side, item), diff, &mut self.tally);
+    /// Matches nothing: that would compute the key's whole join again.
+    fn load_row(&mut self, state: &mut Sides, value: RowRef<'_>, count: WideDiff) {
+        let (side, item) = side_and_item(value);
+        self.with_tally(state, |matcher, state| {
+            matcher.tally.count(&item, 1);
+            state.trees[side].update(matcher.orders[side], item, count, &mut matcher.tally);
+        });
     }
 
     fn emit(&mut self, key: &Row, state: &mut Sides, time: T, out: &mut Changes) {
@@ -340,26 +387,13 @@ impl GroupLogic for Matcher {
         out: &mut Changes,
         steps: &mut usize,
     ) -> bool {
-        while let Some(work) = &mut state.work {
-            if *steps == 0 {
-                return false;
-            }
-            if let Some(mut probe) = work.probes.pop() {
-                let (tree, order) = (&state.trees[1 - probe.side], self.orders[1 - probe.side]);
-                if let Some(leaf) = probe.search.next_leaf(tree, order) {
-                    self.emit_matches(&probe, leaf, time, out);
-                    work.probes.push(probe);
-                }
-            } else if !self.begin_next(&mut state.trees, work, time, out) {
-                state.work = None;
-            }
-            *steps = steps.saturating_sub(1 + std::mem::take(&mut self.tally.steps));
-        }
-        true
+        self.with_tally(state, |matcher, state| {
+            matcher.match_pending(state, time, out, steps)
+        })
     }
 
-    fn kept_bytes(&self) -> usize {
-        self.tally.bytes
+    fn heap_bytes(state: &Sides) -> usize {
+        state.bytes
     }
 
     fn is_removable(state: &Sides) -> bool {

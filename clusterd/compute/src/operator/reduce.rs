@@ -33,7 +33,7 @@ mod statistics;
 mod values;
 
 use crate::data::types::*;
-use crate::operator::accum::{Accum, AccumPlan, Sparse, TOTAL};
+use crate::operator::accum::{Accum, AccumPlan, CounterPacker, TOTAL};
 use crate::operator::groups::{GroupLogic, maintain};
 use crate::operator::inbox::Inbox;
 use crate::operator::ok_err::{Changes, OkErr, demux};
@@ -41,6 +41,7 @@ use crate::operator::row_mfp::RowMfp;
 use crate::operator::subexpressions::shared;
 use crate::pace::SchedulerHandle;
 use crate::pace::is_piece_spent;
+use crate::trace::batch::NewCombiner;
 use crate::trace::footprint::{Footprint, NegativeCounter};
 use plan::agg::ReductionKind;
 use plan::lir::ReducePlan;
@@ -48,16 +49,12 @@ use plan::{Mfp, ScalarExpr};
 use repr::{Row, RowPacker, RowRef, SqlError, SqlState};
 use std::rc::Rc;
 use timely::container::NoopBuilder;
-use timely::dataflow::Stream;
 use timely::dataflow::channels::pact::Pipeline;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
 
 pub use local_sums::LocalSums;
 pub use sets::{key_and_arguments, logic_of_rows, reads_all_values};
-
-/// A change to a group's counters.
-pub type AccumUpdate = (Row, T, Accum);
 
 /// Whether all aggregates can be accumulated in counters.
 pub fn adds_up(plan: &ReducePlan) -> bool {
@@ -95,7 +92,7 @@ pub fn local(input: &Mfp, plan: &ReducePlan) -> (RowMfp, LocalSums) {
 
 /// Maintains the groups, given the changes from local sums.
 pub fn total<'s>(
-    summed: Stream<'s, T, Vec<AccumUpdate>>,
+    summed: KeyedRows<'s>,
     plan: &ReducePlan,
     footprint: &Footprint,
     name: &str,
@@ -104,7 +101,7 @@ pub fn total<'s>(
         summed,
         Sums {
             plan: AccumPlan::new(&plan.aggregates),
-            is_distinct: plan.aggregates.is_empty(),
+            counters: CounterPacker::default(),
             output: GroupOutput::new(plan),
             negative_counter: footprint.negative_counter(),
         },
@@ -146,12 +143,12 @@ fn sum_locally<'s>(
     mut evaluate: RowMfp,
     mut sums: LocalSums,
     name: &str,
-) -> (Stream<'s, T, Vec<AccumUpdate>>, Rows<'s>) {
+) -> (KeyedRows<'s>, Rows<'s>) {
     let name = format!("{name} (local sums)");
     let scope = rows.scope();
     let dropped = Footprint::building().dropped();
     let changes =
-        rows.unary::<NoopBuilder<OkErr<AccumUpdate>>, _, _, _>(Pipeline, &name, move |_, info| {
+        rows.unary::<NoopBuilder<OkErr<KeyedUpdate>>, _, _, _>(Pipeline, &name, move |_, info| {
             let scheduler =
                 SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
             let mut inbox = Inbox::default();
@@ -292,8 +289,7 @@ fn negative_group(negative_counter: &NegativeCounter) -> SqlError {
 
 struct Sums {
     plan: AccumPlan,
-    /// Without aggregates, the only counter is the number of rows.
-    is_distinct: bool,
+    counters: CounterPacker,
     output: GroupOutput,
     negative_counter: NegativeCounter,
 }
@@ -305,27 +301,19 @@ struct SumState {
 }
 
 impl GroupLogic for Sums {
-    type Update = AccumUpdate;
     type State = SumState;
 
-    fn key(update: &AccumUpdate) -> &Row {
-        &update.0
+    fn apply_row(&mut self, state: &mut SumState, counters: RowRef<'_>, diff: WideDiff) {
+        state.accum.add_packed(counters, diff);
     }
 
-    fn time(update: &AccumUpdate) -> T {
-        update.1
+    /// A trace adds up numbers of rows by itself.
+    fn combiner(&self) -> Option<NewCombiner> {
+        (!self.plan.counts_only_rows()).then_some(|| Box::new(CounterPacker::default()))
     }
 
-    fn apply(&mut self, state: &mut SumState, update: AccumUpdate) {
-        state.accum.add(&update.2);
-    }
-
-    fn as_row<'a>(&self, (_, _, accum): &'a AccumUpdate) -> Option<(RowRef<'a>, WideDiff)> {
-        (self.is_distinct).then(|| (RowRef::default(), WideDiff::new(accum.slot(TOTAL))))
-    }
-
-    fn apply_row(&mut self, state: &mut SumState, _: RowRef<'_>, diff: WideDiff) {
-        (state.accum).add(&Accum::new(&[diff.get()], Sparse::default()));
+    fn summary(&mut self, state: &SumState) -> Option<Row> {
+        self.counters.pack(&state.accum)
     }
 
     fn emit(&mut self, key: &Row, state: &mut SumState, time: T, out: &mut Changes) {

@@ -6,7 +6,7 @@
 
 use crate::data::types::*;
 use crate::operator::ok_err::{CONTAINER_LEN, Changes};
-use crate::operator::reduce::{AccumUpdate, LocalSums};
+use crate::operator::reduce::LocalSums;
 use crate::operator::row_mfp::RowMfp;
 use plan::lir::{JoinPlan, Node};
 use plan::mir::Id;
@@ -40,8 +40,8 @@ enum Sink {
     Sums {
         mfp: RowMfp,
         sums: Box<LocalSums>,
-        oks: SourceInput<AccumUpdate>,
-        out: Vec<AccumUpdate>,
+        oks: SourceInput<KeyedUpdate>,
+        out: Vec<KeyedUpdate>,
     },
     Keyed {
         splitter: KeyedRowMfp,
@@ -95,7 +95,7 @@ impl SourcePort {
         shard: ShardId,
         mfp: RowMfp,
         sums: LocalSums,
-        oks: SourceInput<AccumUpdate>,
+        oks: SourceInput<KeyedUpdate>,
         errs: SourceInput<Update>,
     ) -> Self {
         Self::new(

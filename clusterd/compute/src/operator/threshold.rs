@@ -2,7 +2,7 @@
 
 use crate::data::types::*;
 use crate::operator::groups::{GroupLogic, maintain};
-use crate::operator::ok_err::Changes;
+use crate::operator::ok_err::{Changes, row_by_row};
 use crate::trace::footprint::Footprint;
 use repr::{Row, RowRef, SqlError};
 
@@ -18,24 +18,7 @@ struct Multiplicity {
 }
 
 impl GroupLogic for Threshold {
-    type Update = Update;
     type State = Multiplicity;
-
-    fn key(update: &Update) -> &Row {
-        &update.0
-    }
-
-    fn time(update: &Update) -> T {
-        update.1
-    }
-
-    fn apply(&mut self, state: &mut Multiplicity, update: Update) {
-        state.input += update.2;
-    }
-
-    fn as_row<'a>(&self, update: &'a Update) -> Option<(RowRef<'a>, WideDiff)> {
-        Some((RowRef::default(), update.2))
-    }
 
     fn apply_row(&mut self, state: &mut Multiplicity, _: RowRef<'_>, diff: WideDiff) {
         state.input += diff;
@@ -71,5 +54,9 @@ pub fn logic() -> impl GroupLogic {
 }
 
 pub fn threshold<'s>(rows: Rows<'s>, footprint: &Footprint, name: &str) -> (Rows<'s>, Rows<'s>) {
-    maintain(rows, Threshold, footprint, name)
+    let (keyed, _) = row_by_row(rows, &format!("Split {name}"), |(row, time, diff), out| {
+        out.oks.push(((row, Row::empty()), time, diff));
+        0
+    });
+    maintain(keyed, Threshold, footprint, name)
 }

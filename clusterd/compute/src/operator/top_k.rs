@@ -66,7 +66,7 @@ pub fn split(plan: &TopKPlan) -> KeyValPermutation {
 }
 
 /// Its updates have the group's key, and the whole row.
-pub fn logic(plan: &TopKPlan) -> impl GroupLogic<Update = KeyedUpdate> + use<> {
+pub fn logic(plan: &TopKPlan) -> impl GroupLogic + use<> {
     TopK {
         order: plan.order_key.clone(),
         limit: plan.limit.clone(),
@@ -245,24 +245,7 @@ impl TopK {
 }
 
 impl GroupLogic for TopK {
-    type Update = KeyedUpdate;
     type State = Group;
-
-    fn key(update: &KeyedUpdate) -> &Row {
-        &update.0.0
-    }
-
-    fn time(update: &KeyedUpdate) -> T {
-        update.1
-    }
-
-    fn apply(&mut self, state: &mut Group, ((_, row), _, diff): KeyedUpdate) {
-        self.apply_row(state, row.as_ref(), diff);
-    }
-
-    fn as_row<'a>(&self, ((_, row), _, diff): &'a KeyedUpdate) -> Option<(RowRef<'a>, WideDiff)> {
-        Some((row.as_ref(), *diff))
-    }
 
     fn apply_row(&mut self, state: &mut Group, row: RowRef<'_>, diff: WideDiff) {
         (state.rows).add(row, diff, &compare_with(&self.order, row));

@@ -317,18 +317,12 @@ impl Windows {
 }
 
 impl GroupLogic for Windows {
-    type Update = KeyedUpdate;
     type State = Partition;
 
-    fn key(update: &KeyedUpdate) -> &Row {
-        &update.0.0
-    }
-
-    fn time(update: &KeyedUpdate) -> T {
-        update.1
-    }
-
-    fn apply(&mut self, state: &mut Partition, ((_, row), _, diff): KeyedUpdate) {
+    // Under a rank limit, a loaded state may have emitted other rows beyond the limit than the
+    // original one. That does no harm, because the consumer drops them.
+    fn apply_row(&mut self, state: &mut Partition, row: RowRef<'_>, diff: WideDiff) {
+        let row = row.to_row();
         let may_fail =
             matches!(&self.shape.strategy, Strategy::Head(limit) if limit.may_overflow(&row));
         state.update(self.shape.ordered(row), diff, may_fail);
@@ -336,16 +330,6 @@ impl GroupLogic for Windows {
         if let Some(changed) = state.changed.take_if(|rows| rows.len() > changes_max) {
             free(changed);
         }
-    }
-
-    // Under a rank limit, a restored state may have emitted other rows beyond the limit than the
-    // original one. That does no harm, because the consumer drops them.
-    fn as_row<'a>(&self, ((_, row), _, diff): &'a KeyedUpdate) -> Option<(RowRef<'a>, WideDiff)> {
-        Some((row.as_ref(), *diff))
-    }
-
-    fn apply_row(&mut self, state: &mut Partition, row: RowRef<'_>, diff: WideDiff) {
-        self.apply(state, ((Row::empty(), row.to_row()), 0, diff));
     }
 
     fn emit(&mut self, key: &Row, state: &mut Partition, time: T, out: &mut Changes) {

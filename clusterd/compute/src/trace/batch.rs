@@ -21,7 +21,7 @@ use differential_dataflow::consolidation::consolidate;
 use differential_dataflow::trace::implementations::BatchContainer;
 use differential_dataflow::trace::{BatchReader, Cursor, Description};
 use repr::{Row, RowRef};
-pub use runs::{RunMerger, at_once};
+pub use runs::{Combiner, NewCombiner, RunMerger, at_once};
 pub use shared::RowBatch;
 use std::cmp::Ordering;
 use timely::PartialOrder;

@@ -10,7 +10,7 @@
 mod runs;
 
 use super::TraceBatch;
-use super::batch::span;
+use super::batch::{NewCombiner, span};
 use super::budget::{Account, PauseGuard, Usage};
 use super::resources::Resources;
 use crate::data::chunked_vec::ChunkedVec;
@@ -30,6 +30,7 @@ pub struct Batcher {
     lower: T,
     waiting: Waiting,
     sealing: Option<Sealing>,
+    combiner: Option<NewCombiner>,
     account: Rc<Account>,
     pause: Option<PauseGuard>,
     resources: Resources,
@@ -125,8 +126,14 @@ impl Batcher {
             sealing: None,
             account: resources.new_account(),
             pause: None,
+            combiner: None,
             resources: resources.clone(),
         }
+    }
+
+    /// Has many waiting values of one key combined into one.
+    pub fn with_combiner(self, combiner: Option<NewCombiner>) -> Batcher {
+        Batcher { combiner, ..self }
     }
 
     /// The updates of a dropped dataflow are discarded.
@@ -141,9 +148,8 @@ impl Batcher {
     /// Consolidates if many updates wait.
     pub fn tidy(&mut self, slice: &mut Slice<'_>) -> Result<(), Stall> {
         self.discard_if_dropped();
-        self.waiting
-            .runs()
-            .try_for_each(|runs| runs.consolidate(slice))
+        let mut sorted = self.waiting.sorted.iter_mut();
+        sorted.try_for_each(|(time, runs)| runs.consolidate(*time, self.combiner, slice))
     }
 
     /// A large merge would hold up the end of the dataflow, and need more memory.

@@ -21,6 +21,7 @@ const CHUNK_BLOCKS_MAX: usize = 64;
 /// The keys that chunks must have. They may have others, too.
 pub enum Selection {
     All,
+    From(Key),
     /// Ascending, and without duplicates.
     Keys(Arc<[Key]>),
     KeysOf(RowBatch),
@@ -55,6 +56,9 @@ impl Chunks {
         let mut scan = Scan::all();
         match &selection {
             Selection::All => {}
+            Selection::From(key) => {
+                (scan.range.start, scan.caching) = (key.as_ref().as_bytes().to_vec(), Caching::Keep)
+            }
             Selection::Keys(keys) if keys.is_empty() => return Chunks::Done,
             // The scan has no rows until it restarts at the first key.
             Selection::Keys(_) | Selection::KeysOf(_) => {
@@ -125,7 +129,7 @@ impl ChunkReader {
                 continue;
             }
             let key = match &self.selection {
-                Selection::All => None,
+                Selection::All | Selection::From(_) => None,
                 Selection::Keys(keys) => keys.get(self.next_key).map(Key::as_ref),
                 Selection::KeysOf(batch) => batch.keys.get(self.next_key),
             };

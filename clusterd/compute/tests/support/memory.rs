@@ -21,8 +21,9 @@ const KEY: usize = 0;
 const VALUE: usize = 1;
 const TIME: usize = 2;
 
-/// One row; the largest groups without a state and the smallest with one; a few large groups.
-const GROUP_ROWS: [i64; 4] = [1, 16, 17, 2_000];
+/// The rows of each group, and the most bytes for a byte of input. A group of more than 64 rows has them
+/// twice: in the trace, and in its cached state.
+const GROUP_ROWS: [(i64, u64); 4] = [(1, 4), (64, 4), (65, 5), (2_000, 5)];
 
 /// A row of 32 bytes.
 fn event(n: i64, group_rows: i64) -> Row {
@@ -85,8 +86,8 @@ fn check_load((node, arity): &(Node, usize), group_rows: i64, ratio_max: u64) {
 
 fn check(view: (Node, usize)) {
     let _alone = measure_alone();
-    for group_rows in GROUP_ROWS {
-        check_load(&view, group_rows, 4);
+    for (group_rows, ratio_max) in GROUP_ROWS {
+        check_load(&view, group_rows, ratio_max);
     }
 }
 
@@ -191,10 +192,9 @@ fn of_distinct_and_threshold() {
     check((Node::Threshold { input, arity: 2 }, 2));
 }
 
-/// Counters are not packed, and these are many for a single row.
 #[test]
 fn of_sums() {
     let _alone = measure_alone();
     let sums = [VALUE, TIME].map(|column| agg(AggregateFunc::SumInt8, col(column)));
-    check_load(&grouped([sums.clone(), sums].concat()), 1, 25);
+    check_load(&grouped([sums.clone(), sums].concat()), 1, 4);
 }

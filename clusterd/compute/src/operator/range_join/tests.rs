@@ -47,7 +47,7 @@ impl Overlaps {
             let row = Row::pack(values.map(Datum::Int64));
             let keyed = self.splitters[*side].split(row.as_ref()).unwrap().unwrap();
             self.matcher
-                .apply(&mut self.sides, (keyed, 0, (*diff).into()));
+                .apply_row(&mut self.sides, keyed.1.as_ref(), (*diff).into());
         }
         let (mut out, mut taken, mut is_done) = (Changes::default(), 0, false);
         while !is_done {
@@ -118,7 +118,7 @@ fn every_change_meets_the_partners_that_a_loop_finds() {
             }
         }
         assert!(Matcher::is_removable(&join.sides));
-        assert_eq!(join.matcher.kept_bytes(), 0);
+        assert_eq!(Matcher::heap_bytes(&join.sides), 0);
     }
 }
 
@@ -184,7 +184,7 @@ fn rows_of_a_single_partner_are_found_before_and_after_they_are_sorted() {
             assert_eq!(found, expected, "size {size}, round {round}");
         }
         assert!(Matcher::is_removable(&join.sides));
-        assert_eq!(join.matcher.kept_bytes(), 0);
+        assert_eq!(Matcher::heap_bytes(&join.sides), 0);
     }
 }
 

@@ -73,7 +73,7 @@ impl Item {
 
 pub(super) type Entry = (Item, WideDiff);
 
-/// What the items of all keys take.
+/// The memory and the work that the items of a key take.
 #[derive(Default)]
 pub(super) struct Tally {
     pub bytes: usize,

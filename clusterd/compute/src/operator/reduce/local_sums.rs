@@ -1,8 +1,7 @@
 //! Sums a worker's own rows per group before they are exchanged.
 
-use super::AccumUpdate;
-use crate::data::types::{T, WideDiff};
-use crate::operator::accum::{Accum, AccumPlan, Sparse};
+use crate::data::types::{KeyedUpdate, T, WideDiff};
+use crate::operator::accum::{AccumPlan, CounterPacker, Sparse};
 use crate::operator::row_mfp::View;
 use crate::trace::footprint::Footprint;
 use hashbrown::HashTable;
@@ -23,10 +22,11 @@ pub struct LocalSums {
     /// The index of each group. A key can have two groups, one by each kind of fingerprint.
     table: HashTable<(Fingerprint, u32)>,
     packer: RowPacker,
+    counters: CounterPacker,
     /// Rows to pass on individually before summing is tried again.
     bypass: usize,
     scratch: Vec<i128>,
-    /// Reports the buffers, which keep their capacity.
+    /// Reports the buffers, which keep their capacity while rows are summed.
     gauge: Rc<Cell<usize>>,
 }
 
@@ -50,6 +50,7 @@ impl LocalSums {
             sparse: vec![],
             table: HashTable::new(),
             packer: RowPacker::new(),
+            counters: CounterPacker::default(),
             bypass: 0,
             gauge: Footprint::building().new_gauge(),
         }
@@ -57,7 +58,7 @@ impl LocalSums {
 
     /// Adds a row of key and arguments.
     #[inline]
-    pub fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<AccumUpdate>) {
+    pub fn add(&mut self, row: &View<'_, '_>, time: T, diff: WideDiff, out: &mut Vec<KeyedUpdate>) {
         if self.bypass > 0 {
             row.pack(0..self.key_arity, &mut self.packer);
             self.bypass -= 1;
@@ -65,8 +66,11 @@ impl LocalSums {
             let args = |i| row.value(self.key_arity + i);
             let mut sparse = Sparse::default();
             (self.plan).accumulate(args, diff, &mut self.scratch, &mut sparse);
-            let accum = Accum::new(&self.scratch, sparse);
-            out.push((self.packer.finish_row(), time, accum));
+            let key = self.packer.finish_row();
+            let update = self
+                .counters
+                .update(&self.scratch, &sparse, self.plan.counts_only_rows());
+            out.extend(update.map(|(value, diff)| ((key, value), time, diff)));
             return;
         }
         if time != self.time || self.keys.len() >= LOCAL_GROUPS_MAX {
@@ -107,20 +111,23 @@ impl LocalSums {
     }
 
     /// Emits the sums and clears them.
-    pub fn flush(&mut self, out: &mut Vec<AccumUpdate>) {
+    pub fn flush(&mut self, out: &mut Vec<KeyedUpdate>) {
         if self.rows >= SAMPLE_ROWS_MIN && self.keys.len() > self.rows / 2 {
             self.bypass = BYPASS_ROWS;
         }
         let counters = self.slots.chunks_exact(self.plan.slots());
         for (key, (slots, sparse)) in self.keys.drain(..).zip(counters.zip(self.sparse.drain(..))) {
-            let accum = Accum::new(slots, sparse);
-            if !accum.is_zero() {
-                out.push((key, self.time, accum));
-            }
+            let update = self
+                .counters
+                .update(slots, &sparse, self.plan.counts_only_rows());
+            out.extend(update.map(|(value, diff)| ((key, value), self.time, diff)));
         }
         self.slots.clear();
         self.table.clear();
         self.rows = 0;
+        if self.bypass > 0 {
+            (self.keys, self.slots, self.sparse, self.table) = Default::default();
+        }
         self.gauge.set(
             self.keys.capacity() * size_of::<Row>()
                 + self.slots.capacity() * size_of::<i128>()

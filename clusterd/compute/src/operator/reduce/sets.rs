@@ -77,10 +77,7 @@ pub fn key_and_arguments(input: &Mfp, plan: &ReducePlan) -> Mfp {
 }
 
 /// Computes any aggregates from updates that have the group's key, and a row of their arguments.
-pub fn logic_of_rows(
-    plan: &ReducePlan,
-    footprint: &Footprint,
-) -> impl GroupLogic<Update = KeyedUpdate> + use<> {
+pub fn logic_of_rows(plan: &ReducePlan, footprint: &Footprint) -> impl GroupLogic + use<> {
     let aggregates = &plan.aggregates;
     let parts = (0..aggregates.len()).map(|i| Part::new(&aggregates[i], &aggregates[..i]));
     let parts: Vec<Part> = parts.collect();
@@ -423,24 +420,7 @@ impl Sets {
 }
 
 impl GroupLogic for Sets {
-    type Update = KeyedUpdate;
     type State = State;
-
-    fn key(update: &KeyedUpdate) -> &Row {
-        &update.0.0
-    }
-
-    fn time(update: &KeyedUpdate) -> T {
-        update.1
-    }
-
-    fn apply(&mut self, state: &mut State, ((_, args), _, diff): KeyedUpdate) {
-        self.apply_row(state, args.as_ref(), diff);
-    }
-
-    fn as_row<'a>(&self, ((_, args), _, diff): &'a KeyedUpdate) -> Option<(RowRef<'a>, WideDiff)> {
-        Some((args.as_ref(), *diff))
-    }
 
     fn apply_row(&mut self, state: &mut State, args: RowRef<'_>, diff: WideDiff) {
         state.rows += diff;

@@ -3,13 +3,12 @@
 use super::Phase;
 use crate::data::packed::{Entry, List, difference};
 use crate::data::types::*;
-use crate::operator::groups::kept_row_bytes;
 use crate::operator::ok_err::Changes;
 use crate::operator::sorted_rows::{Position, SortedRows};
 use crate::operator::top_k::{Ordered, compare_rows, compare_with};
 use crate::pace;
 use plan::window::{PARTITION_ROWS_MAX, Prefix};
-use repr::{RowPacker, RowRef, SqlError};
+use repr::{Row, RowPacker, RowRef, SqlError};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -105,6 +104,14 @@ impl Drop for Partition {
     fn drop(&mut self) {
         self.stop_tracking();
     }
+}
+
+/// Overhead of a row in an ordered map: its multiplicity and its share of the map.
+const ENTRY_BYTES: usize = 64;
+
+/// Bytes counted for a row in an ordered map.
+fn kept_row_bytes(row: &Row) -> usize {
+    ENTRY_BYTES + row.byte_len()
 }
 
 /// More items than this are freed in pieces.

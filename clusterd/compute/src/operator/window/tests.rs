@@ -109,8 +109,8 @@ impl Driver {
     /// Applies the changes of one time and emits in pieces; returns the steps taken.
     fn commit(&mut self, changes: Vec<(Row, Diff)>, piece: usize) -> usize {
         for (row, diff) in changes {
-            let update = ((Row::empty(), row), 0, diff.into());
-            self.windows.apply(&mut self.state, update);
+            self.windows
+                .apply_row(&mut self.state, row.as_ref(), diff.into());
         }
         let (mut taken, mut is_over) = (0, false);
         while !is_over {

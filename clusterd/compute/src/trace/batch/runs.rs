@@ -6,7 +6,7 @@ use crate::data::types::{T, WideDiff};
 use crate::pace;
 use differential_dataflow::trace::implementations::BatchContainer;
 use differential_dataflow::trace::{BatchReader, Description};
-use repr::RowRef;
+use repr::{Row, RowRef};
 use std::cmp::Ordering;
 
 /// How many values to copy between two clock checks, given the number and bytes of all
@@ -21,6 +21,16 @@ pub fn at_once(values: usize, bytes: usize) -> usize {
 /// A merge of this size frees the rows of its runs as it copies them. Otherwise building a view would
 /// need twice the view's memory. Smaller ones save the system calls.
 const RELEASING_BYTES_MIN: usize = 64 << 20;
+
+/// Replaces the values that a key has at one time by a single value with the same effect.
+pub trait Combiner {
+    fn add(&mut self, value: RowRef<'_>, diff: WideDiff);
+
+    /// The value for all that were added since the last call; `None` if they have no effect.
+    fn finish(&mut self) -> Option<Row>;
+}
+
+pub type NewCombiner = fn() -> Box<dyn Combiner>;
 
 /// A merge in progress of batches that cover the same interval of time.
 pub struct RunMerger {
@@ -39,6 +49,8 @@ pub struct RunMerger {
     piece: usize,
     /// The freed bytes of keys and of values, by run. Empty if the merge is small.
     released: Vec<[usize; 2]>,
+    /// With the time that all updates have.
+    combiner: Option<(Box<dyn Combiner>, T)>,
 }
 
 /// The next value of a run.
@@ -109,6 +121,7 @@ impl RunMerger {
             wanted: PendingColumns::new(extent, &mut parts),
             parts,
             heads: vec![],
+            combiner: None,
             current: None,
             vals_before: 0,
             stash: vec![],
@@ -126,6 +139,11 @@ impl RunMerger {
             merger.sink(at);
         }
         merger
+    }
+
+    /// All updates must have this time.
+    pub fn combine_with(&mut self, combiner: Box<dyn Combiner>, time: T) {
+        self.combiner = Some((combiner, time));
     }
 
     pub fn heap_bytes(&self) -> usize {
@@ -209,14 +227,25 @@ impl RunMerger {
     }
 
     fn end_val(&mut self) {
-        if let Some(current) = self.current
-            && self.parts.updates.push(&mut self.stash)
-        {
-            self.parts.vals.push_ref(current.val(&self.runs));
+        let Some(value) = self.current.map(|current| current.val(&self.runs)) else {
+            return;
+        };
+        if let Some((combiner, _)) = &mut self.combiner {
+            self.stash
+                .drain(..)
+                .for_each(|(_, diff)| combiner.add(value, diff));
+        } else if self.parts.updates.push(&mut self.stash) {
+            self.parts.vals.push_ref(value);
         }
     }
 
     fn end_key(&mut self) {
+        if let Some((combiner, time)) = &mut self.combiner
+            && let Some(value) = combiner.finish()
+        {
+            self.parts.updates.push_single(*time, WideDiff::ONE);
+            self.parts.vals.push_own(&value);
+        }
         if let Some(current) = self.current
             && self.parts.vals.len() > self.vals_before
         {

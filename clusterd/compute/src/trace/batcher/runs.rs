@@ -2,7 +2,7 @@
 
 use crate::data::types::{KeyedUpdate, T};
 use crate::pace::{Slice, Stall};
-use crate::trace::batch::{RunMerger, SortedBatch, UpdateBuffer, span};
+use crate::trace::batch::{NewCombiner, RunMerger, SortedBatch, UpdateBuffer, span};
 use crate::trace::budget::Usage;
 use crate::trace::resources::{Job, Resources};
 use crate::trace::{RowBatch, TraceBatch, stored};
@@ -62,10 +62,18 @@ impl Runs {
         take(&mut self.in_memory)
     }
 
-    /// Consolidates if there are many updates.
-    pub fn consolidate(&mut self, slice: &mut Slice<'_>) -> Result<(), Stall> {
+    /// Consolidates if there are many updates. All must have this time.
+    pub fn consolidate(
+        &mut self,
+        time: T,
+        combiner: Option<NewCombiner>,
+        slice: &mut Slice<'_>,
+    ) -> Result<(), Stall> {
         if self.merger.is_none() && self.len > self.merge_at.max(CONSOLIDATE_MIN) {
-            self.begin_merge();
+            let merger = self.begin_merge();
+            if let Some(new) = combiner {
+                merger.combine_with(new(), time);
+            }
         }
         self.end_consolidation(slice)
     }
@@ -81,9 +89,10 @@ impl Runs {
         Ok(())
     }
 
-    fn begin_merge(&mut self) {
+    fn begin_merge(&mut self) -> &mut RunMerger {
         let updates = self.len;
-        self.merger = Some((Box::new(RunMerger::new(self.take_runs())), updates));
+        let merger = Box::new(RunMerger::new(self.take_runs()));
+        &mut self.merger.insert((merger, updates)).0
     }
 
     fn end_merge(

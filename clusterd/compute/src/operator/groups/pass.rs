@@ -1,0 +1,286 @@
+//! Applies one batch of changes, group by group in the order of their keys.
+//!
+//! Keys are listed some hundred at a time, so that the rows of those that are not cached can be fetched
+//! together. Each group then goes through the phases of [`Phase`], and may stop within any of them.
+
+use super::cache::bytes_of;
+use super::{GroupLogic, Groups};
+use crate::data::key::Key;
+use crate::data::rows::{Item, PrefixedBytes};
+use crate::data::types::{T, WideDiff};
+use crate::operator::ok_err::Changes;
+use crate::pace::{Stall, is_piece_spent};
+use crate::trace::chunks::{Chunks, Selection};
+use crate::trace::key_reader::{KeyReader, total};
+use differential_dataflow::trace::implementations::BatchContainer;
+use repr::{Row, RowPacker, RowRef};
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
+
+/// Rows and groups processed between two clock checks.
+const PIECE_STEPS: usize = 256;
+const LISTED_KEYS_MAX: usize = 512;
+/// A group with more rows is cached. Each copy of a row counts, and so do each `ROW_BYTES`. A state has a
+/// fixed cost of some hundred bytes, many times the size of a few rows.
+const UNCACHED_ROWS_MAX: usize = 16;
+/// The same for a group that is new. Most groups of a view that is being built will not change soon.
+const UNCACHED_NEW_ROWS_MAX: usize = 64;
+const ROW_BYTES: usize = 256;
+
+pub struct Pass<L: GroupLogic> {
+    /// The times of the changes.
+    times: RangeInclusive<T>,
+    changes: KeyReader,
+    /// The rows that the listed groups had before the changes.
+    stored: KeyReader,
+    listed: VecDeque<Group<L>>,
+    /// The state of the first listed group, unless that came from the cache.
+    loaded: L::State,
+    /// Its changes after its current time, the next one last.
+    later: Vec<(T, Row, WideDiff)>,
+    later_bytes: usize,
+    discarded: Changes,
+}
+
+struct Group<L: GroupLogic> {
+    key: Key,
+    columns: Row,
+    cached: Option<Box<L::State>>,
+    phase: Phase,
+    time: T,
+    /// Whether rows have been loaded or applied since the last output.
+    is_changed: bool,
+    /// See `UNCACHED_ROWS_MAX`.
+    rows: usize,
+    uncached_rows_max: usize,
+}
+
+#[derive(Clone, Copy)]
+enum Phase {
+    /// Reads the group's rows from the trace.
+    Loading,
+    /// Computes the output that was last emitted for them.
+    Settling,
+    /// Applies the changes at the first time, and keeps the others for later.
+    Reading,
+    Emitting,
+    /// Applies the kept changes of the next time.
+    Applying,
+    Done,
+}
+
+impl<L: GroupLogic> Pass<L> {
+    pub fn new(changes: Chunks, times: RangeInclusive<T>) -> Self {
+        Pass {
+            times,
+            changes: KeyReader::new(changes),
+            stored: KeyReader::new(Chunks::Done),
+            listed: VecDeque::new(),
+            loaded: L::State::default(),
+            later: vec![],
+            later_bytes: 0,
+            discarded: Changes::default(),
+        }
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        let cached = self
+            .listed
+            .iter()
+            .filter_map(|group| Some(bytes_of::<L>(&group.columns, group.cached.as_ref()?)));
+        cached.sum::<usize>()
+            + L::heap_bytes(&self.loaded)
+            + size_of_val(&self.later[..])
+            + self.later_bytes
+    }
+
+    /// Does a piece of the work; returns whether it was the last.
+    pub fn resume_work(
+        &mut self,
+        groups: &mut Groups<L>,
+        floor: T,
+        out: &mut Changes,
+    ) -> Result<bool, Stall> {
+        let floor = floor.clamp(*self.times.start(), *self.times.end());
+        let mut steps = PIECE_STEPS;
+        while steps > 0 && !is_piece_spent() {
+            if self.listed.is_empty() && !self.list_groups(groups, floor)? {
+                return Ok(true);
+            }
+            self.advance(groups, floor, out, &mut steps)?;
+        }
+        Ok(false)
+    }
+
+    /// No later output has an earlier time. It advances only within the last group.
+    pub fn earliest(&mut self) -> T {
+        match self.listed.front() {
+            Some(group)
+                if self.listed.len() == 1 && matches!(self.changes.seek(None), Ok(None)) =>
+            {
+                group.time
+            }
+            Some(_) | None => *self.times.start(),
+        }
+    }
+
+    /// Returns false if no group is left.
+    fn list_groups(&mut self, groups: &mut Groups<L>, time: T) -> Result<bool, Stall> {
+        let Some((first, chunk)) = self.changes.seek(None)? else {
+            return Ok(false);
+        };
+        // The chunks of one batch are single batches.
+        let (keys, mut packer) = (&chunk[0].keys, RowPacker::new());
+        let start = keys.search(0..keys.len(), PrefixedBytes::new(first.as_bytes()));
+        self.listed
+            .extend((start..keys.len()).take(LISTED_KEYS_MAX).map(|at| {
+                let columns = keys.index(at).decode(&mut packer).to_row();
+                let cached = groups.cache.take(&columns);
+                let phase = if cached.is_some() {
+                    Phase::Reading
+                } else {
+                    Phase::Loading
+                };
+                Group {
+                    key: Key::owned(keys.index(at)),
+                    columns,
+                    cached,
+                    phase,
+                    time,
+                    is_changed: false,
+                    rows: 0,
+                    uncached_rows_max: UNCACHED_NEW_ROWS_MAX,
+                }
+            }));
+        let uncached = self.listed.iter().filter(|group| group.cached.is_none());
+        self.stored = groups
+            .trace
+            .read(|| Selection::Keys(uncached.map(|group| group.key.clone()).collect()));
+        Ok(true)
+    }
+
+    /// Works on the phase of the first listed group.
+    fn advance(
+        &mut self,
+        groups: &mut Groups<L>,
+        floor: T,
+        out: &mut Changes,
+        steps: &mut usize,
+    ) -> Result<(), Stall> {
+        let Group {
+            key,
+            columns,
+            cached,
+            phase,
+            time,
+            is_changed,
+            rows,
+            uncached_rows_max,
+        } = &mut self.listed[0];
+        let state = cached.as_deref_mut().unwrap_or(&mut self.loaded);
+        let Groups {
+            logic, summaries, ..
+        } = groups;
+        match phase {
+            Phase::Loading => {
+                let load = |row: RowRef<'_>, updates: &[_]| {
+                    let count = total(updates);
+                    if count == WideDiff::ZERO {
+                        return;
+                    }
+                    logic.load_row(state, row, count);
+                    *uncached_rows_max = UNCACHED_ROWS_MAX;
+                    (*is_changed, *rows) = (true, *rows + weight(row, count));
+                    if let Some(summaries) = summaries {
+                        summaries.push([(
+                            (columns.clone(), row.to_row()),
+                            *self.times.end(),
+                            -count,
+                        )]);
+                    }
+                };
+                if self.stored.read(key.as_ref(), steps, load)? {
+                    *phase = Phase::Settling;
+                }
+            }
+            Phase::Settling => {
+                let sink = if fault_injection::is("h103") {
+                    out
+                } else {
+                    &mut self.discarded
+                };
+                if !*is_changed || logic.emit_part(columns, state, *time, sink, steps) {
+                    (*phase, *is_changed) = (Phase::Reading, false);
+                }
+                self.discarded.oks.clear();
+                self.discarded.errs.clear();
+            }
+            Phase::Reading => {
+                let apply = |row: RowRef<'_>, updates: &[(T, WideDiff)]| {
+                    let (now, later) =
+                        updates.split_at(updates.partition_point(|(at, _)| at <= time));
+                    let diff = total(now);
+                    if diff != WideDiff::ZERO {
+                        logic.apply_row(state, row, diff);
+                        *is_changed = true;
+                    }
+                    *rows += weight(row, total(updates));
+                    self.later_bytes += later.len() * row.byte_len();
+                    self.later
+                        .extend(later.iter().map(|(at, diff)| (*at, row.to_row(), *diff)));
+                };
+                if self.changes.read(key.as_ref(), steps, apply)? {
+                    self.later.sort_unstable_by_key(|(at, ..)| Reverse(*at));
+                    *phase = Phase::Emitting;
+                }
+            }
+            Phase::Emitting => {
+                if !*is_changed || logic.emit_part(columns, state, *time, out, steps) {
+                    match self.later.last() {
+                        Some((next, ..)) => (*phase, *time) = (Phase::Applying, floor.max(*next)),
+                        None => *phase = Phase::Done,
+                    }
+                }
+            }
+            Phase::Applying => match self.later.pop_if(|(at, ..)| at <= time) {
+                Some((_, row, diff)) => {
+                    self.later_bytes -= row.byte_len();
+                    logic.apply_row(state, row.as_ref(), diff);
+                    *steps -= 1;
+                }
+                None => (*phase, *is_changed) = (Phase::Emitting, true),
+            },
+            Phase::Done => self.finish_group(groups),
+        }
+        Ok(())
+    }
+
+    fn finish_group(&mut self, groups: &mut Groups<L>) {
+        let Group {
+            columns,
+            cached,
+            rows,
+            uncached_rows_max,
+            ..
+        } = self.listed.pop_front().expect("a group is done");
+        let loaded = std::mem::take(&mut self.loaded);
+        if let Some(summaries) = &mut groups.summaries {
+            let summary = groups.logic.summary(&loaded);
+            return summaries
+                .push(summary.map(|row| ((columns, row), *self.times.end(), WideDiff::ONE)));
+        }
+        let large = cached.or_else(|| (rows > uncached_rows_max).then(|| Box::new(loaded)));
+        if let Some(state) = large.filter(|state| !L::is_removable(state)) {
+            groups.cache.insert(columns, state);
+        }
+    }
+}
+
+/// A row without columns is only a count, which costs the same however large it is.
+fn weight(row: RowRef<'_>, count: WideDiff) -> usize {
+    match row.byte_len() {
+        0 => 0,
+        bytes => count.get().clamp(0, u16::MAX.into()) as usize * bytes.div_ceil(ROW_BYTES),
+    }
+}
