@@ -1,4 +1,4 @@
-//! The option `--parts`: tables are on disk and larger than the cache, however small they are.
+//! The options `--parts` and `--views-on-disk`: tables and views are on disk, however small they are.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -9,6 +9,8 @@ use harness::{Launch, Server};
 
 const WRITTEN: &str = "clusterd_part_written_bytes_total";
 const READ: &str = "clusterd_part_block_reads_total{source=\"disk\"}";
+const VIEW_READS: &str = "clusterd_view_block_reads_total";
+const RESUMED: &str = "clusterd_dataflows_resumed_total";
 
 #[derive(Args)]
 pub struct Parts {
@@ -16,6 +18,14 @@ pub struct Parts {
     /// fails unless parts were written and read.
     #[arg(long = "parts")]
     pub enabled: bool,
+    /// Keep the state of even small views on disk, and take a checkpoint every second. The run fails unless
+    /// such state was read.
+    #[arg(long)]
+    views_on_disk: bool,
+    #[arg(skip)]
+    view_read: AtomicBool,
+    #[arg(skip)]
+    resumed: AtomicBool,
     #[arg(skip)]
     written: AtomicBool,
     #[arg(skip)]
@@ -25,7 +35,12 @@ pub struct Parts {
 impl Parts {
     /// Makes tables move to disk at `tail_bytes`. The settings are environment variables, which a
     /// release without parts ignores.
-    pub fn launch(&self, launch: Launch, tail_bytes: usize) -> Launch {
+    pub fn launch(&self, mut launch: Launch, tail_bytes: usize) -> Launch {
+        if self.views_on_disk {
+            launch = launch
+                .env("CLUSTERD_VIEW_MEMORY_BYTES", "0")
+                .env("CLUSTERD_CHECKPOINT_SECONDS", "1");
+        }
         if !self.enabled {
             return launch;
         }
@@ -37,11 +52,16 @@ impl Parts {
 
     /// Notes what a server has done with parts. Its counters end with its process.
     pub fn observe(&self, server: &Server) {
-        if self.is_satisfied() {
+        if self.is_satisfied() && !self.views_on_disk {
             return;
         }
         let metrics = server.metrics().unwrap_or_default();
-        for (name, seen) in [(WRITTEN, &self.written), (READ, &self.read)] {
+        for (name, seen) in [
+            (WRITTEN, &self.written),
+            (READ, &self.read),
+            (VIEW_READS, &self.view_read),
+            (RESUMED, &self.resumed),
+        ] {
             seen.fetch_or(metrics.get(name).is_some_and(|count| *count > 0.0), Relaxed);
         }
     }
@@ -55,6 +75,16 @@ impl Parts {
             self.is_satisfied(),
             "no parts were written and read: the run shows nothing about them"
         );
+        if self.views_on_disk {
+            ensure!(
+                self.view_read.load(Relaxed),
+                "no view was read from disk: the run shows nothing about them"
+            );
+            println!(
+                "views have resumed from checkpoints: {}",
+                self.resumed.load(Relaxed)
+            );
+        }
         Ok(())
     }
 

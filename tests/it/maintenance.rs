@@ -1,6 +1,7 @@
 //! Maintained views and subscriptions.
 
 mod history;
+mod on_disk;
 mod replacements;
 mod subscribe;
 mod temporal_filters;

@@ -21,6 +21,16 @@ pub trait TableFeed: Send + Sync + 'static {
         shard: ShardId,
         as_of: Timestamp,
     ) -> Result<Arc<dyn TableSnapshot>, FeedError>;
+
+    /// As `snapshot`, with only the updates after a time.
+    ///
+    /// # Errors
+    /// If the shard cannot be read at that time.
+    fn changes(
+        &self,
+        shard: ShardId,
+        after: Timestamp,
+    ) -> Result<Arc<dyn TableSnapshot>, FeedError>;
 }
 
 /// All updates of one shard before an upper bound.

@@ -4,8 +4,8 @@
 //! render plans ([`plan::lir`]) to differential dataflow, keep the results as arrangements, and
 //! hand out snapshots of them at exact timestamps. An arrangement is in the SQL order of its keys.
 //!
-//! What this is not: it neither plans queries nor stores anything durably, and it does not decide
-//! about holds or compaction: it compacts when told to.
+//! What this is not: it does not plan queries, and it does not decide about holds, compaction or
+//! checkpoints: it compacts and captures its traces when told to.
 //!
 //! The life of one commit: the owner of the tables calls [`ReplicaHandle::commit`]. Each worker
 //! passes its share of the rows through the import's filter and projection into every dataflow that
@@ -44,6 +44,7 @@
 
 mod account;
 mod broadcast;
+mod checkpoint;
 mod config;
 pub mod cost;
 mod data;
@@ -67,6 +68,7 @@ mod trace;
 mod worker;
 
 pub use account::{DataflowUse, to_give_up};
+pub use checkpoint::{Checkpoint, CheckpointMember, CheckpointWriter, RebuildReason};
 pub use config::{ProcessConfig, ReplicaConfig, ResponseSink};
 pub use data::shape::Shape;
 pub use feed::{

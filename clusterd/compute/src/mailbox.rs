@@ -1,5 +1,6 @@
 //! The queues of one worker: commands and table changes in order, and peeks separately.
 
+use crate::checkpoint::{Capture, Resume};
 use crate::feed::{TableChanges, TableSnapshot};
 use crate::snapshot::BatchOwner;
 use crate::sync::lock;
@@ -35,6 +36,8 @@ pub enum Order {
     Forget(PeekId),
     /// Asks for the figures of a dataflow's operators.
     Measure(GlobalId, Arc<Measurement>),
+    /// Asks for the traces of a checkpoint.
+    Capture(Arc<Capture>),
     Shutdown,
 }
 
@@ -58,6 +61,8 @@ pub struct RoutedCommand {
     pub number: u64,
     pub policy: BuildPolicy,
     pub splits: Splits,
+    /// If set, the snapshots have only the changes after its time.
+    pub resume: Option<Resume>,
     /// For the dataflow that the command creates, if any.
     pub wanted: DataflowLiveness,
 }

@@ -27,6 +27,7 @@ use crate::render::meters::Meters;
 use crate::render::traces::{TraceEntry, TraceManager};
 use crate::trace::files::DataflowFiles;
 use crate::trace::footprint::Footprint;
+use crate::trace::registry::TraceRegistry;
 use differential_dataflow::operators::arrange::ShutdownButton;
 use differential_dataflow::trace::TraceReader;
 use plan::lir::{
@@ -181,13 +182,14 @@ pub fn build(
     worker: &mut Worker,
     traces: &mut TraceManager,
     dataflow: &Dataflow,
-    as_of: T,
+    (as_of, registry): (T, TraceRegistry),
     gate: &Gate,
     activity: &Activity,
     log: &EventLog,
 ) -> Result<Built, RenderError> {
     traces.check_imports(dataflow, as_of)?;
-    let footprint = Footprint::new(is_query(dataflow, as_of), traces.budget());
+    let footprint = Footprint::new(is_query(dataflow, as_of), traces.budget(), registry);
+    let as_of = footprint.registry().resumed_at().unwrap_or(as_of);
     footprint.build(|| build_in(worker, traces, dataflow, as_of, gate, activity, log))
 }
 
@@ -708,7 +710,9 @@ impl<'s> Context<'s> {
         let as_of = self.as_of;
         let mut oks: Vec<Update> = vec![];
         let mut errs: Vec<Update> = vec![];
-        if self.scope.index() == 0 {
+        let is_restored =
+            self.footprint.registry().resumed_at().is_some() && !fault_injection::is("h105");
+        if self.scope.index() == 0 && !is_restored {
             match rows {
                 Ok(rows) => oks.extend(
                     rows.iter()

@@ -1,9 +1,12 @@
 //! A replica's worker threads, and the handle that other parts of the process use.
 
 use crate::account::DataflowUse;
+use crate::checkpoint::{
+    Capture, CaptureReply, Checkpoint, CheckpointMember, RebuildReason, Resume, Resumption,
+};
 use crate::config::{MEMORY_BYTES, ProcessConfig, ReplicaConfig, ResponseSink};
 use crate::data::shape::{SHAPE, Shape};
-use crate::feed::{FeedError, TableChanges, TableFeed};
+use crate::feed::{FeedError, TableChanges, TableFeed, TableSnapshot};
 use crate::mailbox::{DataflowLiveness, Mailboxes, Order, RoutedCommand, Shortage, Snapshots};
 use crate::measure::{self, Measurement};
 use crate::network::{Halt, Link, Network};
@@ -66,6 +69,7 @@ impl Replica {
             bytes_max: AtomicU64::new(as_limit(config.memory_bytes_max)),
             uses: (0..workers).map(|_| Mutex::default()).collect(),
             given_up: Mutex::default(),
+            checkpoint_members: Mutex::default(),
             busy_ns: AtomicU64::new(0),
             config,
             process,
@@ -82,6 +86,9 @@ impl Replica {
             feed,
             threads: Mutex::new(threads),
             shards: Mutex::default(),
+            upper: AtomicU64::new(0),
+            resumption: Mutex::default(),
+            resumes: Mutex::default(),
         });
         Ok((ReplicaHandle { inner }, links))
     }
@@ -106,6 +113,11 @@ struct Inner {
     threads: Mutex<Vec<ThreadHandle>>,
     /// Shards that any dataflow has read.
     shards: Mutex<BTreeSet<ShardId>>,
+    /// Of the last commit.
+    upper: AtomicU64,
+    resumption: Mutex<Resumption>,
+    /// See [`ReplicaHandle::take_resumes`].
+    resumes: Mutex<Vec<(String, Result<(), RebuildReason>)>>,
 }
 
 impl ReplicaHandle {
@@ -146,7 +158,10 @@ impl ReplicaHandle {
             ProcessOrder::Fail(failure) => return shared.order_failure(failure),
         };
         let turn = shared.mailboxes.turn();
-        let snapshots = if let Command::CreateDataflow { dataflow, .. } = &numbered.command
+        let (resume, changes) = self.resume(&numbered.command, &policy).unzip();
+        let snapshots = if let Some(changes) = changes {
+            Ok(changes)
+        } else if let Command::CreateDataflow { dataflow, .. } = &numbered.command
             && !matches!(policy, BuildPolicy::Refused(_))
         {
             veto.map_or_else(|| self.snapshots(dataflow), Err)
@@ -179,6 +194,7 @@ impl ReplicaHandle {
             number: COMMANDS.fetch_add(1, Ordering::Relaxed),
             policy,
             splits,
+            resume,
             wanted: DataflowLiveness::by(self.inner.shape.workers),
         })));
     }
@@ -190,17 +206,76 @@ impl ReplicaHandle {
                 format!("dataflow {} has no as_of", dataflow.name),
             ));
         };
+        self.open_tables(dataflow, |shard| self.inner.feed.snapshot(shard, as_of))
+            .map_err(|error| not_readable(&error))
+    }
+
+    fn open_tables(
+        &self,
+        dataflow: &plan::Dataflow,
+        open: impl Fn(ShardId) -> Result<Arc<dyn TableSnapshot>, FeedError>,
+    ) -> Result<Snapshots, FeedError> {
         let mut snapshots = Snapshots::new();
         for source in dataflow.sources.values() {
-            let snapshot = self
-                .inner
-                .feed
-                .snapshot(source.shard, as_of)
-                .map_err(|error| not_readable(&error))?;
-            snapshots.insert(source.shard, snapshot);
+            snapshots.insert(source.shard, open(source.shard)?);
             lock(&self.inner.shards).insert(source.shard);
         }
         Ok(snapshots)
+    }
+
+    /// The traces and the later changes of the dataflow that the command creates, if it can resume.
+    fn resume(&self, command: &Command, policy: &BuildPolicy) -> Option<(Resume, Snapshots)> {
+        let mut resumption = lock(&self.inner.resumption);
+        if *command == Command::InitializationComplete {
+            *resumption = Resumption::default();
+        }
+        let Command::CreateDataflow { id, hash, dataflow } = command else {
+            return None;
+        };
+        let outcome = resumption.take(*id, *hash, dataflow, |time| {
+            if !matches!(policy, BuildPolicy::Free) {
+                return Err(RebuildReason::NotAdmitted);
+            }
+            let after = time - u64::from(fault_injection::is("h108"));
+            let changes = self.open_tables(dataflow, |shard| self.inner.feed.changes(shard, after));
+            changes.map_err(|error| RebuildReason::NoHistory(error.to_string()))
+        })?;
+        lock(&self.inner.resumes).push((
+            dataflow.name.clone(),
+            outcome.as_ref().map(drop).map_err(Clone::clone),
+        ));
+        outcome.ok()
+    }
+
+    /// Has the dataflows that the first leader creates resume from this checkpoint, where they can. It must
+    /// be called before any is created, and the replica must have one process and storage.
+    pub fn resume_from(&self, checkpoint: Checkpoint) {
+        *lock(&self.inner.resumption) = Resumption::new(checkpoint);
+    }
+
+    /// The names of the checkpoint's dataflows that were created since the last call, and whether each has
+    /// resumed.
+    pub fn take_resumes(&self) -> Vec<(String, Result<(), RebuildReason>)> {
+        std::mem::take(&mut *lock(&self.inner.resumes))
+    }
+
+    /// The dataflows that a checkpoint should have; `None` if that is not known yet. An equal result means
+    /// that none of them has changed.
+    pub fn checkpoint_members(&self) -> Option<Vec<CheckpointMember>> {
+        lock(&self.inner.shared.checkpoint_members).clone()
+    }
+
+    /// Captures the traces of these dataflows as of the last commit, whose time it returns. A capture in
+    /// progress is given up.
+    pub fn capture(&self, members: Vec<CheckpointMember>, reply: CaptureReply) -> repr::Timestamp {
+        let order = Order::Capture(Arc::new(Capture::new(
+            members,
+            self.inner.shape.workers,
+            reply,
+        )));
+        let turn = self.inner.shared.mailboxes.turn();
+        turn.order(&order);
+        self.inner.upper.load(Ordering::Relaxed).saturating_sub(1)
     }
 
     pub(crate) fn shards_read(&self) -> BTreeSet<ShardId> {
@@ -215,6 +290,7 @@ impl ReplicaHandle {
     pub fn commit(&self, changes: TableChanges) {
         let turn = self.inner.shared.mailboxes.turn();
         let TableChanges { upper, mut writes } = changes;
+        self.inner.upper.fetch_max(upper, Ordering::Relaxed);
         let read = lock(&self.inner.shards);
         // A dataflow created later starts from a snapshot that contains the other writes.
         writes.retain(|write| read.contains(&write.shard));

@@ -17,20 +17,32 @@ impl TableFeed for Storage {
         shard: ShardId,
         as_of: Timestamp,
     ) -> Result<Arc<dyn TableSnapshot>, FeedError> {
-        match self.history(shard, as_of) {
-            Ok(history) => Ok(Arc::new(history)),
-            Err(ReadError::SinceBeyondTs { since, .. }) => Err(FeedError::Forgotten {
+        Ok(Arc::new(history_of(self, shard, as_of)?))
+    }
+
+    fn changes(
+        &self,
+        shard: ShardId,
+        after: Timestamp,
+    ) -> Result<Arc<dyn TableSnapshot>, FeedError> {
+        Ok(Arc::new(history_of(self, shard, after)?.without_content()))
+    }
+}
+
+fn history_of(storage: &Storage, shard: ShardId, as_of: Timestamp) -> Result<History, FeedError> {
+    match storage.history(shard, as_of) {
+        Ok(history) => Ok(history),
+        Err(ReadError::SinceBeyondTs { since, .. }) => Err(FeedError::Forgotten {
+            shard,
+            as_of,
+            since,
+        }),
+        Err(error @ (ReadError::UnknownShard { .. } | ReadError::NotYet { .. })) => {
+            Err(FeedError::NotReadable {
                 shard,
                 as_of,
-                since,
-            }),
-            Err(error @ (ReadError::UnknownShard { .. } | ReadError::NotYet { .. })) => {
-                Err(FeedError::NotReadable {
-                    shard,
-                    as_of,
-                    reason: error.to_string(),
-                })
-            }
+                reason: error.to_string(),
+            })
         }
     }
 }

@@ -15,6 +15,7 @@ pub mod footprint;
 mod form;
 pub mod key_reader;
 pub mod merged;
+pub mod registry;
 pub mod resources;
 pub mod spine;
 pub mod stored;

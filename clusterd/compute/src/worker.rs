@@ -27,6 +27,7 @@
 
 mod active;
 mod catch_up;
+mod checkpoints;
 mod commands;
 mod disk;
 mod last;
@@ -38,6 +39,7 @@ mod spawn;
 mod tables;
 
 use crate::account::DataflowUse;
+use crate::checkpoint::CheckpointMember;
 use crate::config::{ProcessConfig, ReplicaConfig, ResponseSink};
 use crate::data::types::T;
 use crate::mailbox::{DataflowLiveness, Mailbox, Mailboxes, Order};
@@ -90,6 +92,8 @@ pub struct WorkerShared {
     pub uses: Vec<Mutex<Vec<DataflowUse>>>,
     /// The dataflows given up for lack of memory, until they are reported.
     pub given_up: Mutex<Vec<(DataflowUse, String)>>,
+    /// `None` until the first dataflows have been created, and the resumed ones have caught up.
+    pub checkpoint_members: Mutex<Option<Vec<CheckpointMember>>>,
     pub busy_ns: AtomicU64,
 }
 
@@ -149,6 +153,9 @@ pub struct ComputeWorker {
     pace: Pace,
     /// Whether inputs may have changes to feed, or a later time.
     needs_feed: bool,
+    capturing: Option<checkpoints::Capturing>,
+    /// Whether any leader has created all its dataflows.
+    is_initialized: bool,
     is_halted: bool,
 }
 
@@ -221,6 +228,8 @@ impl ComputeWorker {
             ),
             pace,
             needs_feed: false,
+            capturing: None,
+            is_initialized: false,
             is_halted: false,
         }
     }
@@ -257,6 +266,7 @@ impl ComputeWorker {
         peers::exchange_messages(self);
         self.log_negative_groups();
         self.upkeep(self.upper.get() != before);
+        self.continue_capture();
         self.report_feed_lag();
         self.deactivate_finished();
         self.peeks.collect(&self.mailbox);
@@ -310,7 +320,8 @@ impl ComputeWorker {
     /// Without dataflows there is nothing to maintain: only an order, a peek or a commit wakes the
     /// worker.
     fn park_max(&self) -> Option<Duration> {
-        let idle = self.dataflows.is_empty() && self.retired.is_empty();
+        let idle =
+            self.dataflows.is_empty() && self.retired.is_empty() && self.report.is_accounted();
         (!idle).then_some(PARK_MAX)
     }
 
@@ -335,6 +346,7 @@ impl ComputeWorker {
                 Some(Order::Forget(id)) => self.peeks.cancel(id, &self.mailbox),
                 Some(Order::Measure(id, measurement)) => self.measure(id, &measurement),
                 Some(Order::Fail(failure)) => self.fail_as_ordered(&failure),
+                Some(Order::Capture(capture)) => self.begin_capture(capture),
                 Some(Order::Jumped) => self.jumped(),
                 Some(Order::Shutdown) => self.halt(Halt::Stopped),
             }
@@ -369,6 +381,7 @@ impl ComputeWorker {
         self.enforce_budget();
         if self.report.accounting_due(now) {
             self.account_memory();
+            self.list_checkpoint_members();
             if let Some(budget) = self.traces.budget() {
                 // Published batches may have moved to or from the disk since.
                 self.publisher.withdraw_all();

@@ -3,6 +3,8 @@
 
 #[path = "support/aggregates.rs"]
 mod aggregates;
+#[path = "support/checkpoints.rs"]
+mod checkpoints;
 #[path = "support/disk.rs"]
 mod disk;
 #[path = "support/engine.rs"]
@@ -757,6 +759,11 @@ fn replicas_agree_at_every_time() {
 fn planted_bugs_are_caught() {
     engine::check_planted_bugs(&[
         ("h103", dataflows_mean_what_their_plans_mean),
+        ("h104", checkpoints::importers_resume_with_their_exporters),
+        ("h105", checkpoints::importers_resume_with_their_exporters),
+        ("h106", checkpoints::importers_resume_with_their_exporters),
+        ("h107", checkpoints::importers_resume_with_their_exporters),
+        ("h108", checkpoints::importers_resume_with_their_exporters),
         ("h25", replicas_agree_at_every_time),
         ("h100", disk::a_damaged_block_ends_the_dataflow),
         (

@@ -162,6 +162,10 @@ pub struct StartArgs {
     /// other files leave.
     #[arg(long, env = "CLUSTERD_VIEW_DISK_BYTES")]
     pub view_disk_bytes: Option<String>,
+    /// Least time between two checkpoints, from which large views resume after a restart; 0 turns them
+    /// off. By default, 10.
+    #[arg(long, env = "CLUSTERD_CHECKPOINT_SECONDS")]
+    pub checkpoint_seconds: Option<u32>,
     /// Election time-outs: lan, dev or wan.
     #[arg(long, env = "CLUSTERD_ELECTION")]
     pub election: Option<String>,
@@ -300,6 +304,7 @@ pub struct Config {
     pub view_memory_bytes: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub view_disk_bytes: Option<String>,
+    pub checkpoint_seconds: u32,
     pub election: String,
     pub drain_seconds: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -412,6 +417,10 @@ impl StartArgs {
             everywhere_bytes: self.everywhere_bytes.or(file.everywhere_bytes),
             view_memory_bytes: self.view_memory_bytes.or(file.view_memory_bytes),
             view_disk_bytes: self.view_disk_bytes.or(file.view_disk_bytes),
+            checkpoint_seconds: self
+                .checkpoint_seconds
+                .or(file.checkpoint_seconds)
+                .unwrap_or(10),
             election: self
                 .election
                 .or(file.election)

@@ -51,6 +51,8 @@ pub struct Controller {
     pub(crate) granted: BTreeMap<GlobalId, Timestamp>,
     /// The CLUSTER's input holds, as applied in ENV.
     pub(crate) inputs: BTreeMap<ShardId, Timestamp>,
+    /// See [`Event::CheckpointHolds`].
+    pub(crate) checkpoint_holds: BTreeMap<ShardId, Timestamp>,
     pub(crate) connected: BTreeSet<ReplicaId>,
     pub(crate) leading: Option<Leading>,
     created: u64,
@@ -81,6 +83,7 @@ impl Controller {
             transients: BTreeMap::new(),
             granted: BTreeMap::new(),
             inputs: BTreeMap::new(),
+            checkpoint_holds: BTreeMap::new(),
             connected: BTreeSet::new(),
             leading: None,
             created: 0,
@@ -130,6 +133,7 @@ impl Controller {
             Event::Response { replica, response } => self.response(replica, response, actions),
             Event::GrantCommitted { grants } => self.grant_committed(grants, actions),
             Event::HoldsApplied { holds } => self.inputs = holds,
+            Event::CheckpointHolds { holds } => self.checkpoint_holds = holds,
             Event::Tick {
                 last_ts,
                 oldest_lease,

@@ -40,6 +40,10 @@ pub enum Event {
     HoldsApplied {
         holds: BTreeMap<ShardId, Timestamp>,
     },
+    /// The times from which checkpoints need the history of shards; reported before each tick.
+    CheckpointHolds {
+        holds: BTreeMap<ShardId, Timestamp>,
+    },
     /// Sent about once a second: the last closed timestamp of an ENV state whose catalog has been
     /// reported, and the oldest lease.
     Tick {
@@ -79,6 +83,11 @@ pub enum Action {
     ProposeGrants(BTreeMap<GlobalId, Timestamp>),
     /// Remove the grants of dropped dataflows from the group's log.
     ForgetGrants(Vec<GlobalId>),
+    /// Commit the times of a replica's checkpoint in the group's log, unless it has them.
+    ProposeCheckpoints {
+        replica: ReplicaId,
+        times: Vec<(GlobalId, Timestamp)>,
+    },
     /// Raise the CLUSTER's input holds in ENV.
     ProposeHolds {
         incarnation: u64,

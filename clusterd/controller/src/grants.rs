@@ -125,11 +125,11 @@ impl Controller {
         proposals
     }
 
-    /// For each shard, the earliest time that any dataflow still needs, if ENV's hold is lower.
+    /// For each shard, the earliest time that a dataflow or checkpoint needs, if ENV's hold is lower.
     /// Never beyond `limit`: an earlier leader's grants may be based on a newer catalog than this
     /// node has, and dataflows that this node does not know yet start after the state that it has.
     fn raised_holds(&self, limit: Timestamp) -> BTreeMap<ShardId, Timestamp> {
-        let mut needed: BTreeMap<ShardId, Timestamp> = BTreeMap::new();
+        let mut needed = self.checkpoint_holds.clone();
         for (id, desired) in &self.desired {
             let granted = self
                 .granted
@@ -186,7 +186,7 @@ impl Controller {
     }
 }
 
-fn lower<K: Ord>(map: &mut BTreeMap<K, Timestamp>, key: K, ts: Timestamp) {
+pub(crate) fn lower<K: Ord>(map: &mut BTreeMap<K, Timestamp>, key: K, ts: Timestamp) {
     let least = map.entry(key).or_insert(ts);
     *least = (*least).min(ts);
 }

@@ -40,6 +40,7 @@
 
 pub mod asking;
 pub mod builds;
+pub mod checkpoints;
 mod controller;
 pub mod desired;
 mod event;

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 
 use catalog::session::Gateway;
 use repr::codec::{self, CodecError};
-use repr::{GlobalId, Timestamp};
+use repr::{GlobalId, ReplicaId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// Version of the encoding of entries and snapshots; enums are append-only.
 pub const LOG_VERSION: u8 = 2;
+/// A state with checkpoints, which follow its other fields. Feature level 3.
+const CHECKPOINTS_VERSION: u8 = 3;
 /// The oldest version that a release has written.
 const LOG_VERSION_MIN: u8 = 2;
 /// Maximum size of an encoded entry.
@@ -35,6 +37,11 @@ pub enum Entry {
     /// From here on, replicas are sent the dataflows of this catalog version. A leader with an
     /// older catalog must not send any commands: it would drop dataflows created since.
     Acts { catalog_version: u64 },
+    /// See [`protocol::Response::Checkpoints`]. Feature level 3.
+    Checkpoints {
+        replica: ReplicaId,
+        times: Vec<(GlobalId, Timestamp)>,
+    },
 }
 
 /// The state after applying a prefix of the log.
@@ -44,6 +51,9 @@ pub struct LogState {
     pub leases: BTreeMap<Gateway, Timestamp>,
     /// The newest catalog version whose dataflows may have been sent to replicas.
     pub acted: u64,
+    /// No list is empty.
+    #[serde(skip)]
+    pub checkpoints: BTreeMap<ReplicaId, Vec<(GlobalId, Timestamp)>>,
 }
 
 impl Entry {
@@ -60,12 +70,26 @@ impl Entry {
 
 impl LogState {
     pub fn encode(&self) -> Vec<u8> {
+        if !self.checkpoints.is_empty() {
+            return codec::encode(CHECKPOINTS_VERSION, &(self, &self.checkpoints));
+        }
         codec::encode(LOG_VERSION, self)
     }
 
     /// # Errors
     /// If the bytes are not a state.
     pub fn decode(bytes: &[u8]) -> Result<LogState, CodecError> {
+        if codec::version(bytes)? == CHECKPOINTS_VERSION {
+            let (state, checkpoints) = codec::decode(
+                CHECKPOINTS_VERSION..=CHECKPOINTS_VERSION,
+                STATE_BYTES_MAX,
+                bytes,
+            )?;
+            return Ok(LogState {
+                checkpoints,
+                ..state
+            });
+        }
         codec::decode(LOG_VERSION_MIN..=LOG_VERSION, STATE_BYTES_MAX, bytes)
     }
 
@@ -93,6 +117,10 @@ impl LogState {
             }
             | Entry::ExpireLease { gateway } => {
                 self.leases.remove(gateway);
+            }
+            Entry::Checkpoints { replica, times } => {
+                self.checkpoints.insert(*replica, times.clone());
+                self.checkpoints.retain(|_, times| !times.is_empty());
             }
             Entry::Acts { catalog_version } => self.acted = self.acted.max(*catalog_version),
         }
@@ -154,6 +182,21 @@ mod tests {
         state.apply(&Entry::Grants(BTreeMap::from([(GlobalId(3), 5)])));
         assert_eq!(hex(&state.encode()), "020103050007");
         assert_eq!(LogState::decode(&state.encode()).unwrap(), state);
+    }
+
+    #[test]
+    fn only_a_state_with_checkpoints_has_the_newer_version() {
+        let entry = |times| Entry::Checkpoints {
+            replica: ReplicaId(4),
+            times,
+        };
+        let (mut state, report) = (LogState::default(), entry(vec![(GlobalId(3), 9)]));
+        assert_eq!(report.encode(), [2, 5, 4, 1, 3, 9]);
+        state.apply(&report);
+        assert_eq!(state.encode(), [3, 0, 0, 0, 1, 4, 1, 3, 9]);
+        assert_eq!(LogState::decode(&state.encode()).unwrap(), state);
+        state.apply(&entry(vec![]));
+        assert_eq!(state.encode(), [2, 0, 0, 0]);
     }
 
     #[test]

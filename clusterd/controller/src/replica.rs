@@ -130,6 +130,7 @@ impl Controller {
             Response::Inventory { epoch, .. }
             | Response::Frontiers { epoch, .. }
             | Response::DataflowFailed { epoch, .. }
+            | Response::Checkpoints { epoch, .. }
             | Response::Subscribe { epoch, .. } => *epoch,
         };
         // Responses to another leader are ignored.
@@ -143,6 +144,9 @@ impl Controller {
             Response::Inventory { dataflows, .. } => self.reconcile(replica, &dataflows, actions),
             Response::Frontiers { frontiers, .. } => self.frontiers(replica, &frontiers, actions),
             Response::DataflowFailed { id, error, .. } => self.failed(replica, id, error, actions),
+            Response::Checkpoints { times, .. } => {
+                actions.push(Action::ProposeCheckpoints { replica, times })
+            }
             Response::Subscribe { id, batch, .. } => self.subscribe_batch(id, batch, actions),
         }
     }

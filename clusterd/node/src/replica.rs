@@ -1,6 +1,7 @@
 //! The replicas that have a process on this node. The only process of a replica runs as long as it
 //! is placed here; one of several runs while it is connected to the others ([`instance`]).
 
+pub mod checkpoints;
 pub mod connection;
 pub mod feed;
 mod health;
@@ -12,7 +13,7 @@ pub mod view_space;
 use crate::env::Env;
 use arc_swap::ArcSwapOption;
 use catalog::Cluster;
-use compute::{ProcessConfig, Shape, ViewStorage};
+use compute::{ProcessConfig, Shape};
 use health::Health;
 use host::Host;
 use instance::Supervisor;
@@ -64,8 +65,7 @@ struct ReplicaContext {
     storage: Storage,
     host: Host,
     transport: Arc<dyn Transport>,
-    node_memory_bytes: u64,
-    view_storage: Option<Arc<ViewStorage>>,
+    memory: Option<Arc<NodeMemory>>,
     standings: BuildAdmission,
     process: ArcSwapOption<Process>,
     health: Health,
@@ -118,8 +118,7 @@ impl HostedReplica {
         let storage = env.storage().clone();
         let context = Arc::new(ReplicaContext {
             index: topology.process_on(env.node()).expect("it is placed here"),
-            node_memory_bytes: memory.as_ref().map_or(0, |memory| memory.cluster_limit()),
-            view_storage: memory.as_ref().map(|memory| memory.views().storage()),
+            memory: memory.clone(),
             standings: BuildAdmission::new(
                 memory,
                 storage.clone(),

@@ -29,7 +29,6 @@ use node::membership::keys::{self, KeyManager};
 use node::membership::{Neighbours, leases, level, members, placement, seek};
 use node::raft_peers::Groups;
 use node::replica::memory::NodeMemory;
-use node::replica::view_space::ViewSpace;
 use parking_lot::Mutex;
 use raft::{Election, Wal};
 use removal::Removal;
@@ -42,7 +41,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use storage::ViewFiles;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use web::faults::FaultInjectors;
@@ -62,6 +60,7 @@ mod provision;
 mod removal;
 pub mod replan;
 mod socket;
+mod views;
 
 pub use removal::Removed;
 
@@ -218,9 +217,6 @@ impl Server {
 
         node::maintenance::start(&env, &host, gateway);
         let read_points = ReadPoints::new(Arc::clone(&env));
-        let [view_memory, view_disk] = config.view_bytes()?;
-        let view_files = ViewFiles::open(env.files(), data_dir.views(), view_disk)
-            .context("cannot open the directory of views")?;
         let clusters = Clusters::start(ClusterDependencies {
             env: Arc::clone(&env),
             host: host.clone(),
@@ -233,7 +229,7 @@ impl Server {
                 &host,
                 data_dir.path(),
                 config.memory_limit_bytes(),
-                ViewSpace::new(view_files, view_memory),
+                views::open(&config, &host, &data_dir, env.files())?,
             )),
         });
         let neighbours = Neighbours::new(

@@ -29,6 +29,7 @@ pub struct History {
     shard: Arc<Shard>,
     as_of: Timestamp,
     upper: Timestamp,
+    has_content: bool,
 }
 
 /// Returns a shard's updates. They stay readable while the result is held.
@@ -46,10 +47,20 @@ pub fn history(state: &State, shard: ShardId, as_of: Timestamp) -> Result<Histor
         shard: Arc::clone(shard),
         as_of,
         upper: state.upper(),
+        has_content: true,
     })
 }
 
 impl History {
+    /// Leaves out the updates up to `as_of`.
+    #[must_use]
+    pub fn without_content(self) -> History {
+        History {
+            has_content: false,
+            ..self
+        }
+    }
+
     /// All updates before this time are included.
     pub fn upper(&self) -> Timestamp {
         self.upper
@@ -77,12 +88,12 @@ impl History {
     /// Starts a new pass over a share of the updates, in no particular order. The rows have the first
     /// `arity` columns of the table.
     pub fn scan(&self, arity: usize, share: &WorkerShare) -> HistoryScan {
-        if self.shard.is_in_memory(self.as_of) && share.splits.key.is_none() {
+        if self.has_content && self.shard.is_in_memory(self.as_of) && share.splits.key.is_none() {
             return HistoryScan::Batches(self.scan_batches(arity, share));
         }
         let table = self.shard.table();
         HistoryScan::Segments(ReadAhead::new(
-            Some(table.content(self.as_of)),
+            self.has_content.then(|| table.content(self.as_of)),
             &table.changes(self.as_of),
             self.shard.layout(),
             arity,

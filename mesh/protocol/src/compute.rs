@@ -146,6 +146,12 @@ pub enum Response {
         id: GlobalId,
         batch: SubscribeBatch,
     },
+    /// For each dataflow, the time after which its checkpoint needs the changes of its tables. It replaces
+    /// the replica's earlier reports. One that is lost costs a rebuild at worst. Feature level 3.
+    Checkpoints {
+        epoch: Epoch,
+        times: Vec<(GlobalId, Timestamp)>,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

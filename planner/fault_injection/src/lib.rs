@@ -287,6 +287,20 @@ pub const BUGS: &[(&str, &str)] = &[
     ),
     ("h102", "a batch loses its history when it moves to disk"),
     ("h103", "a group emits its output again when it is loaded"),
+    ("h104", "a resumed join matches its restored batches"),
+    ("h105", "a resumed dataflow emits its constants again"),
+    (
+        "h106",
+        "the changes of an import pass the barrier of a checkpoint",
+    ),
+    (
+        "h107",
+        "a temporal filter sends rows early beyond the barrier of a checkpoint",
+    ),
+    (
+        "h108",
+        "a resumed dataflow reads the changes at the time of its checkpoint again",
+    ),
 ];
 
 /// The active bug. Always none in release builds.

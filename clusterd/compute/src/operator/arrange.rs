@@ -13,9 +13,11 @@ use crate::pace::Stall;
 use crate::pace::{SchedulerHandle, Slice};
 use crate::trace::TraceBatch;
 use crate::trace::batcher::Batcher;
+use crate::trace::batches_of;
 use crate::trace::chunks::{Chunks, Selection};
 use crate::trace::exert::Urgency;
 use crate::trace::footprint::Footprint;
+use crate::trace::registry::TraceProgress;
 use crate::trace::resources::Resources;
 use crate::trace::{RowArranged, RowBatch, RowSpine};
 use differential_dataflow::operators::arrange::agent::trace_box::TraceBox;
@@ -31,7 +33,6 @@ use std::sync::Arc;
 use timely::container::CapacityContainerBuilder;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
-use timely::progress::Timestamp;
 
 /// An arrangement available to operators of the dataflow.
 #[derive(Clone)]
@@ -207,19 +208,29 @@ fn arrange_at<'s>(
                 None => Resources::new(footprint, scope, &info.address),
             };
             let spine = new_spine(scope, &info.address, &resources);
-            let (reader, writer) = TraceAgent::new(spine, info, None);
+            let (reader, mut writer) = TraceAgent::new(spine, info, None);
+            let trace = Rc::downgrade(&reader.trace_box_unstable());
+            let weak = trace.clone();
+            let (progress, restored) = resources
+                .register_trace(move || Some(batches_of(weak.upgrade()?.borrow().trace())));
+            restored
+                .into_iter()
+                .for_each(|batch| writer.insert(batch, Some(0)));
+            let start = footprint.registry().resumed_at().map_or(0, |time| time + 1);
             let mut arranging = Arranging {
                 inbox: Inbox::default(),
                 batcher: Batcher::new(&resources),
-                trace: Rc::downgrade(&reader.trace_box_unstable()),
+                trace,
                 writer,
-                upper: Some(T::minimum()),
+                progress,
+                upper: Some(start),
                 held: None,
             };
+            arranging.skip_to_upper();
             agent = Some(reader);
             move |(input, frontier), output| {
                 arranging.inbox.receive(input);
-                let frontier = frontier.frontier().first().copied();
+                let frontier = frontier.frontier().first().map(|time| start.max(*time));
                 let mut slice = scheduler.begin();
                 let is_behind = arranging.resume_work(frontier, &mut slice, |capability, batch| {
                     output.session(capability).give(batch);
@@ -240,6 +251,7 @@ struct Arranging {
     batcher: Batcher,
     trace: Weak<RefCell<TraceBox<RowSpine>>>,
     writer: TraceWriter<RowSpine>,
+    progress: TraceProgress,
     /// The upper of the last batch, or of the one under construction. None: it is the last.
     upper: Option<T>,
     /// The capability for the earliest waiting update.
@@ -247,6 +259,12 @@ struct Arranging {
 }
 
 impl Arranging {
+    /// Extends the trace to `upper`, before which no update waits.
+    fn skip_to_upper(&mut self) {
+        self.batcher.skip_to(self.upper);
+        self.writer.seal(self.upper.into_iter().collect());
+    }
+
     /// Does the work that downstream operators wait for, within the slice; returns whether there is
     /// more.
     fn resume_work(
@@ -272,8 +290,7 @@ impl Arranging {
                 self.upper = frontier;
                 let has_passed = |held: &Capability<T>| frontier.is_none_or(|f| *held.time() < f);
                 if !self.held.as_ref().is_some_and(has_passed) {
-                    self.batcher.skip_to(frontier);
-                    self.writer.seal(frontier.into_iter().collect());
+                    self.skip_to_upper();
                     break;
                 }
                 self.batcher.seal(frontier);
@@ -291,6 +308,7 @@ impl Arranging {
                 None => self.held = None,
             }
         }
+        self.progress.advance_to(self.upper);
         !self.inbox.is_empty() || self.batcher.tidy(slice).is_err()
     }
 }

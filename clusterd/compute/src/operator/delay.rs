@@ -17,6 +17,7 @@ use crate::trace::batcher::Batcher;
 use crate::trace::chunks::Selection;
 use crate::trace::footprint::Footprint;
 use crate::trace::key_reader::{KeyReader, total};
+use crate::trace::registry::TraceRegistry;
 use crate::trace::resources::Resources;
 use repr::{Datum, Row, RowPacker};
 use std::rc::Rc;
@@ -32,20 +33,22 @@ pub fn delay<'s>(rows: Rows<'s>, tables_upper: TablesUpper, footprint: &Footprin
     rows.unary_frontier::<NoopBuilder<Vec<Update>>, _, _, _>(
         Pipeline,
         "TemporalDelay",
-        move |_, info| {
+        move |capability, info| {
             let scheduler =
                 SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
             let resources = Resources::new(footprint, scope, &info.address);
+            let trace = StateTrace::new(scope, &info.address, &scheduler, &resources);
             let mut delay = Delay {
                 inbox: Inbox::default(),
                 tables_upper,
-                batcher: Batcher::new(&resources),
-                trace: StateTrace::new(scope, &info.address, &scheduler, &resources),
+                batcher: trace.new_batcher(),
+                trace,
+                registry: Rc::clone(footprint.registry()),
                 upper: Some(0),
                 unsealed_due: None,
-                next_due: None,
+                next_due: footprint.registry().resumed_at().map(|time| time + 1),
                 reader: None,
-                held: None,
+                held: Some(capability),
             };
             move |(input, frontier), output| {
                 delay.inbox.receive(input);
@@ -77,10 +80,11 @@ pub fn delay<'s>(rows: Rows<'s>, tables_upper: TablesUpper, footprint: &Footprin
 struct Delay {
     inbox: Inbox<Vec<Update>>,
     tables_upper: TablesUpper,
-    /// Changes of the trace, all at the time `upper`.
+    registry: Rc<TraceRegistry>,
+    /// Changes of the trace. Their times only count its batches.
     batcher: Batcher,
     trace: StateTrace,
-    /// The frontier when the last batch was sealed: the trace gets all updates that are due before it.
+    /// The frontier at the last seal: the trace gets all updates that are due before it.
     upper: Option<T>,
     /// No update is due earlier: of those that have arrived since, and of the others.
     unsealed_due: Option<T>,
@@ -103,6 +107,10 @@ impl Delay {
             slice.next_piece()?;
             self.take_message(send);
         }
+        if frontier.is_none() {
+            // Updates of future times now wait in other operators.
+            self.registry.note_other_state();
+        }
         loop {
             if self.batcher.is_sealing() {
                 self.trace.insert(self.batcher.resume_work(slice)?);
@@ -112,14 +120,15 @@ impl Delay {
                 let progress = self.take_due(from, &mut due);
                 send(self.held.as_ref().expect("held while updates wait"), due);
                 progress?;
-            } else if self.upper != frontier {
+            } else if self.upper != frontier || self.reader.is_some() {
+                // After a read, this seals its retractions.
                 (self.upper, self.reader) = (frontier, None);
                 self.next_due = earlier(self.next_due, self.unsealed_due.take());
                 if self.batcher.earliest().is_some() {
-                    self.batcher.seal(frontier);
+                    self.batcher.seal(Some(self.batcher.upper() + 1));
                 }
             } else {
-                self.reader = None;
+                self.trace.advance_to(frontier);
                 return self.batcher.tidy(slice);
             }
         }
@@ -131,15 +140,19 @@ impl Delay {
         };
         let capability = capability.retain(0);
         // The frontier will soon pass the times of the tables, and sending early does no harm.
-        let now = self
-            .tables_upper
-            .get()
-            .saturating_sub(1)
-            .max(*capability.time());
+        let barrier = self
+            .registry
+            .barrier()
+            .filter(|_| !fault_injection::is("h107"));
+        let upper = barrier.unwrap_or(self.tables_upper.get());
+        let (now, batch) = (
+            upper.saturating_sub(1).max(*capability.time()),
+            self.batcher.upper(),
+        );
         let later = updates.extract_if(.., |(_, due, _)| *due > now);
         self.batcher.push(later.map(|(row, due, diff)| {
             self.unsealed_due = earlier(self.unsealed_due, Some(due));
-            ((key_of(due), row), self.upper.unwrap_or(T::MAX), diff)
+            ((key_of(due), row), batch, diff)
         }));
         send(&capability, updates);
         if self
@@ -174,10 +187,9 @@ impl Delay {
                 let diff = total(updates);
                 if diff != WideDiff::ZERO {
                     out.push((row.to_row(), due, diff));
-                    self.batcher.push(
-                        self.upper
-                            .map(|now| ((key_of(due), row.to_row()), now, -diff)),
-                    );
+                    let batch = self.batcher.upper();
+                    self.batcher
+                        .push([((key_of(due), row.to_row()), batch, -diff)]);
                 }
             })?;
         }

@@ -107,12 +107,13 @@ pub fn maintain<'s, L: GroupLogic>(
             let scheduler =
                 SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
             let resources = Resources::new(footprint, scope, &info.address);
+            let trace = StateTrace::new(scope, &info.address, &scheduler, &resources);
             let mut operator = GroupOperator {
-                input: SortedInput::new(Batcher::new(&resources).with_combiner(logic.combiner())),
+                input: SortedInput::new(trace.new_batcher().with_combiner(logic.combiner())),
                 groups: Groups {
-                    summaries: logic.combiner().map(|_| Batcher::new(&resources)),
+                    summaries: logic.combiner().map(|_| trace.new_batcher()),
                     logic,
-                    trace: StateTrace::new(scope, &info.address, &scheduler, &resources),
+                    trace,
                     cache: GroupCache::new(&resources),
                 },
                 current: None,
@@ -205,6 +206,7 @@ impl<L: GroupLogic> GroupOperator<L> {
         // Until the frontier has passed the floor, the input may be a mixture of several times.
         let upper = frontier.map(|time| if time > self.floor.get() { time } else { 0 });
         let Some((capability, batch)) = self.input.next_batch(upper, slice)? else {
+            self.groups.trace.advance_to(upper);
             return Ok(false);
         };
         let times = *capability.time()..=batch.upper().first().map_or(T::MAX, |upper| upper - 1);

@@ -7,6 +7,7 @@
 
 use crate::data::types::{ScopeT, T};
 use crate::operator::activity::Activity;
+use crate::trace::footprint::Footprint;
 use crate::trace::{RowArranged, RowSpine, RowTrace};
 use differential_dataflow::operators::arrange::agent::trace_box::TraceBox;
 use differential_dataflow::operators::arrange::{Arranged, ShutdownButton, TraceReplayInstruction};
@@ -64,6 +65,11 @@ impl ImportPort {
         }
     }
 
+    /// Has the import send the batches that it has held back.
+    pub fn activate(&self) {
+        self.activator.activate();
+    }
+
     /// The state of the dataflow that writes the trace, if it is the imported one.
     pub fn writer_of(&self, trace: &RowTrace) -> Option<&Activity> {
         let trace = Rc::downgrade(&trace.trace_box_unstable());
@@ -90,6 +96,14 @@ pub fn import<'s>(
     let stream = source(scope, name, |capability, info| {
         let activator = || scope.activator_for(Rc::clone(&info.address));
         let queue = trace.new_listener(activator());
+        let registry = Rc::clone(Footprint::building().registry());
+        if registry.resumed_at().is_some() {
+            // The exporter has resumed from the same checkpoint, and has not advanced yet.
+            queue
+                .1
+                .borrow_mut()
+                .retain(|of| matches!(of, TraceReplayInstruction::Frontier(_)));
+        }
         if gate.is_closed() {
             gate.0.waiting.borrow_mut().push(activator());
         }
@@ -108,7 +122,20 @@ pub fn import<'s>(
             let Some(held) = held.as_mut().filter(|_| !gate.is_closed()) else {
                 return;
             };
-            for instruction in queue.1.borrow_mut().drain(..) {
+            let (mut queue, barrier) = (queue.1.borrow_mut(), registry.barrier());
+            let barrier = barrier.filter(|_| !fault_injection::is("h106"));
+            // The exporter has the same barrier, and ends a batch there.
+            let passes = |instruction: &&TraceReplayInstruction<RowSpine>| {
+                let upper = match instruction {
+                    TraceReplayInstruction::Frontier(upper) => upper,
+                    TraceReplayInstruction::Batch(batch, _) => batch.upper(),
+                };
+                barrier
+                    .zip(upper.first())
+                    .is_none_or(|(barrier, upper)| *upper <= barrier)
+            };
+            let passing = queue.iter().take_while(passes).count();
+            for instruction in queue.drain(..passing) {
                 match instruction {
                     TraceReplayInstruction::Frontier(frontier) => {
                         advance(held, frontier.first().copied())
@@ -122,7 +149,10 @@ pub fn import<'s>(
                 }
             }
             // Only now, because the batches in the queue may have earlier updates.
-            advance(held, Some(writer.complete_before()));
+            advance(
+                held,
+                Some(writer.complete_before().min(barrier.unwrap_or(T::MAX))),
+            );
         }
     });
     let trace = trace.clone();

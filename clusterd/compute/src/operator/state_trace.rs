@@ -1,18 +1,22 @@
 //! The trace in which an operator keeps its own state. Only its latest content is read.
 
 use super::merging::{Mergeable, merge, new_spine};
-use crate::data::types::ScopeT;
+use crate::data::types::{ScopeT, T};
 use crate::pace::SchedulerHandle;
+use crate::trace::batcher::Batcher;
 use crate::trace::chunks::{Chunks, Selection};
 use crate::trace::exert::Urgency;
 use crate::trace::key_reader::KeyReader;
+use crate::trace::registry::TraceProgress;
 use crate::trace::resources::Resources;
 use crate::trace::{RowSpine, TraceBatch, batches_of};
 use differential_dataflow::trace::{BatchReader, Trace, TraceReader};
+use std::cell::RefCell;
 use std::rc::Rc;
 
 pub struct StateTrace {
-    spine: RowSpine,
+    spine: Rc<RefCell<RowSpine>>,
+    progress: TraceProgress,
     background: SchedulerHandle,
     resources: Resources,
 }
@@ -24,23 +28,43 @@ impl StateTrace {
         scheduler: &SchedulerHandle,
         resources: &Resources,
     ) -> StateTrace {
-        StateTrace {
-            spine: new_spine(scope, address, resources),
+        let spine = Rc::new(RefCell::new(new_spine(scope, address, resources)));
+        let weak = Rc::downgrade(&spine);
+        let (progress, restored) =
+            resources.register_trace(move || Some(batches_of(&*weak.upgrade()?.borrow())));
+        let mut trace = StateTrace {
+            spine,
+            progress,
             background: scheduler.background(),
             resources: resources.clone(),
-        }
+        };
+        restored.into_iter().for_each(|batch| trace.insert(batch));
+        trace
+    }
+
+    /// A batcher whose batches continue the trace.
+    pub fn new_batcher(&self) -> Batcher {
+        let mut batcher = Batcher::new(&self.resources);
+        batcher.skip_to(self.spine.borrow().upper());
+        batcher
     }
 
     pub fn insert(&mut self, batch: TraceBatch) {
-        self.spine.set_logical_compaction(batch.upper().borrow());
-        self.spine.set_physical_compaction(batch.upper().borrow());
-        self.spine.insert(batch);
+        let mut spine = self.spine.borrow_mut();
+        spine.set_logical_compaction(batch.upper().borrow());
+        spine.set_physical_compaction(batch.upper().borrow());
+        spine.insert(batch);
+    }
+
+    /// See [`TraceProgress::advance_to`].
+    pub fn advance_to(&self, frontier: Option<T>) {
+        self.progress.advance_to(frontier);
     }
 
     /// A reader of the current content.
     pub fn read(&self, selection: impl FnOnce() -> Selection) -> KeyReader {
         KeyReader::new(Chunks::new(
-            batches_of(&self.spine),
+            batches_of(&*self.spine.borrow()),
             selection,
             &self.resources,
         ))
@@ -48,7 +72,7 @@ impl StateTrace {
 
     /// Must end every activation of the operator.
     pub fn merge(&mut self, is_behind: bool) {
-        merge(&mut self.spine, &self.background, is_behind);
+        merge(&mut *self.spine.borrow_mut(), &self.background, is_behind);
     }
 }
 

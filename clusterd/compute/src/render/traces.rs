@@ -145,6 +145,20 @@ pub struct Managed {
     /// The granted compaction frontier, which is the same on all workers after the same command. It
     /// is applied when no peek needs an earlier time.
     pub granted: T,
+    /// The trace is not compacted beyond this time, at which importers are captured or resume.
+    kept_from: Option<T>,
+}
+
+impl Managed {
+    pub fn keep_from(&mut self, time: Option<T>) {
+        self.kept_from = time;
+        self.compact();
+    }
+
+    fn compact(&mut self) {
+        self.trace
+            .compact_to(self.since.min(self.kept_from.unwrap_or(T::MAX)));
+    }
 }
 
 /// All exports of this worker.
@@ -176,6 +190,7 @@ impl TraceManager {
         trace: TraceEntry,
         token: Rc<DataflowToken>,
         as_of: T,
+        resumed_at: Option<T>,
     ) {
         let mut managed = Managed {
             trace,
@@ -183,8 +198,9 @@ impl TraceManager {
             token,
             since: as_of,
             granted: as_of,
+            kept_from: resumed_at,
         };
-        managed.trace.compact_to(as_of);
+        managed.compact();
         self.traces.insert(id, managed);
     }
 
@@ -245,7 +261,7 @@ impl TraceManager {
             let frontier = owed(*id).map_or(managed.granted, |ts| managed.granted.min(ts));
             if frontier > managed.since {
                 managed.since = frontier;
-                managed.trace.compact_to(frontier);
+                managed.compact();
             }
             managed.since < managed.granted
         });

@@ -164,6 +164,13 @@ impl Batcher {
         }
     }
 
+    /// The upper of the last batch, or of the one under construction.
+    pub fn upper(&self) -> T {
+        self.sealing
+            .as_ref()
+            .map_or(self.lower, |sealing| sealing.upper.unwrap_or(T::MAX))
+    }
+
     pub fn is_sealing(&self) -> bool {
         self.sealing.is_some()
     }

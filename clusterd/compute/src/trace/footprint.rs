@@ -4,6 +4,7 @@
 
 use super::budget::{Account, Usage, WorkerBudget};
 use super::files::DataflowFiles;
+use super::registry::TraceRegistry;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ pub struct Footprint {
     inner: Rc<RefCell<Inner>>,
     dropped: Rc<Cell<bool>>,
     of_query: bool,
+    registry: Rc<TraceRegistry>,
     budget: Option<Rc<WorkerBudget>>,
     files: Option<Arc<DataflowFiles>>,
 }
@@ -50,9 +52,14 @@ impl NegativeCounter {
 impl Footprint {
     /// `of_query`: the dataflow answers a single query at a single time. Its own state stays in
     /// memory, where it is limited.
-    pub fn new(of_query: bool, budget: Option<&Rc<WorkerBudget>>) -> Footprint {
+    pub fn new(
+        of_query: bool,
+        budget: Option<&Rc<WorkerBudget>>,
+        registry: TraceRegistry,
+    ) -> Footprint {
         Footprint {
             of_query,
+            registry: Rc::new(registry),
             budget: budget.filter(|_| !of_query).cloned(),
             files: budget.map(|budget| budget.new_files()),
             ..Footprint::default()
@@ -65,6 +72,14 @@ impl Footprint {
 
     pub fn files(&self) -> Option<&Arc<DataflowFiles>> {
         self.files.as_ref()
+    }
+
+    pub fn registry(&self) -> &Rc<TraceRegistry> {
+        &self.registry
+    }
+
+    pub fn disk_bytes(&self) -> u64 {
+        self.sum_between(Mark::default(), self.mark(), |usage| usage.disk_bytes)
     }
 
     pub fn is_of_query(&self) -> bool {

@@ -1,7 +1,9 @@
 //! An operator's access to the budget of its worker, and to threads that read and write files for it.
 
+use super::TraceBatch;
 use super::budget::{Account, PauseGuard};
 use super::footprint::Footprint;
+use super::registry::{CapturedTrace, TraceProgress};
 use crate::data::types::ScopeT;
 use crate::pace::Stall;
 use crate::sync::lock;
@@ -58,6 +60,27 @@ impl Resources {
         let account = Account::new(self.footprint.budget().cloned().zip(activator));
         self.footprint.add_account(&account);
         account
+    }
+
+    /// Makes a trace a part of checkpoints; `batches` returns those that it has at the moment. Also
+    /// returns the batches with which it begins.
+    pub fn register_trace(
+        &self,
+        batches: impl Fn() -> Option<Vec<TraceBatch>> + 'static,
+    ) -> (TraceProgress, Vec<TraceBatch>) {
+        let stays_in_memory = self.operator.is_none();
+        // A trace that has been dropped will not be read after a resume either.
+        let capture = move || CapturedTrace {
+            batches: batches().unwrap_or_default(),
+            stays_in_memory,
+        };
+        let (progress, mut restored) = self.footprint.registry().register(Box::new(capture));
+        for batch in &mut restored {
+            if let Some((stored, files)) = batch.on_disk().zip(self.footprint.files()) {
+                *batch = stored.with_store(files.clone());
+            }
+        }
+        (progress, restored)
     }
 
     /// Pauses the backlogs of the dataflow.

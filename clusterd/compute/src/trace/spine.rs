@@ -130,6 +130,11 @@ impl RowSpine {
         }
     }
 
+    /// The lower bound of the next batch.
+    pub fn upper(&self) -> Option<T> {
+        self.upper.first().copied()
+    }
+
     fn report_usage(&self) {
         let bytes = |layers: &[Layer]| layers.iter().map(Layer::heap_bytes).sum::<usize>();
         let (settled, unsettled) = self.layers.split_at(self.settled());

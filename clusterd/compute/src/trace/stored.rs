@@ -36,6 +36,16 @@ impl StoredBatch {
         &self.store
     }
 
+    /// The same batch, read through another store.
+    pub fn with_store(&self, store: Arc<dyn Store>) -> TraceBatch {
+        open(
+            store,
+            self.run.clone(),
+            self.loaded_bytes,
+            self.description.clone(),
+        )
+    }
+
     pub fn run(&self) -> &Run {
         &self.run
     }
@@ -82,15 +92,25 @@ pub fn write(
         runs.push(run);
         run = Compaction::new(store, runs, since).finish()?;
     }
-    let len = run.entries() as usize;
-    Ok(TraceBatch::Disk(Arc::new(StoredBatch {
-        store: Arc::clone(store),
-        len,
+    let loaded_bytes = run.entries() as usize * bytes.div_ceil(updates.max(1));
+    Ok(open(Arc::clone(store), run, loaded_bytes, description))
+}
+
+/// The run must have been written by [`write()`].
+pub fn open(
+    store: Arc<dyn Store>,
+    run: Run,
+    loaded_bytes: usize,
+    description: Description<T>,
+) -> TraceBatch {
+    TraceBatch::Disk(Arc::new(StoredBatch {
+        store,
+        len: run.entries() as usize,
         retractions: run.parts().map(|part| part.stats.deletions as usize).sum(),
-        loaded_bytes: len * bytes.div_ceil(updates.max(1)),
+        loaded_bytes,
         run,
         description,
-    })))
+    }))
 }
 
 /// Merges batches into one in memory.

@@ -35,6 +35,15 @@ pub struct Dependencies {
 }
 
 impl Dependencies {
+    /// As `changed_before`, including changes by time alone, when the tables have this upper.
+    pub fn changed_before_at(&self, upper: T) -> T {
+        if self.is_temporal {
+            upper
+        } else {
+            self.changed_before
+        }
+    }
+
     /// Adds those of an imported dataflow.
     pub fn include(&mut self, imported: &Dependencies) {
         let Dependencies {
@@ -144,6 +153,7 @@ impl Running {
         !self.dependencies.is_temporal
             && self.subscribes.is_empty()
             && !self.gate.is_closed()
+            && self.footprint.registry().barrier().is_none()
             && !self.is_behind()
             && (self.exports.iter().all(has_passed) || fault_injection::is("h6i"))
     }

@@ -7,6 +7,7 @@
 //!   begins at or after the grant.
 //! * The last write that the dataflow depends on. It becomes idle when its frontier has passed that
 //!   time, so no update may wait for a later one.
+//! * The time of a checkpoint that is being captured.
 //!
 //! Some floors are not raised: that of a subscription, which needs every time; that of a recursion,
 //! which may never end over a mixture of times, where multiplicities can be negative; that of a
@@ -24,12 +25,9 @@ impl ComputeWorker {
         self.traces.compact(|id| peeks.owed(id));
         // Importers are younger, and come first.
         for running in self.active.of(&self.dataflows).rev() {
-            let dependencies = &running.dependencies;
-            let changed_before = if dependencies.is_temporal {
-                self.upper.get()
-            } else {
-                dependencies.changed_before
-            };
+            let changed_before = running.dependencies.changed_before_at(self.upper.get());
+            let changed_before =
+                changed_before.min(running.footprint.registry().barrier().unwrap_or(T::MAX));
             let since = |id: &_| self.traces.get_mut(*id).map_or(0, |export| export.since);
             let since = running.exports.iter().map(since).min().unwrap_or(0);
             let since = if fault_injection::is("h7f") {

@@ -9,6 +9,7 @@ use crate::operator::activity::Activity;
 use crate::operator::floor::{Floor, ImporterFloors};
 use crate::operator::import::Gate;
 use crate::render::{self, BuiltExport, RenderError};
+use crate::trace::registry::TraceRegistry;
 use plan::Dataflow;
 use protocol::compute::{Command, InventoryEntry, Response};
 use protocol::instance::{BuildPolicy, DataflowFailure};
@@ -50,8 +51,12 @@ impl ComputeWorker {
             }
             Command::AllowCompaction { id, frontier: None } => self.drop_dataflow(*id),
             Command::CancelPeek { id } => self.peeks.cancel(*id, &self.mailbox),
-            Command::InitializationComplete => self.drop_unnamed(),
+            Command::InitializationComplete => {
+                self.drop_unnamed();
+                self.start_resumed();
+            }
         }
+        self.report.note_command();
         self.processed = self.processed.max(numbered.seq);
     }
 
@@ -145,14 +150,33 @@ impl ComputeWorker {
         };
         let floor = Floor::new(&self.timely);
         let as_of = dataflow.as_of.unwrap_or_default();
-        let gate = if is_last || self.peers.is_some() {
+        let registry = routed
+            .resume
+            .as_ref()
+            .map_or_else(TraceRegistry::default, |resume| {
+                // Nobody reads the times in between, so they are computed as one.
+                floor.allow(as_of);
+                TraceRegistry::resuming(resume.time, resume.workers[self.local_index].clone())
+            });
+        let resumed_at = registry.resumed_at();
+        let gate = if is_last || resumed_at.is_some() || self.peers.is_some() {
             Gate::closed()
         } else {
             Gate::default()
         };
         let activity = Activity::new(&self.upper);
         let (timely, traces, log) = (&mut self.timely, &mut self.traces, &self.event_log);
-        let build = || render::build(timely, traces, dataflow, as_of, &gate, &activity, log);
+        let build = || {
+            render::build(
+                timely,
+                traces,
+                dataflow,
+                (as_of, registry),
+                &gate,
+                &activity,
+                log,
+            )
+        };
         let built = floor.build(build).map_err(|error| {
             let message = format!("dataflow {} cannot be built: {error}", dataflow.name);
             // The same SQLSTATEs as in `replica::not_readable`.
@@ -170,8 +194,10 @@ impl ComputeWorker {
         let mut dependencies = Dependencies {
             tables: built.sources.iter().map(|port| port.shard).collect(),
             is_temporal: built.is_temporal,
-            changed_before: (snapshots.values().map(|snapshot| snapshot.upper()))
-                .fold(as_of.saturating_add(1), u64::max),
+            changed_before: (snapshots.values().map(|snapshot| snapshot.upper())).fold(
+                as_of.max(resumed_at.unwrap_or(0)).saturating_add(1),
+                u64::max,
+            ),
         };
         for index in dataflow.indexes.keys() {
             let imported = self.traces.get_mut(*index).expect("it was just imported");
@@ -195,7 +221,12 @@ impl ComputeWorker {
                         peers: self.timely.peers(),
                         splits: splits.cloned().unwrap_or_default(),
                     };
-                    sources.push(Source::new(port, as_of, Arc::clone(snapshot), share));
+                    sources.push(Source::new(
+                        port,
+                        resumed_at.unwrap_or(as_of),
+                        Arc::clone(snapshot),
+                        share,
+                    ));
                 }
                 None => unreadable.push(port),
             }
@@ -204,15 +235,22 @@ impl ComputeWorker {
         for (export, built_export) in built.exports {
             match built_export {
                 BuiltExport::Index(entry) => {
-                    self.traces
-                        .insert(export, id, *entry, Rc::clone(&built.token), as_of);
+                    self.traces.insert(
+                        export,
+                        id,
+                        *entry,
+                        Rc::clone(&built.token),
+                        as_of,
+                        resumed_at,
+                    );
                     exports.push(export);
                 }
                 BuiltExport::Subscribe(sink) => subscribes.push(sink),
             }
         }
         let inputs = self.pace.of_inputs(built.index);
-        inputs.end(sources.iter().any(|source: &Source| source.is_behind()) && !gate.is_closed());
+        inputs
+            .end(sources.iter().any(|source: &Source| source.is_behind(None)) && !gate.is_closed());
         let running = Running {
             id,
             dataflow: built.index,
@@ -252,6 +290,7 @@ impl ComputeWorker {
 
     /// Stops answering reads of a dataflow, and shuts it down as soon as nothing needs it.
     pub(super) fn drop_dataflow(&mut self, id: GlobalId) {
+        self.leave_capture(id);
         let Some(mut running) = self.dataflows.remove(&id) else {
             return;
         };

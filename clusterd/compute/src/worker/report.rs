@@ -40,6 +40,8 @@ pub struct Report {
     last_of_all: Option<Instant>,
     last_upkeep: Instant,
     last_accounting: Instant,
+    /// Whether a command has been processed since.
+    has_news: bool,
 }
 
 fn due(last: &mut Instant, now: Instant, every: Duration) -> bool {
@@ -56,7 +58,18 @@ impl Report {
     }
 
     pub fn accounting_due(&mut self, now: Instant) -> bool {
-        due(&mut self.last_accounting, now, ACCOUNTING_EVERY)
+        let is_due = due(&mut self.last_accounting, now, ACCOUNTING_EVERY);
+        self.has_news &= !is_due;
+        is_due
+    }
+
+    pub fn note_command(&mut self) {
+        self.has_news = true;
+    }
+
+    /// Whether the last accounting has seen the effects of all commands.
+    pub fn is_accounted(&self) -> bool {
+        !self.has_news
     }
 
     /// Called for a new leader, which has to get all reports again.

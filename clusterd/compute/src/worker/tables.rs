@@ -92,8 +92,10 @@ impl Source {
         self.port.shard
     }
 
-    pub fn is_behind(&self) -> bool {
-        !self.has_failed && (self.snapshot.is_some() || !self.commits.is_empty())
+    /// Whether changes before the barrier wait to be fed.
+    pub fn is_behind(&self, barrier: Option<T>) -> bool {
+        let passes = |commit: &Commit| barrier.is_none_or(|barrier| commit.lower < barrier);
+        !self.has_failed && (self.snapshot.is_some() || self.commits.front().is_some_and(passes))
     }
 
     pub fn rows_read(&self) -> u64 {
@@ -199,7 +201,10 @@ impl Source {
     /// not advance while the snapshot is being fed.
     fn advance_to(&mut self, upper: T) {
         if self.snapshot.is_none() {
-            let fed = self.commits.front().map_or(upper, |commit| commit.lower);
+            let fed = self
+                .commits
+                .front()
+                .map_or(upper, |commit| commit.lower.min(upper));
             self.port.advance_to(fed.max(self.resume).max(self.as_of));
         }
     }
@@ -208,7 +213,8 @@ impl Source {
 impl Running {
     /// Whether changes of tables wait to be fed.
     pub(super) fn is_behind(&self) -> bool {
-        self.sources.iter().any(Source::is_behind)
+        let barrier = self.footprint.registry().barrier();
+        self.sources.iter().any(|source| source.is_behind(barrier))
     }
 
     /// Advances the imports of idle dataflows.
@@ -222,12 +228,16 @@ impl Running {
         if self.gate.is_closed() {
             return;
         }
+        let barrier = self.footprint.registry().barrier();
         let mut is_behind = self.is_behind();
         if is_behind {
             let mut slice = self.inputs.begin();
             let mut made = 0;
             while is_behind && made < BYTES_PER_TURN && slice.may_continue() {
-                let behind = self.sources.iter_mut().filter(|source| source.is_behind());
+                let behind = self
+                    .sources
+                    .iter_mut()
+                    .filter(|source| source.is_behind(barrier));
                 let floor = self.floor.get();
                 for source in behind {
                     match self.meters.feeding(source.shard(), || source.feed(floor)) {
@@ -242,7 +252,7 @@ impl Running {
             }
         }
         for source in &mut self.sources {
-            source.advance_to(upper);
+            source.advance_to(barrier.unwrap_or(upper));
         }
         self.advance_imports();
         self.inputs.end(is_behind);

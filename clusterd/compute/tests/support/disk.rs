@@ -76,6 +76,7 @@ pub fn replica_on(storage: &Arc<ViewStorage>, (processes, workers): (usize, usiz
     let config = ReplicaConfig {
         workers,
         storage: Some(Arc::clone(storage)),
+        checkpoints_all: true,
         ..ReplicaConfig::default()
     };
     let clock = Arc::new(host::RealClock::new());
@@ -85,7 +86,7 @@ pub fn replica_on(storage: &Arc<ViewStorage>, (processes, workers): (usize, usiz
 }
 
 /// Polls, because workers do not report their background work.
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = std::time::Instant::now() + Duration::from_secs(60);
     while !holds() {
         assert!(std::time::Instant::now() < deadline, "{what}");

@@ -43,6 +43,8 @@ pub struct MemTables {
     /// Shared with snapshots, so that dropping a snapshot does not free its rows.
     shards: Mutex<HashMap<ShardId, Arc<Vec<TableUpdate>>>>,
     pub upper: Mutex<Timestamp>,
+    /// Changes after an earlier time cannot be read.
+    pub since: Mutex<Timestamp>,
     /// Applies to snapshots taken from now on.
     pub pace: Mutex<Option<Pace>>,
 }
@@ -62,6 +64,30 @@ struct MemScan {
 }
 
 impl TableFeed for MemTables {
+    fn changes(
+        &self,
+        shard: ShardId,
+        after: Timestamp,
+    ) -> Result<Arc<dyn TableSnapshot>, FeedError> {
+        let since = *self.since.lock().unwrap();
+        if after < since {
+            return Err(FeedError::Forgotten {
+                shard,
+                as_of: after,
+                since,
+            });
+        }
+        let mut updates = Vec::clone(&self.shards.lock().unwrap()[&shard]);
+        updates.retain(|(_, ts, _)| *ts > after);
+        Ok(Arc::new(MemSnapshot {
+            shard,
+            as_of: after,
+            updates: Arc::new(updates),
+            upper: *self.upper.lock().unwrap(),
+            pace: None,
+        }))
+    }
+
     fn snapshot(
         &self,
         shard: ShardId,
@@ -262,6 +288,7 @@ impl Engine {
         let tables = Arc::new(MemTables {
             shards: Default::default(),
             upper: Mutex::new(1),
+            since: Mutex::default(),
             pace: Mutex::default(),
         });
         let heard: Arc<(Mutex<ReplicaReports>, Condvar)> = Arc::default();
@@ -283,6 +310,7 @@ impl Engine {
                     }
                 }
                 Response::DataflowFailed { id, error, .. } => heard.failed.push((id, error)),
+                Response::Checkpoints { .. } => unreachable!("the node sends these"),
                 Response::Subscribe { id, batch, .. } => heard.subscribed.push((id, batch)),
             }
             news.notify_all();
@@ -362,6 +390,12 @@ impl Engine {
             .lock()
             .unwrap()
             .insert(ShardId(shard), Arc::new(updates));
+    }
+
+    /// Continues with the tables of another replica.
+    pub fn adopt_tables(&self, other: &Engine) {
+        *self.tables.shards.lock().unwrap() = other.tables.shards.lock().unwrap().clone();
+        self.close(other.upper());
     }
 
     pub fn upper(&self) -> Timestamp {

@@ -222,6 +222,7 @@ impl World {
                 // Proposals of a deposed leader, which may not know that it was deposed, are never
                 // committed.
                 Action::ProposeGrants(grants) if in_office => self.commit(Entry::Grants(grants)),
+                Action::ProposeCheckpoints { .. } => unreachable!("these replicas report none"),
                 Action::ForgetGrants(ids) if in_office => self.commit(Entry::Forget(ids)),
                 Action::ProposeGrants(_) | Action::ForgetGrants(_) => {}
                 Action::ProposeHolds { frontiers, .. } => self.proposals.push(frontiers),

@@ -167,6 +167,9 @@ fn show(action: &Action) -> String {
             "propose grants{}",
             pairs(grants.iter().map(|(k, v)| (k.0, *v)).collect())
         ),
+        Action::ProposeCheckpoints { replica, times } => {
+            format!("propose checkpoints of {replica}: {times:?}")
+        }
         Action::ForgetGrants(ids) => format!("forget grants {ids:?}"),
         Action::ProposeHolds {
             incarnation,

@@ -145,6 +145,7 @@ pub(super) async fn lead(
         moving: None,
         granting: None,
         holding: None,
+        checkpointing: None,
         created_before: 0,
         memory_limit: memory_limit(&state, site.cluster),
         over: false,
@@ -192,6 +193,7 @@ struct Driver {
     granting: Option<TaskHandle>,
     /// The task that proposes input holds to ENV.
     holding: Option<TaskHandle>,
+    checkpointing: Option<TaskHandle>,
     created_before: u64,
     /// MEMORY LIMIT of the CLUSTER at the last tick.
     memory_limit: Option<u64>,
@@ -290,6 +292,7 @@ impl Driver {
                     let last_ts = view.last_ts();
                     let limit = memory_limit(&view, self.site.cluster);
                     let retained = controller::desired::retained(&view, &self.desired);
+                    self.hold_for_checkpoints(&view);
                     drop(view);
                     let oldest_lease = self.oldest_lease();
                     self.step(Event::Tick { last_ts, oldest_lease, retained });
@@ -323,6 +326,34 @@ impl Driver {
         let state = self.shared.env.storage().view();
         let env = state.holds().leases().values().copied().min();
         env.into_iter().chain(self.group.oldest_lease()).min()
+    }
+
+    /// Passes on the holds of the replicas that are placed, and ends those of the others.
+    fn hold_for_checkpoints(&mut self, state: &State) {
+        let mut all = vec![];
+        for (replica, times) in self.group.checkpoints() {
+            if self.links.contains_key(&replica) {
+                all.extend(times);
+            } else {
+                self.propose_checkpoints(replica, vec![]);
+            }
+        }
+        let holds = controller::checkpoints::holds(state, &self.desired, &all);
+        self.step(Event::CheckpointHolds { holds });
+    }
+
+    /// Replicas repeat their reports, so one is dropped while an earlier one is being committed.
+    fn propose_checkpoints(&mut self, replica: ReplicaId, times: Vec<(GlobalId, Timestamp)>) {
+        if !is_busy(&self.checkpointing)
+            && self
+                .group
+                .checkpoints()
+                .remove(&replica)
+                .unwrap_or_default()
+                != times
+        {
+            self.checkpointing = Some(self.propose(Entry::Checkpoints { replica, times }));
+        }
     }
 
     /// Keeps a connection to each replica on the node where it is placed.
@@ -622,6 +653,9 @@ impl Driver {
                 if !is_busy(&self.granting) {
                     self.granting = Some(self.propose(Entry::Grants(grants)));
                 }
+            }
+            Action::ProposeCheckpoints { replica, times } => {
+                self.propose_checkpoints(replica, times)
             }
             Action::ForgetGrants(ids) => drop(self.propose(Entry::Forget(ids))),
             Action::ProposeHolds {

@@ -319,6 +319,11 @@ impl ClusterGroup {
         self.state.lock().oldest_lease()
     }
 
+    /// The committed reports of checkpoints.
+    pub fn checkpoints(&self) -> BTreeMap<repr::ReplicaId, Vec<(GlobalId, Timestamp)>> {
+        self.state.lock().checkpoints.clone()
+    }
+
     /// The newest catalog version whose dataflows a leader may have sent to replicas.
     pub fn acted(&self) -> u64 {
         self.state.lock().acted

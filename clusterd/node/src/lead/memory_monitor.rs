@@ -8,6 +8,7 @@
 mod cache_budget;
 
 use super::Clusters;
+use crate::replica::checkpoints::placed_manifests;
 use crate::replica::memory::{NodeMemory, Running, release_free_memory};
 use crate::replica::process::Process;
 use cache_budget::CacheBudget;
@@ -135,7 +136,9 @@ impl MemoryMonitor {
         self.memory.views().set_budget(limit_bytes, left);
         self.memory
             .views()
-            .remove_unused(&*self.clusters.shared.host.spawn);
+            .remove_unused(&*self.clusters.shared.host.spawn, || {
+                placed_manifests(&self.clusters.shared.env)
+            });
         let own = limit_bytes.saturating_sub(resident);
         let replicas = self.clusters.running_processes();
         let mut running: Vec<Running> = replicas.iter().map(|process| process.running()).collect();

@@ -529,6 +529,7 @@ impl Clusters {
             }
             Response::Inventory { .. }
             | Response::Frontiers { .. }
+            | Response::Checkpoints { .. }
             | Response::DataflowFailed { .. } => respond(response),
         };
         let (session, replaced) = match process.attach(epoch, Arc::new(respond)) {
@@ -594,6 +595,7 @@ fn response_bytes(response: &Response) -> usize {
         Response::Frontiers { frontiers, .. } => 64 + 24 * frontiers.len(),
         Response::Inventory { dataflows, .. } => 64 + 40 * dataflows.len(),
         Response::DataflowFailed { .. } => 256,
+        Response::Checkpoints { times, .. } => 64 + 16 * times.len(),
     }
 }
 

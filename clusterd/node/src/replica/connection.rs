@@ -85,6 +85,12 @@ impl Sessions {
         }
     }
 
+    /// Sends [`Response::Checkpoints`] to the active session.
+    pub fn report_checkpoints(&self, times: Vec<(GlobalId, repr::Timestamp)>) {
+        let epoch = self.current.lock().epoch;
+        self.respond(Response::Checkpoints { epoch, times });
+    }
+
     /// Begins a session. The receiver resolves when another session has replaced it.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! A running process of a replica: its worker threads, the commits that they receive, and the
 //! leader's sessions.
 
+use super::checkpoints::Checkpointer;
 use super::connection::{NotAttached, Responses, Session, Sessions};
 use super::feed::Batches;
 use super::memory::{BuildAdmission, Running};
@@ -31,6 +32,7 @@ pub struct Process {
     sessions: Arc<Sessions>,
     /// The task that passes every commit to it. It runs until it is aborted.
     feed: TaskHandle,
+    checkpoints: Option<TaskHandle>,
     /// Changes of subscriptions by session, until the leader opens the stream for them.
     unfetched: Mutex<BTreeMap<u64, Batches>>,
     standings: BuildAdmission,
@@ -49,11 +51,13 @@ impl Process {
             topology,
             ..
         } = context;
+        let memory = context.memory.as_deref();
+        let views = memory.map(|memory| memory.views());
         let config = ReplicaConfig {
             workers: topology.workers as usize,
             memory_bytes_max: standings.limit_bytes(),
-            node_memory_bytes: context.node_memory_bytes,
-            storage: context.view_storage.clone(),
+            node_memory_bytes: memory.map_or(0, |memory| memory.cluster_limit()),
+            storage: views.map(|views| views.storage()),
             ..ReplicaConfig::default()
         };
         let (state, listener) = storage.listen();
@@ -71,7 +75,13 @@ impl Process {
         let follow = follow(listener, handle.clone(), Arc::clone(&host.clock));
         let follow = BusyMeter::named("replica-feed").meter(follow);
         let feed = host.spawn.spawn("replica-feed", Box::pin(follow));
+        let checkpoints = views.filter(|_| topology.nodes.len() == 1).map(|views| {
+            let checkpointer = Checkpointer::open(context, views, &handle, &sessions);
+            host.spawn
+                .spawn("replica-checkpoints", Box::pin(checkpointer.run()))
+        });
         let process = Process {
+            checkpoints,
             topology: Arc::clone(topology),
             handle,
             sessions,
@@ -137,6 +147,7 @@ impl Process {
     /// Ends the leader's session, and has the workers stop between two of their steps.
     pub(super) fn halt(&self) {
         self.feed.abort();
+        self.checkpoints.iter().for_each(TaskHandle::abort);
         self.sessions.end();
         self.handle.halt();
     }

@@ -7,6 +7,7 @@ use compute::ViewStorage;
 use host::Spawn;
 use host::metrics::{IntGauge, gauge};
 use std::sync::Arc;
+use std::time::Duration;
 use storage::ViewFiles;
 
 const LEAST_PART: u64 = 4;
@@ -14,22 +15,30 @@ const MOST_PART: u64 = 2;
 /// The budget leaves this fraction of the limit free, for updates that arrive while others are written.
 const FREE_PART: u64 = 4;
 
+pub struct ViewConfig {
+    /// Replaces the budget that follows the free memory.
+    pub memory_bytes: Option<u64>,
+    /// The least time between two checkpoints of a replica; zero turns them off.
+    pub checkpoint_interval: Duration,
+    /// Describes the environment, the node and the program. Only checkpoints of the same origin are used.
+    pub origin: String,
+}
+
 pub struct ViewSpace {
     files: ViewFiles,
     storage: Arc<ViewStorage>,
-    /// The value of `--view-memory-bytes`.
-    fixed_bytes: Option<u64>,
+    config: ViewConfig,
     memory_gauge: IntGauge,
     budget_gauge: IntGauge,
     disk_gauge: IntGauge,
 }
 
 impl ViewSpace {
-    pub fn new(files: ViewFiles, fixed_bytes: Option<u64>) -> ViewSpace {
+    pub fn new(files: ViewFiles, config: ViewConfig) -> ViewSpace {
         ViewSpace {
             storage: ViewStorage::new(Arc::new(files.clone()), None),
             files,
-            fixed_bytes,
+            config,
             memory_gauge: gauge(
                 "clusterd_view_memory_bytes",
                 "State of dataflows that counts towards their budget.",
@@ -40,6 +49,14 @@ impl ViewSpace {
             ),
             disk_gauge: gauge("clusterd_view_disk_bytes", "State of dataflows on disk."),
         }
+    }
+
+    pub fn files(&self) -> &ViewFiles {
+        &self.files
+    }
+
+    pub fn config(&self) -> &ViewConfig {
+        &self.config
     }
 
     pub fn storage(&self) -> Arc<ViewStorage> {
@@ -53,7 +70,7 @@ impl ViewSpace {
             .saturating_add(left_bytes)
             .saturating_sub(limit_bytes / FREE_PART);
         let budget = affordable.clamp(limit_bytes / LEAST_PART, limit_bytes / MOST_PART);
-        let budget = self.fixed_bytes.unwrap_or(budget);
+        let budget = self.config.memory_bytes.unwrap_or(budget);
         // Without any room on the disk, views may still fit into the memory beyond the budget.
         let has_disk = self.files.bytes() > 0 || self.files.has_room();
         self.storage.set_budget(has_disk.then_some(budget as usize));
@@ -62,11 +79,19 @@ impl ViewSpace {
         self.disk_gauge.set(self.files.bytes() as i64);
     }
 
-    /// Has another thread delete the files that are no longer needed.
-    pub fn remove_unused(&self, spawn: &dyn Spawn) {
-        if self.files.bytes() > 0 {
-            let files = self.files.clone();
-            drop(spawn.spawn_blocking("view-files", Box::new(move || files.remove_unused())));
+    /// Has another thread delete the files that are no longer needed, and the checkpoints of replicas that
+    /// are no longer placed here.
+    pub fn remove_unused(&self, spawn: &dyn Spawn, placed: impl FnOnce() -> Vec<String>) {
+        let mut stale = self.files.manifest_names();
+        if self.files.bytes() == 0 && stale.is_empty() {
+            return;
         }
+        let (files, placed) = (self.files.clone(), placed());
+        stale.retain(|name| !placed.contains(name));
+        let remove = move || {
+            stale.iter().for_each(|name| files.remove_manifest(name));
+            files.remove_unused();
+        };
+        drop(spawn.spawn_blocking("view-files", Box::new(remove)));
     }
 }

@@ -1,8 +1,12 @@
-//! The directory `views`: the state of this node's dataflows that does not fit into memory.
+//! The directory `views`: the state of this node's dataflows that does not fit into memory, and their
+//! checkpoints.
 //!
 //! Its files are parts, and share the cache with those of tables. But all of them can be computed
 //! again, so they are neither copied nor backed up, and they leave room on the disk for the tables.
 
+mod manifest;
+
+pub use manifest::Manifest;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -39,11 +43,15 @@ struct Shared {
     /// The size of each complete file, and their sum.
     sizes: Mutex<BTreeMap<PartId, u64>>,
     bytes: AtomicU64,
+    /// By name. They keep their parts in use.
+    manifests: Mutex<BTreeMap<String, Arc<Manifest>>>,
+    /// Held while a manifest is written or removed.
+    manifest_turn: Mutex<()>,
     disk_reads: IntCounter,
 }
 
 impl ViewFiles {
-    /// Removes the files of earlier processes.
+    /// Removes the files of earlier processes, but for those of intact checkpoints.
     pub fn open(
         tables: &PartFiles,
         dir: PathBuf,
@@ -56,15 +64,28 @@ impl ViewFiles {
         let caches = Arc::clone(&tables.caches);
         let files =
             PartFiles::with_caches(&tables.host, dir, tables.config, caches, written_bytes)?;
+        let manifests = manifest::read_all(&files)?;
+        let kept = || manifests.values().flat_map(|manifest| manifest.parts());
+        files.pins.watch(kept());
+        let sizes: BTreeMap<_, _> = kept().map(|part| (part.id, part.bytes)).collect();
         for id in files.names()?.iter().filter_map(|name| PartId::parse(name)) {
-            files.host.disk.remove(&files.path(id))?;
+            if !sizes.contains_key(&id) {
+                files.host.disk.remove(&files.path(id))?;
+            }
         }
-        files.pins.start_at(FIRST_ID);
+        // After a loss of power a removed manifest may be back, so the numbers of its parts are not used again.
+        let number = sizes.keys().fold(files.host.clock.wall_us(), |next, id| {
+            next.max(id.number + 1)
+        });
+        files.pins.start_at(PartId { number, ..FIRST_ID });
         Ok(ViewFiles(Arc::new(Shared {
             files,
             limit_bytes,
-            sizes: Mutex::default(),
-            bytes: AtomicU64::new(0),
+
+            bytes: AtomicU64::new(sizes.values().sum()),
+            sizes: Mutex::new(sizes),
+            manifests: Mutex::new(manifests),
+            manifest_turn: Mutex::default(),
             disk_reads: counter(
                 "clusterd_view_block_reads_total",
                 "Blocks of dataflows that were read from disk.",

@@ -2,7 +2,8 @@
 //!
 //! Each input has *taken* the batches up to some frontier. A new batch is matched with those that the
 //! other input has taken, and is then taken itself. So every pair of batches meets once, when the later
-//! of them arrives. The batches that imported traces have at the start are matched in one task.
+//! of them arrives. The batches that imported traces have at the start are matched in one task, unless
+//! the dataflow resumes from a checkpoint, which has their matches.
 
 use super::pieces::{Matching, Walk};
 use crate::data::types::T;
@@ -44,7 +45,10 @@ pub fn join<'s>(
                     &info.address,
                     scope.activator_for(Rc::clone(&info.address)),
                 );
-                let batches = traces.each_ref().map(batches_of);
+                let batches = match Footprint::building().registry().resumed_at() {
+                    Some(_) if !fault_injection::is("h104") => Default::default(),
+                    Some(_) | None => traces.each_ref().map(batches_of),
+                };
                 let mut join = Join {
                     inputs: traces.map(Input::new),
                     tasks: VecDeque::from([Task {

@@ -4,7 +4,7 @@ use super::{SortedBatch, SortedCursor};
 use crate::data::types::T;
 use differential_dataflow::trace::{BatchReader, Description, Navigable};
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// A type of its own, because differential implements its traits for `Rc` but not for `Arc`.
 #[derive(Clone)]
@@ -13,6 +13,11 @@ pub struct RowBatch(Arc<SortedBatch>);
 impl RowBatch {
     pub fn new(batch: SortedBatch) -> RowBatch {
         RowBatch(Arc::new(batch))
+    }
+
+    /// Identifies the batch without keeping its updates.
+    pub fn downgrade(&self) -> Weak<SortedBatch> {
+        Arc::downgrade(&self.0)
     }
 
     /// The batch, if this was the last reference to it.
