@@ -11,6 +11,9 @@ pub struct DataflowUse {
     pub number: u64,
     /// Arrangements and operator state on all workers.
     pub bytes: u64,
+    pub disk_bytes: u64,
+    /// Whether it has started from a checkpoint.
+    pub is_resumed: bool,
     /// Whether it serves a single statement.
     pub is_temporary: bool,
     /// Whether it has processed the initial snapshot of all its inputs.
@@ -51,6 +54,8 @@ mod tests {
             hash: 0,
             number,
             bytes,
+            disk_bytes: 0,
+            is_resumed: false,
             is_temporary: false,
             is_complete: true,
             read_percent: 100,

@@ -147,10 +147,7 @@ impl DataflowToken {
 
 impl Drop for DataflowToken {
     fn drop(&mut self) {
-        self.footprint.dropped().set(true);
-        if let Some(files) = self.footprint.files() {
-            files.close();
-        }
+        self.footprint.set_dropped();
         for button in &mut self.buttons {
             button.press();
         }

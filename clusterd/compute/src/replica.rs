@@ -117,7 +117,7 @@ struct Inner {
     upper: AtomicU64,
     resumption: Mutex<Resumption>,
     /// See [`ReplicaHandle::take_resumes`].
-    resumes: Mutex<Vec<(String, Result<(), RebuildReason>)>>,
+    resumes: Mutex<Vec<(GlobalId, Result<(), RebuildReason>)>>,
 }
 
 impl ReplicaHandle {
@@ -240,10 +240,7 @@ impl ReplicaHandle {
             let changes = self.open_tables(dataflow, |shard| self.inner.feed.changes(shard, after));
             changes.map_err(|error| RebuildReason::NoHistory(error.to_string()))
         })?;
-        lock(&self.inner.resumes).push((
-            dataflow.name.clone(),
-            outcome.as_ref().map(drop).map_err(Clone::clone),
-        ));
+        lock(&self.inner.resumes).push((*id, outcome.as_ref().map(drop).map_err(Clone::clone)));
         outcome.ok()
     }
 
@@ -253,9 +250,9 @@ impl ReplicaHandle {
         *lock(&self.inner.resumption) = Resumption::new(checkpoint);
     }
 
-    /// The names of the checkpoint's dataflows that were created since the last call, and whether each has
+    /// The checkpoint's dataflows that were created since the last call, and whether each has
     /// resumed.
-    pub fn take_resumes(&self) -> Vec<(String, Result<(), RebuildReason>)> {
+    pub fn take_resumes(&self) -> Vec<(GlobalId, Result<(), RebuildReason>)> {
         std::mem::take(&mut *lock(&self.inner.resumes))
     }
 

@@ -112,6 +112,7 @@ impl WorkerShared {
             for other in &*lock(others) {
                 if let Some(of) = all.iter_mut().find(|of| of.number == other.number) {
                     of.bytes += other.bytes;
+                    of.disk_bytes += other.disk_bytes;
                 }
             }
         }

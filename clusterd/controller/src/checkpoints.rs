@@ -13,7 +13,6 @@ use crate::grants::lower;
 
 /// So much history is kept even for a smaller table.
 const HISTORY_BYTES_MIN: u64 = 64 << 20;
-const UPDATE_BYTES_MIN: u64 = 64;
 
 /// For [`crate::Event::CheckpointHolds`], from the reports of all replicas.
 pub fn holds(
@@ -42,13 +41,12 @@ fn is_worth_keeping(state: &State, shard: ShardId, after: Timestamp) -> bool {
         return false;
     };
     // Whole batches and runs are counted, so the current rows may be among the updates.
-    let updates: usize = shard
+    let bytes: u64 = shard
         .table()
         .changes(after)
         .iter()
-        .map(|segment| segment.updates())
+        .map(|segment| segment.bytes())
         .sum();
-    let row_bytes = (shard.stored_bytes() / shard.rows().max(1)).max(UPDATE_BYTES_MIN);
-    let history_bytes = (updates as u64).saturating_sub(shard.rows()) * row_bytes;
+    let history_bytes = bytes.saturating_sub(shard.stored_bytes());
     history_bytes <= shard.stored_bytes().max(HISTORY_BYTES_MIN)
 }

@@ -33,7 +33,7 @@ use system_catalog::BuiltinCtx;
 use system_catalog::table::Table;
 
 /// Relations that [show activity](shows_activity), besides statistics and statuses.
-const ACTIVITY_RELATIONS: [&str; 19] = [
+const ACTIVITY_RELATIONS: [&str; 20] = [
     "mz_pooled_replicas",
     "mz_view_errors",
     "pg_locks",
@@ -43,6 +43,7 @@ const ACTIVITY_RELATIONS: [&str; 19] = [
     "mz_table_storage",
     "mz_parts",
     "mz_node_storage",
+    "mz_view_storage",
     "mz_events",
     "mz_metrics_history",
     "mz_node_round_trips",
@@ -129,6 +130,7 @@ fn node_rows(
         "mz_load_progress" => progress::loads(attempt, &mut table)?,
         "mz_table_storage" => storage::tables(&attempt.adapter.env, &mut table),
         "mz_parts" => storage::parts(&attempt.adapter.env, attempt.reports(), &mut table),
+        "mz_view_storage" => storage::views(&attempt.adapter.env, attempt.reports(), &mut table),
         "mz_node_storage" => storage::nodes(attempt.reports(), &mut table),
         "mz_view_errors" => view_errors::rows(attempt.reports(), catalog, &mut table),
         "mz_events" => events::events(attempt, &mut table)?,
@@ -149,7 +151,7 @@ fn node_rows(
         "mz_cluster_replica_processes" => node::processes(attempt.adapter, catalog, &mut table),
         "mz_hydration_statuses" => node::hydration(attempt.adapter, catalog, &mut table),
         "mz_relation_sizes" => {
-            let maintained = node::maintained_bytes(attempt.adapter, catalog);
+            let maintained = node::maintained_bytes(attempt.adapter, attempt.reports(), catalog);
             system_catalog::size::relation_sizes(ctx, &maintained, &mut table);
         }
         "mz_source_statuses" => sources::connector_statuses(

@@ -1,6 +1,7 @@
 //! The replicas that have a process on this node. The only process of a replica runs as long as it
 //! is placed here; one of several runs while it is connected to the others ([`instance`]).
 
+mod build_id;
 pub mod checkpoints;
 pub mod connection;
 pub mod feed;

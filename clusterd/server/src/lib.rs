@@ -229,7 +229,7 @@ impl Server {
                 &host,
                 data_dir.path(),
                 config.memory_limit_bytes(),
-                views::open(&config, &host, &data_dir, env.files())?,
+                views::open(&config, &data_dir, env.files())?,
             )),
         });
         let neighbours = Neighbours::new(

@@ -3,7 +3,6 @@
 use anyhow::{Context, Result};
 use bootstrap::DataDir;
 use config::Config;
-use host::Host;
 use node::replica::view_space::{ViewConfig, ViewSpace};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -12,20 +11,14 @@ use storage::{PartFiles, ViewFiles};
 /// Enough to notice a library that rounds one result in a thousand differently.
 const MATH_SAMPLES: u32 = 4096;
 
-pub(super) fn open(
-    config: &Config,
-    host: &Host,
-    data_dir: &DataDir,
-    tables: &PartFiles,
-) -> Result<ViewSpace> {
+pub(super) fn open(config: &Config, data_dir: &DataDir, tables: &PartFiles) -> Result<ViewSpace> {
     let [memory_bytes, disk_bytes] = config.view_bytes()?;
     let files = ViewFiles::open(tables, data_dir.views(), disk_bytes)
         .context("cannot open the directory of views")?;
     let identity = data_dir.identity();
-    // A program that cannot be identified equals no other.
-    let program = program_fingerprint().unwrap_or_else(|_| host.rng.next_u64());
+    let math = math_fingerprint();
     let origin = format!(
-        "environment {}, generation {}.{}, node {}, clusterd {} ({program:016x})",
+        "environment {}, generation {}.{}, node {}, math library {math:016x}, clusterd {}",
         identity.environment,
         identity.generation,
         identity.recovery,
@@ -43,11 +36,10 @@ pub(super) fn open(
     ))
 }
 
-/// A retraction must reproduce the bytes that were stored. They depend on the executable, and on the
-/// system's math library, whose results may also differ between processors.
-fn program_fingerprint() -> std::io::Result<u64> {
-    let (file, mut hasher) = (std::fs::metadata("/proc/self/exe")?, DefaultHasher::new());
-    (file.len(), file.modified()?).hash(&mut hasher);
+/// A retraction must reproduce the bytes that were stored. The results of the system's math library may
+/// differ between its versions, and between processors.
+fn math_fingerprint() -> u64 {
+    let mut hasher = DefaultHasher::new();
     let functions = [
         f64::exp,
         f64::ln,
@@ -70,5 +62,5 @@ fn program_fingerprint() -> std::io::Result<u64> {
             .map(|function| function(argument).to_bits())
             .hash(&mut hasher);
     }
-    Ok(hasher.finish())
+    hasher.finish()
 }

@@ -30,6 +30,8 @@ pub enum MonitorCall {
     Storage,
     /// The answer is a list of pids, each with the start of its transaction. Older nodes refuse it.
     TransactionStarts,
+    /// The answer is a list of [`ViewStorageReport`]. Older nodes refuse it.
+    ViewStorage,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -177,6 +179,18 @@ pub struct RoundTrip {
     pub peer: NodeId,
     /// `None`: it does not answer.
     pub seconds: Option<f64>,
+}
+
+/// The state of one dataflow in one process of a replica.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ViewStorageReport {
+    pub replica: repr::ReplicaId,
+    pub dataflow: GlobalId,
+    pub memory_bytes: u64,
+    pub disk_bytes: u64,
+    pub checkpoint: Option<repr::Timestamp>,
+    pub resumed: bool,
+    pub rebuild_reason: Option<String>,
 }
 
 /// The parts of which a node is listed as a holder, and its reads of blocks since its start.

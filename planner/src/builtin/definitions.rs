@@ -599,6 +599,9 @@ pub(super) const MZ_INTERNAL: &str = "
 12284 r mz_node_storage since 2
     node_id int8, parts int8, part_bytes int8, damaged_parts int8, cache_bytes int8, cache_limit_bytes int8, cache_hits int8,
     disk_reads int8, remote_reads int8
+12299 r mz_view_storage since 3
+    object_id text, replica_id int8, node_id int8, memory_bytes int8, disk_bytes int8, checkpoint_age_seconds float8?,
+    resumed bool, rebuild_reason text?
 12285 r mz_load_progress since 2
     pid int4, node_id int8, relid oid?, phase text?, rows_written int8?
 ";

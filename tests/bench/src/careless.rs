@@ -48,8 +48,11 @@ struct Seen {
 
 pub async fn run(options: &Options) -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let limit =
-        |launch: harness::Launch| launch.env("CLUSTERD_MEMORY_LIMIT", &options.memory_limit);
+    let limit = |launch: harness::Launch| {
+        launch
+            .env("CLUSTERD_MEMORY_LIMIT", &options.memory_limit)
+            .env("CLUSTERD_VIEW_DISK_BYTES", "0")
+    };
     let mut mesh = Mesh::form_with(&options.binary, dir.path(), options.nodes, limit).await?;
     let sql = mesh.sql(0).await?;
     for statement in [

@@ -6,7 +6,7 @@ use harness::Target;
 use harness::sql::error_text;
 use harness::wire::{Raw, cstr};
 
-use crate::support::node::{Node, column, refusal, run};
+use crate::support::node::{Node, column, refusal, run, views_in_memory};
 use crate::support::wait::until;
 
 /// Threads of the server that do a replica's work.
@@ -188,7 +188,7 @@ fn what_cannot_be_changed_about_a_cluster_is_said_with_a_way_out() {
 #[test]
 fn memory_limit_and_name_change_in_place() {
     run(async {
-        let node = Node::start();
+        let node = Node::start_with(views_in_memory);
         let sql = node
             .sql_after(
                 "create table t (k int, v text);
@@ -300,7 +300,7 @@ fn dropped_database_takes_its_objects_along_and_stays_away() {
 #[test]
 fn stopped_view_returns_when_there_is_room() {
     run(async {
-        let node = Node::start();
+        let node = Node::start_with(views_in_memory);
         let sql = node
             .sql_after(
                 "create table t (k int, v text);

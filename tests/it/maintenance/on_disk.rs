@@ -99,6 +99,8 @@ fn views_resume_with_the_changes_since_their_checkpoint() {
             })
             .await;
             assert_right(&sql).await;
+            let resumed = "select count(*) from mz_internal.mz_view_storage where resumed and checkpoint_age_seconds >= 0";
+            soon(&sql, resumed, "4").await;
             all(&sql, &["delete from events where id % 3 > 0"]).await;
             assert_right(&sql).await;
             all(&sql, &["drop table events cascade"]).await;
@@ -151,7 +153,8 @@ fn the_checkpoint_of_another_environment_is_not_used() {
         std::fs::rename(from, to).unwrap();
         node.crash();
         assert_right(&node.sql().await).await;
-        said(&node.server, "a checkpoint has another origin");
+        let rebuilt = "select count(*) from mz_internal.mz_view_storage where not resumed and rebuild_reason like '%another origin%'";
+        soon(&node.sql().await, rebuilt, "4").await;
     });
 }
 
@@ -169,10 +172,32 @@ fn a_view_that_outgrows_the_disk_fails_alone() {
         assert_eq!(sql.state("select count(*) from large").await, "53100");
         all(&sql, &["insert into users values (0, 'new')"]).await;
         assert_eq!(column(&sql, "table small").await, "51");
+        assert_eq!(sql.state("table large").await, "53100");
         all(&sql, &["drop materialized view large"]).await;
         until("no file is left", async || {
             metric(&node, "view_disk_bytes") == 0.0
         })
         .await;
+    });
+}
+
+#[test]
+fn a_view_larger_than_the_memory_limit_of_its_cluster_is_served() {
+    run(async {
+        let node = Node::start();
+        let setup = "create cluster small (memory limit '24MB');
+            create table t (id int primary key);
+            insert into t select generate_series(1, 100000);
+            create materialized view wide in cluster small as select id, repeat('x', 500) || id as filler from t";
+        let sql = node.sql_after(setup).await;
+        all(
+            &sql,
+            &["set cluster = small", "delete from t where id > 99990"],
+        )
+        .await;
+        // Large enough for a query on several threads.
+        assert_eq!(column(&sql, "select count(*) from wide").await, "99990");
+        assert_eq!(column(&sql, "select max(id) from wide").await, "99990");
+        assert!(metric(&node, "view_block_reads_total") > 0.0);
     });
 }

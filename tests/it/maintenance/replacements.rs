@@ -9,7 +9,7 @@ use harness::Sql;
 use tokio_postgres::NoTls;
 
 use crate::support::mesh::{form, sessions};
-use crate::support::node::{Node, all, column, refusal, run};
+use crate::support::node::{Node, all, column, refusal, run, views_in_memory};
 use crate::support::wait::soon;
 
 /// `m` with readers of every kind, in two CLUSTERs.
@@ -301,7 +301,7 @@ fn a_replacement_takes_in_what_happens_during_its_build() {
 #[test]
 fn a_definition_that_does_not_fit_in_memory_leaves_the_old_one() {
     run(async {
-        let node = Node::start();
+        let node = Node::start_with(views_in_memory);
         let setup = "create cluster small (workers 1, memory limit '2MB');
             create materialized view m in cluster small as select a, a as b from large where a = 1";
         let sql = node.sql_after(&format!("{LARGE}; {setup}")).await;

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use crate::access::rights::all;
-use crate::support::node::{Node, column, refusal, run};
+use crate::support::node::{Node, column, refusal, run, views_in_memory};
 use crate::support::wait::{soon, until};
 
 /// Far below what the work that must stop would take, and far above what a read takes on a busy
@@ -117,7 +117,7 @@ fn a_role_has_a_memory_limit_of_its_own() {
 #[ignore = "slow"]
 fn a_maintained_cross_join_fails_at_the_memory_limit_and_others_go_on() {
     run(async {
-        let node = Node::start();
+        let node = Node::start_with(views_in_memory);
         let sql = node.sql_after(SETUP).await;
         for statement in [
             "create cluster c (workers 2, memory limit '64MB')",
@@ -201,7 +201,8 @@ fn a_view_that_never_fits_ends_no_node_and_stays_off() {
     const LIMIT_MB: u64 = 400;
     run(async {
         let limit = format!("{LIMIT_MB}MB");
-        let mut node = Node::start_with(|launch| launch.env("CLUSTERD_MEMORY_LIMIT", &limit));
+        let mut node =
+            Node::start_with(|launch| views_in_memory(launch).env("CLUSTERD_MEMORY_LIMIT", &limit));
         let sql = node.sql_after(SETUP).await;
         // Wide rows: it is the memory that is to run out, not the time.
         let boom = "create materialized view boom as
@@ -248,7 +249,7 @@ fn a_view_that_never_fits_ends_no_node_and_stays_off() {
 #[ignore = "slow"]
 fn replan_brings_back_a_view_that_was_disabled() {
     run(async {
-        let mut node = Node::start();
+        let mut node = Node::start_with(views_in_memory);
         node.sql_after(
             "create table t (a int primary key, w text);
                 insert into t select g, repeat(g::text, 20) from generate_series(1, 50000) g;

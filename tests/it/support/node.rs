@@ -25,6 +25,11 @@ pub fn patient(launch: Launch) -> Launch {
     launch.args(&["--election", "dev"])
 }
 
+/// For tests of views that run out of memory.
+pub fn views_in_memory(launch: Launch) -> Launch {
+    launch.args(&["--view-disk-bytes", "0"])
+}
+
 /// A running server and its temporary data directory; both go when this is dropped.
 pub struct Node {
     pub server: Server,

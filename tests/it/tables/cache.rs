@@ -12,7 +12,14 @@ const VIEWS: usize = 20;
 fn a_full_cache_stops_neither_writes_nor_views() {
     run(async {
         let cache_bytes = CACHE_BYTES.to_string();
-        let flags = ["--memory-limit", "512MB", "--tail-bytes", "4MB"];
+        let flags = [
+            "--memory-limit",
+            "512MB",
+            "--tail-bytes",
+            "4MB",
+            "--view-disk-bytes",
+            "0",
+        ];
         let node =
             Node::start_with(|launch| launch.args(&flags).arg("--cache-bytes").arg(&cache_bytes));
         let setup = "create table large (k int primary key, v text);

@@ -6,11 +6,12 @@
 
 use super::{Checkpoint, DataflowState};
 use crate::data::types::T;
-use crate::trace::batch::{SortedBatch, span};
+use crate::trace::batch::SortedBatch;
+use crate::trace::merged::MergedRows;
 use crate::trace::registry::CapturedTrace;
 use crate::trace::{TraceBatch, stored};
 use differential_dataflow::trace::{BatchReader, Description};
-use parts::{Result, Run, Store};
+use parts::{Result, Run, Scan, Store};
 use repr::{GlobalId, SqlError, SqlState, codec};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -37,9 +38,9 @@ struct BatchHeader {
     loaded_bytes: usize,
 }
 
-/// Runs by the addresses of the batches that they were written from. The weak references keep other
-/// batches from getting these addresses.
-type WrittenBatches = BTreeMap<Vec<usize>, (Vec<Weak<SortedBatch>>, TraceBatch)>;
+/// The positions of a checkpoint's runs by the addresses of the batches that they were written from. The
+/// weak references keep other batches from getting these addresses.
+type WrittenBatches = BTreeMap<Vec<usize>, (Vec<Weak<SortedBatch>>, usize)>;
 
 /// Writes one checkpoint after another.
 #[derive(Default)]
@@ -48,7 +49,8 @@ pub struct CheckpointWriter {
 }
 
 impl CheckpointWriter {
-    /// Returns the arguments of [`Checkpoint::open`].
+    /// Returns the arguments of [`Checkpoint::open`]. `last_runs` are those that the last call has
+    /// returned, or none if they have been given up.
     ///
     /// # Errors
     /// Those of the store.
@@ -56,6 +58,7 @@ impl CheckpointWriter {
         &mut self,
         store: &Arc<dyn Store>,
         checkpoint: Checkpoint,
+        last_runs: &[Run],
     ) -> Result<(Vec<u8>, Vec<Run>)> {
         let Checkpoint { time, dataflows } = checkpoint;
         let (previous, mut runs) = (std::mem::take(&mut self.written), vec![]);
@@ -64,17 +67,19 @@ impl CheckpointWriter {
         let dataflows = map_traces(dataflows, |trace: CapturedTrace| {
             let mut batches = vec![];
             for group in trace.batches.chunk_by(|a, b| is_small(a) && is_small(b)) {
-                let batch = self.on_disk(store, group, &previous)?;
-                runs.extend(batch.on_disk().map(|batch| batch.run().clone()));
+                let last = &group[group.len() - 1];
+                let run = match last.on_disk() {
+                    Some(batch) => batch.run().clone(),
+                    None => self.run_of(store, group, runs.len(), |batches| {
+                        last_runs.get(previous.get(batches)?.1).cloned()
+                    })?,
+                };
+                runs.push(run);
                 batches.push(BatchHeader {
                     // A trace of constants has ended, and will end again after a resume.
-                    upper: group[group.len() - 1]
-                        .upper()
-                        .first()
-                        .copied()
-                        .unwrap_or(time + 1),
-                    since: batch.description().since().first().copied(),
-                    loaded_bytes: batch.loaded_bytes(),
+                    upper: last.upper().first().copied().unwrap_or(time + 1),
+                    since: group[0].description().since().first().copied(),
+                    loaded_bytes: group.iter().map(TraceBatch::loaded_bytes).sum(),
                 });
             }
             Ok(StoredTrace {
@@ -88,26 +93,25 @@ impl CheckpointWriter {
         ))
     }
 
-    fn on_disk(
+    /// The run of some batches in memory, which will have this position.
+    fn run_of(
         &mut self,
         store: &Arc<dyn Store>,
         group: &[TraceBatch],
-        previous: &WrittenBatches,
-    ) -> Result<TraceBatch> {
-        if group[0].is_on_disk() {
-            return Ok(group[0].clone());
-        }
+        position: usize,
+        known: impl Fn(&[usize]) -> Option<Run>,
+    ) -> Result<Run> {
         let sources: Vec<_> = group
             .iter()
             .filter_map(|batch| Some(batch.in_memory()?.downgrade()))
             .collect();
         let addresses: Vec<usize> = sources.iter().map(|batch| batch.as_ptr().addr()).collect();
-        let batch = match previous.get(&addresses) {
-            Some((_, batch)) => batch.clone(),
-            None => stored::write(store, group.to_vec(), span(0, None))?,
-        };
-        self.written.insert(addresses, (sources, batch.clone()));
-        Ok(batch)
+        let known = known(&addresses);
+        self.written.insert(addresses, (sources, position));
+        known.map_or_else(
+            || stored::write_run(store, MergedRows::new(group.iter(), Scan::all())),
+            Ok,
+        )
     }
 }
 

@@ -32,7 +32,8 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use timely::container::CapacityContainerBuilder;
 use timely::dataflow::operators::Capability;
-use timely::dataflow::operators::generic::Operator;
+use timely::dataflow::operators::generic::OutputBuilder;
+use timely::dataflow::operators::generic::builder_rc::OperatorBuilder;
 
 /// An arrangement available to operators of the dataflow.
 #[derive(Clone)]
@@ -192,57 +193,59 @@ fn arrange_at<'s>(
     let exchange = Exchange(move |update: &KeyedUpdate| {
         worker.unwrap_or_else(|| key_hash(update.0.0.as_ref()))
     });
-    let name = format!("Arrange {name}");
     let scope = keyed.scope();
-    let mut agent = None;
-    let stream = keyed.unary_frontier::<CapacityContainerBuilder<Vec<TraceBatch>>, _, _, _>(
-        exchange,
-        &name,
-        |capability, info| {
-            drop(capability);
-            let activator = scope.activator_for(Rc::clone(&info.address));
-            let scheduler = SchedulerHandle::new(&info.address, activator);
-            let merges = scheduler.background();
-            let resources = match worker {
-                Some(_) => Resources::in_memory(footprint),
-                None => Resources::new(footprint, scope, &info.address),
-            };
-            let spine = new_spine(scope, &info.address, &resources);
-            let (reader, mut writer) = TraceAgent::new(spine, info, None);
-            let trace = Rc::downgrade(&reader.trace_box_unstable());
-            let weak = trace.clone();
-            let (progress, restored) = resources
-                .register_trace(move || Some(batches_of(weak.upgrade()?.borrow().trace())));
-            restored
-                .into_iter()
-                .for_each(|batch| writer.insert(batch, Some(0)));
-            let start = footprint.registry().resumed_at().map_or(0, |time| time + 1);
-            let mut arranging = Arranging {
-                inbox: Inbox::default(),
-                batcher: Batcher::new(&resources),
-                trace,
-                writer,
-                progress,
-                upper: Some(start),
-                held: None,
-            };
-            arranging.skip_to_upper();
-            agent = Some(reader);
-            move |(input, frontier), output| {
-                arranging.inbox.receive(input);
-                let frontier = frontier.frontier().first().map(|time| start.max(*time));
-                let mut slice = scheduler.begin();
-                let is_behind = arranging.resume_work(frontier, &mut slice, |capability, batch| {
-                    output.session(capability).give(batch);
-                });
-                scheduler.end(is_behind);
-                merge(&mut arranging, &merges, is_behind);
-                arranging.batcher.account_memory(arranging.inbox.len());
-            }
-        },
-    );
-    let trace = agent.expect("the operator was built");
-    Arranged { stream, trace }
+    let mut builder = OperatorBuilder::new(format!("Arrange {name}"), scope);
+    let info = builder.operator_info();
+    let mut input = builder.new_input(keyed, exchange);
+    let (output, stream) = builder.new_output();
+    let mut output = OutputBuilder::<T, CapacityContainerBuilder<Vec<TraceBatch>>>::from(output);
+    let activator = scope.activator_for(Rc::clone(&info.address));
+    let scheduler = SchedulerHandle::new(&info.address, activator);
+    let merges = scheduler.background();
+    let resources = match worker {
+        Some(_) => Resources::in_memory(footprint),
+        None => Resources::new(footprint, scope, &info.address),
+    };
+    let spine = new_spine(scope, &info.address, &resources);
+    let (reader, mut writer) = TraceAgent::new(spine, info, None);
+    let trace = Rc::downgrade(&reader.trace_box_unstable());
+    let weak = trace.clone();
+    let (progress, restored) =
+        resources.register_trace(move || Some(batches_of(weak.upgrade()?.borrow().trace())));
+    restored
+        .into_iter()
+        .for_each(|batch| writer.insert(batch, Some(0)));
+    let start = footprint.registry().resumed_at().map_or(0, |time| time + 1);
+    let mut arranging = Arranging {
+        inbox: Inbox::default(),
+        batcher: Batcher::new(&resources),
+        trace,
+        writer,
+        progress,
+        upper: Some(start),
+        held: None,
+    };
+    arranging.skip_to_upper();
+    builder.build_reschedule(move |_| {
+        move |frontiers| {
+            arranging.inbox.receive(&mut input);
+            let frontier = frontiers[0].frontier().first().map(|time| start.max(*time));
+            let mut output = output.activate();
+            let mut slice = scheduler.begin();
+            let is_behind = arranging.resume_work(frontier, &mut slice, |capability, batch| {
+                output.session(capability).give(batch);
+            });
+            scheduler.end(is_behind);
+            merge(&mut arranging, &merges, is_behind);
+            arranging.batcher.account_memory(arranging.inbox.len());
+            // A trace whose input has ended still needs its operator to leave memory, or to return.
+            resources.may_move_state() && arranging.trace.strong_count() > 0
+        }
+    });
+    Arranged {
+        stream,
+        trace: reader,
+    }
 }
 
 /// Turns updates into the batches of a trace.

@@ -6,6 +6,7 @@
 //! that was sent, so they never go through those retractions.
 
 use super::activity::TablesUpper;
+use super::floor::Floor;
 use super::inbox::Inbox;
 use super::ok_err::CONTAINER_LEN;
 use super::state_trace::StateTrace;
@@ -44,6 +45,7 @@ pub fn delay<'s>(rows: Rows<'s>, tables_upper: TablesUpper, footprint: &Footprin
                 batcher: trace.new_batcher(),
                 trace,
                 registry: Rc::clone(footprint.registry()),
+                floor: Floor::building(),
                 upper: Some(0),
                 unsealed_due: None,
                 next_due: footprint.registry().resumed_at().map(|time| time + 1),
@@ -84,6 +86,7 @@ struct Delay {
     /// Changes of the trace. Their times only count its batches.
     batcher: Batcher,
     trace: StateTrace,
+    floor: Floor,
     /// The frontier at the last seal: the trace gets all updates that are due before it.
     upper: Option<T>,
     /// No update is due earlier: of those that have arrived since, and of the others.
@@ -170,6 +173,8 @@ impl Delay {
         let open = || self.trace.read(|| Selection::From(from.clone()));
         let reader = self.reader.get_or_insert_with(open);
         let (mut steps, mut packer) = (CONTAINER_LEN, RowPacker::new());
+        // After a long pause, each of many rows would otherwise have a time of its own.
+        let floor = self.floor.get();
         while steps > 0 {
             let Some((key, _)) = reader.seek(Some(from.as_ref()))? else {
                 self.next_due = None;
@@ -186,7 +191,7 @@ impl Delay {
             reader.read(key.as_ref(), &mut steps, |row, updates| {
                 let diff = total(updates);
                 if diff != WideDiff::ZERO {
-                    out.push((row.to_row(), due, diff));
+                    out.push((row.to_row(), due.max(floor), diff));
                     let batch = self.batcher.upper();
                     self.batcher
                         .push([((key_of(due), row.to_row()), batch, -diff)]);

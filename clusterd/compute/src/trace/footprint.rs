@@ -8,6 +8,7 @@ use super::registry::TraceRegistry;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use timely::scheduling::Activator;
 
 /// Tracks the memory of a dataflow's operators without keeping it alive.
 #[derive(Clone, Default)]
@@ -29,6 +30,8 @@ thread_local! {
 struct Inner {
     accounts: Vec<Weak<Account>>,
     gauges: Vec<Weak<Cell<usize>>>,
+    /// Operators that may wait for the disk.
+    activators: Vec<Activator>,
     negative_counter: NegativeCounter,
 }
 
@@ -91,6 +94,21 @@ impl Footprint {
             .borrow_mut()
             .accounts
             .push(Rc::downgrade(account));
+    }
+
+    pub(super) fn add_activator(&self, activator: Activator) {
+        self.inner.borrow_mut().activators.push(activator);
+    }
+
+    /// Tells the operators that the dataflow is dropped. Nothing else would activate one whose job has failed.
+    pub fn set_dropped(&self) {
+        self.dropped.set(true);
+        self.files.iter().for_each(|files| files.close());
+        self.inner
+            .borrow()
+            .activators
+            .iter()
+            .for_each(Activator::activate);
     }
 
     /// Set when the dataflow is dropped: operators may then discard remaining work and data.

@@ -50,6 +50,8 @@ struct MemoryInput {
     /// The numbers of the current key and value.
     key: usize,
     value: usize,
+    /// The first bytes of the key, which decide most comparisons.
+    prefix: u128,
     /// The values after the current one.
     left: Range<usize>,
 }
@@ -64,6 +66,7 @@ impl MergedRows {
                     batch: batch.clone(),
                     key: 0,
                     value: 0,
+                    prefix: 0,
                     left: 0..0,
                 }),
                 TraceBatch::Disk(batch) => {
@@ -236,6 +239,10 @@ impl MemoryInput {
         } else {
             self.key += usize::from(value == self.batch.first_value(self.key + 1));
         }
+        let (key, mut first) = (self.batch.keys.index(self.key).as_bytes(), [0; 16]);
+        let len = key.len().min(first.len());
+        first[..len].copy_from_slice(&key[..len]);
+        self.prefix = u128::from_be_bytes(first);
         true
     }
 
@@ -249,11 +256,8 @@ impl MemoryInput {
 
     #[inline]
     fn compare(&self, other: &MemoryInput) -> Ordering {
-        let keys = self
-            .batch
-            .keys
-            .prefixed(self.key)
-            .compare(other.batch.keys.prefixed(other.key));
-        keys.then_with(|| self.pair().1.cmp(&other.pair().1))
+        self.prefix
+            .cmp(&other.prefix)
+            .then_with(|| self.pair().cmp(&other.pair()))
     }
 }

@@ -32,6 +32,7 @@ pub struct Job<R>(Arc<Mutex<Option<R>>>);
 impl Resources {
     /// For the operator at this address.
     pub fn new(footprint: &Footprint, scope: ScopeT<'_>, address: &Rc<[usize]>) -> Resources {
+        footprint.add_activator(scope.activator_for(Rc::clone(address)));
         let operator = OperatorHandle {
             dataflow: address[0],
             activator: scope.activator_for(Rc::clone(address)),
@@ -53,6 +54,11 @@ impl Resources {
     /// Whether the dataflow has been dropped, so that its remaining work may be discarded.
     pub fn is_dropped(&self) -> bool {
         self.footprint.dropped().get()
+    }
+
+    /// Whether state may still have to move between memory and disk.
+    pub fn may_move_state(&self) -> bool {
+        self.operator.is_some() && self.footprint.budget().is_some() && !self.is_dropped()
     }
 
     pub fn new_account(&self) -> Rc<Account> {

@@ -96,7 +96,7 @@ pub fn write(
     Ok(open(Arc::clone(store), run, loaded_bytes, description))
 }
 
-/// The run must have been written by [`write()`].
+/// The run must have been written by [`write_run`].
 pub fn open(
     store: Arc<dyn Store>,
     run: Run,
@@ -131,7 +131,7 @@ fn compacting_scan(description: &Description<T>) -> Scan {
     }
 }
 
-fn write_run(store: &Arc<dyn Store>, mut rows: MergedRows) -> Result<Run> {
+pub fn write_run(store: &Arc<dyn Store>, mut rows: MergedRows) -> Result<Run> {
     let (mut writer, mut bytes, mut limbs) = (RunWriter::new(store), vec![], vec![]);
     while let Some(MergedRow {
         key,

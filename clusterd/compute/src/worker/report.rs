@@ -290,6 +290,8 @@ impl ComputeWorker {
             hash: running.hash,
             number: running.number,
             bytes: running.footprint.bytes(),
+            disk_bytes: running.footprint.disk_bytes(),
+            is_resumed: running.footprint.registry().resumed_at().is_some(),
             is_temporary: is_temporary(&running.plan),
             is_complete: is_complete(running, &mut self.traces),
             read_percent: read_percent(running),

@@ -14,6 +14,7 @@ struct Restarts {
     store: Arc<dyn parts::Store>,
     storage: Arc<ViewStorage>,
     writer: CheckpointWriter,
+    runs: Vec<parts::Run>,
     engine: Engine,
     random: Random,
     tables: Tables,
@@ -37,6 +38,7 @@ impl Restarts {
             random: Random(seed),
             tables: (1..=3).map(|shard| (shard, vec![])).collect(),
             history: BTreeMap::new(),
+            runs: vec![],
             granted: 1,
         };
         restarts.write(1);
@@ -86,7 +88,11 @@ impl Restarts {
             .unwrap()
             .expect("a checkpoint");
         assert_eq!(checkpoint.time(), time);
-        let (description, runs) = self.writer.write(&self.store, checkpoint).unwrap();
+        let (description, runs) = self
+            .writer
+            .write(&self.store, checkpoint, &self.runs)
+            .unwrap();
+        self.runs.clone_from(&runs);
         Checkpoint::open(&self.store, &description, &runs).unwrap()
     }
 

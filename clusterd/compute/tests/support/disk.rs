@@ -273,3 +273,47 @@ fn a_full_disk_ends_the_dataflow() {
     scenario.disk.is_full.store(true, Ordering::Relaxed);
     scenario.expect_failure(SqlState::DISK_FULL);
 }
+
+#[test]
+fn an_importer_that_meets_damage_ends_with_its_exporter() {
+    let mut scenario = Scenario::of_join();
+    scenario
+        .disk
+        .files
+        .files()
+        .values_mut()
+        .flatten()
+        .for_each(|byte| *byte ^= 1);
+    let mut importer = dataflow(101, vec![], get(9), 5, &[1]);
+    importer.indexes.insert(
+        GlobalId(100),
+        IndexImport {
+            on: GlobalId(9),
+            key: cols(&[0]),
+            types: types(5),
+        },
+    );
+    scenario
+        .engine
+        .create(importer, scenario.engine.upper() - 1);
+    scenario.engine.wait(|heard| heard.failed.len() == 2);
+    wait_until("the files are freed", || !scenario.disk.is_in_use());
+}
+
+#[test]
+fn a_trace_whose_input_has_ended_moves_both_ways() {
+    let rows = Ok(vec![(random_row(&mut Random(1)), 1)]);
+    let scenario = Scenario::start(
+        (
+            "constant",
+            dataflow(100, vec![], Node::Constant { rows }, ARITY, &[0]),
+        ),
+        4,
+    );
+    for budget in [0, 1 << 30, 0] {
+        scenario.storage.set_budget(Some(budget));
+        wait_until("the trace moves", || {
+            scenario.disk.is_in_use() == (budget == 0)
+        });
+    }
+}

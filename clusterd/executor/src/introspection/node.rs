@@ -8,6 +8,7 @@ use protocol::cluster::ReplicaProgress;
 use raft::{GroupStatus, Progress};
 use repr::{Datum, GlobalId, NodeId, PgTimestamp, ReplicaId, RowArena};
 use session::adapter::Adapter;
+use session::monitoring::reports::Reports;
 use state::{Leaving, NodeStatus, State};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -340,15 +341,23 @@ pub(super) fn seconds(duration: Option<Duration>) -> Datum<'static> {
     duration.map_or(Datum::Null, |d| Datum::from(d.as_secs_f64()))
 }
 
-/// The memory of each view and index, on the replica where it takes most.
-pub(super) fn maintained_bytes(adapter: &Adapter, catalog: &Catalog) -> BTreeMap<GlobalId, u64> {
+/// The memory and the disk space of each view and index, on the replica where it takes most.
+pub(super) fn maintained_bytes(
+    adapter: &Adapter,
+    reports: &Reports,
+    catalog: &Catalog,
+) -> BTreeMap<GlobalId, u64> {
+    let mut on_disk = BTreeMap::new();
+    for (_, of) in &reports.view_storage {
+        *on_disk.entry((of.replica, of.dataflow)).or_insert(0) += of.disk_bytes;
+    }
     let (objects, mut sizes) = (served_objects(catalog), BTreeMap::new());
     for of in adapter.clusters.reported_builds() {
         let Some(object) = objects.get(&of.dataflow) else {
             continue;
         };
         let size = sizes.entry(*object).or_insert(0);
-        *size = of.bytes.max(*size);
+        *size = (of.bytes + on_disk.get(&(of.replica, of.dataflow)).unwrap_or(&0)).max(*size);
     }
     sizes
 }

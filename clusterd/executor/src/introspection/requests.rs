@@ -39,7 +39,19 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
     let activity = reads(&["pg_stat_activity", "mz_session_activity"]);
     let progress = reads(&["pg_stat_progress_copy", "mz_load_progress"]);
     let request_lags = || clusters.lags(adapter.monitor.settled());
-    let (sessions, statements, samples, events, round_trips, storage, mut lags, locks, starts, ..) = tokio::join!(
+    let (
+        sessions,
+        statements,
+        samples,
+        events,
+        round_trips,
+        storage,
+        view_storage,
+        mut lags,
+        locks,
+        starts,
+        ..,
+    ) = tokio::join!(
         when(
             activity || progress || reads(&["pg_stat_ssl", "pg_stat_gssapi"]),
             collect::<SessionReport>(adapter, MonitorCall::Sessions { pid: None })
@@ -60,6 +72,10 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         when(
             reads(&["mz_node_storage", "mz_parts"]),
             collect(adapter, MonitorCall::Storage)
+        ),
+        when(
+            reads(&["mz_view_storage", "mz_relation_sizes"]),
+            collect(adapter, MonitorCall::ViewStorage)
         ),
         when(reads(&["mz_object_lag"]), request_lags()),
         when(
@@ -105,6 +121,7 @@ async fn request(adapter: &Adapter, names: BTreeSet<&'static str>) -> Reports {
         events,
         round_trips,
         storage,
+        view_storage,
         lags,
         locks,
         transaction_starts: starts.into_iter().map(|(_, start)| start).collect(),

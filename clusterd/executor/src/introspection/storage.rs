@@ -1,9 +1,9 @@
-//! Where the rows of tables are. Flushes, merges and copies are not part of a transaction's
+//! Where the rows of tables and views are. Flushes, merges and copies are not part of a transaction's
 //! snapshot, so all of this is the latest.
 //!
 //! Every role reads these relations. They must not show the keys of parts, which are users' data.
 
-use super::node::{maybe, number, numbers};
+use super::node::{maybe, number, numbers, served_objects};
 use catalog::Item;
 use node::env::Env;
 use node::maintenance::status;
@@ -32,6 +32,37 @@ pub(super) fn tables(env: &Env, table: &mut Table) {
             ("under_replicated_parts", number(of.under_replicated_parts)),
             ("pending_merge_bytes", number(of.pending_merge_bytes)),
             ("pending_trees", number(of.pending_trees)),
+        ]);
+    }
+}
+
+pub(super) fn views(env: &Env, reports: &Reports, table: &mut Table) {
+    let state = env.storage().view();
+    let objects = served_objects(state.catalog());
+    for (node, of) in &reports.view_storage {
+        let Some(object) = objects.get(&of.dataflow) else {
+            continue;
+        };
+        let age = of
+            .checkpoint
+            .map(|time| state.last_ts().saturating_sub(time) as f64 / 1e6);
+        table.add(&[
+            ("object_id", Datum::String(&object.to_string())),
+            ("replica_id", number(of.replica.0)),
+            ("node_id", number(node.0)),
+            ("memory_bytes", number(of.memory_bytes)),
+            ("disk_bytes", number(of.disk_bytes)),
+            (
+                "checkpoint_age_seconds",
+                age.map_or(Datum::Null, Datum::from),
+            ),
+            ("resumed", Datum::Bool(of.resumed)),
+            (
+                "rebuild_reason",
+                of.rebuild_reason
+                    .as_deref()
+                    .map_or(Datum::Null, Datum::String),
+            ),
         ]);
     }
 }

@@ -278,7 +278,7 @@ impl Relations for GatewayRelations<'_> {
             }
             Storage::Snapshot(snapshot) => {
                 self.reads.spend(snapshot.size(id)?)?;
-                Ok(Some(Box::new(snapshot)))
+                Ok(snapshot.pieces())
             }
         }
     }

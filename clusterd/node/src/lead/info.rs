@@ -14,6 +14,7 @@ use protocol::cluster::{
     self, BuildProgress, Builds, CALL_BYTES_MAX, ClusterInfo, ClusterInfoCall, ClustersLed,
     LedCluster, LedClusters,
 };
+use protocol::monitoring::ViewStorageReport;
 use protocol::{Kind, Lane};
 use raft::{GroupStatus, Progress};
 use repr::{ClusterId, GlobalId, NodeId, Timestamp};
@@ -105,6 +106,14 @@ impl Clusters {
             }
         }
         Builds { builds }
+    }
+
+    /// The state of views and indexes on this node's replicas.
+    pub fn view_storage_here(&self) -> Vec<ViewStorageReport> {
+        self.running_processes()
+            .iter()
+            .flat_map(|process| process.view_storage())
+            .collect()
     }
 
     /// The progress of replicas according to the leaders' latest reports.

@@ -23,6 +23,11 @@ impl<'a> SnapshotRelation<'a> {
         SnapshotRelation { snapshot, check }
     }
 
+    /// `None` if threads cannot divide the rows among them.
+    pub fn pieces(self) -> Option<Box<dyn Parts + 'a>> {
+        (!self.snapshot.is_on_disk()).then(|| Box::new(SnapshotPieces(self.snapshot)) as _)
+    }
+
     fn scan_range(
         &self,
         range: &compute::Range<'_>,
@@ -52,7 +57,7 @@ impl Relations for SnapshotRelation<'_> {
     }
 
     fn parts<'a>(&'a self, _: GlobalId) -> Result<Option<Box<dyn Parts + 'a>>> {
-        Ok((!self.snapshot.is_on_disk()).then(|| Box::new(*self) as _))
+        Ok(self.pieces())
     }
 
     fn sample(&self, _: GlobalId, rows: usize, sink: RowSink<'_>) -> Result<()> {
@@ -74,13 +79,15 @@ impl Relations for SnapshotRelation<'_> {
     }
 }
 
-impl Parts for SnapshotRelation<'_> {
+struct SnapshotPieces<'a>(&'a Snapshot);
+
+impl Parts for SnapshotPieces<'_> {
     fn count(&self) -> usize {
-        self.snapshot.piece_count()
+        self.0.piece_count()
     }
 
     fn scan(&self, numbers: Range<usize>, sink: RowSink<'_>) -> Result<Next> {
-        feed(sink, |see| self.snapshot.scan_pieces(numbers, see))
+        feed(sink, |see| self.0.scan_pieces(numbers, see))
     }
 }
 

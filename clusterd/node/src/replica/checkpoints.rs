@@ -5,12 +5,14 @@
 //! reported when its capture begins, and its predecessor until the new manifest is durable.
 
 use super::ReplicaContext;
+use super::build_id;
 use super::connection::Sessions;
 use super::view_space::ViewSpace;
 use crate::env::Env;
 use compute::{Checkpoint, CheckpointMember, CheckpointWriter, ReplicaHandle};
 use host::metrics::{IntCounter, IntGauge, counter, gauge};
 use host::{Host, Instant};
+use parking_lot::Mutex;
 use parts::Store;
 use repr::level::Level;
 use repr::{GlobalId, ReplicaId, SqlError, Timestamp};
@@ -25,8 +27,20 @@ const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// After a checkpoint there is a pause of this many times its duration, up to `PAUSE_MAX`.
 const PAUSE_FACTOR: u32 = 9;
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// A capture keeps the batches of the members that it has, even after their traces have replaced them.
+const CAPTURE_MAX: Duration = Duration::from_secs(30);
+
+/// The state of a replica's checkpoint, for system relations.
+#[derive(Clone, Default)]
+pub struct CheckpointStatus {
+    /// The dataflows of the manifest, with its time.
+    pub times: BTreeMap<GlobalId, Timestamp>,
+    /// Why dataflows have not resumed although there was a checkpoint.
+    pub rebuilt: BTreeMap<GlobalId, String>,
+}
 
 pub(super) struct Checkpointer {
+    status: Arc<Mutex<CheckpointStatus>>,
     host: Host,
     storage: Storage,
     handle: ReplicaHandle,
@@ -39,7 +53,8 @@ pub(super) struct Checkpointer {
     writer: CheckpointWriter,
     /// The members of the last checkpoint that this process has written.
     members: Vec<CheckpointMember>,
-    holds: BTreeMap<GlobalId, Timestamp>,
+    /// The same as `CheckpointStatus::times` for the checkpoint in progress.
+    pending: BTreeMap<GlobalId, Timestamp>,
     not_before: Instant,
     written: IntCounter,
     resumed: IntCounter,
@@ -79,7 +94,7 @@ impl Checkpointer {
             storage: context.storage.clone(),
             handle: handle.clone(),
             sessions: Arc::clone(sessions),
-            files: views.files().clone(),
+            files: views.files().for_checkpoints(),
             origin: format!(
                 "{}, replica {name} with {} workers",
                 config.origin, topology.workers
@@ -87,8 +102,9 @@ impl Checkpointer {
             name,
             interval: config.checkpoint_interval,
             writer: CheckpointWriter::default(),
+            status: Arc::default(),
             members: vec![],
-            holds: BTreeMap::new(),
+            pending: BTreeMap::new(),
             not_before: context.host.clock.now(),
             written: counter(
                 "clusterd_checkpoints_total",
@@ -103,34 +119,52 @@ impl Checkpointer {
                 "Dataflows that have resumed from a checkpoint.",
             ),
         };
-        if let Some(manifest) = checkpointer.files.manifest(&checkpointer.name) {
-            host::block_in_place(|| checkpointer.resume_from(&manifest));
+        if let Err(reason) = checkpointer.resume() {
+            tracing::warn!(
+                reason,
+                "views are built from their tables instead of resuming"
+            );
+            let state = context.storage.view();
+            checkpointer.status.lock().rebuilt = state
+                .catalog()
+                .dataflows()
+                .map(|(id, _)| (id, reason.clone()))
+                .collect();
+            checkpointer.discard();
         }
         checkpointer
     }
 
-    fn resume_from(&mut self, manifest: &Manifest) {
+    pub fn status(&self) -> Arc<Mutex<CheckpointStatus>> {
+        Arc::clone(&self.status)
+    }
+
+    /// Returns why the checkpoint is not used, if there is one.
+    fn resume(&self) -> Result<(), String> {
+        let damaged = |error: &str| format!("the checkpoint is damaged: {error}");
+        let Some(manifest) = self.files.manifest(&self.name) else {
+            return self
+                .files
+                .manifest_damage(&self.name)
+                .map(damaged)
+                .map_or(Ok(()), Err);
+        };
         if self.interval.is_zero() {
-            return self.discard();
+            return Err("checkpoints are turned off".to_owned());
         }
-        if manifest.origin != self.origin {
-            tracing::info!(
-                written_by = manifest.origin,
-                this = self.origin,
-                "a checkpoint has another origin: its views are built from their tables"
-            );
-            return self.discard();
-        }
-        match Checkpoint::open(&self.store(), &manifest.description, &manifest.runs) {
-            Ok(checkpoint) => {
-                self.holds = holds_of(&checkpoint);
-                self.handle.resume_from(checkpoint);
+        let checkpoint = host::block_in_place(|| {
+            if with_build(&self.origin).ok().as_ref() != Some(&manifest.origin) {
+                return Err(format!(
+                    "the checkpoint has another origin: {}",
+                    manifest.origin
+                ));
             }
-            Err(error) => {
-                tracing::warn!(%error, "a checkpoint is damaged: its views are built from their tables");
-                self.discard();
-            }
-        }
+            Checkpoint::open(&self.store(), &manifest.description, &manifest.runs)
+                .map_err(|error| damaged(&error.message))
+        })?;
+        self.status.lock().times = times_of(&checkpoint);
+        self.handle.resume_from(checkpoint);
+        Ok(())
     }
 
     /// Runs until it is aborted.
@@ -140,6 +174,10 @@ impl Checkpointer {
             self.log_resumes();
             if self.storage.view().catalog().level < Level(3) {
                 continue;
+            }
+            // State that must be written takes the room of checkpoints.
+            if self.files.manifest(&self.name).is_none() {
+                self.discard();
             }
             match self.handle.checkpoint_members() {
                 None => {}
@@ -151,6 +189,7 @@ impl Checkpointer {
                 Some(members) if self.is_due(&members) => self.replace(members).await,
                 Some(_) => {}
             }
+            self.pending.clear();
             self.report();
         }
     }
@@ -166,23 +205,26 @@ impl Checkpointer {
     }
 
     async fn replace(&mut self, members: Vec<CheckpointMember>) {
-        let previous = self.holds.clone();
         let (sender, captured) = oneshot::channel();
         let time = self.handle.capture(
             members.clone(),
             Box::new(|checkpoint| drop(sender.send(checkpoint))),
         );
-        for member in &members {
-            self.holds.entry(member.id).or_insert(time);
-        }
-        let Some(Some(checkpoint)) = self.reporting(captured).await else {
-            self.holds = previous;
+        self.pending = members.iter().map(|member| (member.id, time)).collect();
+        let captured = tokio::select! {
+         biased;
+         captured = self.reporting(captured) => captured.flatten(),
+         () = self.host.clock.sleep(CAPTURE_MAX) => None,
+        };
+        let Some(checkpoint) = captured else {
+            // An empty capture ends the one in progress.
+            self.handle.capture(vec![], Box::new(drop));
             return;
         };
-        let (holds, began) = (holds_of(&checkpoint), self.host.clock.now());
+        let (times, began) = (times_of(&checkpoint), self.host.clock.now());
         let pause = match self.write(checkpoint).await {
             Ok(()) => {
-                self.holds = holds;
+                self.status.lock().times = times;
                 self.set_members(members);
                 self.written.inc();
                 PAUSE_MAX.min(self.host.clock.now().since(began) * PAUSE_FACTOR)
@@ -200,7 +242,14 @@ impl Checkpointer {
         let (mut writer, store) = (std::mem::take(&mut self.writer), self.store());
         let (files, name, origin) = (self.files.clone(), self.name.clone(), self.origin.clone());
         let write = move || {
-            let (description, runs) = writer.write(&store, checkpoint)?;
+            let origin =
+                with_build(&origin).map_err(|error| SqlError::io("identify this build", &error))?;
+            let last = files.manifest(&name);
+            let (description, runs) = writer.write(
+                &store,
+                checkpoint,
+                last.as_ref().map_or(&[], |last| &last.runs),
+            )?;
             let written = files.put_manifest(
                 &name,
                 Manifest {
@@ -243,15 +292,17 @@ impl Checkpointer {
     }
 
     fn report(&self) {
+        let mut times = self.pending.clone();
+        times.extend(&self.status.lock().times);
         self.sessions
-            .report_checkpoints(self.holds.clone().into_iter().collect());
+            .report_checkpoints(times.into_iter().collect());
     }
 
     fn discard(&mut self) {
         if !self.members.is_empty() {
             self.not_before = self.host.clock.now();
         }
-        (self.writer, self.holds) = Default::default();
+        (self.writer, self.status.lock().times) = Default::default();
         self.set_members(vec![]);
         if self.files.manifest(&self.name).is_some() {
             host::block_in_place(|| self.files.remove_manifest(&self.name));
@@ -261,11 +312,12 @@ impl Checkpointer {
     fn log_resumes(&self) {
         for (dataflow, outcome) in self.handle.take_resumes() {
             self.resumed.inc_by(outcome.is_ok().into());
-            match outcome {
-                Ok(()) => tracing::info!(dataflow, "resumed from a checkpoint"),
-                Err(reason) => {
-                    tracing::info!(dataflow, %reason, "building from the tables instead of resuming")
-                }
+            if let Err(reason) = outcome {
+                tracing::info!(%dataflow, %reason, "building from the tables instead of resuming");
+                self.status
+                    .lock()
+                    .rebuilt
+                    .insert(dataflow, reason.to_string());
             }
         }
     }
@@ -281,9 +333,17 @@ impl Drop for Checkpointer {
     }
 }
 
-fn holds_of(checkpoint: &Checkpoint) -> BTreeMap<GlobalId, Timestamp> {
+fn times_of(checkpoint: &Checkpoint) -> BTreeMap<GlobalId, Timestamp> {
     checkpoint
         .dataflows()
         .map(|id| (id, checkpoint.time()))
         .collect()
+}
+
+/// It blocks at the first call.
+fn with_build(origin: &str) -> std::io::Result<String> {
+    Ok(format!(
+        "{origin}, build {:016x}",
+        build_id::get_blocking()?
+    ))
 }

@@ -5,12 +5,12 @@
 //! the streams and the process. Whatever ends it closes the streams, which ends it on the other nodes,
 //! too. The CLUSTER's leader then finds an empty replica, as after the restart of a node.
 
-mod build_id;
 mod coordinator;
 mod exchange;
 mod participant;
 
 use super::ReplicaContext;
+use super::build_id;
 use super::process::Process;
 use crate::wire::{MessageReceiver, MessageSender};
 use compute::{Halt, Link, MalformedMessage, ProcessConfig};

@@ -180,7 +180,8 @@ impl NodeMemory {
         for replica in replicas {
             let mut of = |of: &DataflowUse| {
                 let since = lasting.entry(of.number).or_insert((of.is_complete, now));
-                if since.0 != of.is_complete {
+                // Catching up from a checkpoint is no long build: that would keep the next start from resuming.
+                if since.0 != of.is_complete || of.is_resumed && !of.is_complete {
                     *since = (of.is_complete, now);
                 }
                 BuildStatus {

@@ -1,7 +1,7 @@
 //! A running process of a replica: its worker threads, the commits that they receive, and the
 //! leader's sessions.
 
-use super::checkpoints::Checkpointer;
+use super::checkpoints::{CheckpointStatus, Checkpointer};
 use super::connection::{NotAttached, Responses, Session, Sessions};
 use super::feed::Batches;
 use super::memory::{BuildAdmission, Running};
@@ -12,6 +12,7 @@ use host::{Clock, TaskHandle};
 use parking_lot::Mutex;
 use protocol::Epoch;
 use protocol::instance::ProcessOrder;
+use protocol::monitoring::ViewStorageReport;
 use repr::GlobalId;
 use std::collections::BTreeMap;
 use std::io;
@@ -32,7 +33,7 @@ pub struct Process {
     sessions: Arc<Sessions>,
     /// The task that passes every commit to it. It runs until it is aborted.
     feed: TaskHandle,
-    checkpoints: Option<TaskHandle>,
+    checkpoints: Option<(TaskHandle, Arc<Mutex<CheckpointStatus>>)>,
     /// Changes of subscriptions by session, until the leader opens the stream for them.
     unfetched: Mutex<BTreeMap<u64, Batches>>,
     standings: BuildAdmission,
@@ -77,8 +78,12 @@ impl Process {
         let feed = host.spawn.spawn("replica-feed", Box::pin(follow));
         let checkpoints = views.filter(|_| topology.nodes.len() == 1).map(|views| {
             let checkpointer = Checkpointer::open(context, views, &handle, &sessions);
-            host.spawn
-                .spawn("replica-checkpoints", Box::pin(checkpointer.run()))
+            let status = checkpointer.status();
+            (
+                host.spawn
+                    .spawn("replica-checkpoints", Box::pin(checkpointer.run())),
+                status,
+            )
         });
         let process = Process {
             checkpoints,
@@ -101,6 +106,31 @@ impl Process {
             uses: self.handle.dataflows(),
             given_up: self.handle.take_given_up(),
         }
+    }
+
+    /// Where the state of each view and index is.
+    pub fn view_storage(&self) -> Vec<ViewStorageReport> {
+        let status = self
+            .checkpoints
+            .as_ref()
+            .map(|(_, status)| status.lock().clone());
+        let mut status = status.unwrap_or_default();
+        let lasting = self
+            .handle
+            .dataflows()
+            .into_iter()
+            .filter(|of| !of.is_temporary);
+        lasting
+            .map(|of| ViewStorageReport {
+                replica: self.topology.replica,
+                dataflow: of.id,
+                memory_bytes: of.bytes,
+                disk_bytes: of.disk_bytes,
+                checkpoint: status.times.remove(&of.id),
+                resumed: of.is_resumed,
+                rebuild_reason: status.rebuilt.remove(&of.id),
+            })
+            .collect()
     }
 
     /// See [`Sessions::attach`].
@@ -147,7 +177,7 @@ impl Process {
     /// Ends the leader's session, and has the workers stop between two of their steps.
     pub(super) fn halt(&self) {
         self.feed.abort();
-        self.checkpoints.iter().for_each(TaskHandle::abort);
+        self.checkpoints.iter().for_each(|(task, _)| task.abort());
         self.sessions.end();
         self.handle.halt();
     }

@@ -11,6 +11,7 @@ use protocol::cluster::{CALL_BYTES_MAX, decode, encode};
 use protocol::locks::LockReport;
 use protocol::monitoring::{
     Event, MonitorCall, RoundTrip, Sample, SessionReport, StatementReport, StorageReport,
+    ViewStorageReport,
 };
 use protocol::{Kind, Lane};
 use repr::{GlobalId, Level, NodeId};
@@ -33,6 +34,7 @@ pub struct Reports {
     pub events: Vec<(NodeId, Event)>,
     pub round_trips: Vec<(NodeId, RoundTrip)>,
     pub storage: Vec<(NodeId, StorageReport)>,
+    pub view_storage: Vec<(NodeId, ViewStorageReport)>,
     pub lags: BTreeMap<GlobalId, Duration>,
     pub locks: LockReport,
     /// By pid.
@@ -179,6 +181,7 @@ fn answer(adapter: &Adapter, call: MonitorCall) -> Bytes {
         MonitorCall::Samples => encode(&monitor.history.report()),
         MonitorCall::Events => encode(&monitor.events.report()),
         MonitorCall::RoundTrips => encode(&round_trips(adapter)),
+        MonitorCall::ViewStorage => encode(&adapter.clusters.view_storage_here()),
         MonitorCall::Storage => encode(&vec![node::maintenance::status::of_node(&adapter.env)]),
         MonitorCall::ResetStatements => {
             monitor.statements.reset();

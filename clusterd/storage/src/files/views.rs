@@ -34,7 +34,11 @@ const FIRST_ID: PartId = PartId {
 
 /// Clones share the files.
 #[derive(Clone)]
-pub struct ViewFiles(Arc<Shared>);
+pub struct ViewFiles {
+    shared: Arc<Shared>,
+    /// Whether new files are for a checkpoint, and so leave room for the state that must be written.
+    is_optional: bool,
+}
 
 struct Shared {
     files: Arc<PartFiles>,
@@ -47,6 +51,8 @@ struct Shared {
     manifests: Mutex<BTreeMap<String, Arc<Manifest>>>,
     /// Held while a manifest is written or removed.
     manifest_turn: Mutex<()>,
+    /// Why manifests were removed at the start.
+    damage: BTreeMap<String, String>,
     disk_reads: IntCounter,
 }
 
@@ -64,7 +70,8 @@ impl ViewFiles {
         let caches = Arc::clone(&tables.caches);
         let files =
             PartFiles::with_caches(&tables.host, dir, tables.config, caches, written_bytes)?;
-        let manifests = manifest::read_all(&files)?;
+        let mut damage = BTreeMap::new();
+        let manifests = manifest::read_all(&files, &mut damage)?;
         let kept = || manifests.values().flat_map(|manifest| manifest.parts());
         files.pins.watch(kept());
         let sizes: BTreeMap<_, _> = kept().map(|part| (part.id, part.bytes)).collect();
@@ -78,31 +85,52 @@ impl ViewFiles {
             next.max(id.number + 1)
         });
         files.pins.start_at(PartId { number, ..FIRST_ID });
-        Ok(ViewFiles(Arc::new(Shared {
-            files,
-            limit_bytes,
+        Ok(ViewFiles {
+            is_optional: false,
+            shared: Arc::new(Shared {
+                files,
+                limit_bytes,
 
-            bytes: AtomicU64::new(sizes.values().sum()),
-            sizes: Mutex::new(sizes),
-            manifests: Mutex::new(manifests),
-            manifest_turn: Mutex::default(),
-            disk_reads: counter(
-                "clusterd_view_block_reads_total",
-                "Blocks of dataflows that were read from disk.",
-            ),
-        })))
+                bytes: AtomicU64::new(sizes.values().sum()),
+                sizes: Mutex::new(sizes),
+                manifests: Mutex::new(manifests),
+                manifest_turn: Mutex::default(),
+                damage,
+                disk_reads: counter(
+                    "clusterd_view_block_reads_total",
+                    "Blocks of dataflows that were read from disk.",
+                ),
+            }),
+        })
     }
 
     pub fn bytes(&self) -> u64 {
-        self.0.bytes.load(Relaxed)
+        self.shared.bytes.load(Relaxed)
+    }
+
+    /// The same files, of which new ones get less room.
+    #[must_use]
+    pub fn for_checkpoints(&self) -> ViewFiles {
+        ViewFiles {
+            is_optional: true,
+            ..self.clone()
+        }
     }
 
     /// Whether more may be written.
     pub fn has_room(&self) -> bool {
-        let (files, bytes) = (&self.0.files, self.bytes());
-        match self.0.limit_bytes {
-            Some(limit) => bytes < limit && files.has_room_for(TABLES_RESERVE_BYTES),
-            None => files.has_room_for(TABLES_RESERVE_BYTES.max(bytes)),
+        let files = &self.shared.files;
+        let scaled = |bytes: u64| {
+            if self.is_optional {
+                bytes / 3 * 4
+            } else {
+                bytes
+            }
+        };
+        let (bytes, reserve) = (scaled(self.bytes()), scaled(TABLES_RESERVE_BYTES));
+        match self.shared.limit_bytes {
+            Some(limit) => bytes < limit && files.has_room_for(reserve),
+            None => files.has_room_for(reserve.max(bytes)),
         }
     }
 
@@ -113,7 +141,7 @@ impl ViewFiles {
             sizes,
             bytes,
             ..
-        } = &*self.0;
+        } = &*self.shared;
         let (next, in_use) = files.pins.own().expect("the first id has been set");
         let unused: Vec<_> = lock(sizes)
             .extract_if(..next, |id, _| !in_use.contains(id))
@@ -134,6 +162,12 @@ impl ViewFiles {
             return Ok(());
         }
         self.remove_unused();
+        if !self.is_optional && !self.has_room() {
+            self.manifest_names()
+                .iter()
+                .for_each(|name| self.remove_manifest(name));
+            self.remove_unused();
+        }
         if self.has_room() {
             return Ok(());
         }
@@ -148,9 +182,9 @@ impl ViewFiles {
 
 impl Store for ViewFiles {
     fn block(&self, part: &Part, extent: Extent, caching: Caching) -> Result<Arc<Block>> {
-        let files = &self.0.files;
+        let files = &self.shared.files;
         files.cached_block(part, extent, caching, || {
-            self.0.disk_reads.inc();
+            self.shared.disk_reads.inc();
             let block = files
                 .read(part.id, extent)
                 .and_then(|bytes| Block::decode(part, extent, &bytes));
@@ -163,7 +197,7 @@ impl Store for ViewFiles {
 
     fn create(&self) -> Result<Box<dyn NewFile>> {
         self.check_room()?;
-        let file = self.0.files.create().map_err(in_views)?;
+        let file = self.shared.files.create().map_err(in_views)?;
         Ok(Box::new(NewViewFile {
             file,
             views: self.clone(),
@@ -171,7 +205,7 @@ impl Store for ViewFiles {
     }
 
     fn sizes(&self) -> Sizes {
-        let sizes = self.0.files.sizes();
+        let sizes = self.shared.files.sizes();
         Sizes {
             part_bytes: sizes.part_bytes.min(PART_BYTES_MAX),
             ..sizes
@@ -179,7 +213,13 @@ impl Store for ViewFiles {
     }
 
     fn spawn(&self, work: Box<dyn FnOnce() + Send>) {
-        drop(self.0.files.host.spawn.spawn_blocking("view-files", work));
+        drop(
+            self.shared
+                .files
+                .host
+                .spawn
+                .spawn_blocking("view-files", work),
+        );
     }
 }
 
@@ -199,8 +239,8 @@ impl NewFile for NewViewFile {
 
     fn finish(self: Box<Self>, part: &Arc<Part>) -> Result<()> {
         // Before the rename, because the file may exist even after an error.
-        self.views.0.bytes.fetch_add(part.bytes, Relaxed);
-        lock(&self.views.0.sizes).insert(part.id, part.bytes);
+        self.views.shared.bytes.fetch_add(part.bytes, Relaxed);
+        lock(&self.views.shared.sizes).insert(part.id, part.bytes);
         self.file.finish(part).map_err(in_views)
     }
 }

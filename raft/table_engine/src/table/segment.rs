@@ -107,6 +107,14 @@ impl Segment {
             .sum()
     }
 
+    /// The size of the runs and batches that have its updates.
+    pub fn bytes(&self) -> u64 {
+        self.runs()
+            .map(Run::bytes)
+            .chain(self.batches().map(|batch| batch.snapshot_bytes()))
+            .sum()
+    }
+
     /// The key by which [`Segment::cursor`] takes ranges; `None`: it reads no parts, and takes none.
     pub fn row_key(&self) -> Option<&TreeKey> {
         self.runs().next().map(|_| self.shard.forest().row_key())

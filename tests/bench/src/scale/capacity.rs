@@ -37,7 +37,8 @@ pub async fn run(options: &Options, dir: &Path, goals: &mut Goals) -> Result<()>
     println!("| a view of {view_mb} MB, nodes of {limit} | result | goal |");
     println!("|---|---|---|");
     for processes in [1, 4] {
-        let limited = |launch: Launch| launch.args(&["--memory-limit", &limit]);
+        let limited =
+            |launch: Launch| launch.args(&["--memory-limit", &limit, "--view-disk-bytes", "0"]);
         let dir = dir.join(processes.to_string());
         let mesh = Mesh::form_with(&options.binary, &dir, 4, limited).await?;
         let cluster = Cluster::create(&mesh, 0..processes, 1).await?;

@@ -45,6 +45,8 @@ export class Node {
   async start(folder: string, flags: string[]) {
     const own = [
       `--data-dir=${join(folder, String(this.sqlPort))}`,
+      // A scenario needs a view that runs out of memory.
+      "--view-disk-bytes=0",
       `--sql-addr=${this.address}`,
       `--mesh-addr=${this.address}`,
       `--http-addr=${HOST}:${this.httpPort}`,

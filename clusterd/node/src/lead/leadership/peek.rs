@@ -328,7 +328,7 @@ impl Lead {
             && (reason.kind() == ErrorKind::OutOfMemory
                 || matches!(
                     reason.sqlstate,
-                    SqlState::DATA_CORRUPTED | SqlState::UNDEFINED_FILE
+                    SqlState::DATA_CORRUPTED | SqlState::UNDEFINED_FILE | SqlState::DISK_FULL
                 ))
         {
             return reason.clone();

@@ -33,11 +33,16 @@ impl Manifest {
 
 impl ViewFiles {
     pub fn manifest(&self, name: &str) -> Option<Arc<Manifest>> {
-        lock(&self.0.manifests).get(name).cloned()
+        lock(&self.shared.manifests).get(name).cloned()
+    }
+
+    /// Why the manifest was removed at the start, if it was.
+    pub fn manifest_damage(&self, name: &str) -> Option<&str> {
+        self.shared.damage.get(name).map(String::as_str)
     }
 
     pub fn manifest_names(&self) -> Vec<String> {
-        lock(&self.0.manifests).keys().cloned().collect()
+        lock(&self.shared.manifests).keys().cloned().collect()
     }
 
     /// Replaces a manifest durably, and only then lets go of the parts of the old one. It blocks.
@@ -49,9 +54,9 @@ impl ViewFiles {
         } = &manifest;
         let mut bytes = codec::encode(VERSION, &(origin, description, runs));
         bytes.extend(checksum(&bytes));
-        let (disk, dir) = (&self.0.files.host.disk, &self.0.files.dir);
+        let (disk, dir) = (&self.shared.files.host.disk, &self.shared.files.dir);
         let temporary = dir.join(format!("{name}{SUFFIX}{TEMPORARY}"));
-        let _turn = lock(&self.0.manifest_turn);
+        let _turn = lock(&self.shared.manifest_turn);
         disk.create_dir_all(dir)?;
         let file = disk.open(&temporary, OpenMode::CreateNew)?;
         let written = file.write_at(0, &bytes).and_then(|()| file.sync_data());
@@ -59,23 +64,26 @@ impl ViewFiles {
             written.and_then(|()| disk.rename(&temporary, &dir.join(format!("{name}{SUFFIX}"))));
         renamed.inspect_err(|_| drop(disk.remove(&temporary)))?;
         disk.sync_dir(dir)?;
-        lock(&self.0.manifests).insert(name.to_owned(), Arc::new(manifest));
+        lock(&self.shared.manifests).insert(name.to_owned(), Arc::new(manifest));
         Ok(())
     }
 
     /// It blocks. A file that stays after an error is removed at the next start, because it lacks its parts.
     pub fn remove_manifest(&self, name: &str) {
-        let (files, _turn) = (&self.0.files, lock(&self.0.manifest_turn));
+        let (files, _turn) = (&self.shared.files, lock(&self.shared.manifest_turn));
         let _ = files
             .host
             .disk
             .remove(&files.dir.join(format!("{name}{SUFFIX}")));
-        lock(&self.0.manifests).remove(name);
+        lock(&self.shared.manifests).remove(name);
     }
 }
 
 /// The manifests that are intact and have all their parts. The others are removed.
-pub(super) fn read_all(files: &PartFiles) -> io::Result<BTreeMap<String, Arc<Manifest>>> {
+pub(super) fn read_all(
+    files: &PartFiles,
+    damage: &mut BTreeMap<String, String>,
+) -> io::Result<BTreeMap<String, Arc<Manifest>>> {
     let mut manifests = BTreeMap::new();
     for file in files.names()? {
         let Some(name) = file.strip_suffix(SUFFIX) else {
@@ -84,7 +92,7 @@ pub(super) fn read_all(files: &PartFiles) -> io::Result<BTreeMap<String, Arc<Man
         match read(files, &file) {
             Ok(manifest) => drop(manifests.insert(name.to_owned(), Arc::new(manifest))),
             Err(error) => {
-                tracing::warn!(file, %error, "a checkpoint is damaged: its views are built from their tables");
+                damage.insert(name.to_owned(), error.to_string());
                 files.host.disk.remove(&files.dir.join(file))?;
             }
         }
