@@ -660,12 +660,13 @@ fn quantified_array(
                 .at(at)
                 .with_hint("No operator matches the given name and argument types. You might need to add explicit type casts.")
         })?;
-    let (array, ty) = match (name, ty) {
-        ("textlike" | "textnlike" | "texticlike" | "texticnlike", _) => (array, SqlType::Text),
-        (_, SqlType::Char(_)) => (func::as_padded_array(&qcx.coercer(), array)?, SqlType::Text),
-        (_, ty) => (array, ty),
+    let is_like = name.ends_with("like");
+    let ty = if is_like { SqlType::Text } else { ty };
+    let value = match value.ty {
+        // A pattern must also match the padding, which a cast to text would remove.
+        SqlType::Char(_) if is_like => value.expr,
+        _ => qcx.coercer().coerce(value, &ty, CastContext::Implicit)?,
     };
-    let value = qcx.coercer().coerce(value, &ty, CastContext::Implicit)?;
     let array = qcx
         .coercer()
         .coerce(array, &ty.clone().array_of(), CastContext::Implicit)?;
