@@ -537,8 +537,8 @@ impl<'s> Context<'s> {
                         let mfp = reduce::key_and_arguments(&block, plan);
                         let splitter = KeyedRowMfp::new(&mfp, plan.group_key.len(), false);
                         let (keyed, row_errs) = self.keyed_input(shard, splitter);
-                        let logic = reduce::logic_of_rows(plan, &self.footprint);
-                        let (rows, errs) = groups::maintain(keyed, logic, &self.footprint, &name);
+                        let (rows, errs) =
+                            reduce::reduce_keyed(keyed, plan, &self.footprint, &name);
                         (rows, vec![row_errs, errs])
                     }
                     Some((shard, block)) => {

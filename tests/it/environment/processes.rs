@@ -1,8 +1,8 @@
 //! A replica of several processes over real connections.
 
-use crate::support::mesh::form;
+use crate::support::mesh::{form, form_with};
 use crate::support::node::all;
-use crate::support::node::{column, run};
+use crate::support::node::{column, run, views_in_memory};
 use crate::support::wait::{soon, until};
 use harness::sql::error_text;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 #[ignore = "slow"]
 fn more_processes_make_room_for_a_view_that_was_disabled() {
     run(async {
-        let (mesh, _dir) = form(3).await;
+        let (mesh, _dir) = form_with(3, views_in_memory).await;
         let sql = mesh.sql(0).await.expect("a session");
         let running = "select count(*) from mz_internal.mz_cluster_replica_processes where status = 'running'";
         soon(&sql, running, "3").await;

@@ -27,6 +27,7 @@
 mod distinct;
 mod extremes;
 mod integers;
+mod list_limit;
 mod local_sums;
 mod sets;
 mod statistics;
@@ -54,7 +55,7 @@ use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
 
 pub use local_sums::LocalSums;
-pub use sets::{key_and_arguments, logic_of_rows, reads_all_values};
+pub use sets::{key_and_arguments, logic_of_rows, reads_all_values, reduce_keyed};
 
 /// Whether all aggregates can be accumulated in counters.
 pub fn adds_up(plan: &ReducePlan) -> bool {

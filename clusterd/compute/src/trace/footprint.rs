@@ -5,6 +5,7 @@
 use super::budget::{Account, Usage, WorkerBudget};
 use super::files::DataflowFiles;
 use super::registry::TraceRegistry;
+use repr::SqlError;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -109,6 +110,13 @@ impl Footprint {
             .activators
             .iter()
             .for_each(Activator::activate);
+    }
+
+    /// Asks the worker to end the dataflow after this step. A worker without storage lets it run on.
+    pub fn end_early(&self, error: &SqlError) {
+        self.files
+            .iter()
+            .for_each(|files| files.fail(error.clone()));
     }
 
     /// Set when the dataflow is dropped: operators may then discard remaining work and data.

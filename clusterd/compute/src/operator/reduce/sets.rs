@@ -18,6 +18,7 @@
 
 use super::distinct::DistinctValues;
 use super::extremes::Extremes;
+use super::list_limit::limit_lists;
 use super::statistics::{Frequencies, Ranking};
 use super::values::{Values, datum};
 use super::{GroupOutput, LastOutput, compose, negative_group};
@@ -65,8 +66,21 @@ pub fn reduce<'s>(
             }
         }
     });
-    let (oks, errs) = maintain(keyed, logic_of_rows(plan, footprint), footprint, name);
+    let (oks, errs) = reduce_keyed(keyed, plan, footprint, name);
     (oks, vec![row_errs, errs])
+}
+
+/// Groups the output of [`key_and_arguments`].
+pub fn reduce_keyed<'s>(
+    mut keyed: KeyedRows<'s>,
+    plan: &ReducePlan,
+    footprint: &Footprint,
+    name: &str,
+) -> (Rows<'s>, Rows<'s>) {
+    if footprint.is_of_query() {
+        keyed = limit_lists(keyed, &plan.aggregates, QUERY_LIST_BYTES_MAX, footprint);
+    }
+    maintain(keyed, logic_of_rows(plan, footprint), footprint, name)
 }
 
 /// An MFP that evaluates the key and then each aggregate's argument over the output of `input`.
