@@ -6,7 +6,8 @@
 //! share, the newest bytes of each file (the last batch) get more.
 //!
 //! With `--parts`, every other flip is in a part. A start does not read those, so it must succeed,
-//! and each query must fail with XX001 or return the right rows.
+//! and each query must fail with XX001 or return the right rows. With `--views-on-disk` the same holds
+//! for the files of views, and a view that has failed must recover by itself.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -46,6 +47,8 @@ const QUESTIONS: [&str; 7] = [
 
 /// The directory of parts.
 const PARTS: &str = "parts";
+/// The directory of the state of views, and of their checkpoints.
+const VIEWS: &str = "views";
 const POLL: Duration = Duration::from_millis(50);
 /// The newest bytes of a file that get flips of their own.
 const NEWEST_BYTES: u64 = 2048;
@@ -217,8 +220,9 @@ pub async fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// Whether the file belongs to a table or a view. Damage in it must not prevent a start.
 fn is_part(file: &Written) -> bool {
-    file.path.starts_with(PARTS)
+    file.path.starts_with(PARTS) || file.path.starts_with(VIEWS)
 }
 
 /// Writes through every path, asks everything, kills the server.
@@ -254,6 +258,12 @@ async fn write(launch: &Launch, options: &Options, rng: &mut StdRng) -> Result<V
     write_rows(&sql, half..options.writes, rng).await?;
     if options.parts.enabled {
         wait_for_deletions(&server, &sql).await?;
+    }
+    if options.parts.views_on_disk {
+        // A start deletes the files that the checkpoint does not need. Flips in them would show nothing.
+        options.parts.wait_for_checkpoint(&server).await?;
+        options.parts.observe(&server);
+        sql = restart(&mut server, &with_parts).await?;
     }
     let right = answers(&sql).await?;
     // The last acknowledged bytes belong to this one.
@@ -392,6 +402,15 @@ fn choose<'a>(written: &'a [Written], n: usize, rng: &mut StdRng) -> (&'a Writte
     )
 }
 
+async fn answer_after_rebuild(sql: &Sql, question: &str) -> Result<Answer> {
+    loop {
+        match sql.rows(question).await {
+            Err(error) if sqlstate(&error) == "XX001" => tokio::time::sleep(POLL).await,
+            answer => return Ok(answer?),
+        }
+    }
+}
+
 enum Verdict {
     Refused,
     /// A query has failed with XX001.
@@ -422,7 +441,12 @@ async fn start_over(
                     Ok(found) => found,
                     Err(error) if in_part && sqlstate(&error) == "XX001" => {
                         verdict = Verdict::Failed;
-                        continue;
+                        if !damaged.is_some_and(|file| file.path.starts_with(VIEWS)) {
+                            continue;
+                        }
+                        tokio::time::timeout(READY_WITHIN, answer_after_rebuild(&sql, question))
+                            .await
+                            .with_context(hung)??
                     }
                     Err(error) => bail!("{question}: {}", error_text(&error)),
                 };

@@ -1,6 +1,7 @@
 //! The options `--parts` and `--views-on-disk`: tables and views are on disk, however small they are.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use clap::Args;
@@ -21,7 +22,7 @@ pub struct Parts {
     /// Keep the state of even small views on disk, and take a checkpoint every second. The run fails unless
     /// such state was read.
     #[arg(long)]
-    views_on_disk: bool,
+    pub views_on_disk: bool,
     #[arg(skip)]
     view_read: AtomicBool,
     #[arg(skip)]
@@ -64,6 +65,21 @@ impl Parts {
         ] {
             seen.fetch_or(metrics.get(name).is_some_and(|count| *count > 0.0), Relaxed);
         }
+    }
+
+    /// With `--views-on-disk`, waits until a checkpoint covers all views.
+    pub async fn wait_for_checkpoint(&self, server: &Server) -> Result<()> {
+        let covered =
+            "select bool_and(checkpoint_age_seconds is not null) from mz_internal.mz_view_storage";
+        let (sql, began) = (server.target().connect().await?, Instant::now());
+        while self.views_on_disk && sql.rows(covered).await?.line() != "t" {
+            ensure!(
+                began.elapsed() < Duration::from_secs(60),
+                "the views get no checkpoint"
+            );
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        Ok(())
     }
 
     pub fn observe_mesh(&self, mesh: &Mesh) {

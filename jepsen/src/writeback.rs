@@ -34,6 +34,10 @@ use rows::Rows;
 
 /// Ends the server when this process has ended, however that was: its disk goes with it.
 const END_WITH_THIS: [&str; 3] = ["setpriv", "--pdeathsig", "KILL"];
+/// The server wants 128 MiB to be free beside four segments of its log, of 64 MiB each.
+const DISK_BYTES: u64 = 512 << 20;
+/// Checkpoints leave well over 1 GiB free for tables.
+const DISK_WITH_VIEWS_BYTES: u64 = 2560 << 20;
 /// Rows of each session while the disk works.
 const ROWS: std::ops::Range<usize> = 0..20;
 /// Enough rows per session to make the disk refuse a write: the server writes at most 256 KiB
@@ -84,7 +88,12 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 async fn check(options: &Options, seed: u64) -> Result<()> {
-    let disk = match Disk::make() {
+    let disk_bytes = if options.parts.views_on_disk {
+        DISK_WITH_VIEWS_BYTES
+    } else {
+        DISK_BYTES
+    };
+    let disk = match Disk::make(disk_bytes) {
         Err(why) if options.where_permitted => {
             let line = "!".repeat(100);
             println!(
@@ -98,7 +107,9 @@ async fn check(options: &Options, seed: u64) -> Result<()> {
     let launch = Launch::new(&options.binary, disk.path().join("data")).wrapper(&END_WITH_THIS);
     let server = options.parts.launch(launch, TAIL_BYTES).start()?;
     let sql = server.target().connect().await?;
-    sql.run(rows::SETUP).await?;
+    for statement in rows::SETUP {
+        sql.run(statement).await?;
+    }
     let mut check = Check {
         server,
         rows: Rows::new(rng.random()),
@@ -151,6 +162,7 @@ impl Check {
         parts.observe(&self.server);
         let from_memory = settled.intersection(&in_memory).count();
         self.from_memory += from_memory;
+        parts.wait_for_checkpoint(&self.server).await?;
 
         let load = self.write_until_killed().await?;
         self.disk.lose_power()?;

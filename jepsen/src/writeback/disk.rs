@@ -14,10 +14,8 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
 
-/// The server wants 128 MiB to be free beside four segments of its log, of 64 MiB each.
-const IMAGE_BYTES: u64 = 512 << 20;
-/// The size limit of the memory file system while the disk works.
-const ROOM_BYTES: u64 = IMAGE_BYTES + (16 << 20);
+/// Room of the memory file system beside the image, while the disk works.
+const SPARE_BYTES: u64 = 16 << 20;
 /// A page of memory, and a block of the file system.
 const PAGE_BYTES: usize = 4096;
 /// Where administrators' programs are, also for those whose PATH does not say so.
@@ -28,6 +26,7 @@ const PATH: &str = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/bin";
 pub struct Disk {
     /// The memory file system: the image, and where it is mounted.
     memory: TempDir,
+    image_bytes: u64,
 }
 
 /// Parts of a file that had never been written when the disk began to refuse them.
@@ -50,7 +49,7 @@ impl Disk {
     ///
     /// # Errors
     /// If the machine does not let this process do so, or a program is missing.
-    pub fn make() -> Result<Disk> {
+    pub fn make(image_bytes: u64) -> Result<Disk> {
         // SAFETY: unshare(2) takes a plain integer. Nothing that runs on this thread relies on
         // mounts that are made elsewhere later.
         let unshared = unsafe { libc::unshare(libc::CLONE_NEWNS) };
@@ -58,9 +57,15 @@ impl Disk {
         ensure!(unshared == 0, "cannot make a mount namespace: {error}");
         run("mount", &["--make-rprivate", "/"])?;
         let memory = tempfile::tempdir()?;
-        let (place, room) = (shown(memory.path()), format!("size={ROOM_BYTES}"));
+        let (place, room) = (
+            shown(memory.path()),
+            format!("size={}", image_bytes + SPARE_BYTES),
+        );
         run("mount", &["-t", "tmpfs", "-o", &room, "tmpfs", &place])?;
-        let disk = Disk { memory };
+        let disk = Disk {
+            memory,
+            image_bytes,
+        };
         std::fs::create_dir(disk.path())?;
         disk.fill()?;
         // Nothing is left for later: it would be written where nothing was before.
@@ -88,7 +93,7 @@ impl Disk {
 
     /// Gives the image the pages that it does not have.
     fn fill(&self) -> Result<()> {
-        let (bytes, image) = (IMAGE_BYTES.to_string(), shown(&self.image()));
+        let (bytes, image) = (self.image_bytes.to_string(), shown(&self.image()));
         run("fallocate", &["--length", &bytes, &image])
     }
 
@@ -131,7 +136,7 @@ impl Disk {
 
     /// The disk works again.
     pub fn accept(&self) -> Result<()> {
-        self.limit(ROOM_BYTES)?;
+        self.limit(self.image_bytes + SPARE_BYTES)?;
         self.fill()
     }
 

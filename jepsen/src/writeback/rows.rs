@@ -9,7 +9,10 @@ use harness::{Sql, Target, sqlstate};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-pub const SETUP: &str = "create table entry (name text, body text)";
+pub const SETUP: [&str; 2] = [
+    "create table entry (name text, body text)",
+    "create materialized view lengths as select name, sum(length(body)) from entry group by name",
+];
 
 /// How many sessions write.
 const SESSIONS: usize = 4;
@@ -86,7 +89,7 @@ impl Rows {
     ///
     /// # Errors
     /// At the first row that is missing, there twice, incomplete, or there although it was not
-    /// before.
+    /// before; or if the view differs from the table.
     pub async fn compare(&mut self, sql: &Sql) -> Result<BTreeSet<String>> {
         let query = "select name, length(body) from entry";
         let answer = sql.rows(query).await;
@@ -124,6 +127,9 @@ impl Rows {
             "LOST: these rows were acknowledged or read, and are not there: {lost:?}"
         );
         ensure!(there.is_empty(), "rows that nobody wrote: {there:?}");
+        if let Some(difference) = sql.rows("select * from lengths").await?.difference(&answer) {
+            bail!("the view (left) differs from its table: {difference}");
+        }
         self.sent.retain(|_, sent| sent.known == Known::Kept);
         Ok(settled)
     }
