@@ -262,8 +262,8 @@ async fn write(launch: &Launch, options: &Options, rng: &mut StdRng) -> Result<V
     if options.parts.views_on_disk {
         // A start deletes the files that the checkpoint does not need. Flips in them would show nothing.
         options.parts.wait_for_checkpoint(&server).await?;
-        options.parts.observe(&server);
         sql = restart(&mut server, &with_parts).await?;
+        options.parts.wait_for_checkpoint(&server).await?;
     }
     let right = answers(&sql).await?;
     // The last acknowledged bytes belong to this one.

@@ -79,6 +79,7 @@ impl Parts {
             );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
+        self.observe(server);
         Ok(())
     }
 

@@ -32,6 +32,9 @@ impl DataflowFiles {
     }
 
     pub(super) fn fail(&self, error: SqlError) {
+        if fault_injection::is("h100") {
+            return;
+        }
         self.failure.get_or_init(|| error);
         self.has_news.store(true, Ordering::Release);
     }
@@ -48,7 +51,7 @@ impl Store for DataflowFiles {
         self.store
             .block(part, extent, caching)
             .inspect_err(|error| {
-                if error.sqlstate == SqlState::DATA_CORRUPTED && !fault_injection::is("h100") {
+                if error.sqlstate == SqlState::DATA_CORRUPTED {
                     self.fail(error.clone());
                 }
             })

@@ -58,6 +58,11 @@ impl NewFile for TestFile {
 }
 
 impl TestDisk {
+    fn damage_all_files(&self) {
+        let mut files = self.files.files();
+        files.values_mut().flatten().for_each(|byte| *byte ^= 1);
+    }
+
     /// With a budget of zero.
     pub fn storage(&self) -> Arc<ViewStorage> {
         ViewStorage::new(Arc::new(self.clone()), Some(0))
@@ -245,13 +250,7 @@ fn deleted_rows_leave_the_disk() {
 #[test]
 pub fn a_damaged_block_ends_the_dataflow() {
     let mut scenario = Scenario::of_join();
-    scenario
-        .disk
-        .files
-        .files()
-        .values_mut()
-        .flatten()
-        .for_each(|byte| *byte ^= 1);
+    scenario.disk.damage_all_files();
     let ts = scenario.engine.commit(vec![(
         1,
         (0..3)
@@ -263,7 +262,9 @@ pub fn a_damaged_block_ends_the_dataflow() {
     scenario
         .engine
         .wait(|heard| has_advanced(heard) || !heard.failed.is_empty());
-    assert!(!has_advanced(&scenario.engine.heard.0.lock().unwrap()));
+    // A panic under the lock would poison it for the workers.
+    let has_advanced = has_advanced(&scenario.engine.heard.0.lock().unwrap());
+    assert!(!has_advanced);
     scenario.expect_failure(SqlState::DATA_CORRUPTED);
 }
 
@@ -277,13 +278,7 @@ fn a_full_disk_ends_the_dataflow() {
 #[test]
 fn an_importer_that_meets_damage_ends_with_its_exporter() {
     let mut scenario = Scenario::of_join();
-    scenario
-        .disk
-        .files
-        .files()
-        .values_mut()
-        .flatten()
-        .for_each(|byte| *byte ^= 1);
+    scenario.disk.damage_all_files();
     let mut importer = dataflow(101, vec![], get(9), 5, &[1]);
     importer.indexes.insert(
         GlobalId(100),

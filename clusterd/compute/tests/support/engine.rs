@@ -547,15 +547,29 @@ impl Engine {
     }
 }
 
-/// Each test must fail with its planted bug, and pass without it.
+/// Each test must fail with its planted bug, and pass without it. The bug is planted in a child process,
+/// because the panic of a worker aborts the process.
 #[cfg(debug_assertions)]
 pub fn check_planted_bugs(bugs: &[(&str, fn())]) {
-    let planted = fault_injection::switch();
-    for &(bug, test) in bugs {
+    const CHOSEN: &str = "PLANTED_BUG_INDEX";
+    if let Ok(index) = std::env::var(CHOSEN) {
+        let (bug, test) = bugs[index.parse::<usize>().unwrap()];
+        let planted = fault_injection::switch();
         planted.choose(Some(bug));
-        let missed = std::panic::catch_unwind(test);
-        planted.choose(None);
-        assert!(missed.is_err(), "planted bug {bug} was not detected");
+        println!("{bug} is planted");
+        return test();
+    }
+    for (index, (bug, test)) in bugs.iter().enumerate() {
+        let child = std::process::Command::new(std::env::current_exe().unwrap())
+            .args(["--ignored", "planted", "--nocapture"])
+            .env(CHOSEN, index.to_string())
+            .output()
+            .unwrap();
+        assert!(String::from_utf8_lossy(&child.stdout).contains(&format!("{bug} is planted")));
+        assert!(
+            !child.status.success(),
+            "planted bug {bug} was not detected"
+        );
         test();
     }
 }
