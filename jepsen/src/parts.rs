@@ -69,17 +69,24 @@ impl Parts {
 
     /// With `--views-on-disk`, waits until a checkpoint covers all views.
     pub async fn wait_for_checkpoint(&self, server: &Server) -> Result<()> {
+        if !self.views_on_disk {
+            return Ok(());
+        }
         let covered =
             "select bool_and(checkpoint_age_seconds is not null) from mz_internal.mz_view_storage";
         let (sql, began) = (server.target().connect().await?, Instant::now());
-        while self.views_on_disk && sql.rows(covered).await?.line() != "t" {
+        while sql.rows(covered).await?.line() != "t" {
             ensure!(
                 began.elapsed() < Duration::from_secs(60),
                 "the views get no checkpoint"
             );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        self.observe(server);
+        // The metric of resumes lags behind a start.
+        let resumed = sql
+            .rows("select bool_or(resumed) from mz_internal.mz_view_storage")
+            .await?;
+        self.resumed.fetch_or(resumed.line() == "t", Relaxed);
         Ok(())
     }
 
