@@ -4,6 +4,7 @@ pub mod chunked_vec;
 pub mod diff;
 pub mod error_row;
 pub mod key;
+pub mod ordered;
 pub mod packed;
 pub mod rows;
 pub mod shape;

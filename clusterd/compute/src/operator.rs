@@ -15,7 +15,6 @@ pub mod inbox;
 pub mod join;
 pub mod merging;
 pub mod ok_err;
-pub mod packed_table;
 pub mod pieces;
 pub mod range_join;
 pub mod reduce;

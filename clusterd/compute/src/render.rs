@@ -8,6 +8,7 @@ pub mod event_log;
 pub mod join;
 pub mod meters;
 pub mod recursion;
+mod reduction;
 pub mod traces;
 
 use crate::data::types::*;
@@ -20,7 +21,7 @@ use crate::operator::source::{KeyedRowMfp, SourceInput, SourcePort, count_uses, 
 use crate::operator::subexpressions::shared;
 use crate::operator::subscribe::SubscribeSink;
 use crate::operator::{
-    delay, flat_map, groups, import, ok_err, reduce, subscribe, threshold, top_k, window,
+    delay, flat_map, import, ok_err, reduce, subscribe, threshold, top_k, window,
 };
 use crate::render::event_log::EventLog;
 use crate::render::meters::Meters;
@@ -277,13 +278,9 @@ impl<'s> Context<'s> {
         if let Id::Global(global) = id
             && let Some(import) = self.unread.remove(&global)
         {
-            let (oks, rows) = self.new_input::<Update>();
-            let (errs, err_rows) = self.new_input::<Update>();
+            let (rows, errs) = self.table_input(import.shard, &import.mfp);
             let rows = self.delayed(rows, &import.mfp);
-            self.bind_more(id, Bundle::from_rows(rows, err_rows));
-            let mfp = RowMfp::new(&shared(&import.mfp), &[import.mfp.input_arity]);
-            self.sources
-                .push(SourcePort::rows(import.shard, mfp, oks, errs));
+            self.bind_more(id, Bundle::from_rows(rows, errs));
         }
         self.bindings
             .get(&id)
@@ -328,6 +325,14 @@ impl<'s> Context<'s> {
             skip_null_keys,
         );
         self.keyed_input(shard, splitter)
+    }
+
+    fn table_input(&mut self, shard: ShardId, mfp: &Mfp) -> (Rows<'s>, Rows<'s>) {
+        let (oks, rows) = self.new_input::<Update>();
+        let (errs, err_rows) = self.new_input::<Update>();
+        let mfp = RowMfp::new(&shared(mfp), &[mfp.input_arity]);
+        self.sources.push(SourcePort::rows(shard, mfp, oks, errs));
+        (rows, err_rows)
     }
 
     fn keyed_input(&mut self, shard: ShardId, splitter: KeyedRowMfp) -> (KeyedRows<'s>, Rows<'s>) {
@@ -531,52 +536,18 @@ impl<'s> Context<'s> {
             }
             Node::Join { inputs, plan } => join::render(self, inputs, plan),
             Node::Reduce { input, plan } => {
-                let name = self.operator_name("reduce");
-                let (rows, errs) = match self.own_import(input) {
-                    Some((shard, block)) if !reduce::adds_up(plan) => {
-                        let mfp = reduce::key_and_arguments(&block, plan);
-                        let splitter = KeyedRowMfp::new(&mfp, plan.group_key.len(), false);
-                        let (keyed, row_errs) = self.keyed_input(shard, splitter);
-                        let (rows, errs) =
-                            reduce::reduce_keyed(keyed, plan, &self.footprint, &name);
-                        (rows, vec![row_errs, errs])
-                    }
-                    Some((shard, block)) => {
-                        let (oks, summed) = self.new_input();
-                        let (errs, err_rows) = self.new_input();
-                        let (evaluate, sums) = reduce::local(&block, plan);
-                        self.sources
-                            .push(SourcePort::sums(shard, evaluate, sums, oks, errs));
-                        let (rows, reduce_errs) =
-                            reduce::total(summed, plan, &self.footprint, &name);
-                        (rows, vec![err_rows, reduce_errs])
-                    }
-                    None => {
-                        let (rows, mfp, mut errs) = self.rows_and_mfp(input, plan.input_arity)?;
-                        let (rows, reduce_errs) =
-                            reduce::reduce(rows, &mfp, plan, &self.footprint, &name);
-                        errs.extend(reduce_errs);
-                        (rows, errs)
-                    }
-                };
+                let (rows, errs) = reduction::render(self, input, plan)?;
                 let rows = self.delayed(rows, &plan.mfp);
                 Ok(Bundle::from_rows(rows, union(self.scope, errs)))
             }
             Node::TopK { input, plan } => {
-                if !top_k::keeps_all(plan)
-                    && let Some((shard, block)) = self.own_import(input)
-                {
-                    let name = self.operator_name("top-k");
-                    let (keyed, row_errs) =
-                        self.keyed_source(shard, &block, &top_k::split(plan), false);
-                    let (rows, errs) =
-                        groups::maintain(keyed, top_k::logic(plan), &self.footprint, &name);
-                    return Ok(Bundle::from_rows(
-                        rows,
-                        union(self.scope, vec![row_errs, errs]),
-                    ));
-                }
-                let (rows, mut errs) = self.rows(input)?;
+                let (rows, mut errs) = match self.own_import(input) {
+                    Some((shard, block)) => {
+                        let (rows, errs) = self.table_input(shard, &block);
+                        (rows, vec![errs])
+                    }
+                    None => self.rows(input)?,
+                };
                 let name = self.operator_name("top-k");
                 let (rows, top_k_errs) = top_k::top_k(rows, plan, &self.footprint, &name);
                 errs.extend(top_k_errs);

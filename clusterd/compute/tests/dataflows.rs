@@ -9,6 +9,8 @@ mod checkpoints;
 mod disk;
 #[path = "support/engine.rs"]
 mod engine;
+#[path = "support/large_groups.rs"]
+mod large_groups;
 #[path = "support/lir.rs"]
 mod lir;
 #[path = "support/multiplicities.rs"]
@@ -764,6 +766,10 @@ fn planted_bugs_are_caught() {
         ("h106", checkpoints::importers_resume_with_their_exporters),
         ("h107", checkpoints::importers_resume_with_their_exporters),
         ("h108", checkpoints::importers_resume_with_their_exporters),
+        (
+            "h109",
+            large_groups::heads_are_refilled_until_a_group_is_empty,
+        ),
         ("h25", replicas_agree_at_every_time),
         ("h100", disk::a_damaged_block_ends_the_dataflow),
         (

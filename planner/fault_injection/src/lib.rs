@@ -301,6 +301,30 @@ pub const BUGS: &[(&str, &str)] = &[
         "h108",
         "a resumed dataflow reads the changes at the time of its checkpoint again",
     ),
+    ("h109", "a group that is loaded in part counts as complete"),
+    (
+        "h110",
+        "each process of a replica resumes from its own newest checkpoint",
+    ),
+    (
+        "h111",
+        "a checkpoint is released before all processes have written the next one",
+    ),
+    ("h112", "the checkpoint of another origin is used"),
+    (
+        "h113",
+        "a process sets the barrier of a checkpoint at its own last commit",
+    ),
+    (
+        "h114",
+        "the directory of views is not synced after a manifest is written",
+    ),
+    (
+        "h115",
+        "files of views are deleted although a manifest names them",
+    ),
+    ("h116", "a leader forgets the holds of checkpoints"),
+    ("h117", "the checkpoint of another plan is used"),
 ];
 
 /// The active bug. Always none in release builds.

@@ -123,6 +123,19 @@ impl Input {
         }
     }
 
+    fn skip_to(&mut self, store: &dyn Store, scan: &Scan, pair: (&[u8], &[u8])) -> Result<()> {
+        if let Some(blocks) = &mut self.blocks {
+            blocks.skip_to(store, &scan.range, pair)?;
+        }
+        while self.advance(store, scan)? {
+            if self.block.pair(self.head) >= pair {
+                self.left.start = self.head;
+                break;
+            }
+        }
+        Ok(())
+    }
+
     #[inline]
     fn compare(&self, other: &Input) -> Ordering {
         self.prefix.cmp(&other.prefix).then_with(|| {
@@ -184,6 +197,14 @@ impl Merge {
             }
         }
         Ok(())
+    }
+
+    /// Starts again with the entries of one key from this value on. The scan must go forwards.
+    pub fn restart_at_value(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        self.restart_at(key)?;
+        let skip = |input: &mut Input| input.skip_to(&*self.store, &self.scan, (key, value));
+        let skipped = self.inputs.iter_mut().try_for_each(skip);
+        skipped.inspect_err(|error| self.failure = Some(error.clone()))
     }
 
     /// Moves to the next group, which may have no updates. Returns false at the end.

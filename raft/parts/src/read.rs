@@ -201,6 +201,47 @@ impl Blocks {
         Ok(())
     }
 
+    /// After [`Blocks::restart_at`]: skips to the last block that begins before this key and value. The
+    /// index has no values, so this is a binary search that reads data blocks.
+    pub fn skip_to(
+        &mut self,
+        store: &dyn Store,
+        range: &KeyRange,
+        pair: (&[u8], &[u8]),
+    ) -> Result<()> {
+        let begins_before = |part: &Part, extent, height| {
+            let mut node = store.block(part, extent, Caching::Keep)?;
+            for _ in 0..height {
+                node = store.block(part, child(part, node.entry(0))?, Caching::Keep)?;
+            }
+            Ok(node.pair(0) < pair)
+        };
+        let parts = &self.run.0;
+        skip_to_last(&mut self.parts, |at| {
+            begins_before(&parts[at].part, parts[at].part.root, INDEX_LEVELS)
+        })?;
+        let Some(current) = self.parts.next() else {
+            return Ok(());
+        };
+        self.current = current;
+        let part = &*parts[current].part;
+        let mut next = Some(part.root);
+        while let Some(extent) = next.take() {
+            let node = store.block(part, extent, Caching::Keep)?;
+            let (mut left, height) = (children(&node, range), INDEX_LEVELS - 1 - self.path.len());
+            skip_to_last(&mut left, |at| {
+                begins_before(part, child(part, node.entry(at))?, height)
+            })?;
+            if height > 0
+                && let Some(first) = left.next()
+            {
+                next = Some(child(part, node.entry(first))?);
+            }
+            self.path.push((node, left));
+        }
+        Ok(())
+    }
+
     /// With its [`PartRef::at`].
     pub fn next(
         &mut self,
@@ -239,4 +280,18 @@ impl Blocks {
             self.path.push((block, left));
         }
     }
+}
+
+/// Moves the start of a range to the last position for which the test holds. Those must come first.
+fn skip_to_last(range: &mut Range<usize>, holds: impl Fn(usize) -> Result<bool>) -> Result<()> {
+    let mut end = range.end;
+    while range.start + 1 < end {
+        let middle = range.start.midpoint(end);
+        if holds(middle)? {
+            range.start = middle;
+        } else {
+            end = middle;
+        }
+    }
+    Ok(())
 }

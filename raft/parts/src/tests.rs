@@ -177,3 +177,29 @@ fn the_golden_part_is_readable() {
     }
     assert_eq!(found, ascending(0..12));
 }
+
+#[test]
+fn a_value_of_a_large_key_is_found_without_a_scan() {
+    let files = MemoryStore::default();
+    let store: Arc<dyn Store> = Arc::new(files.clone());
+    let of_key =
+        |key| (0..10_000u32).map(move |n| ((vec![key], (2 * n).to_be_bytes().to_vec(), 7), 1));
+    let run = sorted(&store, &Vec::from_iter((0..3).flat_map(of_key)));
+    assert!(run.0.len() > 6);
+    let mut merge = Merge::new(&store, &[run], &[], Scan::all());
+    for from in (0..20_000u32).step_by(37).chain([19_998, 19_999]) {
+        let reads = files.reads();
+        merge.restart_at_value(&[1], &from.to_be_bytes()).unwrap();
+        for expected in (from.next_multiple_of(2)..).step_by(2).take(3) {
+            let found = merge
+                .next_group()
+                .unwrap()
+                .map(|group| group.value.to_vec());
+            assert_eq!(
+                found,
+                (expected < 20_000).then(|| expected.to_be_bytes().to_vec())
+            );
+        }
+        assert!(files.reads() - reads < 60);
+    }
+}

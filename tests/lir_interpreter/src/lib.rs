@@ -402,13 +402,12 @@ impl Interpreter<'_> {
                 .or_default()
                 .extend(std::iter::repeat_n(row.clone(), *diff as usize));
         }
-        for (_, mut rows) in groups {
+        for (key, mut rows) in groups {
             rows.sort_by(|a, b| order(&plan.order_key, a, b).then_with(|| a.cmp(b)));
-            let limit = plan
-                .limit
-                .as_ref()
-                .map(|limit| limit.as_literal().expect("a constant"));
+            let limit = eval_row(plan.limit.as_slice(), &key).expect("the limit has no error");
             let limit = limit
+                .iter()
+                .next()
                 .filter(|limit| !limit.is_null())
                 .map_or(usize::MAX, |limit| limit.unwrap_int64() as usize);
             out.rows.extend(

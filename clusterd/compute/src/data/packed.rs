@@ -38,32 +38,9 @@ pub struct PackedList(Box<[u8]>);
 #[derive(Default)]
 pub struct ListBuilder(Vec<u8>);
 
-/// How many counts a row can have in [`PackedList::add_in_place`].
-pub const COUNTS_MAX: usize = CountMask::BITS as usize;
-/// Some of these counts, a bit for each.
-pub type CountMask = u8;
-
 const CACHE_LINE_BYTES: usize = 64;
 /// Beyond this, a list mostly has few entries, of which little is read.
 const PREFETCH_BYTES_MAX: usize = 1 << 10;
-
-/// The indexes of the selected counts, ascending.
-#[inline]
-pub fn selected(mut which: CountMask) -> impl Iterator<Item = usize> {
-    std::iter::from_fn(move || {
-        let index = which.trailing_zeros() as usize;
-        which &= which.checked_sub(1)?;
-        Some(index)
-    })
-}
-
-/// As `==`, but mostly without a call for rows that differ: the second byte is the lowest of a
-/// number, and strings tend to differ at their ends.
-#[inline]
-pub fn is_same(left: RowRef<'_>, right: RowRef<'_>) -> bool {
-    let (left, right) = (left.as_bytes(), right.as_bytes());
-    left.get(1) == right.get(1) && left.last() == right.last() && left == right
-}
 
 impl<'a> Entry<'a> {
     pub fn new(row: RowRef<'a>, count: WideDiff) -> Self {
@@ -246,52 +223,6 @@ impl PackedList {
         PackedList(bytes.into_boxed_slice())
     }
 
-    /// Changes counts of a row without a copy of the list, and calls `changed` with the index and
-    /// the old value of each. Count 0 is that of the row's entry; those of its children follow.
-    ///
-    /// Returns the counts that are left as they were: those that do not exist, or would become zero
-    /// or change their length.
-    #[inline]
-    pub fn add_in_place(
-        &mut self,
-        row: RowRef<'_>,
-        mut which: CountMask,
-        diff: WideDiff,
-        mut changed: impl FnMut(usize, WideDiff),
-    ) -> CountMask {
-        let mut rest = self.list();
-        let (mut at, end) = loop {
-            let at = self.0.len() - rest.byte_len();
-            match rest.next() {
-                Some(entry) if is_same(entry.row, row) => {
-                    break (at, self.0.len() - rest.byte_len());
-                }
-                Some(_) => {}
-                None => return which,
-            }
-        };
-        let mut index = 0;
-        while at < end && u32::from(which) >> index != 0 {
-            let (header, row, children, count) = List(&self.0[at..]).header();
-            at += header;
-            if which >> index & 1 == 1 {
-                let before = from_zigzag(count);
-                let (mut number, length) = (zigzag(before + diff), varint_len(count));
-                if number != 0 && varint_len(number) == length {
-                    for byte in &mut self.0[at - length..at] {
-                        *byte = (*byte & 0x80) | (number as u8 & 0x7f);
-                        number >>= 7;
-                    }
-                    which &= !(1 << index);
-                    changed(index, before);
-                }
-            }
-            at += if index == 0 { row } else { row + children };
-            index += 1;
-        }
-        which
-    }
-
     pub fn list(&self) -> List<'_> {
         List(&self.0)
     }
@@ -308,10 +239,6 @@ impl From<List<'_>> for PackedList {
 }
 
 impl ListBuilder {
-    pub fn with_capacity(bytes: usize) -> ListBuilder {
-        ListBuilder(Vec::with_capacity(bytes))
-    }
-
     pub fn push(&mut self, entry: Entry<'_>) {
         entry.write(&mut self.0);
     }

@@ -23,3 +23,10 @@ pub type ScopeT<'s> = Scope<'s, T>;
 /// A collection of rows, as a stream of its changes.
 pub type Rows<'s> = Stream<'s, T, Vec<Update>>;
 pub type KeyedRows<'s> = Stream<'s, T, Vec<KeyedUpdate>>;
+
+/// The sum of the differences.
+pub fn total(updates: &[(T, WideDiff)]) -> WideDiff {
+    updates
+        .iter()
+        .fold(WideDiff::ZERO, |sum, (_, diff)| sum + *diff)
+}

@@ -3,7 +3,8 @@
 //! It keeps the rows of all groups in a trace. The state of a group is a function of its rows, so it is
 //! only a cache: large groups keep theirs while there is memory, and the others are loaded for each
 //! change. Changes are sorted until the frontier has passed them, and then applied group by group, each
-//! in order of time (see `pass`). So a build holds one group at a time.
+//! in order of time (see `pass`). So a build holds one group at a time. A logic that needs only the first
+//! rows of a group holds only those (see `head`).
 //!
 //! ```text
 //! trace      changes                     state of k                       trace afterwards
@@ -14,7 +15,9 @@
 //! part of the floor's time (see `floor`).
 
 mod cache;
+mod head;
 mod pass;
+mod refill;
 mod table;
 
 use super::exchange::Exchange;
@@ -25,14 +28,13 @@ use super::state_trace::StateTrace;
 use crate::data::shape::key_hash;
 use crate::data::types::*;
 use crate::pace::{SchedulerHandle, Slice, Stall};
-use crate::trace::TraceBatch;
 use crate::trace::batch::NewCombiner;
 use crate::trace::batcher::Batcher;
-use crate::trace::chunks::{Chunks, Selection};
 use crate::trace::footprint::Footprint;
 use crate::trace::resources::Resources;
 use cache::GroupCache;
 use differential_dataflow::trace::BatchReader;
+pub use head::Head;
 use pass::Pass;
 use repr::{Row, RowRef};
 use std::rc::Rc;
@@ -43,6 +45,10 @@ use timely::dataflow::operators::generic::Operator;
 /// The state of a group and how it changes. The output must follow from the group's rows alone.
 pub trait GroupLogic: 'static {
     type State: Default;
+    /// Whether the state consists of `heads`.
+    const IS_PARTIAL: bool = false;
+    /// Whether loading a row costs more with each copy of it.
+    const COUNTS_COPIES: bool = true;
 
     /// Changes the multiplicity of a row.
     fn apply_row(&mut self, state: &mut Self::State, row: RowRef<'_>, diff: WideDiff);
@@ -67,6 +73,16 @@ pub trait GroupLogic: 'static {
         *steps = steps.saturating_sub(1);
         self.emit(key, state, time, out);
         true
+    }
+
+    /// The heads of a state that has only some rows of its group: one for each section (see `ordered`).
+    fn heads(_state: &mut Self::State) -> &mut [Head] {
+        &mut []
+    }
+
+    /// The number of rows that each head needs for the output.
+    fn rows_needed(&self, _key: &Row) -> usize {
+        usize::MAX
     }
 
     /// If one row can stand for many, the trace has only the `summary` of each group.
@@ -150,7 +166,7 @@ struct GroupOperator<L: GroupLogic> {
     input: SortedInput,
     groups: Groups<L>,
     /// The batch of changes that is being applied.
-    current: Option<(Capability<T>, TraceBatch, Pass<L>)>,
+    current: Option<(Capability<T>, Pass<L>)>,
     floor: Floor,
     resources: Resources,
 }
@@ -178,7 +194,7 @@ impl<L: GroupLogic> GroupOperator<L> {
         }
         self.input.sort(0, slice)?;
         while self.current.is_some() || self.begin_pass(frontier, slice)? {
-            let (capability, batch, pass) = self.current.as_mut().expect("a pass has begun");
+            let (capability, pass) = self.current.as_mut().expect("a pass has begun");
             let (mut out, mut is_done) = (Changes::default(), Ok(false));
             while is_done == Ok(false) && !out.is_full() {
                 is_done = slice
@@ -188,6 +204,7 @@ impl<L: GroupLogic> GroupOperator<L> {
             send(capability, out);
             capability.downgrade(&pass.earliest().max(*capability.time()));
             if is_done? {
+                let batch = pass.batch();
                 match &mut self.groups.summaries {
                     Some(summaries) => summaries.seal(batch.upper().first().copied()),
                     None => self.groups.trace.insert(batch.clone()),
@@ -204,14 +221,19 @@ impl<L: GroupLogic> GroupOperator<L> {
             self.groups.trace.insert(summaries.resume_work(slice)?);
         }
         // Until the frontier has passed the floor, the input may be a mixture of several times.
-        let upper = frontier.map(|time| if time > self.floor.get() { time } else { 0 });
+        let floor = self.floor.get();
+        let upper = frontier.map(|time| if time > floor { time } else { 0 });
+        // A pass keeps the changes of a group in memory, but for those of its first time.
+        let upper = upper
+            .into_iter()
+            .chain(self.input.later_large_time(floor))
+            .min();
         let Some((capability, batch)) = self.input.next_batch(upper, slice)? else {
             self.groups.trace.advance_to(upper);
             return Ok(false);
         };
         let times = *capability.time()..=batch.upper().first().map_or(T::MAX, |upper| upper - 1);
-        let changes = Chunks::new(vec![batch.clone()], || Selection::All, &self.resources);
-        self.current = Some((capability, batch, Pass::new(changes, times)));
+        self.current = Some((capability, Pass::new(batch, times, &self.resources)));
         Ok(true)
     }
 
@@ -225,7 +247,7 @@ impl<L: GroupLogic> GroupOperator<L> {
         let in_pass = self
             .current
             .as_ref()
-            .map_or(0, |(_, batch, pass)| batch.heap_bytes() + pass.heap_bytes());
+            .map_or(0, |(_, pass)| pass.heap_bytes());
         cache.account_memory(logic.kept_bytes() + in_pass);
         summaries
             .iter_mut()

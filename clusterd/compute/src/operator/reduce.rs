@@ -20,16 +20,16 @@
 //! ```
 //!
 //! Counters must not be used where a deletion cannot be undone by subtraction: after the minimum is
-//! deleted, the next value is needed. If any aggregate of the plan needs individual values (min,
-//! max, percentiles, DISTINCT, lists), the group keeps those beside the counters of the others, and
-//! nothing is summed before the exchange (see `sets`).
+//! deleted, the next value is needed. Min, max and DISTINCT keep their values in further operators
+//! (see `stages`). With percentiles or lists, a group keeps all values beside the counters of the other
+//! aggregates, and nothing is summed before the exchange (see `sets`).
 
 mod distinct;
 mod extremes;
-mod integers;
 mod list_limit;
 mod local_sums;
 mod sets;
+mod stages;
 mod statistics;
 mod values;
 
@@ -48,6 +48,7 @@ use plan::agg::ReductionKind;
 use plan::lir::ReducePlan;
 use plan::{Mfp, ScalarExpr};
 use repr::{Row, RowPacker, RowRef, SqlError, SqlState};
+use smallvec::SmallVec;
 use std::rc::Rc;
 use timely::container::NoopBuilder;
 use timely::dataflow::channels::pact::Pipeline;
@@ -56,6 +57,7 @@ use timely::dataflow::operators::generic::Operator;
 
 pub use local_sums::LocalSums;
 pub use sets::{key_and_arguments, logic_of_rows, reads_all_values, reduce_keyed};
+pub use stages::Stages;
 
 /// Whether all aggregates can be accumulated in counters.
 pub fn adds_up(plan: &ReducePlan) -> bool {
@@ -197,6 +199,17 @@ fn sum_locally<'s>(
             }
         });
     demux(changes, &name)
+}
+
+/// The key of a row, and each of its arguments.
+#[inline]
+fn split_row(row: RowRef<'_>, key_arity: usize) -> (RowRef<'_>, SmallVec<[RowRef<'_>; 16]>) {
+    let (mut columns, mut arguments) = (row.iter(), SmallVec::new());
+    let key = columns.take_packed(key_arity);
+    while !columns.is_done() {
+        arguments.push(columns.take_packed(1));
+    }
+    (key, arguments)
 }
 
 /// The output last emitted for a group.

@@ -82,6 +82,12 @@ impl SortedInput {
         self.held.as_ref().map(|held| *held.time())
     }
 
+    /// The first large time that is after both the floor and the earliest update.
+    pub fn later_large_time(&self, floor: T) -> Option<T> {
+        self.batcher
+            .large_time_after(floor.max(self.batcher.earliest()?))
+    }
+
     /// Gives up all updates of a dropped dataflow.
     pub fn discard(&mut self) {
         self.inbox.clear();

@@ -17,7 +17,7 @@
 use crate::data::packed::{Entry, List, ListBuilder, PackedList};
 use crate::data::types::WideDiff;
 use crate::pace;
-use repr::RowRef;
+use repr::{Row, RowRef};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
 
@@ -219,6 +219,18 @@ impl SortedRows {
         }
     }
 
+    /// Removes the last entry, and returns its row.
+    pub fn pop(&mut self) -> Option<Row> {
+        let (section, leaves) = self.sections.iter().enumerate().next_back()?;
+        let leaf = leaves.len() - 1;
+        let entries = leaves[leaf].list().count() - 1;
+        let (kept, last) = leaves[leaf].list().split_at(entries);
+        let row = first_row(last).to_row();
+        self.replace(section, leaf, kept.into(), entries);
+        self.len -= 1;
+        Some(row)
+    }
+
     /// Gives new children to the entries from a position on. `visit` writes them, or returns false
     /// to leave this entry and all later ones as they are.
     pub fn rewrite(
@@ -323,7 +335,7 @@ fn backwards(leaf: List<'_>) -> impl Iterator<Item = Entry<'_>> {
 mod tests {
     use super::*;
     use crate::random::Random;
-    use repr::{Datum, Row};
+    use repr::Datum;
     use std::collections::BTreeMap;
 
     /// By key: the count, and the number of children.

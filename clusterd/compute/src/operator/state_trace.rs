@@ -63,11 +63,18 @@ impl StateTrace {
 
     /// A reader of the current content.
     pub fn read(&self, selection: impl FnOnce() -> Selection) -> KeyReader {
-        KeyReader::new(Chunks::new(
-            batches_of(&*self.spine.borrow()),
-            selection,
-            &self.resources,
-        ))
+        self.read_with(None, selection)
+    }
+
+    /// A reader of the content that the trace would have with a further batch.
+    pub fn read_with(
+        &self,
+        next: Option<&TraceBatch>,
+        selection: impl FnOnce() -> Selection,
+    ) -> KeyReader {
+        let mut batches = batches_of(&*self.spine.borrow());
+        batches.extend(next.cloned());
+        KeyReader::new(Chunks::new(batches, selection, &self.resources))
     }
 
     /// Must end every activation of the operator.

@@ -1,7 +1,7 @@
 //! Top-k: the first rows of each group in a given order.
 //!
-//! A group keeps all its rows, sorted, with their multiplicities: when a row of the output is
-//! deleted, any other may have to take its place. When a time is complete, each group that changed
+//! The trace has all rows of a group in that order, because any may have to take the place of a deleted
+//! one. Only the first are loaded (see `groups::Head`). When a time is complete, each group that changed
 //! skips `offset` rows, takes `limit` rows, and emits the difference from its last output. Rows
 //! that are equal in the plan's order are ordered by their bytes. So the output depends only on the
 //! group's contents, and is the same on every replica.
@@ -19,21 +19,18 @@
 //! selects rows; it does not order its output. A change takes time in proportion to
 //! `offset + limit`, or to the whole group if there is no limit, and each group is on one worker.
 
+use crate::data::ordered::{self, OrderKey};
 use crate::data::packed::{Entry, ListBuilder, PackedList, difference};
 use crate::data::types::*;
-use crate::operator::arrange::split_rows;
-use crate::operator::groups::{GroupLogic, maintain};
-use crate::operator::ok_err::Changes;
-use crate::operator::sorted_rows::SortedRows;
+use crate::operator::groups::{GroupLogic, Head, maintain};
+use crate::operator::ok_err::{Changes, row_by_row};
 use crate::trace::footprint::Footprint;
-use plan::lir::{KeyValPermutation, TopKPlan};
+use plan::lir::TopKPlan;
 use plan::mir::ColumnOrder;
 use plan::scalar::EvalCtx;
 use plan::{ScalarExpr, guarded};
-use repr::{Datum, Diff, Row, RowArena, RowRef, SqlError, SqlState};
-use std::cmp::Ordering;
+use repr::{Datum, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
 use std::hash::{BuildHasher, RandomState};
-use std::rc::Rc;
 
 /// The first rows per group, and the errors of the limit.
 pub fn top_k<'s>(
@@ -45,34 +42,34 @@ pub fn top_k<'s>(
     if keeps_all(plan) {
         return (rows, vec![]);
     }
-    let (keyed, split_errs) = split_rows(rows, &split(plan), false, name);
-    let (oks, errs) = maintain(keyed, logic(plan), footprint, name);
-    (oks, vec![split_errs, errs])
+    let (group_key, mut order, mut packer) = (
+        plan.group_key.clone(),
+        RowOrder::new(plan),
+        RowPacker::new(),
+    );
+    let (keyed, _) = row_by_row(
+        rows,
+        &format!("{name} (keys)"),
+        move |(row, time, diff), out| {
+            packer.extend(group_key.iter().map(|column| row.column(*column)));
+            out.oks.push((
+                (packer.finish_row(), order.encode(row.as_ref())),
+                time,
+                diff,
+            ));
+            row.byte_len()
+        },
+    );
+    let (oks, errs) = maintain(keyed, TopK::new(plan), footprint, name);
+    (oks, vec![errs])
 }
 
-/// How rows become the updates of [`logic`].
-pub fn split(plan: &TopKPlan) -> KeyValPermutation {
-    let key: Vec<ScalarExpr> = plan
-        .group_key
-        .iter()
-        .map(|c| ScalarExpr::Column(*c))
-        .collect();
-    // The value is the whole row, because that is the output.
-    KeyValPermutation {
-        key,
-        value: (0..plan.arity).collect(),
-        permutation: (0..plan.arity).map(|c| c + plan.group_key.len()).collect(),
-    }
-}
-
-/// Its updates have the group's key, and the whole row.
+/// For a loop, which has no trace to refill a head from. Its updates have the group's key, and the row.
 pub fn logic(plan: &TopKPlan) -> impl GroupLogic + use<> {
     TopK {
-        order: plan.order_key.clone(),
-        limit: plan.limit.clone(),
-        offset: plan.offset,
-        ctx: EvalCtx::default(),
-        output: ListBuilder::default(),
+        order: Some(RowOrder::new(plan)),
+        head_rows: usize::MAX,
+        ..TopK::new(plan)
     }
 }
 
@@ -90,58 +87,31 @@ pub fn rows_read(plan: &TopKPlan) -> Option<u64> {
     }
 }
 
-struct TopK {
-    order: Vec<ColumnOrder>,
-    limit: Option<ScalarExpr>,
-    offset: u64,
-    ctx: EvalCtx,
-    /// The output of the group that is being emitted.
-    output: ListBuilder,
+/// Gives rows their order keys.
+struct RowOrder {
+    terms: Vec<ColumnOrder>,
+    key: OrderKey,
 }
 
-#[derive(Default)]
-struct Group {
-    rows: SortedRows,
-    /// The output last emitted: rows with multiplicities, in order.
-    output: PackedList,
-    error: Option<SqlError>,
-}
-
-/// A row that compares in the plan's order; ties are broken by its bytes.
-pub struct Ordered {
-    pub row: Row,
-    pub order: Rc<[ColumnOrder]>,
-}
-
-impl Ord for Ordered {
-    fn cmp(&self, other: &Self) -> Ordering {
-        compare_rows(&self.order, self.row.as_ref(), other.row.as_ref())
-    }
-}
-
-/// The order of [`Ordered`].
-pub fn compare_rows(order: &[ColumnOrder], left: RowRef<'_>, right: RowRef<'_>) -> Ordering {
-    for term in order {
-        let by_column = compare(from_column(left, term), from_column(right, term), term);
-        if by_column != Ordering::Equal {
-            return by_column;
+impl RowOrder {
+    fn new(plan: &TopKPlan) -> RowOrder {
+        RowOrder {
+            terms: plan.order_key.clone(),
+            key: OrderKey::default(),
         }
     }
-    if fault_injection::is("h25") {
-        by_chance(left).cmp(&by_chance(right))
-    } else {
-        left.cmp(&right)
-    }
-}
 
-/// How other rows compare with this one in the order of [`Ordered`], for a search. The column that
-/// decides most comparisons is found only once.
-pub fn compare_with(order: &[ColumnOrder], row: RowRef<'_>) -> impl Fn(RowRef<'_>) -> Ordering {
-    let first = order.first().map(|term| (term, from_column(row, term)));
-    move |other| match first {
-        Some((term, column)) => compare(from_column(other, term), column, term)
-            .then_with(|| compare_rows(&order[1..], other, row)),
-        None => compare_rows(order, other, row),
+    fn encode(&mut self, row: RowRef<'_>) -> Row {
+        self.key.begin(0);
+        for term in &self.terms {
+            self.key
+                .push(row.column(term.column), term.desc, term.nulls_last);
+        }
+        if fault_injection::is("h25") {
+            self.key
+                .push(Datum::MzTimestamp(by_chance(row)), false, true);
+        }
+        self.key.finish(Some(row))
     }
 }
 
@@ -153,46 +123,39 @@ fn by_chance(row: RowRef<'_>) -> u64 {
     ORDER.with(|order| order.hash_one(row.as_bytes()))
 }
 
-/// The row from the term's column on.
-#[inline]
-fn from_column<'a>(row: RowRef<'a>, term: &ColumnOrder) -> RowRef<'a> {
-    let mut columns = row.iter();
-    columns.skip_n(term.column);
-    columns.remainder()
+struct TopK {
+    /// `None`: rows have their order keys already.
+    order: Option<RowOrder>,
+    /// The rows that a new head is to keep.
+    head_rows: usize,
+    limit: Option<ScalarExpr>,
+    offset: u64,
+    ctx: EvalCtx,
+    /// The output of the group that is being emitted.
+    output: ListBuilder,
 }
 
-/// Compares the first columns in the term's direction.
-#[inline]
-fn compare(left: RowRef<'_>, right: RowRef<'_>, term: &ColumnOrder) -> Ordering {
-    // As a datum, NULL is the greatest.
-    let is_reversed = if left.starts_with_null() || right.starts_with_null() {
-        !term.nulls_last
-    } else {
-        term.desc
-    };
-    let ascending = left.cmp_first_column(right);
-    if is_reversed {
-        ascending.reverse()
-    } else {
-        ascending
-    }
+#[derive(Default)]
+struct Group {
+    /// `None` before the first row.
+    head: Option<Head>,
+    /// The output last emitted: rows with multiplicities, in order.
+    output: PackedList,
+    error: Option<SqlError>,
 }
-
-impl PartialOrd for Ordered {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Ordered {
-    fn eq(&self, other: &Self) -> bool {
-        self.row == other.row
-    }
-}
-
-impl Eq for Ordered {}
 
 impl TopK {
+    fn new(plan: &TopKPlan) -> TopK {
+        TopK {
+            order: None,
+            head_rows: rows_read(plan).unwrap_or(plan.offset) as usize,
+            limit: plan.limit.clone(),
+            offset: plan.offset,
+            ctx: EvalCtx::default(),
+            output: ListBuilder::default(),
+        }
+    }
+
     /// Maximum number of output rows; `None`: no limit.
     fn limit(&self, key: &Row) -> Result<Option<u64>, SqlError> {
         let Some(expr) = &self.limit else {
@@ -216,7 +179,7 @@ impl TopK {
     }
 
     /// Appends the first rows of a group to `self.output`.
-    fn select(&mut self, key: &Row, rows: &SortedRows) -> Result<(), SqlError> {
+    fn select(&mut self, key: &Row, rows: &Head) -> Result<(), SqlError> {
         if rows.is_empty() {
             return Ok(());
         }
@@ -237,7 +200,8 @@ impl TopK {
                 *left -= count;
             }
             if count > 0 {
-                self.output.push(Entry::new(row, (count as Diff).into()));
+                self.output
+                    .push(Entry::new(ordered::payload(row), (count as Diff).into()));
             }
         }
         Ok(())
@@ -246,14 +210,33 @@ impl TopK {
 
 impl GroupLogic for TopK {
     type State = Group;
+    const IS_PARTIAL: bool = true;
+    const COUNTS_COPIES: bool = false;
 
     fn apply_row(&mut self, state: &mut Group, row: RowRef<'_>, diff: WideDiff) {
-        (state.rows).add(row, diff, &compare_with(&self.order, row));
+        let head = state.head.get_or_insert_with(|| Head::new(self.head_rows));
+        match &mut self.order {
+            Some(order) => head.add(order.encode(row).as_ref(), diff),
+            None => head.add(row, diff),
+        }
+    }
+
+    fn heads(state: &mut Group) -> &mut [Head] {
+        state.head.as_mut_slice()
+    }
+
+    /// One row at least, because only a group that exists has the error of its limit.
+    fn rows_needed(&self, key: &Row) -> usize {
+        let limit = self.limit(key).map_or(0, |limit| limit.unwrap_or(u64::MAX));
+        self.offset.saturating_add(limit).max(1) as usize
     }
 
     fn emit(&mut self, key: &Row, state: &mut Group, time: T, out: &mut Changes) {
         self.output.clear();
-        let error = self.select(key, &state.rows).err();
+        let error = state
+            .head
+            .as_ref()
+            .and_then(|head| self.select(key, head).err());
         if error.is_some() {
             self.output.clear();
         }
@@ -275,7 +258,7 @@ impl GroupLogic for TopK {
     }
 
     fn heap_bytes(state: &Group) -> usize {
-        state.rows.heap_bytes() + state.output.heap_bytes()
+        state.head.as_ref().map_or(0, Head::heap_bytes) + state.output.heap_bytes()
     }
 
     fn kept_bytes(&self) -> usize {
@@ -283,6 +266,6 @@ impl GroupLogic for TopK {
     }
 
     fn is_removable(state: &Group) -> bool {
-        state.rows.is_empty()
+        state.head.as_ref().is_none_or(Head::is_empty)
     }
 }

@@ -30,6 +30,7 @@
 
 mod extent;
 mod lookahead;
+mod order;
 mod partition;
 mod rank_limit;
 mod slice;
@@ -42,9 +43,9 @@ use crate::data::types::*;
 use crate::operator::arrange::split_rows;
 use crate::operator::groups::{GroupLogic, maintain};
 use crate::operator::ok_err::Changes;
-use crate::operator::top_k::Ordered;
 use crate::trace::footprint::{Footprint, NegativeCounter};
 use extent::Extent;
+use order::Ordered;
 use partition::{Partition, Prefixes, Span, free};
 use plan::lir::{KeyValPermutation, WindowPlan};
 use plan::mir::ColumnOrder;

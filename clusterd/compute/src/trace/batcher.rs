@@ -23,6 +23,7 @@ use std::rc::Rc;
 
 /// A time with this many updates gets runs of its own.
 const SORTED_TIME_UPDATES: usize = 1 << 10;
+const LARGE_TIME_BYTES: usize = 1 << 20;
 
 /// Collects updates until the frontier has passed them.
 pub struct Batcher {
@@ -232,6 +233,14 @@ impl Batcher {
             .chain(self.waiting.counts.keys().next())
             .min()
             .copied()
+    }
+
+    /// The first time after this one whose updates are large, or on disk.
+    pub fn large_time_after(&self, after: T) -> Option<T> {
+        let is_large =
+            |runs: &Runs| runs.has_spilled() || runs.usage().memory_bytes > LARGE_TIME_BYTES;
+        let mut sorted = self.waiting.sorted.iter();
+        sorted.find_map(|(time, runs)| (*time > after && is_large(runs)).then_some(*time))
     }
 
     /// Moves runs to disk if memory is short, and reports the memory in use, including `coming` updates

@@ -9,22 +9,27 @@ use super::merged::MergedRows;
 use super::resources::{Job, Resources};
 use super::{RowBatch, TraceBatch};
 use crate::data::key::Key;
+use crate::data::types::{WideDiff, total};
 use crate::pace::Stall;
 use differential_dataflow::trace::BatchReader;
 use differential_dataflow::trace::implementations::BatchContainer;
 use parts::{Caching, Scan};
+use repr::Row;
 use std::sync::Arc;
 
 /// Chunks double from one block to this many, because some readers need only the first rows.
 const CHUNK_BLOCKS_MAX: usize = 64;
 
-/// The keys that chunks must have. They may have others, too.
+/// The rows that chunks must have. They may have others, too.
 pub enum Selection {
     All,
     From(Key),
     /// Ascending, and without duplicates.
     Keys(Arc<[Key]>),
     KeysOf(RowBatch),
+    /// As `Keys`, up to this many values of each that have not been deleted.
+    FirstValues(Arc<[Key]>, usize),
+    ValuesFrom(Key, Row),
 }
 
 pub enum Chunks {
@@ -59,9 +64,14 @@ impl Chunks {
             Selection::From(key) => {
                 (scan.range.start, scan.caching) = (key.as_ref().as_bytes().to_vec(), Caching::Keep)
             }
-            Selection::Keys(keys) if keys.is_empty() => return Chunks::Done,
+            Selection::Keys(keys) | Selection::FirstValues(keys, _) if keys.is_empty() => {
+                return Chunks::Done;
+            }
             // The scan has no rows until it restarts at the first key.
-            Selection::Keys(_) | Selection::KeysOf(_) => {
+            Selection::Keys(_)
+            | Selection::KeysOf(_)
+            | Selection::FirstValues(..)
+            | Selection::ValuesFrom(..) => {
                 (scan.range.end, scan.caching) = (Some(vec![]), Caching::Keep)
             }
         }
@@ -70,6 +80,7 @@ impl Chunks {
             rows,
             selection,
             next_key: 0,
+            values: 0,
             blocks: 1,
         })
         .start(resources)
@@ -99,6 +110,8 @@ pub struct ChunkReader {
     rows: MergedRows,
     selection: Selection,
     next_key: usize,
+    /// The values of the current key that have been read, without deleted ones.
+    values: usize,
     /// The size of the next chunk.
     blocks: usize,
 }
@@ -123,21 +136,32 @@ impl ChunkReader {
     fn read(&mut self, bytes_max: usize, chunk: &mut BatchBuilder) -> parts::Result<bool> {
         let mut bytes = 0;
         while bytes < bytes_max {
-            if let Some(row) = self.rows.next_row()? {
+            if !matches!(self.selection, Selection::FirstValues(_, count) if count == self.values)
+                && let Some(row) = self.rows.next_row()?
+            {
+                self.values += usize::from(total(row.updates) != WideDiff::ZERO);
                 bytes += row.weight();
                 chunk.push(row.key, row.value, row.updates);
                 continue;
             }
             let key = match &self.selection {
                 Selection::All | Selection::From(_) => None,
-                Selection::Keys(keys) => keys.get(self.next_key).map(Key::as_ref),
+                Selection::ValuesFrom(key, _) => (self.next_key == 0).then(|| key.as_ref()),
+                Selection::Keys(keys) | Selection::FirstValues(keys, _) => {
+                    keys.get(self.next_key).map(Key::as_ref)
+                }
                 Selection::KeysOf(batch) => batch.keys.get(self.next_key),
             };
             let Some(key) = key else {
                 return Ok(false);
             };
-            self.rows.restart_at(key.as_bytes())?;
-            self.next_key += 1;
+            if let Selection::ValuesFrom(_, value) = &self.selection {
+                self.rows
+                    .restart_at_value(key.as_bytes(), value.as_bytes())?;
+            } else {
+                self.rows.restart_at(key.as_bytes())?;
+            }
+            (self.next_key, self.values) = (self.next_key + 1, 0);
         }
         Ok(true)
     }

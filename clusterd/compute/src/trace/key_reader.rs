@@ -56,7 +56,23 @@ impl KeyReader {
         steps: &mut usize,
         mut see: impl FnMut(RowRef<'_>, &[(T, WideDiff)]),
     ) -> Result<bool, Stall> {
+        self.read_while((key, None), steps, |value, updates| {
+            see(value, updates);
+            true
+        })
+    }
+
+    /// As `read`, from a value on. The one for which `see` returns false is the last.
+    pub fn read_while(
+        &mut self,
+        (key, from): (KeyRef<'_>, Option<RowRef<'_>>),
+        steps: &mut usize,
+        mut see: impl FnMut(RowRef<'_>, &[(T, WideDiff)]) -> bool,
+    ) -> Result<bool, Stall> {
         while self.seek(Some(key))?.is_some_and(|(found, _)| found == key) {
+            if let Some(from) = from {
+                self.cursor.seek_val(&self.chunk, from);
+            }
             while let Some(value) = self.cursor.get_val(&self.chunk) {
                 if *steps == 0 {
                     return Ok(false);
@@ -65,18 +81,13 @@ impl KeyReader {
                 self.updates.clear();
                 self.cursor
                     .map_times(&self.chunk, |time, diff| self.updates.push((*time, *diff)));
-                see(value, &self.updates);
+                if !see(value, &self.updates) {
+                    return Ok(true);
+                }
                 self.cursor.step_val(&self.chunk);
             }
             self.cursor.step_key(&self.chunk);
         }
         Ok(true)
     }
-}
-
-/// The sum of the differences.
-pub fn total(updates: &[(T, WideDiff)]) -> WideDiff {
-    updates
-        .iter()
-        .fold(WideDiff::ZERO, |sum, (_, diff)| sum + *diff)
 }

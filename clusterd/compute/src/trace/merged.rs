@@ -85,18 +85,28 @@ impl MergedRows {
             value: RowPacker::new(),
             updates: vec![],
         };
-        rows.open_memory();
+        rows.open_memory(None);
         rows
     }
 
     /// Starts again with the rows of one key.
     pub fn restart_at(&mut self, key: &[u8]) -> Result<()> {
         self.scan.range.set_key(key);
-        self.open_memory();
+        self.open_memory(None);
         self.has_group = false;
         self.disk
             .as_mut()
             .map_or(Ok(()), |disk| disk.restart_at(key))
+    }
+
+    /// Starts again with the rows of one key from this value on. The scan must go forwards.
+    pub fn restart_at_value(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        self.scan.range.set_key(key);
+        self.open_memory(Some(value));
+        self.has_group = false;
+        self.disk
+            .as_mut()
+            .map_or(Ok(()), |disk| disk.restart_at_value(key, value))
     }
 
     pub fn next_row(&mut self) -> Result<Option<MergedRow<'_>>> {
@@ -184,10 +194,17 @@ impl MergedRows {
         stepped.map(drop)
     }
 
-    fn open_memory(&mut self) {
+    fn open_memory(&mut self, first_value: Option<&[u8]>) {
         self.order.clear();
         for number in 0..self.memory.len() {
-            self.memory[number].open(&self.scan);
+            let input = &mut self.memory[number];
+            input.open(&self.scan);
+            if let Some(value) = first_value {
+                input.left.start = input
+                    .batch
+                    .vals
+                    .search(input.left.clone(), PrefixedBytes::new(value));
+            }
             self.step_memory(number as u32);
         }
     }

@@ -113,8 +113,7 @@ fn statistics() -> Vec<AggregateExpr> {
     all
 }
 
-/// Aggregates that keep their values together: of few arguments, under more filters than share one
-/// set of distinct values.
+/// Aggregates that keep their values together: of few arguments, under several filters.
 fn filtered() -> Vec<AggregateExpr> {
     let mut all = vec![];
     let arguments = [
@@ -161,6 +160,17 @@ pub fn plans() -> Vec<(&'static str, (Node, usize))> {
         ("sparse sums", grouped(&[0], sums())),
         ("distinct sparse sums", grouped(&[3], distinct)),
         ("shared values", grouped(&[], filtered())),
+        (
+            "shared values in whole groups",
+            grouped(&[], [filtered(), statistics()].concat()),
+        ),
+        (
+            "maximum alone",
+            grouped(
+                &[0],
+                vec![agg(AggregateFunc::Max(numeric()), equal_numerics())],
+            ),
+        ),
         ("order statistics", grouped(&[], statistics())),
         ("order statistics beside sums", grouped(&[3], beside)),
     ]

@@ -68,6 +68,10 @@ impl TestDisk {
         ViewStorage::new(Arc::new(self.clone()), Some(0))
     }
 
+    pub fn reads(&self) -> u64 {
+        self.files.reads()
+    }
+
     fn is_in_use(&self) -> bool {
         self.parts
             .lock()
@@ -208,7 +212,7 @@ pub fn state_on_disk_gives_the_same_rows_at_every_time() {
             scenario.check(ts - 1);
             scenario.grant(Some(ts - 1));
         }
-        read_files += usize::from(scenario.disk.files.reads() > 0);
+        read_files += usize::from(scenario.disk.reads() > 0);
         scenario.grant(None);
         wait_until("a dropped dataflow frees its files", || {
             !scenario.disk.is_in_use()
@@ -225,10 +229,10 @@ fn state_returns_to_memory_when_there_is_room() {
     let mut scenario = Scenario::of_join();
     scenario.storage.set_budget(Some(1 << 30));
     wait_until("the state is loaded", || !scenario.disk.is_in_use());
-    let reads = scenario.disk.files.reads();
+    let reads = scenario.disk.reads();
     let ts = scenario.write(5);
     scenario.check(ts);
-    assert_eq!(scenario.disk.files.reads(), reads);
+    assert_eq!(scenario.disk.reads(), reads);
 }
 
 #[test]

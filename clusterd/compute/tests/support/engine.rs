@@ -243,6 +243,7 @@ pub struct Engine {
     pub seq: u64,
     pub keep_history: bool,
     peeks: u128,
+    held_commits: Mutex<Option<TableChanges>>,
     _runtime: tokio::runtime::Runtime,
 }
 
@@ -348,6 +349,7 @@ impl Engine {
             seq: 0,
             keep_history: true,
             peeks: 0,
+            held_commits: Mutex::default(),
             _runtime: runtime,
         };
         engine.command(Command::Hello);
@@ -365,7 +367,27 @@ impl Engine {
         for other in &self.peers.handles {
             other.commit(changes.clone());
         }
-        self.replica.commit(changes);
+        match &mut *self.held_commits.lock().unwrap() {
+            Some(held) => {
+                held.upper = changes.upper;
+                held.writes.extend(changes.writes);
+            }
+            None => self.replica.commit(changes),
+        }
+    }
+
+    /// Process 0 gets the next commits only when they are released, and as one.
+    pub fn hold_commits(&self) {
+        *self.held_commits.lock().unwrap() = Some(TableChanges {
+            upper: self.upper(),
+            writes: vec![],
+        });
+    }
+
+    pub fn release_commits(&self) {
+        self.replica
+            .commit(self.held_commits.lock().unwrap().take().unwrap());
+        self.replica.jumped();
     }
 
     pub fn command(&mut self, command: Command) -> u64 {

@@ -4,14 +4,17 @@
 //! together. Each group then goes through the phases of [`Phase`], and may stop within any of them.
 
 use super::cache::bytes_of;
+use super::refill::{GroupRows, Refill};
 use super::{GroupLogic, Groups};
 use crate::data::key::Key;
 use crate::data::rows::{Item, PrefixedBytes};
-use crate::data::types::{T, WideDiff};
+use crate::data::types::{T, WideDiff, total};
 use crate::operator::ok_err::Changes;
 use crate::pace::{Stall, is_piece_spent};
+use crate::trace::TraceBatch;
 use crate::trace::chunks::{Chunks, Selection};
-use crate::trace::key_reader::{KeyReader, total};
+use crate::trace::key_reader::KeyReader;
+use crate::trace::resources::Resources;
 use differential_dataflow::trace::implementations::BatchContainer;
 use repr::{Row, RowPacker, RowRef};
 use std::cmp::Reverse;
@@ -21,14 +24,17 @@ use std::ops::RangeInclusive;
 /// Rows and groups processed between two clock checks.
 const PIECE_STEPS: usize = 256;
 const LISTED_KEYS_MAX: usize = 512;
-/// A group with more rows is cached. Each copy of a row counts, and so do each `ROW_BYTES`. A state has a
+/// A group with more rows is cached. A wide row counts once for each `ROW_BYTES`. A state has a
 /// fixed cost of some hundred bytes, many times the size of a few rows.
 const UNCACHED_ROWS_MAX: usize = 16;
 /// The same for a group that is new. Most groups of a view that is being built will not change soon.
 const UNCACHED_NEW_ROWS_MAX: usize = 64;
 const ROW_BYTES: usize = 256;
+/// A partial state is loaded from this many rows at most. Its heads then read the rows that they lack.
+const PARTIAL_ROWS_MAX: usize = 64;
 
 pub struct Pass<L: GroupLogic> {
+    batch: TraceBatch,
     /// The times of the changes.
     times: RangeInclusive<T>,
     changes: KeyReader,
@@ -41,6 +47,7 @@ pub struct Pass<L: GroupLogic> {
     later: Vec<(T, Row, WideDiff)>,
     later_bytes: usize,
     discarded: Changes,
+    refill: Refill,
 }
 
 struct Group<L: GroupLogic> {
@@ -54,6 +61,7 @@ struct Group<L: GroupLogic> {
     /// See `UNCACHED_ROWS_MAX`.
     rows: usize,
     uncached_rows_max: usize,
+    loaded_rows: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -71,8 +79,10 @@ enum Phase {
 }
 
 impl<L: GroupLogic> Pass<L> {
-    pub fn new(changes: Chunks, times: RangeInclusive<T>) -> Self {
+    pub fn new(batch: TraceBatch, times: RangeInclusive<T>, resources: &Resources) -> Self {
+        let changes = Chunks::new(vec![batch.clone()], || Selection::All, resources);
         Pass {
+            batch,
             times,
             changes: KeyReader::new(changes),
             stored: KeyReader::new(Chunks::Done),
@@ -81,7 +91,12 @@ impl<L: GroupLogic> Pass<L> {
             later: vec![],
             later_bytes: 0,
             discarded: Changes::default(),
+            refill: Refill::default(),
         }
+    }
+
+    pub fn batch(&self) -> &TraceBatch {
+        &self.batch
     }
 
     pub fn heap_bytes(&self) -> usize {
@@ -90,6 +105,7 @@ impl<L: GroupLogic> Pass<L> {
             .iter()
             .filter_map(|group| Some(bytes_of::<L>(&group.columns, group.cached.as_ref()?)));
         cached.sum::<usize>()
+            + self.batch.heap_bytes()
             + L::heap_bytes(&self.loaded)
             + size_of_val(&self.later[..])
             + self.later_bytes
@@ -150,13 +166,20 @@ impl<L: GroupLogic> Pass<L> {
                     time,
                     is_changed: false,
                     rows: 0,
+                    loaded_rows: 0,
                     uncached_rows_max: UNCACHED_NEW_ROWS_MAX,
                 }
             }));
         let uncached = self.listed.iter().filter(|group| group.cached.is_none());
+        let values = if L::IS_PARTIAL {
+            PARTIAL_ROWS_MAX + 1
+        } else {
+            usize::MAX
+        };
+        let keys = uncached.map(|group| group.key.clone());
         self.stored = groups
             .trace
-            .read(|| Selection::Keys(uncached.map(|group| group.key.clone()).collect()));
+            .read(|| Selection::FirstValues(keys.collect(), values));
         Ok(true)
     }
 
@@ -177,21 +200,47 @@ impl<L: GroupLogic> Pass<L> {
             is_changed,
             rows,
             uncached_rows_max,
+            loaded_rows,
         } = &mut self.listed[0];
         let state = cached.as_deref_mut().unwrap_or(&mut self.loaded);
         let Groups {
-            logic, summaries, ..
+            logic,
+            summaries,
+            trace,
+            ..
         } = groups;
+        if L::IS_PARTIAL && matches!(phase, Phase::Settling | Phase::Emitting) {
+            let changes = matches!(phase, Phase::Emitting).then_some(&self.batch);
+            let rows = GroupRows {
+                key,
+                trace,
+                changes,
+                time: *time,
+            };
+            if !self.refill.resume_work(
+                L::heads(state),
+                || logic.rows_needed(columns),
+                &rows,
+                steps,
+            )? {
+                return Ok(());
+            }
+        }
         match phase {
             Phase::Loading => {
                 let load = |row: RowRef<'_>, updates: &[_]| {
                     let count = total(updates);
                     if count == WideDiff::ZERO {
-                        return;
+                        return true;
                     }
+                    if L::IS_PARTIAL && *loaded_rows == PARTIAL_ROWS_MAX {
+                        L::heads(state).iter_mut().for_each(|head| head.end_at(row));
+                        return false;
+                    }
+                    *loaded_rows += 1;
                     logic.load_row(state, row, count);
                     *uncached_rows_max = UNCACHED_ROWS_MAX;
-                    (*is_changed, *rows) = (true, *rows + weight(row, count));
+                    (*is_changed, *rows) = (true, *rows + weight::<L>(row, count));
                     if let Some(summaries) = summaries {
                         summaries.push([(
                             (columns.clone(), row.to_row()),
@@ -199,8 +248,9 @@ impl<L: GroupLogic> Pass<L> {
                             -count,
                         )]);
                     }
+                    true
                 };
-                if self.stored.read(key.as_ref(), steps, load)? {
+                if self.stored.read_while((key.as_ref(), None), steps, load)? {
                     *phase = Phase::Settling;
                 }
             }
@@ -225,7 +275,7 @@ impl<L: GroupLogic> Pass<L> {
                         logic.apply_row(state, row, diff);
                         *is_changed = true;
                     }
-                    *rows += weight(row, total(updates));
+                    *rows += weight::<L>(row, total(updates));
                     self.later_bytes += later.len() * row.byte_len();
                     self.later
                         .extend(later.iter().map(|(at, diff)| (*at, row.to_row(), *diff)));
@@ -277,10 +327,8 @@ impl<L: GroupLogic> Pass<L> {
     }
 }
 
-/// A row without columns is only a count, which costs the same however large it is.
-fn weight(row: RowRef<'_>, count: WideDiff) -> usize {
-    match row.byte_len() {
-        0 => 0,
-        bytes => count.get().clamp(0, u16::MAX.into()) as usize * bytes.div_ceil(ROW_BYTES),
-    }
+/// See `UNCACHED_ROWS_MAX`. A row without columns is only a count, and weighs nothing.
+fn weight<L: GroupLogic>(row: RowRef<'_>, count: WideDiff) -> usize {
+    let copies_max = if L::COUNTS_COPIES { u16::MAX } else { 1 };
+    count.get().clamp(0, copies_max.into()) as usize * row.byte_len().div_ceil(ROW_BYTES)
 }

@@ -1,142 +1,199 @@
-//! The values of accumulable aggregates with DISTINCT in one group.
+//! Passes on each value of the aggregates with DISTINCT once per group.
 //!
-//! The aggregate sees each value once, so only a value that appears or disappears changes it. Equal
-//! integers, times and strings have equal bytes, and are counted in a hash table. Equal values of
-//! other types may differ, as 1.0 and 1.00 do. They are kept in order, and the first one stands for
-//! all that equal it.
+//! Every value is a small group of its own, so the values of a large group are neither loaded together nor
+//! on one worker. Equal values may differ, as 1.0 and 1.00 do. The least by its bytes stands for all.
 //!
 //! ```text
-//! input    values                the aggregate sees
+//! input    rows of the value     the aggregate sees
 //! +1.00    {1.00: 1}             +1.00
 //! +1.00    {1.00: 2}
 //! +1.0     {1.0: 1, 1.00: 2}     +1.0 -1.00
 //! -1.00    {1.0: 1, 1.00: 1}
 //! ```
 //!
-//! Aggregates that differ only in their function or FILTER share the hash table, which has a count
-//! for each of them with every value. So a row takes one lookup for all of them.
+//! Arguments that differ only in their FILTER form a *set*, which keeps a value once, with a bit for each
+//! argument that has it. The trace has:
+//!
+//! ```text
+//! group, set, value      ->  NULL, bits       if equal values are identical
+//! group, set, sort key   ->  value, bits      otherwise
+//! ```
 
-use super::values::{Values, datum};
-use crate::data::packed::{CountMask, selected};
-use crate::data::types::WideDiff;
-use crate::operator::packed_table::PackedTable;
-use repr::{Datum, RowRef};
+use super::split_row;
+use crate::data::types::*;
+use crate::operator::groups::{GroupLogic, maintain};
+use crate::operator::ok_err::{Changes, row_by_row};
+use crate::trace::footprint::Footprint;
+use plan::ScalarExpr;
+use repr::{Datum, Row, RowPacker, RowRef};
+use smallvec::SmallVec;
 
-/// About nine integers with one count, or four with several, which a lookup steps over.
-const BUCKET_BYTES: usize = 64;
+/// The bits are those of an `int4` that is not negative.
+const SET_ARGUMENTS_MAX: usize = 31;
 
-/// All values have one type, so the first decides how they are kept.
-#[derive(Default)]
-pub enum DistinctValues {
-    #[default]
-    Unused,
-    Hashed(PackedTable<BUCKET_BYTES>),
-    /// For each aggregate, up to the last that has had a value.
-    Sorted(Vec<Values>),
+/// Input and output rows have a key and all `arguments`. In an output row, those of one set of the
+/// `distinct` ones have a value, and all others are NULL.
+pub fn distinct_values<'s>(
+    rows: Rows<'s>,
+    key_arity: usize,
+    (arguments, distinct): (&[ScalarExpr], &[usize]),
+    footprint: &Footprint,
+    name: &str,
+) -> Rows<'s> {
+    let sets = sets_of(arguments, distinct);
+    let logic = DistinctValues {
+        key_arity,
+        arguments: arguments.len(),
+        sets: sets.clone(),
+        packer: RowPacker::new(),
+    };
+    let (mut packer, mut sorted) = (RowPacker::new(), vec![]);
+    let (keyed, _) = row_by_row(
+        rows,
+        &format!("{name} (distinct keys)"),
+        move |(row, time, diff), out| {
+            let (group, arguments) = split_row(row.as_ref(), key_arity);
+            for (number, set) in (0..).zip(&sets) {
+                let has_value = |(bit, at): (usize, &usize)| {
+                    i32::from(!arguments[*at].starts_with_null()) << bit
+                };
+                let bits: i32 = set.iter().enumerate().map(has_value).sum();
+                let Some(first) = set.get(bits.trailing_zeros() as usize) else {
+                    continue;
+                };
+                let value = arguments[*first].column(0);
+                let (class, member) = if sort_key::is_decodable(value) {
+                    (value, Datum::Null)
+                } else {
+                    sorted.clear();
+                    sort_key::push(value, &mut sorted);
+                    (Datum::Bytes(&sorted), value)
+                };
+                packer.extend_row(group);
+                packer.extend([Datum::Int32(number), class]);
+                let key = packer.finish_row();
+                packer.extend([member, Datum::Int32(bits)]);
+                out.oks.push(((key, packer.finish_row()), time, diff));
+            }
+            row.byte_len()
+        },
+    );
+    maintain(keyed, logic, footprint, &format!("{name} (distinct)")).0
 }
+
+fn sets_of(arguments: &[ScalarExpr], distinct: &[usize]) -> Vec<Vec<usize>> {
+    let mut sets: Vec<Vec<usize>> = vec![];
+    for at in (0..arguments.len()).filter(|at| distinct.contains(at)) {
+        let fits = |set: &[usize]| {
+            set.len() < SET_ARGUMENTS_MAX
+                && unfiltered(&arguments[set[0]]) == unfiltered(&arguments[at])
+        };
+        match sets.iter_mut().find(|set| fits(set)) {
+            Some(set) => set.push(at),
+            None => sets.push(vec![at]),
+        }
+    }
+    sets
+}
+
+/// `x` of `case when c then x else null end`, which is how FILTER is planned.
+fn unfiltered(mut expr: &ScalarExpr) -> &ScalarExpr {
+    while let ScalarExpr::If { then, els, .. } = expr
+        && els.as_literal() == Some(Datum::Null)
+    {
+        expr = then;
+    }
+    expr
+}
+
+struct DistinctValues {
+    key_arity: usize,
+    arguments: usize,
+    sets: Vec<Vec<usize>>,
+    packer: RowPacker,
+}
+
+#[derive(Default)]
+struct EqualValues {
+    /// The rows of the trace, in order.
+    rows: SmallVec<[(Member, WideDiff); 4]>,
+    /// The values that were last emitted, each with the arguments that it stood for.
+    output: SmallVec<[Member; 1]>,
+}
+
+/// A value, or NULL if the key has it, and the bits.
+type Member = (Row, i32);
 
 impl DistinctValues {
-    /// Changes the multiplicity of a value for some of the aggregates, and passes on the changes
-    /// that each of them sees.
-    #[inline]
-    pub fn change(
-        &mut self,
-        value: RowRef<'_>,
-        which: CountMask,
-        diff: WideDiff,
-        mut aggregate: impl FnMut(usize, RowRef<'_>, WideDiff),
-    ) {
-        if let DistinctValues::Unused = self {
-            *self = if equals_only_itself(datum(value)) {
-                DistinctValues::Hashed(PackedTable::new())
-            } else {
-                DistinctValues::Sorted(vec![])
-            };
-        }
-        match self {
-            DistinctValues::Unused => unreachable!("just replaced"),
-            DistinctValues::Hashed(table) => table.add(value, which, diff, |index, before| {
-                if let Some(change) = change_of_presence(before, diff) {
-                    aggregate(index, value, change);
-                }
-            }),
-            DistinctValues::Sorted(all) => {
-                for index in selected(which) {
-                    if all.len() <= index {
-                        all.reserve_exact(index + 1 - all.len());
-                        all.resize_with(index + 1, Values::default);
-                    }
-                    change_sorted(&mut all[index], value, diff, &mut |value, change| {
-                        aggregate(index, value, change)
-                    });
-                }
+    fn output_row(&mut self, key: &Row, (member, bits): &Member) -> Row {
+        let mut key = key.iter();
+        self.packer.extend_row(key.take_packed(self.key_arity));
+        let set = &self.sets[key.next().expect("a key has its set").unwrap_int32() as usize];
+        let value = if member.as_ref().starts_with_null() {
+            key.remainder()
+        } else {
+            member.as_ref()
+        };
+        let mut set = set.iter().enumerate().peekable();
+        for at in 0..self.arguments {
+            match set.next_if(|(_, of)| **of == at) {
+                Some((bit, _)) if bits >> bit & 1 == 1 => self.packer.extend_row(value),
+                Some(_) | None => self.packer.push(Datum::Null),
             }
         }
+        self.packer.finish_row()
     }
+}
 
-    pub fn is_empty(&self) -> bool {
-        match self {
-            DistinctValues::Unused => true,
-            DistinctValues::Hashed(table) => table.is_empty(),
-            DistinctValues::Sorted(all) => all.iter().all(Values::is_empty),
+impl GroupLogic for DistinctValues {
+    type State = EqualValues;
+    const COUNTS_COPIES: bool = false;
+
+    fn apply_row(&mut self, state: &mut EqualValues, row: RowRef<'_>, diff: WideDiff) {
+        let mut row = row.iter();
+        let member = (
+            row.take_packed(1).to_row(),
+            row.next().expect("a row has its bits").unwrap_int32(),
+        );
+        match state.rows.binary_search_by(|(other, _)| other.cmp(&member)) {
+            Ok(at) if state.rows[at].1 == -diff => drop(state.rows.remove(at)),
+            Ok(at) => state.rows[at].1 += diff,
+            Err(at) => state.rows.insert(at, (member, diff)),
         }
     }
 
-    pub fn heap_bytes(&self) -> usize {
-        match self {
-            DistinctValues::Unused => 0,
-            DistinctValues::Hashed(table) => table.heap_bytes(),
-            DistinctValues::Sorted(all) => {
-                size_of_val(all.as_slice()) + all.iter().map(Values::heap_bytes).sum::<usize>()
+    fn emit(&mut self, key: &Row, state: &mut EqualValues, time: T, out: &mut Changes) {
+        let (mut output, mut taken) = (SmallVec::<[Member; 1]>::new(), 0);
+        for ((value, bits), _) in state.rows.iter().filter(|(_, count)| count.is_present()) {
+            let first_of = bits & !taken;
+            taken |= bits;
+            match output.last_mut() {
+                Some((last, bits)) if last == value => *bits |= first_of,
+                Some(_) | None => output.extend((first_of != 0).then(|| (value.clone(), first_of))),
             }
         }
+        if output != state.output {
+            for (members, diff) in [(&state.output, -WideDiff::ONE), (&output, WideDiff::ONE)] {
+                out.oks.extend(
+                    members
+                        .iter()
+                        .map(|member| (self.output_row(key, member), time, diff)),
+                );
+            }
+            state.output = output;
+        }
     }
-}
 
-/// Whether a value with this multiplicity appears (+1) or disappears (-1).
-#[inline]
-fn change_of_presence(before: WideDiff, diff: WideDiff) -> Option<WideDiff> {
-    match (before.is_present(), (before + diff).is_present()) {
-        (false, true) => Some(WideDiff::ONE),
-        (true, false) => Some(-WideDiff::ONE),
-        (false, false) | (true, true) => None,
+    fn heap_bytes(state: &EqualValues) -> usize {
+        let members = state
+            .rows
+            .iter()
+            .map(|(member, _)| member)
+            .chain(&state.output);
+        size_of_val(&state.rows[..]) + members.map(|(value, _)| value.heap_bytes()).sum::<usize>()
     }
-}
 
-fn change_sorted(
-    values: &mut Values,
-    value: RowRef<'_>,
-    diff: WideDiff,
-    aggregate: &mut dyn FnMut(RowRef<'_>, WideDiff),
-) {
-    let Some(change) = change_of_presence(values.change(value, diff), diff) else {
-        return;
-    };
-    let mut equal = values.equal_to(datum(value));
-    match equal.find(|other| other.row != value && other.count.is_present()) {
-        Some(earlier) if earlier.row < value => return,
-        Some(later) => aggregate(later.row, -change),
-        None => {}
+    fn is_removable(state: &EqualValues) -> bool {
+        state.rows.is_empty()
     }
-    aggregate(value, change);
-}
-
-/// Whether equal values of this type are known to have equal bytes.
-fn equals_only_itself(value: Datum<'_>) -> bool {
-    matches!(
-        value,
-        Datum::Bool(_)
-            | Datum::Int16(_)
-            | Datum::Int32(_)
-            | Datum::Int64(_)
-            | Datum::Oid(_)
-            | Datum::Date(_)
-            | Datum::Time(_)
-            | Datum::Timestamp(_)
-            | Datum::TimestampTz(_)
-            | Datum::MzTimestamp(_)
-            | Datum::String(_)
-            | Datum::Bytes(_)
-            | Datum::Uuid(_)
-    )
 }

@@ -1,123 +1,224 @@
-//! The values of `min` and `max` of one argument in one group.
+//! `min` and `max`, and the output of a reduction that has any.
 //!
-//! Integers, dates and timestamps are ordered as numbers of 64 bits, and equal ones have equal
-//! bytes. They are kept as such numbers, which a search need not decode (see `integers`).
+//! The trace has a section for each of them in every group, in which the result comes first (see
+//! `ordered`). So only the head of each section is loaded. If there are other aggregates, the row of their
+//! results is section 0. Otherwise section 0 keeps its NULLs, so a group exists while that section has rows.
+//!
+//! ```text
+//! count(*), min(v), max(v) of the values 3, 7, NULL        0: (3)    1: 3 7    2: 7 3
+//! ```
 
-use super::integers::Integers;
-use super::values::{Values, datum};
-use crate::data::types::WideDiff;
-use repr::{Date, Datum, PgTimestamp, RowRef};
+use super::{GroupOutput, LastOutput, negative_group, split_row};
+use crate::data::ordered::{self, OrderKey};
+use crate::data::types::*;
+use crate::operator::groups::{GroupLogic, Head, maintain};
+use crate::operator::ok_err::{Changes, row_by_row};
+use crate::trace::footprint::{Footprint, NegativeCounter};
+use plan::AggregateExpr;
+use plan::agg::AggregateFunc;
+use plan::lir::ReducePlan;
+use repr::{Datum, Row, RowRef, SqlError};
+use smallvec::SmallVec;
+use timely::dataflow::operators::Concat;
 
-/// The inverse of [`as_integer`] for one type.
-type ToDatum = fn(i64) -> Datum<'static>;
+/// The number of a section has one byte.
+pub const EXTREMES_MAX: usize = u8::MAX as usize;
 
-/// All values have one type, so the first decides how they are kept.
-#[derive(Default)]
-pub enum Extremes {
-    #[default]
-    Unused,
-    Integers(Integers, ToDatum),
-    Packed(Values),
+pub fn is_extreme(aggregate: &AggregateExpr) -> bool {
+    matches!(
+        aggregate.func,
+        AggregateFunc::Min(_) | AggregateFunc::Max(_)
+    )
 }
 
-#[inline]
-fn as_integer(value: Datum<'_>) -> Option<(i64, ToDatum)> {
-    match value {
-        Datum::Int16(n) => Some((n.into(), |n| Datum::Int16(n as i16))),
-        Datum::Int32(n) => Some((n.into(), |n| Datum::Int32(n as i32))),
-        Datum::Int64(n) => Some((n, Datum::Int64)),
-        Datum::Date(Date(n)) => Some((n.into(), |n| Datum::Date(Date(n as i32)))),
-        Datum::Timestamp(PgTimestamp(n)) => Some((n, |n| Datum::Timestamp(PgTimestamp(n)))),
-        Datum::TimestampTz(PgTimestamp(n)) => Some((n, |n| Datum::TimestampTz(PgTimestamp(n)))),
-        _ => None,
+/// `rows` have the key and the arguments, of which `positions` names one for each aggregate. `sums` have
+/// the key and the results of the other aggregates.
+pub fn with_extremes<'s>(
+    (rows, positions): (Rows<'s>, &[usize]),
+    sums: Option<Rows<'s>>,
+    plan: &ReducePlan,
+    footprint: &Footprint,
+    name: &str,
+) -> (Rows<'s>, Rows<'s>) {
+    let (key_arity, mut sections, mut aggregates) =
+        (plan.group_key.len(), usize::from(sums.is_some()), vec![]);
+    for (aggregate, &argument) in plan.aggregates.iter().zip(positions) {
+        let is_greatest = matches!(aggregate.func, AggregateFunc::Max(_));
+        aggregates.push(is_extreme(aggregate).then_some(Extreme {
+            section: sections,
+            argument,
+            is_greatest,
+        }));
+        sections += usize::from(is_extreme(aggregate));
     }
+    let mut keyed = key_values(
+        rows,
+        key_arity,
+        aggregates.iter().flatten().copied().collect(),
+        name,
+    );
+    if let Some(sums) = sums {
+        keyed = keyed.concat(key_sums(sums, key_arity, name));
+    }
+    let logic = Extremes {
+        aggregates,
+        sections,
+        order: OrderKey::default(),
+        output: GroupOutput::new(plan),
+        negative_counter: footprint.negative_counter(),
+    };
+    maintain(keyed, logic, footprint, name)
+}
+
+fn key_values<'s>(
+    rows: Rows<'s>,
+    key_arity: usize,
+    extremes: Vec<Extreme>,
+    name: &str,
+) -> KeyedRows<'s> {
+    let mut order = OrderKey::default();
+    let (keyed, _) = row_by_row(
+        rows,
+        &format!("{name} (keys)"),
+        move |(row, time, diff), out| {
+            let (key, arguments) = split_row(row.as_ref(), key_arity);
+            for extreme in &extremes {
+                let value = arguments[extreme.argument];
+                if extreme.section == 0 || !value.starts_with_null() {
+                    out.oks.push((
+                        (key.to_row(), extreme.encode(value, &mut order)),
+                        time,
+                        diff,
+                    ));
+                }
+            }
+            row.byte_len()
+        },
+    );
+    keyed
+}
+
+fn key_sums<'s>(sums: Rows<'s>, key_arity: usize, name: &str) -> KeyedRows<'s> {
+    let mut order = OrderKey::default();
+    let (keyed, _) = row_by_row(
+        sums,
+        &format!("{name} (keys of sums)"),
+        move |(row, time, diff), out| {
+            let mut columns = row.iter();
+            let key = columns.take_packed(key_arity).to_row();
+            order.begin(0);
+            out.oks
+                .push(((key, order.finish(Some(columns.remainder()))), time, diff));
+            row.byte_len()
+        },
+    );
+    keyed
+}
+
+#[derive(Clone, Copy)]
+struct Extreme {
+    section: usize,
+    argument: usize,
+    is_greatest: bool,
+}
+
+impl Extreme {
+    /// The value is the payload only if the order key does not determine it. Of equal values, `min` is the
+    /// least by its bytes, and `max` the greatest.
+    fn encode(self, value: RowRef<'_>, order: &mut OrderKey) -> Row {
+        let datum = value.column(0);
+        order.begin(self.section);
+        order.push(datum, self.is_greatest, true);
+        let has_payload = datum.is_null() || !sort_key::is_decodable(datum);
+        if has_payload && self.is_greatest {
+            order.push_inverted(value);
+        }
+        order.finish(has_payload.then_some(value))
+    }
+}
+
+struct Extremes {
+    /// `None` for the next column of section 0.
+    aggregates: Vec<Option<Extreme>>,
+    sections: usize,
+    order: OrderKey,
+    output: GroupOutput,
+    negative_counter: NegativeCounter,
+}
+
+#[derive(Default)]
+struct Group {
+    heads: SmallVec<[Head; 1]>,
+    last_output: LastOutput,
 }
 
 impl Extremes {
-    /// Changes the multiplicity of a value that is not NULL.
-    pub fn change(&mut self, value: RowRef<'_>, diff: WideDiff) {
-        match self {
-            Extremes::Unused => {
-                *self = match as_integer(datum(value)) {
-                    Some((_, to_datum)) => Extremes::Integers(Integers::default(), to_datum),
-                    None => Extremes::Packed(Values::default()),
-                };
-                self.change(value, diff);
+    /// `None` if the group does not exist.
+    fn finish(&mut self, heads: &[Head]) -> Result<Option<Row>, SqlError> {
+        let first = |section: usize| match heads.get(section).and_then(|head| head.iter().next()) {
+            Some(entry) if entry.count.count()? < 0 => Err(negative_group(&self.negative_counter)),
+            entry => Ok(entry.map(|entry| entry.row)),
+        };
+        let Some(mut sums) = first(0)?.map(|row| ordered::payload(row).iter()) else {
+            return Ok(None);
+        };
+        let packer = &mut self.output.packer;
+        packer.clear();
+        for aggregate in &self.aggregates {
+            let Some(extreme) = aggregate else {
+                packer.extend_row(sums.take_packed(1));
+                continue;
+            };
+            match first(extreme.section)?.map(|row| (row, ordered::payload(row))) {
+                None => packer.push(Datum::Null),
+                Some((row, value)) if value.is_empty() => {
+                    self.order.unpack_first(row, extreme.is_greatest, packer)
+                }
+                Some((_, value)) => packer.extend_row(value),
             }
-            Extremes::Integers(integers, _) => {
-                let (value, _) = as_integer(datum(value)).expect("of the first value's type");
-                integers.change(value, diff);
-            }
-            Extremes::Packed(values) => {
-                values.change(value, diff);
-            }
         }
-    }
-
-    /// Of the values with a positive multiplicity.
-    pub fn least(&self) -> Option<Datum<'_>> {
-        match self {
-            Extremes::Unused => None,
-            Extremes::Integers(integers, to_datum) => Some(to_datum(integers.present().next()?)),
-            Extremes::Packed(values) => values.least(),
-        }
-    }
-
-    pub fn greatest(&self) -> Option<Datum<'_>> {
-        match self {
-            Extremes::Unused => None,
-            Extremes::Integers(integers, to_datum) => {
-                Some(to_datum(integers.present().next_back()?))
-            }
-            Extremes::Packed(values) => values.greatest(),
-        }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        match self {
-            Extremes::Unused => true,
-            Extremes::Integers(integers, _) => integers.is_empty(),
-            Extremes::Packed(values) => values.is_empty(),
-        }
-    }
-
-    pub fn heap_bytes(&self) -> usize {
-        match self {
-            Extremes::Unused => 0,
-            Extremes::Integers(integers, _) => integers.heap_bytes(),
-            Extremes::Packed(values) => values.heap_bytes(),
-        }
+        Ok(Some(packer.finish_row()))
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use repr::Row;
+impl GroupLogic for Extremes {
+    type State = Group;
+    const IS_PARTIAL: bool = true;
+    const COUNTS_COPIES: bool = false;
 
-    #[test]
-    fn extremes_have_the_type_and_order_of_the_values() {
-        let types: [ToDatum; 7] = [
-            |n| Datum::Int16((n >> 48) as i16),
-            |n| Datum::Int32((n >> 32) as i32),
-            Datum::Int64,
-            |n| Datum::Date(Date((n >> 32) as i32)),
-            |n| Datum::Timestamp(PgTimestamp(n)),
-            |n| Datum::TimestampTz(PgTimestamp(n)),
-            |n| Datum::Float64(n as f64),
-        ];
-        for to_datum in types {
-            let values = [i64::MAX, -1, i64::MIN, 1 << 50, 0].map(to_datum);
-            let mut extremes = Extremes::default();
-            for value in values {
-                extremes.change(Row::pack_slice(&[value]).as_ref(), WideDiff::ONE);
-            }
-            for (at, value) in values.into_iter().enumerate() {
-                assert_eq!(extremes.least(), values[at..].iter().copied().min());
-                assert_eq!(extremes.greatest(), values[at..].iter().copied().max());
-                extremes.change(Row::pack_slice(&[value]).as_ref(), -WideDiff::ONE);
-            }
-            assert!(extremes.is_empty() && extremes.least().is_none());
+    fn apply_row(&mut self, state: &mut Group, row: RowRef<'_>, diff: WideDiff) {
+        if state.heads.is_empty() {
+            state.heads.reserve_exact(self.sections);
+            state.heads.resize_with(self.sections, || Head::new(1));
         }
+        state.heads[ordered::section(row)].add(row, diff);
+    }
+
+    fn heads(state: &mut Group) -> &mut [Head] {
+        &mut state.heads
+    }
+
+    fn rows_needed(&self, _: &Row) -> usize {
+        1
+    }
+
+    fn emit(&mut self, key: &Row, state: &mut Group, time: T, out: &mut Changes) {
+        let now = self
+            .finish(&state.heads)
+            .transpose()
+            .map_or(LastOutput::Nothing, Into::into);
+        self.output
+            .change(key, &mut state.last_output, now, time, out);
+    }
+
+    fn heap_bytes(state: &Group) -> usize {
+        let heads = usize::from(state.heads.spilled()) * size_of_val(&state.heads[..]);
+        heads
+            + state.heads.iter().map(Head::heap_bytes).sum::<usize>()
+            + state.last_output.heap_bytes()
+    }
+
+    fn is_removable(state: &Group) -> bool {
+        state.heads.iter().all(Head::is_empty)
     }
 }

@@ -1,11 +1,9 @@
-//! Groups that keep individual values: for min, max and order statistics in their order, for
-//! DISTINCT each value once, for lists all of them.
+//! Groups that are loaded whole: those with order statistics or lists, and all in a loop.
 //!
 //! A value is kept with its multiplicity, and is removed when that reaches zero. So the aggregate
-//! can be computed again after any deletion. Memory grows with the number of distinct values, which
-//! is why plans with only accumulable aggregates do not use this. An accumulable aggregate with
-//! DISTINCT adds a value to its counters when it appears, and takes it away when it disappears (see
-//! `distinct`). Only lists are computed from all values after each change.
+//! can be computed again after any deletion. An accumulable aggregate with DISTINCT adds a value to its
+//! counters when it appears, and takes it away when it disappears. Only lists are computed from all values
+//! after each change.
 //!
 //! ```text
 //! min(v) of one group
@@ -16,13 +14,10 @@
 //! 3     -3          {7: 1}          -3 +7
 //! ```
 
-use super::distinct::DistinctValues;
-use super::extremes::Extremes;
 use super::list_limit::limit_lists;
 use super::statistics::{Frequencies, Ranking};
 use super::values::{Values, datum};
 use super::{GroupOutput, LastOutput, compose, negative_group};
-use crate::data::packed::{COUNTS_MAX, CountMask, selected};
 use crate::data::types::*;
 use crate::operator::accum::{Accum, AccumPlan};
 use crate::operator::groups::{GroupLogic, maintain};
@@ -33,7 +28,6 @@ use plan::agg::{AggregateFunc, ReductionKind, Statistic};
 use plan::lir::ReducePlan;
 use plan::{AggregateExpr, Mfp, ScalarExpr, guarded};
 use repr::{Datum, Row, RowArena, RowPacker, RowRef, SqlError, SqlType};
-use smallvec::SmallVec;
 
 pub fn reduce<'s>(
     rows: Rows<'s>,
@@ -94,10 +88,8 @@ pub fn key_and_arguments(input: &Mfp, plan: &ReducePlan) -> Mfp {
 pub fn logic_of_rows(plan: &ReducePlan, footprint: &Footprint) -> impl GroupLogic + use<> {
     let aggregates = &plan.aggregates;
     let parts = (0..aggregates.len()).map(|i| Part::new(&aggregates[i], &aggregates[..i]));
-    let parts: Vec<Part> = parts.collect();
     Sets {
-        distinct: sharing_distinct_values(aggregates, &parts),
-        parts,
+        parts: parts.collect(),
         output: GroupOutput::new(plan),
         negative_counter: footprint.negative_counter(),
         list_bytes_max: if footprint.is_of_query() {
@@ -108,30 +100,12 @@ pub fn logic_of_rows(plan: &ReducePlan, footprint: &Footprint) -> impl GroupLogi
     }
 }
 
-/// Divides the parts with DISTINCT into those that keep their values together: they have the same
-/// argument, but for a FILTER.
-fn sharing_distinct_values(aggregates: &[AggregateExpr], parts: &[Part]) -> Vec<Vec<usize>> {
-    let argument = |i: usize| unfiltered(&aggregates[i].expr);
-    let mut all: Vec<Vec<usize>> = vec![];
-    for i in (0..parts.len()).filter(|i| matches!(parts[*i], Part::Distinct(_))) {
-        let fits =
-            |sharing: &[usize]| sharing.len() < COUNTS_MAX && argument(sharing[0]) == argument(i);
-        match all.iter_mut().find(|sharing| fits(sharing)) {
-            Some(sharing) => sharing.push(i),
-            None => all.push(vec![i]),
-        }
+/// Whether the aggregate needs all values of a group in memory.
+pub fn keeps_all_values(aggregate: &AggregateExpr) -> bool {
+    match Part::new(aggregate, &[]) {
+        Part::Ranked { .. } | Part::Mode(_) | Part::List(_) => true,
+        Part::Count | Part::Sum(_) | Part::Distinct(_) | Part::Extreme { .. } => false,
     }
-    all
-}
-
-/// `x` of `case when c then x else null end`, which is how FILTER is planned.
-fn unfiltered(mut expr: &ScalarExpr) -> &ScalarExpr {
-    while let ScalarExpr::If { then, els, .. } = expr
-        && els.as_literal() == Some(Datum::Null)
-    {
-        expr = then;
-    }
-    expr
 }
 
 /// Whether the aggregate is computed from all values of a group after each change.
@@ -205,16 +179,17 @@ impl Part {
         match self {
             Part::Count => AggregateState::Count(WideDiff::ZERO),
             Part::Sum(_) => AggregateState::Sum(Accum::default()),
-            Part::Distinct(part) => part.state(),
-            Part::Extreme { .. } => AggregateState::Extremes(Extremes::default()),
+            Part::Distinct(part) => {
+                AggregateState::Distinct(Values::default(), Box::new(part.state()))
+            }
+            Part::Extreme { .. } => AggregateState::Extremes(Values::default()),
             Part::Ranked { .. } => AggregateState::Ranking(Ranking::default()),
             Part::Mode(_) => AggregateState::Frequencies(Frequencies::default()),
             Part::List(_) => AggregateState::List(Values::default(), 0),
         }
     }
 
-    /// `value`: the argument, packed; with DISTINCT, a value that appears or disappears. `bytes`
-    /// follows the heap bytes of `kept`.
+    /// `value`: the argument, packed. `bytes` follows the heap bytes of `kept`.
     #[inline]
     fn apply(
         &self,
@@ -226,16 +201,11 @@ impl Part {
         if value.starts_with_null() && !matches!(self, Part::List(_)) {
             return;
         }
-        if let AggregateState::Count(count) = kept {
-            *count += diff;
-        } else {
-            *bytes -= kept.heap_bytes();
-            self.keep(kept, value, diff);
-            *bytes += kept.heap_bytes();
-        }
+        *bytes -= kept.heap_bytes();
+        self.keep(kept, value, diff);
+        *bytes += kept.heap_bytes();
     }
 
-    /// What `apply` does to all states but counts.
     fn keep(&self, kept: &mut AggregateState, value: RowRef<'_>, diff: WideDiff) {
         match (self, kept) {
             (Part::List(_), AggregateState::List(values, bytes)) => {
@@ -245,7 +215,10 @@ impl Part {
             }
             (Part::List(_), AggregateState::TooMuch) => {}
             (Part::Sum(plan), AggregateState::Sum(accum)) => add(plan, accum, datum(value), diff),
-            (Part::Distinct(part), kept) => part.keep(kept, value, diff),
+            (Part::Count, AggregateState::Count(count)) => *count += diff,
+            (Part::Distinct(part), AggregateState::Distinct(values, kept)) => {
+                values.change_distinct(value, diff, |value, diff| part.keep(kept, value, diff))
+            }
             (Part::Extreme { shared, .. }, AggregateState::Extremes(extremes)) => {
                 if shared.is_none() {
                     extremes.change(value, diff);
@@ -282,10 +255,12 @@ impl Part {
         let holder = match self {
             Part::Ranked { ranking, .. } => *ranking,
             Part::Extreme { shared, .. } => shared.unwrap_or(own),
-            Part::Distinct(part) => return part.finish(own, states, packer),
-            Part::Count | Part::Sum(_) | Part::Mode(_) | Part::List(_) => own,
+            Part::Distinct(_) | Part::Count | Part::Sum(_) | Part::Mode(_) | Part::List(_) => own,
         };
         match (self, &mut states[holder]) {
+            (Part::Distinct(part), AggregateState::Distinct(_, kept)) => {
+                part.finish(0, std::slice::from_mut(kept), packer)?
+            }
             (Part::Count, AggregateState::Count(count)) => {
                 packer.push(Datum::Int64(count.count()?))
             }
@@ -345,8 +320,6 @@ fn add(plan: &AccumPlan, accum: &mut Accum, value: Datum<'_>, diff: WideDiff) {
 
 struct Sets {
     parts: Vec<Part>,
-    /// For each set of distinct values, the parts that it is for.
-    distinct: Vec<Vec<usize>>,
     output: GroupOutput,
     negative_counter: NegativeCounter,
     /// Size in bytes beyond which a list cannot become a value any more.
@@ -360,7 +333,6 @@ const QUERY_LIST_BYTES_MAX: usize = 2 * plan::agg::COLLECTED_BYTES_MAX;
 #[derive(Default)]
 struct State {
     rows: WideDiff,
-    /// That of each part, and then each set of distinct values.
     parts: Box<[AggregateState]>,
     /// The sum of their heap bytes.
     bytes: usize,
@@ -370,8 +342,8 @@ struct State {
 enum AggregateState {
     Count(WideDiff),
     Sum(Accum),
-    Distinct(DistinctValues),
-    Extremes(Extremes),
+    Distinct(Values, Box<AggregateState>),
+    Extremes(Values),
     Ranking(Ranking),
     Frequencies(Frequencies),
     /// With the bytes used by the values.
@@ -384,7 +356,9 @@ impl AggregateState {
     fn heap_bytes(&self) -> usize {
         match self {
             AggregateState::Sum(accum) => accum.heap_bytes(),
-            AggregateState::Distinct(distinct) => distinct.heap_bytes(),
+            AggregateState::Distinct(values, kept) => {
+                values.heap_bytes() + size_of::<Self>() + kept.heap_bytes()
+            }
             AggregateState::Extremes(extremes) => extremes.heap_bytes(),
             AggregateState::List(values, _) => values.heap_bytes(),
             AggregateState::Ranking(ranking) => ranking.heap_bytes(),
@@ -405,32 +379,6 @@ impl Sets {
         state.bytes = state.parts.iter().map(AggregateState::heap_bytes).sum();
         error.map_or_else(|| Ok(packer.finish_row()), Err)
     }
-
-    /// Applies a row to the parts with DISTINCT. `args` has a value for every part.
-    fn apply_distinct(&self, state: &mut State, args: &[RowRef<'_>], diff: WideDiff) {
-        let (kept, sets) = state.parts.split_at_mut(self.parts.len());
-        for (sharing, set) in self.distinct.iter().zip(sets) {
-            let AggregateState::Distinct(set) = set else {
-                unreachable!("sets of distinct values follow the parts")
-            };
-            let mut which: CountMask = 0;
-            for (index, part) in sharing.iter().enumerate() {
-                which |= CountMask::from(!args[*part].starts_with_null()) << index;
-            }
-            let Some(first) = selected(which).next() else {
-                continue;
-            };
-            // The arguments differ only in their filters, so all that are not NULL are the same.
-            let value = args[sharing[first]];
-            debug_assert!(selected(which).all(|index| args[sharing[index]] == value));
-            state.bytes -= set.heap_bytes();
-            set.change(value, which, diff, |index, value, diff| {
-                let part = sharing[index];
-                self.parts[part].apply(&mut kept[part], value, diff, &mut state.bytes);
-            });
-            state.bytes += set.heap_bytes();
-        }
-    }
 }
 
 impl GroupLogic for Sets {
@@ -439,23 +387,12 @@ impl GroupLogic for Sets {
     fn apply_row(&mut self, state: &mut State, args: RowRef<'_>, diff: WideDiff) {
         state.rows += diff;
         if state.parts.is_empty() {
-            let sets = self
-                .distinct
-                .iter()
-                .map(|_| AggregateState::Distinct(DistinctValues::default()));
-            state.parts = self.parts.iter().map(Part::state).chain(sets).collect();
+            state.parts = self.parts.iter().map(Part::state).collect();
             state.bytes = state.parts.iter().map(AggregateState::heap_bytes).sum();
         }
         let mut args = args.iter();
-        let mut values = SmallVec::<[RowRef<'_>; 16]>::new();
         for (part, kept) in self.parts.iter().zip(&mut state.parts) {
-            let value = args.take_packed(1);
-            if !self.distinct.is_empty() {
-                values.push(value);
-            }
-            if !matches!(part, Part::Distinct(_)) {
-                part.apply(kept, value, diff, &mut state.bytes);
-            }
+            part.apply(kept, args.take_packed(1), diff, &mut state.bytes);
             // The limit applies to the value that is built from the list.
             if let (Part::List(aggregate), AggregateState::List(_, bytes)) = (part, &*kept)
                 && *bytes > self.list_bytes_max
@@ -465,7 +402,6 @@ impl GroupLogic for Sets {
                 *kept = AggregateState::TooMuch;
             }
         }
-        self.apply_distinct(state, &values, diff);
     }
 
     fn emit(&mut self, key: &Row, state: &mut State, time: T, out: &mut Changes) {
@@ -490,7 +426,7 @@ impl GroupLogic for Sets {
                 AggregateState::Sum(accum) => accum.is_zero(),
                 AggregateState::List(values, _) => values.is_empty(),
                 AggregateState::Extremes(extremes) => extremes.is_empty(),
-                AggregateState::Distinct(distinct) => distinct.is_empty(),
+                AggregateState::Distinct(values, _) => values.is_empty(),
                 AggregateState::Ranking(ranking) => ranking.is_empty(),
                 AggregateState::Frequencies(frequencies) => frequencies.is_empty(),
                 AggregateState::TooMuch => false,

@@ -28,6 +28,29 @@ impl Values {
             .count_before
     }
 
+    /// As `change`, and shows the changes of the distinct values. The first of equal values, such as 1.0
+    /// and 1.00, stands for all.
+    pub fn change_distinct(
+        &mut self,
+        value: RowRef<'_>,
+        diff: WideDiff,
+        mut see: impl FnMut(RowRef<'_>, WideDiff),
+    ) {
+        let before = self.change(value, diff);
+        let change = match (before.is_present(), (before + diff).is_present()) {
+            (false, true) => WideDiff::ONE,
+            (true, false) => -WideDiff::ONE,
+            (false, false) | (true, true) => return,
+        };
+        let mut equal = self.equal_to(datum(value));
+        match equal.find(|other| other.row != value && other.count.is_present()) {
+            Some(earlier) if earlier.row < value => return,
+            Some(later) => see(later.row, -change),
+            None => {}
+        }
+        see(value, change);
+    }
+
     pub fn len(&self) -> usize {
         self.0.len()
     }

@@ -16,7 +16,7 @@
 //! of daylight saving time can break that: see [`Extent::is_monotonic`].
 
 use super::lookahead::Lookahead;
-use crate::operator::top_k::Ordered;
+use super::order::Ordered;
 use plan::lir::WindowPlan;
 use plan::mir::ColumnOrder;
 use plan::window::{

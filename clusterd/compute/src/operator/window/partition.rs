@@ -1,11 +1,11 @@
 //! What is kept of a partition between times: its rows, and the values last emitted for them.
 
 use super::Phase;
+use super::order::{Ordered, compare_rows, compare_with};
 use crate::data::packed::{Entry, List, difference};
 use crate::data::types::*;
 use crate::operator::ok_err::Changes;
 use crate::operator::sorted_rows::{Position, SortedRows};
-use crate::operator::top_k::{Ordered, compare_rows, compare_with};
 use crate::pace;
 use plan::window::{PARTITION_ROWS_MAX, Prefix};
 use repr::{Row, RowPacker, RowRef, SqlError};

@@ -27,11 +27,11 @@
 //! changed row is compared with its neighbours for that, and if it fails, all rows are computed.
 
 use super::extent::{Margin, Side};
+use super::order::Ordered;
 use super::partition::{Partition, Prefixes, free, position_of, shared_bytes, start_of};
 use super::values::take_step;
 use super::{Shape, Strategy};
 use crate::data::types::WideDiff;
-use crate::operator::top_k::Ordered;
 use plan::guarded;
 use plan::window::{self, Evaluation, PARTITION_ROWS_MAX, Prefix, partition_too_large};
 use repr::{RowRef, SqlError, SqlState};

@@ -1,9 +1,9 @@
 //! Sorts a limited number of updates into a batch.
 //!
 //! Each key is encoded (see `key`), and followed by the bytes of its value. Such strings are in the same
-//! order as pairs of key and value, if all keys have the same number of columns, and so have all values
-//! with the same first column: the encoding of a datum marks its end, so none is a prefix of another. It
-//! must not be used for other rows, because NULL is a zero byte and cannot be told from padding.
+//! order as pairs of key and value, if all keys have the same number of columns, and no value is a prefix
+//! of another: the encoding of a datum marks its end, so rows of equal length qualify. It must not be used
+//! for other rows, because NULL is a zero byte and cannot be told from padding.
 //!
 //! The strings are sorted like numbers, most significant digit first, where a digit is 14 bytes:
 //! each update becomes one integer, of its digit and its index, and only updates with equal digits
@@ -53,12 +53,8 @@ impl UpdateBuffer {
         assert!(!self.is_full(), "a full buffer is sorted first");
         debug_assert!(self.entries.first().is_none_or(|first| {
             let first = self.rows(first).1;
-            first.arity() == val.arity()
-                || first
-                    .iter()
-                    .zip(val.iter())
-                    .next()
-                    .is_some_and(|(a, b)| a != b)
+            let (first, val) = (first.as_bytes(), val.as_bytes());
+            first == val || !first.starts_with(val) && !val.starts_with(first)
         }));
         if diff == WideDiff::ZERO {
             return;

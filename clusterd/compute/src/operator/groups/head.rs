@@ -1,0 +1,89 @@
+//! The first rows of a group, or of a section of its rows, in the order of their bytes.
+//!
+//! A head has all rows before its *bound*, and ignores the changes of others. When it overflows, its last
+//! row becomes the bound. When too few rows are left, the operator reads on from the bound. So neither a
+//! change nor a restart reads a large group whole, and deleted rows before the bound are not read again.
+//!
+//! ```text
+//! one row is needed, two are kept
+//!
+//! change          head    bound   trace
+//! +a +b +c +d +e  a b     c       a b c d e
+//! -d              a b     c       a b c e
+//! -a -b           c e             c e            after reading from c on
+//! ```
+
+use crate::data::packed::Entry;
+use crate::data::types::WideDiff;
+use crate::operator::sorted_rows::SortedRows;
+use repr::{Row, RowRef};
+
+/// Rows kept beyond those that are needed, so that few deletions read the trace.
+const SPARE_ROWS: usize = 16;
+
+pub struct Head {
+    rows: SortedRows,
+    /// `None`: no row is missing.
+    bound: Option<Row>,
+    rows_max: usize,
+}
+
+impl Head {
+    pub fn new(rows_needed: usize) -> Head {
+        Head {
+            rows: SortedRows::default(),
+            bound: None,
+            rows_max: rows_needed.saturating_add(SPARE_ROWS),
+        }
+    }
+
+    #[inline]
+    pub fn add(&mut self, row: RowRef<'_>, diff: WideDiff) {
+        if !self.covers(row) {
+            return;
+        }
+        self.rows.add(row, diff, &|other| other.cmp(&row));
+        if self.rows.len() > self.rows_max {
+            self.bound = self.rows.pop();
+        }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = Entry<'_>> {
+        self.rows.iter()
+    }
+
+    /// Whether its section is known to have no rows.
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty() && self.bound.is_none()
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        self.rows.heap_bytes() + self.bound.as_ref().map_or(0, Row::heap_bytes)
+    }
+
+    /// Notes that the rows from this one on have not been loaded.
+    pub(super) fn end_at(&mut self, row: RowRef<'_>) {
+        if self.covers(row) && !fault_injection::is("h109") {
+            self.bound = Some(row.to_row());
+        }
+    }
+
+    pub(super) fn has_bound(&self) -> bool {
+        self.bound.is_some()
+    }
+
+    /// If rows are missing: the one from which they must be added in order, until there is a bound again.
+    pub(super) fn reopen(&mut self, rows_needed: impl FnOnce() -> usize) -> Option<Row> {
+        let needed = self
+            .has_bound()
+            .then(rows_needed)
+            .filter(|needed| self.rows.len() < *needed)?;
+        self.rows_max = needed.saturating_add(SPARE_ROWS);
+        self.bound.take()
+    }
+
+    #[inline]
+    fn covers(&self, row: RowRef<'_>) -> bool {
+        self.bound.as_ref().is_none_or(|bound| row < bound.as_ref())
+    }
+}
