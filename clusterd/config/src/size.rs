@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 use crate::{MEMORY_LIMIT_BYTES_MIN, WORKERS_MAX};
 
 /// A pool node stores the log, a snapshot, and what its sources are loading.
-const DISK_BYTES: u64 = 20 << 30;
+const DISK_BYTES_MIN: u64 = 20 << 30;
+/// Views may take half of the disk, which is then ten times the memory that they may take.
+const DISK_PER_MEMORY: u64 = 8;
 const NAME_BYTES_MAX: usize = 63;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -20,13 +22,14 @@ pub struct SizeFlag(pub ReplicaSize);
 
 pub(crate) fn defaults() -> Vec<SizeFlag> {
     let size = |name: &str, cpu_millis: u32| {
+        let memory_bytes = (4 << 30) * u64::from(cpu_millis) / 1000;
         SizeFlag(ReplicaSize {
             name: name.to_owned(),
             processes: 1,
             workers: cpu_millis.div_ceil(1000),
             cpu_millis,
-            memory_bytes: (4 << 30) * u64::from(cpu_millis) / 1000,
-            disk_bytes: DISK_BYTES,
+            memory_bytes,
+            disk_bytes: default_disk_bytes(memory_bytes),
         })
     };
     vec![
@@ -36,6 +39,10 @@ pub(crate) fn defaults() -> Vec<SizeFlag> {
         size("large", 4000),
         size("xlarge", 8000),
     ]
+}
+
+fn default_disk_bytes(memory_bytes: u64) -> u64 {
+    DISK_BYTES_MIN.max(memory_bytes.saturating_mul(DISK_PER_MEMORY))
 }
 
 pub(crate) fn are_default(sizes: &[SizeFlag]) -> bool {
@@ -61,6 +68,7 @@ impl FromStr for SizeFlag {
             ensure!(values.insert(key, value).is_none(), "{key} is given twice");
         }
         let workers = count("workers", values.remove("workers"), WORKERS_MAX)?;
+        let memory_bytes = bytes(values.remove("memory").context("a size needs memory")?)?;
         let size = ReplicaSize {
             name: name.to_owned(),
             processes: count("processes", values.remove("processes"), PROCESSES_MAX)?,
@@ -68,8 +76,10 @@ impl FromStr for SizeFlag {
             cpu_millis: values
                 .remove("cpu")
                 .map_or(Ok(workers * 1000), cpu_millis)?,
-            memory_bytes: bytes(values.remove("memory").context("a size needs memory")?)?,
-            disk_bytes: values.remove("disk").map_or(Ok(DISK_BYTES), bytes)?,
+            memory_bytes,
+            disk_bytes: values
+                .remove("disk")
+                .map_or(Ok(default_disk_bytes(memory_bytes)), bytes)?,
         };
         if let Some(key) = values.keys().next() {
             bail!("a size has memory, workers, cpu, disk and processes, but no {key:?}");

@@ -45,7 +45,8 @@ core:
 # The nodes of CLUSTERs that have a SIZE.
 pool:
   nodesMax: 16
-  # Replaces the default sizes. Only memory is required:
+  # Replaces the default sizes. Only memory is required. The disk holds the state of views and their checkpoints;
+  # by default it is eight times the memory, and at least 20GB:
   #   small: {processes: 1, workers: 2, cpu: 0.5, memory: 2GB, disk: 20GB}
   sizes: {}
   # With its tag. By default that of the core nodes.
