@@ -1,4 +1,4 @@
-import { maybeNumber, number, query, type RowOf } from "../server/query";
+import { boolean, maybeNumber, number, query, text, type RowOf } from "../server/query";
 import type { CatalogObject } from "./catalog";
 
 export type NodeStorage = RowOf<typeof nodeStorage>;
@@ -45,5 +45,22 @@ export const storageOf = ({ id }: CatalogObject) =>
       under_replicated_parts: number,
       pending_merge_bytes: number,
       pending_trees: number,
+    },
+  });
+
+export const viewStorageOf = ({ id }: CatalogObject) =>
+  query({
+    title: "State",
+    everyMs: 3000,
+    params: [id],
+    sql: "SELECT * FROM mz_internal.mz_view_storage WHERE object_id = $1 ORDER BY replica_id, node_id",
+    columns: {
+      replica_id: number,
+      node_id: number,
+      memory_bytes: number,
+      disk_bytes: number,
+      checkpoint_age_seconds: maybeNumber,
+      resumed: boolean,
+      rebuild_reason: text,
     },
   });

@@ -78,6 +78,7 @@ scenario("markup in names, values, comments and errors stays text", async (tab) 
   await seesAsText("<img src=x", "What feeds what");
   await tab.open("catalog", { name: view });
   await seesAsText(`value ${markup}`);
+  await seesAsText("built from its tables", "State");
   await tab.open("inside", { name: view });
   await seesAsText("<img src=x", "Operators");
 });

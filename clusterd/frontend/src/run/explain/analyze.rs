@@ -9,15 +9,17 @@ use executor::query;
 use node::named;
 use optimizer::optimize::{Notes, SelectPath, explain_annotated};
 use planner::Plan;
+use protocol::monitoring::{MonitorCall, ViewStorageReport};
 use protocol::operators::OperatorFigures;
 use repr::error::Result;
-use repr::{ReplicaId, SqlError};
+use repr::{ReplicaId, SqlError, Timestamp};
 use session::Attempt;
 use session::adapter::read_point::ReadPoint;
+use session::monitoring::reports::collect;
 use session::statement::compiled::Compiled;
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::sync::Arc;
 use syntax::ast::AnalyzeOptions;
@@ -100,7 +102,37 @@ async fn of_object(
     if !report.hydrated {
         text += "It is still being built.\n";
     }
-    Ok(text + &summary(catalog, replica, &report.workers, options))
+    text += &summary(catalog, replica, &report.workers, options);
+    if options.summary && catalog.level >= repr::Level(3) {
+        let all = collect::<ViewStorageReport>(attempt.adapter, MonitorCall::ViewStorage).await;
+        let own = all
+            .iter()
+            .map(|(_, of)| of)
+            .filter(|of| (of.replica, of.dataflow) == (replica, id));
+        text += &storage(
+            &Vec::from_iter(own),
+            attempt.adapter.env.storage().view().last_ts(),
+        );
+    }
+    Ok(text)
+}
+
+/// The lines about the files of a dataflow, from the reports of the processes of one replica.
+fn storage(processes: &[&ViewStorageReport], now: Timestamp) -> String {
+    let Some(first) = processes.first() else {
+        return String::new();
+    };
+    let disk = kilobytes(processes.iter().map(|of| of.disk_bytes).sum());
+    let age = |time| format!("{:.1} s old", now.saturating_sub(time) as f64 / 1e6);
+    let checkpoint = first.checkpoint.map_or("none".to_owned(), age);
+    let mut text = format!(
+        "Storage: disk={disk} checkpoint={checkpoint} resumed={}\n",
+        first.resumed
+    );
+    for reason in BTreeSet::from_iter(processes.iter().flat_map(|of| &of.rebuild_reason)) {
+        let _ = writeln!(text, "Rebuilt because {reason}");
+    }
+    text
 }
 
 fn operator_notes(

@@ -21,7 +21,7 @@ import { Graph } from "./graph";
 import { ObjectList, useSizes } from "./list";
 import { Lookup } from "./lookup";
 import { NO_PROGRESS, SOURCE_STOPPED, statusBadge, useStatuses } from "./status";
-import { TableStorage } from "./storage";
+import { TableStorage, ViewStorage } from "./storage";
 
 export function CatalogPage({ params, hello }: PageProps) {
   const name = selectedName(params);
@@ -84,6 +84,7 @@ function Details({ object, all }: { object: CatalogObject; all: CatalogObject[] 
       />
       {(object.type === "table" || object.type === "source") && <TableStorage object={object} />}
       <Graph centre={object.id} objects={all} statusOf={statusOf} />
+      {hasDataflow(object) && <ViewStorage object={object} />}
       <div class="split">
         <Card title="Columns">
           <Loaded watched={columns}>

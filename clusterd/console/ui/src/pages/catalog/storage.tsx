@@ -1,8 +1,9 @@
 import { Badge, ErrorMessage } from "../../components/feedback";
-import { Facts } from "../../components/layout";
+import { Card, Facts } from "../../components/layout";
+import { Table } from "../../components/table";
 import type { CatalogObject } from "../../facts/catalog";
-import { storageOf } from "../../facts/storage";
-import { bytes, count, plural } from "../../lib/format";
+import { storageOf, viewStorageOf } from "../../facts/storage";
+import { bytes, count, duration, plural } from "../../lib/format";
 import { useWatch } from "../../server/watch";
 
 export function TableStorage({ object }: { object: CatalogObject }) {
@@ -23,5 +24,30 @@ export function TableStorage({ object }: { object: CatalogObject }) {
         "Being built": pending_trees > 0 && plural(pending_trees, "tree"),
       }}
     />
+  );
+}
+
+export function ViewStorage({ object }: { object: CatalogObject }) {
+  const { rows, error } = useWatch(viewStorageOf(object));
+  if (rows.length === 0) return <ErrorMessage error={error} />;
+  return (
+    <Card title="State" note="in each process of each replica">
+      <Table
+        rows={rows}
+        columns={[
+          { title: "Node", value: (of) => of.node_id, cell: (of) => <strong>node {of.node_id}</strong> },
+          { title: "Replica", value: (of) => of.replica_id, numeric: true },
+          { title: "In memory", value: (of) => of.memory_bytes, format: bytes },
+          { title: "On disk", value: (of) => of.disk_bytes, format: bytes },
+          { title: "Age of checkpoint", value: (of) => of.checkpoint_age_seconds, format: duration },
+          {
+            title: "Start",
+            wide: true,
+            cell: ({ resumed, rebuild_reason }) =>
+              resumed ? "resumed from a checkpoint" : `built from its tables${rebuild_reason && `: ${rebuild_reason}`}`,
+          },
+        ]}
+      />
+    </Card>
   );
 }
